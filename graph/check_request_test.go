@@ -136,6 +136,19 @@ func TestWhatTheServerAddsToMetadataIsNoReasonToRefuseThem(t *testing.T) {
 	wantField(t, graph.CheckMetadata("metadata", full), "metadata")
 }
 
+// TestAnArchivedSessionHasOneEntryMore: it says where it is, however many it had, and an export has it so.
+func TestAnArchivedSessionHasOneEntryMore(t *testing.T) {
+	full := map[string]string{graph.ArchiveKey: "a"}
+	for i := range graph.MaxMetadataEntries {
+		full[strings.Repeat("k", i+1)] = "v"
+	}
+	wantField(t, graph.CheckMetadata("metadata", full), "")
+	full["more"] = "v"
+	wantField(t, graph.CheckMetadata("metadata", full), "metadata")
+	delete(full, graph.ArchiveKey)
+	wantField(t, graph.CheckMetadata("metadata", full), "metadata")
+}
+
 func TestImportsKeepWhatTheServerWouldSet(t *testing.T) {
 	a, m, s, p := anAgent(), aTemplate(), aSession(), aPrompt()
 	a.GetAgent().CreatedAt, a.SessionId = at(5, 0), sessionID
