@@ -302,13 +302,18 @@ func WritePage(dir string) error {
 	return replace(filepath.Join(dir, "..", "RESULTS.md"), []byte(l.Page()))
 }
 
-// replace writes a file that is there whole or as before.
+// replace writes a file that is there whole or as before, also when several runs do it at once.
 func replace(name string, text []byte) error {
-	if err := os.WriteFile(name+".new", text, 0o600); err != nil {
+	draft, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.new")
+	if err != nil {
 		return fmt.Errorf("write the ledger: %w", err)
 	}
-	if err := os.Rename(name+".new", name); err != nil {
-		return fmt.Errorf("write the ledger: %w", err)
+	_, err = draft.Write(text)
+	if err = errors.Join(err, draft.Close()); err == nil {
+		err = os.Rename(draft.Name(), name)
+	}
+	if err != nil {
+		return fmt.Errorf("write the ledger: %w", errors.Join(err, os.Remove(draft.Name())))
 	}
 	return nil
 }

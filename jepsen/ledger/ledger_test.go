@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -212,4 +213,24 @@ func TestNumbers(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
+}
+
+// TestRunsWriteThePageAtOnce: a simulation runs beside a soak, and an error here would end either.
+func TestRunsWriteThePageAtOnce(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "results")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	var runs sync.WaitGroup
+	for range 8 {
+		runs.Go(func() {
+			for range 50 {
+				if err := WritePage(dir); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	runs.Wait()
 }
