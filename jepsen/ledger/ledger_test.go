@@ -234,3 +234,21 @@ func TestRunsWriteThePageAtOnce(t *testing.T) {
 	}
 	runs.Wait()
 }
+
+func TestASoakGoesOnUntilItCanTell(t *testing.T) {
+	for _, c := range []struct {
+		asked, took time.Duration
+		cells       int
+		want        bool
+	}{
+		{30 * time.Minute, 29 * time.Minute, 9, true},
+		{30 * time.Minute, 40 * time.Minute, 5, true},
+		{30 * time.Minute, 30 * time.Minute, 6, false},
+		{time.Hour, 40 * time.Minute, 6, true},
+		{time.Minute, 4 * time.Minute, 1, false}, // more cells would not make it tell
+	} {
+		if got := SoakGoesOn(c.asked, c.took, c.cells); got != c.want {
+			t.Errorf("asked for %v, after %v and %d cells: got %v, want %v", c.asked, c.took, c.cells, got, c.want)
+		}
+	}
+}

@@ -22,6 +22,12 @@ const (
 
 var slack = Vitals{Goroutines: 10, Descriptors: 10, Resident: 32 << 20}
 
+// SoakGoesOn says whether a soak needs another cell after so many, which took so long. One that is asked to last long enough to tell growth from chance gets
+// the cells that this takes, however slow the machine is.
+func SoakGoesOn(asked, took time.Duration, cells int) bool {
+	return took < asked || asked >= leastSoak && cells < 3*leastCells
+}
+
 // Soaked is what a soak showed.
 type Soaked struct {
 	Server string

@@ -224,11 +224,11 @@ func tooFew(wanted []cell.Config, did []ledger.Cell) string {
 // leg is how long one load works in a soak: what a checker reads must fit into memory.
 const leg = 2 * time.Minute
 
-// soak hurts one cluster until the time is over, with faults that end no process, and looks at what its processes hold in the end.
+// soak hurts one cluster until the time is over and there are cells enough, with faults that end no process, and looks at what its processes hold in the end.
 func soak(ctx context.Context, args []string, out, errs io.Writer) error {
 	o := newOptions("soak")
 	o.cell.Duration = leg
-	o.flags.DurationVar(&o.within, "for", time.Hour, "")
+	asked := o.flags.Duration("for", time.Hour, "")
 	o.flags.DurationVar(&o.cell.Every, "every", 15*time.Second, "")
 	done, err := o.parse(ctx, args, errs)
 	if err != nil {
@@ -244,8 +244,10 @@ func soak(ctx context.Context, args []string, out, errs io.Writer) error {
 		return errors.Join(err, done())
 	}
 	did, err := o.series(ctx, func(yield func(cell.Config) bool) {
-		for config := o.cell; !stage.Spoilt(); config.Seed++ {
-			config.Fault = fault
+		began := time.Now()
+		for cells := 0; !stage.Spoilt() && ledger.SoakGoesOn(*asked, time.Since(began), cells); cells++ {
+			config := o.cell
+			config.Seed, config.Fault = o.cell.Seed+uint64(cells), fault
 			if !yield(config) {
 				return
 			}

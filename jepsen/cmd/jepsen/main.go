@@ -42,6 +42,7 @@ Flags of run:
   -nodes N             how many there are (3)
   -keep                leave the folder also when nothing was wrong
 Flags of matrix:
+  -for DURATION        no cell begins that would not end by then
   -faults A,B          names or kinds; all
   -seeds N             how many cells of each (1)
   -missing             only those that the ledger does not have yet of the same program
@@ -50,8 +51,7 @@ Flags of seeded:
   -bugs S1,S2          some of them only
 Flags of soak:
   -every DURATION      how long it is from one pair of faults to the next, at least (15s)
-Flags of matrix and soak:
-  -for DURATION        no cell begins that would not end by then (soak: 1h; 35m is the least that tells anything)
+  -for DURATION        how long it lasts at least (1h); 30m is the least that tells anything, and from there on it goes on until six loads have worked
 
 Flags of check:
   -json                write the verdicts as JSON, one a line
