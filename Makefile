@@ -180,8 +180,8 @@ jepsen-seeded: ## hunt the bugs that can be built into the server, each until so
 	$(JEPSEN) seeded -dir $(BIN)/jepsen $(ARGS)
 
 # Faults last longer than an election may take, so that most of the time in which one is in force says how available the cluster is.
-SOAK := 30m
-jepsen-soak: jepsen-server ## one cluster whose processes live on under random faults, entered into jepsen/RESULTS.md: does anything grow, is it always there? About 45 minutes on two cores (SOAK=30m: how long at least)
+SOAK := 45m
+jepsen-soak: jepsen-server ## one cluster whose processes live on under random faults, entered into jepsen/RESULTS.md: does anything grow, is it always there? (SOAK=45m: how long at least)
 	$(JEPSEN) soak $(CELLS) -for $(SOAK) -pace 50ms -hold 10s -every 25s -ledger jepsen/results $(ARGS)
 
 SEEDS        := 1000
