@@ -234,12 +234,8 @@ var ownKeys = []string{ParentKey, ModelVersionKey, ModelProviderKey, ArchiveKey}
 
 // metadata checks that of a record. What the server itself may have added does not count.
 func (c *checker) metadata(field string, m map[string]string) {
-	entries := len(m)
-	if m[ArchiveKey] != "" { // the others are added only where there is room for an entry
-		entries--
-	}
-	if entries > MaxMetadataEntries {
-		c.fail(field, "has %d entries, at most %d", entries, MaxMetadataEntries)
+	if len(m) > MaxMetadataEntries {
+		c.fail(field, "has %d entries, at most %d", len(m), MaxMetadataEntries)
 		return
 	}
 	size := 0

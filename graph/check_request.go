@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"maps"
 	"math"
 	"strconv"
 
@@ -124,7 +125,12 @@ func (c *checker) session(s *pb.Session) {
 	c.sessionID("id", &s.Id)
 	c.time(checkTime(c.at("created_at"), s.CreatedAt))
 	c.time(checkTime(c.at("updated_at"), s.UpdatedAt))
-	c.metadata("metadata", s.Metadata)
+	own := s.Metadata
+	if len(own) == MaxMetadataEntries+1 && len(own[ArchiveKey]) <= MaxNameBytes { // an archived session says where it is, however many entries it had
+		own = maps.Clone(own)
+		delete(own, ArchiveKey)
+	}
+	c.metadata("metadata", own)
 }
 
 // CheckEdge checks an edge that a caller wants to make.

@@ -142,11 +142,14 @@ func TestAnArchivedSessionHasOneEntryMore(t *testing.T) {
 	for i := range graph.MaxMetadataEntries {
 		full[strings.Repeat("k", i+1)] = "v"
 	}
-	wantField(t, graph.CheckMetadata("metadata", full), "")
+	wantField(t, graph.CheckMetadata("metadata", full), "metadata") // no caller may make one
+	s := aSession()
+	s.GetSession().Metadata = full
+	wantField(t, graph.CheckImport("n", s), "")
 	full["more"] = "v"
-	wantField(t, graph.CheckMetadata("metadata", full), "metadata")
+	wantField(t, graph.CheckImport("n", s), "n.session.metadata")
 	delete(full, graph.ArchiveKey)
-	wantField(t, graph.CheckMetadata("metadata", full), "metadata")
+	wantField(t, graph.CheckImport("n", s), "n.session.metadata")
 }
 
 func TestImportsKeepWhatTheServerWouldSet(t *testing.T) {
