@@ -49,16 +49,26 @@ func secrets(t testing.TB, letters ...string) []secret.Secret {
 // town is a network in memory with a name service.
 type town struct {
 	*memnet.Network
+	mu    sync.Mutex // nodes look names up while a test changes them
 	names map[string][]string
 }
 
 // newTown makes one. What memberlist has under way when its nodes are closed gets the time to come to its end.
 func newTown(t testing.TB) *town {
 	t.Cleanup(func() { time.Sleep(time.Minute) })
-	return &town{memnet.New(), map[string][]string{}}
+	return &town{Network: memnet.New(), names: map[string][]string{}}
+}
+
+// name gives a host these addresses from now on.
+func (n *town) name(host string, addresses ...string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.names[host] = addresses
 }
 
 func (n *town) lookUp(_ context.Context, host string) ([]netip.Addr, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	var all []netip.Addr
 	for _, a := range n.names[host] {
 		all = append(all, netip.MustParseAddr(a))
@@ -178,7 +188,7 @@ func TestNamesWithSeveralAddresses(t *testing.T) {
 			t.Fatalf("it sees %s", got)
 		}
 		n2, n3 := n.open(t, 2, n.config(t, 2)), n.open(t, 3, n.config(t, 3))
-		n.names["nodes.example"] = []string{host(1), host(2), host(3), host(9)}
+		n.name("nodes.example", host(1), host(2), host(3), host(9))
 		untilSees(t, "n1 n2 n3", n1, n2, n3)
 	})
 }
@@ -593,13 +603,13 @@ func TestAllMoveAtOnce(t *testing.T) {
 			c.Metadata.ClusterID, c.Seeds = ourCluster, []string{"nodes.example"}
 			return n.open(t, on, c)
 		}
-		n.names["nodes.example"] = []string{host(1), host(2), host(3)}
+		n.name("nodes.example", host(1), host(2), host(3))
 		first := []*Gossip{start(1, 1), start(2, 2), start(3, 3)}
 		untilSees(t, "n1 n2 n3", first...)
 		for _, g := range first {
 			closeGossip(t, g)
 		}
-		n.names["nodes.example"] = []string{host(11), host(12), host(13)}
+		n.name("nodes.example", host(11), host(12), host(13))
 		untilSees(t, "n1 n2 n3", start(1, 13), start(2, 11), start(3, 12))
 	})
 }
@@ -695,7 +705,7 @@ func TestNobodyWaitsForWhoHasNoCluster(t *testing.T) {
 			c.Seeds = []string{"nodes.example"}
 			return n.open(t, i, c)
 		}
-		n.names["nodes.example"] = []string{host(1), "fd00::1", host(2), "fd00::2"}
+		n.name("nodes.example", host(1), "fd00::1", host(2), "fd00::2")
 		n1, n2 := start(1), start(2)
 		untilSees(t, "n1 n2", n1, n2)
 		time.Sleep(time.Minute)
@@ -704,7 +714,7 @@ func TestNobodyWaitsForWhoHasNoCluster(t *testing.T) {
 		}
 		n.Cut(host(1), host(2))
 		untilSees(t, "n1", n1)
-		n.names["nodes.example"] = []string{host(1), host(3)}
+		n.name("nodes.example", host(1), host(3))
 		untilSees(t, "n1 n3", n1, start(3))
 		time.Sleep(time.Minute)
 		if err := n1.Unjoined(); err != nil {
