@@ -44,6 +44,8 @@ type Logs struct {
 	inner raft.LogStore
 	// renew puts a new inner with the same entries in the place of one that keeps what was deleted; nil where none does.
 	renew func() error
+	// renewing lets one renew run at a time, and none outlive Close. It is taken before swap.
+	renewing sync.Mutex
 	// fileBytes is how large the file is; 0 without renew.
 	fileBytes func() uint64
 	options   Options
@@ -151,14 +153,14 @@ func (l *Logs) DeleteRange(low, high uint64) error {
 	return nil
 }
 
-// Rewrite frees what was deleted: a file of bbolt keeps it for long, and never shrinks. Everything else that the log is asked for waits meanwhile. After an error the log is
+// Rewrite frees what was deleted: a file of bbolt keeps it for long, and never shrinks. Everything else that the log is asked for waits while its entries are copied. After an error the log is
 // as it was, unless OnFault hears of it.
 func (l *Logs) Rewrite() error {
 	if l.renew == nil {
 		return nil
 	}
-	l.swap.Lock()
-	defer l.swap.Unlock()
+	l.renewing.Lock()
+	defer l.renewing.Unlock()
 	if err := l.guard.run("rewrite", l.renew); err != nil {
 		return fmt.Errorf("rewrite the log: %w", err)
 	}
@@ -185,6 +187,8 @@ func (l *Logs) Newest(bytes uint64) (entries uint64, all bool) { return l.sizes.
 
 // Close closes the inner store.
 func (l *Logs) Close() error {
+	l.renewing.Lock()
+	defer l.renewing.Unlock()
 	l.swap.Lock()
 	defer l.swap.Unlock()
 	return closeInner(&l.guard, l.inner)

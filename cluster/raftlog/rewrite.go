@@ -64,34 +64,49 @@ type boltLog struct {
 	number int
 }
 
-// renew copies the log into a new file and removes the old one.
+// renew copies the log into a new file and removes the old one. The log is in use while the one is made and the other removed: that is more than half of the syncs, and all
+// nodes of a cluster do it at the same moment.
 func (b *boltLog) renew() error {
-	path := logFile(b.folder, b.number+1)
+	oldPath, path := logFile(b.folder, b.number), logFile(b.folder, b.number+1)
 	draft := path + draftSuffix
 	if err := removeDraft(draft); err != nil {
 		return err
 	}
-	copied, err := copyLog(b.logs.inner, draft)
-	if err == nil {
-		err = os.Rename(draft, path)
-	}
+	next, err := openFile(draft)
 	if err != nil {
-		if copied != nil {
-			err = errors.Join(err, copied.Close())
-		}
 		return errors.Join(err, removeDraft(draft))
 	}
-	// From here on a start takes the new file, so nothing may go into the old one.
-	old, oldPath := b.logs.inner, b.logs.options.File
-	b.number++
-	b.logs.inner, b.logs.options.File, b.logs.guard.file = copied, path, path
-	if err := syncFolder(b.folder); err != nil {
-		return b.logs.report(err)
+	old, err := b.moveTo(next, draft, path)
+	if old == nil {
+		return errors.Join(err, next.Close(), removeDraft(draft))
+	}
+	if err != nil {
+		return err
 	}
 	if c, ok := old.(*raftboltdb.BoltStore); ok {
 		err = c.Close()
 	}
 	return errors.Join(err, os.Remove(oldPath), syncFolder(b.folder))
+}
+
+// moveTo fills a draft and makes it the log, while nobody else uses that. It returns the store that was replaced, nil when the log is as it was.
+func (b *boltLog) moveTo(next *raftboltdb.BoltStore, draft, path string) (old raft.LogStore, err error) {
+	b.logs.swap.Lock()
+	defer b.logs.swap.Unlock()
+	if err := b.logs.guard.run("rewrite", func() error { return copyLog(b.logs.inner, next) }); err != nil {
+		return nil, err
+	}
+	if err := os.Rename(draft, path); err != nil {
+		return nil, err
+	}
+	// From here on a start takes the new file, so nothing may go into the old one.
+	old = b.logs.inner
+	b.number++
+	b.logs.inner, b.logs.options.File, b.logs.guard.file = next, path, path
+	if err := syncFolder(b.folder); err != nil {
+		return old, b.logs.report(err)
+	}
+	return old, nil
 }
 
 func removeDraft(path string) error {
@@ -101,18 +116,15 @@ func removeDraft(path string) error {
 	return nil
 }
 
-// copyLog copies all entries, sealed as they are, into a new file. When it returns they are on disk.
-func copyLog(from raft.LogStore, path string) (to *raftboltdb.BoltStore, err error) {
+// copyLog copies all entries, sealed as they are, into an empty store. When it returns they are on disk.
+func copyLog(from, to raft.LogStore) error {
 	first, err := from.FirstIndex()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	last, err := from.LastIndex()
-	if err != nil {
-		return nil, err
-	}
-	if to, err = openFile(path); err != nil || first == 0 {
-		return to, err
+	if err != nil || first == 0 {
+		return err
 	}
 	var batch []*raft.Log
 	bytes := 0
@@ -121,16 +133,16 @@ func copyLog(from raft.LogStore, path string) (to *raftboltdb.BoltStore, err err
 		switch err := from.GetLog(i, entry); {
 		case errors.Is(err, raft.ErrLogNotFound): // under a snapshot that was installed there may be holes
 		case err != nil:
-			return to, err
+			return err
 		default:
 			batch, bytes = append(batch, entry), bytes+len(entry.Data)+len(entry.Extensions)
 		}
 		if len(batch) > 0 && (bytes >= rewriteBytes || i == last) {
 			if err := to.StoreLogs(batch); err != nil {
-				return to, err
+				return err
 			}
 			batch, bytes = nil, 0
 		}
 	}
-	return to, nil
+	return nil
 }
