@@ -9,13 +9,13 @@ import (
 // Raft cuts the log while it sends a snapshot, too, and sends the next one when the entries after the first are gone: a member that takes longer to get one than the log
 // lasts would never catch up (consul#9609). So the leader keeps what such a member still needs, as far as the log may have so many bytes.
 
-// owed is what a member was sent last: a snapshot that ends with an entry, or that entry itself.
+// owed is what a member was sent last: a snapshot that ends with an entry.
 type owed struct {
 	after uint64
 	since time.Time
 }
 
-// owe notes that a member is sent a snapshot, or entries that it lacks.
+// owe notes that a member is sent a snapshot.
 func (t *ackTransport) owe(id raft.ServerID, after uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,35 +49,62 @@ func (n *Node) asksForRoom(ctx context.Context, nodeID string) bool {
 	return false
 }
 
-// transfer is TransferLeadership to whomever. A voter that has not taken it is not tried again before it has all entries that there were: Raft would wait for them without an
-// end, and take no command (hashicorp/raft#696).
+// transfer is TransferLeadership to whomever.
 func (n *Node) transfer(ctx context.Context, nodeID string) error {
-	if err := n.gone(); err != nil {
+	heir, err := n.awaitHeir(ctx, nodeID)
+	if err != nil {
 		return err
 	}
-	if n.raft.State() != raft.Leader {
-		return surely(NoLeader, errors.New("transfer leadership: this node does not lead"))
-	}
-	if n.peers != nil {
-		n.peers.transport.handOver()
-	}
-	if nodeID == "" {
-		nodeID = n.heir()
-	}
-	for n.isBehind(nodeID) {
-		select {
-		case <-time.After(handOverPause):
-		case <-ctx.Done():
-			return errors.Join(stillBehind(nodeID), ctx.Err())
-		}
-	}
-	if err := await(ctx, n.beginTransfer(nodeID)); err != nil {
-		if n.peers != nil && nodeID != "" {
-			n.peers.transport.owe(raft.ServerID(nodeID), n.raft.LastIndex())
+	term := n.raft.CurrentTerm()
+	if err := await(ctx, n.beginTransfer(heir)); err != nil {
+		if n.peers != nil && isMember(n.members(), heir) {
+			n.missed.Store(heir, missedTransfer{term: term, last: n.raft.LastIndex()})
 		}
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
 	return nil
+}
+
+// awaitHeir waits until a voter is not behind: the one that is named, else the best of the moment.
+func (n *Node) awaitHeir(ctx context.Context, nodeID string) (heir string, err error) {
+	for {
+		if err := n.gone(); err != nil {
+			return "", err
+		}
+		if n.raft.State() != raft.Leader {
+			return "", surely(NoLeader, errors.New("transfer leadership: this node does not lead"))
+		}
+		if n.peers != nil {
+			n.peers.transport.handOver()
+		}
+		if heir = cmp.Or(nodeID, n.heir()); !n.isBehind(heir) {
+			return heir, nil
+		}
+		select {
+		case <-time.After(handOverPause):
+		case <-ctx.Done():
+			return "", errors.Join(stillBehind(heir), ctx.Err())
+		}
+	}
+}
+
+// A missedTransfer is one that a voter did not take, when the log ended with last. Raft has left an order for the goroutine that sends entries there. The next transfer of the term
+// waits for that goroutine without an end, and no command is taken meanwhile (hashicorp/raft#696).
+type missedTransfer struct{ term, last uint64 }
+
+// fewBytes of entries cross the slowest link before a transfer counts as stuck.
+const fewBytes = 512 << 10
+
+// wouldStall reports that a voter has missed a transfer, and lacks entries of that time, or more than few bytes.
+func (n *Node) wouldStall(nodeID string) bool {
+	noted, _ := n.missed.Load(nodeID)
+	missed, ok := noted.(missedTransfer)
+	if !ok || missed.term != n.raft.CurrentTerm() {
+		return false
+	}
+	a, known := n.peers.transport.ack(raft.ServerID(nodeID), missed.term)
+	few, _ := n.logs.Newest(fewBytes)
+	return !known || a.match < missed.last || a.match+few < n.raft.LastIndex()
 }
 
 func (n *Node) beginTransfer(nodeID string) raft.Future {
@@ -94,14 +122,16 @@ func (n *Node) beginTransfer(nodeID string) raft.Future {
 
 // A candidate is a voter that could lead next.
 type candidate struct {
-	nodeID      string
-	near, roomy bool
-	match       uint64
+	nodeID             string
+	heard, near, roomy bool
+	match              uint64
 }
 
-// better orders candidates: one that lacks little, then one that can write, then the furthest.
+// better orders candidates: one that has just answered, then one that lacks little, then one that can write, then the furthest.
 func (c candidate) better(o candidate) bool {
 	switch {
+	case c.heard != o.heard:
+		return c.heard
 	case c.near != o.near:
 		return c.near
 	case c.roomy != o.roomy:
@@ -116,12 +146,12 @@ func (n *Node) isNear(last uint64) bool {
 	return last+membership.DefaultMaxTrailingLogs >= n.raft.LastIndex()
 }
 
-// isBehind reports that a member is being sent a snapshot, or what comes after it, or what it lacked when it did not take over leadership.
+// isBehind reports that a member is being sent a snapshot, or what comes after it, or that another transfer to it would stall.
 func (n *Node) isBehind(nodeID string) bool {
-	return n.peers != nil && n.peers.transport.isOwed(raft.ServerID(nodeID), n.raft.LastIndex())
+	return n.peers != nil && (n.peers.transport.isOwed(raft.ServerID(nodeID), n.raft.LastIndex()) || n.wouldStall(nodeID))
 }
 
-// heir is the best voter of those that have just answered this leader, empty for none. Raft itself takes the one that it has sent most to, which may
+// heir is the best of the other voters, empty when there is none. Raft itself takes the one that it has sent most to, which may
 // have gone, and would take it again at the next try.
 func (n *Node) heir() string {
 	if n.peers == nil {
@@ -134,10 +164,11 @@ func (n *Node) heir() string {
 			continue
 		}
 		a, known := n.peers.transport.ack(s.ID, term)
-		if !known || time.Since(a.sentAt) >= n.config.Timing.Heartbeat {
-			continue
+		if !known {
+			a = ack{}
 		}
-		if c := (candidate{string(s.ID), n.isNear(a.match), !n.peers.isFull(s.ID), a.match}); best.nodeID == "" || c.better(best) {
+		heard := known && time.Since(a.sentAt) < n.config.Timing.Heartbeat
+		if c := (candidate{string(s.ID), heard, n.isNear(a.match), !n.peers.isFull(s.ID), a.match}); best.nodeID == "" || c.better(best) {
 			best = c
 		}
 	}

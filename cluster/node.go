@@ -85,6 +85,8 @@ type Node struct {
 	stopping atomic.Bool
 	// transferring is since when Raft says that a leadership transfer is in progress, refusedAt when it last said so, in nanoseconds since the start; 0 for not.
 	transferring, refusedAt atomic.Int64
+	// missed has the newest missedTransfer of voters, by their ids.
+	missed sync.Map
 	// running: Open has done its checks, so that what fails is no longer returned by it.
 	running atomic.Bool
 	// started is closed when raft is there.

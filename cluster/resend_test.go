@@ -2,9 +2,13 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,32 +111,64 @@ func TestALargeEntryCrossesASlowLink(t *testing.T) {
 
 // TestALeaderThatNobodySucceedsGoesOn: its voter is being sent a large entry each time, and Raft does not come out of a second transfer by itself.
 func TestALeaderThatNobodySucceedsGoesOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const rate = 100 << 10 // bytes a second
-		c := newLateTrio(t, func(bytes int) time.Duration { return time.Duration(bytes) * time.Second / rate })
-		leader, _ := c.leader()
-		large := largeSession(t, 1)
-		sent := make(chan error, 1)
+	const rate = 100 << 10 // bytes a second
+	for name, latency := range map[string]time.Duration{"near": 0, "so far that answers are often old": 110 * time.Millisecond} {
+		for round := range 4 { // where the goroutine that sends entries has a choice, it goes by chance
+			t.Run(fmt.Sprint(name, "/", round), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					var slow atomic.Bool
+					c := newLateTrio(t, func(bytes int) time.Duration {
+						if slow.Load() && bytes < smallRequest {
+							return latency
+						}
+						return time.Duration(bytes) * time.Second / rate
+					})
+					leader, _ := c.leader()
+					slow.Store(true)
+					transferInVain(t, leader)
+					slow.Store(false)
+					propose(t, leader, repeatable(t, 3))
+					if err := leader.TransferLeadership(timeout(t), ""); err != nil {
+						t.Errorf("when all have all: %v", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// transferInVain has a leader try to hand over as long as two large entries are on their way, of which the second comes after the first try.
+func transferInVain(t *testing.T, leader *Node) {
+	t.Helper()
+	sent := make(chan error, 2)
+	try := func() {
+		ctx, cancel := context.WithTimeout(t.Context(), handOverTimeout)
+		defer cancel()
+		if err := leader.TransferLeadership(ctx, ""); err == nil {
+			t.Error("somebody leads who lacks an entry")
+		}
+	}
+	for i := range cap(sent) {
+		large := largeSession(t, i+1)
 		go func() {
 			_, err := leader.Propose(timeout(t), large)
 			sent <- err
 		}()
 		time.Sleep(time.Second)
-		for range 3 {
-			ctx, cancel := context.WithTimeout(t.Context(), handOverTimeout)
-			if err := leader.TransferLeadership(ctx, ""); err == nil {
-				t.Error("somebody leads who lacks an entry")
-			}
-			cancel()
+		try()
+	}
+	for began := time.Now(); time.Since(began) < 5*rpcTimeout/2; {
+		try()
+		time.Sleep(handOverPause) // Raft answers before it says that a transfer is over
+		if err := leader.raft.DemoteVoter("nobody", math.MaxUint64, 0).Error(); errors.Is(err, raft.ErrLeadershipTransferInProgress) { // else refused for its index, at once
+			t.Fatalf("%v after the first transfer the leader takes no command", time.Since(began))
 		}
-		propose(t, leader, repeatable(t, 2))
+	}
+	for range cap(sent) {
 		if err := <-sent; err != nil {
 			t.Error(err)
 		}
-		if err := leader.TransferLeadership(timeout(t), ""); err != nil {
-			t.Errorf("when all have all: %v", err)
-		}
-	})
+	}
 }
 
 // TestLostPacketsHoldUpNobodyForLong: of three nodes one is down, and packets between the others are lost. When each request is sent once, about eighteen of the writes

@@ -713,6 +713,7 @@ func TestNobodyWaitsForWhoHasNoCluster(t *testing.T) {
 			t.Errorf("two that are there: %v", err)
 		}
 		n.Cut(host(1), host(2))
+		n.Cut(host(2), host(3))
 		untilSees(t, "n1", n1)
 		n.name("nodes.example", host(1), host(3))
 		untilSees(t, "n1 n3", n1, start(3))
