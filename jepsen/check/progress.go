@@ -98,7 +98,8 @@ type span struct{ from, to time.Duration }
 
 func readProgress(ops []history.Op, limits Limits) (*progressState, map[string]int, error) {
 	s := &progressState{limits: limits}
-	inForce, began := map[string]bool{}, 0 // writes before the last injection
+	inForce, began := map[string]bool{}, 0    // writes before the last injection
+	sentInForce := map[history.Process]bool{} // of the write that each has open: one from before may have been decided before
 	var proven, meanwhile, noMajority int
 	for _, o := range ops {
 		switch {
@@ -129,9 +130,12 @@ func readProgress(ops []history.Op, limits Limits) (*progressState, map[string]i
 			}
 		case o.Process != history.Nemesis && (isWriteName(o.F) || appends(o)):
 			s.to = o.Time
+			if o.Type == history.Invoke {
+				sentInForce[o.Process] = len(inForce) > 0
+			}
 			if o.Type == history.OK {
 				s.writes = append(s.writes, o)
-				if len(inForce) > 0 {
+				if len(inForce) > 0 && sentInForce[o.Process] {
 					meanwhile++
 				}
 			}

@@ -6,7 +6,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// TestWritesMeanwhile: those that were acknowledged from the proof that a fault was in force until somebody began to heal it, or while it was made, when it was over with that.
+// TestWritesMeanwhile: those that were sent and acknowledged from the proof that a fault was in force until somebody began to heal it, or while it was made, when it was over with that.
 func TestWritesMeanwhile(t *testing.T) {
 	for _, c := range []struct {
 		fault          string
@@ -17,7 +17,9 @@ func TestWritesMeanwhile(t *testing.T) {
 			`0 ok set-add "a" t=1s`,
 			`nemesis invoke inject ` + c.fault + ` t=2s`,
 			`0 ok set-add "b" t=3s`,
+			`1 invoke set-add "on its way" t=3s`,
 			`nemesis ok inject ` + c.fault + ` t=4s`,
+			`1 ok set-add "on its way" t=5s`,
 			`0 ok set-add "c" t=5s`,
 			`0 ok set-add "d" t=6s`,
 			`nemesis invoke heal ` + c.fault + ` t=7s`,

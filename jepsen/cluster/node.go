@@ -315,6 +315,19 @@ func (n *Node) announced(key string) string {
 // DataDir is the folder of the node.
 func (n *Node) DataDir() string { return n.options.DataDir }
 
+// Said are the last things that the newest life of the node printed, also when it has ended.
+func (n *Node) Said() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch {
+	case n.run != nil:
+		return n.run.out.String()
+	case len(n.past) > 0:
+		return n.past[len(n.past)-1]
+	}
+	return ""
+}
+
 // Logs are the last things that every life of the node printed, oldest first.
 func (n *Node) Logs() string {
 	n.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -155,9 +156,21 @@ func (r *Rig) revive(ctx context.Context, node *cluster.Node) error {
 		if !errors.Is(err, cluster.ErrExited) {
 			return err
 		}
+		if !refusesByName(err.Error(), node.DataDir()) {
+			return fmt.Errorf("it does not say which of its files is damaged: %w", err)
+		}
 		if err := node.Kill(); err != nil { // it has ended, and is forgotten with this
 			return err
 		}
 	}
 	return fmt.Errorf("%w: with an empty disk, too", cluster.ErrExited)
+}
+
+// refusesByName says whether the last words of a process name a file of its folder, and are no panic.
+func refusesByName(output, folder string) bool {
+	if strings.Contains(output, "\npanic: ") || strings.Contains(output, "\nfatal error: ") {
+		return false
+	}
+	lines := strings.Split(strings.TrimSpace(output), "\n")
+	return strings.Contains(lines[len(lines)-1], folder+string(filepath.Separator))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -65,27 +66,38 @@ func killInSnapshot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, er
 	var killed wound
 	err := each(hit, func(node *cluster.Node) error {
 		return r.ask(ctx, "it is killed in a snapshot", func(ctx context.Context) (bool, error) {
+			one := []*cluster.Node{node}
+			ids, err := r.ids(ctx, one)
+			if err != nil {
+				return false, err
+			}
 			made := make(chan error, 1)
 			go func() {
 				_, err := r.Cluster.Snapshot(ctx, node)
 				made <- err
 			}()
-			select {
-			case <-made: // sooner than it could be killed
-				return false, nil
-			case <-time.After(time.Millisecond):
+			for !inSnapshot(node.Said()) {
+				select {
+				case <-made: // sooner than it could be killed
+					return false, nil
+				case <-time.After(time.Millisecond):
+				}
 			}
-			var err error
-			if killed, err = kill(ctx, r, []*cluster.Node{node}); err != nil {
+			if killed, err = r.killed(one, ids); err != nil {
 				return false, err
 			}
-			if <-made == nil { // the answer came first
+			if <-made == nil || !inSnapshot(node.Said()) { // its end came first
 				return false, errors.Join(node.Start(ctx), ErrNotInForce)
 			}
 			return true, nil
 		})
 	})
 	return killed, err
+}
+
+// inSnapshot says whether Raft has told of the beginning of a snapshot, and not of its end.
+func inSnapshot(output string) bool {
+	return strings.LastIndex(output, "starting snapshot up to") > strings.LastIndex(output, "snapshot complete up to")
 }
 
 // killInBackup ends processes while they send one. Who reads it is told that it has no end.

@@ -34,7 +34,7 @@ type Soaked struct {
 	// Took is how long its processes had lived when the last history was judged after which they were looked at.
 	Took                                 time.Duration
 	Operations, Faults, Windows, Written int
-	// Steady says that goroutines have risen from each look to the next.
+	// Steady says that goroutines or descriptors have risen from each look to the next.
 	Steady string
 	// Then and Now are the least that the processes held in calm, in the second and in the last third. Both are zero when it was too short.
 	Then, Now Vitals
@@ -57,20 +57,24 @@ func (r Run) Soaked() Soaked {
 	s.Took -= blind
 	if third := len(calm) / 3; third >= leastCells {
 		s.Then, s.Now = least(calm[third:2*third]), least(calm[2*third:])
-		s.Steady = steady(calm)
+		s.Steady = strings.Join(steady(calm), ", ")
 	}
 	return s
 }
 
-// steady says how often there were more goroutines than at the look before, when that was so each time: what swings hardly does that six times in a row. Descriptors
-// may, with the files of a store that grows.
-func steady(calm []Cell) string {
-	for i := range len(calm) - 1 {
-		if calm[i].After.Goroutines >= calm[i+1].After.Goroutines {
-			return ""
+// steady says of what there was more at each look than at the one before: what swings hardly does that six times in a row.
+func steady(calm []Cell) (risen []string) {
+	look := func(what string, of func(Vitals) int) {
+		for i := range len(calm) - 1 {
+			if of(calm[i].After) >= of(calm[i+1].After) {
+				return
+			}
 		}
+		risen = append(risen, fmt.Sprintf("%s have risen %d times in a row", what, len(calm)-1))
 	}
-	return fmt.Sprintf("goroutines have risen %d times in a row", len(calm)-1)
+	look("goroutines", func(v Vitals) int { return v.Goroutines })
+	look("descriptors", func(v Vitals) int { return v.Descriptors })
+	return risen
 }
 
 func least(cells []Cell) Vitals {
