@@ -194,7 +194,7 @@ sim: jepsen-server ## run simulated clusters in virtual time, hurt as seeds say,
 		$(GO) test -count=1 -timeout 24h -run '^TestManySeeds$$' -v ./jepsen/sim >$(BIN)/sim.log || { tail -n 200 $(BIN)/sim.log; exit 1; }
 	@sed -n '/^| | |/,$$p' $(BIN)/sim.log
 
-sim-replay: ## replay a simulated cluster bit for bit on wazero (a minute or two; MEMORY_GRAPH_SIM_SEED=1018 MEMORY_GRAPH_SIM_DURATION=3m for one that was found)
+sim-replay: ## replay a simulated cluster bit for bit on wazero (a minute or two; MEMORY_GRAPH_SIM_SEED=1018 MEMORY_GRAPH_SIM_DURATION=3m for another)
 	MEMORY_GRAPH_SIM_REPLAY=1 $(GO) test -count=1 -timeout 4h -v ./jepsen/sim/replay
 
 CRASH_ROUNDS := 100

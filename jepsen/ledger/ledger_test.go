@@ -72,6 +72,16 @@ func TestWhatHasGrown(t *testing.T) {
 	}
 }
 
+func TestDescriptorsThatRiseAtEachLookFail(t *testing.T) {
+	r := Run{Ended: time.Time{}.Add(leastSoak), Cells: soaked(6, 0)}
+	for i := range r.Cells {
+		r.Cells[i].After.Descriptors += i
+	}
+	if got, want := r.Soaked().Wrong(), "descriptors have risen 5 times in a row"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // TestASoakEndsWhenItWasLookedAtLast: what its processes held after that nobody knows.
 func TestASoakEndsWhenItWasLookedAtLast(t *testing.T) {
 	r := Run{Ended: time.Time{}.Add(35 * time.Minute), Cells: append(soaked(9, 0), Cell{Seconds: 360})}

@@ -119,7 +119,7 @@ func (l Ledger) sums(b *strings.Builder) {
 		return
 	}
 	all.settlements, now.settlements = []string{"the matrix says what each was"}, []string{"the matrix says what each was"}
-	fmt.Fprintf(b, "Of the newest program, %s: %s\n\nOf all programs: %s\n\n", cmp.Or(newest, "which has no name"),
+	fmt.Fprintf(b, "Of the newest program, %s: %s\n\nOf all programs, in the runs that were entered: %s. Most runs that found a bug of the track record were not entered.\n\n", cmp.Or(newest, "which has no name"),
 		now.verdict(fmt.Sprintf("**no anomaly in %s operations**", number(now.operations))), all.verdict(fmt.Sprintf("no other anomaly in %s operations", number(all.operations))))
 	b.WriteString("| | newest | all |\n|---|--:|--:|\n")
 	for _, row := range []struct {

@@ -190,7 +190,11 @@ func matrix(ctx context.Context, args []string, out, errs io.Writer) error {
 	if left := len(cells) - len(did.Cells); left > 0 && ctx.Err() == nil {
 		_, _ = fmt.Fprintf(errs, "jepsen: %d cells had no time\n", left)
 	}
-	if few := tooFew(cells, did.Cells); err == nil && few != "" {
+	few := tooFew(cells, did.Cells)
+	if *missing {
+		few = stillMissing(len(cells), did.Cells, os.Geteuid() == 0)
+	}
+	if err == nil && few != "" {
 		_, _ = fmt.Fprintln(errs, "jepsen: "+few)
 		err = errVerdict
 	}
@@ -219,6 +223,19 @@ func tooFew(wanted []cell.Config, did []ledger.Cell) string {
 		return fmt.Sprintf("only %d of %d cells count, so too little was shown", counted, possible)
 	}
 	return ""
+}
+
+// stillMissing says how many of the cells that a pass lacked do not count yet; empty for none. What a machine cannot do is excused, unless this is root, who can get it what it lacks.
+func stillMissing(lacked int, did []ledger.Cell, root bool) string {
+	for _, c := range did {
+		if c.Verdict == ledger.Passed || c.Verdict == ledger.NotTested && !root {
+			lacked--
+		}
+	}
+	if lacked == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d cells do not count yet: the same command goes on with them", lacked)
 }
 
 // leg is how long one load works in a soak: what a checker reads must fit into memory.

@@ -135,6 +135,27 @@ func TestAMatrixMustShowSomething(t *testing.T) {
 	}
 }
 
+func TestAPassIsWholeOrFails(t *testing.T) {
+	counts, thin, skipped := ledger.Cell{Verdict: ledger.Passed}, ledger.Cell{Verdict: ledger.TooLittle}, ledger.Cell{Verdict: ledger.NotTested}
+	for _, c := range []struct {
+		name   string
+		lacked int
+		did    []ledger.Cell
+		root   bool
+		want   string
+	}{
+		{"whole before", 0, nil, true, ""},
+		{"whole now", 2, []ledger.Cell{counts, counts}, true, ""},
+		{"too little, and no time", 4, []ledger.Cell{counts, counts, thin}, true, "2 cells"},
+		{"skipped as root", 2, []ledger.Cell{counts, skipped}, true, "1 cells"},
+		{"skipped as another", 2, []ledger.Cell{counts, skipped}, false, ""},
+	} {
+		if got := stillMissing(c.lacked, c.did, c.root); (got == "") != (c.want == "") || !strings.HasPrefix(got, c.want) {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
 func TestWrongCells(t *testing.T) {
 	dir := t.TempDir()
 	for _, c := range []struct{ args, want string }{

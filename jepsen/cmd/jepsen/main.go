@@ -45,7 +45,7 @@ Flags of matrix:
   -for DURATION        no cell begins that would not end by then
   -faults A,B          names or kinds; all
   -seeds N             how many cells of each (1)
-  -missing             only those that the ledger does not have yet of the same program
+  -missing             only those that the ledger does not have yet of the same program; fails until all of them count
   -together N          so many at a time, which share the machine: for what is found, not for how fast anything is (1)
 Flags of seeded:
   -bugs S1,S2          some of them only
