@@ -77,9 +77,6 @@ func (b *boltLog) renew() error {
 		return errors.Join(err, removeDraft(draft))
 	}
 	old, err := b.moveTo(next, draft, path)
-	if old == nil {
-		return errors.Join(err, next.Close(), removeDraft(draft))
-	}
 	if err != nil {
 		return err
 	}
@@ -89,22 +86,23 @@ func (b *boltLog) renew() error {
 	return errors.Join(err, os.Remove(oldPath), syncFolder(b.folder))
 }
 
-// moveTo fills a draft and makes it the log, while nobody else uses that. It returns the store that was replaced, nil when the log is as it was.
+// moveTo fills a draft and makes it the log, while nobody else uses that. It returns the store that was replaced. A draft that does not become the log is gone before anybody
+// appends again: it may have the last room of the disk.
 func (b *boltLog) moveTo(next *raftboltdb.BoltStore, draft, path string) (old raft.LogStore, err error) {
 	b.logs.swap.Lock()
 	defer b.logs.swap.Unlock()
-	if err := b.logs.guard.run("rewrite", func() error { return copyLog(b.logs.inner, next) }); err != nil {
-		return nil, err
+	if err = b.logs.guard.run("rewrite", func() error { return copyLog(b.logs.inner, next) }); err == nil {
+		err = os.Rename(draft, path)
 	}
-	if err := os.Rename(draft, path); err != nil {
-		return nil, err
+	if err != nil {
+		return nil, errors.Join(err, next.Close(), removeDraft(draft))
 	}
 	// From here on a start takes the new file, so nothing may go into the old one.
 	old = b.logs.inner
 	b.number++
 	b.logs.inner, b.logs.options.File, b.logs.guard.file = next, path, path
 	if err := syncFolder(b.folder); err != nil {
-		return old, b.logs.report(err)
+		return nil, b.logs.report(err)
 	}
 	return old, nil
 }

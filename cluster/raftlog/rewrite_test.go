@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -134,6 +135,47 @@ func TestALogIsUsedWhileItIsRewritten(t *testing.T) {
 	}
 	if got, _, _, err := readAll(folder); err != nil || len(got) != entries {
 		t.Errorf("%d entries, want %d: %v", len(got), entries, err)
+	}
+}
+
+// TestTheDraftIsMadeBeforeAnybodyWaits: making a file takes more syncs than filling it.
+func TestTheDraftIsMadeBeforeAnybodyWaits(t *testing.T) {
+	folder, _ := writtenFolder(t)
+	logs, stable, err := OpenBolt(folder, func(err error) { t.Error(err) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	logs.swap.RLock() // as one who appends
+	done := make(chan error, 1)
+	go func() { done <- logs.Rewrite() }()
+	for len(done) == 0 && logs.swap.TryRLock() { // until the next one would have to wait
+		logs.swap.RUnlock()
+		runtime.Gosched()
+	}
+	if files := filesOf(t, folder); !slices.Contains(files, "log-2.db"+draftSuffix) {
+		t.Errorf("appends wait, and there are only %v", files)
+	}
+	logs.swap.RUnlock()
+	if err := errors.Join(<-done, logs.Close(), stable.Close()); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestARewriteThatFailsLeavesTheLogAsItWas, and no draft.
+func TestARewriteThatFailsLeavesTheLogAsItWas(t *testing.T) {
+	folder, _ := writtenFolder(t)
+	logs, stable, err := OpenBolt(folder, func(err error) { t.Error(err) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(logFile(folder, 2), 0o700); err != nil { // no file can get that name
+		t.Fatal(err)
+	}
+	if err := logs.Rewrite(); err == nil || logs.File() != logFile(folder, 1) || slices.Contains(filesOf(t, folder), "log-2.db"+draftSuffix) {
+		t.Errorf("the log is %s, among %v: %v", logs.File(), filesOf(t, folder), err)
+	}
+	if err := errors.Join(os.Remove(logFile(folder, 2)), logs.Rewrite(), logs.Close(), stable.Close()); err != nil {
+		t.Error(err)
 	}
 }
 
