@@ -58,7 +58,7 @@ func (n *Node) transfer(ctx context.Context, nodeID string) error {
 	term := n.raft.CurrentTerm()
 	if err := await(ctx, n.beginTransfer(heir)); err != nil {
 		if n.peers != nil && isMember(n.members(), heir) {
-			n.missed.Store(heir, missedTransfer{term: term, last: n.raft.LastIndex()})
+			n.missed.Store(heir, missedTransfer{term: term, last: n.raft.LastIndex(), at: time.Now()})
 		}
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
@@ -90,12 +90,19 @@ func (n *Node) awaitHeir(ctx context.Context, nodeID string) (heir string, err e
 
 // A missedTransfer is one that a voter did not take, when the log ended with last. Raft has left an order for the goroutine that sends entries there. The next transfer of the term
 // waits for that goroutine without an end, and no command is taken meanwhile (hashicorp/raft#696).
-type missedTransfer struct{ term, last uint64 }
+type missedTransfer struct {
+	term, last uint64
+	at         time.Time
+}
 
-// fewBytes of entries cross the slowest link before a transfer counts as stuck.
-const fewBytes = 512 << 10
+const (
+	// fewBytes of entries cross the slowest link before a transfer counts as stuck.
+	fewBytes = 512 << 10
+	// orderTakenWithin is how long that goroutine may prefer new entries to the order. It chooses by chance each time that it has sent all.
+	orderTakenWithin = 5 * time.Minute
+)
 
-// wouldStall reports that a voter has missed a transfer, and lacks entries of that time, or more than few bytes.
+// wouldStall reports that a voter has missed a transfer, and lacks entries of that time, or more than few bytes while the order may still be there.
 func (n *Node) wouldStall(nodeID string) bool {
 	noted, _ := n.missed.Load(nodeID)
 	missed, ok := noted.(missedTransfer)
@@ -103,8 +110,11 @@ func (n *Node) wouldStall(nodeID string) bool {
 		return false
 	}
 	a, known := n.peers.transport.ack(raft.ServerID(nodeID), missed.term)
+	if !known || a.match < missed.last {
+		return true
+	}
 	few, _ := n.logs.Newest(fewBytes)
-	return !known || a.match < missed.last || a.match+few < n.raft.LastIndex()
+	return time.Since(missed.at) < orderTakenWithin && a.match+few < n.raft.LastIndex()
 }
 
 func (n *Node) beginTransfer(nodeID string) raft.Future {
@@ -122,16 +132,18 @@ func (n *Node) beginTransfer(nodeID string) raft.Future {
 
 // A candidate is a voter that could lead next.
 type candidate struct {
-	nodeID             string
-	heard, near, roomy bool
-	match              uint64
+	nodeID                     string
+	heard, behind, near, roomy bool
+	match                      uint64
 }
 
-// better orders candidates: one that has just answered, then one that lacks little, then one that can write, then the furthest.
+// better orders candidates: one that has just answered, then one that need not be waited for, one that lacks little, then one that can write, then the furthest.
 func (c candidate) better(o candidate) bool {
 	switch {
 	case c.heard != o.heard:
 		return c.heard
+	case c.behind != o.behind:
+		return o.behind
 	case c.near != o.near:
 		return c.near
 	case c.roomy != o.roomy:
@@ -168,7 +180,7 @@ func (n *Node) heir() string {
 			a = ack{}
 		}
 		heard := known && time.Since(a.sentAt) < n.config.Timing.Heartbeat
-		if c := (candidate{string(s.ID), heard, n.isNear(a.match), !n.peers.isFull(s.ID), a.match}); best.nodeID == "" || c.better(best) {
+		if c := (candidate{string(s.ID), heard, n.isBehind(string(s.ID)), n.isNear(a.match), !n.peers.isFull(s.ID), a.match}); best.nodeID == "" || c.better(best) {
 			best = c
 		}
 	}

@@ -95,11 +95,13 @@ func TestALeaderOutlivesASlowLink(t *testing.T) {
 	})
 }
 
+// slowRate is in bytes a second.
+const slowRate = 100 << 10
+
 // TestALargeEntryCrossesASlowLink, though it takes longer than Raft gives a request: nothing could be written until the link is better.
 func TestALargeEntryCrossesASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const rate = 100 << 10 // bytes a second
-		c := newLateTrio(t, func(bytes int) time.Duration { return time.Duration(bytes) * time.Second / rate })
+		c := newLateTrio(t, func(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowRate })
 		leader, _ := c.leader()
 		began := time.Now()
 		propose(t, leader, largeSession(t, 1))
@@ -111,7 +113,6 @@ func TestALargeEntryCrossesASlowLink(t *testing.T) {
 
 // TestALeaderThatNobodySucceedsGoesOn: its voter is being sent a large entry each time, and Raft does not come out of a second transfer by itself.
 func TestALeaderThatNobodySucceedsGoesOn(t *testing.T) {
-	const rate = 100 << 10 // bytes a second
 	for name, latency := range map[string]time.Duration{"near": 0, "so far that answers are often old": 110 * time.Millisecond} {
 		for round := range 4 { // where the goroutine that sends entries has a choice, it goes by chance
 			t.Run(fmt.Sprint(name, "/", round), func(t *testing.T) {
@@ -121,7 +122,7 @@ func TestALeaderThatNobodySucceedsGoesOn(t *testing.T) {
 						if slow.Load() && bytes < smallRequest {
 							return latency
 						}
-						return time.Duration(bytes) * time.Second / rate
+						return time.Duration(bytes) * time.Second / slowRate
 					})
 					leader, _ := c.leader()
 					slow.Store(true)
@@ -140,7 +141,6 @@ func TestALeaderThatNobodySucceedsGoesOn(t *testing.T) {
 // transferInVain has a leader try to hand over as long as two large entries are on their way, of which the second comes after the first try.
 func transferInVain(t *testing.T, leader *Node) {
 	t.Helper()
-	sent := make(chan error, 2)
 	try := func() {
 		ctx, cancel := context.WithTimeout(t.Context(), handOverTimeout)
 		defer cancel()
@@ -148,27 +148,48 @@ func transferInVain(t *testing.T, leader *Node) {
 			t.Error("somebody leads who lacks an entry")
 		}
 	}
-	for i := range cap(sent) {
-		large := largeSession(t, i+1)
-		go func() {
-			_, err := leader.Propose(timeout(t), large)
-			sent <- err
-		}()
-		time.Sleep(time.Second)
-		try()
-	}
+	first := sendLarge(t, leader, 1)
+	try()
+	second := sendLarge(t, leader, 2)
 	for began := time.Now(); time.Since(began) < 5*rpcTimeout/2; {
 		try()
-		time.Sleep(handOverPause) // Raft answers before it says that a transfer is over
+		time.Sleep(handOverPause)                                                                                                      // Raft answers before it says that a transfer is over
 		if err := leader.raft.DemoteVoter("nobody", math.MaxUint64, 0).Error(); errors.Is(err, raft.ErrLeadershipTransferInProgress) { // else refused for its index, at once
 			t.Fatalf("%v after the first transfer the leader takes no command", time.Since(began))
 		}
 	}
-	for range cap(sent) {
+	if err := errors.Join(<-first, <-second); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestAMissedTransferIsForgotten: a term may last for weeks, and during an import a voter always lacks something large.
+func TestAMissedTransferIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLateTrio(t, func(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowRate })
+		leader, _ := c.leader()
+		transferInVain(t, leader)
+		time.Sleep(orderTakenWithin)
+		sent := sendLarge(t, leader, 3)
+		if heir := leader.heir(); leader.isBehind(heir) {
+			t.Errorf("%s is still waited for", heir)
+		}
 		if err := <-sent; err != nil {
 			t.Error(err)
 		}
-	}
+	})
+}
+
+// sendLarge returns when a large entry is on its way, with what tells how that ends.
+func sendLarge(t *testing.T, leader *Node, i int) <-chan error {
+	t.Helper()
+	large, ctx, sent := largeSession(t, i), timeout(t), make(chan error, 1)
+	go func() {
+		_, err := leader.Propose(ctx, large)
+		sent <- err
+	}()
+	time.Sleep(time.Second)
+	return sent
 }
 
 // TestLostPacketsHoldUpNobodyForLong: of three nodes one is down, and packets between the others are lost. When each request is sent once, about eighteen of the writes

@@ -183,6 +183,9 @@ func TestWhoLacksMuchDoesNotLeadNext(t *testing.T) {
 			t.Errorf("%s would lead", other.nodeID)
 		}
 	}
+	if free, waited := (candidate{heard: true}), (candidate{heard: true, behind: true, near: true, match: 9}); !free.better(waited) || !waited.better(best) {
+		t.Error("want one that answers, and of those one that need not be waited for")
+	}
 	if full, far := (candidate{near: true}), (candidate{roomy: true}); !full.better(far) {
 		t.Error("a voter with room that lacks much would lead before one that is full")
 	}
