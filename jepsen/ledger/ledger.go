@@ -54,8 +54,10 @@ type Run struct {
 	// Form is the command: matrix, soak, seeded.
 	Form string `json:"form"`
 	// Together is how many cells ran at a time, where that was more than one.
-	Together int       `json:"together,omitempty"`
-	Began    time.Time `json:"began"`
+	Together int `json:"together,omitempty"`
+	// Beside is what else the machine did meanwhile, where that was much. It is written by people.
+	Beside string    `json:"beside,omitempty"`
+	Began  time.Time `json:"began"`
 	// Ended is when the last of its cells had been judged.
 	Ended  time.Time `json:"ended,omitzero"`
 	Cells  []Cell    `json:"cells,omitempty"`

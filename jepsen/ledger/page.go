@@ -131,7 +131,7 @@ func (l Ledger) sums(b *strings.Builder) {
 		{"faults proven to be in force", func(s *sum) any { return number(s.faults) }},
 		{"writes acknowledged while one was", func(s *sum) any { return number(s.meanwhile) }},
 		{"hours of clusters", func(s *sum) any { return fmt.Sprintf("%.1f", s.took.Hours()) }},
-		{"seconds with an acknowledged write, of those with a majority and no election due, in cells that ran alone", func(s *sum) any { return share(s.written, s.windows) }},
+		{"seconds with an acknowledged write, of those with a majority and no election due, in runs of one cell at a time", func(s *sum) any { return share(s.written, s.windows) }},
 		{"commits", func(s *sum) any { return len(s.commits) }},
 	} {
 		fmt.Fprintf(b, "| %s | %v | %v |\n", row.name, row.of(now), row.of(all))

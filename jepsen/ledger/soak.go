@@ -123,6 +123,9 @@ func (l Ledger) soaks(b *strings.Builder) {
 			continue
 		}
 		s := r.Soaked()
+		if r.Beside != "" {
+			s.Server += ", beside " + cell(r.Beside)
+		}
 		rows = append(rows, fmt.Sprintf("| %s | %.0f | %s | %d | %s | %d, %d | %d, %d | %d, %d | %s |\n", s.Server, s.Took.Minutes(), number(s.Operations), s.Faults,
 			counted(s), s.Then.Goroutines, s.Now.Goroutines, s.Then.Descriptors, s.Now.Descriptors, s.Then.Resident>>20, s.Now.Resident>>20, cmp.Or(s.Wrong(), "no")))
 	}
@@ -130,7 +133,7 @@ func (l Ledger) soaks(b *strings.Builder) {
 		return
 	}
 	b.WriteString("\n## Soak\n\nOne cluster whose processes live on, hurt by random faults, two at once where they can be: `make jepsen-soak`. A second counts unless a majority was missing, or something was done to the cluster within three seconds before. What its processes hold together when the load rests is the least of the " +
-		"second third of the time, and of the last.\n\n| program | minutes | operations | faults | seconds with a write | goroutines | descriptors | memory, MiB | grown |\n|---|--:|--:|--:|--:|--:|--:|--:|---|\n")
+		"second third of the time, and of the last. Seconds that are \"not counted\" were counted by a weaker rule, which is gone.\n\n| program | minutes | operations | faults | seconds with a write | goroutines | descriptors | memory, MiB | grown |\n|---|--:|--:|--:|--:|--:|--:|--:|---|\n")
 	b.WriteString(strings.Join(rows, ""))
 }
 

@@ -192,7 +192,7 @@ func matrix(ctx context.Context, args []string, out, errs io.Writer) error {
 	}
 	few := tooFew(cells, did.Cells)
 	if *missing {
-		few = stillMissing(len(cells), did.Cells, os.Geteuid() == 0)
+		few = cmp.Or(stillMissing(len(cells), did.Cells, isRoot()), few)
 	}
 	if err == nil && few != "" {
 		_, _ = fmt.Fprintln(errs, "jepsen: "+few)
@@ -237,6 +237,8 @@ func stillMissing(lacked int, did []ledger.Cell, root bool) string {
 	}
 	return fmt.Sprintf("%d cells do not count yet: the same command goes on with them", lacked)
 }
+
+func isRoot() bool { return os.Geteuid() == 0 }
 
 // leg is how long one load works in a soak: what a checker reads must fit into memory.
 const leg = 2 * time.Minute
@@ -314,7 +316,7 @@ func (o *options) missing(cells []cell.Config) (left []cell.Config, err error) {
 	}
 	tried := func(c cell.Config) int { n, _ := known.Tried(server, c.Fault.Name, c.Seed); return n }
 	for _, c := range cells {
-		if n, counts := known.Tried(server, c.Fault.Name, c.Seed); !counts && (n == 0 || c.Fault.Needs.Missing() == nil) {
+		if n, counts := known.Tried(server, c.Fault.Name, c.Seed); !counts && (n == 0 || isRoot() || c.Fault.Needs.Missing() == nil) {
 			left = append(left, c)
 		}
 	}
