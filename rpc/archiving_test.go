@@ -91,6 +91,29 @@ func TestAnArchiveThatTheVaultHasSpoiltIsMadeAnew(t *testing.T) {
 	}
 }
 
+// TestASessionIsArchivedHoweverOftenThatHasFailed: each try leaves an archive to be deleted, and only so many are remembered.
+func TestASessionIsArchivedHoweverOftenThatHasFailed(t *testing.T) {
+	a := startArchived(t)
+	id, _ := a.story()
+	a.vault.open = func(m archive.Manifest, p []byte) (archive.Manifest, []byte) {
+		p[len(p)/2] ^= 1
+		return m, p
+	}
+	for range graph.MaxOldArchives + 1 {
+		if _, err := a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}); err == nil {
+			t.Fatal("a session has left the graph for a vault that spoils it")
+		}
+	}
+	a.vault.open = nil
+	a.prompt(id, "so that the last try cannot be made again")
+	before := a.graphNow()
+	a.archiveNow(id)
+	a.restoreNow(id)
+	if !slices.Equal(before, a.graphNow()) || a.archives() != 1 {
+		t.Errorf("the graph is another one, or there are %d archives", a.archives())
+	}
+}
+
 // emptyVault is a folder on which nothing is mounted.
 func emptyVault(t *testing.T) vault.Vault {
 	t.Helper()

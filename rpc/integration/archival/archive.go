@@ -150,7 +150,7 @@ func (a *Archiver) know(ctx context.Context, any bool) error {
 // archive tells, too, whether there was anything to do.
 func (a *Archiver) archive(ctx context.Context, id string) (due bool, err error) {
 	for _, anew := range []bool{false, true} {
-		s, err := a.config.Graph.Look(ctx, id)
+		s, err := a.lookWithRoom(ctx, id)
 		if err != nil {
 			return true, err
 		}

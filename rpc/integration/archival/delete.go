@@ -124,6 +124,23 @@ func (a *Archiver) dropOld(ctx context.Context, state *logpb.ArchiveState) error
 	return a.config.Graph.Step(ctx, &logpb.SetArchive{State: next})
 }
 
+// lookWithRoom looks at a session that is to be archived. Where tries that have failed have left as many archives as can be remembered, it deletes them first, as Tidy would later.
+func (a *Archiver) lookWithRoom(ctx context.Context, id string) (Session, error) {
+	s, err := a.config.Graph.Look(ctx, id)
+	unfinished := slices.Contains([]logpb.ArchiveStep{planned, stored, verified}, s.Archive.GetStep())
+	if err != nil || !unfinished || len(s.Archive.Older) < graph.MaxOldArchives {
+		return s, err
+	}
+	if err := a.mayTidy(ctx); err != nil {
+		a.config.Logger.Warn("old archives are not deleted", "session", id, "error", err)
+		return s, nil
+	}
+	if err := a.dropOld(ctx, s.Archive); err != nil {
+		return s, err
+	}
+	return a.config.Graph.Look(ctx, id)
+}
+
 // Tidy deletes from the vault what is to go: the archives of sessions that were deleted, those whose deletion was cut short, and old ones.
 func (a *Archiver) Tidy(ctx context.Context) error {
 	if err := a.mayTidy(ctx); err != nil {
