@@ -136,6 +136,7 @@ func (l Ledger) sums(b *strings.Builder) {
 	} {
 		fmt.Fprintf(b, "| %s | %v | %v |\n", row.name, row.of(now), row.of(all))
 	}
+	b.WriteString("\nIn cells from before commit ff57f58, writes under a fault include those that were on their way when it began: so there are some without a majority.\n")
 	fmt.Fprintf(b, "\nBugs of the product that were found, and mended: %d, see the track record.\n", len(l.Bugs))
 }
 
