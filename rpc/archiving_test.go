@@ -91,26 +91,66 @@ func TestAnArchiveThatTheVaultHasSpoiltIsMadeAnew(t *testing.T) {
 	}
 }
 
-// TestASessionIsArchivedHoweverOftenThatHasFailed: each try leaves an archive to be deleted, and only so many are remembered.
+// TestASessionIsArchivedHoweverOftenThatHasFailed: each try leaves an archive to be deleted, and only so many are remembered. The one that a backup names is
+// the oldest, and does not make room for those.
 func TestASessionIsArchivedHoweverOftenThatHasFailed(t *testing.T) {
+	for name, hinder := range map[string]func(a *archived, id string){
+		"the vault spoils it": func(a *archived, _ string) {
+			a.vault.open = func(m archive.Manifest, p []byte) (archive.Manifest, []byte) {
+				p[len(p)/2] ^= 1
+				return m, p
+			}
+		},
+		"it is written to meanwhile": func(a *archived, id string) {
+			a.vault.store = func(i vault.Item) (string, error) {
+				a.prompt(id, "late")
+				return a.vault.keep(a.t.Context(), i)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := startArchived(t)
+			id, _ := a.story()
+			a.config.KeepOld = time.Hour
+			archiver := archival.New(a.config)
+			if err := archiver.Archive(t.Context(), id); err != nil {
+				t.Fatal(err)
+			}
+			a.restoreNow(id)
+			hinder(a, id)
+			for range graph.MaxOldArchives + 2 {
+				if err := archiver.Archive(t.Context(), id); err == nil {
+					t.Fatal("the session has left the graph")
+				}
+			}
+			a.vault.open, a.vault.store = nil, nil
+			a.prompt(id, "so that the last try cannot be made again")
+			before := a.graphNow()
+			if err := archiver.Archive(t.Context(), id); err != nil {
+				t.Fatal(err)
+			}
+			a.restoreNow(id)
+			if !slices.Equal(before, a.graphNow()) || a.archives() != 2 {
+				t.Errorf("the graph is another one, or there are %d archives, not the newest and the one for backups", a.archives())
+			}
+		})
+	}
+}
+
+// TestOnlyTheNewestOldArchivesStayForBackups: a session that comes back and goes again and again never runs out of room.
+func TestOnlyTheNewestOldArchivesStayForBackups(t *testing.T) {
 	a := startArchived(t)
 	id, _ := a.story()
-	a.vault.open = func(m archive.Manifest, p []byte) (archive.Manifest, []byte) {
-		p[len(p)/2] ^= 1
-		return m, p
-	}
-	for range graph.MaxOldArchives + 1 {
-		if _, err := a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}); err == nil {
-			t.Fatal("a session has left the graph for a vault that spoils it")
+	a.config.KeepOld = time.Hour
+	archiver := archival.New(a.config)
+	for range graph.MaxOldArchives + 2 {
+		if err := archiver.Archive(t.Context(), id); err != nil {
+			t.Fatal(err)
 		}
+		a.restoreNow(id)
 	}
-	a.vault.open = nil
-	a.prompt(id, "so that the last try cannot be made again")
-	before := a.graphNow()
-	a.archiveNow(id)
-	a.restoreNow(id)
-	if !slices.Equal(before, a.graphNow()) || a.archives() != 1 {
-		t.Errorf("the graph is another one, or there are %d archives", a.archives())
+	if want := 1 + graph.MaxOldArchives/2; a.archives() != want {
+		t.Errorf("%d archives, want %d", a.archives(), want)
 	}
 }
 

@@ -91,18 +91,32 @@ func (a *Archiver) remove(ctx context.Context, sessionID, vaultID string) error 
 	return err
 }
 
-// dropOld deletes archives from before that nobody needs any more. What cannot be deleted now is tried again by [Archiver.Tidy].
-func (a *Archiver) dropOld(ctx context.Context, state *logpb.ArchiveState) error {
-	now := a.config.Now().UnixNano()
-	full := len(state.Older) - graph.MaxOldArchives/2 // there is room for more, unless all have edges that are nowhere else: then the session stays in the graph
-	var left, due []*logpb.OldArchive
-	for i, old := range state.Older {
-		if old.Edges || old.Until > now && i >= full {
-			left = append(left, old)
-		} else {
-			due = append(due, old)
+// sortOld says which archives from before may go: those whose time is over, and the oldest of the others while these take more than half of the room.
+// One that has edges that are nowhere else never does: when all have, the session stays in the graph.
+func sortOld(older []*logpb.OldArchive, now int64) (left, due []*logpb.OldArchive) {
+	needed := func(old *logpb.OldArchive) bool { return old.Edges || old.Until > now }
+	tooMany := -graph.MaxOldArchives / 2
+	for _, old := range older {
+		if needed(old) {
+			tooMany++
 		}
 	}
+	for _, old := range older {
+		switch {
+		case !needed(old):
+			due = append(due, old)
+		case !old.Edges && tooMany > 0:
+			due, tooMany = append(due, old), tooMany-1
+		default:
+			left = append(left, old)
+		}
+	}
+	return left, due
+}
+
+// dropOld deletes archives from before that nobody needs any more. What cannot be deleted now is tried again by [Archiver.Tidy].
+func (a *Archiver) dropOld(ctx context.Context, state *logpb.ArchiveState) error {
+	left, due := sortOld(state.Older, a.config.Now().UnixNano())
 	if len(due) == 0 {
 		return nil
 	}
@@ -127,8 +141,8 @@ func (a *Archiver) dropOld(ctx context.Context, state *logpb.ArchiveState) error
 // lookWithRoom looks at a session that is to be archived. Where tries that have failed have left as many archives as can be remembered, it deletes them first, as Tidy would later.
 func (a *Archiver) lookWithRoom(ctx context.Context, id string) (Session, error) {
 	s, err := a.config.Graph.Look(ctx, id)
-	unfinished := slices.Contains([]logpb.ArchiveStep{planned, stored, verified}, s.Archive.GetStep())
-	if err != nil || !unfinished || len(s.Archive.Older) < graph.MaxOldArchives {
+	inGraph := slices.Contains([]logpb.ArchiveStep{planned, stored, verified, archived, restored}, s.Archive.GetStep())
+	if err != nil || !inGraph || len(s.Archive.Older) < graph.MaxOldArchives {
 		return s, err
 	}
 	if err := a.mayTidy(ctx); err != nil {
