@@ -153,6 +153,18 @@ func (l Ledger) Tried(server, fault string, seed uint64) (times int, counts bool
 	return times, counts
 }
 
+// Against are the cells in which something was wrong with a program, however often they have passed since; but for those that turned out to be of the harness.
+func (l Ledger) Against(server string) (wrong []Cell) {
+	for _, r := range l.Runs {
+		for _, c := range r.Cells {
+			if r.Server == server && (c.Verdict == Anomaly || c.Verdict == Unknown) && (c.Settled == "" || c.Bug) {
+				wrong = append(wrong, c)
+			}
+		}
+	}
+	return wrong
+}
+
 // NoiseForm is a run of cells whose servers have pauses between their statements. It is not of the released program, and says nothing of times.
 const NoiseForm = "noise"
 

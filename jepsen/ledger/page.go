@@ -257,7 +257,7 @@ func (l Ledger) simulated(b *strings.Builder) {
 	if len(order) == 0 {
 		return
 	}
-	b.WriteString("\n## Simulation\n\nThe sources of a program as nodes in one process and in virtual time, hurt as seeds say: `make sim`. Every second seed runs sixty times as long with as much to do, as nodes far apart. In the busy hours of the others clients and faults rest no longer than in a real cluster.\n\n" +
+	b.WriteString("\n## Simulation\n\nThe sources of a program as nodes in one process and in virtual time, hurt as seeds say: `make sim`. Every second seed runs sixty times as long with as much to do, as nodes far apart. In the busy hours of the others clients and faults rest no longer than in a real cluster. Beside clients that know what is right, a seed runs two of eight workloads; `replica` and `archive` never.\n\n" +
 		"| program | seeds | virtual hours | busy | operations | faults | anomalies |\n|---|--:|--:|--:|--:|--:|--:|\n")
 	for _, server := range order {
 		s := sums[server]

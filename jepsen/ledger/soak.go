@@ -126,15 +126,22 @@ func (l Ledger) soaks(b *strings.Builder) {
 		if r.Beside != "" {
 			s.Server += ", beside " + cell(r.Beside)
 		}
-		rows = append(rows, fmt.Sprintf("| %s | %.0f | %s | %d | %s | %d, %d | %d, %d | %d, %d | %s |\n", s.Server, s.Took.Minutes(), number(s.Operations), s.Faults,
-			counted(s), s.Then.Goroutines, s.Now.Goroutines, s.Then.Descriptors, s.Now.Descriptors, s.Then.Resident>>20, s.Now.Resident>>20, cmp.Or(s.Wrong(), "no")))
+		rows = append(rows, fmt.Sprintf("| %s | %.0f | %s | %d | %s | %s | %s |\n", s.Server, s.Took.Minutes(), number(s.Operations), s.Faults, counted(s), held(s), cmp.Or(s.Wrong(), "no")))
 	}
 	if len(rows) == 0 {
 		return
 	}
 	b.WriteString("\n## Soak\n\nOne cluster whose processes live on, hurt by random faults, two at once where they can be: `make jepsen-soak`. A second counts unless a majority was missing, or something was done to the cluster within three seconds before. What its processes hold together when the load rests is the least of the " +
-		"second third of the time, and of the last. Seconds that are \"not counted\" were counted by a weaker rule, which is gone.\n\n| program | minutes | operations | faults | seconds with a write | goroutines | descriptors | memory, MiB | grown |\n|---|--:|--:|--:|--:|--:|--:|--:|---|\n")
+		"second third of its rests, and of the last. Seconds that are \"not counted\" were counted by a weaker rule, which is gone.\n\n| program | minutes | operations | faults | seconds with a write | goroutines | descriptors | memory, MiB | grown |\n|---|--:|--:|--:|--:|--:|--:|--:|---|\n")
 	b.WriteString(strings.Join(rows, ""))
+}
+
+// held are three columns of what the processes held, then and now; dashes where there were too few rests to compare.
+func held(s Soaked) string {
+	if s.Then == (Vitals{}) {
+		return "– | – | –"
+	}
+	return fmt.Sprintf("%d, %d | %d, %d | %d, %d", s.Then.Goroutines, s.Now.Goroutines, s.Then.Descriptors, s.Now.Descriptors, s.Then.Resident>>20, s.Now.Resident>>20)
 }
 
 // counted says in how many of the seconds that count there was a write.

@@ -192,7 +192,8 @@ func matrix(ctx context.Context, args []string, out, errs io.Writer) error {
 	}
 	few := tooFew(cells, did.Cells)
 	if *missing {
-		few = cmp.Or(stillMissing(len(cells), did.Cells, isRoot()), few)
+		wrong, unread := o.wrongBefore()
+		few, err = cmp.Or(wrong, stillMissing(len(cells), did.Cells, isRoot()), few), errors.Join(err, unread)
 	}
 	if err == nil && few != "" {
 		_, _ = fmt.Fprintln(errs, "jepsen: "+few)
@@ -304,13 +305,28 @@ func (o *options) each(chosen []faults.Fault, seeds int) iter.Seq[cell.Config] {
 	}
 }
 
+// known is the ledger, and the name of this program in it.
+func (o *options) known() (known ledger.Ledger, server string, err error) {
+	if server, err = ledger.Program(o.cell.Binary); err == nil {
+		known, err = ledger.Read(o.ledger)
+	}
+	return known, server, err
+}
+
+// wrongBefore says what the ledger has against this program, empty for nothing: a pass does not get clean by trying again.
+func (o *options) wrongBefore() (string, error) {
+	known, server, err := o.known()
+	wrong := known.Against(server)
+	if len(wrong) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf(`%s with seed %d had the verdict %q on this program: mend the server, or write into the cell's "settled" in %s why it was the harness`,
+		wrong[0].Fault, wrong[0].Seed, wrong[0].Verdict, o.ledger), err
+}
+
 // missing are the cells that the ledger does not have of this program, those that were tried least first.
 func (o *options) missing(cells []cell.Config) (left []cell.Config, err error) {
-	server, err := ledger.Program(o.cell.Binary)
-	if err != nil {
-		return nil, err
-	}
-	known, err := ledger.Read(o.ledger)
+	known, server, err := o.known()
 	if err != nil {
 		return nil, err
 	}

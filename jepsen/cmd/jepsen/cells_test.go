@@ -71,21 +71,48 @@ func TestFaultsAreChosen(t *testing.T) {
 	}
 }
 
-// TestWhatTheLedgerHasIsNotRunAgain, as long as the program is the same.
-func TestWhatTheLedgerHasIsNotRunAgain(t *testing.T) {
-	dir := t.TempDir()
-	binary := filepath.Join(dir, "server")
-	if err := os.WriteFile(binary, []byte("a program"), 0o600); err != nil {
+// ledgerOf is a folder with a ledger that has these cells of a program.
+func ledgerOf(t *testing.T, cells ...ledger.Cell) (dir, binary string) {
+	t.Helper()
+	top := t.TempDir() // the page is written above the ledger
+	dir, binary = filepath.Join(top, "results"), filepath.Join(top, "server")
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(binary, []byte("a program"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	program, err := ledger.Program(binary)
 	if err != nil {
 		t.Fatal(err)
 	}
-	known := ledger.Run{Server: program, Form: "matrix", Began: time.Now(), Cells: []ledger.Cell{{Fault: "leader-killed", Seed: 1, Verdict: ledger.Passed}, {Fault: "none", Seed: 1, Verdict: ledger.TooLittle}}}
-	if err := ledger.Write(dir, known); err != nil {
+	if err := ledger.Write(dir, ledger.Run{Server: program, Form: "matrix", Began: time.Now().Add(-time.Hour), Cells: cells}); err != nil {
 		t.Fatal(err)
 	}
+	return dir, binary
+}
+
+// TestAPassDoesNotGetCleanByTryingAgain, unless somebody has found that the harness was wrong.
+func TestAPassDoesNotGetCleanByTryingAgain(t *testing.T) {
+	for _, c := range []struct {
+		before ledger.Cell
+		want   int
+	}{
+		{ledger.Cell{Verdict: ledger.Anomaly}, 1},
+		{ledger.Cell{Verdict: ledger.Unknown}, 1},
+		{ledger.Cell{Verdict: ledger.Anomaly, Settled: "a write was lost", Bug: true}, 1},
+		{ledger.Cell{Verdict: ledger.Anomaly, Settled: "the load was wrong"}, 0},
+		{ledger.Cell{Verdict: ledger.TooLittle}, 0},
+	} {
+		c.before.Fault, c.before.Seed = "leader-killed", 1
+		dir, binary := ledgerOf(t, c.before, ledger.Cell{Fault: "leader-killed", Seed: 1, Verdict: ledger.Passed})
+		code, _, errs := call(t, "matrix", "-faults", "leader-killed", "-missing", "-binary", binary, "-ledger", dir, "-dir", t.TempDir())
+		if code != c.want || strings.Contains(errs, "leader-killed with seed 1") != (c.want == 1) {
+			t.Errorf("after %+v: exit code %d, %q", c.before, code, errs)
+		}
+	}
+}
+
+// TestWhatTheLedgerHasIsNotRunAgain, as long as the program is the same.
+func TestWhatTheLedgerHasIsNotRunAgain(t *testing.T) {
+	dir, binary := ledgerOf(t, ledger.Cell{Fault: "leader-killed", Seed: 1, Verdict: ledger.Passed}, ledger.Cell{Fault: "none", Seed: 1, Verdict: ledger.TooLittle})
 	o := newOptions("matrix")
 	o.cell.Binary, o.ledger = binary, dir
 	chosen, err := choose("none,leader-killed", 1)
