@@ -283,8 +283,8 @@ func (r *Rig) Proven() int { return r.proven }
 func (r *Rig) Gaps(longest time.Duration) []time.Duration {
 	turns := r.turns
 	r.turns = nil
-	if len(turns) == 0 {
-		return []time.Duration{longest}
+	if !slices.Contains(turns, longest) { // it is of a fault of another kind
+		return append(turns, longest)
 	}
 	return turns
 }
