@@ -1,33 +1,51 @@
 package check
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
 // subject is what an event tells of: that something happened to a record.
 type subject struct{ kind, about string }
 
-// complete: every acknowledged change has its events, at its revision. It is judged by the streams that ask for everything and have come so far.
+// complete: every acknowledged change has events of its own, after all that was acknowledged before it began, and at the revision of its reply at the latest:
+// that is a later one when a node has had to ask again what became of the change (DECISIONS.md D4). It is judged by the streams that ask for everything and have come so far.
 func (s *feedState) complete(f *findings) {
-	told := map[uint64]map[subject]bool{}
+	unclaimed := map[subject][]uint64{} // revisions, rising
 	for _, e := range s.all {
-		at := e.revision()
-		if told[at] == nil {
-			told[at] = map[subject]bool{}
-		}
-		told[at][subject{e.Type, e.About}] = true
+		what := subject{e.Type, e.About}
+		unclaimed[what] = append(unclaimed[what], e.revision())
 	}
-	covered := s.covered()
-	for _, w := range s.writes {
+	acknowledged := slices.DeleteFunc(slices.Clone(s.writes), func(w feedWrite) bool { return w.Type() != history.OK })
+	covered, before := s.covered(), newestBefore(acknowledged)
+	// Each takes the oldest event that can be its own, and those that have the least choice go first.
+	slices.SortStableFunc(acknowledged, func(a, b feedWrite) int { return cmp.Compare(a.Return.Revision, b.Return.Revision) })
+	for _, w := range acknowledged {
 		revision := w.Return.Revision
-		if w.Type() != history.OK || !covered(revision) {
-			continue
-		}
 		for _, e := range w.makes {
-			if !told[revision][subject{e.Type, e.About}] {
+			what := subject{e.Type, e.About}
+			at, _ := slices.BinarySearch(unclaimed[what], before(w.Call)+1)
+			if at < len(unclaimed[what]) && unclaimed[what][at] <= revision {
+				unclaimed[what] = slices.Delete(unclaimed[what], at, at+1)
+			} else if covered(revision) {
 				f.add("complete", w.Proof(), "nobody was told %s of %s, acknowledged at revision %d", e.Type, e.About, revision)
 			}
 		}
+	}
+}
+
+// newestBefore says of a call the highest revision among these writes that had ended when it began, 0 when none had.
+func newestBefore(writes []feedWrite) func(history.Call) uint64 {
+	writes = slices.SortedFunc(slices.Values(writes), func(a, b feedWrite) int { return cmp.Compare(a.End(), b.End()) })
+	newest := make([]uint64, len(writes)+1)
+	for i, w := range writes {
+		newest[i+1] = max(newest[i], w.Return.Revision)
+	}
+	return func(c history.Call) uint64 {
+		ended, _ := slices.BinarySearchFunc(writes, c.Begin(), func(w feedWrite, begin int) int { return cmp.Compare(w.End(), begin) })
+		return newest[ended]
 	}
 }
 

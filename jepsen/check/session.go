@@ -12,14 +12,14 @@ import (
 const (
 	// SessionRead answers with a SessionValue, and with the revision at which the node read it.
 	SessionRead = "session-read"
-	// SessionWrite changes the record that its SessionValue names; the answer has the revision of the change.
+	// SessionWrite changes the record that its SessionValue names; the answer has the revision of the change, or a later one when it had to be asked for again.
 	SessionWrite = "session-write"
 )
 
 // SessionValue is a record and how new it is.
 type SessionValue struct {
 	Key string `json:"key"`
-	// Modified is the revision of the change that a read saw; 0 for none.
+	// Modified is the revision of the change that a read saw, or that the answer to a write shows; 0 for none.
 	Modified uint64 `json:"modified,omitempty"`
 	// Staleness is how old the answer to a read may be, in nanoseconds; 0 for as old as it likes.
 	Staleness time.Duration `json:"staleness,omitempty"`
@@ -149,7 +149,7 @@ func (s *sessionState) showsItsRevision(f *findings) {
 			continue
 		}
 		for _, w := range writes[r.value.Key] {
-			if at := w.revision(); r.value.Modified < at && at <= r.revision() {
+			if at := cmp.Or(w.value.Modified, w.revision()); r.value.Modified < at && at <= r.revision() {
 				f.add("shows-its-revision", proof(w.Call, r.Call), "%s reads %q at revision %d, as it was at %d, but it was changed at %d",
 					r.Return.Node, r.value.Key, r.revision(), r.value.Modified, at)
 			}

@@ -121,8 +121,8 @@ func (s *sessions) step(ctx context.Context, c *client) error {
 	_, err := c.write(ctx, call{
 		What: history.What{F: check.SessionWrite, Value: check.SessionValue{Key: key}, RPC: "UpdateNode"},
 		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.UpdateNode(ctx, &pb.UpdateNodeRequest{Node: node}, o...)
-			return nil, err
+			n, err := g.UpdateNode(ctx, &pb.UpdateNodeRequest{Node: node}, o...)
+			return check.SessionValue{Key: key, Modified: n.GetRevision()}, err
 		},
 	})
 	return err
