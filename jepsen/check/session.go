@@ -136,7 +136,8 @@ func (s *sessionState) writesFollowReads(f *findings) {
 	})
 }
 
-// showsItsRevision: what was changed up to the revision of a read is in it.
+// showsItsRevision: what was changed up to the revision of a read is in it. A change lies between the revision of the record in its answer, which is the one before
+// for a write that another of its entry has overtaken, and that of the answer.
 func (s *sessionState) showsItsRevision(f *findings) {
 	writes := map[string][]sessionCall{}
 	for _, c := range s.all {
@@ -149,7 +150,7 @@ func (s *sessionState) showsItsRevision(f *findings) {
 			continue
 		}
 		for _, w := range writes[r.value.Key] {
-			if at := cmp.Or(w.value.Modified, w.revision()); r.value.Modified < at && at <= r.revision() {
+			if at := cmp.Or(w.value.Modified, w.revision()); r.value.Modified < at && w.revision() <= r.revision() {
 				f.add("shows-its-revision", proof(w.Call, r.Call), "%s reads %q at revision %d, as it was at %d, but it was changed at %d",
 					r.Return.Node, r.value.Key, r.revision(), r.value.Modified, at)
 			}
