@@ -188,9 +188,7 @@ func (p *play) hurt(ctx context.Context, rig *faults.Rig) error {
 		if err != nil {
 			return fmt.Errorf("round %d of %s: %w", round, p.config.Fault.Name, err)
 		}
-		for _, one := range rig.Gaps(gap) {
-			p.cell.Gaps = append(p.cell.Gaps, one.Milliseconds())
-		}
+		p.cell.Gaps = append(p.cell.Gaps, gap.Milliseconds())
 		did := max(round, rig.Proven())
 		if err := workload.Pause(ctx, time.Until(next)); err != nil {
 			return err

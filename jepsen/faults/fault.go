@@ -53,7 +53,7 @@ func inTurn(id string, needs Needs, h harm) Fault {
 			if err != nil {
 				return 0, err
 			}
-			longest, r.turns = max(longest, gap), append(r.turns, gap)
+			longest = max(longest, gap)
 		}
 		return longest, nil
 	}}

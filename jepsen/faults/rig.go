@@ -81,8 +81,6 @@ type Rig struct {
 	out []*cluster.Node
 	// proven counts the harms that were in force.
 	proven int
-	// turns are the gaps of the nodes that were hurt in turn, until somebody takes them.
-	turns []time.Duration
 }
 
 // Start founds a cluster and opens a load, which does not work yet.
@@ -278,16 +276,6 @@ func (r *Rig) Close() error {
 
 // Proven is how many harms were in force so far. A fault may be several.
 func (r *Rig) Proven() int { return r.proven }
-
-// Gaps are those of the round that has just ended with this longest one: of a fault that hurts one node after the other each has its own.
-func (r *Rig) Gaps(longest time.Duration) []time.Duration {
-	turns := r.turns
-	r.turns = nil
-	if !slices.Contains(turns, longest) { // it is of a fault of another kind
-		return append(turns, longest)
-	}
-	return turns
-}
 
 // Keep writes what the nodes printed into the rig's folder.
 func (r *Rig) Keep() error { return r.Cluster.KeepLogs() }

@@ -110,7 +110,7 @@ type Cell struct {
 	// Windows are the seconds in which a majority was connected and no election was due, Written those of them with an acknowledged write.
 	Windows int `json:"windows,omitempty"`
 	Written int `json:"written,omitempty"`
-	// Gaps are the longest times in which nobody could write, in milliseconds: one for each round, or for each node where they are hurt in turn (before program 1fc1787a8d86: the longest of those).
+	// Gaps are the longest times in which nobody could write, in milliseconds: one for each round. Only the cells of the three passes of 1fc1787a8d86 have one for each node that was hurt in turn.
 	Gaps []int64 `json:"gaps_ms,omitempty"`
 	// Before and After are what the nodes held together, before the first fault and after the last.
 	Before  Vitals  `json:"before,omitzero"`

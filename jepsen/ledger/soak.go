@@ -198,7 +198,7 @@ func (l Ledger) gaps(b *strings.Builder) {
 	}
 	slices.SortStableFunc(rows, func(a, b row) int { return cmp.Compare(a.fault, b.fault) })
 	b.WriteString("\n## How long nobody can write\n\nThe longest time between two acknowledged writes around each fault, in milliseconds, of cells that ran alone under all workloads.\n" +
-		"Of programs before 1fc1787a8d86 one time of a rolling restart is the longest of three restarts.\n" +
+		"One time of a rolling restart is the longest of three restarts.\n" +
 		"Three nodes share a disk and the processors with the load: [BENCHMARKS.md](../docs/BENCHMARKS.md) has planned restarts with less of either.\n\n" +
 		"| fault | program | times | median | p99 | longest | asked of p99 |\n|---|---|--:|--:|--:|--:|---|\n")
 	for _, of := range rows {
