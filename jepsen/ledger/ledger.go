@@ -153,11 +153,14 @@ func (l Ledger) Tried(server, fault string, seed uint64) (times int, counts bool
 	return times, counts
 }
 
+// stands says that the verdict is about the program: nobody has found that the harness was wrong.
+func (c Cell) stands() bool { return c.Settled == "" || c.Bug }
+
 // Against are the cells in which something was wrong with a program, however often they have passed since; but for those that turned out to be of the harness.
 func (l Ledger) Against(server string) (wrong []Cell) {
 	for _, r := range l.Runs {
 		for _, c := range r.Cells {
-			if r.Server == server && (c.Verdict == Anomaly || c.Verdict == Unknown) && (c.Settled == "" || c.Bug) {
+			if r.Server == server && (c.Verdict == Anomaly || c.Verdict == Unknown) && c.stands() {
 				wrong = append(wrong, c)
 			}
 		}

@@ -215,7 +215,7 @@ func (l Ledger) passes(b *strings.Builder) {
 				verdicts[p], order = map[string]Verdict{}, append(order, p)
 			}
 			// What was wrong once stays wrong, unless it was the harness; what counts once, counts.
-			if was := verdicts[p][c.Fault]; was != Anomaly && was != Unknown && (was != Passed || c.Verdict != TooLittle && c.Verdict != NotTested) && (c.Settled == "" || c.Bug) {
+			if was := verdicts[p][c.Fault]; was != Anomaly && was != Unknown && (was != Passed || c.Verdict != TooLittle && c.Verdict != NotTested) && c.stands() {
 				verdicts[p][c.Fault] = c.Verdict
 			}
 		}
