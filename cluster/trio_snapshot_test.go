@@ -150,9 +150,14 @@ func (c *trio) sendFirstEntry(leader, to *Node) {
 func TestAFollowerThatWasAwayGetsASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, small)
-		_, at := c.leader()
+		leader, at := c.leader()
 		i := c.followers(at)[0]
 		c.network.cutLink(addressOf(at), addressOf(i), true) // it may still send
+		// What is stuck on the link arrives in the end: let that be another entry than the command's.
+		if _, err := leader.putMark(); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
 		sent := make(chan error, 1)
 		away := c.nodes[i]
 		go func() {
@@ -160,8 +165,12 @@ func TestAFollowerThatWasAwayGetsASnapshot(t *testing.T) {
 			if err == nil {
 				err = r.Err
 			}
+			if err == nil && (!r.Replayed || r.Revision <= minTrailingLogs) {
+				t.Errorf("the command is told revision %d, replayed: %t; want that of another try, after the snapshot", r.Revision, r.Replayed)
+			}
 			sent <- err
 		}()
+		synctest.Wait()
 		c.nodes[i] = nil
 		sessions := c.cutLog(1)
 		c.nodes[i] = away
