@@ -154,6 +154,27 @@ func TestOnlyTheNewestOldArchivesStayForBackups(t *testing.T) {
 	}
 }
 
+// TestRoomIsMadeAsSoonAsArchivesMayBeDeletedAgain: while they may not, a session that goes and comes back fills it.
+func TestRoomIsMadeAsSoonAsArchivesMayBeDeletedAgain(t *testing.T) {
+	a := startArchived(t)
+	id, _ := a.story()
+	kept := errors.New("kept")
+	a.config.MayDelete = func() error { return kept }
+	a.server.SetArchiver(archival.New(a.config))
+	for range graph.MaxOldArchives + 1 {
+		a.archiveNow(id)
+		a.restoreNow(id)
+	}
+	if _, err := a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}); status.Code(err) != codes.FailedPrecondition {
+		t.Fatalf("without room: got %v", err)
+	}
+	kept = nil
+	a.archiveNow(id)
+	if n := a.archives(); n != 1 {
+		t.Errorf("the vault has %d archives", n)
+	}
+}
+
 // emptyVault is a folder on which nothing is mounted.
 func emptyVault(t *testing.T) vault.Vault {
 	t.Helper()
