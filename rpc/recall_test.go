@@ -1,10 +1,13 @@
 package rpc
 
 import (
+	"strconv"
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -30,4 +33,25 @@ func TestARetryIsToldTheRecordAsItNowIs(t *testing.T) {
 	}
 	_, err := r.AddPrompt(r.ctx(keyIdempotency, "k"), &pb.AddPromptRequest{SessionId: s.Id, Content: "another request"})
 	refusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
+}
+
+// TestOnlyARetryIsToldALaterRevisionThanItsEvents: a history does not show who has asked again, so its checker allows a later one to all.
+func TestOnlyARetryIsToldALaterRevisionThanItsEvents(t *testing.T) {
+	r := start(t)
+	stream, _ := r.events(&pb.StreamEventsRequest{})
+	create := func(key string) uint64 {
+		var header metadata.MD
+		must[*pb.Session](t)(r.CreateSession(r.ctx(keyIdempotency, key), &pb.CreateSessionRequest{}, grpc.Header(&header)))
+		return must[uint64](t)(strconv.ParseUint(header.Get(headerRevision)[0], 10, 64))
+	}
+	first, second, again, third := create("first"), create("second"), create("first"), create("third")
+	if again < second {
+		t.Errorf("the retry is told revision %d, after %d", again, second)
+	}
+	events := take(t, stream, 3)
+	for i, want := range []uint64{first, second, third} {
+		if events[i].Revision != want {
+			t.Errorf("write %d is told revision %d, its event is of %d", i, want, events[i].Revision)
+		}
+	}
 }
