@@ -392,24 +392,49 @@ type unwanted struct {
 	conns, streams, room int
 }
 
-// untaken opens no window for replies. Others get a page again when the server has had enough of it.
-func untaken(t *testing.T, a *abuse, u unwanted) {
+// ask makes so many calls on a new connection that opens no window for replies.
+func (u unwanted) ask(t *testing.T, a *abuse, streams int) *hostile.Peer {
+	t.Helper()
 	noWindow := binary.BigEndian.AppendUint32([]byte{0, 4}, 0) // SETTINGS_INITIAL_WINDOW_SIZE
 	body := append([]byte{0x0a, byte(len(u.id))}, u.id...)
+	p := a.connect(t, noWindow...)
+	for i := range uint32(streams) {
+		b := slices.Concat(
+			hostile.Frame(hostile.Headers, hostile.EndHeaders, 2*i+1, hostile.Call(u.method, "grpc-timeout", "1H")),
+			hostile.Frame(hostile.Data, hostile.EndStream, 2*i+1, hostile.Message(len(body), body)),
+		)
+		if _, err := p.Write(b); err != nil {
+			break // the server has had enough already
+		}
+	}
+	return p
+}
+
+// fill asks for one reply after the other until one is refused. Replies that are made at once take the room from each other
+// and are refused half made, so some of it may be left: the server has no reason to close anything then.
+func (u unwanted) fill(t *testing.T, a *abuse) {
+	t.Helper()
+	answered := func(p *hostile.Peer, streams int) { // with a refusal, or with the headers of a reply that waits
+		await(t, func() bool { return gone(p) || p.Frames(hostile.Headers) >= streams }, "all are answered")
+	}
+	for _, c := range a.peers {
+		answered(c.(*hostile.Peer), u.streams)
+	}
+	for range u.room + 1 {
+		p := u.ask(t, a, 1)
+		if answered(p, 1); p.Ended() > 0 {
+			return
+		}
+	}
+	t.Fatalf("there is room for more than %d replies", u.room)
+}
+
+// untaken leaves replies to the server until it has no room. Others get a page again when the server has had enough of it.
+func untaken(t *testing.T, a *abuse, u unwanted) {
 	closed := func() int { return strings.Count(a.node.Logs(), "it takes no replies") }
 	before := closed()
 	for range u.conns {
-		p := a.connect(t, noWindow...)
-		for i := range uint32(u.streams) {
-			call := hostile.Call(u.method, "grpc-timeout", "1H")
-			b := slices.Concat(
-				hostile.Frame(hostile.Headers, hostile.EndHeaders, 2*i+1, call),
-				hostile.Frame(hostile.Data, hostile.EndStream, 2*i+1, hostile.Message(len(body), body)),
-			)
-			if _, err := p.Write(b); err != nil {
-				break // the server has had enough already
-			}
-		}
+		u.ask(t, a, u.streams)
 	}
 	ended := func() (n int) {
 		for _, c := range a.peers {
@@ -422,6 +447,7 @@ func untaken(t *testing.T, a *abuse, u unwanted) {
 		return n
 	}
 	await(t, func() bool { return ended() >= u.conns*u.streams-u.room }, "most are refused")
+	u.fill(t, a)
 	await(t, func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
