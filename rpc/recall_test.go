@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"strconv"
+	"sync"
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -54,4 +55,25 @@ func TestOnlyARetryIsToldALaterRevisionThanItsEvents(t *testing.T) {
 			t.Errorf("write %d is told revision %d, its event is of %d", i, want, events[i].Revision)
 		}
 	}
+}
+
+// TestAWriteAmongOthersIsToldItsOwnRevision: the node has come further by the time that the reply leaves.
+func TestAWriteAmongOthersIsToldItsOwnRevision(t *testing.T) {
+	r := start(t)
+	session := must[*pb.Session](t)(r.CreateSession(r.ctx(), &pb.CreateSessionRequest{}))
+	request := &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: session.Id, Content: "q"}}}}
+	var writers sync.WaitGroup
+	for range 32 {
+		writers.Go(func() {
+			for range 50 {
+				var header metadata.MD
+				node, err := r.CreateNode(r.ctx(), request, grpc.Header(&header))
+				if told := header.Get(headerRevision); err != nil || told[0] != strconv.FormatUint(node.Revision, 10) {
+					t.Errorf("a node of revision %d is answered at %v: %v", node.GetRevision(), told, err)
+					return
+				}
+			}
+		})
+	}
+	writers.Wait()
 }
