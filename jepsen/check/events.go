@@ -44,6 +44,8 @@ type FeedEvent struct {
 	// About is the id of the record.
 	About string `json:"about"`
 	Chain string `json:"chain,omitempty"`
+	// Made is, in the answer to a FeedWrite, the revision of a record that it made and nobody can have changed since; else 0.
+	Made uint64 `json:"made,omitempty"`
 }
 
 // FeedMark says that a stream had been told everything up to a revision, and nothing beyond it, when it had been told so many events.
@@ -72,6 +74,7 @@ func events() checker[*feedState] {
 			{"erased", (*feedState).erased},
 			{"complete", (*feedState).complete},
 			{"aborted", (*feedState).aborted},
+			{"twice", (*feedState).twice},
 		},
 		last: (*feedState).beyond,
 	}

@@ -10,41 +10,52 @@ import (
 // subject is what an event tells of: that something happened to a record.
 type subject struct{ kind, about string }
 
-// complete: every acknowledged change has events of its own, after all that was acknowledged before it began, and at the revision of its reply at the latest:
-// that is a later one when a node has had to ask again what became of the change (DECISIONS.md D4). It is judged by the streams that ask for everything and have come so far.
+// complete: every acknowledged change has events of its own, all of one revision: the one that its answer shows for a record that it made. Without that, it lies after all
+// that was acknowledged before the change began, and at the revision of its reply at the latest, which is a later one when a node has had to ask again what became of
+// the change. It is judged by the streams that ask for everything and have come so far.
 func (s *feedState) complete(f *findings) {
-	unclaimed := map[subject][]uint64{} // revisions, rising
-	for _, e := range s.all {
-		what := subject{e.Type, e.About}
-		unclaimed[what] = append(unclaimed[what], e.revision())
-	}
+	unclaimed := s.revisionsBySubject()
 	acknowledged := slices.DeleteFunc(slices.Clone(s.writes), func(w feedWrite) bool { return w.Type() != history.OK })
-	covered, before := s.covered(), newestBefore(acknowledged)
+	covered, before := s.covered(), newestBefore(acknowledged, func(w feedWrite) history.Call { return w.Call })
 	// Each takes the oldest event that can be its own, and those that have the least choice go first.
 	slices.SortStableFunc(acknowledged, func(a, b feedWrite) int { return cmp.Compare(a.Return.Revision, b.Return.Revision) })
 	for _, w := range acknowledged {
-		revision := w.Return.Revision
+		from, to := before(w.Begin())+1, w.Return.Revision
 		for _, e := range w.makes {
+			if e.Made != 0 {
+				from, to = max(from, e.Made), min(to, e.Made)
+			}
 			what := subject{e.Type, e.About}
-			at, _ := slices.BinarySearch(unclaimed[what], before(w.Call)+1)
-			if at < len(unclaimed[what]) && unclaimed[what][at] <= revision {
+			at, _ := slices.BinarySearch(unclaimed[what], from)
+			if at < len(unclaimed[what]) && unclaimed[what][at] <= to {
+				from, to = unclaimed[what][at], unclaimed[what][at]
 				unclaimed[what] = slices.Delete(unclaimed[what], at, at+1)
-			} else if covered(revision) {
-				f.add("complete", w.Proof(), "nobody was told %s of %s, acknowledged at revision %d", e.Type, e.About, revision)
+			} else if covered(w.Return.Revision) {
+				f.add("complete", w.Proof(), "nobody was told %s of %s at a revision from %d to %d, acknowledged at %d", e.Type, e.About, from, to, w.Return.Revision)
 			}
 		}
 	}
 }
 
-// newestBefore says of a call the highest revision among these writes that had ended when it began, 0 when none had.
-func newestBefore(writes []feedWrite) func(history.Call) uint64 {
-	writes = slices.SortedFunc(slices.Values(writes), func(a, b feedWrite) int { return cmp.Compare(a.End(), b.End()) })
-	newest := make([]uint64, len(writes)+1)
-	for i, w := range writes {
-		newest[i+1] = max(newest[i], w.Return.Revision)
+// revisionsBySubject are those of all events, rising.
+func (s *feedState) revisionsBySubject() map[subject][]uint64 {
+	revisions := map[subject][]uint64{}
+	for _, e := range s.all {
+		what := subject{e.Type, e.About}
+		revisions[what] = append(revisions[what], e.revision())
 	}
-	return func(c history.Call) uint64 {
-		ended, _ := slices.BinarySearchFunc(writes, c.Begin(), func(w feedWrite, begin int) int { return cmp.Compare(w.End(), begin) })
+	return revisions
+}
+
+// newestBefore says of the index of an operation the highest revision in the answers that had come by then, 0 when none had.
+func newestBefore[T any](answered []T, call func(T) history.Call) func(index int) uint64 {
+	answered = slices.SortedFunc(slices.Values(answered), func(a, b T) int { return cmp.Compare(call(a).End(), call(b).End()) })
+	newest := make([]uint64, len(answered)+1)
+	for i, c := range answered {
+		newest[i+1] = max(newest[i], call(c).Return.Revision)
+	}
+	return func(index int) uint64 {
+		ended, _ := slices.BinarySearchFunc(answered, index, func(c T, index int) int { return cmp.Compare(call(c).End(), index) })
 		return newest[ended]
 	}
 }
@@ -104,21 +115,43 @@ func (s *feedState) beyond(on func(string) bool, f *findings) {
 	}
 }
 
-// aborted: what failed is not told.
-func (s *feedState) aborted(f *findings) {
-	failed := map[subject][]history.Call{}
-	possible := map[subject]bool{}
+// surplus visits the events that are more than the changes which may have made them, with those changes and with the ones that failed. What
+// no change names is somebody else's.
+func (s *feedState) surplus(visit func(e FeedEvent, possible, failed []history.Call)) {
+	possible, failed := map[subject][]history.Call{}, map[subject][]history.Call{}
 	for _, w := range s.writes {
+		into := possible
+		if w.Type() == history.Fail {
+			into = failed
+		}
 		for _, e := range w.makes {
 			what := subject{e.Type, e.About}
-			failed[what] = append(failed[what], w.Call)
-			possible[what] = possible[what] || w.Type() != history.Fail
+			into[what] = append(into[what], w.Call)
 		}
 	}
+	told := map[subject]int{}
 	for _, e := range s.all {
 		what := subject{e.Type, e.About}
-		if calls := failed[what]; len(calls) > 0 && !possible[what] {
-			f.add("aborted", append(proof(calls...), s.told[e.ID].Proof()...), "%s tells %s of %s, which failed", e.ID, e.Type, e.About)
+		if told[what]++; told[what] > len(possible[what]) {
+			visit(e, possible[what], failed[what])
 		}
 	}
+}
+
+// aborted: what failed is not told.
+func (s *feedState) aborted(f *findings) {
+	s.surplus(func(e FeedEvent, possible, failed []history.Call) {
+		if len(possible) == 0 && len(failed) > 0 {
+			f.add("aborted", append(proof(failed...), s.told[e.ID].Proof()...), "%s tells %s of %s, which failed", e.ID, e.Type, e.About)
+		}
+	})
+}
+
+// twice: a change has its events once, however often it is sent.
+func (s *feedState) twice(f *findings) {
+	s.surplus(func(e FeedEvent, possible, _ []history.Call) {
+		if len(possible) > 0 {
+			f.add("twice", append(proof(possible...), s.told[e.ID].Proof()...), "%s tells %s of %s once more, which was done %d times at most", e.ID, e.Type, e.About, len(possible))
+		}
+	})
 }

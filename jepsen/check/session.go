@@ -55,6 +55,8 @@ type sessionState struct {
 type sessionCall struct {
 	history.Call
 	value SessionValue
+	// sent is the index of the first invocation with its request id.
+	sent int
 }
 
 func (c sessionCall) reads() bool      { return c.Invoke.F == SessionRead }
@@ -63,11 +65,15 @@ func (c sessionCall) revision() uint64 { return c.Return.Revision }
 func readSessions(ops []history.Op) (*sessionState, map[string]int, error) {
 	s := &sessionState{bySession: map[history.Process][]sessionCall{}}
 	counts := map[string]int{}
+	sent := map[string]int{}
 	for _, c := range named(ops, SessionRead, SessionWrite) {
+		if _, again := sent[c.Invoke.Request]; !again || c.Invoke.Request == "" {
+			sent[c.Invoke.Request] = c.Begin()
+		}
 		if c.Type() != history.OK {
 			continue
 		}
-		call := sessionCall{Call: c}
+		call := sessionCall{Call: c, sent: sent[c.Invoke.Request]}
 		if err := c.Return.Decode(&call.value); err != nil {
 			return nil, counts, err
 		}
@@ -136,13 +142,31 @@ func (s *sessionState) writesFollowReads(f *findings) {
 	})
 }
 
-// showsItsRevision: what was changed up to the revision of a read is in it. A change lies between the revision of the record in its answer, which is the one before
-// for a write that another of its entry has overtaken, and that of the answer.
+// A sessionChange is what the answer to a write proves: whoever reads at the revision since, or later, finds the record as it was at the revision at, or newer.
+type sessionChange struct {
+	history.Call
+	at, since uint64
+}
+
+// change is that of a write that was first sent when some revision had been told already.
+func (w sessionCall) change(told uint64) sessionChange {
+	switch at := cmp.Or(w.value.Modified, w.revision()); {
+	case at <= told: // its own change is later than that, whatever it is shown
+		return sessionChange{w.Call, told + 1, w.revision()}
+	case at+1 == w.revision(): // one that another write of its entry has overtaken is shown the revision before, at which nothing need have changed
+		return sessionChange{w.Call, at, w.revision()}
+	default:
+		return sessionChange{w.Call, at, at}
+	}
+}
+
+// showsItsRevision: what was changed up to the revision of a read is in it.
 func (s *sessionState) showsItsRevision(f *findings) {
-	writes := map[string][]sessionCall{}
+	before := newestBefore(s.all, func(c sessionCall) history.Call { return c.Call })
+	writes := map[string][]sessionChange{}
 	for _, c := range s.all {
 		if !c.reads() {
-			writes[c.value.Key] = append(writes[c.value.Key], c)
+			writes[c.value.Key] = append(writes[c.value.Key], c.change(before(c.sent)))
 		}
 	}
 	for _, r := range s.all {
@@ -150,9 +174,9 @@ func (s *sessionState) showsItsRevision(f *findings) {
 			continue
 		}
 		for _, w := range writes[r.value.Key] {
-			if at := cmp.Or(w.value.Modified, w.revision()); r.value.Modified < at && w.revision() <= r.revision() {
+			if r.value.Modified < w.at && w.since <= r.revision() {
 				f.add("shows-its-revision", proof(w.Call, r.Call), "%s reads %q at revision %d, as it was at %d, but it was changed at %d",
-					r.Return.Node, r.value.Key, r.revision(), r.value.Modified, at)
+					r.Return.Node, r.value.Key, r.revision(), r.value.Modified, w.at)
 			}
 		}
 	}
@@ -178,11 +202,11 @@ func (s *sessionState) stale(f *findings) {
 	}
 }
 
-// beyondItsRevision: what was changed after the revision of a read is not in it.
+// beyondItsRevision: what was changed after the revision of an answer is not in it.
 func (s *sessionState) beyondItsRevision(f *findings) {
 	for _, r := range s.all {
-		if r.reads() && r.value.Modified > r.revision() {
-			f.add("beyond-its-revision", r.Proof(), "%s reads %q at revision %d as it was at %d", r.Return.Node, r.value.Key, r.revision(), r.value.Modified)
+		if r.value.Modified > r.revision() {
+			f.add("beyond-its-revision", r.Proof(), "%s shows %q at revision %d as it was at %d", r.Return.Node, r.value.Key, r.revision(), r.value.Modified)
 		}
 	}
 }

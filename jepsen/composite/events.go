@@ -115,14 +115,14 @@ func (e *events) step(ctx context.Context, c *client) error {
 		}
 		w.RPC, w.Value = "BatchCreateNodes", told("NODE_CREATED", made...)
 		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.BatchCreateNodes(ctx, request, o...)
-			return nil, err
+			reply, err := g.BatchCreateNodes(ctx, request, o...)
+			return created(made, reply.GetNodes()...), err
 		}
 	default:
 		w.RPC, w.Value = "CreateNode", told("NODE_CREATED", id)
 		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: promptNode(id, session)}, o...)
-			return nil, err
+			node, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: promptNode(id, session)}, o...)
+			return created(made, node), err
 		}
 	}
 	a, err := c.write(ctx, w)
@@ -145,6 +145,15 @@ func told(kind string, about ...string) []check.FeedEvent {
 	var all []check.FeedEvent
 	for _, id := range about {
 		all = append(all, check.FeedEvent{Type: kind, About: id})
+	}
+	return all
+}
+
+// created are the events of records that were to be made, with the revisions that an answer shows: nobody else knows their ids before it has come.
+func created(ids []string, answer ...*pb.Node) []check.FeedEvent {
+	all := told("NODE_CREATED", ids...)
+	for i := range min(len(all), len(answer)) {
+		all[i].Made = answer[i].GetRevision()
 	}
 	return all
 }
