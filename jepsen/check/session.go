@@ -149,14 +149,14 @@ type sessionChange struct {
 }
 
 // change is that of a write that was first sent when some revision had been told already.
-func (w sessionCall) change(told uint64) sessionChange {
-	switch at := cmp.Or(w.value.Modified, w.revision()); {
+func (c sessionCall) change(told uint64) sessionChange {
+	switch at := cmp.Or(c.value.Modified, c.revision()); {
 	case at <= told: // its own change is later than that, whatever it is shown
-		return sessionChange{w.Call, told + 1, w.revision()}
-	case at+1 == w.revision(): // one that another write of its entry has overtaken is shown the revision before, at which nothing need have changed
-		return sessionChange{w.Call, at, w.revision()}
+		return sessionChange{c.Call, told + 1, c.revision()}
+	case at+1 == c.revision(): // one that another write of its entry has overtaken is shown the revision before, at which nothing need have changed
+		return sessionChange{c.Call, at, c.revision()}
 	default:
-		return sessionChange{w.Call, at, at}
+		return sessionChange{c.Call, at, at}
 	}
 }
 
