@@ -42,6 +42,7 @@ func sessions() checker[*sessionState] {
 			{"shows-its-revision", (*sessionState).showsItsRevision},
 			{"beyond-its-revision", (*sessionState).beyondItsRevision},
 			{"stale", (*sessionState).stale},
+			{"behind", (*sessionState).behind},
 		},
 	}
 }
@@ -50,6 +51,8 @@ type sessionState struct {
 	// bySession are the answered calls of each process, in order; all are those of every process.
 	bySession map[history.Process][]sessionCall
 	all       []sessionCall
+	// told are the calls of every workload whose answers have a revision.
+	told []history.Call
 }
 
 type sessionCall struct {
@@ -81,6 +84,7 @@ func readSessions(ops []history.Op) (*sessionState, map[string]int, error) {
 		s.bySession[c.Invoke.Process] = append(s.bySession[c.Invoke.Process], call)
 		s.all = append(s.all, call)
 	}
+	s.told = slices.DeleteFunc(history.Calls(ops), func(c history.Call) bool { return c.Type() != history.OK || c.Return.Revision == 0 })
 	counts["sessions"] = len(s.bySession)
 	if counts[SessionRead] == 0 {
 		return nil, counts, errNothing
@@ -198,6 +202,18 @@ func (s *sessionState) stale(f *findings) {
 		if after > 0 && writes[after-1].revision() > r.revision() {
 			w := writes[after-1]
 			f.add("stale", proof(w.Call, r.Call), "%s reads at revision %d, though %d was acknowledged more than %v before", r.Return.Node, r.revision(), w.revision(), r.value.Staleness)
+		}
+	}
+}
+
+// behind: a linearizable call of any workload is answered at the highest revision that anybody had been told when it began, or later. The checker of its
+// workload sees that it is not only when it happens to ask for a record that has changed in between.
+func (s *sessionState) behind(f *findings) {
+	linearizable := []string{RegisterRead, history.Transaction, SetRead, CountRead, GraphRead, ArchiveRead}
+	before := newestBefore(s.told, func(c history.Call) history.Call { return c })
+	for _, c := range s.told {
+		if newest := before(c.Begin()); c.Return.Revision < newest && slices.Contains(linearizable, c.Invoke.F) {
+			f.add("behind", c.Proof(), "%s answers %s at revision %d, though %d had been told before it was asked", c.Return.Node, c.Invoke.F, c.Return.Revision, newest)
 		}
 	}
 }

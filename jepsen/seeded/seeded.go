@@ -30,7 +30,7 @@ const module = "github.com/globalbusinessadvisors/llm-memory-graph"
 func All() []Bug {
 	return []Bug{
 		{ID: "S1", What: "a leader answers reads without asking a majority whether it still leads", Faults: names("leader-paused", "leader-isolated")},
-		{ID: "S2", What: "a new leader serves before it has applied an entry of its own term", Faults: names("leader-killed", "leader-transferred")},
+		{ID: "S2", What: "a new leader serves before it has applied an entry of its own term", Faults: names("transfer-storm", "leader-mute")},
 		{ID: "S3", What: "a follower that cannot be reached counts as one that has stored an entry", Faults: names("leader-refused", "leader-isolated")},
 		{ID: "S4", What: "the log is not synced before its entries count", Faults: names("all-power-lost", "majority-power-lost")},
 		{ID: "S5", What: "a snapshot that comes in leaves the writer with rows from before: uses of templates are counted from there", Faults: names("follower-left-behind")},
