@@ -62,7 +62,7 @@ func rot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
 		if err := r.readAll(ctx, node); err == nil { // from memory
 			return node.Kill()
 		}
-		return endsSoon(ctx, node)
+		return endsSoon(ctx, node, endsAfterRot)
 	})
 }
 

@@ -69,12 +69,16 @@ func (r *Rig) forget(hit []*cluster.Node) error {
 	return err
 }
 
-// endsWithin is how long a process may go on when it cannot trust its disk. What it says meanwhile may be lost.
-const endsWithin = 30 * time.Second
+// How long a process may go on when it cannot trust its disk. What it says meanwhile may be lost.
+const (
+	endsAfterRot = 30 * time.Second
+	// It takes half a second. One that overlooks the failed syncs of its log ends too, but after 3 to 20 seconds.
+	endsAfterFailedSync = 10 * time.Second
+)
 
 // endsSoon waits until a process has ended by itself.
-func endsSoon(ctx context.Context, node *cluster.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, endsWithin)
+func endsSoon(ctx context.Context, node *cluster.Node, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	select {
 	case <-node.Exited():
@@ -95,7 +99,7 @@ func failSyncs(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) 
 	if err := fail(true); err != nil {
 		return wound{}, err
 	}
-	err := each(hit, func(node *cluster.Node) error { return endsSoon(ctx, node) })
+	err := each(hit, func(node *cluster.Node) error { return endsSoon(ctx, node, endsAfterFailedSync) })
 	if err != nil {
 		return wound{}, err
 	}
