@@ -99,6 +99,8 @@ func TestEveryLieIsNoticed(t *testing.T) {
 		{"once", 200, &liar{method: "AddPrompt", unary: repeats}},
 		{"replica", 5, &liar{method: "Digest", unary: forks}},
 		{"archive", 50, &liar{method: "CreateNode", honest: 10, unary: forgets}},
+		{"events", 200, &liar{method: "CreateNode", unary: antedates}},
+		{"events", 200, &liar{method: "BatchCreateNodes", unary: antedates}},
 	} {
 		t.Run(c.workload, func(t *testing.T) {
 			t.Parallel()

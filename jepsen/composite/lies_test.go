@@ -150,3 +150,19 @@ func tears(_ *liar, m any) bool {
 	part.Nodes = rest
 	return false
 }
+
+// antedates shows the records that it has made a revision older than their events.
+func antedates(_ *liar, ctx context.Context, _ string, _, reply any, ask func(context.Context) error) error {
+	if err := ask(ctx); err != nil {
+		return err
+	}
+	switch made := reply.(type) {
+	case *pb.Node:
+		made.Revision--
+	case *pb.BatchCreateNodesResponse:
+		for _, node := range made.GetNodes() {
+			node.Revision--
+		}
+	}
+	return nil
+}
