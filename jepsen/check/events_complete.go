@@ -47,19 +47,6 @@ func (s *feedState) revisionsBySubject() map[subject][]uint64 {
 	return revisions
 }
 
-// newestBefore says of the index of an operation the highest revision in the answers that had come by then, 0 when none had.
-func newestBefore[T any](answered []T, call func(T) history.Call) func(index int) uint64 {
-	answered = slices.SortedFunc(slices.Values(answered), func(a, b T) int { return cmp.Compare(call(a).End(), call(b).End()) })
-	newest := make([]uint64, len(answered)+1)
-	for i, c := range answered {
-		newest[i+1] = max(newest[i], call(c).Return.Revision)
-	}
-	return func(index int) uint64 {
-		ended, _ := slices.BinarySearchFunc(answered, index, func(c T, index int) int { return cmp.Compare(call(c).End(), index) })
-		return newest[ended]
-	}
-}
-
 // covered says of a revision whether a stream without filter has come past it.
 func (s *feedState) covered() func(revision uint64) bool {
 	type span struct{ from, to uint64 } // after from, up to and with to
