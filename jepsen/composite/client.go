@@ -184,10 +184,15 @@ func (c *client) read(ctx context.Context, q call, more ...string) (answer, erro
 		q.Node = c.node()
 	}
 	pending := c.worker.Call(q.What)
-	value, a := c.call(ctx, q.Node, metadata.Pairs(more...), q)
-	if slices.Contains(q.refusals, status.Code(a.err)) {
-		a.err = nil
+	do := q.do
+	q.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
+		value, err := do(ctx, g, o...)
+		if slices.Contains(q.refusals, status.Code(err)) { // that there is nothing is an answer, too, and has a revision
+			return value, nil
+		}
+		return value, err
 	}
+	value, a := c.call(ctx, q.Node, metadata.Pairs(more...), q)
 	reply := history.Reply{Value: value, Revision: a.revision}
 	if n, ok := value.(named); ok {
 		reply.Node = n.Node

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -143,6 +144,10 @@ func work(t *testing.T, address string, seed uint64, workloads []string, between
 	ops, err := history.Read(&file, "this run")
 	if err != nil {
 		t.Fatal(err)
+	}
+	unjudged := func(o history.Op) bool { return o.Type == history.OK && o.F == check.RegisterRead && o.Revision == 0 }
+	if i := slices.IndexFunc(ops, unjudged); between == nil && i >= 0 {
+		t.Errorf("line %d: a read that found %s has no revision, so session/behind does not judge it", ops[i].Index, ops[i].Value)
 	}
 	return check.All(ops, check.DefaultLimits())
 }
