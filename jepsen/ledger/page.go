@@ -200,7 +200,7 @@ func (l Ledger) passes(b *strings.Builder) {
 	}
 	var order []pass
 	faults := map[string]bool{}
-	verdicts := map[pass]map[string]Verdict{}
+	verdicts, settled := map[pass]map[string]Verdict{}, map[pass]int{}
 	for _, r := range l.Runs {
 		for _, c := range r.Cells {
 			p := pass{r.Server, c.Seed}
@@ -214,6 +214,9 @@ func (l Ledger) passes(b *strings.Builder) {
 			if verdicts[p] == nil {
 				verdicts[p], order = map[string]Verdict{}, append(order, p)
 			}
+			if !c.stands() {
+				settled[p]++
+			}
 			// What was wrong once stays wrong, unless it was the harness; what counts once, counts.
 			if was := verdicts[p][c.Fault]; was != Anomaly && was != Unknown && (was != Passed || c.Verdict != TooLittle && c.Verdict != NotTested) && c.stands() {
 				verdicts[p][c.Fault] = c.Verdict
@@ -223,8 +226,8 @@ func (l Ledger) passes(b *strings.Builder) {
 	if len(order) == 0 {
 		return
 	}
-	b.WriteString("\n## Passes\n\nA pass is every fault with one seed on one program under all workloads, in as many runs as it took. A program is named by the SHA-256 of its file: the same sources give the same one. Of programs that were replaced soon, passes with fewer than half of the faults are left out, unless something was wrong.\n\n" +
-		"| program | seed | faults that count | too little | not tested | anomaly or unknown |\n|---|--:|--:|--:|--:|--:|\n")
+	b.WriteString("\n## Passes\n\nA pass is every fault with one seed on one program under all workloads, in as many runs as it took. A program is named by the SHA-256 of its file: the same sources give the same one. Of programs that were replaced soon, passes with fewer than half of the faults are left out, unless something was wrong. The last column counts cells that failed for a reason outside the product, which the matrix gives: their faults had to run again.\n\n" +
+		"| program | seed | faults that count | too little | not tested | anomaly or unknown | settled |\n|---|--:|--:|--:|--:|--:|--:|\n")
 	newest := l.newest()
 	for _, p := range order {
 		count := map[Verdict]int{}
@@ -234,7 +237,7 @@ func (l Ledger) passes(b *strings.Builder) {
 		if 2*len(verdicts[p]) < len(faults) && p.server != newest && count[Anomaly]+count[Unknown] == 0 { // cut short, as by a change of the program
 			continue
 		}
-		fmt.Fprintf(b, "| %s | %d | %d of %d | %d | %d | %d |\n", p.server, p.seed, count[Passed], len(faults), count[TooLittle], count[NotTested], count[Anomaly]+count[Unknown])
+		fmt.Fprintf(b, "| %s | %d | %d of %d | %d | %d | %d | %d |\n", p.server, p.seed, count[Passed], len(faults), count[TooLittle], count[NotTested], count[Anomaly]+count[Unknown], settled[p])
 	}
 }
 
@@ -257,7 +260,7 @@ func (l Ledger) simulated(b *strings.Builder) {
 	if len(order) == 0 {
 		return
 	}
-	b.WriteString("\n## Simulation\n\nThe sources of a program as nodes in one process and in virtual time, hurt as seeds say: `make sim`. Every second seed runs sixty times as long with as much to do, as nodes far apart. In the busy hours of the others clients and faults rest no longer than in a real cluster. Beside clients that know what is right, a seed runs two of eight workloads; `replica` and `archive` never.\n\n" +
+	b.WriteString("\n## Simulation\n\nThe sources of a program as nodes in one process and in virtual time, hurt as seeds say: `make sim`. Every second seed runs sixty times as long with as much to do, as nodes far apart. In the busy hours of the others clients and faults rest no longer than in a real cluster. Beside clients that know what is right, a seed runs two of eight workloads; `replica` and `archive` never. It misses much: program 782ae1f1e1ab is from before the fixes of bugs 9 to 13 of the track record, and the simulation found none of them.\n\n" +
 		"| program | seeds | virtual hours | busy | operations | faults | anomalies |\n|---|--:|--:|--:|--:|--:|--:|\n")
 	for _, server := range order {
 		s := sums[server]
@@ -292,7 +295,7 @@ func (l Ledger) seeded(b *strings.Builder) {
 	if len(last) == 0 {
 		return
 	}
-	b.WriteString("\n## Does it notice?\n\nPrograms that were broken on purpose, and what noticed it the last time, in how many cells. What is not in the table was not tried.\n\n")
+	b.WriteString("\n## Does it notice?\n\nPrograms that were broken on purpose, and what noticed it the last time, in how many cells. What is not in the table was not tried. A hunt has the machine to itself and rests a third as long between calls as a cell of `make jepsen`, and its faults are chosen for the bug.\n\n")
 	b.WriteString("| | broken | noticed by | under | seeds | after | commit |\n|---|---|---|---|--:|--:|---|\n")
 	for _, s := range slices.SortedFunc(maps.Values(last), func(a, b Seeded) int { return cmp.Compare(rank(a.Bug), rank(b.Bug)) }) {
 		by := strings.Join(s.By, ", ")

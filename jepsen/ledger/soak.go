@@ -126,7 +126,7 @@ func (l Ledger) soaks(b *strings.Builder) {
 		if r.Beside != "" {
 			s.Server += ", beside " + cell(r.Beside)
 		}
-		rows = append(rows, fmt.Sprintf("| %s | %.0f | %s | %d | %s | %s | %s |\n", s.Server, s.Took.Minutes(), number(s.Operations), s.Faults, counted(s), held(s), cmp.Or(s.Wrong(), "no")))
+		rows = append(rows, fmt.Sprintf("| %s | %.0f | %s | %d | %s | %s | %s |\n", s.Server, s.Took.Minutes(), number(s.Operations), s.Faults, share(s.Written, s.Windows), held(s), cmp.Or(s.Wrong(), "no")))
 	}
 	if len(rows) == 0 {
 		return
@@ -142,14 +142,6 @@ func held(s Soaked) string {
 		return "– | – | –"
 	}
 	return fmt.Sprintf("%d, %d | %d, %d | %d, %d", s.Then.Goroutines, s.Now.Goroutines, s.Then.Descriptors, s.Now.Descriptors, s.Then.Resident>>20, s.Now.Resident>>20)
-}
-
-// counted says in how many of the seconds that count there was a write.
-func counted(s Soaked) string {
-	if s.Windows == 0 {
-		return "not counted"
-	}
-	return fmt.Sprintf("%s of %d", share(s.Written, s.Windows), s.Windows)
 }
 
 // asked says what was asked of the 99th percentile of these times, in milliseconds, and whether that is met.
@@ -210,7 +202,7 @@ func (l Ledger) gaps(b *strings.Builder) {
 // share is a part of a whole in percent. It is cut, not rounded: 100 % is said of all alone.
 func share(part, whole int) string {
 	if whole == 0 {
-		return ""
+		return "not counted"
 	}
-	return fmt.Sprintf("%.2f %%", float64(part*10000/whole)/100)
+	return fmt.Sprintf("%.2f %% of %s", float64(part*10000/whole)/100, number(whole))
 }
