@@ -27,6 +27,8 @@ type Config struct {
 	// Dir is where the cell makes its folder, which is there afterwards when it failed, or when Keep is set.
 	Dir  string
 	Keep bool
+	// Disks are folders on other disks for the data of the nodes, which is not kept then; nil for none.
+	Disks []string
 	// Fault is done again and again; Quiet for none.
 	Fault faults.Fault
 	// Open makes the load, which records into the history.

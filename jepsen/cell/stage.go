@@ -35,7 +35,7 @@ func (s *Stage) ready(ctx context.Context, c Config, recorder *history.Recorder)
 		return nil, fmt.Errorf("folder of a cluster: %w", err)
 	}
 	rig, err := faults.Start(ctx, faults.Config{
-		Binary: c.Binary, Dir: nodes, Seed: c.Seed, Needs: c.Fault.Needs, Size: c.Nodes, Hold: c.Hold,
+		Binary: c.Binary, Dir: nodes, Disks: c.Disks, Seed: c.Seed, Needs: c.Fault.Needs, Size: c.Nodes, Hold: c.Hold,
 		Vault: c.Vault, Args: c.Args, History: recorder, Logf: c.Logf, Open: open,
 	})
 	if err != nil {

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 )
@@ -25,6 +26,29 @@ func TestASnapshotIsUnderWayUntilItsEndIsTold(t *testing.T) {
 	for output, want := range map[string]bool{"": false, begins: true, begins + ends: false, begins + ends + begins: true} {
 		if got := inSnapshot(output); got != want {
 			t.Errorf("%q: got %v", output, got)
+		}
+	}
+}
+
+// TestNodesTakeTheDisksInTurn, and leave nothing on them.
+func TestNodesTakeTheDisksInTurn(t *testing.T) {
+	a, b := t.TempDir(), t.TempDir()
+	r := &Rig{config: Config{Disks: []string{a, b}}}
+	for node, want := range []string{a, b, a} {
+		folder, err := r.disk(node, t.TempDir())
+		if err != nil || filepath.Dir(folder) != want {
+			t.Fatalf("node %d has %q, %v; want a folder in %s", node, folder, err, want)
+		}
+		if err := os.Mkdir(filepath.Join(folder, "store"), 0o700); err != nil {
+			t.Fatalf("node %d has no folder of its own: %v", node, err)
+		}
+	}
+	if err := r.closeDisks(); err != nil {
+		t.Fatal(err)
+	}
+	for _, disk := range r.config.Disks {
+		if left, err := os.ReadDir(disk); len(left) > 0 || err != nil {
+			t.Errorf("%s still has %v, %v", disk, left, err)
 		}
 	}
 }

@@ -31,6 +31,8 @@ const (
 type Config struct {
 	// Binary is the server, Dir an empty folder for the nodes.
 	Binary, Dir string
+	// Disks are folders on other disks, which the nodes take in turn for their data until the rig is closed; nil leaves the data in Dir.
+	Disks []string
 	// Seed decides on the load.
 	Seed uint64
 	// Load are the workers.
@@ -71,6 +73,8 @@ type Rig struct {
 	// vault is nil when there is none; calm ends its moods, nil when it has none.
 	vault *cluster.Vault
 	calm  func() error
+	// apart are the folders that were made on the disks of the config.
+	apart []string
 	// small are the disks that can be filled.
 	small []*os.File
 	// disks are those that can lose power, by the numbers of their nodes.
@@ -134,7 +138,13 @@ func Start(ctx context.Context, config Config) (*Rig, error) {
 }
 
 // disk makes the disk of a node's folder that is needed: a small one, one that can lose power, or both.
-func (r *Rig) disk(node int, folder string) (string, error) {
+func (r *Rig) disk(node int, folder string) (_ string, err error) {
+	if disks := r.config.Disks; len(disks) > 0 {
+		if folder, err = os.MkdirTemp(disks[node%len(disks)], "node-"); err != nil {
+			return "", err
+		}
+		r.apart = append(r.apart, folder)
+	}
 	if r.config.Needs.Has(SmallDisks) {
 		small, err := smallDisk(folder)
 		if err != nil {
@@ -161,6 +171,9 @@ func (r *Rig) closeDisks() error {
 	}
 	for _, disk := range r.small {
 		errs = append(errs, disk.Close())
+	}
+	for _, folder := range r.apart {
+		errs = append(errs, os.RemoveAll(folder))
 	}
 	return errors.Join(errs...)
 }

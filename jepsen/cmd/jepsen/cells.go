@@ -142,6 +142,15 @@ func runCell(ctx context.Context, args []string, out, errs io.Writer) error {
 	o.flags.IntVar(&o.cell.Nodes, "nodes", 0, "")
 	o.flags.IntVar(&o.cell.Rounds, "rounds", 0, "")
 	o.flags.BoolVar(&o.cell.Keep, "keep", false, "")
+	o.flags.Func("disks", "", func(list string) error {
+		o.cell.Disks = strings.Split(list, ",")
+		for _, folder := range o.cell.Disks {
+			if _, err := os.ReadDir(folder); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 	o.flags.BoolVar(&o.noisy, "noise", false, "")
 	done, err := o.parse(ctx, args, errs)
 	if err != nil {

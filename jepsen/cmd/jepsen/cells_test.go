@@ -191,6 +191,7 @@ func TestWrongCells(t *testing.T) {
 		{"run -workloads dance", `no workload "dance"`},
 		{"run -fault leader-killed+earthquake -binary x", `no fault "earthquake"`},
 		{"run -fault N1+leader-deaf -binary x", "two can be in force at once"},
+		{"run -disks nowhere -binary x", "-disks: open nowhere"},
 		{"soak now", `"now" is too much`},
 		{"matrix -colour red", "colour"},
 		{"run -noise -binary x", "no -binary"},

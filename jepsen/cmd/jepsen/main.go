@@ -41,6 +41,7 @@ Flags of run:
   -rounds N            how often it is done, at least (10)
   -nodes N             how many there are (3)
   -keep                leave the folder also when nothing was wrong
+  -disks A,B,C         folders on a disk each, for the data of the nodes in turn; it is removed at the end, also with -keep
 Flags of matrix:
   -for DURATION        no cell begins that would not end by then
   -faults A,B          names or kinds; all
