@@ -25,8 +25,9 @@ type archives struct {
 	live, erased []*kept
 	// due is when the next one is erased, wrote when something was written last.
 	due, wrote time.Time
-	// left says that one has left the graph.
-	left bool
+	// left says that one has left the graph; patience is how long a try may take until then, if that is longer than moveWithin.
+	left     bool
+	patience time.Duration
 }
 
 // kept is a session with the texts in it, which are nowhere else.
@@ -42,6 +43,8 @@ const (
 	archiveSessions, eraseEvery = 6, 15 * time.Second
 	// moveWithin bounds one try to archive or to restore while the vault may fail, insistWithin one when it does not.
 	moveWithin, insistWithin = 700 * time.Millisecond, 30 * time.Second
+	// morePatience comes with each try until one has worked: archiving is several writes in a row, and on a busy machine each takes a quarter of a second.
+	morePatience = 100 * time.Millisecond
 	// writeEvery is how often something is written at least: whoever judges how available a cluster is looks at each second.
 	writeEvery = 250 * time.Millisecond
 	// backWithin is how long it is tried in the end to have all sessions back: longer than nodes leave a vault alone that has failed.
@@ -59,7 +62,8 @@ func (s *archives) open(context.Context, *client) error {
 
 func (s *archives) step(ctx context.Context, c *client) error {
 	if len(s.live) > 0 && !s.left && time.Since(s.wrote) < writeEvery { // before all else: a run in which nothing went away has shown nothing
-		_, err := s.move(ctx, c, check.ArchiveAway, s.live[0], moveWithin)
+		s.patience += morePatience
+		_, err := s.move(ctx, c, check.ArchiveAway, s.live[0], max(moveWithin, s.patience))
 		return err
 	}
 	if len(s.live) < archiveSessions {
