@@ -21,7 +21,7 @@ import (
 // padding is how many entries are put into the log beyond those that stay after a snapshot.
 const padding = 16
 
-// mostCopied is how many bytes the newest entries may have without more padding: they are copied, and nothing is written meanwhile.
+// mostCopied is how many bytes the newest entries may have without more padding: they are copied, and writes may have to wait for that.
 const mostCopied = 32 << 20
 
 // padsInFlight bounds the entries that are put there at once.
@@ -144,7 +144,7 @@ func (n *Node) dropLog(index uint64) error {
 	if err := n.cutUpTo(index); err != nil {
 		return err
 	}
-	// Now, while there is little in it but padding: nothing is appended meanwhile.
+	// Now, while there is little in it but padding.
 	if err := n.logs.Rewrite(); err != nil {
 		return err
 	}

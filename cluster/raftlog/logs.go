@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -46,6 +47,8 @@ type Logs struct {
 	renew func() error
 	// renewing lets one renew run at a time, and none outlive Close. It is taken before swap.
 	renewing sync.Mutex
+	// changed is the lowest index that was stored or deleted since a renew has last taken it. It is lowered after the change, while swap is still held.
+	changed atomic.Uint64
 	// fileBytes is how large the file is; 0 without renew.
 	fileBytes func() uint64
 	options   Options
@@ -120,18 +123,33 @@ func (l *Logs) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{lo
 
 // StoreLogs stores the entries in one transaction of the inner store. The entries are not kept nor changed.
 func (l *Logs) StoreLogs(logs []*raft.Log) error {
+	return l.withRoom(func() error { return l.storeLogs(logs) })
+}
+
+// withRoom tries a write that found the disk full once more, when no rewrite is under way: its draft may have had the last room.
+func (l *Logs) withRoom(write func() error) error {
+	if err := write(); l.renew == nil || !errors.Is(err, ErrFull) {
+		return err
+	}
+	l.renewing.Lock()
+	defer l.renewing.Unlock()
+	return write()
+}
+
+func (l *Logs) storeLogs(logs []*raft.Log) error {
 	l.swap.RLock()
 	defer l.swap.RUnlock()
 	sealed := make([]*raft.Log, len(logs))
-	var bytes uint64
+	bytes, lowest := uint64(0), uint64(unchanged)
 	for i, log := range logs {
 		s, err := seal(log)
 		if err != nil {
 			return fmt.Errorf("%s: seal log entry %d: %w", l.options.File, log.Index, err)
 		}
-		sealed[i] = s
+		sealed[i], lowest = s, min(lowest, log.Index)
 		bytes += storedBytes(log)
 	}
+	defer l.change(lowest)
 	if err := l.guard.write("store logs", func() error { return l.inner.StoreLogs(sealed) }); err != nil {
 		return l.options.wrote(l.named("store logs", err))
 	}
@@ -144,8 +162,13 @@ func (l *Logs) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange removes the entries from low to high, both included.
 func (l *Logs) DeleteRange(low, high uint64) error {
+	return l.withRoom(func() error { return l.deleteRange(low, high) })
+}
+
+func (l *Logs) deleteRange(low, high uint64) error {
 	l.swap.RLock()
 	defer l.swap.RUnlock()
+	defer l.change(low)
 	if err := l.guard.write("delete range", func() error { return l.inner.DeleteRange(low, high) }); err != nil {
 		return l.options.wrote(l.named("delete range", err))
 	}
@@ -153,8 +176,20 @@ func (l *Logs) DeleteRange(low, high uint64) error {
 	return nil
 }
 
-// Rewrite frees what was deleted: a file of bbolt keeps it for long, and never shrinks. Everything else that the log is asked for waits while its entries are copied. After an error the log is
-// as it was, unless OnFault hears of it.
+// unchanged is above every index.
+const unchanged = math.MaxUint64
+
+// change notes that a copy of the log may be wrong from an index on.
+func (l *Logs) change(index uint64) {
+	for {
+		if was := l.changed.Load(); was <= index || l.changed.CompareAndSwap(was, index) {
+			return
+		}
+	}
+}
+
+// Rewrite frees what was deleted before it was called: a file of bbolt keeps it for long, and never shrinks. The log is in use meanwhile; it waits only while the last changes
+// are copied. After an error the log is as it was, unless OnFault hears of it.
 func (l *Logs) Rewrite() error {
 	if l.renew == nil {
 		return nil

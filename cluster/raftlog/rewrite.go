@@ -64,8 +64,8 @@ type boltLog struct {
 	number int
 }
 
-// renew copies the log into a new file and removes the old one. The log is in use while the one is made and the other removed: that is more than half of the syncs, and all
-// nodes of a cluster do it at the same moment.
+// renew copies the log into a new file and removes the old one. The log is in use for nearly all of that: all nodes of a cluster do it at the same moment, so whatever
+// appends wait for, every client does.
 func (b *boltLog) renew() error {
 	oldPath, path := logFile(b.folder, b.number), logFile(b.folder, b.number+1)
 	draft := path + draftSuffix
@@ -75,6 +75,12 @@ func (b *boltLog) renew() error {
 	next, err := openFile(draft)
 	if err != nil {
 		return errors.Join(err, removeDraft(draft))
+	}
+	b.logs.change(0)
+	for range 2 { // all that there is, then what has come meanwhile
+		if err := b.catchUp(next); err != nil {
+			return errors.Join(err, next.Close(), removeDraft(draft))
+		}
 	}
 	old, err := b.moveTo(next, draft, path)
 	if err != nil {
@@ -86,12 +92,26 @@ func (b *boltLog) renew() error {
 	return errors.Join(err, os.Remove(oldPath), syncFolder(b.folder))
 }
 
-// moveTo fills a draft and makes it the log, while nobody else uses that. It returns the store that was replaced. A draft that does not become the log is gone before anybody
-// appends again: it may have the last room of the disk.
+// catchUp makes a draft equal to the log, but for what changes meanwhile: the next call sees to that.
+func (b *boltLog) catchUp(draft raft.LogStore) error {
+	from := b.logs.changed.Swap(unchanged)
+	return b.logs.guard.run("rewrite", func() error {
+		last, err := draft.LastIndex()
+		if err == nil && last > 0 && last >= from {
+			err = draft.DeleteRange(from, last)
+		}
+		if err != nil {
+			return err
+		}
+		return copyLog(b.logs.inner, draft, from)
+	})
+}
+
+// moveTo completes a draft and makes it the log, while nobody else uses that. It returns the store that was replaced.
 func (b *boltLog) moveTo(next *raftboltdb.BoltStore, draft, path string) (old raft.LogStore, err error) {
 	b.logs.swap.Lock()
 	defer b.logs.swap.Unlock()
-	if err = b.logs.guard.run("rewrite", func() error { return copyLog(b.logs.inner, next) }); err == nil {
+	if err = b.catchUp(next); err == nil {
 		err = os.Rename(draft, path)
 	}
 	if err != nil {
@@ -114,8 +134,8 @@ func removeDraft(path string) error {
 	return nil
 }
 
-// copyLog copies all entries, sealed as they are, into an empty store. When it returns they are on disk.
-func copyLog(from, to raft.LogStore) error {
+// copyLog copies the entries from an index on, sealed as they are. When it returns they are on disk.
+func copyLog(from, to raft.LogStore, index uint64) error {
 	first, err := from.FirstIndex()
 	if err != nil {
 		return err
@@ -126,7 +146,7 @@ func copyLog(from, to raft.LogStore) error {
 	}
 	var batch []*raft.Log
 	bytes := 0
-	for i := first; i <= last; i++ {
+	for i := max(first, index); i <= last; i++ {
 		entry := &raft.Log{}
 		switch err := from.GetLog(i, entry); {
 		case errors.Is(err, raft.ErrLogNotFound): // under a snapshot that was installed there may be holes

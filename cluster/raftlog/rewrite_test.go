@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -157,6 +158,109 @@ func TestTheDraftIsMadeBeforeAnybodyWaits(t *testing.T) {
 	}
 	logs.swap.RUnlock()
 	if err := errors.Join(<-done, logs.Close(), stable.Close()); err != nil {
+		t.Error(err)
+	}
+}
+
+// telling is a store that tells of each entry that was read.
+type telling struct {
+	raft.LogStore
+	read func()
+}
+
+func (w telling) GetLog(index uint64, log *raft.Log) error {
+	defer w.read()
+	return w.LogStore.GetLog(index, log)
+}
+
+// TestWhatChangesWhileTheLogIsCopiedIsInTheCopy: each change that Raft makes, at each moment of the copy, and nobody waits.
+func TestWhatChangesWhileTheLogIsCopiedIsInTheCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Logs) error
+		want   string
+	}{
+		"appended":    {func(l *Logs) error { return l.StoreLog(entry(5, 2, "E")) }, "abcdE"},
+		"overwritten": {func(l *Logs) error { return l.StoreLog(entry(2, 2, "B")) }, "aBcd"},
+		"truncated":   {func(l *Logs) error { return l.DeleteRange(3, 4) }, "ab"},
+		"replaced":    {func(l *Logs) error { return errors.Join(l.DeleteRange(2, 4), l.StoreLog(entry(2, 2, "B"))) }, "aB"},
+		"compacted":   {func(l *Logs) error { return l.DeleteRange(1, 2) }, "cd"},
+		"emptied":     {func(l *Logs) error { return l.DeleteRange(1, 4) }, ""},
+		"begun anew":  {func(l *Logs) error { return errors.Join(l.DeleteRange(1, 4), l.StoreLog(entry(9, 2, "I"))) }, "I"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for after := 1; after <= 4; after++ {
+				if got := rewrittenDuring(t, after, c.change); got != c.want {
+					t.Errorf("after %d were copied: the log has %q, want %q", after, got, c.want)
+				}
+			}
+		})
+	}
+}
+
+// rewrittenDuring changes a log of a, b, c and d when a rewrite has read so many entries, and tells what is in the new file.
+func rewrittenDuring(t *testing.T, after int, change func(*Logs) error) (data string) {
+	t.Helper()
+	logs, stable, err := CreateBolt(t.TempDir(), func(err error) { t.Error(err) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	old := logs.inner
+	defer func() {
+		if err := errors.Join(logs.Close(), stable.Close(), closeInner(&logs.guard, old)); err != nil {
+			t.Error(err)
+		}
+	}()
+	logs.inner = telling{old, func() {
+		if after--; after != 0 {
+			return
+		}
+		if !logs.swap.TryRLock() {
+			t.Error("appends wait while the whole log is copied")
+			return
+		}
+		logs.swap.RUnlock()
+		if err := change(logs); err != nil {
+			t.Error(err)
+		}
+	}}
+	if err := errors.Join(logs.StoreLogs([]*raft.Log{entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c"), entry(4, 1, "d")}), logs.Rewrite()); err != nil {
+		t.Fatal(err)
+	}
+	for index := range uint64(10) {
+		var read raft.Log
+		if err := logs.GetLog(index, &read); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+			t.Fatal(err)
+		}
+		data += string(read.Data)
+	}
+	return data
+}
+
+// crowded is a store on a disk without room, which tells of each write that it refused.
+type crowded struct {
+	raft.LogStore
+	refused chan struct{}
+}
+
+func (c crowded) StoreLogs([]*raft.Log) error {
+	c.refused <- struct{}{}
+	return &os.PathError{Op: "write", Err: syscall.ENOSPC}
+}
+
+func TestAnAppendWaitsForTheRoomThatADraftHasTaken(t *testing.T) {
+	logs, stable, err := CreateBolt(t.TempDir(), func(err error) { t.Error(err) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := logs.StoreLog(entry(1, 1, "a")); err != nil {
+		t.Fatal(err)
+	}
+	old, refused, appended := logs.inner, make(chan struct{}, 2), make(chan error, 1)
+	logs.inner = telling{crowded{old, refused}, sync.OnceFunc(func() {
+		go func() { appended <- logs.StoreLog(entry(2, 1, "b")) }()
+		<-refused
+	})}
+	if err := errors.Join(logs.Rewrite(), <-appended, logs.GetLog(2, &raft.Log{}), logs.Close(), stable.Close(), closeInner(&logs.guard, old)); err != nil {
 		t.Error(err)
 	}
 }
