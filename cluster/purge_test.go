@@ -236,7 +236,7 @@ func TestAPurgeReachesWhoWasRemovedMeanwhile(t *testing.T) {
 	}
 }
 
-// TestAPurgeHoldsUpNoImport: nothing is written while the log is copied, so there must be little in it, also when an import goes on after the first padding.
+// TestAPurgeHoldsUpNoImport: writes may have to wait while the log is copied, so there must be little in it, also when an import goes on after the first padding.
 func TestAPurgeHoldsUpNoImport(t *testing.T) {
 	config := testConfig(t)
 	config.MaxLogBytes = minLogBytes

@@ -188,7 +188,7 @@ func TestWhatChangesWhileTheLogIsCopiedIsInTheCopy(t *testing.T) {
 		"begun anew":  {func(l *Logs) error { return errors.Join(l.DeleteRange(1, 4), l.StoreLog(entry(9, 2, "I"))) }, "I"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for after := 1; after <= 4; after++ {
+			for after := 2; after <= 8; after++ {
 				if got := rewrittenDuring(t, after, c.change); got != c.want {
 					t.Errorf("after %d were copied: the log has %q, want %q", after, got, c.want)
 				}
@@ -197,7 +197,8 @@ func TestWhatChangesWhileTheLogIsCopiedIsInTheCopy(t *testing.T) {
 	}
 }
 
-// rewrittenDuring changes a log of a, b, c and d when a rewrite has read so many entries, and tells what is in the new file.
+// rewrittenDuring changes a log of a, b, c and d when a rewrite has read so many entries, and tells what is in the new file. The first entry is
+// stored again at once, so the second round reads all four again, and what changes in that is left to the last.
 func rewrittenDuring(t *testing.T, after int, change func(*Logs) error) (data string) {
 	t.Helper()
 	logs, stable, err := CreateBolt(t.TempDir(), func(err error) { t.Error(err) })
@@ -210,8 +211,9 @@ func rewrittenDuring(t *testing.T, after int, change func(*Logs) error) (data st
 			t.Error(err)
 		}
 	}()
+	read := 0
 	logs.inner = telling{old, func() {
-		if after--; after != 0 {
+		if read++; read != 1 && read != after {
 			return
 		}
 		if !logs.swap.TryRLock() {
@@ -219,7 +221,11 @@ func rewrittenDuring(t *testing.T, after int, change func(*Logs) error) (data st
 			return
 		}
 		logs.swap.RUnlock()
-		if err := change(logs); err != nil {
+		do := change
+		if read == 1 {
+			do = func(l *Logs) error { return l.StoreLog(entry(1, 1, "a")) }
+		}
+		if err := do(logs); err != nil {
 			t.Error(err)
 		}
 	}}
