@@ -253,21 +253,58 @@ func (c crowded) StoreLogs([]*raft.Log) error {
 	return &os.PathError{Op: "write", Err: syscall.ENOSPC}
 }
 
-func TestAnAppendWaitsForTheRoomThatADraftHasTaken(t *testing.T) {
-	logs, stable, err := CreateBolt(t.TempDir(), func(err error) { t.Error(err) })
+func (c crowded) DeleteRange(_, _ uint64) error { return c.StoreLogs(nil) }
+
+func TestAWriteWaitsForTheRoomThatADraftHasTaken(t *testing.T) {
+	for last, write := range map[uint64]func(*Logs) error{
+		2: func(l *Logs) error { return l.StoreLog(entry(2, 1, "b")) },
+		0: func(l *Logs) error { return l.DeleteRange(1, 1) },
+	} {
+		logs, stable, err := CreateBolt(t.TempDir(), func(err error) { t.Error(err) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := logs.StoreLog(entry(1, 1, "a")); err != nil {
+			t.Fatal(err)
+		}
+		old, refused, written := logs.inner, make(chan struct{}, 2), make(chan error, 1)
+		logs.inner = telling{crowded{old, refused}, sync.OnceFunc(func() {
+			go func() { written <- write(logs) }()
+			<-refused
+		})}
+		if err := errors.Join(logs.Rewrite(), <-written); err != nil {
+			t.Error(err)
+		}
+		got, err := logs.LastIndex()
+		if err = errors.Join(err, logs.Close(), stable.Close(), closeInner(&logs.guard, old)); err != nil || got != last {
+			t.Errorf("the log ends at %d, want %d: %v", got, last, err)
+		}
+	}
+}
+
+// unreadable is a store that gives no entry.
+type unreadable struct{ raft.LogStore }
+
+func (unreadable) GetLog(uint64, *raft.Log) error { return syscall.EIO }
+
+// TestACopyThatFailsLeavesNoDraft, and the next one begins at the first entry again.
+func TestACopyThatFailsLeavesNoDraft(t *testing.T) {
+	folder, entries := writtenFolder(t)
+	logs, stable, err := OpenBolt(folder, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := logs.StoreLog(entry(1, 1, "a")); err != nil {
+	old := logs.inner
+	logs.inner = unreadable{old}
+	if err := logs.Rewrite(); !errors.Is(err, syscall.EIO) || !slices.Equal(filesOf(t, folder), []string{FirstLog, StableFile}) {
+		t.Errorf("there are %v: %v", filesOf(t, folder), err)
+	}
+	logs.inner = old
+	if err := errors.Join(logs.Rewrite(), logs.Close(), stable.Close()); err != nil {
 		t.Fatal(err)
 	}
-	old, refused, appended := logs.inner, make(chan struct{}, 2), make(chan error, 1)
-	logs.inner = telling{crowded{old, refused}, sync.OnceFunc(func() {
-		go func() { appended <- logs.StoreLog(entry(2, 1, "b")) }()
-		<-refused
-	})}
-	if err := errors.Join(logs.Rewrite(), <-appended, logs.GetLog(2, &raft.Log{}), logs.Close(), stable.Close(), closeInner(&logs.guard, old)); err != nil {
-		t.Error(err)
+	if got, _, _, err := readAll(folder); err != nil || len(got) != len(entries) {
+		t.Errorf("%d entries, want %d: %v", len(got), len(entries), err)
 	}
 }
 
