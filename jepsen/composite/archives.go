@@ -62,7 +62,7 @@ func (s *archives) open(context.Context, *client) error {
 
 func (s *archives) step(ctx context.Context, c *client) error {
 	if len(s.live) > 0 && !s.left && time.Since(s.wrote) < writeEvery { // before all else: a run in which nothing went away has shown nothing
-		s.patience += morePatience
+		s.patience = min(s.patience+morePatience, insistWithin)
 		_, err := s.move(ctx, c, check.ArchiveAway, s.live[0], max(moveWithin, s.patience))
 		return err
 	}
