@@ -170,7 +170,7 @@ jepsen: jepsen-server ## hurt clusters and judge what their clients were told: e
 SHARED = -together 3 -pace 15ms
 
 PASSES := 3
-jepsen-long: jepsen-server ## the same with every fault, entered into jepsen/RESULTS.md: about half an hour for each of three passes; goes on where it ended (PASSES=3, ARGS='-for 2h')
+jepsen-long: jepsen-server ## the same with every fault, entered into jepsen/RESULTS.md: about 40 minutes for each of three passes; goes on where it ended (PASSES=3, ARGS='-for 2h')
 	$(JEPSEN) matrix $(CELLS) -faults none,all,swarm -seeds $(PASSES) -missing $(SHARED) -ledger jepsen/results $(ARGS)
 
 jepsen-noise: ## hurt clusters whose servers pause between any two statements, about five minutes, as root (ARGS='-faults all -seeds 3 -for 3h')
