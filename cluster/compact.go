@@ -48,7 +48,7 @@ func (n *Node) compact(ctx context.Context) {
 }
 
 const (
-	// slimAtOnce is how many bytes of entries are copied at most, as appends wait for all of them when the log is cut meanwhile: a disk that takes long for them would look as if it hung.
+	// slimAtOnce is how many bytes of entries are copied at most: the copy takes room, and its syncs compete with those of appends.
 	slimAtOnce = 64 << 20
 	// slimAgain is how long it is from one try to the next. The first comes within it, so that two nodes hardly do it at once.
 	slimAgain = 10 * time.Minute

@@ -47,8 +47,8 @@ type Logs struct {
 	renew func() error
 	// renewing lets one renew run at a time, and none outlive Close. It is taken before swap.
 	renewing sync.Mutex
-	// changed is the lowest index that was stored or deleted since a renew has last taken it. It is lowered after the change, while swap is still held.
-	changed atomic.Uint64
+	// changed is the lowest index that was stored or deleted since a renew has last taken it; a cut of the head does not count. It is guarded by guard.writing.
+	changed uint64
 	// fileBytes is how large the file is; 0 without renew.
 	fileBytes func() uint64
 	options   Options
@@ -149,8 +149,11 @@ func (l *Logs) storeLogs(logs []*raft.Log) error {
 		sealed[i], lowest = s, min(lowest, log.Index)
 		bytes += storedBytes(log)
 	}
-	defer l.change(lowest)
-	if err := l.guard.write("store logs", func() error { return l.inner.StoreLogs(sealed) }); err != nil {
+	err := l.guard.write("store logs", func() error {
+		l.changed = min(l.changed, lowest)
+		return l.inner.StoreLogs(sealed)
+	})
+	if err != nil {
 		return l.options.wrote(l.named("store logs", err))
 	}
 	for _, log := range logs {
@@ -168,8 +171,13 @@ func (l *Logs) DeleteRange(low, high uint64) error {
 func (l *Logs) deleteRange(low, high uint64) error {
 	l.swap.RLock()
 	defer l.swap.RUnlock()
-	defer l.change(low)
-	if err := l.guard.write("delete range", func() error { return l.inner.DeleteRange(low, high) }); err != nil {
+	err := l.guard.write("delete range", func() error {
+		if first, err := l.inner.FirstIndex(); err != nil || low > first {
+			l.changed = min(l.changed, low)
+		}
+		return l.inner.DeleteRange(low, high)
+	})
+	if err != nil {
 		return l.options.wrote(l.named("delete range", err))
 	}
 	l.sizes.drop(low, high)
@@ -178,15 +186,6 @@ func (l *Logs) deleteRange(low, high uint64) error {
 
 // unchanged is above every index.
 const unchanged = math.MaxUint64
-
-// change notes that a copy of the log may be wrong from an index on.
-func (l *Logs) change(index uint64) {
-	for {
-		if was := l.changed.Load(); was <= index || l.changed.CompareAndSwap(was, index) {
-			return
-		}
-	}
-}
 
 // Rewrite frees what was deleted before it was called: a file of bbolt keeps it for long, and never shrinks. The log is in use meanwhile; it waits only while the last changes
 // are copied. After an error the log is as it was, unless OnFault hears of it.

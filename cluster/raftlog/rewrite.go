@@ -76,9 +76,8 @@ func (b *boltLog) renew() error {
 	if err != nil {
 		return errors.Join(err, removeDraft(draft))
 	}
-	b.logs.change(0)
-	for range 2 { // all that there is, then what has come meanwhile
-		if err := b.catchUp(next); err != nil {
+	for _, from := range []uint64{0, unchanged} { // all that there is, then what has come meanwhile
+		if err := b.catchUp(next, from); err != nil {
 			return errors.Join(err, next.Close(), removeDraft(draft))
 		}
 	}
@@ -92,26 +91,60 @@ func (b *boltLog) renew() error {
 	return errors.Join(err, os.Remove(oldPath), syncFolder(b.folder))
 }
 
-// catchUp makes a draft equal to the log, but for what changes meanwhile: the next call sees to that.
-func (b *boltLog) catchUp(draft raft.LogStore) error {
-	from := b.logs.changed.Swap(unchanged)
+// catchUp makes a draft equal to the log, from an index on and wherever that has changed, but for what changes meanwhile: the next call sees to that.
+func (b *boltLog) catchUp(draft raft.LogStore, from uint64) error {
 	return b.logs.guard.run("rewrite", func() error {
-		last, err := draft.LastIndex()
-		if err == nil && last > 0 && last >= from {
-			err = draft.DeleteRange(from, last)
-		}
+		changed, first, last, err := b.takeChanges()
 		if err != nil {
 			return err
 		}
-		return copyLog(b.logs.inner, draft, from)
+		from = min(from, changed)
+		if err := keepOnly(draft, first, min(from, last+1)); err != nil || first == 0 {
+			return err
+		}
+		return copyLog(b.logs.inner, draft, max(first, from), last)
 	})
+}
+
+// takeChanges tells from where the log has changed since it was last asked, and where it begins and ends: all of one moment between two writes. What is appended later is so left
+// to the next round, which then need not delete it first.
+func (b *boltLog) takeChanges() (changed, first, last uint64, err error) {
+	l := b.logs
+	l.guard.writing.Lock()
+	defer l.guard.writing.Unlock()
+	changed, l.changed = l.changed, unchanged
+	first, last, err = edges(l.inner)
+	return changed, first, last, err
+}
+
+func edges(log raft.LogStore) (first, last uint64, err error) {
+	if first, err = log.FirstIndex(); err != nil {
+		return 0, 0, err
+	}
+	last, err = log.LastIndex()
+	return first, last, err
+}
+
+// keepOnly deletes the entries before begin, and those from end on. Where there are none it writes nothing.
+func keepOnly(log raft.LogStore, begin, end uint64) error {
+	first, last, err := edges(log)
+	if err != nil || first == 0 {
+		return err
+	}
+	if first < begin {
+		err = log.DeleteRange(first, begin-1)
+	}
+	if last >= end && err == nil {
+		err = log.DeleteRange(end, last)
+	}
+	return err
 }
 
 // moveTo completes a draft and makes it the log, while nobody else uses that. It returns the store that was replaced.
 func (b *boltLog) moveTo(next *raftboltdb.BoltStore, draft, path string) (old raft.LogStore, err error) {
 	b.logs.swap.Lock()
 	defer b.logs.swap.Unlock()
-	if err = b.catchUp(next); err == nil {
+	if err = b.catchUp(next, unchanged); err == nil {
 		err = os.Rename(draft, path)
 	}
 	if err != nil {
@@ -134,19 +167,11 @@ func removeDraft(path string) error {
 	return nil
 }
 
-// copyLog copies the entries from an index on, sealed as they are. When it returns they are on disk.
-func copyLog(from, to raft.LogStore, index uint64) error {
-	first, err := from.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := from.LastIndex()
-	if err != nil || first == 0 {
-		return err
-	}
+// copyLog copies the entries from first to last, sealed as they are. When it returns they are on disk.
+func copyLog(from, to raft.LogStore, first, last uint64) error {
 	var batch []*raft.Log
 	bytes := 0
-	for i := max(first, index); i <= last; i++ {
+	for i := first; i <= last; i++ {
 		entry := &raft.Log{}
 		switch err := from.GetLog(i, entry); {
 		case errors.Is(err, raft.ErrLogNotFound): // under a snapshot that was installed there may be holes

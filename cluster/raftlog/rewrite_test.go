@@ -179,13 +179,15 @@ func TestWhatChangesWhileTheLogIsCopiedIsInTheCopy(t *testing.T) {
 		change func(*Logs) error
 		want   string
 	}{
-		"appended":    {func(l *Logs) error { return l.StoreLog(entry(5, 2, "E")) }, "abcdE"},
-		"overwritten": {func(l *Logs) error { return l.StoreLog(entry(2, 2, "B")) }, "aBcd"},
-		"truncated":   {func(l *Logs) error { return l.DeleteRange(3, 4) }, "ab"},
-		"replaced":    {func(l *Logs) error { return errors.Join(l.DeleteRange(2, 4), l.StoreLog(entry(2, 2, "B"))) }, "aB"},
-		"compacted":   {func(l *Logs) error { return l.DeleteRange(1, 2) }, "cd"},
-		"emptied":     {func(l *Logs) error { return l.DeleteRange(1, 4) }, ""},
-		"begun anew":  {func(l *Logs) error { return errors.Join(l.DeleteRange(1, 4), l.StoreLog(entry(9, 2, "I"))) }, "I"},
+		"appended":      {func(l *Logs) error { return l.StoreLog(entry(5, 2, "E")) }, "abcdE"},
+		"overwritten":   {func(l *Logs) error { return l.StoreLog(entry(2, 2, "B")) }, "aBcd"},
+		"truncated":     {func(l *Logs) error { return l.DeleteRange(3, 4) }, "ab"},
+		"replaced":      {func(l *Logs) error { return errors.Join(l.DeleteRange(2, 4), l.StoreLog(entry(2, 2, "B"))) }, "aB"},
+		"compacted":     {func(l *Logs) error { return l.DeleteRange(1, 2) }, "cd"},
+		"emptied":       {func(l *Logs) error { return l.DeleteRange(1, 4) }, ""},
+		"cut, refilled": {func(l *Logs) error { return errors.Join(l.DeleteRange(1, 2), l.StoreLog(entry(1, 2, "A"))) }, "Acd"},
+		"begun again":   {func(l *Logs) error { return errors.Join(l.DeleteRange(1, 4), l.StoreLog(entry(3, 2, "C"))) }, "C"},
+		"begun anew":    {func(l *Logs) error { return errors.Join(l.DeleteRange(1, 4), l.StoreLog(entry(9, 2, "I"))) }, "I"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for after := 2; after <= 8; after++ {
@@ -240,6 +242,34 @@ func rewrittenDuring(t *testing.T, after int, change func(*Logs) error) (data st
 		data += string(read.Data)
 	}
 	return data
+}
+
+// TestNoEntryIsCopiedTwice, unless it has changed: a cut of the head would have appends wait for a copy of all that is left.
+func TestNoEntryIsCopiedTwice(t *testing.T) {
+	logs, stable, err := CreateBolt(t.TempDir(), func(err error) { t.Error(err) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	old, read := logs.inner, 0
+	logs.inner = telling{old, func() {
+		var err error
+		switch read++; read {
+		case 1: // in the first round
+			err = logs.StoreLog(entry(4, 1, "d"))
+		case 4: // in the second
+			err = errors.Join(logs.DeleteRange(1, 1), logs.StoreLog(entry(5, 1, "e")))
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	}}
+	if err := errors.Join(logs.StoreLogs([]*raft.Log{entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")}), logs.Rewrite()); err != nil {
+		t.Error(err)
+	}
+	first, last, err := edges(logs)
+	if err = errors.Join(err, logs.Close(), stable.Close(), closeInner(&logs.guard, old)); err != nil || read != 5 || first != 2 || last != 5 {
+		t.Errorf("%d entries were read, want 5; the log has %d to %d, want 2 to 5: %v", read, first, last, err)
+	}
 }
 
 // crowded is a store on a disk without room, which tells of each write that it refused.
