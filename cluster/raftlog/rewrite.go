@@ -112,6 +112,9 @@ func (b *boltLog) takeChanges() (changed, first, last uint64, err error) {
 	l := b.logs
 	l.guard.writing.Lock()
 	defer l.guard.writing.Unlock()
+	if l.guard.failed != nil { // maybe while this waited: the file is not touched again
+		return 0, 0, 0, l.guard.failed
+	}
 	changed, l.changed = l.changed, unchanged
 	first, last, err = edges(l.inner)
 	return changed, first, last, err

@@ -338,6 +338,26 @@ func TestACopyThatFailsLeavesNoDraft(t *testing.T) {
 	}
 }
 
+// failing is a store whose writes fail, with an unknown outcome.
+type failing struct{ raft.LogStore }
+
+func (failing) StoreLogs([]*raft.Log) error { return syscall.EIO }
+
+func TestALogWhoseWriteHasFailedIsNotCopied(t *testing.T) {
+	logs, stable, err := CreateBolt(t.TempDir(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	old := logs.inner
+	logs.inner = failing{old}
+	if stored, copied := logs.StoreLog(entry(1, 1, "a")), logs.Rewrite(); stored == nil || !errors.Is(copied, syscall.EIO) {
+		t.Errorf("the append says %v, the rewrite %v", stored, copied)
+	}
+	if err := errors.Join(logs.Close(), stable.Close(), closeInner(&logs.guard, old)); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestARewriteThatFailsLeavesTheLogAsItWas, and no draft.
 func TestARewriteThatFailsLeavesTheLogAsItWas(t *testing.T) {
 	folder, _ := writtenFolder(t)
