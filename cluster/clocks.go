@@ -23,6 +23,8 @@ const (
 	// with the last bound.
 	clockPatience = 300 * time.Millisecond
 	clockGrace    = 100 * time.Millisecond
+	// agreedGrace is that moment when the rest cannot change what this node does: about as long as the first entry of the term takes anyway.
+	agreedGrace = 5 * time.Millisecond
 	// leastClocks is how many clocks it takes to say which one is off: of two nobody can.
 	leastClocks = 3
 	statusTime  = time.Second
@@ -38,7 +40,7 @@ type voterStatus struct {
 
 // askVoters asks all other voters where they stand, and returns those that answered in time. Enough, given the answers so far and
 // how many were asked, may end it before the rest: it is called for each answer, and says how long to wait for more.
-func (n *Node) askVoters(ctx context.Context, enough func(answered, asked int) (time.Duration, bool)) []voterStatus {
+func (n *Node) askVoters(ctx context.Context, enough func(answers []voterStatus, asked int) (time.Duration, bool)) []voterStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTime)
 	defer cancel()
 	var asked []raft.Server
@@ -66,7 +68,7 @@ func (n *Node) askVoters(ctx context.Context, enough func(answered, asked int) (
 			return all
 		}
 		if enough != nil {
-			if grace, ok := enough(len(all), len(asked)); ok && over == nil {
+			if grace, ok := enough(all, len(asked)); ok && over == nil {
 				over = time.After(grace)
 			}
 		}
@@ -150,10 +152,20 @@ func (n *Node) checkClocksSoon(ctx context.Context, patience time.Duration) cloc
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	of := n.readClock()
-	voters := n.askVoters(ctx, func(answered, asked int) (time.Duration, bool) { return clockGrace, answered+1 > (asked+1)/2 })
+	voters := n.askVoters(ctx, n.graceAfter)
 	c := compare(voters, n.otherVoters())
 	c.of = of
 	return c
+}
+
+// graceAfter is how long the other voters are waited for once a majority has answered. When all of that majority are near this node's clock, so is the
+// median, whatever the rest says; but a node without room has to hear who has some.
+func (n *Node) graceAfter(answers []voterStatus, asked int) (grace time.Duration, majority bool) {
+	grace = agreedGrace
+	if n.room.Refusal() != nil || slices.ContainsFunc(answers, func(v voterStatus) bool { return v.ahead.Abs() > clockBound }) {
+		grace = clockGrace
+	}
+	return grace, len(answers)+1 > (asked+1)/2
 }
 
 // insistOnClocks compares until a majority has answered, for a second at most: connections may have to be made first.

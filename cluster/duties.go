@@ -31,6 +31,7 @@ func (n *Node) duties(ctx context.Context) {
 
 // leadDutifully compares clocks now and then, and gives way when this node has no room, until the gate moves.
 func (n *Node) leadDutifully(ctx context.Context, changed <-chan struct{}) {
+	n.background.Go(func() { n.askVoters(ctx, nil) }) // who has room: the takeover has not waited for all, and a hand-over may come soon
 	clocks, room := time.NewTicker(clockInterval), time.NewTicker(roomPause)
 	defer clocks.Stop()
 	defer room.Stop()

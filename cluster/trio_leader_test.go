@@ -222,6 +222,51 @@ func TestAfterANightInstantsAreOfToday(t *testing.T) {
 	})
 }
 
+// TestATakeoverDoesNotWaitForASlowVoter, unless that one has to say whose clock is wrong.
+func TestATakeoverDoesNotWaitForASlowVoter(t *testing.T) {
+	for name, ahead := range map[string]time.Duration{"two agree": 0, "two differ": 6 * clockBound} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const slowness = clockGrace / 2
+				var heir, slow atomic.Int32 // counted from 1
+				alarms := make(chan bool, 64)
+				c := newTrio(t, 3, func(i int, config *Config) {
+					config.Clock = func() time.Time {
+						switch int32(i + 1) {
+						case slow.Load():
+							time.Sleep(slowness)
+						case heir.Load():
+							return time.Now().Add(ahead)
+						}
+						return time.Now()
+					}
+					config.Events.Clock = func(_ time.Duration, handed bool) { alarms <- handed }
+				})
+				old, at := c.leader()
+				c.agree()
+				others := c.followers(at)
+				heir.Store(int32(others[0] + 1))
+				slow.Store(int32(others[1] + 1))
+				defer slow.Store(0)
+				began, next := time.Now(), c.nodes[others[0]]
+				if err := old.TransferLeadership(timeout(t), next.Identity().NodeID); err != nil {
+					t.Fatal(err)
+				}
+				if ahead != 0 {
+					if handed := <-alarms; !handed {
+						t.Error("a leader whose clock is off did not give way")
+					}
+					return
+				}
+				propose(t, next, repeatable(t, 0))
+				if took := time.Since(began); took >= slowness {
+					t.Errorf("the first write came after %v", took)
+				}
+			})
+		})
+	}
+}
+
 func TestAJumpIsNotStampedUntilItIsConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ahead time.Duration

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
@@ -16,6 +18,8 @@ import (
 type roomyTrio struct {
 	*trio
 	full [3]atomic.Bool
+	// slow nodes take a while to say where they stand.
+	slow [3]atomic.Bool
 	// led counts how often each node was ready to lead.
 	led [3]atomic.Int64
 }
@@ -31,6 +35,12 @@ func newRoomyTrio(t *testing.T) *roomyTrio {
 				return reserve.Space{Free: 1, Total: 1 << 30}, nil
 			}
 			return reserve.Space{Free: 1 << 29, Total: 1 << 30}, nil
+		}
+		config.Clock = func() time.Time {
+			if c.slow[i].Load() {
+				time.Sleep(clockGrace / 2)
+			}
+			return time.Now()
 		}
 		config.Events.Leader = func(leads bool, _ uint64) {
 			if leads {
@@ -129,6 +139,24 @@ func TestLeadershipIsHandedToAVoterWithRoom(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestANewLeaderSoonKnowsWhoHasRoom, though its takeover has not waited for that voter.
+func TestANewLeaderSoonKnowsWhoHasRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRoomyTrio(t)
+		old, at := c.leader()
+		next, without := c.nodes[c.followers(at)[0]], c.followers(at)[1]
+		c.fill(without)
+		c.slow[without].Store(true)
+		if err := old.TransferLeadership(timeout(t), next.Identity().NodeID); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(statusTime)
+		if !next.peers.isFull(raft.ServerID(c.nodes[without].Identity().NodeID)) {
+			t.Error("it would hand over to a voter without room")
+		}
+	})
 }
 
 // TestALeaderThatStaysWithoutRoomIsBelieved after a while, and then at once; callers are told to ask again before long.
