@@ -131,12 +131,30 @@ func (p *play) run(ctx context.Context) (wrong error) {
 		p.broken = err
 		return nil
 	}
-	begin := time.Now()
+	begin, synced := time.Now(), keepSynced(file.Sync)
 	recorder := history.NewRecorder(file, func() time.Duration { return time.Since(begin) })
 	wrong = p.cluster(ctx, recorder)
 	p.cell.Seconds = time.Since(begin).Round(100 * time.Millisecond).Seconds()
-	p.broken = errors.Join(p.broken, recorder.Close(), file.Close())
+	p.broken = errors.Join(p.broken, recorder.Close(), synced(), file.Close())
 	return wrong
+}
+
+// keepSynced syncs a file each second, until that fails or it is stopped. Left to itself the kernel writes half a minute of a history at once, 30 MB, and the
+// nodes, which share the disk, wait for that.
+func keepSynced(sync func() error) (stop func() error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() {
+		var err error
+		for err == nil && workload.Pause(ctx, time.Second) == nil {
+			err = sync()
+		}
+		ended <- err
+	}()
+	return func() error {
+		cancel()
+		return <-ended
+	}
 }
 
 // cluster hurts one and compares what is left.

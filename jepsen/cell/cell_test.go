@@ -266,3 +266,22 @@ func TestACellLeavesTheClusterAlone(t *testing.T) {
 		})
 	}
 }
+
+func TestAHistoryIsSyncedEachSecondUntilThatFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failure := errors.New("the disk is gone")
+		for after, want := range map[time.Duration]error{2500 * time.Millisecond: nil, time.Minute: failure} {
+			syncs := 0
+			stop := keepSynced(func() error {
+				if syncs++; syncs == 3 {
+					return failure
+				}
+				return nil
+			})
+			time.Sleep(after)
+			if err := stop(); err != want || syncs != min(3, int(after/time.Second)) {
+				t.Errorf("after %v: %d syncs: %v", after, syncs, err)
+			}
+		}
+	})
+}
