@@ -219,6 +219,7 @@ func TestAfterANightInstantsAreOfToday(t *testing.T) {
 			t.Errorf("the first write is stamped %v before now", time.Hour-time.Until(instant))
 		}
 		near.Store(-1)
+		time.Sleep(faraway) // who is being asked has answered then
 	})
 }
 
