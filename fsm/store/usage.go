@@ -80,6 +80,7 @@ func (s *Store) Bytes() (bytes uint64, err error) {
 
 // Outdated is how many files are still on disk that no compaction has left in use: the system removes them in a moment, or when those who read an old state are done.
 func (s *Store) Outdated() (files uint64, err error) {
+	s.pass() // Pebble may have compacted by itself since the state was made
 	err = s.withPebble(func(e *pebbleEngine) error {
 		t := e.db.Metrics().Table
 		files = uint64(t.ObsoleteCount) + uint64(t.ZombieCount)

@@ -5,8 +5,10 @@ package store
 import (
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
@@ -50,6 +52,32 @@ func TestDiskUsageKnowsEveryKeyspace(t *testing.T) {
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// TestOldFilesGoThoughNobodyWrites: the state that is kept for the next reader has them open.
+func TestOldFilesGoThoughNobodyWrites(t *testing.T) {
+	s, err := OpenPebble(t.TempDir(), Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for applied := range uint64(2) {
+		b := s.Begin()
+		b.System().Applied = applied + 1
+		if err := errors.Join(b.Commit(), s.withPebble((*pebbleEngine).flush)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Snapshot().Close()
+	if err := s.withPebble(func(e *pebbleEngine) error { return e.db.Compact(t.Context(), []byte{0}, []byte{0xff}, true) }); err != nil {
+		t.Fatal(err)
+	}
+	files := uint64(1)
+	for began := time.Now(); files > 0 && err == nil && time.Since(began) < 20*time.Second; runtime.Gosched() {
+		files, err = s.Outdated()
+	}
+	if err = errors.Join(err, s.Close()); err != nil || files > 0 {
+		t.Errorf("%d old files stay: %v", files, err)
 	}
 }
 
