@@ -159,6 +159,22 @@ func TestANewLeaderSoonKnowsWhoHasRoom(t *testing.T) {
 	})
 }
 
+// TestATakeoverWithoutRoomWaitsForSlowVoters, though the clocks agree: one of them may be the only one that has some.
+func TestATakeoverWithoutRoomWaitsForSlowVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRoomyTrio(t)
+		_, at := c.leader()
+		without, slow := c.followers(at)[0], c.followers(at)[1]
+		c.fill(without)
+		c.slow[slow].Store(true)
+		if heard := c.nodes[without].checkClocksSoon(t.Context(), clockPatience).voters; len(heard) != 2 {
+			t.Errorf("it has heard %d voters, want 2", len(heard))
+		}
+		c.slow[slow].Store(false)
+		time.Sleep(clockGrace) // who is being asked has answered then
+	})
+}
+
 // TestALeaderThatStaysWithoutRoomIsBelieved after a while, and then at once; callers are told to ask again before long.
 func TestALeaderThatStaysWithoutRoomIsBelieved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
