@@ -53,14 +53,14 @@ func newApplier(batch *store.Batch, outcomes int64) *applier {
 // enter begins an entry.
 func (a *applier) enter(revision graph.Revision) {
 	a.revision = revision
-	if !seeded.S7 {
+	if !seeded.EventOrdinalPerBatch {
 		a.ordinal = 0
 	}
 }
 
 // apply applies one command. What it refuses leaves no trace but the memory of the refusal.
 func (a *applier) apply(c *logpb.Command, stamp int64) Result {
-	if seeded.S11 {
+	if seeded.ApplyUsesLocalClock {
 		stamp = seeded.Now()
 	}
 	sys := a.batch.System()
@@ -80,7 +80,7 @@ func (a *applier) apply(c *logpb.Command, stamp int64) Result {
 	var refusal *graph.Error
 	switch {
 	case errors.As(err, &refusal):
-		if !seeded.S12 {
+		if !seeded.RefusalNotRolledBack {
 			a.batch.Revert()
 			a.ordinal = first
 		}

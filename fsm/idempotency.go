@@ -103,10 +103,10 @@ func recall(v graph.View, row, fingerprint []byte, now int64) (Result, bool, err
 	if err := proto.Unmarshal(row, &o); err != nil {
 		return Result{}, false, err
 	}
-	if seeded.S16 {
+	if seeded.ExpiryUsesLocalClock {
 		now = seeded.Now()
 	}
-	if o.Expires <= now || seeded.S9 {
+	if o.Expires <= now || seeded.SkipIdempotencyCheck {
 		return Result{}, false, nil
 	}
 	if !bytes.Equal(o.Fingerprint, fingerprint) {

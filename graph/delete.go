@@ -172,7 +172,7 @@ func (c *Change) remove(seen View, rec NodeRecord, edges []EdgeRecord) error {
 	if err != nil {
 		return err
 	}
-	if seeded.S17 {
+	if seeded.DeleteLeavesEdges {
 		edges = nil
 	}
 	for _, e := range edges {

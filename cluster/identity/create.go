@@ -41,7 +41,7 @@ func (n New) Make() (Meta, error) {
 	if _, err := io.ReadFull(n.Random, b[:]); err != nil {
 		return Meta{}, fmt.Errorf("make a node id: %w", err)
 	}
-	if seeded.S14 {
+	if seeded.WipedNodeKeepsID {
 		clear(b[:])
 	}
 	nodeID := n.Name + "-" + hex.EncodeToString(b[:])

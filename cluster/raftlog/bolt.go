@@ -111,7 +111,7 @@ func openFile(path string) (store *raftboltdb.BoltStore, err error) {
 	err = g.run("open", func() error {
 		store, err = raftboltdb.New(raftboltdb.Options{
 			Path:   path,
-			NoSync: seeded.S4,
+			NoSync: seeded.LogNotSynced,
 			BoltOptions: &bbolt.Options{
 				Timeout:         lockTimeout,
 				FreelistType:    bbolt.FreelistMapType,

@@ -239,7 +239,7 @@ func (o Options) report(err error) error {
 
 // wrote passes on the error of a write, and reports it unless the disk is just full: that is [ErrFull].
 func (o Options) wrote(err error) error {
-	if err == nil || seeded.S19 {
+	if err == nil || seeded.IgnoreLogWriteError {
 		return nil
 	}
 	if isFull(err) {

@@ -308,7 +308,7 @@ func (l *pebbleLanding) open() (engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	if seeded.S10 {
+	if seeded.InstallDropsIdempotencyRecords {
 		err = e.db.DeleteRange([]byte{spaceOutcome}, []byte{spaceExpiry + 1}, pebble.NoSync)
 	}
 	return e, err

@@ -285,7 +285,7 @@ func (s *Store) install(st *Staged, index, term uint64) error {
 	case st.engine == nil:
 		return errors.New("already installed or closed")
 	}
-	if seeded.S6 {
+	if seeded.InstallKeepsOldRows {
 		_ = s.Snapshot().WalkRows(func(key, value []byte) error {
 			return st.engine.apply(slices.Values([]*write{{key: key, value: value}}))
 		})
@@ -308,7 +308,7 @@ func (s *Store) install(st *Staged, index, term uint64) error {
 	st.engine = nil
 	s.mu.Lock()
 	old := s.current
-	if seeded.S5 {
+	if seeded.StaleWriteCacheAfterInstall {
 		next.warm = old.warm
 	}
 	old.discard = true

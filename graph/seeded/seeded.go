@@ -1,9 +1,10 @@
-// Package seeded holds bugs that a store over Raft could have, to be built in on purpose: the tests of jepsen have to notice each.
+// Package seeded holds the switches for seeded bugs: defects that are compiled in on purpose, to prove that the tests
+// in jepsen detect them.
 //
-// What is released has none of them. Without the build tag "seeded" every bug is the constant false, so that the compiler leaves out the
-// branches that ask for it. With the tag the linker chooses one:
+// A release has none of them. Without the build tag "seeded" every switch is the constant false, so the compiler
+// removes the branches that test it. With the tag, the linker enables one bug by its id:
 //
-//	go build -tags 'hashicorpmetrics seeded' -ldflags '-X github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded.Bug=S8' ./cmd/memory-graph
+//	go build -tags seeded -ldflags '-X github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded.Bug=S8' ./cmd/memory-graph
 //
-// The package knows the names only. What a bug is stands where it would be made, and in jepsen/seeded.
+// This package holds only the names. Each bug is implemented at its call site and described in jepsen/seeded.
 package seeded

@@ -4,10 +4,10 @@ package seeded
 
 import "time"
 
-// Bug is the name of the bug that the program has, set by the linker; empty for none.
+// Bug is the id of the enabled bug, such as S8. The linker sets it; empty means none.
 var Bug string
 
-// The bugs. One at most is true.
+// The switches by bug id. At most one is true.
 var (
 	S1  = Bug == "S1"
 	S2  = Bug == "S2"
@@ -34,5 +34,32 @@ var (
 	S23 = Bug == "S23"
 )
 
-// Now is the clock of this machine, Unix nanoseconds, for bugs that look at it where nobody may.
+// The same switches under the descriptive names that call sites use. jepsen/seeded describes each bug.
+var (
+	LeaderSkipsQuorumCheck         = S1
+	ServeBeforeTermCommit          = S2
+	UnreachableFollowerAcks        = S3
+	LogNotSynced                   = S4
+	StaleWriteCacheAfterInstall    = S5
+	InstallKeepsOldRows            = S6
+	EventOrdinalPerBatch           = S7
+	ResumeRepeatsEvent             = S8
+	SkipIdempotencyCheck           = S9
+	InstallDropsIdempotencyRecords = S10
+	ApplyUsesLocalClock            = S11
+	RefusalNotRolledBack           = S12
+	IgnoreArchiveReadBack          = S13
+	WipedNodeKeepsID               = S14
+	IgnoreMinRevision              = S15
+	ExpiryUsesLocalClock           = S16
+	DeleteLeavesEdges              = S17
+	QueryReportsLaterRevision      = S18
+	IgnoreLogWriteError            = S19
+	EdgesOutOfOrder                = S20
+	IndeterminateAsNotProposed     = S21
+	ReuseStaleReadIndex            = S22
+	ReadSkipsApplyWait             = S23
+)
+
+// Now returns the local clock in Unix nanoseconds, for the bugs that read it in code that must be deterministic.
 func Now() int64 { return time.Now().UnixNano() }

@@ -2,7 +2,7 @@
 
 package seeded
 
-// The bugs, none of which is in the program.
+// The switches by bug id. All are off in a build without the tag.
 const (
 	S1  = false
 	S2  = false
@@ -29,5 +29,32 @@ const (
 	S23 = false
 )
 
-// Now is not to be had without bugs.
+// The same switches under the descriptive names that call sites use. jepsen/seeded describes each bug.
+const (
+	LeaderSkipsQuorumCheck         = S1
+	ServeBeforeTermCommit          = S2
+	UnreachableFollowerAcks        = S3
+	LogNotSynced                   = S4
+	StaleWriteCacheAfterInstall    = S5
+	InstallKeepsOldRows            = S6
+	EventOrdinalPerBatch           = S7
+	ResumeRepeatsEvent             = S8
+	SkipIdempotencyCheck           = S9
+	InstallDropsIdempotencyRecords = S10
+	ApplyUsesLocalClock            = S11
+	RefusalNotRolledBack           = S12
+	IgnoreArchiveReadBack          = S13
+	WipedNodeKeepsID               = S14
+	IgnoreMinRevision              = S15
+	ExpiryUsesLocalClock           = S16
+	DeleteLeavesEdges              = S17
+	QueryReportsLaterRevision      = S18
+	IgnoreLogWriteError            = S19
+	EdgesOutOfOrder                = S20
+	IndeterminateAsNotProposed     = S21
+	ReuseStaleReadIndex            = S22
+	ReadSkipsApplyWait             = S23
+)
+
+// Now returns 0: only a seeded bug reads the local clock through this package.
 func Now() int64 { return 0 }

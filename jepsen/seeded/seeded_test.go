@@ -92,3 +92,26 @@ func TestTheSwitchesAreTheBugs(t *testing.T) {
 		}
 	}
 }
+
+// TestDescriptiveNamesMatchInBothBuilds checks that each bug has one descriptive name, the same with and without the tag.
+func TestDescriptiveNamesMatchInBothBuilds(t *testing.T) {
+	aliases := func(file string) (all []string) {
+		text, err := os.ReadFile("../../graph/seeded/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile(`(?m)^\t(\w+) += (S\d+)$`).FindAllStringSubmatch(string(text), -1) {
+			all = append(all, m[2]+"="+m[1])
+		}
+		return all
+	}
+	with, without := aliases("with.go"), aliases("without.go")
+	if !slices.Equal(with, without) || len(with) != len(seeded.All()) {
+		t.Fatalf("with.go has %q and without.go %q, want the same %d names", with, without, len(seeded.All()))
+	}
+	for i, b := range seeded.All() {
+		if !strings.HasPrefix(with[i], b.ID+"=") {
+			t.Errorf("name %d is %s, want one for %s", i, with[i], b.ID)
+		}
+	}
+}

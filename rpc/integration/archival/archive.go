@@ -218,7 +218,7 @@ func (a *Archiver) move(ctx context.Context, id string, s Session, anew bool) er
 	state = next
 	err = vault.ReadBack(ctx, a.config.Vault, state.VaultId, sealed.Manifest, a.config.Keys, nil)
 	a.config.Done("retrieve", err)
-	if err != nil && !seeded.S13 {
+	if err != nil && !seeded.IgnoreArchiveReadBack {
 		return fmt.Errorf("the vault does not give back what it was given: %w", err)
 	}
 	if s.Policy != nil {
