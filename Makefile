@@ -35,7 +35,7 @@ FUZZARGS :=
 	check-format check-vet check-lint check-gen check-modules check-wasm check-tools
 
 help: ## list the targets
-	@sed -n 's/^\([a-z][a-z0-9-]*\):[^#]*## /  make \1\t/p' Makefile | expand -t 28
+	@sed -n 's/^\([a-z][a-z0-9-]*\):[^#]*## /  make \1\t/p' $(MAKEFILE_LIST) | expand -t 28
 
 build: ## build bin/memory-graph, one static binary
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w $(LDFLAGS)' -o bin/memory-graph ./cmd/memory-graph
@@ -219,3 +219,5 @@ gen: ## regenerate the Go code of proto/ and the descriptor set of the published
 
 clean: ## remove what was built
 	rm -rf $(BIN) cover.out cover.html
+
+include .ci/compat.mk

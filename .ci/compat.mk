@@ -1,0 +1,43 @@
+# Guards for compatibility with the last release (docs/COMPATIBILITY.md). Included by the Makefile.
+
+# The last released commit, and the build tags that its own Makefile uses.
+RELEASE      := fab1516
+RELEASE_TAGS := hashicorpmetrics
+# The directory name begins with a dot so that `./...` does not match the released packages.
+RELEASE_DIR  := $(BIN)/.release-$(RELEASE)
+RELEASE_BIN  ?= $(RELEASE_DIR)/memory-graph
+
+APICHECK := $(GO) -C $(TOOLS) run ./apicheck -baseline $(CURDIR)/.ci/released-api.txt
+COMPAT   := ./jepsen/internal/compat
+
+.PHONY: check-api check-compat compat-baselines compat-fixtures upgrade-test
+
+check-api: ## fail if an exported Go name of the last release was removed or changed
+	$(APICHECK) -root $(CURDIR)
+
+check-compat: check-api ## run all compatibility guards; apart from check-api they are also part of make test
+	$(GO) test ./proto $(COMPAT)
+
+upgrade-test: $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize (needs git history)
+	$(GO) test -count=1 -timeout 30m -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)
+
+compat-baselines: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) ## regenerate the baselines of the guards from the last release (needs git history)
+	$(APICHECK) -root $(RELEASE_DIR) -write
+	cp proto/*_test.go $(RELEASE_DIR)/proto/
+	$(GO) -C $(RELEASE_DIR) test -count=1 -run '^TestReleasedDeclarations' ./proto -write-released $(CURDIR)/proto/testdata/released.txt
+	$(GO) test -count=1 -run '^TestSurface$$' $(COMPAT) -released $(RELEASE_BIN) -write-baselines
+
+compat-fixtures: $(RELEASE_BIN) ## record the stored-data fixtures of the last release with its own binary (needs git history)
+	$(GO) test -count=1 -v -run '^TestWriteFixtures$$' $(COMPAT) -released $(RELEASE_BIN) -write-fixtures $(RELEASE)
+
+$(RELEASE_DIR)/go.mod:
+	@git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null || \
+		{ echo 'the released commit $(RELEASE) is not in this clone: fetch the history (git fetch --unshallow)' >&2; exit 1; }
+	rm -rf $(RELEASE_DIR) $(RELEASE_DIR).tmp
+	mkdir -p $(RELEASE_DIR).tmp
+	git archive $(RELEASE) | tar -x -C $(RELEASE_DIR).tmp
+	mv $(RELEASE_DIR).tmp $(RELEASE_DIR)
+
+$(RELEASE_DIR)/memory-graph: $(RELEASE_DIR)/go.mod
+	CGO_ENABLED=0 $(GO) -C $(RELEASE_DIR) build -buildvcs=false -trimpath -tags '$(RELEASE_TAGS)' \
+		-ldflags '-s -w -X main.version=$(RELEASE)' -o $@ ./cmd/memory-graph
