@@ -3,15 +3,15 @@
 GO      ?= go
 MODULE  := github.com/globalbusinessadvisors/llm-memory-graph
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+COMMIT  ?= $(shell git rev-parse HEAD 2>/dev/null)
 
-# Without the tag hashicorpmetrics raft exports no metrics. The version is stamped by the linker, not read from git by go.
-TAGS := hashicorpmetrics
-export GOFLAGS := $(strip $(GOFLAGS) -buildvcs=false -tags=$(TAGS))
+# The linker stamps the version, so that a build does not need git.
+export GOFLAGS := $(strip $(GOFLAGS) -buildvcs=false)
 
 BIN      := $(CURDIR)/bin
 COVER    := $(BIN)/cover
 TOOLS    := .ci/tools
-LDFLAGS  := -X main.version=$(VERSION)
+LDFLAGS  := -X main.version=$(VERSION) -X $(MODULE)/cmd/program.commit=$(COMMIT)
 CONTRACT := proto/testdata/contract.proto
 GOFMT     = "$$($(GO) env GOROOT)/bin/gofmt"
 
@@ -103,7 +103,7 @@ check-vet:
 
 check-lint:
 	$(GO) -C $(TOOLS) build -o $(BIN)/staticcheck honnef.co/go/tools/cmd/staticcheck
-	$(BIN)/staticcheck -tags $(TAGS) ./...
+	$(BIN)/staticcheck ./...
 
 check-wasm:
 	CGO_ENABLED=0 GOOS=wasip1 GOARCH=wasm $(GO) build $(WASM_PACKAGES)

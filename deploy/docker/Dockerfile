@@ -7,8 +7,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=dev
-# The tag hashicorpmetrics lets raft export its metrics.
-RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -tags=hashicorpmetrics \
+RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
       -ldflags="-s -w -X main.version=${VERSION}" -o /out/memory-graph ./cmd/memory-graph \
  && mkdir -p -m 0700 /out/owned/data
 

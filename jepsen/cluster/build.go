@@ -39,7 +39,7 @@ func Binary(ctx context.Context, dir string) (string, error) {
 	if runtime.GOOS == "windows" {
 		path += ".exe"
 	}
-	arguments := []string{"build", "-buildvcs=false", "-tags=hashicorpmetrics", "-o", path}
+	arguments := []string{"build", "-buildvcs=false", "-o", path}
 	if os.Getenv(coverVariable) != "" {
 		arguments = append(arguments, "-cover", "-coverpkg="+modulePath+"/...")
 	}

@@ -18,7 +18,7 @@ func NextBinary(ctx context.Context, dir string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "memory-graph-next")
-	build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-tags=hashicorpmetrics,nextlevel", "-o", path, "./cmd/memory-graph")
+	build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-tags=nextlevel", "-o", path, "./cmd/memory-graph")
 	build.Dir = root
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the server of the next release: %w\n%s", err, out)

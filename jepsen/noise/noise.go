@@ -149,7 +149,7 @@ func (b *builder) build(binary string) error {
 	if err := os.WriteFile(file, overlay, 0o600); err != nil {
 		return err
 	}
-	build := exec.CommandContext(b.ctx, "go", "build", "-buildvcs=false", "-tags=hashicorpmetrics", "-mod=mod", "-modfile="+filepath.Join(b.work, "go.mod"), "-overlay="+file,
+	build := exec.CommandContext(b.ctx, "go", "build", "-buildvcs=false", "-mod=mod", "-modfile="+filepath.Join(b.work, "go.mod"), "-overlay="+file,
 		"-ldflags=-s -w", "-o", binary, module+"/cmd/memory-graph")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)

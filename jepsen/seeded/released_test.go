@@ -31,7 +31,7 @@ func TestAServerHasNoBugUnlessOneIsAskedFor(t *testing.T) {
 		t.Fatalf("only %d branches were found: this test no longer looks at the bugs", len(branches))
 	}
 	path := filepath.Join(t.TempDir(), "memory-graph")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-tags=hashicorpmetrics", "-ldflags=-w", "-o", path, modulePath+"/cmd/memory-graph")
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", path, modulePath+"/cmd/memory-graph")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}

@@ -68,5 +68,5 @@ func Build(ctx context.Context, bug Bug, path string) error {
 
 // Flags are what go build and go test need to make a program with a bug.
 func Flags(bug Bug) []string {
-	return []string{"-buildvcs=false", "-tags=hashicorpmetrics,seeded", "-ldflags=-s -w -X " + module + "/graph/seeded.Bug=" + bug.ID}
+	return []string{"-buildvcs=false", "-tags=seeded", "-ldflags=-s -w -X " + module + "/graph/seeded.Bug=" + bug.ID}
 }

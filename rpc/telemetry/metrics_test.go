@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/go-metrics"
+	compat "github.com/hashicorp/go-metrics/compat"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -145,10 +146,12 @@ func TestWhatRaftMeasures(t *testing.T) {
 	if err := MeasureRaft(sink); err != nil {
 		t.Fatal(err)
 	}
-	metrics.IncrCounter([]string{"raft", "apply"}, 3)
+	// Raft reports through compat.
+	compat.IncrCounter([]string{"raft", "apply"}, 2)
+	metrics.IncrCounter([]string{"raft", "apply"}, 1)
 	for n := range 4 {
-		metrics.AddSample([]string{"raft", "log-store", "size"}, float32(n))
-		metrics.AddSampleWithLabels([]string{"raft", "sent"}, 1, []metrics.Label{{Name: "peer", Value: fmt.Sprint(n / 2)}})
+		compat.AddSample([]string{"raft", "log-store", "size"}, float32(n))
+		compat.AddSampleWithLabels([]string{"raft", "sent"}, 1, []compat.Label{{Name: "peer", Value: fmt.Sprint(n / 2)}})
 	}
 	families, err := registry.Gather()
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-metrics"
+	compat "github.com/hashicorp/go-metrics/compat"
 	raftprom "github.com/hashicorp/go-metrics/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -71,12 +72,18 @@ func (s *raftSink) add(name string) prometheus.Summary {
 	return sample
 }
 
-// MeasureRaft makes the sink the one to which Raft reports. Raft knows only one in a process, so only a program's main
-// calls this, once, before it starts Raft.
+// MeasureRaft installs the sink to which Raft reports. The sink is global to the process, so only a program's main calls this, once,
+// before it starts Raft.
 func MeasureRaft(sink metrics.MetricSink) error {
-	c := metrics.DefaultConfig(namespace)
-	c.EnableHostname, c.EnableRuntimeMetrics = false, false
-	if _, err := metrics.NewGlobal(c, sink); err != nil {
+	forRaft := compat.DefaultConfig(namespace)
+	forRaft.EnableHostname, forRaft.EnableRuntimeMetrics = false, false
+	if _, err := compat.NewGlobal(forRaft, compatSink{sink}); err != nil {
+		return fmt.Errorf("metrics of raft: %w", err)
+	}
+	// Code that imports hashicorp/go-metrics directly has a global of its own.
+	direct := metrics.DefaultConfig(namespace)
+	direct.EnableHostname, direct.EnableRuntimeMetrics = false, false
+	if _, err := metrics.NewGlobal(direct, sink); err != nil {
 		return fmt.Errorf("metrics of raft: %w", err)
 	}
 	return nil
