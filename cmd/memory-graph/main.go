@@ -1,9 +1,25 @@
-// Command memory-graph is the server of a memory graph and its client. Package program has all of it, so that others can build it with plugins of their own.
+// Command memory-graph is the server of a memory graph and its client. Package program holds all of it, so that others can build it
+// with plugins of their own.
 package main
 
-import "github.com/globalbusinessadvisors/llm-memory-graph/cmd/program"
+import (
+	"runtime/debug"
 
-// version is the program's version. The linker writes it (-X main.version=…); nothing else does.
-var version = "dev"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/program"
+)
 
-func main() { program.Main(version) }
+// version is set by the linker (-X main.version=…).
+var version string
+
+func main() { program.Main(buildVersion()) }
+
+// buildVersion returns the version that the linker set, else the module version that `go install` recorded, else "dev".
+func buildVersion() string {
+	if version != "" {
+		return version
+	}
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
+		return info.Main.Version
+	}
+	return "dev"
+}

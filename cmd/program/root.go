@@ -79,11 +79,14 @@ Exit codes: 0 done, 1 failed, 2 wrong usage.`,
   memory-graph import chats/*.jsonl
   memory-graph session list
   memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11`,
+		Version:       version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
 		RunE:          p.chooseSubcommand,
 	}
+	root.SetVersionTemplate("memory-graph {{.Version}}\n")
+	root.Flags().Bool("version", false, "print the version")
 	root.SetIn(p.stdin)
 	root.SetOut(p.stdout)
 	root.SetErr(p.stderr)

@@ -1,0 +1,32 @@
+package program
+
+import (
+	"runtime/debug"
+	"testing"
+)
+
+func TestVersionFlag(t *testing.T) {
+	r := execute(t, "", "--version")
+	if want := "memory-graph " + currentVersion().Version + "\n"; r.code != exitOK || r.out != want {
+		t.Errorf("exit code %d, output %q, want %q", r.code, r.out, want)
+	}
+}
+
+func TestCommitFromBuildInfo(t *testing.T) {
+	for _, c := range []struct{ module, revision, want string }{
+		{"v0.0.0-20261226132221-fab1516aa0c1", "", "fab1516aa0c1"},
+		{"v1.2.1-0.20261226132221-fab1516aa0c1", "", "fab1516aa0c1"},
+		{"v1.2.1-0.20261226132221-fab1516aa0c1+dirty", "", "fab1516aa0c1"},
+		{"(devel)", "0123abcd", "0123abcd"},
+		{"(devel)", "", ""},
+		{"v1.2.0", "", ""},
+	} {
+		info := &debug.BuildInfo{Main: debug.Module{Version: c.module}}
+		if c.revision != "" {
+			info.Settings = []debug.BuildSetting{{Key: "vcs.revision", Value: c.revision}}
+		}
+		if got := commitOf(info); got != c.want {
+			t.Errorf("module %s, revision %q: got %q, want %q", c.module, c.revision, got, c.want)
+		}
+	}
+}
