@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// room is one folder that answers one question, with what it may import.
-type room struct {
+// layer is a directory tree, with what its packages may import.
+type layer struct {
 	dir string
-	// Folders of this repository whose packages it may import, its own included.
-	folders []string
+	// Directories of this repository whose packages it may import, its own included.
+	dirs []string
 	// Third-party modules that it may use.
 	modules []string
 	// Standard packages that it must not use.
@@ -60,96 +60,96 @@ const (
 	breaker    = "github.com/sony/gobreaker/v2"
 )
 
-// Where chance, time, the network and the disk come from. They enter at the edge and travel inside the command.
+// impure lists the sources of nondeterminism. The proposer reads them and puts the results into the command.
 var impure = []string{"os", "os/exec", "net", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "syscall"}
 
-// rooms are the folders of the house; the deepest one that holds a file decides about it.
+// layers lists the import rules. The deepest directory that contains a file applies to it.
 //
-// graph ← fsm ← cluster ← rpc ← cmd: a room may use those before it. The cluster agrees on bytes and knows no kinds of nodes: of
-// the messages it may use those of the log and of its own nodes alone.
-var rooms = []room{
-	{dir: "proto", folders: []string{"proto"}, modules: []string{protobuf}},
-	{dir: "proto/llm/memory/graph/v1/graphgrpc", folders: []string{"proto"}, modules: []string{protobuf, grpcModule}},
-	{dir: peerMessages + "/v1/graphgrpc", folders: []string{"proto"}, modules: []string{protobuf, grpcModule}},
-	{dir: "graph", folders: []string{"graph", "proto"}, modules: []string{protobuf}, forbidden: impure},
-	{dir: "graph/samples", folders: []string{"graph/samples"}},
-	// Bugs to be built in on purpose. Some look at the clock where nobody may.
+// graph ← fsm ← cluster ← rpc ← cmd: a layer may import those to its left. Package cluster replicates bytes and knows no
+// record types, so it may import only the log and peer messages.
+var layers = []layer{
+	{dir: "proto", dirs: []string{"proto"}, modules: []string{protobuf}},
+	{dir: "proto/llm/memory/graph/v1/graphgrpc", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
+	{dir: peerMessages + "/v1/graphgrpc", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
+	{dir: "graph", dirs: []string{"graph", "proto"}, modules: []string{protobuf}, forbidden: impure},
+	{dir: "graph/samples", dirs: []string{"graph/samples"}},
+	// Bugs that a build can switch on. Some read the clock during apply.
 	{dir: "graph/seeded", forbidden: impure},
-	{dir: "fsm", folders: []string{"fsm", "graph", "proto"}, modules: []string{protobuf}, forbidden: impure},
-	{dir: "fsm/backup", folders: []string{"fsm", "graph", "proto"}, modules: []string{protobuf, compress}, forbidden: impure},
-	{dir: "fsm/store", folders: []string{"fsm/store", "graph", "proto"}, modules: []string{protobuf, pebble, btree}, forbidden: []string{"net", "net/http"}},
+	{dir: "fsm", dirs: []string{"fsm", "graph", "proto"}, modules: []string{protobuf}, forbidden: impure},
+	{dir: "fsm/backup", dirs: []string{"fsm", "graph", "proto"}, modules: []string{protobuf, compress}, forbidden: impure},
+	{dir: "fsm/store", dirs: []string{"fsm/store", "graph", "proto"}, modules: []string{protobuf, pebble, btree}, forbidden: []string{"net", "net/http"}},
 	{
-		dir: "cluster", folders: []string{"cluster", "fsm", "graph", logMessages, peerMessages},
+		dir: "cluster", dirs: []string{"cluster", "fsm", "graph", logMessages, peerMessages},
 		modules:   []string{protobuf, grpcModule, raft, raftBolt, bbolt, goMetrics, hclog, uuid},
 		forbidden: []string{"net/http"},
 	},
-	{dir: "cluster/peer", folders: []string{"cluster/peer", peerMessages}, modules: []string{grpcModule, raft, hclog}, forbidden: []string{"net/http"}},
+	{dir: "cluster/peer", dirs: []string{"cluster/peer", peerMessages}, modules: []string{grpcModule, raft, hclog}, forbidden: []string{"net/http"}},
 	{dir: "cluster/peer/secret"},
 	{dir: "cluster/peer/memnet"},
-	{dir: "cluster/membership", folders: []string{"cluster/membership"}, modules: []string{hclog}, forbidden: impure},
-	{dir: "cluster/gossip", folders: []string{"cluster/gossip", "cluster/peer/secret"}, modules: []string{protobuf, memberlist, hclog}, forbidden: []string{"net/http"}},
+	{dir: "cluster/membership", dirs: []string{"cluster/membership"}, modules: []string{hclog}, forbidden: impure},
+	{dir: "cluster/gossip", dirs: []string{"cluster/gossip", "cluster/peer/secret"}, modules: []string{protobuf, memberlist, hclog}, forbidden: []string{"net/http"}},
 	{
-		dir: "rpc", folders: []string{"rpc", "cluster", "fsm", "graph", "proto"},
+		dir: "rpc", dirs: []string{"rpc", "cluster", "fsm", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid},
 	},
-	{dir: "rpc/importer", folders: []string{"rpc/importer", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext}},
 	{
-		dir: "rpc/telemetry/tracing", folders: []string{"rpc/telemetry/tracing"},
+		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{grpcModule, otel, otel + "/sdk", otel + "/trace", otel + "/exporters/otlp/otlptrace/otlptracegrpc", otelGRPC},
 	},
-	// Plugins are programs of others: they know their own interface and no server.
-	{dir: "rpc/plugin", folders: []string{"rpc/plugin", "graph", "proto"}, modules: []string{protobuf, hclog, jsonSchema}},
-	// What all members run is replicated, and modules go from one to the other.
-	{dir: "rpc/plugin/fleet", folders: []string{"rpc/plugin", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, hclog}},
-	{dir: "rpc/plugin/sdk", folders: []string{"rpc/plugin/sdk"}},
-	{dir: "rpc/plugin/module", folders: []string{"rpc/plugin", "graph"}, modules: []string{wazero, hclog}, forbidden: []string{"net", "net/http", "os/exec"}},
-	{dir: "rpc/plugin/plugintest", folders: []string{"rpc/plugin"}, modules: []string{protobuf}},
-	{dir: "rpc/plugin/examples", folders: []string{"rpc/plugin/sdk", "rpc/plugin/examples"}},
-	// Servers of others, and small ones of our own to stand in for them: they have HTTP, and hear of the graph from its events.
-	{dir: "rpc/integration", folders: []string{"rpc/integration", "graph", "proto"}, modules: []string{hclog, bbolt}},
+	// Plugins are third-party code: they depend on their interface, not on the server.
+	{dir: "rpc/plugin", dirs: []string{"rpc/plugin", "graph", "proto"}, modules: []string{protobuf, hclog, jsonSchema}},
+	// Plugin settings are replicated, and nodes fetch modules from each other.
+	{dir: "rpc/plugin/fleet", dirs: []string{"rpc/plugin", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, hclog}},
+	{dir: "rpc/plugin/sdk", dirs: []string{"rpc/plugin/sdk"}},
+	{dir: "rpc/plugin/module", dirs: []string{"rpc/plugin", "graph"}, modules: []string{wazero, hclog}, forbidden: []string{"net", "net/http", "os/exec"}},
+	{dir: "rpc/plugin/plugintest", dirs: []string{"rpc/plugin"}, modules: []string{protobuf}},
+	{dir: "rpc/plugin/examples", dirs: []string{"rpc/plugin/sdk", "rpc/plugin/examples"}},
+	// Clients of external services, and small reference servers. They learn of the graph through its events.
+	{dir: "rpc/integration", dirs: []string{"rpc/integration", "graph", "proto"}, modules: []string{hclog, bbolt}},
 	{dir: "rpc/integration/inbound", modules: []string{hclog, prometheus}},
 	// It writes events as log records of OpenTelemetry, and knows no graph.
-	{dir: "rpc/integration/observatory", folders: []string{"rpc/integration", "proto"}, modules: []string{protobuf, hclog, otelProto}},
-	// Calls to servers of others. It knows none of them, and no graph.
+	{dir: "rpc/integration/observatory", dirs: []string{"rpc/integration", "proto"}, modules: []string{protobuf, hclog, otelProto}},
+	// Generic outbound HTTP: it depends on no particular service and not on the graph.
 	{dir: "rpc/integration/outbound", modules: []string{breaker}},
-	// The client of callers: it knows the contract and nothing of the server.
-	{dir: "rpc/client", folders: []string{"rpc/client", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
-	// A client that keeps backups, and makes data folders of them.
-	{dir: "rpc/backups", folders: []string{"rpc/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
-	// What leaves the graph, and where it lies: formats and clients that know no graph.
-	{dir: "rpc/integration/jsonstream", folders: []string{"rpc/integration/jsonstream"}, forbidden: impure},
+	// The public client depends on the API definition, not on the server.
+	{dir: "rpc/client", dirs: []string{"rpc/client", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
+	// A client that takes backups and restores data directories from them.
+	{dir: "rpc/backups", dirs: []string{"rpc/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
+	// Archive formats and storage clients, which do not depend on the graph.
+	{dir: "rpc/integration/jsonstream", dirs: []string{"rpc/integration/jsonstream"}, forbidden: impure},
 	{
-		dir: "rpc/integration/archive", folders: []string{"rpc/integration/archive", "rpc/integration/jsonstream"},
+		dir: "rpc/integration/archive", dirs: []string{"rpc/integration/archive", "rpc/integration/jsonstream"},
 		modules: []string{compress, tink}, forbidden: []string{"os", "net", "net/http"},
 	},
-	{dir: "rpc/integration/erasure", folders: []string{"rpc/integration/erasure", "proto"}, modules: []string{protobuf, hclog}},
+	{dir: "rpc/integration/erasure", dirs: []string{"rpc/integration/erasure", "proto"}, modules: []string{protobuf, hclog}},
 	{
-		dir: "rpc/integration/archival", folders: []string{"rpc/integration", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
+		dir: "rpc/integration/archival", dirs: []string{"rpc/integration", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
 		forbidden: []string{"net", "net/http"},
 	},
-	{dir: "rpc/integration/shelf", folders: []string{"rpc/integration/shelf"}, forbidden: []string{"net", "net/http"}},
-	{dir: "rpc/integration/vault", folders: []string{"rpc/integration"}, modules: []string{minioS3}},
-	{dir: "rpc/integration/s3", folders: []string{"rpc/integration/outbound"}, modules: []string{minioS3}},
-	// Backups are bytes to it.
-	{dir: "rpc/integration/depot", folders: []string{"rpc/integration/depot", "rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, hclog}},
-	{dir: "rpc/integration/vaultserver", folders: []string{"rpc/integration"}, modules: []string{hclog}},
-	// A client that speaks HTTP/2 itself, and the log store alone, for what it costs by itself.
-	{dir: "rpc/load", folders: []string{"rpc/load", "cluster/raftlog", "proto"}, modules: []string{protobuf, hdr, xnet, raft}},
+	{dir: "rpc/integration/shelf", dirs: []string{"rpc/integration/shelf"}, forbidden: []string{"net", "net/http"}},
+	{dir: "rpc/integration/vault", dirs: []string{"rpc/integration"}, modules: []string{minioS3}},
+	{dir: "rpc/integration/s3", dirs: []string{"rpc/integration/outbound"}, modules: []string{minioS3}},
+	// The backup repository treats backups as opaque bytes.
+	{dir: "rpc/integration/depot", dirs: []string{"rpc/integration/depot", "rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, hclog}},
+	{dir: "rpc/integration/vaultserver", dirs: []string{"rpc/integration"}, modules: []string{hclog}},
+	// The load generator speaks HTTP/2 directly, and also benchmarks the log store in isolation.
+	{dir: "rpc/load", dirs: []string{"rpc/load", "cluster/raftlog", "proto"}, modules: []string{protobuf, hdr, xnet, raft}},
 	{
-		dir: "cmd", folders: []string{"cmd", "rpc", "cluster", "fsm", "graph", "proto", "deploy"},
+		dir: "cmd", dirs: []string{"cmd", "rpc", "cluster", "fsm", "graph", "proto", "deploy"},
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, hclog, cobra, pflag, goPretty, progress, yaml, term},
 	},
-	{dir: "jepsen", folders: []string{"jepsen", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid}},
-	// What a history is and whether it keeps the promises: functions of what they are given.
-	{dir: "jepsen/history", folders: []string{"jepsen/history"}, modules: []string{grpcModule, googleRPC}, forbidden: impure[1:]},
-	{dir: "jepsen/check", folders: []string{"jepsen/check", "jepsen/history"}, modules: []string{porcupine}, forbidden: impure},
-	// Disks that lose power. No server may import it, and so none has FUSE in it.
+	{dir: "jepsen", dirs: []string{"jepsen", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid}},
+	// Histories and their checkers are pure functions.
+	{dir: "jepsen/history", dirs: []string{"jepsen/history"}, modules: []string{grpcModule, googleRPC}, forbidden: impure[1:]},
+	{dir: "jepsen/check", dirs: []string{"jepsen/check", "jepsen/history"}, modules: []string{porcupine}, forbidden: impure},
+	// Simulated power loss. No server package may import it, which keeps FUSE out of the binary.
 	{dir: "jepsen/faultfs", modules: []string{goFuse}},
-	// What is left on disks: it reads the tables of a store, and nothing else of it.
+	// It searches Pebble's tables for erased data.
 	{dir: "jepsen/remains", modules: []string{pebble}},
-	// Whole clusters in one process: the one place of jepsen that knows the code, because it takes what is under it away.
+	// The simulation runs clusters in one process, so it alone in jepsen imports the server's packages.
 	{
-		dir: "jepsen/sim", folders: []string{"jepsen", "cluster", "fsm", "rpc", "proto"},
+		dir: "jepsen/sim", dirs: []string{"jepsen", "cluster", "fsm", "rpc", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, raft, hclog},
 	},
 	{dir: "jepsen/sim/replay", modules: []string{wazero}},
@@ -163,18 +163,18 @@ const (
 	peerMessages = "proto/llm/memory/graph/peer"
 )
 
-// What tests may use on top of their room: a test is nobody's dependency, and jepsen is nothing but tests. Black-box tests
-// start the program, so those of the upper rooms may share jepsen's way of starting one.
+// Additional imports that tests may use; all of jepsen counts as tests. The black-box tests of the upper layers start the
+// server through jepsen's harness.
 var (
 	testModules = []string{"github.com/google/go-cmp", "pgregory.net/rapid", "go.uber.org/goleak", protobuf, hclog, yaml}
-	testFolders = map[string][]string{
+	testDirs    = map[string][]string{
 		"cluster":        {"proto"},
 		"cluster/gossip": {"cluster/peer"},
 		"rpc":            {"jepsen"},
 		"rpc/backups":    {"rpc"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
-		// They are tried in a host, on what people and models really say.
+		// The example plugins are tested in a host, on real conversations.
 		"rpc/plugin/examples": {"rpc/plugin", "rpc/importer", "proto"},
 		"cmd":                 {"jepsen"},
 		"jepsen":              {"graph", "rpc/importer", "rpc/client"},
@@ -193,9 +193,9 @@ var (
 	}
 )
 
-func roomOf(dir string) room {
-	var best room
-	for _, r := range rooms {
+func layerOf(dir string) layer {
+	var best layer
+	for _, r := range layers {
 		if (r.dir == "." && dir == ".") || (r.dir != "." && within(dir, r.dir) && len(r.dir) > len(best.dir)) {
 			best = r
 		}
@@ -203,15 +203,15 @@ func roomOf(dir string) room {
 	return best
 }
 
-func TestTheHouseIsComplete(t *testing.T) {
+func TestTopLevelDirectoriesExist(t *testing.T) {
 	for _, dir := range []string{"graph", "fsm", "cluster", "rpc", "proto", "cmd", "jepsen", "deploy", "docs"} {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			t.Errorf("room %s is missing", dir)
+			t.Errorf("layer %s is missing", dir)
 		}
 	}
 }
 
-func TestEveryRoomHasADesign(t *testing.T) {
+func TestEveryLayerHasADesignDocument(t *testing.T) {
 	for _, dir := range []string{"graph", "fsm", "fsm/store", "cluster", "cluster/peer", "cluster/gossip", "rpc", "rpc/integration", "rpc/plugin", "proto", "cmd", "jepsen", "deploy"} {
 		text, err := os.ReadFile(dir + "/DESIGN.md")
 		if err != nil {
@@ -224,31 +224,31 @@ func TestEveryRoomHasADesign(t *testing.T) {
 
 func TestImportsGoDownOnly(t *testing.T) {
 	for _, f := range goFiles(t) {
-		r := roomOf(f.dir)
+		r := layerOf(f.dir)
 		if r.dir == "" {
-			t.Errorf("%s lies in no room of the house", f.name)
+			t.Errorf("%s belongs to no layer", f.name)
 			continue
 		}
-		folders := r.folders
+		dirs := r.dirs
 		if f.test {
-			folders = slices.Concat(folders, testFolders[r.dir], []string{r.dir})
+			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir})
 		}
 		for _, p := range f.imports {
 			if !within(p, modulePath) {
 				continue
 			}
-			folder := strings.TrimPrefix(strings.TrimPrefix(p, modulePath), "/")
-			if !slices.ContainsFunc(folders, func(allowed string) bool { return within(folder, allowed) }) {
-				t.Errorf("%s: room %s must not import %s", f.name, r.dir, folder)
+			imported := strings.TrimPrefix(strings.TrimPrefix(p, modulePath), "/")
+			if !slices.ContainsFunc(dirs, func(allowed string) bool { return within(imported, allowed) }) {
+				t.Errorf("%s: layer %s must not import %s", f.name, r.dir, imported)
 			}
 		}
 	}
 }
 
-func TestRoomsUseOnlyTheirModules(t *testing.T) {
+func TestLayersUseOnlyTheirModules(t *testing.T) {
 	required := requiredModules(t)
 	for _, f := range goFiles(t) {
-		r := roomOf(f.dir)
+		r := layerOf(f.dir)
 		modules := r.modules
 		if f.test || r.dir == "jepsen" {
 			modules = slices.Concat(modules, testModules, blackBoxModules[r.dir])
@@ -258,29 +258,29 @@ func TestRoomsUseOnlyTheirModules(t *testing.T) {
 				continue
 			}
 			if m := moduleOf(p, required); !slices.Contains(modules, m) {
-				t.Errorf("%s: room %s must not use module %s", f.name, r.dir, m)
+				t.Errorf("%s: layer %s must not use module %s", f.name, r.dir, m)
 			}
 		}
 	}
 }
 
-func TestPureRoomsKeepOutTheWorld(t *testing.T) {
+func TestDeterministicLayersReadNoClockOrFile(t *testing.T) {
 	clock := []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
 	for _, f := range goFiles(t) {
 		if f.test {
 			continue
 		}
-		r := roomOf(f.dir)
+		r := layerOf(f.dir)
 		for _, p := range f.imports {
 			if slices.Contains(r.forbidden, p) {
-				t.Errorf("%s: room %s must not import %s", f.name, r.dir, p)
+				t.Errorf("%s: layer %s must not import %s", f.name, r.dir, p)
 			}
 		}
 		if !slices.Contains([]string{"graph", "fsm", "fsm/backup", "fsm/store", "jepsen/history", "jepsen/check"}, r.dir) {
 			continue
 		}
 		for _, call := range f.calls("time", clock...) {
-			t.Errorf("%s: time enters at the edge and travels inside the command", call)
+			t.Errorf("%s: this layer must not read the clock; pass the time in the command", call)
 		}
 	}
 }
@@ -297,9 +297,10 @@ func TestOneTableMapsErrorsToCodes(t *testing.T) {
 	}
 }
 
-// leastVersions are those below which a module has a known hole; exactVersions are the one set of Raft that resolves.
+// Below leastVersions a module has a known defect. exactVersions is the newest set that builds together: memberlist 0.7 needs
+// go-metrics 0.7, which lacks the package compat that raft and raft-boltdb import.
 var (
-	leastVersions = map[string]string{grpcModule: "v1.83.2", "golang.org/x/net": "v0.53.0", bbolt: "v1.5.0"}
+	leastVersions = map[string]string{grpcModule: "v1.86.0", "golang.org/x/net": "v0.53.0", bbolt: "v1.5.0"}
 	exactVersions = map[string]string{raft: "v1.7.3", raftBolt: "v2.3.1", memberlist: "v0.6.0", goMetrics: "v0.6.1"}
 )
 

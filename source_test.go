@@ -1,5 +1,5 @@
-// Package memorygraph_test holds the rules of the house that a machine can hold: who may import whom, which modules a room
-// may use, how long a file grows, what no file may contain. It reads the source and knows nothing of what it does.
+// Package memorygraph_test enforces the repository's conventions: which package may import which, which modules each layer
+// may use, the size of files and functions, and what no file may contain. It parses the source and runs none of it.
 package memorygraph_test
 
 import (
@@ -40,7 +40,7 @@ func (f *goFile) calls(importPath string, names ...string) []string {
 	ast.Inspect(f.syntax, func(n ast.Node) bool {
 		if s, ok := n.(*ast.SelectorExpr); ok && slices.Contains(names, s.Sel.Name) {
 			if x, ok := s.X.(*ast.Ident); ok && x.Name == local {
-				lines = append(lines, f.place(n)+": "+local+"."+s.Sel.Name)
+				lines = append(lines, f.position(n)+": "+local+"."+s.Sel.Name)
 			}
 		}
 		return true
@@ -62,17 +62,17 @@ func (f *goFile) localName(importPath string) string {
 	return ""
 }
 
-func (f *goFile) place(n ast.Node) string {
+func (f *goFile) position(n ast.Node) string {
 	return f.name + ":" + strconv.Itoa(f.positions.Position(n.Pos()).Line)
 }
 
-// inside reports whether the file lies in the folder or below it.
+// inside reports whether the file is in the directory or below it.
 func (f *goFile) inside(dir string) bool { return f.dir == dir || strings.HasPrefix(f.dir, dir+"/") }
 
-// skipped are folders that hold no source of ours.
+// skipped lists the directories that hold none of the project's source.
 var skipped = []string{".git", "bin", "data", "testdata", "vendor", "node_modules"}
 
-// walk visits every file of the repository that is source of ours.
+// walk visits every file of the repository that is the project's source.
 func walk(t *testing.T, visit func(name string)) {
 	t.Helper()
 	err := fs.WalkDir(os.DirFS("."), ".", func(name string, entry fs.DirEntry, err error) error {

@@ -51,7 +51,7 @@ func TestFilesAndFunctionsFitTheScreen(t *testing.T) {
 			}
 			n := f.positions.Position(fn.End()).Line - f.positions.Position(fn.Pos()).Line + 1
 			if n > maxFunctionLines {
-				t.Errorf("%s: %s has %d lines, at most %d", f.place(fn), fn.Name.Name, n, maxFunctionLines)
+				t.Errorf("%s: %s has %d lines, at most %d", f.position(fn), fn.Name.Name, n, maxFunctionLines)
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func TestNothingHappensAtImport(t *testing.T) {
 		}
 		for _, decl := range f.syntax.Decls {
 			if fn, ok := decl.(*ast.FuncDecl); ok && fn.Recv == nil && fn.Name.Name == "init" {
-				t.Errorf("%s: no init: constructors take what they need", f.place(fn))
+				t.Errorf("%s: no init: constructors take what they need", f.position(fn))
 			}
 		}
 	}

@@ -31,7 +31,7 @@ func TestTheClientBuildsForWindows(t *testing.T) {
 				return true
 			}
 			if x, ok := s.X.(*ast.Ident); ok && x.Name == "syscall" && !there[s.Sel.Name] {
-				t.Errorf("%s: Windows has no syscall.%s: put it into a file with a build constraint", f.place(s), s.Sel.Name)
+				t.Errorf("%s: Windows has no syscall.%s: put it into a file with a build constraint", f.position(s), s.Sel.Name)
 			}
 			return true
 		})
