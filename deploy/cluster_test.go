@@ -131,7 +131,7 @@ func readManifest(t *testing.T) map[string]object {
 	}
 }
 
-// TestTheManifestForms a cluster: what RAFT.md and the code need of Kubernetes.
+// TestTheManifestFormsACluster checks the Kubernetes settings that bootstrap and quorum depend on.
 func TestTheManifestFormsACluster(t *testing.T) {
 	all := readManifest(t)
 	set, peers := all["StatefulSet/memory-graph"], all["Service/memory-graph-peers"]

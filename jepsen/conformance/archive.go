@@ -11,19 +11,19 @@ import (
 
 func archiveCases() []Case {
 	return []Case{{
-		Name: "what_is_erased_is_forgotten", Section: "issue 7", Run: erased,
+		Name: "what_is_erased_is_forgotten", Section: "archives", Run: erased,
 		Calls: []string{
 			graphgrpc.ErasureService_Erase_FullMethodName, graphgrpc.ErasureService_Show_FullMethodName, graphgrpc.ErasureService_List_FullMethodName,
 			graphgrpc.ErasureService_Key_FullMethodName,
 		},
 	}, {
-		Name: "holds_and_policies_keep_sessions", Section: "issue 7", Run: keptSessions,
+		Name: "holds_and_policies_keep_sessions", Section: "archives", Run: keptSessions,
 		Calls: []string{
 			graphgrpc.ArchiveService_Hold_FullMethodName, graphgrpc.ArchiveService_ListPolicies_FullMethodName, graphgrpc.ArchiveService_SetPolicy_FullMethodName,
 			graphgrpc.ArchiveService_RemovePolicy_FullMethodName, graphgrpc.ArchiveService_ListDue_FullMethodName,
 		},
 	}, {
-		Name: "without_a_vault_nothing_leaves", Section: "issue 7", Run: noVault,
+		Name: "without_a_vault_nothing_leaves", Section: "archives", Run: noVault,
 		Calls: []string{
 			graphgrpc.ArchiveService_Archive_FullMethodName, graphgrpc.ArchiveService_Restore_FullMethodName, graphgrpc.ArchiveService_Show_FullMethodName,
 			graphgrpc.ArchiveService_List_FullMethodName, graphgrpc.ArchiveService_Delete_FullMethodName, graphgrpc.ArchiveService_ArchiveIdle_FullMethodName,

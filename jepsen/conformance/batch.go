@@ -10,13 +10,13 @@ import (
 
 func batchCases() []Case {
 	return []Case{
-		{Name: "a_batch_makes_all_in_order", Section: "4", Run: batchInOrder, Calls: []string{batchCreateNodes, getNode, query}},
-		{Name: "a_node_of_a_batch_may_refer_to_an_earlier_one", Section: "4", Run: batchReferences,
+		{Name: "a_batch_makes_all_in_order", Section: "nodes", Run: batchInOrder, Calls: []string{batchCreateNodes, getNode, query}},
+		{Name: "a_node_of_a_batch_may_refer_to_an_earlier_one", Section: "nodes", Run: batchReferences,
 			Calls: []string{batchCreateNodes, getEdges}},
-		{Name: "a_batch_with_one_bad_node_makes_none", Section: "4", Run: batchNone,
+		{Name: "a_batch_with_one_bad_node_makes_none", Section: "nodes", Run: batchNone,
 			Calls: []string{batchCreateNodes, getNode, getSession, query}},
-		{Name: "a_batch_takes_1000_nodes_and_no_more", Section: "D13", Run: batchLimits, Calls: []string{batchCreateNodes, query}},
-		{Name: "a_batch_spans_sessions", Section: "4", Run: batchSessions, Calls: []string{batchCreateNodes, query}},
+		{Name: "a_batch_takes_1000_nodes_and_no_more", Section: "limits", Run: batchLimits, Calls: []string{batchCreateNodes, query}},
+		{Name: "a_batch_spans_sessions", Section: "nodes", Run: batchSessions, Calls: []string{batchCreateNodes, query}},
 	}
 }
 

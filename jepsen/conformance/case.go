@@ -11,7 +11,7 @@ import (
 type Case struct {
 	// Name reads as the claim, with underscores, and is unique.
 	Name string
-	// Section is the part of COMPATIBILITY.md that it proves, or the decision, such as D17.
+	// Section is the area of the API that the case covers, such as "events".
 	Section string
 	// Calls are the full method names that the case covers. One that it does not really make fails the suite.
 	Calls []string

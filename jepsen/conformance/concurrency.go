@@ -11,14 +11,14 @@ import (
 
 func concurrencyCases() []Case {
 	return []Case{
-		{Name: "a_stream_joined_under_load_misses_nothing", Section: "10", Run: joinUnderLoad, Calls: []string{streamEvents, addPrompt}},
-		{Name: "a_slow_subscriber_misses_nothing", Section: "10", Run: slowSubscriber,
+		{Name: "a_stream_joined_under_load_misses_nothing", Section: "events", Run: joinUnderLoad, Calls: []string{streamEvents, addPrompt}},
+		{Name: "a_slow_subscriber_misses_nothing", Section: "events", Run: slowSubscriber,
 			Calls: []string{streamEvents, subscribe, batchCreateNodes}},
-		{Name: "writes_and_deletions_at_once_leave_no_dangling_edge", Section: "3", Run: writesAndDeletions,
+		{Name: "writes_and_deletions_at_once_leave_no_dangling_edge", Section: "sessions", Run: writesAndDeletions,
 			Calls: []string{addPrompt, addResponse, createEdge, deleteNode, deleteSession, exportRecords, getMetrics}},
-		{Name: "a_graceful_stop_loses_no_acknowledged_call", Section: "15", Durable: true, Run: stopUnderLoad,
+		{Name: "a_graceful_stop_loses_no_acknowledged_call", Section: "scenarios", Durable: true, Run: stopUnderLoad,
 			Calls: []string{addPrompt, query}},
-		{Name: "odd_metadata_is_answered", Section: "2", Run: oddMetadata, Calls: []string{addPrompt, getSession, deleteNode}},
+		{Name: "odd_metadata_is_answered", Section: "errors", Run: oddMetadata, Calls: []string{addPrompt, getSession, deleteNode}},
 	}
 }
 

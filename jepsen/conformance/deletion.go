@@ -12,19 +12,19 @@ import (
 
 func deletionCases() []Case {
 	return []Case{
-		{Name: "a_deleted_session_leaves_nothing", Section: "3", Run: sessionLeavesNothing,
+		{Name: "a_deleted_session_leaves_nothing", Section: "sessions", Run: sessionLeavesNothing,
 			Calls: []string{deleteSession, getSession, closeSession, getNode, batchGetNodes, getEdges, query, streamQuery,
 				listSessions, addPrompt, streamEvents, subscribe, exportRecords, getMetrics}},
-		{Name: "deleting_a_session_takes_edges_from_other_sessions_along", Section: "3", Run: crossSessionEdges,
+		{Name: "deleting_a_session_takes_edges_from_other_sessions_along", Section: "sessions", Run: crossSessionEdges,
 			Calls: []string{deleteSession, getEdges, createEdge}},
-		{Name: "a_large_session_is_gone_when_its_deletion_is_acknowledged", Section: "D6", Run: largeSession,
+		{Name: "a_large_session_is_gone_when_its_deletion_is_acknowledged", Section: "deletion", Run: largeSession,
 			Calls: []string{batchCreateNodes, deleteSession, getSession, getNode, batchGetNodes, getEdges, query, streamQuery,
 				listSessions, getMetrics, subscribe, exportRecords, createNode}},
-		{Name: "no_event_tells_of_a_large_session_from_the_acknowledgement_on", Section: "D6", Run: largeSessionEvents,
+		{Name: "no_event_tells_of_a_large_session_from_the_acknowledgement_on", Section: "deletion", Run: largeSessionEvents,
 			Calls: []string{batchCreateNodes, deleteSession, streamEvents}},
-		{Name: "a_large_deletion_goes_on_after_a_crash", Section: "D6", Durable: true, Run: largeSessionCrash,
+		{Name: "a_large_deletion_goes_on_after_a_crash", Section: "deletion", Durable: true, Run: largeSessionCrash,
 			Calls: []string{batchCreateNodes, deleteSession, streamEvents, getMetrics}},
-		{Name: "a_node_with_very_many_edges_is_gone_when_acknowledged", Section: "D6", Run: hub,
+		{Name: "a_node_with_very_many_edges_is_gone_when_acknowledged", Section: "deletion", Run: hub,
 			Calls: []string{importRecords, deleteNode, getNode, getEdges, getMetrics}},
 	}
 }

@@ -9,22 +9,22 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// exampleCases are the black-box cases of section 15 that no other case is about.
+// exampleCases are everyday scenarios that no other case covers.
 func exampleCases() []Case {
 	return []Case{
-		{Name: "prompt_metadata_gpt_4_with_temperature_exactly_0_7", Section: "15", Run: exampleMetadata, Calls: []string{addPrompt, getNode}},
-		{Name: "response_with_usage_15_25_40", Section: "15", Run: exampleUsage, Calls: []string{addResponse, getNode}},
-		{Name: "one_session_two_prompts_two_responses_are_five_nodes", Section: "15", Run: exampleFiveNodes,
+		{Name: "prompt_metadata_gpt_4_with_temperature_exactly_0_7", Section: "scenarios", Run: exampleMetadata, Calls: []string{addPrompt, getNode}},
+		{Name: "response_with_usage_15_25_40", Section: "scenarios", Run: exampleUsage, Calls: []string{addResponse, getNode}},
+		{Name: "one_session_two_prompts_two_responses_are_five_nodes", Section: "scenarios", Run: exampleFiveNodes,
 			Calls: []string{query, batchGetNodes, getEdges}},
-		{Name: "ten_concurrent_sessions_and_prompts_are_unique", Section: "15", Run: exampleConcurrent,
+		{Name: "ten_concurrent_sessions_and_prompts_are_unique", Section: "scenarios", Run: exampleConcurrent,
 			Calls: []string{createSession, addPrompt, getNode}},
-		{Name: "twenty_concurrent_reads_agree", Section: "15", Run: exampleReads, Calls: []string{getNode}},
-		{Name: "fifty_prompts_then_a_batch_of_fifty", Section: "15", Run: exampleFifty, Calls: []string{addPrompt, batchGetNodes}},
-		{Name: "a_thread_keeps_its_order", Section: "15", Run: exampleThread, Calls: []string{addPrompt, getEdges, query}},
-		{Name: "template_hey_alice", Section: "15", Run: exampleTemplate, Calls: []string{createTemplate, instantiate, getNode}},
-		{Name: "several_tools_per_response_with_retries", Section: "15", Run: exampleTools,
+		{Name: "twenty_concurrent_reads_agree", Section: "scenarios", Run: exampleReads, Calls: []string{getNode}},
+		{Name: "fifty_prompts_then_a_batch_of_fifty", Section: "scenarios", Run: exampleFifty, Calls: []string{addPrompt, batchGetNodes}},
+		{Name: "a_thread_keeps_its_order", Section: "scenarios", Run: exampleThread, Calls: []string{addPrompt, getEdges, query}},
+		{Name: "template_hey_alice", Section: "scenarios", Run: exampleTemplate, Calls: []string{createTemplate, instantiate, getNode}},
+		{Name: "several_tools_per_response_with_retries", Section: "scenarios", Run: exampleTools,
 			Calls: []string{addToolInvocation, getEdges, getNode}},
-		{Name: "hammered_session_keeps_one_chain", Section: "5", Run: exampleHammer, Calls: []string{addPrompt, getEdges, query}},
+		{Name: "hammered_session_keeps_one_chain", Section: "edges", Run: exampleHammer, Calls: []string{addPrompt, getEdges, query}},
 	}
 }
 

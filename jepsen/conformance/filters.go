@@ -10,10 +10,10 @@ import (
 
 func filterCases() []Case {
 	return []Case{
-		{Name: "each_filter_selects_what_it_names", Section: "8", Run: eachFilter, Calls: []string{query, streamQuery}},
-		{Name: "all_filters_must_hold", Section: "8", Run: filtersTogether, Calls: []string{query, streamQuery}},
-		{Name: "filters_on_templates_and_agents", Section: "8", Run: filtersElsewhere, Calls: []string{query, streamQuery}},
-		{Name: "an_unknown_filter_lists_the_known_ones", Section: "8", Run: unknownFilter, Calls: []string{query, streamQuery}},
+		{Name: "each_filter_selects_what_it_names", Section: "queries", Run: eachFilter, Calls: []string{query, streamQuery}},
+		{Name: "all_filters_must_hold", Section: "queries", Run: filtersTogether, Calls: []string{query, streamQuery}},
+		{Name: "filters_on_templates_and_agents", Section: "queries", Run: filtersElsewhere, Calls: []string{query, streamQuery}},
+		{Name: "an_unknown_filter_lists_the_known_ones", Section: "queries", Run: unknownFilter, Calls: []string{query, streamQuery}},
 	}
 }
 

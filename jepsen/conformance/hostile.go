@@ -24,13 +24,13 @@ var allCalls = []string{
 
 func hostileCases() []Case {
 	return []Case{
-		{Name: "hostile_fields_get_a_precise_answer_and_change_nothing", Section: "2", Run: hostileFields, Calls: allCalls},
-		{Name: "text_that_is_no_utf8_is_an_invalid_argument", Section: "D23", Run: hostileText, Calls: allCalls},
-		{Name: "bytes_that_do_not_decode_are_an_invalid_argument", Section: "D23", Run: hostileBytes, Calls: allCalls},
-		{Name: "random_bytes_are_answered", Section: "D23", Run: randomBytes, Calls: allCalls},
-		{Name: "requests_over_4_MiB_are_refused", Section: "D13", Run: hostileSizes, Calls: allCalls},
-		{Name: "empty_requests_are_answered", Section: "2", Run: emptyRequests, Calls: allCalls},
-		{Name: "unknown_fields_are_dropped", Section: "D2", Run: unknownFields, Calls: []string{addPrompt, getNode}},
+		{Name: "hostile_fields_get_a_precise_answer_and_change_nothing", Section: "errors", Run: hostileFields, Calls: allCalls},
+		{Name: "text_that_is_no_utf8_is_an_invalid_argument", Section: "encoding", Run: hostileText, Calls: allCalls},
+		{Name: "bytes_that_do_not_decode_are_an_invalid_argument", Section: "encoding", Run: hostileBytes, Calls: allCalls},
+		{Name: "random_bytes_are_answered", Section: "encoding", Run: randomBytes, Calls: allCalls},
+		{Name: "requests_over_4_MiB_are_refused", Section: "limits", Run: hostileSizes, Calls: allCalls},
+		{Name: "empty_requests_are_answered", Section: "errors", Run: emptyRequests, Calls: allCalls},
+		{Name: "unknown_fields_are_dropped", Section: "encoding", Run: unknownFields, Calls: []string{addPrompt, getNode}},
 	}
 }
 

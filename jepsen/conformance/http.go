@@ -12,11 +12,11 @@ import (
 
 func httpCases() []Case {
 	return []Case{
-		{Name: "http_health_is_healthy_json", Section: "11", Run: httpHealth, Calls: []string{health}},
-		{Name: "http_ready_is_ok", Section: "11", Run: httpReady},
-		{Name: "http_metrics_are_prometheus_text", Section: "11", Run: httpMetrics},
-		{Name: "http_front_page_links_to_the_others", Section: "11", Run: httpFront},
-		{Name: "http_knows_no_other_pages", Section: "11", Run: httpUnknown},
+		{Name: "http_health_is_healthy_json", Section: "health", Run: httpHealth, Calls: []string{health}},
+		{Name: "http_ready_is_ok", Section: "health", Run: httpReady},
+		{Name: "http_metrics_are_prometheus_text", Section: "metrics", Run: httpMetrics},
+		{Name: "http_front_page_links_to_the_others", Section: "health", Run: httpFront},
+		{Name: "http_knows_no_other_pages", Section: "health", Run: httpUnknown},
 	}
 }
 

@@ -14,20 +14,20 @@ import (
 
 func idempotencyCases() []Case {
 	return []Case{
-		{Name: "a_retry_of_any_write_takes_effect_once", Section: "D4", Run: retriesOnce,
+		{Name: "a_retry_of_any_write_takes_effect_once", Section: "idempotency", Run: retriesOnce,
 			Calls: []string{createSession, createNode, batchCreateNodes, updateNode, addPrompt, addResponse, addToolInvocation,
 				createTemplate, instantiate, createEdge, deleteEdge, deleteNode, closeSession, deleteSession}},
-		{Name: "a_key_with_another_request_is_refused", Section: "D4", Run: keyReused,
+		{Name: "a_key_with_another_request_is_refused", Section: "idempotency", Run: keyReused,
 			Calls: []string{createSession, addPrompt, addResponse, batchCreateNodes, deleteNode}},
-		{Name: "a_retry_answers_with_the_record_as_it_now_is", Section: "D4", Run: retryAfterChange,
+		{Name: "a_retry_answers_with_the_record_as_it_now_is", Section: "idempotency", Run: retryAfterChange,
 			Calls: []string{addPrompt, updateNode, createSession, closeSession}},
-		{Name: "a_retry_whose_result_is_deleted_says_so", Section: "D4", Run: retryAfterDeletion,
+		{Name: "a_retry_whose_result_is_deleted_says_so", Section: "idempotency", Run: retryAfterDeletion,
 			Calls: []string{addPrompt, createSession, createEdge, deleteNode, deleteSession, deleteEdge}},
-		{Name: "refusals_are_remembered", Section: "D4", Run: refusalsRemembered, Calls: []string{addResponse, createNode}},
-		{Name: "concurrent_duplicates_take_effect_once", Section: "D4", Run: concurrentDuplicates,
+		{Name: "refusals_are_remembered", Section: "idempotency", Run: refusalsRemembered, Calls: []string{addResponse, createNode}},
+		{Name: "concurrent_duplicates_take_effect_once", Section: "idempotency", Run: concurrentDuplicates,
 			Calls: []string{addPrompt, instantiate, createSession}},
-		{Name: "keys_of_different_calls_do_not_meet", Section: "D4", Run: keysPerMethod, Calls: []string{createSession, addPrompt}},
-		{Name: "idempotency_keys_survive_a_restart_and_a_crash", Section: "D4", Durable: true, Run: keysSurvive,
+		{Name: "keys_of_different_calls_do_not_meet", Section: "idempotency", Run: keysPerMethod, Calls: []string{createSession, addPrompt}},
+		{Name: "idempotency_keys_survive_a_restart_and_a_crash", Section: "idempotency", Durable: true, Run: keysSurvive,
 			Calls: []string{createSession, addPrompt, addResponse, batchCreateNodes, deleteNode}},
 	}
 }

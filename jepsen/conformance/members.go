@@ -31,12 +31,12 @@ var digestShape = regexp.MustCompile(`^[0-9a-f]{64}$`)
 // memberCases hold for a cluster of any number of nodes, and leave its members as they are.
 func memberCases() []Case {
 	return []Case{
-		{Name: "the_leader_is_a_member_that_votes", Section: "issue 4", Run: leaderIsAVoter, Calls: []string{clusterStatus, clusterMembers, clusterHealth}},
-		{Name: "every_member_tells_its_digest", Section: "D16", Run: membersTellDigests, Calls: []string{clusterMembers, clusterDigest}},
-		{Name: "a_snapshot_of_a_member_reaches_what_was_written", Section: "issue 4", Run: snapshotReaches, Calls: []string{clusterSnapshot}},
-		{Name: "the_leader_runs_the_jobs", Section: "D22", Run: leaderRunsJobs, Calls: []string{clusterJobs, clusterStatus, clusterSetJob}},
-		{Name: "finalizing_twice_changes_nothing", Section: "D1", Run: finalizeTwice, Calls: []string{clusterFinalize}},
-		{Name: "who_is_no_member_cannot_be_changed", Section: "issue 4", Run: strangersAreNoMembers,
+		{Name: "the_leader_is_a_member_that_votes", Section: "cluster", Run: leaderIsAVoter, Calls: []string{clusterStatus, clusterMembers, clusterHealth}},
+		{Name: "every_member_tells_its_digest", Section: "cluster", Run: membersTellDigests, Calls: []string{clusterMembers, clusterDigest}},
+		{Name: "a_snapshot_of_a_member_reaches_what_was_written", Section: "cluster", Run: snapshotReaches, Calls: []string{clusterSnapshot}},
+		{Name: "the_leader_runs_the_jobs", Section: "cluster", Run: leaderRunsJobs, Calls: []string{clusterJobs, clusterStatus, clusterSetJob}},
+		{Name: "finalizing_twice_changes_nothing", Section: "cluster", Run: finalizeTwice, Calls: []string{clusterFinalize}},
+		{Name: "who_is_no_member_cannot_be_changed", Section: "cluster", Run: strangersAreNoMembers,
 			Calls: []string{clusterRemove, clusterPromote, clusterDemote, transferLeader, clusterSnapshot, clusterDigest}},
 	}
 }

@@ -19,21 +19,21 @@ import (
 
 func metadataCases() []Case {
 	return []Case{
-		{Name: "every_reply_carries_revision_and_lineage", Section: "D5", Run: replyHeaders,
+		{Name: "every_reply_carries_revision_and_lineage", Section: "revisions", Run: replyHeaders,
 			Calls: []string{createSession, getSession, getNode, health, streamQuery, streamEvents, subscribe, exportRecords}},
-		{Name: "the_revision_rises_with_each_write_and_covers_reads", Section: "D5", Run: revisionRises,
+		{Name: "the_revision_rises_with_each_write_and_covers_reads", Section: "revisions", Run: revisionRises,
 			Calls: []string{createSession, getSession, addPrompt}},
-		{Name: "consistency_levels_are_known_or_refused", Section: "2", Run: consistencyLevels,
+		{Name: "consistency_levels_are_known_or_refused", Section: "errors", Run: consistencyLevels,
 			Calls: []string{getSession, query, streamQuery, getEdges}},
-		{Name: "max_staleness_is_a_duration", Section: "2", Run: maxStaleness, Calls: []string{getSession}},
-		{Name: "min_revision_is_a_number", Section: "2", Run: minRevisionShape, Calls: []string{getSession, streamQuery}},
-		{Name: "a_future_min_revision_waits_until_the_deadline", Section: "2", Run: minRevisionFuture,
+		{Name: "max_staleness_is_a_duration", Section: "errors", Run: maxStaleness, Calls: []string{getSession}},
+		{Name: "min_revision_is_a_number", Section: "errors", Run: minRevisionShape, Calls: []string{getSession, streamQuery}},
+		{Name: "a_future_min_revision_waits_until_the_deadline", Section: "errors", Run: minRevisionFuture,
 			Calls: []string{getSession, streamQuery}},
-		{Name: "a_min_revision_is_served_once_it_is_reached", Section: "2", Run: minRevisionReached,
+		{Name: "a_min_revision_is_served_once_it_is_reached", Section: "errors", Run: minRevisionReached,
 			Calls: []string{getSession, addPrompt}},
-		{Name: "an_idempotency_key_is_1_to_128_bytes", Section: "2", Run: keyShape, Calls: []string{createSession, addPrompt}},
-		{Name: "compressed_requests_are_understood", Section: "2", Run: compressedRequests, Calls: []string{addPrompt}},
-		{Name: "a_deadline_ends_a_call", Section: "2", Run: deadlineEndsCall, Calls: []string{streamEvents}},
+		{Name: "an_idempotency_key_is_1_to_128_bytes", Section: "errors", Run: keyShape, Calls: []string{createSession, addPrompt}},
+		{Name: "compressed_requests_are_understood", Section: "errors", Run: compressedRequests, Calls: []string{addPrompt}},
+		{Name: "a_deadline_ends_a_call", Section: "errors", Run: deadlineEndsCall, Calls: []string{streamEvents}},
 	}
 }
 

@@ -10,16 +10,16 @@ import (
 
 func pagingCases() []Case {
 	return []Case{
-		{Name: "pages_by_offset_are_disjoint_and_complete", Section: "8", Run: offsetPages, Calls: []string{query}},
-		{Name: "page_tokens_visit_each_node_once_while_others_write", Section: "8", Run: tokenPages, Calls: []string{query, addPrompt}},
-		{Name: "a_page_token_survives_the_deletion_of_its_node", Section: "8", Run: tokenOfDeleted, Calls: []string{query, deleteNode}},
-		{Name: "total_count_is_exact_and_can_be_skipped", Section: "D14", Run: totals, Calls: []string{query}},
-		{Name: "offset_beyond_the_end_is_an_empty_page", Section: "8", Run: beyondTheEnd, Calls: []string{query, streamQuery}},
-		{Name: "a_page_token_that_is_no_token_is_refused", Section: "D5", Run: badTokens,
+		{Name: "pages_by_offset_are_disjoint_and_complete", Section: "queries", Run: offsetPages, Calls: []string{query}},
+		{Name: "page_tokens_visit_each_node_once_while_others_write", Section: "queries", Run: tokenPages, Calls: []string{query, addPrompt}},
+		{Name: "a_page_token_survives_the_deletion_of_its_node", Section: "queries", Run: tokenOfDeleted, Calls: []string{query, deleteNode}},
+		{Name: "total_count_is_exact_and_can_be_skipped", Section: "paging", Run: totals, Calls: []string{query}},
+		{Name: "offset_beyond_the_end_is_an_empty_page", Section: "queries", Run: beyondTheEnd, Calls: []string{query, streamQuery}},
+		{Name: "a_page_token_that_is_no_token_is_refused", Section: "revisions", Run: badTokens,
 			Calls: []string{query, streamQuery, listSessions, getEdges, batchGetNodes}},
-		{Name: "a_page_token_of_another_lineage_says_so", Section: "D5", Run: foreignTokens,
+		{Name: "a_page_token_of_another_lineage_says_so", Section: "revisions", Run: foreignTokens,
 			Calls: []string{query, listSessions, getEdges, batchGetNodes}},
-		{Name: "page_tokens_survive_a_restart", Section: "D5", Durable: true, Run: tokensSurvive, Calls: []string{query, listSessions}},
+		{Name: "page_tokens_survive_a_restart", Section: "revisions", Durable: true, Run: tokensSurvive, Calls: []string{query, listSessions}},
 	}
 }
 

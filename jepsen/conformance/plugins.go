@@ -23,9 +23,9 @@ const (
 // pluginCases enable nothing: the other cases write at the same time.
 func pluginCases() []Case {
 	return []Case{
-		{Name: "plugins_are_listed_and_keep_their_settings", Section: "issue 6", Run: pluginsKeepSettings,
+		{Name: "plugins_are_listed_and_keep_their_settings", Section: "plugins", Run: pluginsKeepSettings,
 			Calls: []string{pluginList, pluginShow, pluginConfigure, pluginDisable, pluginReload, pluginRemove}},
-		{Name: "what_is_no_plugin_is_refused", Section: "issue 6", Run: noPlugin, Calls: []string{pluginEnable, pluginInstall}},
+		{Name: "what_is_no_plugin_is_refused", Section: "plugins", Run: noPlugin, Calls: []string{pluginEnable, pluginInstall}},
 	}
 }
 

@@ -13,9 +13,9 @@ import (
 // a Timestamp that is there but empty, ids of the caller's making, and a client that takes no message over 4 MiB.
 func publishedClientCases() []Case {
 	return []Case{
-		{Name: "empty_timestamps_are_no_times", Section: "9", Run: emptyTimestamps,
+		{Name: "empty_timestamps_are_no_times", Section: "npm client", Run: emptyTimestamps,
 			Calls: []string{createNode, updateNode, batchCreateNodes, createEdge, query, streamQuery, addToolInvocation, createTemplate}},
-		{Name: "no_page_is_larger_than_a_client_takes", Section: "9", Run: pagesFit, Calls: []string{query}},
+		{Name: "no_page_is_larger_than_a_client_takes", Section: "npm client", Run: pagesFit, Calls: []string{query}},
 	}
 }
 

@@ -12,18 +12,18 @@ import (
 
 func queryCases() []Case {
 	return []Case{
-		{Name: "a_session_query_has_its_node_and_all_that_belongs", Section: "8", Run: sessionQuery,
+		{Name: "a_session_query_has_its_node_and_all_that_belongs", Section: "queries", Run: sessionQuery,
 			Calls: []string{query, streamQuery, getNode}},
-		{Name: "newest_first_and_ties_by_log_position", Section: "8", Run: queryOrder, Calls: []string{query, streamQuery, batchCreateNodes}},
-		{Name: "time_bounds_are_inclusive", Section: "8", Run: timeBounds, Calls: []string{query, streamQuery, createNode}},
-		{Name: "time_bounds_use_created_at_without_a_timestamp", Section: "8", Run: createdAtBounds, Calls: []string{query, createNode}},
-		{Name: "node_type_selects", Section: "8", Run: typeQuery, Calls: []string{query, streamQuery}},
-		{Name: "without_a_session_all_sessions_are_searched", Section: "8", Run: globalQuery, Calls: []string{query, streamQuery}},
-		{Name: "limit_0_is_100_for_query_and_all_for_stream_query", Section: "8", Run: defaultLimits,
+		{Name: "newest_first_and_ties_by_log_position", Section: "queries", Run: queryOrder, Calls: []string{query, streamQuery, batchCreateNodes}},
+		{Name: "time_bounds_are_inclusive", Section: "queries", Run: timeBounds, Calls: []string{query, streamQuery, createNode}},
+		{Name: "time_bounds_use_created_at_without_a_timestamp", Section: "queries", Run: createdAtBounds, Calls: []string{query, createNode}},
+		{Name: "node_type_selects", Section: "queries", Run: typeQuery, Calls: []string{query, streamQuery}},
+		{Name: "without_a_session_all_sessions_are_searched", Section: "queries", Run: globalQuery, Calls: []string{query, streamQuery}},
+		{Name: "limit_0_is_100_for_query_and_all_for_stream_query", Section: "queries", Run: defaultLimits,
 			Calls: []string{query, streamQuery, batchCreateNodes}},
-		{Name: "stream_query_honours_limit_and_offset", Section: "8", Run: streamLimits, Calls: []string{streamQuery, query}},
-		{Name: "two_sessions_stay_apart", Section: "15", Run: sessionsApart, Calls: []string{query, streamQuery}},
-		{Name: "queries_see_updates_and_deletions_at_once", Section: "8", Run: queriesFresh,
+		{Name: "stream_query_honours_limit_and_offset", Section: "queries", Run: streamLimits, Calls: []string{streamQuery, query}},
+		{Name: "two_sessions_stay_apart", Section: "scenarios", Run: sessionsApart, Calls: []string{query, streamQuery}},
+		{Name: "queries_see_updates_and_deletions_at_once", Section: "queries", Run: queriesFresh,
 			Calls: []string{query, updateNode, deleteNode, addPrompt}},
 	}
 }

@@ -11,18 +11,18 @@ import (
 
 func recordCases() []Case {
 	return []Case{
-		{Name: "absent_metadata_is_filled_in", Section: "7", Run: defaults, Calls: []string{addPrompt, addResponse, createNode, getNode}},
-		{Name: "given_metadata_is_kept", Section: "7", Run: metadataKept, Calls: []string{addPrompt, addResponse, getNode}},
-		{Name: "total_tokens_0_becomes_the_sum", Section: "7", Run: tokenTotals, Calls: []string{addResponse}},
-		{Name: "tool_statuses_come_out_in_lower_case", Section: "7", Run: toolStatuses,
+		{Name: "absent_metadata_is_filled_in", Section: "defaults", Run: defaults, Calls: []string{addPrompt, addResponse, createNode, getNode}},
+		{Name: "given_metadata_is_kept", Section: "defaults", Run: metadataKept, Calls: []string{addPrompt, addResponse, getNode}},
+		{Name: "total_tokens_0_becomes_the_sum", Section: "defaults", Run: tokenTotals, Calls: []string{addResponse}},
+		{Name: "tool_statuses_come_out_in_lower_case", Section: "defaults", Run: toolStatuses,
 			Calls: []string{addToolInvocation, createNode, getNode}},
-		{Name: "success_clears_error_and_failed_clears_result", Section: "7", Run: resultAndError,
+		{Name: "success_clears_error_and_failed_clears_result", Section: "defaults", Run: resultAndError,
 			Calls: []string{addToolInvocation, updateNode, getNode}},
-		{Name: "agent_statuses_come_out_in_lower_case", Section: "7", Run: agentStatuses, Calls: []string{createNode, getNode}},
-		{Name: "texts_survive_byte_for_byte", Section: "7", Run: textsSurvive,
+		{Name: "agent_statuses_come_out_in_lower_case", Section: "defaults", Run: agentStatuses, Calls: []string{createNode, getNode}},
+		{Name: "texts_survive_byte_for_byte", Section: "defaults", Run: textsSurvive,
 			Calls: []string{addPrompt, addResponse, addToolInvocation, createTemplate, createNode, getNode, streamQuery}},
-		{Name: "parameters_need_not_be_json", Section: "7", Run: parametersAnyText, Calls: []string{addToolInvocation, getNode}},
-		{Name: "numbers_keep_their_extremes", Section: "7", Run: extremes, Calls: []string{addPrompt, addResponse, addToolInvocation, getNode}},
+		{Name: "parameters_need_not_be_json", Section: "defaults", Run: parametersAnyText, Calls: []string{addToolInvocation, getNode}},
+		{Name: "numbers_keep_their_extremes", Section: "defaults", Run: extremes, Calls: []string{addPrompt, addResponse, addToolInvocation, getNode}},
 	}
 }
 

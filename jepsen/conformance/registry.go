@@ -11,7 +11,7 @@ import (
 
 func registryCases() []Case {
 	return []Case{{
-		Name: "without_a_registry_nobody_is_asked", Section: "issue 7", Run: noRegistry,
+		Name: "without_a_registry_nobody_is_asked", Section: "registry", Run: noRegistry,
 		Calls: []string{graphgrpc.RegistryService_Status_FullMethodName, graphgrpc.RegistryService_Model_FullMethodName, graphgrpc.RegistryService_Usage_FullMethodName},
 	}}
 }

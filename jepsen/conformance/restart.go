@@ -11,13 +11,13 @@ import (
 
 func restartCases() []Case {
 	return []Case{
-		{Name: "a_restart_keeps_everything", Section: "15", Durable: true, Run: restartKeepsAll,
+		{Name: "a_restart_keeps_everything", Section: "scenarios", Durable: true, Run: restartKeepsAll,
 			Calls: []string{getNode, getSession, getEdges, query, streamQuery, listSessions, batchGetNodes, getMetrics, streamEvents,
 				exportRecords}},
-		{Name: "writing_goes_on_after_a_crash_where_it_was", Section: "15", Durable: true, Run: writingGoesOn,
+		{Name: "writing_goes_on_after_a_crash_where_it_was", Section: "scenarios", Durable: true, Run: writingGoesOn,
 			Calls: []string{addPrompt, addToolInvocation, instantiate, getEdges, streamEvents}},
-		{Name: "a_server_in_memory_forgets", Section: "15", Run: memoryForgets, Calls: []string{getSession}},
-		{Name: "the_revision_never_goes_back", Section: "D5", Durable: true, Run: revisionKeeps, Calls: []string{addPrompt, getSession}},
+		{Name: "a_server_in_memory_forgets", Section: "scenarios", Run: memoryForgets, Calls: []string{getSession}},
+		{Name: "the_revision_never_goes_back", Section: "revisions", Durable: true, Run: revisionKeeps, Calls: []string{addPrompt, getSession}},
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 func resumeDeletedCases() []Case {
 	return []Case{
-		{Name: "a_stream_that_is_cut_during_a_large_deletion_resumes_to_its_end", Section: "10", Run: resumeDeleted,
+		{Name: "a_stream_that_is_cut_during_a_large_deletion_resumes_to_its_end", Section: "events", Run: resumeDeleted,
 			Calls: []string{subscribe, streamEvents, deleteSession, batchCreateNodes}},
 	}
 }

@@ -12,22 +12,22 @@ import (
 
 func sessionCases() []Case {
 	return []Case{
-		{Name: "a_new_session_is_active_and_has_equal_times", Section: "3", Run: newSession,
+		{Name: "a_new_session_is_active_and_has_equal_times", Section: "sessions", Run: newSession,
 			Calls: []string{createSession, getSession, listSessions}},
-		{Name: "session_metadata_survives_byte_for_byte", Section: "3", Run: sessionMetadata,
+		{Name: "session_metadata_survives_byte_for_byte", Section: "sessions", Run: sessionMetadata,
 			Calls: []string{createSession, getSession, getNode}},
-		{Name: "updated_at_moves_with_every_write_in_the_session", Section: "3", Run: updatedAtMoves,
+		{Name: "updated_at_moves_with_every_write_in_the_session", Section: "sessions", Run: updatedAtMoves,
 			Calls: []string{addPrompt, addResponse, addToolInvocation, instantiate, createNode, batchCreateNodes, updateNode,
 				deleteNode, closeSession, getSession}},
-		{Name: "sessions_are_listed_newest_first", Section: "3", Run: listOrder, Calls: []string{createSession, listSessions}},
-		{Name: "limit_0_lists_100_sessions", Section: "3", Run: listLimits, Calls: []string{createSession, listSessions}},
-		{Name: "session_page_tokens_visit_each_session_once", Section: "3", Run: listTokens,
+		{Name: "sessions_are_listed_newest_first", Section: "sessions", Run: listOrder, Calls: []string{createSession, listSessions}},
+		{Name: "limit_0_lists_100_sessions", Section: "sessions", Run: listLimits, Calls: []string{createSession, listSessions}},
+		{Name: "session_page_tokens_visit_each_session_once", Section: "sessions", Run: listTokens,
 			Calls: []string{createSession, listSessions}},
-		{Name: "a_session_page_is_cut_at_4_MiB", Section: "D15", Run: listCut, Calls: []string{createSession, listSessions}},
-		{Name: "a_closed_session_takes_no_prompts_but_the_rest", Section: "D17", Run: closedSession,
+		{Name: "a_session_page_is_cut_at_4_MiB", Section: "paging", Run: listCut, Calls: []string{createSession, listSessions}},
+		{Name: "a_closed_session_takes_no_prompts_but_the_rest", Section: "sessions", Run: closedSession,
 			Calls: []string{closeSession, addPrompt, createNode, batchCreateNodes, instantiate, addResponse, addToolInvocation,
 				updateNode, createEdge, deleteNode, getSession}},
-		{Name: "closing_a_session_again_changes_nothing", Section: "3", Run: closeTwice,
+		{Name: "closing_a_session_again_changes_nothing", Section: "sessions", Run: closeTwice,
 			Calls: []string{closeSession, getMetrics}},
 	}
 }

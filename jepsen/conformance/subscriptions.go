@@ -14,16 +14,16 @@ import (
 
 func subscriptionCases() []Case {
 	return []Case{
-		{Name: "a_subscription_tells_what_happens_in_its_session", Section: "10", Run: subscriptionTells,
+		{Name: "a_subscription_tells_what_happens_in_its_session", Section: "events", Run: subscriptionTells,
 			Calls: []string{subscribe, addPrompt, streamEvents}},
-		{Name: "a_subscription_ends_after_the_deletion_of_its_session", Section: "10", Run: subscriptionEnds,
+		{Name: "a_subscription_ends_after_the_deletion_of_its_session", Section: "events", Run: subscriptionEnds,
 			Calls: []string{subscribe, deleteSession}},
-		{Name: "a_subscription_goes_on_after_its_session_is_closed", Section: "10", Run: subscriptionGoesOn,
+		{Name: "a_subscription_goes_on_after_its_session_is_closed", Section: "events", Run: subscriptionGoesOn,
 			Calls: []string{subscribe, closeSession, addResponse}},
-		{Name: "a_subscription_resumes_after_any_event", Section: "10", Run: subscriptionResumes, Calls: []string{subscribe}},
-		{Name: "streams_end_unavailable_when_the_server_stops", Section: "10", Run: streamsEnd,
+		{Name: "a_subscription_resumes_after_any_event", Section: "events", Run: subscriptionResumes, Calls: []string{subscribe}},
+		{Name: "streams_end_unavailable_when_the_server_stops", Section: "events", Run: streamsEnd,
 			Calls: []string{streamEvents, subscribe}},
-		{Name: "a_stream_resumes_after_a_restart_and_a_crash", Section: "10", Durable: true, Run: resumeAfterRestart,
+		{Name: "a_stream_resumes_after_a_restart_and_a_crash", Section: "events", Durable: true, Run: resumeAfterRestart,
 			Calls: []string{streamEvents, subscribe}},
 	}
 }

@@ -11,18 +11,18 @@ import (
 
 func templateCases() []Case {
 	return []Case{
-		{Name: "placeholders_are_exact_and_replaced_in_one_pass", Section: "6", Run: placeholders,
+		{Name: "placeholders_are_exact_and_replaced_in_one_pass", Section: "templates", Run: placeholders,
 			Calls: []string{createTemplate, instantiate}},
-		{Name: "required_variables_and_defaults", Section: "6", Run: requiredVariables, Calls: []string{createTemplate, instantiate}},
-		{Name: "patterns_are_unanchored_re2_with_unicode_classes", Section: "6", Run: patterns,
+		{Name: "required_variables_and_defaults", Section: "templates", Run: requiredVariables, Calls: []string{createTemplate, instantiate}},
+		{Name: "patterns_are_unanchored_re2_with_unicode_classes", Section: "templates", Run: patterns,
 			Calls: []string{createTemplate, instantiate}},
-		{Name: "type_hints_are_checked_when_known", Section: "6", Run: typeHints, Calls: []string{createTemplate, instantiate}},
-		{Name: "template_versions_are_major_minor_patch", Section: "6", Run: versions,
+		{Name: "type_hints_are_checked_when_known", Section: "templates", Run: typeHints, Calls: []string{createTemplate, instantiate}},
+		{Name: "template_versions_are_major_minor_patch", Section: "templates", Run: versions,
 			Calls: []string{createTemplate, createNode}},
-		{Name: "malformed_templates_are_refused", Section: "6", Run: malformedTemplates, Calls: []string{createTemplate, createNode}},
-		{Name: "a_rendered_prompt_is_checked_like_any", Section: "6", Run: renderedPrompt,
+		{Name: "malformed_templates_are_refused", Section: "templates", Run: malformedTemplates, Calls: []string{createTemplate, createNode}},
+		{Name: "a_rendered_prompt_is_checked_like_any", Section: "templates", Run: renderedPrompt,
 			Calls: []string{createTemplate, instantiate, getNode, query}},
-		{Name: "usage_count_rises_with_each_instance", Section: "6", Run: usageCount,
+		{Name: "usage_count_rises_with_each_instance", Section: "templates", Run: usageCount,
 			Calls: []string{instantiate, getNode, getEdges}},
 	}
 }

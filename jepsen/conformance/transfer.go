@@ -18,21 +18,21 @@ import (
 
 func transferCases() []Case {
 	return []Case{
-		{Name: "an_export_imported_elsewhere_exports_the_same", Section: "D8", Run: roundTrip,
+		{Name: "an_export_imported_elsewhere_exports_the_same", Section: "transfer", Run: roundTrip,
 			Calls: []string{importRecords, exportRecords, streamQuery, getMetrics}},
-		{Name: "an_import_is_verbatim_and_makes_no_edges", Section: "D8", Run: importVerbatim,
+		{Name: "an_import_is_verbatim_and_makes_no_edges", Section: "transfer", Run: importVerbatim,
 			Calls: []string{importRecords, getNode, getSession, getEdges, query}},
-		{Name: "an_equal_record_is_left_as_it_is", Section: "D8", Run: importEqual,
+		{Name: "an_equal_record_is_left_as_it_is", Section: "transfer", Run: importEqual,
 			Calls: []string{importRecords, exportRecords, streamEvents}},
-		{Name: "a_different_record_fails_its_chunk_only", Section: "D8", Run: importDifferent,
+		{Name: "a_different_record_fails_its_chunk_only", Section: "transfer", Run: importDifferent,
 			Calls: []string{importRecords, getNode}},
-		{Name: "a_resume_token_skips_what_is_committed", Section: "D8", Run: importResumes, Calls: []string{importRecords}},
-		{Name: "an_imported_conversation_goes_on", Section: "D8", Run: importGoesOn,
+		{Name: "a_resume_token_skips_what_is_committed", Section: "transfer", Run: importResumes, Calls: []string{importRecords}},
+		{Name: "an_imported_conversation_goes_on", Section: "transfer", Run: importGoesOn,
 			Calls: []string{importRecords, addPrompt, addToolInvocation, getEdges, closeSession}},
-		{Name: "a_malformed_import_writes_nothing", Section: "D8", Run: importMalformed, Calls: []string{importRecords, getNode}},
-		{Name: "an_export_of_sessions_has_what_their_edges_reach", Section: "D8", Run: exportSessions,
+		{Name: "a_malformed_import_writes_nothing", Section: "transfer", Run: importMalformed, Calls: []string{importRecords, getNode}},
+		{Name: "an_export_of_sessions_has_what_their_edges_reach", Section: "transfer", Run: exportSessions,
 			Calls: []string{exportRecords, createEdge}},
-		{Name: "an_export_is_one_revision", Section: "D8", Run: exportOneRevision, Calls: []string{exportRecords, addPrompt}},
+		{Name: "an_export_is_one_revision", Section: "transfer", Run: exportOneRevision, Calls: []string{exportRecords, addPrompt}},
 	}
 }
 

@@ -14,15 +14,15 @@ import (
 
 func updateCases() []Case {
 	return []Case{
-		{Name: "an_update_replaces_the_data_of_every_type", Section: "4", Run: updateReplaces, Calls: []string{updateNode, getNode}},
-		{Name: "an_update_cannot_move_or_retype_a_node", Section: "4", Run: updateImmutable, Calls: []string{updateNode, getNode}},
-		{Name: "an_update_is_checked_like_a_creation", Section: "4", Run: updateChecked, Calls: []string{updateNode, getNode}},
-		{Name: "expected_revision_makes_a_compare_and_set", Section: "4", Run: compareAndSet, Calls: []string{updateNode, getNode}},
-		{Name: "of_concurrent_compare_and_sets_one_wins", Section: "4", Run: concurrentCompareAndSet, Calls: []string{updateNode}},
-		{Name: "a_template_update_keeps_its_usage_count", Section: "4", Run: updateTemplate,
+		{Name: "an_update_replaces_the_data_of_every_type", Section: "nodes", Run: updateReplaces, Calls: []string{updateNode, getNode}},
+		{Name: "an_update_cannot_move_or_retype_a_node", Section: "nodes", Run: updateImmutable, Calls: []string{updateNode, getNode}},
+		{Name: "an_update_is_checked_like_a_creation", Section: "nodes", Run: updateChecked, Calls: []string{updateNode, getNode}},
+		{Name: "expected_revision_makes_a_compare_and_set", Section: "nodes", Run: compareAndSet, Calls: []string{updateNode, getNode}},
+		{Name: "of_concurrent_compare_and_sets_one_wins", Section: "nodes", Run: concurrentCompareAndSet, Calls: []string{updateNode}},
+		{Name: "a_template_update_keeps_its_usage_count", Section: "nodes", Run: updateTemplate,
 			Calls: []string{updateNode, instantiate, getNode}},
-		{Name: "a_session_is_not_updated_as_a_node", Section: "4", Run: updateSession, Calls: []string{updateNode, getSession}},
-		{Name: "a_pending_tool_call_becomes_success_by_update", Section: "15", Run: toolLife,
+		{Name: "a_session_is_not_updated_as_a_node", Section: "nodes", Run: updateSession, Calls: []string{updateNode, getSession}},
+		{Name: "a_pending_tool_call_becomes_success_by_update", Section: "scenarios", Run: toolLife,
 			Calls: []string{addToolInvocation, updateNode, getNode, getEdges, query}},
 	}
 }
