@@ -1,7 +1,8 @@
-// Package ledger keeps what runs of jepsen showed, and tells it to people.
+// Package ledger is the results archive of the fault-injection tests: the files in jepsen/results, and RESULTS.md.
 //
-// It holds the form of the files in jepsen/results and the page that is made of them. It promises that the page is a function of the files, and
-// that a cell which proves too little is never summed up with those that count, but for the seconds in which somebody could write. It refuses to know how a cell is run.
+// The page is a function of the files. A cell (one test run) that did too little is never added to those that count,
+// except for its seconds of write availability. The archive does not grow: it keeps the runs of the latest full pass
+// and of the newest program, and reduces all others to sums. The package does not know how a cell is run.
 package ledger
 
 import (
@@ -16,6 +17,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -51,6 +54,8 @@ type Run struct {
 	Commit string `json:"commit"`
 	// Server is the beginning of the SHA-256 of the program, see [Program]. Runs of the same one add up, whatever the commit.
 	Server string `json:"server,omitempty"`
+	// Machine describes the hardware. [Write] fills it in if it is empty.
+	Machine string `json:"machine,omitempty"`
 	// Form is the command: matrix, soak, seeded.
 	Form string `json:"form"`
 	// Together is how many cells ran at a time, where that was more than one.
@@ -58,7 +63,7 @@ type Run struct {
 	// Beside is what else the machine did meanwhile, where that was much. It is written by people.
 	Beside string    `json:"beside,omitempty"`
 	Began  time.Time `json:"began"`
-	// Ended is when the last of its cells had been judged.
+	// Ended is when its last cell, seed or seeded bug was finished.
 	Ended  time.Time `json:"ended,omitzero"`
 	Cells  []Cell    `json:"cells,omitempty"`
 	Seeded []Seeded  `json:"seeded,omitempty"`
@@ -110,7 +115,7 @@ type Cell struct {
 	// Windows are the seconds in which a majority was connected and no election was due, Written those of them with an acknowledged write.
 	Windows int `json:"windows,omitempty"`
 	Written int `json:"written,omitempty"`
-	// Gaps are the longest times in which nobody could write, in milliseconds: one for each round. Only the cells of the three passes of 1fc1787a8d86 have one for each node that was hurt in turn.
+	// Gaps are the longest times in which nobody could write, in milliseconds: one for each round.
 	Gaps []int64 `json:"gaps_ms,omitempty"`
 	// Before and After are what the nodes held together, before the first fault and after the last.
 	Before  Vitals  `json:"before,omitzero"`
@@ -130,10 +135,10 @@ type Vitals struct {
 	Resident int64 `json:"resident"`
 }
 
-// newest is the program that was hurt last, empty when none was.
+// newest returns the program that was tested or simulated last, or "" if there is none.
 func (l Ledger) newest() string {
 	for _, r := range slices.Backward(l.Runs) {
-		if len(r.Cells) > 0 && r.Server != "" && r.Form != NoiseForm {
+		if r.Server != "" && r.Form != NoiseForm {
 			return r.Server
 		}
 	}
@@ -153,6 +158,11 @@ func (l Ledger) Tried(server, fault string, seed uint64) (times int, counts bool
 	return times, counts
 }
 
+func (c Cell) failed() bool { return c.Verdict == Anomaly || c.Verdict == Unknown }
+
+// unexplained reports whether the cell failed and the cause has not been recorded.
+func (c Cell) unexplained() bool { return c.failed() && c.Settled == "" }
+
 // stands says that the verdict is about the program: nobody has found that the harness was wrong.
 func (c Cell) stands() bool { return c.Settled == "" || c.Bug }
 
@@ -160,7 +170,7 @@ func (c Cell) stands() bool { return c.Settled == "" || c.Bug }
 func (l Ledger) Against(server string) (wrong []Cell) {
 	for _, r := range l.Runs {
 		for _, c := range r.Cells {
-			if r.Server == server && (c.Verdict == Anomaly || c.Verdict == Unknown) && c.stands() {
+			if r.Server == server && c.failed() && c.stands() {
 				wrong = append(wrong, c)
 			}
 		}
@@ -257,24 +267,37 @@ type Bug struct {
 // record is the file with the track record.
 const record = "found.json"
 
-// Ledger is all that was kept.
+// Ledger is the content of a results directory.
 type Ledger struct {
-	// Runs are in the order in which they began.
+	// Runs are those that still have a file, in the order in which they began.
 	Runs []Run
 	Bugs []Bug
+	// earlier sums up the runs whose files have been removed.
+	earlier summary
 }
 
-// Read reads a folder.
-func Read(dir string) (Ledger, error) {
+// Read reads a results directory.
+func Read(dir string) (l Ledger, err error) {
+	err = locked(dir, func() error {
+		l, err = readLocked(dir)
+		return err
+	})
+	return l, err
+}
+
+func readLocked(dir string) (Ledger, error) {
 	var l Ledger
 	names, err := filepath.Glob(filepath.Join(dir, "*.json"))
 	if err != nil {
 		return l, fmt.Errorf("read the ledger: %w", err)
 	}
 	for _, name := range names {
-		if filepath.Base(name) == record {
+		switch filepath.Base(name) {
+		case record:
 			err = readFile(name, &l.Bugs)
-		} else {
+		case summaryFile:
+			err = readFile(name, &l.earlier)
+		default:
 			var r Run
 			err = readFile(name, &r)
 			l.Runs = append(l.Runs, r)
@@ -300,23 +323,56 @@ func readFile(name string, into any) error {
 	return nil
 }
 
-// Write puts a run into its file of a folder, over what the file had: a run that goes on is written after each cell.
+// Write stores a run in a results directory, replacing the run's earlier file: a command calls it after each cell.
 func Write(dir string, r Run) error {
-	text, err := json.MarshalIndent(r, "", " ")
+	if r.Machine == "" {
+		r.Machine = thisMachine()
+	}
+	return writeJSON(filepath.Join(dir, r.fileName()), r)
+}
+
+func (r Run) fileName() string {
+	return r.Began.UTC().Format("2006-01-02-150405") + "-" + r.Form + ".json"
+}
+
+// thisMachine returns the number of processors and their model.
+func thisMachine() string {
+	model := runtime.GOARCH
+	info, _ := os.ReadFile("/proc/cpuinfo") // only Linux has it
+	for line := range strings.Lines(string(info)) {
+		if key, value, _ := strings.Cut(line, ":"); strings.TrimSpace(key) == "model name" {
+			model = strings.TrimSpace(value)
+			break
+		}
+	}
+	return fmt.Sprintf("%d × %s", runtime.NumCPU(), model)
+}
+
+// deepLineBreak matches the line breaks of tab-indented JSON below its second level.
+var deepLineBreak = regexp.MustCompile(`\n\t{3,}|\n\t\t([}\]])`)
+
+// writeJSON writes a value with one line for each second-level element, such as a cell.
+func writeJSON(name string, value any) error {
+	text, err := json.MarshalIndent(value, "", "\t")
 	if err != nil {
 		return fmt.Errorf("write the ledger: %w", err)
 	}
-	name := filepath.Join(dir, r.Began.UTC().Format("2006-01-02-150405")+"-"+r.Form+".json")
-	return replace(name, append(text, '\n'))
+	return replace(name, append(deepLineBreak.ReplaceAll(text, []byte("$1")), '\n'))
 }
 
-// WritePage makes the page of a folder anew, in the folder above it.
+// WritePage regenerates RESULTS.md in the parent of a results directory. It also removes the files of superseded runs
+// and adds them to sums.json, which does not change the page.
 func WritePage(dir string) error {
-	l, err := Read(dir)
-	if err != nil {
-		return err
-	}
-	return replace(filepath.Join(dir, "..", "RESULTS.md"), []byte(l.Page()))
+	return locked(dir, func() error {
+		l, err := readLocked(dir)
+		if err != nil {
+			return err
+		}
+		if err := replace(filepath.Join(dir, "..", "RESULTS.md"), []byte(l.Page())); err != nil {
+			return err
+		}
+		return l.compact(dir, time.Now())
+	})
 }
 
 // replace writes a file that is there whole or as before, also when several runs do it at once.

@@ -141,6 +141,7 @@ func TestAPage(t *testing.T) {
 		}},
 	}
 	for _, r := range runs {
+		r.Machine = "2 × Test"
 		for range 2 { // a run that goes on is written again
 			if err := Write(dir, r); err != nil {
 				t.Fatal(err)
@@ -199,7 +200,7 @@ func TestSimulationsGoOnWithNewSeeds(t *testing.T) {
 }
 
 func TestNothingWasRun(t *testing.T) {
-	if page := (Ledger{}).Page(); !strings.Contains(page, "No cell has run yet.") || strings.Contains(page, "No anomaly in") {
+	if page := (Ledger{}).Page(); !strings.Contains(page, "No cell has run yet.") || strings.Contains(page, "no anomaly in") {
 		t.Errorf("an empty ledger says\n%s", page)
 	}
 }

@@ -10,271 +10,295 @@ import (
 	"time"
 )
 
-const preamble = `# What jepsen found
+const preamble = `# Fault-injection results
 
-Made of the files in [results](results) by the commands that write them; a test holds that it says what they say. What is promised, and which checker would notice:
-[CONSISTENCY.md](../docs/CONSISTENCY.md). How to run, read and repeat: [README.md](README.md).
+This page is generated from the files in [results](results), and a test keeps the two in agreement.
+[CONSISTENCY.md](../docs/CONSISTENCY.md) lists the guarantees under test; [README.md](README.md) explains how to run the
+tests and [what each fault does](README.md#the-faults).
 
-A cell is one cluster of real processes under all workloads that there were by then while one fault is done to it again and again; [README.md](README.md#the-faults) says what each does. It
-counts when at least %s operations were judged, at least %d faults were proven to be in force, and writes were acknowledged meanwhile, where a majority was left. A settled cell is one in
-which something was wrong, and somebody has found out what. What was not found in so many operations may still be there.
+A *cell* is one test run: a cluster of real processes on one machine runs all workloads while one fault is injected
+repeatedly. A cell *counts* if the checkers found nothing in at least %s operations, at least %d faults were verified
+to be active, and writes were acknowledged during the faults that leave a majority. A *pass* is one cell for every
+fault, with one seed. These are tests, not proofs: a bug that did not show in this many operations may still exist.
 `
 
-// Page is the ledger for people, as Markdown.
+// Page renders the ledger as Markdown. It does not depend on which superseded runs have been compacted.
 func (l Ledger) Page() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, preamble, number(LeastOperations), LeastFaults)
-	l.sums(&b)
-	l.matrix(&b)
-	l.gaps(&b)
-	l.passes(&b)
-	l.soaks(&b)
-	l.simulated(&b)
-	l.seeded(&b)
-	l.record(&b)
-	return b.String()
-}
-
-// sum is what several cells did.
-type sum struct {
-	id, fault                            string
-	cells, counted, operations           int
-	faults, meanwhile                    int
-	windows, written                     int
-	anomalies, unknown, settled, skipped int
-	took                                 time.Duration
-	commits                              map[string]bool
-	why                                  string
-	settlements                          []string
-	// judged are the fewest operations of each checker in a cell that counts.
-	judged map[string]int
-}
-
-func (s *sum) add(r Run, c Cell) {
-	if r.Form == runForm && len(c.Workloads) > 0 { // it was for one figure
-		return
-	}
-	if c.Verdict == NotTested {
-		s.skipped++
-		s.why = c.Why
-		return
-	}
-	s.cells++
-	s.commits[r.Commit] = true
-	s.took += time.Duration(c.Seconds * float64(time.Second))
-	switch {
-	case c.Settled != "":
-		s.settled++
-		if !slices.Contains(s.settlements, c.Settled) {
-			s.settlements = append(s.settlements, c.Settled)
-		}
-	case c.Verdict == Anomaly:
-		s.anomalies++
-	case c.Verdict == Unknown:
-		s.unknown++
-	}
-	if r.tellsOfTimes() && (c.Verdict == Passed || c.Verdict == TooLittle) { // else others had the processors, or nobody knows what was
-		s.windows += c.Windows
-		s.written += c.Written
-	}
-	if c.Verdict != Passed {
-		return
-	}
-	s.counted++
-	s.operations += c.Operations
-	s.faults += c.Faults
-	s.meanwhile += c.Meanwhile
-	for checker, n := range c.Judged {
-		if least, known := s.judged[checker]; !known || n < least {
-			s.judged[checker] = n
-		}
-	}
-}
-
-func newSum() *sum { return &sum{commits: map[string]bool{}, judged: map[string]int{}} }
-
-// fewest names the checker that had least to judge in one cell.
-func (s *sum) fewest() string {
-	if len(s.judged) == 0 {
-		return ""
-	}
-	checker := slices.MinFunc(slices.Sorted(maps.Keys(s.judged)), func(a, b string) int { return cmp.Compare(s.judged[a], s.judged[b]) })
-	return fmt.Sprintf("%s: %s", checker, number(s.judged[checker]))
-}
-
-func (l Ledger) sums(b *strings.Builder) {
-	newest := l.newest()
-	all, now := newSum(), newSum()
+	p := page{Ledger: l, all: l.earlier.with(l.Runs), server: l.passServer()}
 	for _, r := range l.Runs {
-		for _, c := range r.Cells {
-			all.add(r, c)
-			if r.Server == newest {
-				now.add(r, c)
-			}
+		if r.Server == p.server && len(r.Cells) > 0 {
+			p.pass = append(p.pass, r)
 		}
 	}
-	b.WriteString("\n## Sums\n\n")
-	if all.cells == 0 {
-		b.WriteString("No cell has run yet.\n")
+	p.printf(preamble, number(LeastOperations), LeastFaults)
+	p.sums()
+	p.failures()
+	p.matrix()
+	p.gaps()
+	p.soak()
+	p.simulated()
+	p.seeded()
+	p.bugs()
+	return p.text.String()
+}
+
+// page is a ledger being rendered.
+type page struct {
+	Ledger
+	all summary
+	// server is the program with the latest full pass, and pass are its runs.
+	server string
+	pass   []Run
+	text   strings.Builder
+}
+
+func (p *page) printf(format string, args ...any) { fmt.Fprintf(&p.text, format, args...) }
+
+func (p *page) sums() {
+	p.printf("\n## Sums\n\n")
+	all, pass := p.all.Totals, summary{}.with(p.pass).Totals
+	if all.Cells == 0 {
+		p.printf("No cell has run yet.\n")
 		return
 	}
-	all.settlements, now.settlements = []string{"the matrix says what each was"}, []string{"the matrix says what each was"}
-	fmt.Fprintf(b, "Of the newest program, %s: %s\n\nOf all programs, in the runs that were entered: %s. Most runs that found a bug of the track record were not entered.\n\n", cmp.Or(newest, "which has no name"),
-		now.verdict(fmt.Sprintf("**no anomaly in %s operations**", number(now.operations))), all.verdict(fmt.Sprintf("no other anomaly in %s operations", number(all.operations))))
-	b.WriteString("| | newest | all |\n|---|--:|--:|\n")
+	p.printf("- Latest fully tested version: %s.\n", pass.verdict("**no anomaly in "+number(pass.Operations)+" operations**"))
+	if newest := p.newest(); newest != p.server {
+		p.printf("- Another version has been tested since, but has no full pass yet.\n")
+	}
+	p.printf("- All versions: %s.\n\n", all.verdict("no unexplained anomaly in "+number(all.Operations)+" operations"))
+	p.printf("| | latest fully tested version | all versions |\n|---|--:|--:|\n")
 	for _, row := range []struct {
 		name string
-		of   func(*sum) any
+		of   func(totals) string
 	}{
-		{"cells that count", func(s *sum) any { return fmt.Sprintf("%d of %d", s.counted, s.cells) }},
-		{"operations judged", func(s *sum) any { return number(s.operations) }},
-		{"faults proven to be in force", func(s *sum) any { return number(s.faults) }},
-		{"writes acknowledged while one was", func(s *sum) any { return number(s.meanwhile) }},
-		{"hours of clusters", func(s *sum) any { return fmt.Sprintf("%.1f", s.took.Hours()) }},
-		{"seconds with an acknowledged write, of those with a majority and no election due, in runs of one cell at a time", func(s *sum) any { return share(s.written, s.windows) }},
-		{"commits", func(s *sum) any { return len(s.commits) }},
+		{"cells that count", func(t totals) string { return number(t.Counted) + " of " + number(t.Cells) }},
+		{"operations checked", func(t totals) string { return number(t.Operations) }},
+		{"faults verified to be active", func(t totals) string { return number(t.Faults) }},
+		{"writes acknowledged during a fault", func(t totals) string { return number(t.Meanwhile) }},
+		{"cluster hours", func(t totals) string { return fmt.Sprintf("%.1f", float64(t.Milliseconds)/3.6e6) }},
+		{"seconds with an acknowledged write", func(t totals) string { return share(t.Written, t.Windows) }},
 	} {
-		fmt.Fprintf(b, "| %s | %v | %v |\n", row.name, row.of(now), row.of(all))
+		p.printf("| %s | %s | %s |\n", row.name, row.of(pass), row.of(all))
 	}
-	b.WriteString("\nIn cells from before commit ff57f58, writes under a fault include those that were on their way when it began: so there are some without a majority.\n")
-	fmt.Fprintf(b, "\nBugs of the product that were found, and mended: %d, see the track record.\n", len(l.Bugs))
+	p.printf(`
+The last row covers only cells that ran alone, and only seconds with a connected majority and no election due.
+
+The latest fully tested version can be older than this checkout. "All versions" adds earlier versions of the server and
+of the harness, so it is weaker evidence about the current code. It covers only recorded runs, and most runs that found
+one of the [bugs](#bugs-found) were not recorded. Early cells had fewer workloads, and counted writes that were already
+in flight when a fault began.
+`)
 }
 
-// verdict is what is to be said of several cells, passed when nothing was wrong.
-func (s *sum) verdict(passed string) string {
-	var said []string
-	if s.anomalies > 0 {
-		said = append(said, fmt.Sprintf("**ANOMALY in %d of %d cells**", s.anomalies, s.cells))
+// verdict describes several cells; passed is the text for when none has an unexplained failure.
+func (t totals) verdict(passed string) string {
+	var parts []string
+	if t.Anomalies > 0 {
+		parts = append(parts, fmt.Sprintf("**ANOMALY in %d of %d cells**", t.Anomalies, t.Cells))
 	}
-	if s.unknown > 0 {
-		said = append(said, fmt.Sprintf("**unknown in %d of %d cells**", s.unknown, s.cells))
+	if t.Unknown > 0 {
+		parts = append(parts, fmt.Sprintf("**unknown in %d of %d cells**", t.Unknown, t.Cells))
 	}
-	if s.counted > 0 && len(said) == 0 {
-		said = append(said, passed)
+	if len(parts) == 0 && t.Counted > 0 {
+		parts = append(parts, passed)
 	}
-	if s.counted == 0 && s.cells > 0 && len(said) == 0 {
-		said = append(said, "too little to say")
+	if len(parts) == 0 {
+		parts = append(parts, "too little to say")
 	}
-	if s.settled > 0 {
-		said = append(said, fmt.Sprintf("%d settled: %s", s.settled, strings.Join(s.settlements, "; ")))
+	if t.Bugs > 0 {
+		parts = append(parts, "**"+cells(t.Bugs)+" failed because of a bug in the product**")
 	}
-	if s.cells == 0 && s.skipped > 0 {
-		said = append(said, "not tested: "+s.why)
+	if others := t.Settled - t.Bugs; others > 0 {
+		parts = append(parts, cells(others)+" failed for reasons attributed to the harness or the machine")
 	}
-	return strings.Join(said, "; ")
+	return strings.Join(parts, "; ")
 }
 
-func (l Ledger) matrix(b *strings.Builder) {
-	rows := map[string]*sum{}
-	for _, r := range l.Runs {
+func cells(n int) string {
+	if n == 1 {
+		return "1 cell"
+	}
+	return number(n) + " cells"
+}
+
+// failures lists the failed cells of the latest full pass, and the unexplained ones of any version.
+func (p *page) failures() {
+	var rows []string
+	for _, r := range p.Runs {
 		for _, c := range r.Cells {
-			row := rows[c.Fault]
-			if row == nil {
-				row = newSum()
-				row.id, row.fault = c.ID, c.Fault
-				rows[c.Fault] = row
+			if c.unexplained() || c.failed() && r.Server == p.server {
+				rows = append(rows, fmt.Sprintf("| %s | %d | %s | %s | %s |\n", cell(c.Fault), c.Seed,
+					p.version(r.Server, r.Began), c.Verdict, cell(cmp.Or(c.Settled, "**unexplained**: "+c.Why))))
 			}
-			row.add(r, c)
+		}
+	}
+	if len(rows) > 0 {
+		p.printf("\n## Failed cells\n\n| fault | seed | version | verdict | explanation |\n|---|--:|---|---|---|\n%s",
+			strings.Join(rows, ""))
+	}
+}
+
+// version places a run's program relative to the one with the latest full pass.
+func (p *page) version(server string, began time.Time) string {
+	switch {
+	case server == p.server:
+		return "latest"
+	case len(p.pass) > 0 && began.Before(p.pass[0].Began):
+		return "earlier"
+	}
+	return "later"
+}
+
+// A matrixRow adds up the cells of one fault.
+type matrixRow struct {
+	totals
+	id, fault string
+	// notTested is why a cell could not run.
+	notTested string
+	// fewest is the lowest number of operations that any checker had in a cell that counts.
+	fewest  int
+	checker string
+}
+
+func (row *matrixRow) add(r Run, c Cell) {
+	row.totals.add(r, c)
+	if c.Verdict == NotTested {
+		row.notTested = c.Why
+	}
+	if !summed(r, c) || c.Verdict != Passed {
+		return
+	}
+	for _, checker := range slices.Sorted(maps.Keys(c.Judged)) {
+		if n := c.Judged[checker]; row.checker == "" || n < row.fewest {
+			row.fewest, row.checker = n, checker
+		}
+	}
+}
+
+func (p *page) matrix() {
+	rows, machines, together := map[string]*matrixRow{}, map[string]bool{}, 1
+	for _, r := range p.pass {
+		machines[machineOf(r.Machine)], together = true, max(together, r.Together)
+		for _, c := range r.Cells {
+			if rows[c.Fault] == nil {
+				rows[c.Fault] = &matrixRow{id: c.ID, fault: c.Fault}
+			}
+			rows[c.Fault].add(r, c)
 		}
 	}
 	if len(rows) == 0 {
 		return
 	}
-	b.WriteString("\n## Matrix\n\n")
-	b.WriteString("All workloads run at once in each cell. Of the one with the fewest operations, the table has the least that it had in a cell.\n\n")
-	b.WriteString("| | fault | cells that count | operations | fewest | faults | writes meanwhile | verdict |\n")
-	b.WriteString("|---|---|--:|--:|---|--:|--:|---|\n")
-	for _, row := range slices.SortedFunc(maps.Values(rows), func(a, b *sum) int {
+	p.printf("\n## Fault matrix\n\n`make jepsen-long` on the latest fully tested version. Hardware: %s, running up to %s at a time.\n",
+		strings.Join(slices.Sorted(maps.Keys(machines)), " and "), cells(together))
+	p.printf(`"Least checked" is the workload with the fewest operations in any one cell.
+
+| | fault | cells that count | operations | least checked | faults | writes during faults | verdict |
+|---|---|--:|--:|---|--:|--:|---|
+`)
+	for _, row := range slices.SortedFunc(maps.Values(rows), func(a, b *matrixRow) int {
 		return cmp.Or(cmp.Compare(rank(a.id), rank(b.id)), cmp.Compare(a.fault, b.fault))
 	}) {
-		fmt.Fprintf(b, "| %s | %s | %d of %d | %s | %s | %s | %s | %s |\n", row.id, cell(row.fault), row.counted, row.cells, number(row.operations), row.fewest(),
-			number(row.faults), number(row.meanwhile), cell(row.verdict("no anomaly")))
+		verdict, fewest := row.verdict("no anomaly"), ""
+		if row.Cells == 0 && row.notTested != "" {
+			verdict = "not tested: " + row.notTested
+		}
+		if row.checker != "" {
+			fewest = row.checker + ": " + number(row.fewest)
+		}
+		p.printf("| %s | %s | %d of %d | %s | %s | %s | %s | %s |\n", row.id, cell(row.fault), row.Counted, row.Cells,
+			number(row.Operations), fewest, number(row.Faults), number(row.Meanwhile), cell(verdict))
 	}
 }
 
-// passes tells of each program how many faults it has gone through with a seed.
-func (l Ledger) passes(b *strings.Builder) {
-	type pass struct {
-		server string
-		seed   uint64
-	}
-	var order []pass
-	faults := map[string]bool{}
-	verdicts, settled := map[pass]map[string]Verdict{}, map[pass]int{}
-	for _, r := range l.Runs {
-		for _, c := range r.Cells {
-			p := pass{r.Server, c.Seed}
-			if r.Form != matrixForm {
-				continue
-			}
-			faults[c.Fault] = true
-			if r.Server == "" || len(c.Workloads) > 0 {
-				continue
-			}
-			if verdicts[p] == nil {
-				verdicts[p], order = map[string]Verdict{}, append(order, p)
-			}
-			if !c.stands() {
-				settled[p]++
-			}
-			// What was wrong once stays wrong, unless it was the harness; what counts once, counts.
-			if was := verdicts[p][c.Fault]; was != Anomaly && was != Unknown && (was != Passed || c.Verdict != TooLittle && c.Verdict != NotTested) && c.stands() {
-				verdicts[p][c.Fault] = c.Verdict
-			}
-		}
-	}
-	if len(order) == 0 {
+func (p *page) gaps() {
+	if len(p.all.Gaps) == 0 {
 		return
 	}
-	b.WriteString("\n## Passes\n\nA pass is every fault with one seed on one program under all workloads, in as many runs as it took. A program is named by the SHA-256 of its file: the same sources give the same one. Of programs that were replaced soon, passes with fewer than half of the faults are left out, unless something was wrong. The last column counts cells that failed for a reason outside the product, which the matrix gives: their faults had to run again.\n\n" +
-		"| program | seed | faults that count | too little | not tested | anomaly or unknown | settled |\n|---|--:|--:|--:|--:|--:|--:|\n")
-	newest := l.newest()
-	for _, p := range order {
-		count := map[Verdict]int{}
-		for _, v := range verdicts[p] {
-			count[v]++
-		}
-		if 2*len(verdicts[p]) < len(faults) && p.server != newest && count[Anomaly]+count[Unknown] == 0 { // cut short, as by a change of the program
-			continue
-		}
-		fmt.Fprintf(b, "| %s | %d | %d of %d | %d | %d | %d | %d |\n", p.server, p.seed, count[Passed], len(faults), count[TooLittle], count[NotTested], count[Anomaly]+count[Unknown], settled[p])
+	p.printf("\n## Write pauses\n\n" +
+		"The longest interval between two acknowledged writes around each fault, in the most recent run that had the machine to\n" +
+		"itself. The three nodes share one disk, and share the processors with all workloads, including archival and erasure.\n" +
+		"`rolling-restart` is a planned restart: one round stops (SIGTERM) and starts each node in turn, and its pause is the\n" +
+		"longest of the three. [README.md](README.md#run) has the commands.\n\n" +
+		"| fault | rounds | median | p99 | longest | version | hardware |\n|---|--:|--:|--:|--:|---|---|\n")
+	for _, fault := range slices.Sorted(maps.Keys(p.all.Gaps)) {
+		g := p.all.Gaps[fault]
+		p.printf("| %s | %d | %d ms | %d ms | %d ms | %s | %s |\n", cell(fault), g.Result.Rounds, g.Result.Median, g.Result.P99,
+			g.Result.Longest, p.version(g.Server, g.Began), machineOf(g.Machine))
 	}
 }
 
-// simulated sums up what was simulated of each program.
-func (l Ledger) simulated(b *strings.Builder) {
-	var order []string
-	sums := map[string]*Simulated{}
-	for _, r := range l.Runs {
-		if r.Simulated == nil {
-			continue
-		}
-		s := sums[r.Server]
-		if s == nil {
-			s, order = &Simulated{}, append(order, r.Server)
-			sums[r.Server] = s
-		}
-		s.Seeds, s.Hours, s.Busy, s.Operations = s.Seeds+r.Simulated.Seeds, s.Hours+r.Simulated.Hours, s.Busy+r.Simulated.Busy, s.Operations+r.Simulated.Operations
-		s.Faults, s.Anomalies = s.Faults+r.Simulated.Faults, s.Anomalies+r.Simulated.Anomalies
-	}
-	if len(order) == 0 {
+func (p *page) soak() {
+	soak := p.all.Soak
+	if soak.Began.IsZero() {
 		return
 	}
-	b.WriteString("\n## Simulation\n\nThe sources of a program as nodes in one process and in virtual time, hurt as seeds say: `make sim`. Every second seed runs sixty times as long with as much to do, as nodes far apart. In the busy hours of the others clients and faults rest no longer than in a real cluster. Beside clients that know what is right, a seed runs two of eight workloads; `replica` and `archive` never. It misses much: program 782ae1f1e1ab is from before the fixes of bugs 9 to 13 of the track record, and the simulation found none of them.\n\n" +
-		"| program | seeds | virtual hours | busy | operations | faults | anomalies |\n|---|--:|--:|--:|--:|--:|--:|\n")
-	for _, server := range order {
-		s := sums[server]
-		fmt.Fprintf(b, "| %s | %s | %.1f | %s | %s | %s | %d |\n", server, number(int(s.Seeds)), s.Hours, busy(s.Busy), number(s.Operations), number(s.Faults), s.Anomalies)
+	s, hardware := soak.Result, machineOf(soak.Machine)
+	if s.Beside != "" {
+		hardware += ", shared with " + cell(s.Beside)
+	}
+	p.printf("\n## Soak test\n\n" +
+		"`make jepsen-soak` keeps one cluster running under random faults, up to two at a time, that end no process. A second\n" +
+		"counts unless a majority was missing or a fault began or ended in the three seconds before it. Resources are summed\n" +
+		"over the nodes whenever the load pauses; the table compares the minimum of the middle third with that of the last.\n\n" +
+		"| | |\n|---|---|\n")
+	p.printf("| version | %s |\n| hardware | %s |\n", p.version(soak.Server, soak.Began), hardware)
+	p.printf("| duration | %.0f minutes |\n| operations | %s |\n| faults | %d |\n", s.Took.Minutes(), number(s.Operations), s.Faults)
+	p.printf("| seconds with an acknowledged write | %s |\n", share(s.Written, s.Windows))
+	if s.Then != (Vitals{}) {
+		p.printf("| goroutines | %d, then %d |\n", s.Then.Goroutines, s.Now.Goroutines)
+		p.printf("| file descriptors | %d, then %d |\n", s.Then.Descriptors, s.Now.Descriptors)
+		p.printf("| resident memory | %d MiB, then %d MiB |\n", s.Then.Resident>>20, s.Now.Resident>>20)
+	}
+	p.printf("| verdict | %s |\n", cmp.Or(s.Wrong(), "no growth"))
+}
+
+func (p *page) simulated() {
+	s := p.all.Simulation
+	if s.Seeds == 0 {
+		return
+	}
+	p.printf("\n## Simulation\n\n" +
+		"`make sim` runs whole nodes in one process and in virtual time, with faults chosen by a seed. The figures are totals\n" +
+		"over all versions. Every second seed stretches the same work over sixty times as long, with WAN timing, and those seeds\n" +
+		"account for most of the hours. Each seed runs the self-checking clients and two of eight workloads; `replica` and\n" +
+		"`archive` never run. The simulation misses a lot: it found none of [bugs](#bugs-found) 9 to 13 in 259 seeds on a\n" +
+		"version that had them.\n\n" +
+		"| seeds | virtual hours | operations | faults | anomalies |\n|--:|--:|--:|--:|--:|\n")
+	p.printf("| %s | %.1f | %s | %s | %d |\n", number(s.Seeds), float64(s.Seconds)/3600, number(s.Operations), number(s.Faults), s.Anomalies)
+}
+
+func (p *page) seeded() {
+	if len(p.all.Seeded) == 0 {
+		return
+	}
+	p.printf("\n## Seeded bugs\n\n" +
+		"`make jepsen-seeded` builds servers with one deliberate bug each, to show that the harness detects it. Each row is the\n" +
+		"most recent recorded attempt, which may be on an earlier version. These runs favour detection: they have the machine to\n" +
+		"themselves, their clients pause a third as long as in `make jepsen`, and the fault is chosen for the bug.\n\n" +
+		"| | bug | detected by | fault | seeds | after |\n|---|---|---|---|--:|--:|\n")
+	for _, id := range slices.SortedFunc(maps.Keys(p.all.Seeded), func(a, b string) int { return cmp.Compare(rank(a), rank(b)) }) {
+		s := p.all.Seeded[id].Result
+		by := strings.Join(s.By, ", ")
+		if !s.Caught {
+			by = "**nothing**"
+		}
+		p.printf("| %s | %s | %s | %s | %d | %.0f s |\n", s.Bug, cell(s.What), cell(by), cell(s.Fault), s.Seeds, s.Seconds)
 	}
 }
 
-// busy are hours, if somebody counted them.
-func busy(hours float64) string {
-	if hours == 0 {
-		return "–"
+func (p *page) bugs() {
+	if len(p.Bugs) == 0 {
+		return
 	}
-	return fmt.Sprintf("%.1f", hours)
+	p.printf("\n## Bugs found\n\nAll of these are fixed. Each regression test fails without its fix.\n\n" +
+		"| | symptom | found by | cause | fix | regression test |\n|--:|---|---|---|---|---|\n")
+	for i, bug := range p.Bugs {
+		p.printf("| %d | %s | %s | %s | %s | `%s` |\n", i+1, cell(bug.What), cell(bug.By), cell(bug.Cause), cell(bug.Fix), bug.Command)
+	}
 }
+
+func machineOf(recorded string) string { return cell(cmp.Or(recorded, "not recorded")) }
 
 // rank orders N2 before N10.
 func rank(id string) int {
@@ -285,43 +309,20 @@ func rank(id string) int {
 	return n
 }
 
-func (l Ledger) seeded(b *strings.Builder) {
-	last, commits := map[string]Seeded{}, map[string]string{}
-	for _, r := range l.Runs {
-		for _, s := range r.Seeded {
-			last[s.Bug], commits[s.Bug] = s, r.Commit
-		}
+// share formats a percentage. It truncates, so that only the whole is 100 %.
+func share(part, whole int) string {
+	if whole == 0 {
+		return "not counted"
 	}
-	if len(last) == 0 {
-		return
-	}
-	b.WriteString("\n## Does it notice?\n\nPrograms that were broken on purpose, and what noticed it the last time, in how many cells. What is not in the table was not tried. A hunt has the machine to itself and rests a third as long between calls as a cell of `make jepsen`, and its faults are chosen for the bug.\n\n")
-	b.WriteString("| | broken | noticed by | under | seeds | after | commit |\n|---|---|---|---|--:|--:|---|\n")
-	for _, s := range slices.SortedFunc(maps.Values(last), func(a, b Seeded) int { return cmp.Compare(rank(a.Bug), rank(b.Bug)) }) {
-		by := strings.Join(s.By, ", ")
-		if !s.Caught {
-			by = "**nothing**"
-		}
-		fmt.Fprintf(b, "| %s | %s | %s | %s | %d | %.0f s | %s |\n", s.Bug, cell(s.What), cell(by), cell(s.Fault), s.Seeds, s.Seconds, commits[s.Bug])
-	}
+	return fmt.Sprintf("%.2f %% of %s", float64(part*10000/whole)/100, number(whole))
 }
 
-func (l Ledger) record(b *strings.Builder) {
-	if len(l.Bugs) == 0 {
-		return
-	}
-	b.WriteString("\n## Track record\n\nEvery bug of the product that this folder found. The command holds it now, and finds it in a tree without the fix.\n")
-	for i, bug := range l.Bugs {
-		fmt.Fprintf(b, "\n**%d. %s** Found by %s.\n- Cause: %s.\n- Fix (%s): %s.\n- `%s`\n", i+1, bug.What, bug.By, bug.Cause, bug.Commit, bug.Fix, bug.Command)
-	}
-}
-
-// cell is text that stays in its cell of a table.
+// cell escapes text for a cell of a Markdown table.
 func cell(text string) string {
 	return strings.NewReplacer("|", `\|`, "\n", " ", "<", "&lt;").Replace(text)
 }
 
-// number is an integer with a comma before each three digits.
+// number formats an integer with thousands separators.
 func number(n int) string {
 	text := strconv.Itoa(n)
 	for at := len(text) - 3; at > 0; at -= 3 {

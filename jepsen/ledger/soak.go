@@ -85,9 +85,12 @@ func least(cells []Cell) Vitals {
 	return v
 }
 
+// conclusive reports whether the soak was long enough to distinguish growth from noise.
+func (s Soaked) conclusive() bool { return s.Then != (Vitals{}) && s.Took >= leastSoak }
+
 // Wrong says what a soak has to show and did not; empty for nothing.
 func (s Soaked) Wrong() string {
-	if s.Then == (Vitals{}) || s.Took < leastSoak {
+	if !s.conclusive() {
 		return "too short to tell"
 	}
 	var wrong []string
@@ -115,94 +118,9 @@ func (s Soaked) String() string {
 		s.Then.Resident>>20, s.Now.Resident>>20, cmp.Or(s.Wrong(), "nothing has grown"))
 }
 
-// soaks tells of each soak.
-func (l Ledger) soaks(b *strings.Builder) {
-	var rows []string
-	for _, r := range l.Runs {
-		if r.Form != soakForm || len(r.Cells) == 0 {
-			continue
-		}
-		s := r.Soaked()
-		if r.Beside != "" {
-			s.Server += ", beside " + cell(r.Beside)
-		}
-		rows = append(rows, fmt.Sprintf("| %s | %.0f | %s | %d | %s | %s | %s |\n", s.Server, s.Took.Minutes(), number(s.Operations), s.Faults, share(s.Written, s.Windows), held(s), cmp.Or(s.Wrong(), "no")))
-	}
-	if len(rows) == 0 {
-		return
-	}
-	b.WriteString("\n## Soak\n\nOne cluster whose processes live on, hurt by random faults, two at once where they can be: `make jepsen-soak`. A second counts unless a majority was missing, or something was done to the cluster within three seconds before. What its processes hold together when the load rests is the least of the " +
-		"second third of its rests, and of the last. Seconds that are \"not counted\" were counted by a weaker rule, which is gone.\n\n| program | minutes | operations | faults | seconds with a write | goroutines | descriptors | memory, MiB | grown |\n|---|--:|--:|--:|--:|--:|--:|--:|---|\n")
-	b.WriteString(strings.Join(rows, ""))
-}
-
-// held are three columns of what the processes held, then and now; dashes where there were too few rests to compare.
-func held(s Soaked) string {
-	if s.Then == (Vitals{}) {
-		return "– | – | –"
-	}
-	return fmt.Sprintf("%d, %d | %d, %d | %d, %d", s.Then.Goroutines, s.Now.Goroutines, s.Then.Descriptors, s.Now.Descriptors, s.Then.Resident>>20, s.Now.Resident>>20)
-}
-
-// asked says what was asked of the 99th percentile of these times, in milliseconds, and whether that is met.
-func asked(fault string, percentile int64) string {
-	var most int64
-	switch fault {
-	case "leader-killed":
-		most = 1000
-	case "rolling-restart":
-		most = 100
-	default:
-		return "–"
-	}
-	if percentile > most {
-		return fmt.Sprintf("at most %d: **missed**", most)
-	}
-	return fmt.Sprintf("at most %d: met", most)
-}
-
 // Percentiles are the 50th, the 99th and the 100th of some figures, of which there is one at least.
 func Percentiles(of []int64) (median, p99, longest int64) {
 	sorted := slices.Sorted(slices.Values(of))
 	at := func(percent int) int64 { return sorted[(len(sorted)*percent+99)/100-1] }
 	return at(50), at(99), at(100)
-}
-
-// gaps tells how long nobody could write, of cells that had the machine for themselves: of each fault, the newest program first.
-func (l Ledger) gaps(b *strings.Builder) {
-	type row struct{ fault, server string }
-	var rows []row
-	all := map[row][]int64{}
-	for _, r := range slices.Backward(l.Runs) {
-		for _, c := range r.Cells {
-			if len(c.Gaps) == 0 || !r.tellsOfTimes() || r.Form == soakForm || c.Fault == None || c.NoMajority || len(c.Workloads) > 0 {
-				continue
-			}
-			of := row{c.Fault, r.Server}
-			if all[of] == nil {
-				rows = append(rows, of)
-			}
-			all[of] = append(all[of], c.Gaps...)
-		}
-	}
-	if len(rows) == 0 {
-		return
-	}
-	slices.SortStableFunc(rows, func(a, b row) int { return cmp.Compare(a.fault, b.fault) })
-	b.WriteString("\n## How long nobody can write\n\nThe longest time between two acknowledged writes around each fault, in milliseconds, of cells that ran alone under all workloads.\n" +
-		"One time of a rolling restart is the longest of three restarts.\n" +
-		"Three nodes share a disk and the processors with the load: [BENCHMARKS.md](../docs/BENCHMARKS.md) has planned restarts with less of either.\n\n" +
-		"| fault | program | times | median | p99 | longest | asked of p99 |\n|---|---|--:|--:|--:|--:|---|\n")
-	for _, of := range rows {
-		median, p99, longest := Percentiles(all[of])
-		fmt.Fprintf(b, "| %s | %s | %d | %d | %d | %d | %s |\n", cell(of.fault), cmp.Or(of.server, "–"), len(all[of]), median, p99, longest, asked(of.fault, p99))
-	}
-}
-
-// share is a part of a whole in percent. It is cut, not rounded: 100 % is said of all alone.
-func share(part, whole int) string {
-	if whole == 0 {
-		return "not counted"
-	}
-	return fmt.Sprintf("%.2f %% of %s", float64(part*10000/whole)/100, number(whole))
 }

@@ -47,6 +47,7 @@ func (b *book) enter(first, seeds uint64, sum Report, busy time.Duration) {
 	if b.dir == "" {
 		return
 	}
+	b.run.Ended = time.Now().UTC().Truncate(time.Second)
 	b.run.Simulated = &ledger.Simulated{
 		First: first, Seeds: seeds, Hours: hours(sum.VirtualTime), Busy: hours(busy), Operations: sum.Operations(), Faults: sum.FaultCount(), Anomalies: len(sum.Anomalies),
 	}

@@ -49,7 +49,7 @@ func hunt(ctx context.Context, args []string, out, errs io.Writer) error {
 			continue
 		}
 		missed = missed || !found.Caught
-		did.Seeded = append(did.Seeded, found)
+		did.Seeded, did.Ended = append(did.Seeded, found), time.Now().UTC().Truncate(time.Second)
 		if o.ledger == "" {
 			continue
 		}
