@@ -38,9 +38,9 @@ func clusterRows(count int64) []row {
 		{"AddPrompt, 256 clients, to all nodes", "–", clusterWrite(0, "256", toAll)},
 		{"AddPrompt, 1,024 clients, to the leader", "–", clusterWrite(0, "1024", toLeader)},
 		{"AddPrompt, 1,024 clients, to all nodes", "–", clusterWrite(0, "1024", toAll)},
-		{"AddPrompt against a put of etcd, 256 clients", "0.7 ×", againstEtcd("etcd-put", "256", timesPut)},
-		{"AddPrompt against a put of etcd, 1,024 clients", "0.7 ×", againstEtcd("etcd-put", "1024", timesPut)},
-		{"AddPrompt against a transaction of etcd of as many keys as it has rows (23: one of 256 bytes, 22 of 32), 256 clients", "3 ×",
+		{"AddPrompt against an etcd put, 256 clients", "0.7 ×", againstEtcd("etcd-put", "256", timesPut)},
+		{"AddPrompt against an etcd put, 1,024 clients", "0.7 ×", againstEtcd("etcd-put", "1024", timesPut)},
+		{"AddPrompt against an etcd transaction of 23 keys (one value of 256 bytes, 22 of 32), 256 clients", "3 ×",
 			againstEtcd("etcd-txn", "256", timesTxn)},
 		{"BatchCreateNodes of 100", "15,000 nodes/s", inCluster(func(s *session, t *trio) (string, verdict, error) {
 			r, err := s.on(t, toLeader, "batch", "--batch", "100")
@@ -51,11 +51,11 @@ func clusterRows(count int64) []row {
 			return perNode(r), judge(r.PerSecond >= followerReads), err
 		})},
 		{"the same while 2,000 writes/s run", "10,000/s, p99 < 15 ms", inCluster(besideWrites)},
-		{"GetNode against a linearizable get of etcd, both from a follower, 64 clients", "1.5 ×", readsAgainstEtcd},
-		{"one subscriber on each of three nodes, 2,000 writes/s", "each sees all, p99 < 50 ms after the acknowledgement", inCluster(subscribed("--rate", "2000"))},
-		{"one subscriber on each of three nodes, 64 writers as fast as they can", "each sees all", inCluster(subscribed())},
-		{"local reads of three nodes against one, each held to 0.3 CPU", "2.6 ×", heldBack},
-		{"a second node from zero, " + whole(float64(count)) + " nodes, " + joinRate + " writes/s", "< 3 min with 10,000,000; p99 of writes < 2 × quiet",
+		{"GetNode against a linearizable etcd get, both from a follower, 64 clients", "1.5 ×", readsAgainstEtcd},
+		{"one subscriber on each of three nodes, 2,000 writes/s", "no event missed, p99 < 50 ms after the acknowledgement", inCluster(subscribed("--rate", "2000"))},
+		{"one subscriber on each of three nodes, 64 unthrottled writers", "no event missed", inCluster(subscribed())},
+		{"local reads of three nodes against one, each limited to 0.3 CPU", "2.6 ×", heldBack},
+		{"an empty node joins, " + whole(float64(count)) + " nodes, " + joinRate + " writes/s", "< 3 min with 10,000,000; p99 of writes < 2 × quiet",
 			started((*bench).lone, func(s *session, t *trio) (string, verdict, error) { return newFollower(s, t, count) })},
 	}
 }
@@ -99,7 +99,7 @@ func perNode(r result) string {
 	if r.Operations == r.Calls {
 		text += fmt.Sprintf("; p50 %s, p99 %s ms", short(r.Latency.P50), short(r.Latency.P99))
 	}
-	text += fmt.Sprintf("; %.1f µs CPU each and node; nodes %s cores; client %.2f", r.ServerCPU/max(1, float64(len(r.NodeCores))), cores(r), r.ClientCores)
+	text += fmt.Sprintf("; %.1f µs CPU per operation and node; nodes %s cores; client %.2f", r.ServerCPU/max(1, float64(len(r.NodeCores))), cores(r), r.ClientCores)
 	if r.Refused > 0 {
 		text += fmt.Sprintf("; %d refused", r.Refused)
 	}
@@ -167,7 +167,7 @@ func (s *session) versus(times float64, our, their []string, to string) (string,
 			cpus, nodes = append(cpus, fmt.Sprintf("%.1f", r.ServerCPU/max(1, float64(len(r.NodeCores))))), append(nodes, cores(r))
 		}
 		and := func(v []string) string { return strings.Join(v, " and ") }
-		return fmt.Sprintf("%s/s (p99 %s ms; %s µs CPU each and node; nodes %s cores)", and(rates), and(p99s), and(cpus), strings.Join(nodes, " and "))
+		return fmt.Sprintf("%s/s (p99 %s ms; %s µs CPU per operation and node; nodes %s cores)", and(rates), and(p99s), and(cpus), strings.Join(nodes, " and "))
 	}
 	return fmt.Sprintf("%.2f ×: ours %s, %s %s", a/b, describe(ours), version, describe(theirs)), judge(a >= times*b), nil
 }

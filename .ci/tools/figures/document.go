@@ -6,20 +6,19 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
-	"time"
 )
 
-// document draws the table with what it was measured on.
+// document renders a table below the hardware that it was measured on. Dates and versions are left to git.
 func document(lines []line) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Measured %s on %s.\n\n", time.Now().UTC().Format("2006-01-02 15:04 MST"), machine())
-	b.WriteString("| what | target | met | figure | server | load before | command |\n|---|---|---|---|---|---|---|\n")
+	fmt.Fprintf(&b, "Hardware: %s.\n\n", machine())
+	b.WriteString("| what | target | met | result | load before | command |\n|---|---|---|---|---|---|\n")
 	for _, l := range lines {
 		commands := make([]string, len(l.commands))
 		for i, c := range l.commands {
 			commands[i] = "`" + c + "`"
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", l.name, l.target, l.met, cell(l.figure), l.server, l.load, strings.Join(commands, "<br>"))
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n", l.name, l.target, l.met, cell(l.figure), l.load, strings.Join(commands, "<br>"))
 	}
 	return b.String()
 }

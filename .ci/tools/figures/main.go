@@ -56,7 +56,7 @@ type bench struct {
 type line struct {
 	name, target, figure string
 	met                  verdict
-	load, server         string
+	load                 string
 	commands             []string
 }
 
@@ -119,7 +119,7 @@ func (b *bench) measure(ctx context.Context, r row) line {
 	l := line{name: r.name, target: r.target, met: open, load: loadAverage()}
 	run := &session{bench: b, ctx: ctx}
 	figure, met, err := r.measure(run)
-	l.figure, l.met, l.server, l.commands = figure, met, run.server, run.commands
+	l.figure, l.met, l.commands = figure, met, run.commands
 	if err != nil {
 		l.figure, l.met = "no figure: "+firstLine(err.Error()), no
 		if errors.Is(err, errSkipped) {

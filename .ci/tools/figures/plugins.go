@@ -22,8 +22,8 @@ const (
 
 func pluginRows() []row {
 	return []row{
-		{"a compiled-in plugin, prompt of 1 KB", "overhead < 5 µs a hook", compiledIn},
-		{"a module, prompt of 1 KB", "p99 < 50 µs a hook", oneModule},
+		{"a compiled-in plugin, prompt of 1 KB", "overhead < 5 µs per hook", compiledIn},
+		{"a module, prompt of 1 KB", "p99 < 50 µs per hook", oneModule},
 		{"ten modules, AddPrompt of 256 clients", "< 20 % fewer writes", tenModules},
 		{"an idle module", "< 8 MB", idleModule},
 	}
@@ -32,12 +32,12 @@ func pluginRows() []row {
 // compiledIn is what the host adds to a hook that looks at every text.
 func compiledIn(s *session) (string, verdict, error) {
 	ns, err := s.goBench("./rpc/plugin", "^BenchmarkHook$/^look$", "ns/op")
-	return fmt.Sprintf("%.1f µs in the mean", ns/1e3), judge(ns < compiledHook*1e3), err
+	return fmt.Sprintf("%.1f µs mean", ns/1e3), judge(ns < compiledHook*1e3), err
 }
 
 func idleModule(s *session) (string, verdict, error) {
 	mib, err := s.goBench("./rpc/plugin/module", "^BenchmarkIdle$", "MiB")
-	return fmt.Sprintf("%.0f MiB of memory: one written in Go", mib), judge(mib*(1<<20) < idleMB*1e6), err
+	return fmt.Sprintf("%.0f MiB of memory (a module written in Go)", mib), judge(mib*(1<<20) < idleMB*1e6), err
 }
 
 // goBench runs a Go benchmark of the repository and reads one of its figures.
@@ -103,7 +103,7 @@ func tenModules(s *session) (string, verdict, error) {
 		}
 	}
 	share := 1 - (with[0].PerSecond+with[1].PerSecond)/(without[0].PerSecond+without[1].PerSecond)
-	return fmt.Sprintf("%.0f %% fewer: %s and %s/s with them (server %.1f µs CPU each), %s and %s/s without (%.1f µs)", share*100,
+	return fmt.Sprintf("%.0f %% fewer: %s and %s/s with them (server %.1f µs CPU per operation), %s and %s/s without (%.1f µs)", share*100,
 		whole(with[0].PerSecond), whole(with[1].PerSecond), with[0].ServerCPU, whole(without[0].PerSecond), whole(without[1].PerSecond), without[0].ServerCPU), judge(share < tenCost), nil
 }
 

@@ -29,16 +29,16 @@ func figures() []row {
 	return []row{
 		{"AddPrompt, 256 clients", "12,000/s, p95 < 50 ms", atRate(writes256, writeP95, "write", "--clients", "256")},
 		{"AddPrompt, 1,024 clients", "20,000/s", atRate(writes1024, 0, "write", "--clients", "1024")},
-		{"AddPrompt, 1 client", "1.5 × the log alone", onlyTheLog},
-		{"import of own JSON Lines", "20,000 nodes/s", fromFile},
-		{"Import stream, 2 at once", "–", asItIs("import")},
+		{"AddPrompt, 1 client", "1.5 × a bare log append", onlyTheLog},
+		{"import of an export file", "20,000 nodes/s", fromFile},
+		{"Import, 2 concurrent streams", "–", asItIs("import")},
 		{"BatchCreateNodes of 100", "20,000 nodes/s", atRate(batched, 0, "batch", "--batch", "100")},
 		{"GetNode, 64 clients", "18,000/s", atRate(gotten, 0, "read", "--clients", "64")},
 		{"StreamQuery of 200,000 prompts", "150,000 nodes/s, constant memory", steady},
 		{"events, from the beginning", "80,000/s to one subscriber", atRate(heard, 0, "feed", "--preload", "100000")},
 		{"events, live, BatchCreateNodes of 100", "80,000/s to one subscriber", atRate(heard, 0, "events", "--batch", "100", "--clients", "8")},
-		{"event after its write", "p99 < 20 ms above the write", lateness},
-		{"mixed, 1,000 calls at once", "p95 < 100 ms", mixed},
+		{"event delivery latency", "p99 < 20 ms above the write", lateness},
+		{"mixed workload, 1,000 concurrent calls", "p95 < 100 ms", mixed},
 		{"10,000 connections", "all answered, RSS < 1.5 GB", crowd},
 		{"writes at 70 % CPU", "–", atBusy("write", "256", writes256)},
 		{"reads at 70 % CPU", "–", atBusy("read", "64", gotten)},
@@ -52,7 +52,7 @@ func told(r result) string {
 	if r.Operations == r.Calls {
 		text += fmt.Sprintf("; p50 %s, p95 %s, p99 %s ms", short(r.Latency.P50), short(r.Latency.P95), short(r.Latency.P99))
 	}
-	text += fmt.Sprintf("; server %.2f cores, %.1f µs CPU each, %d MiB; client %.2f cores", r.ServerCores, r.ServerCPU, r.ServerRSS>>20, r.ClientCores)
+	text += fmt.Sprintf("; server %.2f cores, %.1f µs CPU per operation, %d MiB; client %.2f cores", r.ServerCores, r.ServerCPU, r.ServerRSS>>20, r.ClientCores)
 	if r.Refused > 0 {
 		text += fmt.Sprintf("; %d refused", r.Refused)
 	}
@@ -103,7 +103,7 @@ func fromFile(s *session) (string, verdict, error) {
 	if err != nil {
 		return "", no, err
 	}
-	figure := fmt.Sprintf("%s nodes/s with 2 edges each; export %s nodes/s; server %.2f cores, %.0f µs CPU a node",
+	figure := fmt.Sprintf("%s nodes/s with 2 edges each; export %s nodes/s; server %.2f cores, %.0f µs CPU per imported node",
 		whole(r.Imported), whole(r.Exported), r.ServerCores, r.ServerCPU)
 	return figure, judge(r.Imported >= imported), nil
 }
@@ -114,7 +114,7 @@ func onlyTheLog(s *session) (string, verdict, error) {
 		return "", no, err
 	}
 	times := r.Latency.P50 / r.Disk.Log.P50
-	figure := fmt.Sprintf("%.2f ×: p50 %s ms, one entry into the log alone p50 %s ms, append and sync p50 %s ms; %s",
+	figure := fmt.Sprintf("%.2f ×: p50 %s ms, bare log append p50 %s ms, append and sync p50 %s ms; %s",
 		times, short(r.Latency.P50), short(r.Disk.Log.P50), short(r.Disk.Sync.P50), told(r))
 	return figure, judge(times <= onceLog), nil
 }

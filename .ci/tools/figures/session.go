@@ -24,7 +24,6 @@ const exitAbsent = 3
 type session struct {
 	bench    *bench
 	ctx      context.Context
-	server   string
 	commands []string
 	// modulesDir is the folder of plugins that was made for this row, which is not told of either.
 	modulesDir string
@@ -33,13 +32,7 @@ type session struct {
 // A result is what the programs print, as far as rows look at it.
 type result struct {
 	System string `json:"system"`
-	Server struct {
-		Version string `json:"version"`
-		Fsync   string `json:"fsync"`
-		Log     string `json:"log_store"`
-		Timing  string `json:"raft_timing"`
-	} `json:"server"`
-	Disk struct {
+	Disk   struct {
 		Log  latency `json:"log_store_ms"`
 		Sync latency `json:"append_and_sync_ms"`
 	} `json:"disk"`
@@ -86,18 +79,13 @@ func serverFlags(args []string) int {
 	return len(args)
 }
 
-// check refuses a result that lacks what was acknowledged, and notes whose it is.
+// check rejects a result unless every acknowledged write was read back.
 func (s *session) check(r result, err error) (result, error) {
 	if err != nil {
 		return r, err
 	}
 	if r.ReadBack != r.Acknowledged {
 		return r, fmt.Errorf("%d of %d acknowledged writes were read back", r.ReadBack, r.Acknowledged)
-	}
-	v := r.Server
-	s.server = fmt.Sprintf("fsync %s, %s, %s, %s", v.Fsync, v.Log, v.Timing, v.Version)
-	if v.Fsync == "" { // it did not start them: start says how they run
-		s.server = fmt.Sprintf("fsync on, boltdb, LAN timers, %s", v.Version)
 	}
 	return r, nil
 }
