@@ -20,63 +20,64 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// An applier applies the commands of a batch.
+// An applier applies the log entries of one store batch.
 type applier struct {
 	batch    *store.Batch
 	revision graph.Revision
-	// outcomes is how many request ids a tenant may have, MaxOutcomes but in tests.
-	outcomes int64
-	// ordinal is that of the next event of the entry.
+	// maxRequestIDs limits the idempotency records of a tenant. It is MaxOutcomes except in tests.
+	maxRequestIDs int64
+	// ordinal numbers the next event within the current entry.
 	ordinal uint32
-	// derived counts the ids that the command at hand has made, edges the edges.
-	derived uint32
-	edges   int
-	// mac is keyed by key, to be reset and used again.
+	// derivedIDs and edges count the ids and edges that the current command has created.
+	derivedIDs uint32
+	edges      int
+	// mac is an HMAC under key, cached across commands.
 	mac hash.Hash
 	key [32]byte
 	sum [32]byte
-	// sealed and link are memory for what is hashed.
-	sealed []byte
-	link   [64]byte
-	// every is what all changes have in common, present the one at hand, of a tenant.
-	every, present graph.Change
-	tenant         graph.Tenant
+	// hashBuf and chainBuf are scratch buffers for hash input.
+	hashBuf  []byte
+	chainBuf [64]byte
+	// baseChange holds the callbacks that all commands share. change and tenant belong to the current command.
+	baseChange, change graph.Change
+	tenant             graph.Tenant
 }
 
-// newApplier makes one for the entries of a batch.
-func newApplier(batch *store.Batch, outcomes int64) *applier {
-	a := &applier{batch: batch, outcomes: outcomes}
-	a.every = graph.Change{NewID: a.newID, Emit: a.happened, Forget: a.forget}
+// newApplier returns an applier that writes to batch.
+func newApplier(batch *store.Batch, maxRequestIDs int64) *applier {
+	a := &applier{batch: batch, maxRequestIDs: maxRequestIDs}
+	a.baseChange = graph.Change{NewID: a.newID, Emit: a.emitEvent, Forget: a.redactEvent}
 	return a
 }
 
-// enter begins an entry.
-func (a *applier) enter(revision graph.Revision) {
+// beginEntry starts a log entry: its commands share one revision, and event ordinals restart at 0.
+func (a *applier) beginEntry(revision graph.Revision) {
 	a.revision = revision
 	if !seeded.EventOrdinalPerBatch {
 		a.ordinal = 0
 	}
 }
 
-// apply applies one command. What it refuses leaves no trace but the memory of the refusal.
-func (a *applier) apply(c *logpb.Command, stamp int64) Result {
+// applyCommand applies one command at most once. stamp is the proposer's clock, from which the monotonic commit
+// timestamp is derived. A refused command is rolled back, and only its idempotency record remains.
+func (a *applier) applyCommand(c *logpb.Command, stamp int64) Result {
 	if seeded.ApplyUsesLocalClock {
 		stamp = seeded.Now()
 	}
 	sys := a.batch.System()
 	sys.Instant = max(stamp, sys.Instant+1)
 	sys.Commands++
-	a.derived, a.edges = 0, 0
-	a.expire(sys.Instant)
-	if known, ok := a.replay(c); ok {
+	a.derivedIDs, a.edges = 0, 0
+	a.expireIdempotencyRecords(sys.Instant)
+	if known, ok := a.findDuplicate(c); ok {
 		return known
 	}
-	if full, ok := a.full(c); ok {
+	if full, ok := a.checkKeyLimit(c); ok {
 		return full
 	}
 	a.batch.Mark()
 	first := a.ordinal
-	result, err := a.operate(c)
+	result, err := a.dispatch(c)
 	var refusal *graph.Error
 	switch {
 	case errors.As(err, &refusal):
@@ -91,26 +92,26 @@ func (a *applier) apply(c *logpb.Command, stamp int64) Result {
 		result.EdgesCreated = a.edges
 	}
 	result.Revision = a.revision
-	a.remember(c, result)
+	a.saveIdempotencyRecord(c, result)
 	return result
 }
 
-// operate is the switch over all commands.
-func (a *applier) operate(c *logpb.Command) (Result, error) {
+// dispatch runs the operation of a command. A *graph.Error is a refusal; any other error is fatal.
+func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 	if isProbe(c) {
 		return Result{}, nil
 	}
-	if (c.Tenant == 0) != ofSystem(c) {
+	if (c.Tenant == 0) != isSystemCommand(c) {
 		return Result{}, graph.Invalidf("tenant", "%d cannot do %T", c.Tenant, c.Operation)
 	}
-	change := a.change(c)
+	change := a.newChange(c)
 	switch op := c.Operation.(type) {
 	case *logpb.Command_CreateSession:
 		return sessionResult(change.CreateSession(op.CreateSession.Session))
 	case *logpb.Command_CloseSession:
 		return sessionResult(change.CloseSession(op.CloseSession.SessionId))
 	case *logpb.Command_DeleteSession:
-		if err := a.stillUnder(op.DeleteSession.Policy, op.DeleteSession.SessionId); err != nil {
+		if err := a.checkSessionPolicy(op.DeleteSession.Policy, op.DeleteSession.SessionId); err != nil {
 			return Result{}, err
 		}
 		return Result{}, change.DeleteSession(op.DeleteSession)
@@ -130,10 +131,10 @@ func (a *applier) operate(c *logpb.Command) (Result, error) {
 		i := op.Instantiate
 		return nodeResult(change.Instantiate(i.TemplateId, i.TemplateRevision, i.Prompt, i.VariableBindings))
 	case *logpb.Command_Import:
-		done, err := imported(change, op.Import)
+		done, err := applyImport(change, op.Import)
 		return Result{Imported: done}, err
 	case *logpb.Command_SetArchive:
-		if err := a.stillUnder(op.SetArchive.Policy, op.SetArchive.State.GetSessionId()); err != nil {
+		if err := a.checkSessionPolicy(op.SetArchive.Policy, op.SetArchive.State.GetSessionId()); err != nil {
 			return Result{}, err
 		}
 		return Result{}, setArchive(change, op.SetArchive)
@@ -148,7 +149,7 @@ func (a *applier) operate(c *logpb.Command) (Result, error) {
 	case *logpb.Command_Bootstrap:
 		return Result{}, a.bootstrap(op.Bootstrap)
 	case *logpb.Command_RaiseFeatureLevel:
-		a.raise(op.RaiseFeatureLevel.Level)
+		a.raiseFeatureLevel(op.RaiseFeatureLevel.Level)
 		return Result{}, nil
 	case *logpb.Command_SetPlugin:
 		return Result{}, a.setPlugin(op.SetPlugin.Setting)
@@ -169,8 +170,8 @@ func (a *applier) operate(c *logpb.Command) (Result, error) {
 	}
 }
 
-// ofSystem reports a command that acts for no tenant.
-func ofSystem(c *logpb.Command) bool {
+// isSystemCommand reports whether a command is cluster-wide rather than scoped to a tenant.
+func isSystemCommand(c *logpb.Command) bool {
 	switch c.Operation.(type) {
 	case *logpb.Command_Bootstrap, *logpb.Command_TrimEvents, *logpb.Command_RaiseFeatureLevel, *logpb.Command_SetPlugin, *logpb.Command_RemovePlugin,
 		*logpb.Command_SetJob, *logpb.Command_SetPolicy, *logpb.Command_RemovePolicy, *logpb.Command_SetErasure:
@@ -187,7 +188,7 @@ func setArchive(change *graph.Change, s *logpb.SetArchive) error {
 	return change.SetArchive(s.State)
 }
 
-func imported(change *graph.Change, i *logpb.Import) (graph.Imported, error) {
+func applyImport(change *graph.Change, i *logpb.Import) (graph.Imported, error) {
 	if i.RestoredSession != "" {
 		return change.Restore(i)
 	}
@@ -210,31 +211,32 @@ func sessionResult(s *pb.Session, err error) (Result, error) {
 	return Result{Nodes: []*pb.Node{n}}, nil
 }
 
-// change is what the rules of the graph work on.
-func (a *applier) change(c *logpb.Command) *graph.Change {
-	a.tenant, a.present = tenantOf(c), a.every
-	a.present.Tx, a.present.Instant, a.present.Revision = a.batch.Tx(a.tenant), a.batch.System().Instant, a.revision
-	return &a.present
+// newChange returns the graph.Change for a command: its tenant's transaction, commit timestamp and revision.
+func (a *applier) newChange(c *logpb.Command) *graph.Change {
+	a.tenant, a.change = tenantOf(c), a.baseChange
+	a.change.Tx, a.change.Instant, a.change.Revision = a.batch.Tx(a.tenant), a.batch.System().Instant, a.revision
+	return &a.change
 }
 
-// happened is Emit of the command at hand.
-func (a *applier) happened(e *logpb.StoredEvent, session graph.Position) uint32 {
+// emitEvent implements graph.Change.Emit for the current command.
+func (a *applier) emitEvent(e *logpb.StoredEvent, session graph.Position) uint32 {
 	e.Tenant, e.Instant = uint32(a.tenant), a.batch.System().Instant
 	if e.Type == pb.EventType_EVENT_TYPE_EDGE_CREATED {
 		a.edges++
 	}
-	return a.emit(e, session)
+	return a.appendEvent(e, session)
 }
 
-// newID derives an id from the place of the command in the log of this lineage. It begins with the time, as ids of callers
-// do, so that new ones lie beside each other in the store; the key keeps callers from guessing the rest.
+// newID derives a deterministic id from the cluster epoch (lineage), the command counter and a counter within the
+// command. Like a UUIDv7 it begins with the time, so new ids are adjacent in the store. The rest is an HMAC under the
+// cluster key, so clients cannot predict it.
 func (a *applier) newID() string {
 	sys := a.batch.System()
-	b := binary.BigEndian.AppendUint32(append(a.sealed[:0], "id"...), sys.Lineage)
+	b := binary.BigEndian.AppendUint32(append(a.hashBuf[:0], "id"...), sys.Lineage)
 	b = binary.BigEndian.AppendUint64(b, sys.Commands)
-	b = binary.BigEndian.AppendUint32(b, a.derived)
-	a.derived++
-	rest := a.keyed(b)
+	b = binary.BigEndian.AppendUint32(b, a.derivedIDs)
+	a.derivedIDs++
+	rest := a.hmacSum(b)
 	id := binary.BigEndian.AppendUint64(b[:0], uint64(sys.Instant/int64(time.Millisecond))<<16)
 	id = append(id[:6], rest[:10]...)
 	id[6] = id[6]&0x0f | 0x80 // UUIDv8
@@ -242,9 +244,9 @@ func (a *applier) newID() string {
 	return formatUUID(id)
 }
 
-// keyed is the HMAC-SHA-256 of a text under the key of the cluster, valid until the next. How a text begins keeps one use of
-// the key apart from another.
-func (a *applier) keyed(text []byte) []byte {
+// hmacSum returns the HMAC-SHA-256 of text under the cluster key. The result is valid until the next call. Each use of
+// the key gives its text a distinct prefix, for domain separation.
+func (a *applier) hmacSum(text []byte) []byte {
 	if key := a.batch.System().Key; a.mac == nil || a.key != key {
 		a.mac, a.key = hmac.New(sha256.New, key[:]), key
 	}
@@ -264,34 +266,35 @@ func formatUUID(id []byte) string {
 	return string(text[:])
 }
 
-// emit seals an event into the chain and appends it to the feed.
-func (a *applier) emit(e *logpb.StoredEvent, session graph.Position) uint32 {
+// appendEvent computes the digest of an event, extends the hash chain with it and appends the event to the feed.
+func (a *applier) appendEvent(e *logpb.StoredEvent, session graph.Position) uint32 {
 	sys := a.batch.System()
-	text := graph.Append(append(a.sealed[:0], eventUse...), e)
-	digest := a.keyed(text)
-	link := append(append(a.link[:0], sys.Chain[:]...), digest...)
+	text := graph.Append(append(a.hashBuf[:0], eventDomain...), e)
+	digest := a.hmacSum(text)
+	link := append(append(a.chainBuf[:0], sys.Chain[:]...), digest...)
 	sys.Chain = sha256.Sum256(link)
 	text = protowire.AppendBytes(protowire.AppendTag(text, digestField, protowire.BytesType), digest)
 	text = protowire.AppendBytes(protowire.AppendTag(text, chainField, protowire.BytesType), sys.Chain[:])
-	a.sealed = text[:0]
+	a.hashBuf = text[:0]
 	key := store.EventKey{Revision: a.revision, Ordinal: a.ordinal}
-	a.batch.PutEvent(key, graph.Tenant(e.Tenant), session, e.Type, text[len(eventUse):])
+	a.batch.PutEvent(key, graph.Tenant(e.Tenant), session, e.Type, text[len(eventDomain):])
 	a.ordinal++
 	return key.Ordinal
 }
 
-// eventUse is what the text of an event's digest begins with.
-const eventUse = "event"
+// eventDomain is the domain separation prefix of event digests.
+const eventDomain = "event"
 
-// Numbers of the fields of a logpb.StoredEvent that seal it. They come after all others, so that appending them makes the
-// canonical encoding of the whole.
+// Field numbers of the digest and the chain hash in logpb.StoredEvent. They are the highest, so appending these fields
+// keeps the encoding canonical.
 const (
 	digestField = 13
 	chainField  = 14
 )
 
-// forget takes the detail from an event whose record is going. Its digest stays, so the chain still holds.
-func (a *applier) forget(created graph.Revision, ordinal uint32) {
+// redactEvent removes the detail from the creation event of a record that is being deleted. The digest stays, so the
+// hash chain still verifies.
+func (a *applier) redactEvent(created graph.Revision, ordinal uint32) {
 	if ordinal == graph.Untold {
 		return
 	}
@@ -301,7 +304,7 @@ func (a *applier) forget(created graph.Revision, ordinal uint32) {
 		panic(fmt.Errorf("event %d/%d: %w", created, ordinal, err))
 	}
 	if !ok {
-		return // trimmed already
+		return // already trimmed
 	}
 	e := &logpb.StoredEvent{}
 	if err := proto.Unmarshal(body, e); err != nil {
@@ -313,7 +316,7 @@ func (a *applier) forget(created graph.Revision, ordinal uint32) {
 	}
 }
 
-// bootstrap gives a new cluster its identity. A second one is refused: there is one history.
+// bootstrap sets the identity of a new cluster. A second bootstrap is refused.
 func (a *applier) bootstrap(b *logpb.Bootstrap) error {
 	sys := a.batch.System()
 	if sys.ClusterID != "" {
@@ -327,8 +330,9 @@ func (a *applier) bootstrap(b *logpb.Bootstrap) error {
 	return nil
 }
 
-// raise moves the feature level up, never down. A level that this program does not know does not decode.
-func (a *applier) raise(level uint32) {
+// raiseFeatureLevel raises the feature level and never lowers it. DecodeCommand rejects levels that this release does
+// not support.
+func (a *applier) raiseFeatureLevel(level uint32) {
 	sys := a.batch.System()
 	sys.FeatureLevel = max(sys.FeatureLevel, level)
 }

@@ -427,7 +427,7 @@ func writeGoldenBackup(t *testing.T) {
 	w.must(createEdge(reference("e1", "s1-p0", "a1")))
 	w.must(keyed(createSession("s2"), "key", "asked"))
 	w.must(createNodes(aPrompt("gone", "s2")))
-	w.must(trim(3, 2))
+	w.must(planTrim(3, 2))
 	after, full := w.index, w.full()
 	w.must(deleteNode("gone", true))
 	w.must(minted(createSession("s3"), "minted", "asked"))

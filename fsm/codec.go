@@ -10,7 +10,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// An entry is `version u8 | codec u8 | body`: body is a logpb.Entry. Entries are read for ever.
+// An entry is `version u8 | codec u8 | body`, where body is a logpb.Entry. Every future release must decode it.
 const (
 	entryVersion  = 1
 	codecPlain    = 0
@@ -41,8 +41,8 @@ func DecodeEntry(data []byte) ([]*logpb.Stamped, error) {
 	return e.Commands, nil
 }
 
-// EncodeCommand encodes a command for a proposal, and makes sure that every replica will be able to decode it: proto makes
-// no bytes that it does not read, the rest is checked.
+// EncodeCommand encodes a command for a proposal. It runs the same checks as DecodeCommand, so every replica can decode
+// the result.
 func EncodeCommand(c *logpb.Command) ([]byte, error) {
 	if err := checkCommand(c); err != nil {
 		return nil, err
@@ -80,8 +80,8 @@ func checkCommand(c *logpb.Command) error {
 // fieldRequestID is the number of request_id in a command.
 const fieldRequestID = 2
 
-// Repeatable reports whether an encoded command has a request id: then it takes effect once, however often it is proposed within the
-// life of the row of that id.
+// Repeatable reports whether an encoded command has a request id. Such a command takes effect once, however often it is
+// proposed within the lifetime of its idempotency record.
 func Repeatable(command []byte) bool {
 	for len(command) > 0 {
 		number, kind, n := protowire.ConsumeTag(command)

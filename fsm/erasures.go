@@ -117,7 +117,8 @@ func tellsOfSomething(v graph.View, e *logpb.StoredEvent) (there bool, err error
 // IsHusk says that an event has been erased.
 func IsHusk(e *logpb.StoredEvent) bool { return e.NodeId == "" && e.SessionId == "" && e.EdgeId == "" }
 
-// errErased is what a retry hears whose result was erased.
+// errErased is the message that a retry receives after its result was erased. It is stored in the idempotency record,
+// so it must not change (see saveIdempotencyRecord).
 const errErased = "what the request was about has been erased since"
 
 // blank leaves of an outcome what a retry needs to be told.

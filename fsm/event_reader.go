@@ -11,25 +11,26 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A Teller reads the events of a snapshot as they may be told: without what a deletion up to then has taken from them.
+// A Teller is a redacting event reader. It decodes the events of a snapshot without the detail of records that were
+// deleted as of that snapshot.
 type Teller struct {
 	snap     *store.Snapshot
 	sweeping bool
 }
 
-// NewTeller makes one that reads as long as the snapshot is open.
+// NewTeller returns a redacting event reader that is valid while the snapshot is open.
 func NewTeller(snap *store.Snapshot) (Teller, error) {
 	_, sweeping, err := snap.DoomedTenant()
 	return Teller{snap, sweeping}, err
 }
 
-// Event reads the row of an event.
+// Event decodes and redacts a stored event.
 func (t Teller) Event(key store.EventKey, tenant graph.Tenant, body []byte) (*logpb.StoredEvent, error) {
 	e := &logpb.StoredEvent{}
 	if err := proto.Unmarshal(body, e); err != nil {
 		return nil, fmt.Errorf("event %v: %w", key, err)
 	}
-	// Only a deletion that is still being swept leaves events with detail that nobody may see.
+	// Stored events hold the detail of deleted records only while a tombstone is still being swept.
 	if !t.sweeping && e.Type != pb.EventType_EVENT_TYPE_SESSION_CLOSED {
 		return e, nil
 	}

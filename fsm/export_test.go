@@ -3,4 +3,4 @@ package fsm
 // Seams for the tests outside of the package.
 
 // LimitOutcomes lowers MaxOutcomes.
-func (m *Machine) LimitOutcomes(n int64) { m.outcomes = n }
+func (m *Machine) LimitOutcomes(n int64) { m.maxRequestIDs = n }

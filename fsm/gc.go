@@ -11,19 +11,19 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// Retention says how long events are kept. The zero value keeps them for ever.
+// Retention limits how long events are kept. The zero value keeps them forever.
 type Retention struct {
-	// Count is how many events to keep at the most; 0 is no bound.
+	// Count is the maximum number of events to keep; 0 means no limit.
 	Count uint64
-	// Age is how long to keep them by the instants of the log; 0 is no bound.
+	// Age is the maximum age of an event, measured in commit timestamps; 0 means no limit.
 	Age time.Duration
 }
 
-// trimRows is how many events one command trims at the most.
-const trimRows = 1000
+// maxTrimEvents is the maximum number of events that one command trims.
+const maxTrimEvents = 1000
 
-// Chore returns the command that the leader should propose next to keep the state in order, nil when nothing is due: to
-// sweep the rows of a committed deletion, or to trim events past their retention.
+// Chore returns the next garbage collection command for the leader to propose, or nil if none is due. The command
+// either sweeps the rows under a tombstone or trims events that are past their retention.
 func (m *Machine) Chore(r Retention) ([]byte, error) {
 	snap := m.store.Snapshot()
 	defer snap.Close()
@@ -39,21 +39,22 @@ func (m *Machine) Chore(r Retention) ([]byte, error) {
 	if p := probe(snap.System()); p != nil {
 		return EncodeCommand(p)
 	}
-	trim, err := trim(snap, r)
+	trim, err := planTrim(snap, r)
 	if err != nil || trim.Limit == 0 {
 		return nil, err
 	}
 	return EncodeCommand(&logpb.Command{Operation: &logpb.Command_TrimEvents{TrimEvents: trim}})
 }
 
-// trim decides by the oldest events alone: up to trimRows of them that are over count or age go, and not one more; none that a job awaits.
-func trim(snap *store.Snapshot, r Retention) (*logpb.TrimEvents, error) {
+// planTrim selects up to maxTrimEvents of the oldest events that exceed the count or age limit. It stops at the first
+// event that is within both limits or that a job has not yet consumed.
+func planTrim(snap *store.Snapshot, r Retention) (*logpb.TrimEvents, error) {
 	t, sys := &logpb.TrimEvents{}, snap.System()
 	jobs, err := snap.Jobs()
 	if err != nil {
 		return t, err
 	}
-	end := awaited(jobs)
+	end := firstUnconsumed(jobs)
 	over := uint64(0)
 	if r.Count > 0 && sys.EventRows > r.Count {
 		over = sys.EventRows - r.Count
@@ -61,27 +62,27 @@ func trim(snap *store.Snapshot, r Retention) (*logpb.TrimEvents, error) {
 	if over == 0 && r.Age == 0 {
 		return t, nil
 	}
-	for row, err := range snap.Feed(sys.Trimmed) { // before that there are only the remains of rows, and those in millions
+	for row, err := range snap.Feed(sys.Trimmed) { // skips the engine's tombstones for trimmed rows, which can be millions
 		if err != nil || row.Key.Revision >= end {
 			return t, err
 		}
 		if uint64(t.Limit) >= over {
-			old, err := older(row, sys.Instant, r.Age)
+			old, err := exceedsAge(row, sys.Instant, r.Age)
 			if err != nil || !old {
 				return t, err
 			}
 		}
 		t.Limit++
 		t.BelowRevision = uint64(row.Key.Revision) + 1
-		if t.Limit == trimRows {
+		if t.Limit == maxTrimEvents {
 			break
 		}
 	}
 	return t, nil
 }
 
-// older tells whether an event is past its age; 0 is no age.
-func older(row store.FeedRow, now int64, age time.Duration) (bool, error) {
+// exceedsAge reports whether an event is older than age. An age of 0 means no limit.
+func exceedsAge(row store.FeedRow, now int64, age time.Duration) (bool, error) {
 	if age == 0 {
 		return false, nil
 	}

@@ -106,7 +106,7 @@ func (g generator) operation() *logpb.Command {
 		}
 		return createNodes(nodes...)
 	case 13:
-		return trim(3, uint32(rapid.IntRange(0, 3).Draw(g.t, "limit")))
+		return planTrim(3, uint32(rapid.IntRange(0, 3).Draw(g.t, "limit")))
 	case 14:
 		p := aPlugin(g.pick("plugin", "a", "b", "c"))
 		p.Priority, p.Change = rapid.Int32().Draw(g.t, "priority"), g.change()

@@ -179,7 +179,7 @@ func goldenLogs() map[string][]*logpb.Command {
 		"instantiate":         with(instantiate("m1", 3, rendered, `{"name":"Ada"}`)),
 		"import":              with(importing(importedNodes(), importedEdges())),
 		"sweep":               with(append(large, deleteSession("s1"), sweep(1000))...),
-		"trim_events":         with(trim(3, 1)),
+		"trim_events":         with(planTrim(3, 1)),
 		"raise_feature_level": with(raise(1)),
 		"set_plugin":          with(minted(setPlugin(module), "plugin", "set"), setPlugin(aPlugin("a")), setPlugin(again)),
 		"set_plugin_hooks":    with(setPlugin(hooked)),

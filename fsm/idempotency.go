@@ -16,14 +16,16 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// How long a request id is remembered, by the instants of the log (D4).
+// Lifetimes of idempotency records, measured in commit timestamps: for ids derived from a client's idempotency key, and
+// for ids from MintRequestID (docs/DECISIONS.md, D4).
 const (
-	keyedLife  = 24 * time.Hour
-	mintedLife = 15 * time.Minute
+	clientKeyTTL   = 24 * time.Hour
+	generatedIDTTL = 15 * time.Minute
 )
 
-// MintRequestID makes the request id of a command whose caller has no key. No other request has it. It begins with 0 and the time: the store
-// looks for no earlier outcome of one that lies behind all others (see fsm/store, warm).
+// MintRequestID generates a unique request id for a command that has no idempotency key. The id begins with a zero byte
+// and the time, so it usually sorts after all stored ids and the store can skip the duplicate lookup (see
+// fsm/store/write_cache.go).
 func MintRequestID(now time.Time, random io.Reader) []byte {
 	id := binary.BigEndian.AppendUint64(make([]byte, 0, RequestIDBytes), uint64(now.UnixMilli())<<8)
 	id = id[:RequestIDBytes]
@@ -31,22 +33,22 @@ func MintRequestID(now time.Time, random io.Reader) []byte {
 	return id
 }
 
-// MaxOutcomes bounds the request ids that are remembered for one tenant; at the bound new keys are refused, and none that
-// lives is dropped.
+// MaxOutcomes limits the idempotency records of one tenant. At the limit new idempotency keys are refused; no unexpired
+// record is evicted.
 const MaxOutcomes = 20_000_000
 
-// expiredPerCommand is how many rows past their life one command sweeps. A row is absent from the end of its life on,
-// swept or not; two are enough to keep up with one new row a command.
+// expiredPerCommand is how many expired idempotency records each command removes. An expired record counts as absent
+// whether or not it has been removed, and two per command outpace the one that a command adds.
 const expiredPerCommand = 2
 
-func (a *applier) expire(now int64) {
+func (a *applier) expireIdempotencyRecords(now int64) {
 	if _, err := a.batch.ExpireOutcomes(now, expiredPerCommand); err != nil {
 		panic(fmt.Errorf("expire outcomes: %w", err))
 	}
 }
 
-// full refuses a new key of a tenant that has as many as it may.
-func (a *applier) full(c *logpb.Command) (Result, bool) {
+// checkKeyLimit returns a refusal and true if the command has an idempotency key and its tenant is at the limit.
+func (a *applier) checkKeyLimit(c *logpb.Command) (Result, bool) {
 	if !c.Keyed {
 		return Result{}, false
 	}
@@ -57,11 +59,11 @@ func (a *applier) full(c *logpb.Command) (Result, bool) {
 	return Result{Revision: a.revision, Err: &graph.Error{
 		Kind: graph.Exhausted, Field: "idempotency-key", Reason: "IDEMPOTENCY_KEYS",
 		Message: "idempotency-key: too many keys of the last 24 hours are remembered; wait or send the request without one",
-	}}, n >= a.outcomes
+	}}, n >= a.maxRequestIDs
 }
 
-// replay answers a command that has taken effect before.
-func (a *applier) replay(c *logpb.Command) (Result, bool) {
+// findDuplicate returns the recorded result and true if the command's request id has been applied before.
+func (a *applier) findDuplicate(c *logpb.Command) (Result, bool) {
 	if len(c.RequestId) == 0 {
 		return Result{}, false
 	}
@@ -72,7 +74,7 @@ func (a *applier) replay(c *logpb.Command) (Result, bool) {
 	if !ok {
 		return Result{}, false
 	}
-	result, ok, err := recall(a.batch.Tx(tenantOf(c)), row, c.Fingerprint, a.batch.System().Instant)
+	result, ok, err := replayResult(a.batch.Tx(tenantOf(c)), row, c.Fingerprint, a.batch.System().Instant)
 	if err != nil {
 		panic(fmt.Errorf("outcome: %w", err))
 	}
@@ -80,8 +82,9 @@ func (a *applier) replay(c *logpb.Command) (Result, bool) {
 	return result, ok
 }
 
-// Recall answers a keyed request that has taken effect before, without going through the log; ok is false when it has not, or may have been forgotten at
-// some time, in Unix nanoseconds: the state's own stands still when nobody writes.
+// Recall looks up the idempotency record of a request in the local state, without going through the log. ok is false if
+// there is no record or it has expired by now (Unix nanoseconds). The caller supplies now because the commit timestamp
+// does not advance while there are no writes.
 func (m *Machine) Recall(t graph.Tenant, requestID, fingerprint []byte, now int64) (result Result, ok bool, err error) {
 	if len(requestID) != RequestIDBytes {
 		return Result{}, false, fmt.Errorf("recall: request id of %d bytes, want %d", len(requestID), RequestIDBytes)
@@ -92,13 +95,14 @@ func (m *Machine) Recall(t graph.Tenant, requestID, fingerprint []byte, now int6
 	if err != nil || !ok {
 		return Result{}, false, err
 	}
-	result, ok, err = recall(snap.View(t), row, fingerprint, max(now, snap.System().Instant))
+	result, ok, err = replayResult(snap.View(t), row, fingerprint, max(now, snap.System().Instant))
 	result.Revision = Revision(snap.System())
 	return result, ok, err
 }
 
-// recall reads an outcome row: the same refusal again, or the records as they now are.
-func recall(v graph.View, row, fingerprint []byte, now int64) (Result, bool, error) {
+// replayResult rebuilds a result from an idempotency record: the same refusal, or the current state of the records that
+// the command returned. It returns false if the record has expired.
+func replayResult(v graph.View, row, fingerprint []byte, now int64) (Result, bool, error) {
 	var o logpb.Outcome
 	if err := proto.Unmarshal(row, &o); err != nil {
 		return Result{}, false, err
@@ -131,8 +135,8 @@ func recall(v graph.View, row, fingerprint []byte, now int64) (Result, bool, err
 	}
 	var err error
 	last := graph.Position(o.Position)
-	if result.Nodes, err = recallNodes(v, o.NodeIds, last); err == nil && o.EdgeId != "" {
-		result.Edge, err = recallEdge(v, o.EdgeId, last)
+	if result.Nodes, err = replayNodes(v, o.NodeIds, last); err == nil && o.EdgeId != "" {
+		result.Edge, err = replayEdge(v, o.EdgeId, last)
 	}
 	var gone *graph.Error
 	if errors.As(err, &gone) {
@@ -141,8 +145,9 @@ func recall(v graph.View, row, fingerprint []byte, now int64) (Result, bool, err
 	return result, true, err
 }
 
-// recallNodes reads what a command made. A record with its id but a position after last is another one, unless a restore has brought it back.
-func recallNodes(v graph.View, ids []string, last graph.Position) ([]*pb.Node, error) {
+// replayNodes reads the nodes that a command returned. A node with the same id but a position after last is a different
+// node, unless it was restored from an archive.
+func replayNodes(v graph.View, ids []string, last graph.Position) ([]*pb.Node, error) {
 	var nodes []*pb.Node
 	size := 0
 	for _, id := range ids {
@@ -166,13 +171,13 @@ func recallNodes(v graph.View, ids []string, last graph.Position) ([]*pb.Node, e
 	return nodes, nil
 }
 
-func recallEdge(v graph.View, id string, last graph.Position) (*pb.Edge, error) {
+func replayEdge(v graph.View, id string, last graph.Position) (*pb.Edge, error) {
 	rec, ok, err := v.EdgeByID(id)
 	if err != nil {
 		return nil, err
 	}
 	if ok && rec.Position > last {
-		from, _, err := v.NodeAt(rec.From) // an edge comes back with one of its ends
+		from, _, err := v.NodeAt(rec.From) // an edge is restored together with one of its endpoints
 		if err != nil {
 			return nil, err
 		}
@@ -195,19 +200,23 @@ func sinceDeleted(resource, id string) error {
 	}
 }
 
-// remember keeps the outcome of a command under its request id.
-func (a *applier) remember(c *logpb.Command, r Result) {
+// saveIdempotencyRecord stores the result of a command under its request id.
+//
+// The Message, Field, Reason and resource of a refusal are stored here, and the record is part of the state digest. The
+// text of every refusal that apply can produce, in this package and in graph, is therefore replicated state: rewording
+// one makes replicas of different releases diverge. Such a change needs a new feature level.
+func (a *applier) saveIdempotencyRecord(c *logpb.Command, r Result) {
 	var refusal *graph.Error
 	stale := errors.As(r.Err, &refusal) && refusal.Reason == graph.ReasonTemplateStale
 	if len(c.RequestId) == 0 || stale {
-		return // the node that rendered a stale template renders again under the same id
+		return // the proposer renders the template again and retries under the same id
 	}
-	life := mintedLife
+	ttl := generatedIDTTL
 	if c.Keyed {
-		life = keyedLife
+		ttl = clientKeyTTL
 	}
 	sys := a.batch.System()
-	o := &logpb.Outcome{Fingerprint: c.Fingerprint, Expires: sys.Instant + int64(life), Position: sys.Position}
+	o := &logpb.Outcome{Fingerprint: c.Fingerprint, Expires: sys.Instant + int64(ttl), Position: sys.Position}
 	if refusal != nil {
 		o.Kind, o.Message, o.Field, o.Reason = uint32(refusal.Kind), refusal.Message, refusal.Field, refusal.Reason
 		o.ResourceType, o.ResourceName = refusal.ResourceType, refusal.ResourceName

@@ -43,18 +43,18 @@ func (a *applier) setJob(j *logpb.JobState) error {
 	return nil
 }
 
-// trim removes events, but none that a job has still to see (DECISIONS.md D17).
+// trim removes old events, but none that a job has yet to consume (docs/DECISIONS.md, D17).
 func (a *applier) trim(t *logpb.TrimEvents) error {
 	jobs, err := a.batch.Jobs()
 	if err != nil {
 		return fmt.Errorf("states of jobs: %w", err)
 	}
-	_, err = a.batch.TrimEvents(min(graph.Revision(t.BelowRevision), awaited(jobs)), int(t.Limit))
+	_, err = a.batch.TrimEvents(min(graph.Revision(t.BelowRevision), firstUnconsumed(jobs)), int(t.Limit))
 	return err
 }
 
-// awaited is the first revision whose events some job may still have to see.
-func awaited(jobs []*logpb.JobState) graph.Revision {
+// firstUnconsumed returns the lowest revision with events that an enabled job may not have consumed.
+func firstUnconsumed(jobs []*logpb.JobState) graph.Revision {
 	first := graph.Revision(math.MaxUint64)
 	for _, j := range jobs {
 		if j.Mode == logpb.JobMode_JOB_MODE_OFF {

@@ -24,75 +24,76 @@ type LogEntry struct {
 	Configuration []byte
 }
 
-// Result is what became of one command.
+// Result is the result of one command.
 type Result struct {
 	Revision graph.Revision
 	// Err is the refusal, nil when the command was accepted.
 	Err error
-	// Nodes are the nodes made or changed, as stored; a session is its node.
+	// Nodes are the nodes created or updated, as stored. A session is returned as its node.
 	Nodes []*pb.Node
 	Edge  *pb.Edge
-	// EdgesCreated counts the edges that an accepted command made, those that come by themselves included.
+	// EdgesCreated counts the edges that an accepted command created, including automatic edges.
 	EdgesCreated int
 	// Imported counts what an import did.
 	Imported graph.Imported
-	// Replayed: the command had taken effect before; the result is that of the first time.
+	// Replayed marks a duplicate of a command that was applied earlier. The result comes from its idempotency record.
 	Replayed bool
 }
 
-// Machine applies the log to a store, and lets readers at it. Apply, Install and Close are for one goroutine; the rest is
-// safe for any.
+// Machine is the replicated state machine: it applies the log to a store and gives readers access to it. Apply, Install
+// and Close must be called from one goroutine; the other methods are safe for concurrent use.
 type Machine struct {
 	store *store.Store
-	// outcomes is how many request ids a tenant may have, MaxOutcomes but in tests.
-	outcomes int64
+	// maxRequestIDs limits the idempotency records of a tenant. It is MaxOutcomes except in tests.
+	maxRequestIDs int64
 
-	// name is how errors call this replica, empty for no name.
+	// name identifies this replica in errors. It may be empty.
 	name string
 
 	// applied is the index of the last applied entry; readers poll it without a lock.
 	applied atomic.Uint64
 
 	mu sync.Mutex
-	// changed is closed and replaced whenever the state has moved.
+	// changed is closed and replaced whenever the state advances.
 	changed chan struct{}
 }
 
-// New makes a machine over a store, which it owns from then on.
+// New returns a machine that takes ownership of the store.
 func New(s *store.Store) *Machine {
-	m := &Machine{store: s, outcomes: MaxOutcomes, changed: make(chan struct{})}
+	m := &Machine{store: s, maxRequestIDs: MaxOutcomes, changed: make(chan struct{})}
 	m.applied.Store(s.System().Applied)
 	return m
 }
 
-// SetName says how errors call this replica, before anybody waits for it.
+// SetName sets the name of this replica in errors. Call it before any WaitApplied or WaitRevision.
 func (m *Machine) SetName(name string) { m.name = name }
 
 // Close closes the store. What was not flushed is replayed from the log at the next start.
 func (m *Machine) Close() error { return m.store.Close() }
 
-// Apply applies entries in one store batch and returns the results of the commands of each. Entries that the store has
-// already are skipped: nobody waits for their results. It panics when an entry does not decode or the store fails.
+// Apply applies entries in one atomic store batch and returns the command results of each entry. Entries at or below
+// the applied index are skipped and have no results; no proposer is waiting for them. Apply panics if an entry does not
+// decode or the store fails.
 func (m *Machine) Apply(entries []LogEntry) [][]Result {
 	results := make([][]Result, len(entries))
 	batch := m.store.Begin()
-	a := newApplier(batch, m.outcomes)
+	a := newApplier(batch, m.maxRequestIDs)
 	for i, e := range entries {
 		if e.Index <= batch.System().Applied {
 			continue
 		}
-		results[i] = a.entry(e)
+		results[i] = a.applyEntry(e)
 	}
 	applied := batch.System().Applied
 	if err := batch.Commit(); err != nil {
 		panic(fmt.Errorf("apply up to entry %d: %w", applied, err))
 	}
-	m.moved()
+	m.notifyApplied()
 	return results
 }
 
-// entry applies one entry.
-func (a *applier) entry(e LogEntry) []Result {
+// applyEntry advances the applied index and applies the commands of one entry in order.
+func (a *applier) applyEntry(e LogEntry) []Result {
 	sys := a.batch.System()
 	sys.Applied, sys.Term = e.Index, e.Term
 	if e.Configuration != nil {
@@ -105,7 +106,7 @@ func (a *applier) entry(e LogEntry) []Result {
 	if err != nil {
 		panic(fmt.Errorf("entry %d: %w", e.Index, err))
 	}
-	a.enter(graph.Revision(e.Index + sys.Base))
+	a.beginEntry(graph.Revision(e.Index + sys.Base))
 	results, decoded := make([]Result, len(commands)), make([]*logpb.Command, len(commands))
 	replaces := false
 	for i, c := range commands {
@@ -113,16 +114,16 @@ func (a *applier) entry(e LogEntry) []Result {
 		if err != nil {
 			panic(fmt.Errorf("entry %d: command %d: %w", e.Index, i, err))
 		}
-		results[i], decoded[i] = a.apply(command, c.Stamp), command
+		results[i], decoded[i] = a.applyCommand(command, c.Stamp), command
 		replaces = replaces || i > 0 && replacesNodes(command)
 	}
 	if replaces {
-		outdate(results, decoded, a.revision)
+		backdateResults(results, decoded, a.revision)
 	}
 	return results
 }
 
-// replacesNodes reports a command after which an id may stand for something else than a command before it was told.
+// replacesNodes reports whether a command can invalidate a node that an earlier command of the same entry returned.
 func replacesNodes(c *logpb.Command) bool {
 	switch c.Operation.(type) {
 	case *logpb.Command_UpdateNode, *logpb.Command_DeleteNode, *logpb.Command_DeleteSession:
@@ -132,10 +133,10 @@ func replacesNodes(c *logpb.Command) bool {
 	}
 }
 
-// outdate corrects what the commands of an entry are told of nodes that later ones of it have changed. All of them share a
-// revision, and whoever made the earlier change must not pass a compare-and-set on the later one, which it never saw: it is
-// told the revision before, at which the node was another one.
-func outdate(results []Result, commands []*logpb.Command, revision graph.Revision) {
+// backdateResults lowers the revision returned for a node that a later command of the same entry changed. All commands
+// of an entry share one revision, and the earlier writer must not pass a compare-and-set against a change that it never
+// saw. It is given the previous revision, so its compare-and-set fails.
+func backdateResults(results []Result, commands []*logpb.Command, revision graph.Revision) {
 	changed := map[string]bool{}
 	for i := len(results) - 1; i >= 0; i-- {
 		for _, n := range results[i].Nodes {
@@ -144,14 +145,14 @@ func outdate(results []Result, commands []*logpb.Command, revision graph.Revisio
 			}
 			changed[n.Id] = changed[n.Id] || !results[i].Replayed
 		}
-		for _, n := range commands[i].GetImport().GetNodes() { // no result tells of these
+		for _, n := range commands[i].GetImport().GetNodes() { // an import returns no nodes
 			changed[n.Id] = true
 		}
 	}
 }
 
-// moved tells whoever waits that the state has moved.
-func (m *Machine) moved() {
+// notifyApplied publishes the applied index and wakes all waiters.
+func (m *Machine) notifyApplied() {
 	m.applied.Store(m.store.System().Applied)
 	m.mu.Lock()
 	close(m.changed)
@@ -159,7 +160,8 @@ func (m *Machine) moved() {
 	m.mu.Unlock()
 }
 
-// Changed returns a channel that is closed when the state next moves. Take it before looking at the state.
+// Changed returns a channel that is closed when the state next advances. Call it before reading the state, so that no
+// change is missed.
 func (m *Machine) Changed() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -179,13 +181,13 @@ func (m *Machine) WaitApplied(ctx context.Context, index uint64) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return m.lags(index, ctx.Err())
+			return m.lagError(index, ctx.Err())
 		}
 	}
 }
 
-// lags says how far this replica is behind, and which one it is where that is known.
-func (m *Machine) lags(index uint64, err error) error {
+// lagError wraps err with how far this replica is behind index, and with its name if it has one.
+func (m *Machine) lagError(index uint64, err error) error {
 	at, base := m.Applied(), m.store.System().Base
 	err = fmt.Errorf("revision %d is not applied here yet, only up to %d: %w", index+base, at+base, err)
 	if m.name == "" {
@@ -206,18 +208,19 @@ func (m *Machine) WaitRevision(ctx context.Context, r graph.Revision) error {
 // Store is the machine's store, for readers.
 func (m *Machine) Store() *store.Store { return m.store }
 
-// RevisionLeap is how far the revisions of a restored graph begin above the highest that anybody knows of its source (DECISIONS.md D5).
+// RevisionLeap is the gap between the highest known revision of a backup's source and the first revision of the
+// restored graph, so that the two share no revision (docs/DECISIONS.md, D5).
 const RevisionLeap = 1 << 40
 
 // Revision is the revision of a state.
 func Revision(s store.System) graph.Revision { return graph.Revision(s.Applied + s.Base) }
 
-// Install replaces the state by a staged one, which holds everything up to an entry.
+// Install replaces the state with a staged Raft snapshot that covers the log up to index and term.
 func (m *Machine) Install(staged *store.Staged, index, term uint64) error {
 	if err := m.store.Install(staged, index, term); err != nil {
 		return err
 	}
-	m.moved()
+	m.notifyApplied()
 	return nil
 }
 

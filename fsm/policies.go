@@ -63,12 +63,13 @@ func (a *applier) policies() []*logpb.RetentionPolicy {
 	return all
 }
 
-// stillUnder refuses what is done to a session for a retention policy when that is no longer the session's, or was changed. Without a policy it refuses nothing.
-func (a *applier) stillUnder(p *logpb.RetentionPolicy, sessionID string) error {
+// checkSessionPolicy refuses an action taken for retention policy p if p has changed or no longer applies to the
+// session. A nil p always passes.
+func (a *applier) checkSessionPolicy(p *logpb.RetentionPolicy, sessionID string) error {
 	if p == nil {
 		return nil
 	}
-	rec, there, err := a.present.Tx.NodeByID(sessionID)
+	rec, there, err := a.change.Tx.NodeByID(sessionID)
 	if err != nil || !there {
 		return err
 	}

@@ -54,7 +54,7 @@ func (s *story) command(verb string, a args, line string) (*logpb.Command, error
 	case "add-many":
 		return createNodes(many(a)...), nil
 	case "import":
-		return imported(strings.TrimPrefix(line, "import "))
+		return applyImport(strings.TrimPrefix(line, "import "))
 	case "link-many":
 		var edges []*pb.Edge
 		for i := range a.number("count", 1) {
@@ -64,7 +64,7 @@ func (s *story) command(verb string, a args, line string) (*logpb.Command, error
 	case "sweep":
 		return sweep(uint32(a.number("limit", graph.SweepRows))), nil
 	case "trim":
-		return trim(uint64(a.number("below", 0)), uint32(a.number("limit", 1000))), nil
+		return planTrim(uint64(a.number("below", 0)), uint32(a.number("limit", 1000))), nil
 	case "bootstrap":
 		return bootstrap(), nil
 	case "set-plugin":
@@ -198,8 +198,8 @@ func many(a args) (nodes []*pb.Node) {
 	return nodes
 }
 
-// imported is `kind key=value… ; kind key=value…`, where a kind may be edge.
-func imported(line string) (*logpb.Command, error) {
+// applyImport is `kind key=value… ; kind key=value…`, where a kind may be edge.
+func applyImport(line string) (*logpb.Command, error) {
 	var nodes []*pb.Node
 	var edges []*pb.Edge
 	for _, part := range strings.Split(line, " ; ") {

@@ -261,7 +261,7 @@ func sweep(limit uint32) *logpb.Command {
 	return command(func(c *logpb.Command) { c.Operation = &logpb.Command_Sweep{Sweep: &logpb.Sweep{Limit: limit}} })
 }
 
-func trim(below uint64, limit uint32) *logpb.Command {
+func planTrim(below uint64, limit uint32) *logpb.Command {
 	return &logpb.Command{Operation: &logpb.Command_TrimEvents{TrimEvents: &logpb.TrimEvents{BelowRevision: below, Limit: limit}}}
 }
 

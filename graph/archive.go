@@ -20,54 +20,56 @@ const (
 	removed   = logpb.ArchiveStep_ARCHIVE_STEP_REMOVED
 	restoring = logpb.ArchiveStep_ARCHIVE_STEP_RESTORING
 	restored  = logpb.ArchiveStep_ARCHIVE_STEP_RESTORED
-	dropping  = logpb.ArchiveStep_ARCHIVE_STEP_DELETING
-	dropped   = logpb.ArchiveStep_ARCHIVE_STEP_DELETED
+	deleting  = logpb.ArchiveStep_ARCHIVE_STEP_DELETING
+	deleted   = logpb.ArchiveStep_ARCHIVE_STEP_DELETED
 )
 
-// archiveSteps are the steps that may follow each. The same again tells why it went no further; a new plan may begin as long as the graph has
-// the session.
+// archiveSteps is the archival state machine: the steps that may follow each step. Repeating a step updates the state
+// in place, for example to record an error. A new plan may start as long as the session's members are in the graph.
 var archiveSteps = map[logpb.ArchiveStep][]logpb.ArchiveStep{
 	0:         {planned},
-	planned:   {planned, stored, dropping},
-	stored:    {planned, stored, verified, dropping},
-	verified:  {planned, verified, archived, dropping},
-	archived:  {planned, archived, removed, dropping},
-	removed:   {removed, restoring, dropping},
+	planned:   {planned, stored, deleting},
+	stored:    {planned, stored, verified, deleting},
+	verified:  {planned, verified, archived, deleting},
+	archived:  {planned, archived, removed, deleting},
+	removed:   {removed, restoring, deleting},
 	restoring: {restoring, restored, removed},
-	restored:  {planned, restored, dropping},
-	dropping:  {dropping, dropped},
+	restored:  {planned, restored, deleting},
+	deleting:  {deleting, deleted},
 }
 
-// ArchiveKey is the metadata key under which an archived session says where it is.
+// ArchiveKey is the metadata key under which an archived session reports its archive id.
 const ArchiveKey = "archive_id"
 
-// Untold is the ordinal of a node whose creation no event tells: a restore brings back what was told before.
+// Untold is the ordinal of a node that has no creation event. A restore emits none, because the event was emitted when
+// the node was first created.
 const Untold = math.MaxUint32
 
-// MaxOldArchives is how many older archives of a session are remembered.
+// MaxOldArchives limits the superseded archives that are tracked for a session.
 const MaxOldArchives = 16
 
-// MaxEdgesLeftOut is how many edges that a restore has left out are remembered. Those beyond do not come back.
+// MaxEdgesLeftOut limits the edges skipped by a restore that are tracked for a later retry. Any others are not
+// restored.
 const MaxEdgesLeftOut = 10_000
 
-// maxArchiveText bounds each text of the state of an archive, bytes.
+// maxArchiveText limits each string of an archival state, in bytes.
 const maxArchiveText = 512
 
-// CheckArchive refuses a state that no row may hold.
+// CheckArchive validates an archival state before it is stored.
 func CheckArchive(a *logpb.ArchiveState) error {
 	if a == nil {
 		return invalid("state", "is required")
 	}
-	if err := shapeSession("state.session_id", a.SessionId); err != nil {
+	if err := validateSessionID("state.session_id", a.SessionId); err != nil {
 		return err
 	}
 	if h := a.Hold; h != nil && (h.Reason == "" || len(h.Reason) > maxArchiveText) {
 		return invalid("state.hold.reason", "has %d bytes, 1 to %d", len(h.Reason), maxArchiveText)
 	}
 	if a.Hold != nil && a.Step == 0 && a.ArchiveId == "" {
-		return nil // it was never archived
+		return nil // a hold on a session that was never archived
 	}
-	if a.Step <= 0 || a.Step > dropped {
+	if a.Step <= 0 || a.Step > deleted {
 		return invalid("state.step", "%v is none", a.Step)
 	}
 	if a.ArchiveId == "" {
@@ -88,59 +90,59 @@ func CheckArchive(a *logpb.ArchiveState) error {
 			return invalid("state.older.vault_id", "has %d bytes, 1 to %d", len(old.VaultId), maxArchiveText)
 		}
 	}
-	if want := a.Step != planned && a.Step < dropping; want && len(a.Digest) != 32 || len(a.Digest) != 0 && len(a.Digest) != 32 {
+	if want := a.Step != planned && a.Step < deleting; want && len(a.Digest) != 32 || len(a.Digest) != 0 && len(a.Digest) != 32 {
 		return invalid("state.digest", "has %d bytes, a SHA-256 has 32", len(a.Digest))
 	}
 	return nil
 }
 
-// SetArchive moves the archival of a session a step on. Who has not seen the last step is refused, so a leader that does not know yet that it
-// is none does nothing.
+// SetArchive advances the archival of a session by one step. It is a compare-and-set on a.Changed, the commit timestamp
+// of the previous step, so a deposed leader that acts on stale state changes nothing.
 func (c *Change) SetArchive(a *logpb.ArchiveState) error {
 	if err := CheckArchive(a); err != nil {
 		return err
 	}
-	s, state, err := c.anySession(a.SessionId)
+	s, state, err := c.findSession(a.SessionId)
 	if err != nil {
 		return err
 	}
-	was, err := c.Tx.Archive(s.rec.Position)
+	prev, err := c.Tx.Archive(s.rec.Position)
 	if err != nil {
 		return err
 	}
-	if was.GetChanged() != a.Changed {
+	if prev.GetChanged() != a.Changed {
 		return archiveChanged(s)
 	}
-	if !slices.Contains(archiveSteps[was.GetStep()], a.Step) {
-		return precondition(ReasonArchiveStep, "session", s.id, "The archival of session %s is at %v, after which %v cannot come", s.id, was.GetStep(), a.Step)
+	if !slices.Contains(archiveSteps[prev.GetStep()], a.Step) {
+		return precondition(ReasonArchiveStep, "session", s.id, "The archival of session %s is at %v, after which %v cannot come", s.id, prev.GetStep(), a.Step)
 	}
 	next := proto.CloneOf(a)
-	next.Changed, next.Session, next.Nodes, next.Edges, next.Outdated = c.Instant, was.GetSession(), was.GetNodes(), was.GetEdges(), was.GetOutdated()
-	next.Hold, next.LeftOut = was.GetHold(), was.GetLeftOut()
-	if a.Step == planned || a.Step == dropping || a.Step == removed && was.Step == archived {
-		if err := c.free(s.rec.Position); err != nil {
+	next.Changed, next.Session, next.Nodes, next.Edges, next.Outdated = c.Instant, prev.GetSession(), prev.GetNodes(), prev.GetEdges(), prev.GetOutdated()
+	next.Hold, next.LeftOut = prev.GetHold(), prev.GetLeftOut()
+	if a.Step == planned || a.Step == deleting || a.Step == removed && prev.Step == archived {
+		if err := c.checkNoHold(s.rec.Position); err != nil {
 			return err
 		}
 	}
-	// Where a step is taken for the first time it has its effect.
+	// A step has its side effect only when it is first entered.
 	switch {
 	case a.Step == planned:
-		err = c.plan(s, state, next)
-	case a.Step == dropped:
+		err = c.planArchive(s, state, next)
+	case a.Step == deleted:
 		return c.dropArchive(s, state)
-	case a.Step == was.Step:
-	case a.Step == removed && was.Step == restoring:
+	case a.Step == prev.Step:
+	case a.Step == removed && prev.Step == restoring:
 		state.Tail = 0
 		c.Tx.PutSession(state)
-		c.Tx.Doom(Doomed{Position: s.rec.Position, Session: true, Archived: true}) // what had come back is swept again
+		c.Tx.Doom(Doomed{Position: s.rec.Position, Session: true, Archived: true}) // sweep the partially restored records
 	case a.Step == removed:
-		err = c.leave(s, state, next)
+		err = c.evictSession(s, state, next)
 	case a.Step == restoring:
-		if err = c.swept(s); err == nil {
+		if err = c.checkSwept(s); err == nil {
 			c.Tx.Doom(Doomed{Position: s.rec.Position, Session: true, Archived: true, Restoring: true})
 		}
 	case a.Step == restored:
-		err = c.comeBack(s, next)
+		err = c.finishRestore(s, next)
 	}
 	if err == nil {
 		c.Tx.PutArchive(s.rec.Position, next)
@@ -148,25 +150,25 @@ func (c *Change) SetArchive(a *logpb.ArchiveState) error {
 	return err
 }
 
-// archiveChanged refuses who has not seen the last step of an archival.
-func archiveChanged(s end) error {
+// archiveChanged returns the refusal for a failed compare-and-set on the archival state.
+func archiveChanged(s nodeRef) error {
 	return &Error{Kind: Stale, Reason: ReasonArchiveChanged, ResourceType: "session", ResourceName: s.id,
 		Message: "the archival of session " + s.id + " has gone on meanwhile; look at it and try again"}
 }
 
-// plan notes what the session is.
-func (c *Change) plan(s end, state SessionRecord, a *logpb.ArchiveState) error {
+// planArchive records the session and its node and edge counts, so that evictSession can detect later writes.
+func (c *Change) planArchive(s nodeRef, state SessionRecord, a *logpb.ArchiveState) error {
 	n, err := s.rec.Node()
 	if err != nil {
 		return err
 	}
 	a.Session, a.Outdated = fill(n.GetSession(), state), false
-	a.Nodes, a.Edges, err = c.extent(s.rec.Position)
+	a.Nodes, a.Edges, err = c.sessionSize(s.rec.Position)
 	return err
 }
 
-// extent is how many nodes and edges a session has.
-func (c *Change) extent(at Position) (nodes, edges int64, err error) {
+// sessionSize returns the number of nodes and edges of a session.
+func (c *Change) sessionSize(at Position) (nodes, edges int64, err error) {
 	if nodes, err = c.Tx.CountNodes(at, 0); err != nil {
 		return 0, 0, err
 	}
@@ -174,9 +176,10 @@ func (c *Change) extent(at Position) (nodes, edges int64, err error) {
 	return nodes, edges, err
 }
 
-// leave removes what belongs to a session, if that is what was archived. The session itself stays and says where the rest is.
-func (c *Change) leave(s end, state SessionRecord, a *logpb.ArchiveState) error {
-	nodes, edges, err := c.extent(s.rec.Position)
+// evictSession removes the members of a session from the graph, unless the session has changed since planArchive. The
+// session node stays as a stub that refers to the archive.
+func (c *Change) evictSession(s nodeRef, state SessionRecord, a *logpb.ArchiveState) error {
+	nodes, edges, err := c.sessionSize(s.rec.Position)
 	if err != nil {
 		return err
 	}
@@ -189,12 +192,12 @@ func (c *Change) leave(s end, state SessionRecord, a *logpb.ArchiveState) error 
 	return c.removeSession(Doomed{Position: s.rec.Position, Session: true, Archived: true})
 }
 
-func (c *Change) emitArchive(t pb.EventType, s end, a *logpb.ArchiveState) {
+func (c *Change) emitArchive(t pb.EventType, s nodeRef, a *logpb.ArchiveState) {
 	c.Emit(&logpb.StoredEvent{Type: t, SessionId: s.id, Reason: a.ArchiveId}, s.rec.Position)
 }
 
-// swept refuses while rows are there that the archival of a session, or a restore that was given up, has left to sweeps.
-func (c *Change) swept(s end) error {
+// checkSwept refuses while sweeps have yet to remove rows left by an eviction or an aborted restore.
+func (c *Change) checkSwept(s nodeRef) error {
 	all := c.Tx.Unhidden()
 	nodes, err := all.CountNodes(s.rec.Position, 0)
 	if err != nil {
@@ -207,8 +210,9 @@ func (c *Change) swept(s end) error {
 	return err
 }
 
-// comeBack shows a session that is whole again, as it was.
-func (c *Change) comeBack(s end, a *logpb.ArchiveState) error {
+// finishRestore checks that all nodes are back, restores the session's state and clears its tombstone, which makes all
+// members visible at once.
+func (c *Change) finishRestore(s nodeRef, a *logpb.ArchiveState) error {
 	at := s.rec.Position
 	all := c.Tx.Revealed(at)
 	nodes, err := all.CountNodes(at, 0)
@@ -226,7 +230,7 @@ func (c *Change) comeBack(s end, a *logpb.ArchiveState) error {
 	if a.Session.GetIsActive() {
 		state.State = SessionActive
 	}
-	if a.LeftOut, err = stillOut(all, a.LeftOut); err != nil {
+	if a.LeftOut, err = missingEdges(all, a.LeftOut); err != nil {
 		return err
 	}
 	c.Tx.Spared(Doomed{Position: at, Session: true})
@@ -235,24 +239,24 @@ func (c *Change) comeBack(s end, a *logpb.ArchiveState) error {
 	return nil
 }
 
-// stillOut are those edges that are not there.
-func stillOut(v View, ids []string) (left []string, err error) {
+// missingEdges returns those ids for which no edge exists.
+func missingEdges(v View, ids []string) (left []string, err error) {
 	for _, id := range ids {
-		_, there, err := v.EdgeByID(id)
+		_, found, err := v.EdgeByID(id)
 		if err != nil {
 			return nil, err
 		}
-		if !there {
+		if !found {
 			left = append(left, id)
 		}
 	}
 	return left, nil
 }
 
-// dropArchive forgets an archive, and the session with it when the graph has no more of it.
-func (c *Change) dropArchive(s end, state SessionRecord) error {
+// dropArchive removes the archival state of a session. If the session was evicted, it also deletes the stub.
+func (c *Change) dropArchive(s nodeRef, state SessionRecord) error {
 	if state.State == SessionArchived {
-		if err := c.swept(s); err != nil {
+		if err := c.checkSwept(s); err != nil {
 			return err
 		}
 	}
@@ -264,22 +268,22 @@ func (c *Change) dropArchive(s end, state SessionRecord) error {
 	return c.removeSession(Doomed{Position: s.rec.Position, Session: true})
 }
 
-// orphan leaves the archive of a session that is deleted to whoever deletes it in the vault too.
-func (c *Change) orphan(at Position) error {
+// orphanArchive marks the archive of a deleted session as DELETING, so that the archiver deletes it from the vault.
+func (c *Change) orphanArchive(at Position) error {
 	a, err := c.Tx.Archive(at)
 	if err != nil || a == nil {
 		return err
 	}
 	c.Tx.PutArchive(at, &logpb.ArchiveState{
-		SessionId: a.SessionId, Step: dropping, ArchiveId: a.ArchiveId, VaultId: a.VaultId, Digest: a.Digest, Policy: a.Policy, Older: a.Older,
+		SessionId: a.SessionId, Step: deleting, ArchiveId: a.ArchiveId, VaultId: a.VaultId, Digest: a.Digest, Policy: a.Policy, Older: a.Older,
 		Changed: c.Instant,
 	})
 	return nil
 }
 
-// ForgetArchive forgets the archive of a session that is gone, once the vault has deleted it.
+// ForgetArchive removes the archival state of a deleted session once its archive has been deleted from the vault.
 func (c *Change) ForgetArchive(at Position, changed int64) error {
-	_, there, err := c.Tx.Unhidden().NodeAt(at)
+	_, found, err := c.Tx.Unhidden().NodeAt(at)
 	if err != nil {
 		return err
 	}
@@ -287,7 +291,7 @@ func (c *Change) ForgetArchive(at Position, changed int64) error {
 	switch {
 	case err != nil:
 		return err
-	case there || a.GetStep() != dropping:
+	case found || a.GetStep() != deleting:
 		return invalid("position", "%d is of no session that is gone and whose archive is to be deleted", at)
 	case a.Changed != changed:
 		return &Error{Kind: Stale, Reason: ReasonArchiveChanged, Message: "the archival has gone on meanwhile; look at it and try again"}
@@ -296,11 +300,13 @@ func (c *Change) ForgetArchive(at Position, changed int64) error {
 	return nil
 }
 
-// Restore brings records of an archived session back, verbatim and hidden until all are there. Some may come twice. Agents and templates are
-// not restored: they had stayed. Edges to what is gone or archived meanwhile are left out, and remembered; they may come alone, when the other session is back.
+// Restore writes a batch of an archived session's records back verbatim. They stay hidden until the restore finishes,
+// and duplicates are ignored. Agents and templates are skipped because they were never evicted. An edge whose other
+// endpoint is now deleted or archived is skipped and its id recorded; such edges can be restored on their own once the
+// other session is back.
 func (c *Change) Restore(i *logpb.Import) (Imported, error) {
 	var done Imported
-	s, _, err := c.anySession(i.RestoredSession)
+	s, _, err := c.findSession(i.RestoredSession)
 	if err != nil {
 		return done, err
 	}
@@ -313,7 +319,7 @@ func (c *Change) Restore(i *logpb.Import) (Imported, error) {
 	case a.Changed != i.Changed:
 		return done, archiveChanged(s)
 	}
-	c.Tx, c.restoring, c.Emit = c.Tx.Revealed(s.rec.Position), s.rec.Position, untold
+	c.Tx, c.restoring, c.Emit = c.Tx.Revealed(s.rec.Position), s.rec.Position, emitNothing
 	for n, node := range i.Nodes {
 		if err := c.restoreNode(s, node, &done); err != nil {
 			return done, Moved(err, "node.", element("nodes", n))
@@ -324,13 +330,13 @@ func (c *Change) Restore(i *logpb.Import) (Imported, error) {
 		if i.LeftOut && !out {
 			continue
 		}
-		there, err := c.restoreEdge(s, e, &done)
+		found, err := c.restoreEdge(s, e, &done)
 		switch {
 		case err != nil:
 			return done, Moved(err, "edge.", element("edges", n))
-		case there && out && a.Step == restored: // else the restore may be given up, and it is gone again
+		case found && out && a.Step == restored: // before RESTORED, an abort would remove the edge again
 			a.LeftOut = slices.Delete(a.LeftOut, at, at+1)
-		case !there && !out && len(a.LeftOut) < MaxEdgesLeftOut:
+		case !found && !out && len(a.LeftOut) < MaxEdgesLeftOut:
 			a.LeftOut = slices.Insert(a.LeftOut, at, e.Id)
 		}
 	}
@@ -338,8 +344,8 @@ func (c *Change) Restore(i *logpb.Import) (Imported, error) {
 	return done, nil
 }
 
-func (c *Change) restoreNode(s end, n *pb.Node, done *Imported) error {
-	if err := shape("node", n); err != nil {
+func (c *Change) restoreNode(s nodeRef, n *pb.Node, done *Imported) error {
+	if err := validateNode("node", n); err != nil {
 		return err
 	}
 	if n.Type == agent || n.Type == template {
@@ -355,10 +361,10 @@ func (c *Change) restoreNode(s end, n *pb.Node, done *Imported) error {
 	return err
 }
 
-// restoreEdge says whether there is nothing left to do for an edge: it is there, or was never gone with the session.
-func (c *Change) restoreEdge(s end, e *pb.Edge, done *Imported) (there bool, err error) {
-	if from, to, err := c.ends(e); err == nil && from.rec.Session != s.rec.Position && to.rec.Session != s.rec.Position {
-		return true, nil // it had stayed, or was deleted since
+// restoreEdge restores an edge. It returns false if the edge was skipped because an endpoint is missing or archived.
+func (c *Change) restoreEdge(s nodeRef, e *pb.Edge, done *Imported) (found bool, err error) {
+	if from, to, err := c.endpoints(e); err == nil && from.rec.Session != s.rec.Position && to.rec.Session != s.rec.Position {
+		return true, nil // not evicted with the session: it still exists or was deleted since
 	}
 	created, err := c.importEdge(e)
 	var refusal *Error
@@ -372,23 +378,24 @@ func (c *Change) restoreEdge(s end, e *pb.Edge, done *Imported) (there bool, err
 	return true, err
 }
 
-// untold is Emit of what nobody is told.
-func untold(*logpb.StoredEvent, Position) uint32 { return Untold }
+// emitNothing is the Change.Emit of a restore.
+func emitNothing(*logpb.StoredEvent, Position) uint32 { return Untold }
 
-// enter refuses an imported edge of a session that is archived, and tells the archival of one that is about to be: it would not miss the edge.
-// Many edges of one session come together, so it looks at the session once.
-func (c *Change) enter(at Position) error {
-	if at == 0 || at == c.entered || at == c.restoring {
+// checkImportSession refuses an imported edge of an archived session. It also marks the session's archival state as
+// outdated, because an import does not change updated_at and the eviction could miss the edge. Consecutive edges of one
+// session are checked once.
+func (c *Change) checkImportSession(at Position) error {
+	if at == 0 || at == c.lastChecked || at == c.restoring {
 		return nil
 	}
 	state, err := sessionState(c.Tx, at)
 	if err == nil && state.State == SessionArchived {
-		err = c.away(at)
+		err = c.archivedError(at)
 	}
 	if err != nil {
 		return err
 	}
-	c.entered = at
+	c.lastChecked = at
 	a, err := c.Tx.Archive(at)
 	if err != nil || a == nil || a.Outdated {
 		return err
@@ -398,9 +405,9 @@ func (c *Change) enter(at Position) error {
 	return nil
 }
 
-// away refuses a write to what an archive has.
-func (c *Change) away(at Position) error {
-	s, err := c.endAt(at)
+// archivedError returns the refusal for a write to an archived session.
+func (c *Change) archivedError(at Position) error {
+	s, err := c.nodeRefAt(at)
 	if err != nil {
 		return err
 	}
@@ -408,8 +415,8 @@ func (c *Change) away(at Position) error {
 		"Session %s is archived: `memory-graph archive restore %s` brings it back, `memory-graph archive delete %s` deletes it for good", s.id, s.id, s.id)
 }
 
-// sayWhere adds to an archived session where it is.
-func sayWhere(v View, at Position, s *pb.Session) error {
+// addArchiveID adds the archive id to the metadata of an archived session.
+func addArchiveID(v View, at Position, s *pb.Session) error {
 	a, err := v.Archive(at)
 	if err != nil || a == nil {
 		return err

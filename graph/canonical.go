@@ -11,12 +11,13 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Encode is the canonical encoding of a message: valid proto wire form, known fields in the order of their declaration
-// (which is the order of their numbers; a test in proto holds that), map entries by key, scalars at their default left
-// out, unknown fields dropped. Replicas compare these bytes, so they must not depend on the version of a library (D2).
+// Encode returns the canonical encoding of a message: valid protobuf wire format with known fields in declaration order
+// (a test in proto checks that this is field number order), map entries sorted by key, default scalars omitted and
+// unknown fields dropped. Replicas compare these bytes, so they must not depend on a library version
+// (docs/DECISIONS.md, D2).
 func Encode(m protoreflect.ProtoMessage) []byte { return Append(nil, m) }
 
-// Append is Encode into a slice.
+// Append appends the canonical encoding of m to b.
 func Append(b []byte, m protoreflect.ProtoMessage) []byte {
 	switch m := m.(type) {
 	case *pb.Node:

@@ -12,8 +12,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// The canonical encoding of the messages that every write makes, written out: a tenth of the time that reflection takes.
-// TestWrittenOutIsReflected holds the two equal; a message with a field that is not written out here fails it.
+// This file encodes the messages of the write path without reflection, which is about ten times as fast.
+// TestWrittenOutIsReflected checks that both encoders agree, and fails if a message gains a field that is missing here.
 
 func appendText(b []byte, n protowire.Number, s string) []byte {
 	if s == "" {
@@ -43,8 +43,8 @@ func appendBool(b []byte, n protowire.Number, v bool) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), 1)
 }
 
-// nested appends the field of a message that is there. Most are shorter than 128 bytes, so one byte is left for the length
-// and the body moves when it needs more.
+// nested appends a message field that is present. Most are shorter than 128 bytes, so it reserves one byte for the
+// length and moves the body if the length needs more.
 func nested[M any](b []byte, n protowire.Number, m M, body func([]byte, M) []byte) []byte {
 	b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
 	start := len(b)
@@ -199,7 +199,7 @@ func appendAgent(b []byte, a *pb.AgentNode) []byte {
 	return appendTexts(b, 7, a.GetMetadata())
 }
 
-// appendTemplate is by reflection: templates are few, and their variables have many fields.
+// appendTemplate uses reflection: templates are rare, and their variables have many fields.
 func appendTemplate(b []byte, t *pb.TemplateNode) []byte { return appendMessage(b, t.ProtoReflect()) }
 
 func appendSession(b []byte, s *pb.Session) []byte {

@@ -7,29 +7,30 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A Change is one command at work on the state of its tenant. Its methods are the mutations of the graph. One that
-// returns an *Error may have written already: the caller drops what it wrote.
+// A Change applies one command to the state of its tenant. Its methods are the mutations of the graph. A method that
+// returns an *Error may already have written; the caller rolls those writes back.
 type Change struct {
 	Tx Tx
-	// Instant is the moment of the commit, Unix nanoseconds; it only grows from command to command.
+	// Instant is the commit timestamp in Unix nanoseconds. It increases strictly from command to command.
 	Instant  int64
 	Revision Revision
-	// NewID makes the ids of edges that a call makes by itself: the same on every replica, unused, not to be guessed.
+	// NewID returns an id for an automatic edge: the same on every replica, unused and unpredictable.
 	NewID func() string
-	// Emit appends an event of the session at a position (0: none) to the feed and returns its ordinal in the revision.
+	// Emit appends an event to the feed and returns its ordinal within the revision. session is 0 for none.
 	Emit func(e *logpb.StoredEvent, session Position) uint32
-	// Forget takes the detail away from the event that told of a record's creation.
+	// Forget redacts the detail of a record's creation event.
 	Forget func(created Revision, ordinal uint32)
 
-	// named is the session whose id was looked up last, name its id: many edges of one session go together.
-	named Position
-	name  string
-	// restoring is the session that records come back to, entered the one that the last imported edge was of.
-	restoring, entered Position
+	// cachedSession and cachedSessionID cache the last session id looked up, because edges of one session are usually
+	// removed together.
+	cachedSession   Position
+	cachedSessionID string
+	// restoring is the session being restored. lastChecked is the session that checkImportSession last accepted.
+	restoring, lastChecked Position
 }
 
-// node finds a node by id or refuses.
-func (c *Change) node(resource, label, id string) (NodeRecord, *pb.Node, error) {
+// loadNode returns the decoded node with an id, or a NotFound refusal.
+func (c *Change) loadNode(resource, label, id string) (NodeRecord, *pb.Node, error) {
 	rec, ok, err := c.Tx.NodeByID(id)
 	if err != nil {
 		return rec, nil, err
@@ -41,27 +42,27 @@ func (c *Change) node(resource, label, id string) (NodeRecord, *pb.Node, error) 
 	return rec, n, err
 }
 
-// find is node for those who need no more than the head.
-func (c *Change) find(resource, label, id string) (end, error) {
+// findNode is like loadNode but decodes only the node's header.
+func (c *Change) findNode(resource, label, id string) (nodeRef, error) {
 	rec, ok, err := c.Tx.NodeByID(id)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	if !ok {
-		return end{}, missing(resource, label, id)
+		return nodeRef{}, missing(resource, label, id)
 	}
 	h, err := rec.head()
-	return end{rec, h}, err
+	return nodeRef{rec, h}, err
 }
 
-// parent finds the node that a new one refers to and checks its type.
-func (c *Change) parent(field, label string, t pb.NodeType, id string) (end, error) {
-	p, err := c.find(resourceOf(t), label, id)
+// findParent finds the node that a new node refers to and checks its type.
+func (c *Change) findParent(field, label string, t pb.NodeType, id string) (nodeRef, error) {
+	p, err := c.findNode(resourceOf(t), label, id)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	if p.typ != t {
-		return end{}, invalid(field, "%s is %v, not %v", id, p.typ, t)
+		return nodeRef{}, invalid(field, "%s is %v, not %v", id, p.typ, t)
 	}
 	return p, nil
 }
@@ -81,18 +82,18 @@ func resourceOf(t pb.NodeType) string {
 	}
 }
 
-// session finds a session that takes writes, with its state.
-func (c *Change) session(id string) (end, SessionRecord, error) {
-	s, state, err := c.anySession(id)
+// writableSession returns a session and its state. It refuses an archived session, except the one being restored.
+func (c *Change) writableSession(id string) (nodeRef, SessionRecord, error) {
+	s, state, err := c.findSession(id)
 	if err == nil && state.State == SessionArchived && s.rec.Position != c.restoring {
-		err = c.away(s.rec.Position)
+		err = c.archivedError(s.rec.Position)
 	}
 	return s, state, err
 }
 
-// anySession is session for those to whom it may be archived.
-func (c *Change) anySession(id string) (end, SessionRecord, error) {
-	s, err := c.find("session", "Session", id)
+// findSession returns a session and its state, even if it is archived.
+func (c *Change) findSession(id string) (nodeRef, SessionRecord, error) {
+	s, err := c.findNode("session", "Session", id)
 	if err != nil {
 		return s, SessionRecord{}, err
 	}
@@ -111,8 +112,8 @@ func sessionState(v View, at Position) (SessionRecord, error) {
 	return state, err
 }
 
-// touch moves updated_at of the sessions at the given positions; 0 is none.
-func (c *Change) touch(sessions ...Position) error {
+// touchSessions sets updated_at of the sessions at the given positions, skipping 0. It refuses an archived session.
+func (c *Change) touchSessions(sessions ...Position) error {
 	for i, at := range sessions {
 		if at == 0 || (i > 0 && at == sessions[0]) {
 			continue
@@ -122,7 +123,7 @@ func (c *Change) touch(sessions ...Position) error {
 			return err
 		}
 		if state.State == SessionArchived {
-			return c.away(at)
+			return c.archivedError(at)
 		}
 		state.Updated = c.Instant
 		c.Tx.PutSession(state)
@@ -143,13 +144,13 @@ func (c *Change) emitEdge(t pb.EventType, rec EdgeRecord, e *pb.Edge, sessionID 
 func (c *Change) emitNode(t pb.EventType, rec NodeRecord, n *pb.Node) uint32 {
 	e := &logpb.StoredEvent{Type: t, NodeId: n.Id, NodeType: n.Type, SessionId: n.SessionId}
 	if t == pb.EventType_EVENT_TYPE_NODE_CREATED {
-		e.Detail = detail(n)
+		e.Detail = eventDetail(n)
 	}
 	return c.Emit(e, rec.Session)
 }
 
-// detail is what the creation event of a node tells beyond ids and types.
-func detail(n *pb.Node) *logpb.EventDetail {
+// eventDetail returns the fields of a node's creation event other than ids and types.
+func eventDetail(n *pb.Node) *logpb.EventDetail {
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Prompt:
 		return &logpb.EventDetail{ContentLength: int64(len(d.Prompt.Content)), Model: d.Prompt.GetMetadata().GetModel()}

@@ -25,14 +25,14 @@ func rowsOfEdge(edge EdgeRecord) int { return rowsPerEdge + len(edge.Wire)/bytes
 // DeleteNode removes a node with its edges; cascade takes the responses and tool invocations below it along. The rows of
 // a node with very many edges are left to sweeps.
 func (c *Change) DeleteNode(id string, cascade bool) error {
-	rec, n, err := c.node("node", "Node", id)
+	rec, n, err := c.loadNode("node", "Node", id)
 	if err != nil {
 		return err
 	}
 	if n.Type == session {
 		return invalid("node_id", "%s is a session: use DeleteSession", id)
 	}
-	if err := c.free(rec.Session); err != nil {
+	if err := c.checkNoHold(rec.Session); err != nil {
 		return err
 	}
 	if n.Type == prompt {
@@ -52,11 +52,11 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 		if err != nil {
 			return err
 		}
-		if err := c.removeOrDoom(d, &left); err != nil {
+		if err := c.removeOrTombstone(d, &left); err != nil {
 			return err
 		}
 	}
-	return c.touch(rec.Session)
+	return c.touchSessions(rec.Session)
 }
 
 // below lists a node and what hangs below it, without their contents: the responses to a prompt, the tool invocations of a response.
@@ -102,9 +102,9 @@ func (c *Change) below(rec NodeRecord, n *pb.Node) ([]NodeRecord, error) {
 	return all, nil
 }
 
-// removeOrDoom removes a node when its rows fit into what this command may still touch, else leaves them to sweeps. Edges
+// removeOrTombstone removes a node when its rows fit into what this command may still touch, else leaves them to sweeps. Edges
 // that another deletion has hidden go with it: no edge outlives its ends.
-func (c *Change) removeOrDoom(rec NodeRecord, left *int) error {
+func (c *Change) removeOrTombstone(rec NodeRecord, left *int) error {
 	all, most := c.Tx.Unhidden(), max(*left-rowsPerNode, 0)/rowsPerEdge
 	if rec.Session == 0 { // an edge goes with either end
 		if err := c.freeEdges(all, rec.Position, most); err != nil {
@@ -137,7 +137,7 @@ func (c *Change) freeEdges(v View, at Position, most int) error {
 			if seen++; seen > most+1 {
 				return nil
 			}
-			if err := c.free(e.FromSession, e.ToSession); err != nil {
+			if err := c.checkNoHold(e.FromSession, e.ToSession); err != nil {
 				return err
 			}
 		}
@@ -176,7 +176,7 @@ func (c *Change) remove(seen View, rec NodeRecord, edges []EdgeRecord) error {
 		edges = nil
 	}
 	for _, e := range edges {
-		if err := c.unlink(seen, e); err != nil {
+		if err := c.removeEdge(seen, e); err != nil {
 			return err
 		}
 	}
@@ -188,11 +188,11 @@ func (c *Change) remove(seen View, rec NodeRecord, edges []EdgeRecord) error {
 
 // closeChain links the prompts before and after one that is about to go, and moves the tail of the session.
 func (c *Change) closeChain(rec NodeRecord) error {
-	out, _, err := c.ownEdge(EdgeWalk{Node: rec.Position, Type: follows})
+	out, _, err := c.firstAutoEdge(EdgeWalk{Node: rec.Position, Type: follows})
 	if err != nil {
 		return err
 	}
-	in, _, err := c.ownEdge(EdgeWalk{Node: rec.Position, Type: follows, Incoming: true})
+	in, _, err := c.firstAutoEdge(EdgeWalk{Node: rec.Position, Type: follows, Incoming: true})
 	if err != nil {
 		return err
 	}
@@ -209,20 +209,20 @@ func (c *Change) closeChain(rec NodeRecord) error {
 	if in.Position == 0 || out.Position == 0 || in.From == out.To {
 		return nil
 	}
-	later, err := c.endAt(in.From)
+	later, err := c.nodeRefAt(in.From)
 	if err != nil {
 		return err
 	}
-	earlier, err := c.endAt(out.To)
+	earlier, err := c.nodeRefAt(out.To)
 	if err != nil {
 		return err
 	}
 	for _, e := range []EdgeRecord{out, in} {
-		if err := c.unlink(c.Tx, e); err != nil {
+		if err := c.removeEdge(c.Tx, e); err != nil {
 			return err
 		}
 	}
-	c.follow(later, earlier)
+	c.linkFollows(later, earlier)
 	return nil
 }
 

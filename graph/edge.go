@@ -44,20 +44,20 @@ func fits(allowed []pb.NodeType, t pb.NodeType) bool {
 
 // CreateEdge links two nodes on a caller's behalf.
 func (c *Change) CreateEdge(e *pb.Edge) (*pb.Edge, error) {
-	if err := shapeEdge("edge", e); err != nil {
+	if err := validateEdge("edge", e); err != nil {
 		return nil, err
 	}
 	if err := c.edgeIDFree(e.Id); err != nil {
 		return nil, err
 	}
-	from, to, err := c.ends(e)
+	from, to, err := c.endpoints(e)
 	if err != nil {
 		return nil, err
 	}
 	e.CreatedAt = Timestamp(c.Instant)
-	c.link(from, to, e, false)
+	c.putEdge(from, to, e, false)
 	e.Revision = uint64(c.Revision)
-	return e, c.touch(from.rec.Session, to.rec.Session)
+	return e, c.touchSessions(from.rec.Session, to.rec.Session)
 }
 
 func (c *Change) edgeIDFree(id string) error {
@@ -68,12 +68,12 @@ func (c *Change) edgeIDFree(id string) error {
 	return err
 }
 
-// ends finds the nodes that an edge joins and checks that the edge fits them.
-func (c *Change) ends(e *pb.Edge) (from, to end, err error) {
-	if from, err = c.end(e.FromNodeId); err != nil {
+// endpoints finds the nodes that an edge joins and checks that their types suit the edge type.
+func (c *Change) endpoints(e *pb.Edge) (from, to nodeRef, err error) {
+	if from, err = c.endpoint(e.FromNodeId); err != nil {
 		return from, to, err
 	}
-	if to, err = c.end(e.ToNodeId); err != nil {
+	if to, err = c.endpoint(e.ToNodeId); err != nil {
 		return from, to, err
 	}
 	allowed := edgeEnds[e.Type]
@@ -86,16 +86,16 @@ func (c *Change) ends(e *pb.Edge) (from, to end, err error) {
 	return from, to, nil
 }
 
-func (c *Change) end(id string) (end, error) { return c.find("node", "Node", id) }
+func (c *Change) endpoint(id string) (nodeRef, error) { return c.findNode("node", "Node", id) }
 
-// An end is a node that an edge starts from or leads to.
-type end struct {
+// A nodeRef is a stored node with its decoded header, which is all that an edge needs of an endpoint.
+type nodeRef struct {
 	rec NodeRecord
 	head
 }
 
-// link stores an edge between two nodes and emits its event.
-func (c *Change) link(from, to end, e *pb.Edge, automatic bool) {
+// putEdge stores an edge between two nodes and emits its event.
+func (c *Change) putEdge(from, to nodeRef, e *pb.Edge, automatic bool) {
 	e.Revision = 0
 	rec := EdgeRecord{
 		Created: c.Revision, Modified: c.Revision, Position: c.Tx.NextPosition(),
@@ -106,7 +106,7 @@ func (c *Change) link(from, to end, e *pb.Edge, automatic bool) {
 	c.emitEdge(pb.EventType_EVENT_TYPE_EDGE_CREATED, rec, e, sessionOf(from, to))
 }
 
-func sessionOf(ends ...end) string {
+func sessionOf(ends ...nodeRef) string {
 	for _, n := range ends {
 		if n.session != "" {
 			return n.session
@@ -115,9 +115,9 @@ func sessionOf(ends ...end) string {
 	return ""
 }
 
-// auto makes the edge that a call makes by itself.
-func (c *Change) auto(from, to end, t pb.EdgeType, properties map[string]string) {
-	c.link(from, to, &pb.Edge{
+// addAutoEdge creates an automatic edge: one that the server adds when a node is created.
+func (c *Change) addAutoEdge(from, to nodeRef, t pb.EdgeType, properties map[string]string) {
+	c.putEdge(from, to, &pb.Edge{
 		Id: c.NewID(), FromNodeId: from.id, ToNodeId: to.id, Type: t,
 		CreatedAt: Timestamp(c.Instant), Properties: properties,
 	}, true)
@@ -135,17 +135,17 @@ func (c *Change) DeleteEdge(id string) error {
 	if rec.Automatic && (rec.Type == belongsTo || rec.Type == respondsTo || rec.Type == invokes) {
 		return precondition(ReasonAutomaticEdge, "edge", id, "Edge %s is %v of its node and goes only with it: delete the node", id, rec.Type)
 	}
-	if err := c.free(rec.FromSession, rec.ToSession); err != nil {
+	if err := c.checkNoHold(rec.FromSession, rec.ToSession); err != nil {
 		return err
 	}
-	if err := c.unlink(c.Tx, rec); err != nil {
+	if err := c.removeEdge(c.Tx, rec); err != nil {
 		return err
 	}
-	return c.touch(rec.FromSession, rec.ToSession)
+	return c.touchSessions(rec.FromSession, rec.ToSession)
 }
 
-// unlink removes an edge and emits its event. seen is the view that still holds its ends.
-func (c *Change) unlink(seen View, rec EdgeRecord) error {
+// removeEdge removes an edge and emits its event. seen is a view in which its endpoints are still visible.
+func (c *Change) removeEdge(seen View, rec EdgeRecord) error {
 	e, err := rec.Edge()
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func (c *Change) unlink(seen View, rec EdgeRecord) error {
 	return nil
 }
 
-// sessionID is the id of the session that an edge's events name: that of its start, else that of its end.
+// sessionID returns the session id for an edge's events: that of its source, or else that of its target.
 func (c *Change) sessionID(v View, rec EdgeRecord) (string, error) {
 	at := rec.FromSession
 	if at == 0 {
@@ -168,8 +168,8 @@ func (c *Change) sessionID(v View, rec EdgeRecord) (string, error) {
 	if at == 0 {
 		return "", nil
 	}
-	if at == c.named {
-		return c.name, nil
+	if at == c.cachedSession {
+		return c.cachedSessionID, nil
 	}
 	node, ok, err := v.NodeAt(at)
 	if err != nil || !ok {
@@ -177,7 +177,7 @@ func (c *Change) sessionID(v View, rec EdgeRecord) (string, error) {
 	}
 	n, err := node.Node()
 	if err == nil {
-		c.named, c.name = at, n.Id
+		c.cachedSession, c.cachedSessionID = at, n.Id
 	}
 	return n.GetId(), err
 }

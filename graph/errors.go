@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Kind classes a refusal. The numbers are stored in exactly-once rows: never reuse one.
+// Kind classifies a refusal. The numbers are stored in idempotency records: never reuse one.
 type Kind uint32
 
 // The kinds. Each is an error, so that errors.Is(err, graph.NotFound) works on every refusal of that kind.
@@ -37,7 +37,9 @@ func (k Kind) Error() string {
 	return fmt.Sprintf("kind %d", uint32(k))
 }
 
-// Error is a refusal: the same on every replica, and kept by exactly-once rows, so it holds ids but never content.
+// Error is a refusal. It is the same on every replica and is stored in idempotency records, so it holds ids but never
+// content. For the same reason the text of a refusal that a [Change] can return, directly or through a check that it
+// calls, must not be reworded: replicas of different releases would store different bytes.
 type Error struct {
 	Kind Kind
 	// Message is for people; it needs no prefix.
@@ -88,8 +90,8 @@ func invalid(field, format string, args ...any) *Error {
 // Invalidf is a refusal of bad input in the named field.
 func Invalidf(field, format string, args ...any) *Error { return invalid(field, format, args...) }
 
-// Moved is a refusal whose field stands elsewhere in the request than in the record that was refused: under to, not from.
-// Other errors stay as they are.
+// Moved rewrites the field path of a refusal, replacing the prefix from with to, so that it names the field of the
+// request rather than of the record. Other errors are returned unchanged.
 func Moved(err error, from, to string) error {
 	e, ok := err.(*Error)
 	if !ok || !strings.HasPrefix(e.Field, from) {

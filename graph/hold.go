@@ -6,16 +6,16 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// SetHold puts a session under a legal hold, or gives its hold another reason; an empty one takes it away. Nothing that is there may then be changed or
-// deleted, nor leave for an archive. The session goes on taking what is new.
+// SetHold places a legal hold on a session or changes its reason; an empty reason releases the hold. The existing
+// records of a held session cannot be changed, deleted or archived, but new ones can be added.
 func (c *Change) SetHold(id, reason string) error {
-	if err := shapeSession("session_id", id); err != nil {
+	if err := validateSessionID("session_id", id); err != nil {
 		return err
 	}
 	if len(reason) > maxArchiveText {
 		return invalid("reason", "has %d bytes, at most %d", len(reason), maxArchiveText)
 	}
-	s, _, err := c.anySession(id)
+	s, _, err := c.findSession(id)
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (c *Change) SetHold(id, reason string) error {
 		next = proto.CloneOf(was)
 	}
 	switch {
-	case reason != "" && next.Step == dropping:
+	case reason != "" && next.Step == deleting:
 		return precondition(ReasonArchiveStep, "session", id, "The archive of session %s is being deleted: wait until it is", id)
 	case reason != "":
 		next.Hold = &logpb.Hold{Reason: reason, Since: c.Instant}
@@ -42,8 +42,8 @@ func (c *Change) SetHold(id, reason string) error {
 	return nil
 }
 
-// free refuses what would change or delete something of sessions that are under a legal hold; 0 is none.
-func (c *Change) free(sessions ...Position) error {
+// checkNoHold refuses if any of the sessions is under a legal hold. It skips position 0.
+func (c *Change) checkNoHold(sessions ...Position) error {
 	for i, at := range sessions {
 		if at == 0 || i > 0 && at == sessions[0] {
 			continue

@@ -8,30 +8,31 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A keeper carries fields that an update cannot change over to the replacement. Empty means unchanged.
-type keeper struct{ err error }
+// immutableFields copies the fields that an update cannot change into the replacement, and records the first attempt to
+// change one. An empty field in the replacement means unchanged.
+type immutableFields struct{ err error }
 
-func (k *keeper) fail(field string) {
+func (k *immutableFields) fail(field string) {
 	if k.err == nil {
 		k.err = invalid(field, "cannot be changed")
 	}
 }
 
-func (k *keeper) id(field, was string, now *string) {
+func (k *immutableFields) id(field, was string, now *string) {
 	if *now != "" && *now != was {
 		k.fail(field)
 	}
 	*now = was
 }
 
-func (k *keeper) time(field string, was *timestamppb.Timestamp, now **timestamppb.Timestamp) {
+func (k *immutableFields) time(field string, was *timestamppb.Timestamp, now **timestamppb.Timestamp) {
 	if !unset(*now) && nanos(*now) != nanos(was) {
 		k.fail(field)
 	}
 	*now = was
 }
 
-func (k *keeper) parent(was, now *pb.TemplateNode) {
+func (k *immutableFields) parent(was, now *pb.TemplateNode) {
 	before, had := was.Metadata[ParentKey]
 	after, has := now.Metadata[ParentKey]
 	switch {
@@ -49,7 +50,7 @@ func (k *keeper) parent(was, now *pb.TemplateNode) {
 	}
 }
 
-// damagedf is an error that no input causes: records contradict each other.
-func damagedf(format string, args ...any) error {
+// corruptf returns an error for stored records that contradict each other. No input can cause it.
+func corruptf(format string, args ...any) error {
 	return fmt.Errorf("graph damaged: "+format, args...)
 }

@@ -46,7 +46,7 @@ func count(created bool, yes, no *int64) {
 }
 
 func (c *Change) importNode(n *pb.Node) (created bool, err error) {
-	if err := shape("node", n); err != nil {
+	if err := validateNode("node", n); err != nil {
 		return false, err
 	}
 	n.Revision = 0
@@ -68,7 +68,7 @@ func (c *Change) importNode(n *pb.Node) (created bool, err error) {
 		return false, err
 	}
 	c.stamp(n)
-	made := c.put(n, at)
+	made := c.putNode(n, at)
 	if n.Type == prompt {
 		return true, c.extend(made)
 	}
@@ -77,13 +77,13 @@ func (c *Change) importNode(n *pb.Node) (created bool, err error) {
 
 // extend makes an imported prompt the one that the next one follows, if it is the newest of its session. The edges that
 // are imported after it know better: see extendAlong.
-func (c *Change) extend(p end) error {
+func (c *Change) extend(p nodeRef) error {
 	state, err := sessionState(c.Tx, p.rec.Session)
 	if err != nil {
 		return err
 	}
 	if state.Tail != 0 {
-		tail, err := c.endAt(state.Tail)
+		tail, err := c.nodeRefAt(state.Tail)
 		if err != nil || p.time < tail.time {
 			return err
 		}
@@ -94,7 +94,7 @@ func (c *Change) extend(p end) error {
 }
 
 // extendAlong moves the end of a session's chain along an imported edge that starts behind it.
-func (c *Change) extendAlong(later, earlier end) error {
+func (c *Change) extendAlong(later, earlier nodeRef) error {
 	state, err := sessionState(c.Tx, earlier.rec.Session)
 	if err != nil || state.Tail != earlier.rec.Position {
 		return err
@@ -113,7 +113,7 @@ func orExists(err error, resource, id string) error {
 
 func (c *Change) importSession(n *pb.Node) error {
 	s := n.GetSession()
-	if err := shapeSession("node.session.id", s.Id); err != nil {
+	if err := validateSessionID("node.session.id", s.Id); err != nil {
 		return err
 	}
 	state := SessionRecord{State: SessionActive, Updated: nanos(s.UpdatedAt)}
@@ -149,13 +149,13 @@ func (c *Change) membership(n *pb.Node) (Position, error) {
 		if n.Type == tool {
 			field, label, id, t = "node.tool_invocation.response_id", "Response", n.GetToolInvocation().GetResponseId(), response
 		}
-		parent, err := c.parent(field, label, t, id)
+		parent, err := c.findParent(field, label, t, id)
 		if err != nil {
 			return 0, err
 		}
 		n.SessionId = parent.session
 	}
-	s, _, err := c.session(n.SessionId)
+	s, _, err := c.writableSession(n.SessionId)
 	return s.rec.Position, err
 }
 
@@ -252,7 +252,7 @@ func sameNode(rec NodeRecord, n *pb.Node) error {
 }
 
 func (c *Change) importEdge(e *pb.Edge) (created bool, err error) {
-	if err := shapeEdge("edge", e); err != nil {
+	if err := validateEdge("edge", e); err != nil {
 		return false, err
 	}
 	e.Revision = 0
@@ -266,12 +266,12 @@ func (c *Change) importEdge(e *pb.Edge) (created bool, err error) {
 	if err := c.edgeIDFree(e.Id); err != nil {
 		return false, err
 	}
-	from, to, err := c.ends(e)
+	from, to, err := c.endpoints(e)
 	if err == nil {
-		err = c.enter(from.rec.Session)
+		err = c.checkImportSession(from.rec.Session)
 	}
 	if err == nil && to.rec.Session != from.rec.Session {
-		err = c.enter(to.rec.Session)
+		err = c.checkImportSession(to.rec.Session)
 	}
 	if err != nil {
 		return false, err
@@ -283,7 +283,7 @@ func (c *Change) importEdge(e *pb.Edge) (created bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	c.link(from, to, e, automatic)
+	c.putEdge(from, to, e, automatic)
 	switch {
 	case e.Type == invokes:
 		return true, c.raiseInvocations(from.rec.Position, e)
@@ -312,7 +312,7 @@ func sameEdge(rec EdgeRecord, e *pb.Edge) error {
 }
 
 // madeByCall tells which imported edges stand for those that the Add calls make by themselves.
-func madeByCall(from, to end, t pb.EdgeType) (bool, error) {
+func madeByCall(from, to nodeRef, t pb.EdgeType) (bool, error) {
 	switch t {
 	case belongsTo:
 		return from.rec.Session == to.rec.Position, nil

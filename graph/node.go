@@ -8,7 +8,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// CreateNodes makes nodes with the edges of their types, all or none. A node may refer to an earlier one.
+// CreateNodes atomically creates nodes and their automatic edges. A node may refer to an earlier one in the list.
 func (c *Change) CreateNodes(nodes []*pb.Node) ([]*pb.Node, error) {
 	for i, n := range nodes {
 		if _, err := c.createNode(n); err != nil {
@@ -18,16 +18,16 @@ func (c *Change) CreateNodes(nodes []*pb.Node) ([]*pb.Node, error) {
 	return nodes, nil
 }
 
-func (c *Change) createNode(n *pb.Node) (end, error) {
-	if err := shape("node", n); err != nil {
-		return end{}, err
+func (c *Change) createNode(n *pb.Node) (nodeRef, error) {
+	if err := validateNode("node", n); err != nil {
+		return nodeRef{}, err
 	}
 	taken, err := c.Tx.NodeIDTaken(n.Id)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	if taken {
-		return end{}, exists("node", n.Id)
+		return nodeRef{}, exists("node", n.Id)
 	}
 	n.CreatedAt, n.SessionId = Timestamp(c.Instant), ""
 	switch d := n.GetNodeData().(type) {
@@ -39,53 +39,54 @@ func (c *Change) createNode(n *pb.Node) (end, error) {
 		return c.createTool(n, d.ToolInvocation)
 	case *pb.Node_Agent:
 		d.Agent.CreatedAt = Timestamp(c.Instant)
-		return c.put(n, 0), nil
+		return c.putNode(n, 0), nil
 	case *pb.Node_Template:
 		return c.createTemplate(n, d.Template)
 	default:
-		return end{}, invalid("node.session", "sessions are made by CreateSession")
+		return nodeRef{}, invalid("node.session", "sessions are made by CreateSession")
 	}
 }
 
-// put stores a new node that belongs to the session at a position, and emits its event.
-func (c *Change) put(n *pb.Node, session Position) end {
+// putNode stores a new node in the session at a position and emits its event.
+func (c *Change) putNode(n *pb.Node, session Position) nodeRef {
 	rec := NodeRecord{Created: c.Revision, Modified: c.Revision, Position: c.Tx.NextPosition(), Session: session}
 	n.Revision = 0
 	rec.Ordinal = c.emitNode(pb.EventType_EVENT_TYPE_NODE_CREATED, rec, n)
 	c.Tx.PutNode(rec, n)
 	n.Revision = uint64(c.Revision)
-	return end{rec, headOf(n)}
+	return nodeRef{rec, headOf(n)}
 }
 
-func (c *Change) createPrompt(n *pb.Node, p *pb.PromptNode) (end, error) {
-	s, state, err := c.session(p.SessionId)
+func (c *Change) createPrompt(n *pb.Node, p *pb.PromptNode) (nodeRef, error) {
+	s, state, err := c.writableSession(p.SessionId)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	if state.State != SessionActive {
-		return end{}, precondition(ReasonSessionClosed, "session", p.SessionId, "Session %s is closed and takes no new prompts", p.SessionId)
+		return nodeRef{}, precondition(ReasonSessionClosed, "session", p.SessionId, "Session %s is closed and takes no new prompts", p.SessionId)
 	}
-	at, err := c.own("node.prompt.timestamp", nanos(p.Timestamp))
+	at, err := c.resolveTimestamp("node.prompt.timestamp", nanos(p.Timestamp))
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	p.Timestamp, n.SessionId = Timestamp(at), p.SessionId
-	made := c.put(n, s.rec.Position)
-	c.auto(made, s, belongsTo, nil)
+	created := c.putNode(n, s.rec.Position)
+	c.addAutoEdge(created, s, belongsTo, nil)
 	if state.Tail != 0 {
-		before, err := c.endAt(state.Tail)
+		before, err := c.nodeRefAt(state.Tail)
 		if err != nil {
-			return end{}, err
+			return nodeRef{}, err
 		}
-		c.follow(made, before)
+		c.linkFollows(created, before)
 	}
-	state.Tail, state.Updated = made.rec.Position, c.Instant
+	state.Tail, state.Updated = created.rec.Position, c.Instant
 	c.Tx.PutSession(state)
-	return made, nil
+	return created, nil
 }
 
-// own is a record's own time: the instant when it has none, and refused when it lies too far ahead.
-func (c *Change) own(field string, at int64) (int64, error) {
+// resolveTimestamp returns a record's timestamp, defaulting to the commit timestamp. It refuses one more than MaxAhead
+// in the future.
+func (c *Change) resolveTimestamp(field string, at int64) (int64, error) {
 	if at == 0 {
 		return c.Instant, nil
 	}
@@ -95,14 +96,14 @@ func (c *Change) own(field string, at int64) (int64, error) {
 	return at, nil
 }
 
-// follow links a prompt to the one before it.
-func (c *Change) follow(later, earlier end) {
+// linkFollows adds the FOLLOWS edge from a prompt to its predecessor.
+func (c *Change) linkFollows(later, earlier nodeRef) {
 	ms := milliseconds(earlier.time, later.time)
-	c.auto(later, earlier, follows, map[string]string{"time_delta_ms": strconv.FormatInt(ms, 10)})
+	c.addAutoEdge(later, earlier, follows, map[string]string{"time_delta_ms": strconv.FormatInt(ms, 10)})
 }
 
-// milliseconds is how long it is from one time to another, both Unix nanoseconds, without fractions. The nanoseconds
-// between them may exceed int64.
+// milliseconds returns to minus from, both Unix nanoseconds, in whole milliseconds truncated toward zero. The
+// difference in nanoseconds may overflow int64.
 func milliseconds(from, to int64) int64 {
 	whole, rest := to/1e6-from/1e6, to%1e6-from%1e6
 	whole, rest = whole+rest/1e6, rest%1e6
@@ -116,43 +117,43 @@ func milliseconds(from, to int64) int64 {
 	}
 }
 
-func (c *Change) endAt(at Position) (end, error) {
+func (c *Change) nodeRefAt(at Position) (nodeRef, error) {
 	rec, ok, err := c.Tx.NodeAt(at)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	if !ok {
-		return end{}, damagedf("node at position %d is missing", at)
+		return nodeRef{}, corruptf("node at position %d is missing", at)
 	}
 	h, err := rec.head()
-	return end{rec, h}, err
+	return nodeRef{rec, h}, err
 }
 
-func (c *Change) createResponse(n *pb.Node, r *pb.ResponseNode) (end, error) {
-	parent, err := c.parent("node.response.prompt_id", "Prompt", prompt, r.PromptId)
+func (c *Change) createResponse(n *pb.Node, r *pb.ResponseNode) (nodeRef, error) {
+	parent, err := c.findParent("node.response.prompt_id", "Prompt", prompt, r.PromptId)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
-	made, s, err := c.putBelow(n, parent, "node.response.timestamp", &r.Timestamp)
+	created, s, err := c.putChild(n, parent, "node.response.timestamp", &r.Timestamp)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
-	c.auto(made, parent, respondsTo, respondsToProperties(r))
-	c.auto(made, s, belongsTo, nil)
-	return made, c.touch(s.rec.Position)
+	c.addAutoEdge(created, parent, respondsTo, respondsToProperties(r))
+	c.addAutoEdge(created, s, belongsTo, nil)
+	return created, c.touchSessions(s.rec.Position)
 }
 
-// putBelow stores a new node in the session of the one that it hangs below, and returns it with that session.
-func (c *Change) putBelow(n *pb.Node, parent end, field string, timestamp **timestamppb.Timestamp) (made, s end, err error) {
-	at, err := c.own(field, nanos(*timestamp))
+// putChild stores a new node in the session of its parent, and returns the node and that session.
+func (c *Change) putChild(n *pb.Node, parent nodeRef, field string, timestamp **timestamppb.Timestamp) (created, s nodeRef, err error) {
+	at, err := c.resolveTimestamp(field, nanos(*timestamp))
 	if err != nil {
-		return made, s, err
+		return created, s, err
 	}
-	if s, err = c.endAt(parent.rec.Session); err != nil {
-		return made, s, err
+	if s, err = c.nodeRefAt(parent.rec.Session); err != nil {
+		return created, s, err
 	}
 	*timestamp, n.SessionId = Timestamp(at), s.id
-	return c.put(n, s.rec.Position), s, nil
+	return c.putNode(n, s.rec.Position), s, nil
 }
 
 func respondsToProperties(r *pb.ResponseNode) map[string]string {
@@ -162,23 +163,23 @@ func respondsToProperties(r *pb.ResponseNode) map[string]string {
 	}
 }
 
-func (c *Change) createTool(n *pb.Node, t *pb.ToolInvocationNode) (end, error) {
-	parent, err := c.parent("node.tool_invocation.response_id", "Response", response, t.ResponseId)
+func (c *Change) createTool(n *pb.Node, t *pb.ToolInvocationNode) (nodeRef, error) {
+	parent, err := c.findParent("node.tool_invocation.response_id", "Response", response, t.ResponseId)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
-	made, s, err := c.putBelow(n, parent, "node.tool_invocation.timestamp", &t.Timestamp)
+	created, s, err := c.putChild(n, parent, "node.tool_invocation.timestamp", &t.Timestamp)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	order, err := c.Tx.Invocations(parent.rec.Position)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	c.Tx.SetInvocations(parent.rec.Position, order+1)
-	c.auto(parent, made, invokes, invokesProperties(order, t))
-	c.auto(made, s, belongsTo, nil)
-	return made, c.touch(s.rec.Position)
+	c.addAutoEdge(parent, created, invokes, invokesProperties(order, t))
+	c.addAutoEdge(created, s, belongsTo, nil)
+	return created, c.touchSessions(s.rec.Position)
 }
 
 func invokesProperties(order uint32, t *pb.ToolInvocationNode) map[string]string {
@@ -190,45 +191,46 @@ func invokesProperties(order uint32, t *pb.ToolInvocationNode) map[string]string
 
 // UpdateNode replaces the data of a node; expected, when not nil, must be its revision.
 func (c *Change) UpdateNode(n *pb.Node, expected *uint64) (*pb.Node, error) {
-	if err := shape("node", n); err != nil {
+	if err := validateNode("node", n); err != nil {
 		return nil, err
 	}
 	if n.Type == session {
 		return nil, invalid("node.session", "sessions are changed by the session calls")
 	}
-	rec, old, err := c.node("node", "Node", n.Id)
+	rec, old, err := c.loadNode("node", "Node", n.Id)
 	if err != nil {
 		return nil, err
 	}
 	if expected != nil && *expected != uint64(rec.Modified) {
-		// The text is kept with the outcome, so it names no revision but by the field (D16).
+		// The message is stored in the idempotency record, so it must not contain a revision: revisions depend on how
+		// commands were grouped into entries (docs/DECISIONS.md, D16).
 		return nil, &Error{
 			Kind: Stale, ResourceType: "node", ResourceName: n.Id,
 			Message: "Node " + n.Id + " has changed since the revision in expected_revision: read it again",
 		}
 	}
-	if err := keep(old, n); err != nil {
+	if err := preserveImmutable(old, n); err != nil {
 		return nil, err
 	}
-	if err := c.free(rec.Session); err != nil {
+	if err := c.checkNoHold(rec.Session); err != nil {
 		return nil, err
 	}
 	c.emitNode(pb.EventType_EVENT_TYPE_NODE_UPDATED, rec, n)
 	c.Tx.ReplaceNode(rec, c.Revision, n)
-	if err := c.restate(rec, n); err != nil {
+	if err := c.syncAutoEdge(rec, n); err != nil {
 		return nil, err
 	}
 	n.Revision = uint64(c.Revision)
-	return n, c.touch(rec.Session)
+	return n, c.touchSessions(rec.Session)
 }
 
-// keep carries over to a replacement what an update cannot change, and refuses one that tries.
-func keep(old, n *pb.Node) error {
+// preserveImmutable copies the immutable fields of old into its replacement n, and refuses an n that changes one.
+func preserveImmutable(old, n *pb.Node) error {
 	if old.Type != n.Type {
 		return invalid("node.type", "is %v and cannot become %v", old.Type, n.Type)
 	}
 	n.CreatedAt, n.SessionId, n.Revision = old.CreatedAt, old.SessionId, 0
-	k := &keeper{}
+	k := &immutableFields{}
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Prompt:
 		was := old.GetPrompt()
@@ -252,8 +254,8 @@ func keep(old, n *pb.Node) error {
 	return k.err
 }
 
-// restate brings the properties of the edge that a response or tool made by itself in line with its new data.
-func (c *Change) restate(rec NodeRecord, n *pb.Node) error {
+// syncAutoEdge updates the properties of the automatic edge of a response or tool invocation to match its new data.
+func (c *Change) syncAutoEdge(rec NodeRecord, n *pb.Node) error {
 	var walk EdgeWalk
 	switch n.GetNodeData().(type) {
 	case *pb.Node_Response:
@@ -263,7 +265,7 @@ func (c *Change) restate(rec NodeRecord, n *pb.Node) error {
 	default:
 		return nil
 	}
-	own, e, err := c.ownEdge(walk)
+	own, e, err := c.firstAutoEdge(walk)
 	if err != nil || e == nil {
 		return err
 	}
@@ -288,8 +290,8 @@ func (c *Change) restate(rec NodeRecord, n *pb.Node) error {
 	return nil
 }
 
-// ownEdge is the first automatic edge of a walk, nil when there is none.
-func (c *Change) ownEdge(w EdgeWalk) (EdgeRecord, *pb.Edge, error) {
+// firstAutoEdge returns the first automatic edge of a walk; the edge is nil if there is none.
+func (c *Change) firstAutoEdge(w EdgeWalk) (EdgeRecord, *pb.Edge, error) {
 	for rec, err := range c.Tx.Edges(w) {
 		if err != nil {
 			return rec, nil, err

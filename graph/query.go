@@ -206,7 +206,7 @@ func (m *Match) load() error {
 	return err
 }
 
-// Present decodes a record as a reader sees it: a session with the part of it that changes.
+// Present decodes a record for a reader. For a session it adds the mutable state and, if archived, the archive id.
 func Present(v View, rec NodeRecord) (*pb.Node, error) {
 	n, err := rec.Node()
 	if err != nil {
@@ -223,7 +223,7 @@ func present(v View, rec NodeRecord, n *pb.Node) (*pb.Node, error) {
 		}
 		fill(s, state)
 		if state.State == SessionArchived {
-			return n, sayWhere(v, rec.Position, s)
+			return n, addArchiveID(v, rec.Position, s)
 		}
 	}
 	return n, nil

@@ -13,7 +13,7 @@ const (
 
 // CreateSession opens a session.
 func (c *Change) CreateSession(s *pb.Session) (*pb.Session, error) {
-	if err := shapeSession("session.id", s.GetId()); err != nil {
+	if err := validateSessionID("session.id", s.GetId()); err != nil {
 		return nil, err
 	}
 	taken, err := c.Tx.NodeIDTaken(s.Id)
@@ -57,9 +57,9 @@ const (
 
 // Annotate adds metadata to a session under keys that it does not have.
 func (c *Change) Annotate(id string, metadata map[string]string) error {
-	s, _, err := c.session(id)
+	s, _, err := c.writableSession(id)
 	if err == nil {
-		err = c.free(s.rec.Position)
+		err = c.checkNoHold(s.rec.Position)
 	}
 	if err != nil {
 		return err
@@ -86,12 +86,12 @@ func (c *Change) Annotate(id string, metadata map[string]string) error {
 	}
 	c.Tx.ReplaceNode(s.rec, c.Revision, n)
 	c.emitNode(pb.EventType_EVENT_TYPE_NODE_UPDATED, s.rec, n)
-	return c.touch(s.rec.Position)
+	return c.touchSessions(s.rec.Position)
 }
 
 // CloseSession ends a session; closing a closed one changes nothing.
 func (c *Change) CloseSession(id string) (*pb.Session, error) {
-	s, state, err := c.session(id)
+	s, state, err := c.writableSession(id)
 	if err != nil {
 		return nil, err
 	}
@@ -114,12 +114,12 @@ func closed(id, reason string) *logpb.StoredEvent {
 // DeleteSession deletes a session with all that belongs to it, unless somebody has written to it since the given instant, or it is a later one of the same id. The
 // rows of a large one are left to sweeps.
 func (c *Change) DeleteSession(d *logpb.DeleteSession) error {
-	s, state, err := c.session(d.SessionId)
+	s, state, err := c.writableSession(d.SessionId)
 	if err == nil && d.Position != 0 && s.rec.Position != Position(d.Position) {
 		err = missing("session", "Session", s.id)
 	}
 	if err == nil {
-		err = c.free(s.rec.Position)
+		err = c.checkNoHold(s.rec.Position)
 	}
 	if err != nil {
 		return err

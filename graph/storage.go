@@ -13,20 +13,20 @@ type Tenant uint32
 // DefaultTenant is the tenant of every caller until credentials exist.
 const DefaultTenant Tenant = 1
 
-// Revision numbers commits: the index of the log entry plus a replicated base (D5).
+// Revision numbers commits: it is the index of the log entry plus a replicated base (docs/DECISIONS.md, D5).
 type Revision uint64
 
-// Position numbers records in the order they were made, nodes and edges together, across tenants. It never repeats, is
-// the tie-break of every order, and is how index entries name records. 0 names none.
+// Position is the sequence number of a record in creation order, shared by the nodes and edges of all tenants. It is
+// never reused, breaks ties in every sort order, and is how index entries refer to records. 0 means none.
 type Position uint64
 
-// NodeRecord is a stored node: what the store keeps beside it, and its wire bytes.
+// NodeRecord is a stored node: its storage metadata and its encoded bytes.
 type NodeRecord struct {
 	Created, Modified Revision
 	Position          Position
 	// Session is the node of the session it belongs to: itself for a session, 0 for agents and templates.
 	Session Position
-	// Ordinal is the place of its creation event within Created.
+	// Ordinal is the ordinal of its creation event within revision Created.
 	Ordinal uint32
 	// Wire is the canonical encoding of the Node, without its revision.
 	Wire []byte
@@ -38,29 +38,29 @@ type EdgeRecord struct {
 	Position               Position
 	From, To               Position
 	FromSession, ToSession Position // sessions of the ends, 0 for none
-	// Automatic edges were made by the call that made their node; they go only with it.
+	// Automatic marks an edge that the server created together with a node.
 	Automatic bool
 	Type      pb.EdgeType
 	// Wire is the canonical encoding of the Edge, without its revision.
 	Wire []byte
 }
 
-// SessionState is where a session is in its life (D6). Stored: never renumber.
+// SessionState is the lifecycle state of a session. It is stored: never renumber.
 type SessionState uint8
 
 // The states.
 const (
 	SessionActive SessionState = 1
 	SessionClosed SessionState = 2
-	// SessionArchived: only the session itself is left, an archive has the rest.
+	// SessionArchived means that only the session node remains in the graph; its members are in an archive.
 	SessionArchived SessionState = 3
 )
 
-// SessionRecord is the part of a session that changes with every write in it.
+// SessionRecord is the mutable state of a session, rewritten by every write to it.
 type SessionRecord struct {
 	Position Position // of the session's node
 	State    SessionState
-	// Updated is the instant of the last write in the session, Unix nanoseconds.
+	// Updated is the commit timestamp of the last write to the session, in Unix nanoseconds.
 	Updated int64
 	// Tail is the prompt that the next one follows, 0 when there is none.
 	Tail Position
@@ -82,19 +82,19 @@ type Walk struct {
 	Attribute *Attribute
 	// After and Before bound the time of the node, inclusive, Unix nanoseconds.
 	After, Before *int64
-	// From resumes strictly after this place in the order of the walk.
+	// From is a cursor: the walk resumes strictly after it.
 	From *Place
-	// OldestFirst turns the order round.
+	// OldestFirst reverses the order.
 	OldestFirst bool
 }
 
-// Place is where a node stands in the order of lists: by time, then by position.
+// Place is the sort key of a node in lists, also used as a cursor: its time, then its position.
 type Place struct {
 	Time     int64 // Unix nanoseconds
 	Position Position
 }
 
-// Entry is what an index knows of a node.
+// Entry is an index entry for a node.
 type Entry struct {
 	Place
 	Type pb.NodeType
@@ -109,31 +109,33 @@ type EdgeWalk struct {
 	From Position
 }
 
-// Doomed is a deletion that was committed whole and whose rows a sweep is still removing (D6).
+// Doomed is a tombstone: a deletion that took effect atomically and whose rows sweeps are still removing
+// (docs/DECISIONS.md, D6).
 type Doomed struct {
 	Position Position // of the session's or the node's row
-	Session  bool     // everything that belongs to it goes too
-	// Archived: the session itself stays to be seen, and nothing is told of what goes. Restoring: nothing goes, it is coming back.
+	Session  bool     // also covers all members of the session
+	// Archived: the session node stays visible, and the sweep emits no events. Restoring: the members are being
+	// restored; they are hidden but not swept.
 	Archived, Restoring bool
-	// Phase and Reached say how far the sweep has come, so that the next one need not pass what is gone already. Position
-	// and Session alone tell deletions apart.
+	// Phase and Reached record the progress of the sweep, so that the next one does not rescan removed rows. Position
+	// and Session alone identify a tombstone.
 	Phase   uint8
 	Reached Place
 }
 
-// View reads the graph of one tenant in one state. What a committed deletion has hidden is not there, whether it was
-// swept or not. An error means damage, never absence. A View is not safe for concurrent use.
+// View reads the graph of one tenant in one state. Records under a tombstone are absent, whether or not they have been
+// swept. An error means corruption, never absence. A View is not safe for concurrent use.
 type View interface {
 	// NodeByID and EdgeByID find records by id, NodeAt and EdgeAt by position.
 	NodeByID(id string) (NodeRecord, bool, error)
 	NodeAt(at Position) (NodeRecord, bool, error)
 	EdgeByID(id string) (EdgeRecord, bool, error)
 	EdgeAt(at Position) (EdgeRecord, bool, error)
-	// NodeReader reads nodes that lie near each other, as those of a walk do. Close it.
+	// NodeReader returns a reader optimized for nearby nodes, such as those of a walk. The caller closes it.
 	NodeReader() NodeReader
 	// Session is the state of the session whose node is at a position.
 	Session(at Position) (SessionRecord, bool, error)
-	// Archive is how far the archival of the session at a position is, nil when there is none.
+	// Archive returns the archival state of the session at a position, or nil if it has none.
 	Archive(at Position) (*logpb.ArchiveState, error)
 	// Walk yields index entries in order. The cost grows with what is yielded, not with what is stored.
 	Walk(w Walk) iter.Seq2[Entry, error]
@@ -151,14 +153,14 @@ type NodeReader interface {
 	Close()
 }
 
-// Tx is the state that a command sees and changes. Writes are seen by later reads of the same command at once. Writing
-// cannot fail: a storage that breaks panics, because a replica that skips a write diverges.
+// Tx is the transaction of a command. Its reads see its earlier writes. Writes return no error: a storage failure
+// panics, because a replica that skips a write diverges.
 type Tx interface {
 	View
-	// Taken reports whether an id is in use, by a visible record or by one that a sweep has yet to remove.
+	// NodeIDTaken and EdgeIDTaken report whether an id is in use, even by a record under a tombstone.
 	NodeIDTaken(id string) (bool, error)
 	EdgeIDTaken(id string) (bool, error)
-	// NextPosition hands out the next position.
+	// NextPosition allocates the next position.
 	NextPosition() Position
 	// PutNode stores a node with its index entries and counters. node carries id and data; rec everything but Wire.
 	PutNode(rec NodeRecord, node *pb.Node)
@@ -169,10 +171,10 @@ type Tx interface {
 	// PutEdge stores an edge with its adjacency entries and counters. rec is everything but Wire.
 	PutEdge(rec EdgeRecord, edge *pb.Edge)
 	RemoveEdge(rec EdgeRecord)
-	// PutSession stores the changing part of a session and keeps the counter of active ones.
+	// PutSession stores the mutable state of a session and maintains the counter of active sessions.
 	PutSession(rec SessionRecord)
 	RemoveSession(at Position)
-	// PutArchive stores how far the archival of a session is; RemoveArchive removes that, if it is there.
+	// PutArchive stores the archival state of a session; RemoveArchive removes it, if there is one.
 	PutArchive(at Position, a *logpb.ArchiveState)
 	RemoveArchive(at Position)
 	// Invocations is the next invocation_order of a response; SetInvocations stores it. It is never reused.
@@ -180,14 +182,14 @@ type Tx interface {
 	SetInvocations(response Position, next uint32)
 	// CountSessionEdges is how many edges touch members of a session.
 	CountSessionEdges(session Position) (int64, error)
-	// Doom hides a node or a session with its members from every later read; again, it notes how far the sweep has come.
-	// Spared takes the mark away after the sweep.
+	// Doom writes a tombstone, which hides a node, or a session and its members, from all later reads; for an existing
+	// tombstone it updates the sweep progress. Spared clears the tombstone.
 	Doom(d Doomed)
 	Spared(d Doomed)
-	// NextDoomed is the deletion that was committed first and still has rows, without those that are coming back.
+	// NextDoomed returns the oldest tombstone, skipping those of sessions that are being restored.
 	NextDoomed() (Doomed, bool, error)
-	// Unhidden reads the same state with what is doomed still in it. Only a sweep needs it.
+	// Unhidden returns a view of the same state that ignores all tombstones.
 	Unhidden() View
-	// Revealed is the same transaction for one that sees what is coming back to a session.
+	// Revealed returns the same transaction with a session's tombstone ignored, so that a restore sees its own writes.
 	Revealed(session Position) Tx
 }

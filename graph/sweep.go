@@ -41,7 +41,7 @@ var sessionPhases = [...]pb.NodeType{tool, response, prompt}
 
 func (s *sweep) session() (done bool, err error) {
 	if s.at.Archived {
-		s.c.Emit = untold
+		s.c.Emit = emitNothing
 	}
 	for int(s.at.Phase) < len(sessionPhases) {
 		left, err := s.members(sessionPhases[s.at.Phase])
@@ -65,7 +65,7 @@ func (s *sweep) session() (done bool, err error) {
 	s.c.Tx.RemoveNode(rec)
 	s.c.Tx.RemoveSession(s.at.Position)
 	s.c.Emit(closed(n.Id, reasonDeleted), s.at.Position)
-	return true, s.c.orphan(s.at.Position)
+	return true, s.c.orphanArchive(s.at.Position)
 }
 
 // members removes members of one type, oldest first, and tells whether any may be left.
@@ -116,7 +116,7 @@ func (s *sweep) edges(rec NodeRecord) (gone bool, err error) {
 		return false, err
 	}
 	for _, e := range edges {
-		if err := s.c.unlink(s.view, e); err != nil {
+		if err := s.c.removeEdge(s.view, e); err != nil {
 			return false, err
 		}
 		s.limit -= rowsOfEdge(e)
@@ -161,7 +161,7 @@ func (s *sweep) adjacent() (left bool, err error) {
 		}
 	}
 	for _, e := range found {
-		if err := s.c.unlink(s.view, e); err != nil {
+		if err := s.c.removeEdge(s.view, e); err != nil {
 			return false, err
 		}
 		s.limit -= rowsOfEdge(e)
@@ -174,5 +174,5 @@ func orDamaged(err error, at Position) error {
 	if err != nil {
 		return err
 	}
-	return damagedf("node at position %d is missing", at)
+	return corruptf("node at position %d is missing", at)
 }

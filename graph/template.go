@@ -205,34 +205,34 @@ func replace(text string, bindings map[string]string) (string, error) {
 	return out.String(), nil
 }
 
-func (c *Change) createTemplate(n *pb.Node, t *pb.TemplateNode) (end, error) {
+func (c *Change) createTemplate(n *pb.Node, t *pb.TemplateNode) (nodeRef, error) {
 	t.CreatedAt, t.UsageCount = Timestamp(c.Instant), 0
 	parentID, ok := t.Metadata[ParentKey]
 	if !ok {
-		return c.put(n, 0), nil
+		return c.putNode(n, 0), nil
 	}
-	parent, err := c.parent("node.template.metadata."+ParentKey, "Template", template, parentID)
+	parent, err := c.findParent("node.template.metadata."+ParentKey, "Template", template, parentID)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	depth, err := c.depth(parent)
 	if err != nil {
-		return end{}, err
+		return nodeRef{}, err
 	}
 	if depth+1 > MaxInheritanceDepth {
-		return end{}, precondition("INHERITANCE_DEPTH", "template", parentID, "Template %s has %d ancestors already, at most %d are kept", parentID, depth, MaxInheritanceDepth)
+		return nodeRef{}, precondition("INHERITANCE_DEPTH", "template", parentID, "Template %s has %d ancestors already, at most %d are kept", parentID, depth, MaxInheritanceDepth)
 	}
-	made := c.put(n, 0)
+	made := c.putNode(n, 0)
 	// The depth is told, not kept: the chain itself says how long it is.
-	c.auto(made, parent, inherits, map[string]string{depthKey: strconv.Itoa(depth + 1)})
+	c.addAutoEdge(made, parent, inherits, map[string]string{depthKey: strconv.Itoa(depth + 1)})
 	return made, nil
 }
 
 // depth is how many ancestors a template has. It stops counting at the bound, so that a circle, which only an import can
 // make, ends.
-func (c *Change) depth(t end) (depth int, err error) {
+func (c *Change) depth(t nodeRef) (depth int, err error) {
 	for at := t.rec.Position; depth <= MaxInheritanceDepth; depth++ {
-		up, _, err := c.ownEdge(EdgeWalk{Node: at, Type: inherits})
+		up, _, err := c.firstAutoEdge(EdgeWalk{Node: at, Type: inherits})
 		if err != nil || up.Position == 0 {
 			return depth, err
 		}
@@ -246,7 +246,7 @@ func (c *Change) Instantiate(templateID string, revision uint64, p *pb.Node, bin
 	if p.GetPrompt() == nil {
 		return nil, invalid("prompt", "is required")
 	}
-	t, err := c.parent("template_id", "Template", template, templateID)
+	t, err := c.findParent("template_id", "Template", template, templateID)
 	if err != nil {
 		return nil, err
 	}
@@ -262,7 +262,7 @@ func (c *Change) Instantiate(templateID string, revision uint64, p *pb.Node, bin
 	if err != nil {
 		return nil, err
 	}
-	c.auto(made, t, instantiates, map[string]string{
+	c.addAutoEdge(made, t, instantiates, map[string]string{
 		"template_version":   used.GetTemplate().GetVersion(),
 		bindingsKey:          bindings,
 		"instantiation_time": time.Unix(0, c.Instant).UTC().Format(time.RFC3339Nano),

@@ -9,31 +9,31 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// Batch is the effects of one or more log entries on their way into the store. Its writes are seen by its own reads only,
-// until Commit. One goroutine uses it, and only one is open at a time. It panics when the rows cannot be read for a
-// write: a replica that skips one diverges.
+// Batch buffers the writes of one or more log entries. Until Commit, only its own reads see them. Only one batch is
+// open at a time, and it is not safe for concurrent use. A write panics if it cannot read the row that it replaces,
+// because a replica that skips a write diverges.
 type Batch struct {
-	store   *Store
-	gen     *generation
-	live    snapshot
-	system  System
-	expiry  []byte // Store.expiry as of this batch
-	marked  System
-	from    []byte // expiry at the mark
-	highest uint64 // position below which rows may exist in the store
-	known   map[graph.Tenant]*hidden
-	events  []Mark // those of this batch
-	kept    int    // how many of them were there at the mark
-	txs     map[graph.Tenant]*Tx
-	stored  bool
-	*desk
+	store       *Store
+	gen         *generation
+	live        snapshot
+	system      System
+	expiry      []byte // Store.expiry as of this batch
+	savedSystem System
+	savedExpiry []byte // expiry at the savepoint
+	highest     uint64 // highest position allocated before this batch
+	deleted     map[graph.Tenant]*tombstones
+	events      []Mark // events of this batch
+	savedEvents int    // len(events) at the savepoint
+	txs         map[graph.Tenant]*Tx
+	committed   bool
+	*batchBuffers
 }
 
-// desk is memory that goes from one batch to the next.
-type desk struct {
+// batchBuffers is the memory that successive batches reuse.
+type batchBuffers struct {
 	rows    *overlay
-	telling telling
-	room    scratch
+	pending pendingEvents
+	buf     scratch
 }
 
 // Begin opens a batch. It panics when one is open already or the store is closed.
@@ -48,44 +48,45 @@ func (s *Store) Begin() *Batch {
 		panic("store: a batch is open")
 	}
 	s.writing = true
-	d := s.desk
-	s.desk = nil
+	d := s.buffers
+	s.buffers = nil
 	if d == nil {
-		d = &desk{rows: newOverlay()}
+		d = &batchBuffers{rows: newOverlay()}
 	}
-	live := latestRows{g.engine.live(), g.warm}
+	live := cachedReader{g.engine.live(), g.cache}
 	d.rows.base = live
 	return &Batch{
-		store: s, gen: g, live: live, desk: d, system: s.system, marked: s.system,
-		expiry: s.expiry, from: s.expiry, highest: s.system.Position, known: g.warm.hidden(), txs: map[graph.Tenant]*Tx{},
+		store: s, gen: g, live: live, batchBuffers: d, system: s.system, savedSystem: s.system,
+		expiry: s.expiry, savedExpiry: s.expiry, highest: s.system.Position, deleted: g.cache.tombstones(), txs: map[graph.Tenant]*Tx{},
 	}
 }
 
-// System is the batch's own copy, to be changed by its user and stored by Commit.
+// System returns the batch's copy of the system row. The caller may modify it, and Commit stores it.
 func (b *Batch) System() *System { return &b.system }
 
-// Mark sets the point that Revert goes back to. The start of the batch is one.
+// Mark sets the savepoint that Revert rolls back to. The start of the batch is the initial savepoint.
 func (b *Batch) Mark() {
-	b.tell()
+	b.flushEvents()
 	b.rows.mark()
-	b.marked, b.from, b.kept = b.system, b.expiry, len(b.events)
+	b.savedSystem, b.savedExpiry, b.savedEvents = b.system, b.expiry, len(b.events)
 }
 
-// Revert undoes everything since the last Mark, rows and System.
+// Revert rolls back the rows and the System to the last savepoint.
 func (b *Batch) Revert() {
 	b.rows.revert()
-	b.system, b.expiry, b.events = b.marked, b.from, b.events[:b.kept]
-	b.telling.events = 0
-	clear(b.known)
+	b.system, b.expiry, b.events = b.savedSystem, b.savedExpiry, b.events[:b.savedEvents]
+	b.pending.events = 0
+	clear(b.deleted)
 }
 
-// Commit stores the batch as a whole with its System. It is not synced: Flush does that. The batch must not be used again.
+// Commit updates the state digest and stores the batch and its System atomically. It does not sync; Flush does. The
+// batch must not be used afterwards.
 func (b *Batch) Commit() error {
 	defer b.Discard()
 	if b.gen == nil {
 		return errors.New("commit: the batch is over")
 	}
-	b.tell()
+	b.flushEvents()
 	digest := b.system.Digest
 	writes, plugins, erasures := b.rows.all(), false, false
 	for _, w := range writes {
@@ -94,7 +95,7 @@ func (b *Batch) Commit() error {
 		}
 		plugins = plugins || bytes.HasPrefix(w.key, pluginPrefix)
 		erasures = erasures || bytes.HasPrefix(w.key, erasurePrefix)
-		err := b.learn(w)
+		err := b.loadPrevious(w)
 		if err == nil {
 			digest, err = digestChange(digest, w)
 		}
@@ -108,9 +109,9 @@ func (b *Batch) Commit() error {
 		return fmt.Errorf("commit: %w", err)
 	}
 	for _, w := range writes {
-		b.gen.warm.wrote(w)
+		b.gen.cache.onCommit(w)
 	}
-	b.stored = true
+	b.committed = true
 	b.store.mu.Lock()
 	b.store.system, b.store.expiry = b.system, b.expiry
 	if erasures {
@@ -119,15 +120,16 @@ func (b *Batch) Commit() error {
 	if plugins {
 		b.store.plugins++
 	}
-	passed := b.store.passedLocked()
+	stale := b.store.invalidateReadStateLocked()
 	b.store.mu.Unlock()
 	b.store.recent.add(b.events, b.system.revision())
-	passed.release()
+	stale.release()
 	return nil
 }
 
-// learn reads the value that a write replaces. A node or an edge at a position that this batch handed out replaces none.
-func (b *Batch) learn(w *write) error {
+// loadPrevious reads the value that a write replaces, which the digest update needs. It skips the read for a node or
+// edge whose position was allocated in this batch.
+func (b *Batch) loadPrevious(w *write) error {
 	if w.known {
 		return nil
 	}
@@ -140,10 +142,10 @@ func (b *Batch) learn(w *write) error {
 	}
 	v, _, err := b.live.get(w.key)
 	w.before = v
-	return at(w.key, err)
+	return withKey(w.key, err)
 }
 
-// Discard gives the batch up. After Commit it does nothing.
+// Discard abandons the batch. It does nothing after Commit.
 func (b *Batch) Discard() {
 	if b.gen == nil {
 		return
@@ -151,49 +153,49 @@ func (b *Batch) Discard() {
 	if err := b.live.close(); err != nil {
 		b.store.o.report(fmt.Errorf("close of a batch: %w", err))
 	}
-	if !b.stored {
-		clear(b.known)
+	if !b.committed {
+		clear(b.deleted)
 	}
-	b.telling.events = 0
-	b.rows.rest()
+	b.pending.events = 0
+	b.rows.reset()
 	g := b.gen
 	b.gen = nil
 	b.store.mu.Lock()
-	b.store.writing, b.store.desk = false, b.desk
+	b.store.writing, b.store.buffers = false, b.batchBuffers
 	b.store.mu.Unlock()
 	b.store.release(g)
 }
 
-// Tx reads and changes the graph of a tenant.
+// Tx returns the transaction for a tenant's graph.
 func (b *Batch) Tx(t graph.Tenant) *Tx {
 	x := b.txs[t]
 	if x == nil {
-		hide := func() (*hidden, error) { return b.hidden(t) }
-		x = &Tx{View: View{rows: b.rows, tenant: t, hidden: hide}, batch: b}
+		hide := func() (*tombstones, error) { return b.tombstones(t) }
+		x = &Tx{View: View{rows: b.rows, tenant: t, tombstones: hide}, batch: b}
 		b.txs[t] = x
 	}
 	return x
 }
 
-func (b *Batch) hidden(t graph.Tenant) (*hidden, error) {
-	if h := b.known[t]; h != nil {
+func (b *Batch) tombstones(t graph.Tenant) (*tombstones, error) {
+	if h := b.deleted[t]; h != nil {
 		return h, nil
 	}
-	h, err := loadHidden(b.rows, t)
+	h, err := loadTombstones(b.rows, t)
 	if err == nil {
-		b.known[t] = h
+		b.deleted[t] = h
 	}
 	return h, err
 }
 
-// replace writes a row and returns what was there, nil for nothing.
+// replace writes a row and returns its previous value, or nil if there was none.
 func (b *Batch) replace(key, value []byte) (before []byte) {
 	before, w := b.before(key)
 	b.rows.change(w, b.rows.copy(value), false)
 	return before
 }
 
-// take removes a row and returns what was there, nil for nothing.
+// take removes a row and returns its previous value, or nil if there was none.
 func (b *Batch) take(key []byte) (before []byte) {
 	before, w := b.before(key)
 	b.rows.change(w, nil, true)
@@ -208,8 +210,8 @@ func (b *Batch) before(key []byte) ([]byte, *write) {
 	return before, w
 }
 
-// change adds to a counter. One that reaches 0 goes.
-func (b *Batch) change(key []byte, by int64) {
+// addCounter adds to a counter, and removes its row when it reaches 0.
+func (b *Batch) addCounter(key []byte, by int64) {
 	before, w := b.before(key)
 	var n uint64
 	var err error
@@ -225,11 +227,11 @@ func (b *Batch) change(key []byte, by int64) {
 	if n = uint64(int64(n) + by); n == 0 {
 		b.rows.change(w, nil, true)
 	} else {
-		b.rows.change(w, b.rows.copy(appendNumber(b.room.value, n)), false)
+		b.rows.change(w, b.rows.copy(appendNumber(b.buf.value, n)), false)
 	}
 }
 
-// Outcome is the body of an exactly-once row, whether it has expired or not.
+// Outcome returns the body of an idempotency record, even if it has expired.
 func (b *Batch) Outcome(t graph.Tenant, id [16]byte) (body []byte, ok bool, err error) {
 	return readOutcome(b.rows, t, id)
 }
@@ -238,33 +240,33 @@ func readOutcome(rows reader, t graph.Tenant, id [16]byte) (body []byte, ok bool
 	key := outcomeKey(t, id)
 	v, ok, err := rows.get(key)
 	if err != nil || !ok {
-		return nil, false, at(key, err)
+		return nil, false, withKey(key, err)
 	}
 	_, body, err = decodeOutcome(v)
-	return body, err == nil, at(key, err)
+	return body, err == nil, withKey(key, err)
 }
 
-// PutOutcome stores an exactly-once row, in place of an older one of that id. expires is Unix nanoseconds.
+// PutOutcome stores an idempotency record, replacing any with the same id. expires is in Unix nanoseconds.
 func (b *Batch) PutOutcome(t graph.Tenant, id [16]byte, expires int64, body []byte) {
-	key := b.room.outcome(t, id)
-	before := b.replace(key, b.room.keeps(appendOutcome(b.room.value, expires, body)))
+	key := b.buf.outcome(t, id)
+	before := b.replace(key, b.buf.reuse(appendOutcome(b.buf.value, expires, body)))
 	if before == nil {
-		b.change(counterKey(t, countOutcomes, 0), 1)
+		b.addCounter(counterKey(t, countOutcomes, 0), 1)
 	} else {
 		old, _, err := decodeOutcome(before)
 		if err != nil {
-			panic(fmt.Sprintf("store: write of %v", at(key, err)))
+			panic(fmt.Sprintf("store: write of %v", withKey(key, err)))
 		}
 		b.rows.remove(expiryKey(old, t, id))
 	}
-	row := b.room.expiry(expires, t, id)
+	row := b.buf.expiry(expires, t, id)
 	b.rows.set(row, nil)
 	if string(row) < string(b.expiry) {
 		b.expiry = append([]byte(nil), row...)
 	}
 }
 
-// ExpireOutcomes removes rows that expired at or before an instant, oldest first, at most limit, of any tenant.
+// ExpireOutcomes removes up to limit idempotency records, of any tenant, that expired at or before now, oldest first.
 func (b *Batch) ExpireOutcomes(now int64, limit int) (removed int, err error) {
 	all := keyRange{lower: later([]byte{spaceExpiry}, b.expiry), upper: []byte{spaceExpiry + 1}}
 	live := all.upper
@@ -298,14 +300,14 @@ func (b *Batch) ExpireOutcomes(now int64, limit int) (removed int, err error) {
 		t, id := graph.Tenant(p.be32()), [16]byte(p.rest())
 		b.rows.remove(key)
 		b.take(outcomeKey(t, id))
-		b.change(counterKey(t, countOutcomes, 0), -1)
+		b.addCounter(counterKey(t, countOutcomes, 0), -1)
 		removed++
 	}
 	b.expiry = all.upper
 	return removed, nil
 }
 
-// CountOutcomes is how many exactly-once rows a tenant has, expired ones that were not swept yet included.
+// CountOutcomes returns the number of idempotency records of a tenant, including expired ones not yet removed.
 func (b *Batch) CountOutcomes(t graph.Tenant) (int64, error) {
 	return b.Tx(t).counter(counterKey(t, countOutcomes, 0))
 }

@@ -180,7 +180,7 @@ func (c *check) space(r keyRange) error {
 		key := rows.key()
 		value, err := rows.value()
 		if err != nil {
-			return at(key, err)
+			return withKey(key, err)
 		}
 		if c.read++; c.o.Progress != nil && c.read%progressEvery == 0 {
 			if err := c.o.Progress(c.read); err != nil {

@@ -80,7 +80,7 @@ func SystemKey() []byte { return append([]byte(nil), systemKey...) }
 
 // Whole reads the graph of a tenant with what is doomed still in it. Only a check needs it.
 func (sn *Snapshot) Whole(t graph.Tenant) *View {
-	return &View{rows: sn.reader(), tenant: t, hidden: func() (*hidden, error) { return &hidden{}, nil }}
+	return &View{rows: sn.reader(), tenant: t, tombstones: func() (*tombstones, error) { return &tombstones{}, nil }}
 }
 
 // Event is one event of the feed; false when there is none.

@@ -254,11 +254,11 @@ func write1(t testing.TB, s *Store, key, value []byte) {
 	if err := s.current.engine.apply(func(yield func(*write) bool) { yield(w) }); err != nil {
 		t.Fatal(err)
 	}
-	s.current.warm = newWarm()
+	s.current.cache = newWriteCache()
 	s.mu.Lock()
-	passed := s.passedLocked()
+	stale := s.invalidateReadStateLocked()
 	s.mu.Unlock()
-	passed.release()
+	stale.release()
 }
 
 // wantFindings compares lines with how they begin.

@@ -11,10 +11,10 @@ import (
 func (v *View) counter(key []byte) (int64, error) {
 	b, ok, err := v.rows.get(key)
 	if err != nil || !ok {
-		return 0, at(key, err)
+		return 0, withKey(key, err)
 	}
 	n, err := decodeNumber(b)
-	return int64(n), at(key, err)
+	return int64(n), withKey(key, err)
 }
 
 // sum adds up the counters under a prefix that keep accepts; nil accepts all.
@@ -35,12 +35,12 @@ func (v *View) sum(prefix []byte, keep func(rest []byte) bool) (total int64, err
 
 // CountNodes counts the nodes of a session (0: the tenant) and a type (0: all), without what is hidden.
 func (v *View) CountNodes(session graph.Position, t pb.NodeType) (int64, error) {
-	h, err := v.hidden()
+	h, err := v.tombstones()
 	if err != nil || session != 0 && h.sessions[session] {
 		return h.shown(session, t), err
 	}
 	total, err := v.countNodes(session, t)
-	if err != nil || h.none() {
+	if err != nil || h.empty() {
 		return total, err
 	}
 	if session == 0 {
@@ -68,7 +68,7 @@ func (v *View) CountNodes(session graph.Position, t pb.NodeType) (int64, error) 
 func ofSession(t pb.NodeType) bool { return t == 0 || t == pb.NodeType_NODE_TYPE_SESSION }
 
 // shown is how many nodes of a type a session has whose members are hidden: it may be there itself.
-func (h *hidden) shown(session graph.Position, t pb.NodeType) int64 {
+func (h *tombstones) shown(session graph.Position, t pb.NodeType) int64 {
 	if h != nil && h.stubs[session] && ofSession(t) {
 		return 1
 	}
@@ -90,7 +90,7 @@ func (v *View) countNodes(session graph.Position, t pb.NodeType) (int64, error) 
 }
 
 // countsIn reports a hidden node that is in the counter of session and type, and not of a hidden session.
-func (v *View) countsIn(h *hidden, pos, session graph.Position, t pb.NodeType) (bool, error) {
+func (v *View) countsIn(h *tombstones, pos, session graph.Position, t pb.NodeType) (bool, error) {
 	r, typ, ok, err := v.node(pos)
 	if err != nil || !ok || h.sessions[r.Session] {
 		return false, err
@@ -105,8 +105,8 @@ func (v *View) CountEdges() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	h, err := v.hidden()
-	if err != nil || h.none() {
+	h, err := v.tombstones()
+	if err != nil || h.empty() {
 		return total, err
 	}
 	for s := range h.sessions {
@@ -135,7 +135,7 @@ func (v *View) CountEdges() (int64, error) {
 
 // countEdgesOf counts the edges of a hidden node that no hidden session has: those that leave it, and those that enter it
 // from a node that is not hidden.
-func (v *View) countEdgesOf(h *hidden, pos graph.Position) (n int64, err error) {
+func (v *View) countEdgesOf(h *tombstones, pos graph.Position) (n int64, err error) {
 	for _, incoming := range []bool{false, true} {
 		var broken error
 		err := v.adjacent(graph.EdgeWalk{Node: pos, Incoming: incoming}, func(edge graph.Position) bool {
@@ -144,7 +144,7 @@ func (v *View) countEdgesOf(h *hidden, pos graph.Position) (n int64, err error) 
 				broken = err
 				return false
 			}
-			if !h.edgeOfSession(r) && !(incoming && h.nodes[r.From]) {
+			if !h.hidesEdgeBySession(r) && !(incoming && h.nodes[r.From]) {
 				n++
 			}
 			return true
@@ -162,7 +162,7 @@ func (v *View) CountActiveSessions() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	h, err := v.hidden()
+	h, err := v.tombstones()
 	if err != nil {
 		return 0, err
 	}

@@ -1,11 +1,11 @@
-// Package store keeps the rows of one replica: the graph of every tenant with its indexes and counters, the feed of
-// events, the exactly-once rows and one row of the system.
+// Package store holds the rows of one replica: each tenant's graph with its indexes and counters, the event feed, the
+// idempotency records and one system row.
 //
-// It lays them out over a small ordered key-value engine, of which there are two: Pebble without a write-ahead log (the
-// Raft log is the only one) and an in-memory tree. Both promise the same. A [Batch] is seen whole or not at all. A
-// [Snapshot] never changes. After a crash the store is an exact prefix of the committed batches and not behind the last
-// [Store.Flush]. [Store.Install] swaps everything at once.
+// The rows live in an ordered key-value engine. There are two with the same guarantees: Pebble without a write-ahead
+// log (the Raft log serves as one) and an in-memory tree. A [Batch] commits atomically. A [Snapshot] is immutable.
+// After a crash the store holds an exact prefix of the committed batches, including all those before the last
+// [Store.Flush]. [Store.Install] replaces the whole state atomically.
 //
-// It knows how rows are found and counted, and hides what is doomed; it knows no rule of the graph, no command, clock or
-// network. DESIGN.md has the layout and the decisions.
+// The package indexes and counts rows and hides those under a tombstone. It knows nothing of graph rules, commands,
+// clocks or the network. DESIGN.md in this directory describes the key layout and the design.
 package store

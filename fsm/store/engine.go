@@ -9,7 +9,7 @@ type keyRange struct{ lower, upper []byte }
 type reader interface {
 	// get returns a value that the caller may keep but not change.
 	get(key []byte) ([]byte, bool, error)
-	// open starts a cursor over a range, forwards or in reverse. It stands nowhere until its first seek.
+	// open returns a forward or reverse cursor over a range. It is unpositioned until the first seek or first.
 	open(r keyRange, reverse bool) (cursor, error)
 }
 
@@ -39,20 +39,20 @@ type snapshot interface {
 type engine interface {
 	// snapshot is the state after the last apply.
 	snapshot() (snapshot, error)
-	// live reads the present state for the one who applies; nothing is applied while it is open.
+	// live returns the writer's reader of the current state. Nothing is applied while it is open.
 	live() snapshot
-	// apply makes all writes visible at once, each key once. Keys that lie near each other come together.
+	// apply commits the writes atomically. Each key occurs once, and nearby keys arrive together.
 	apply(writes iter.Seq[*write]) error
-	// durable reads one row as a crash now would leave it, apart from what is already on its way.
+	// durable reads a row as it would be after a crash now, not counting a flush in progress.
 	durable(key []byte) ([]byte, bool, error)
 	// flush returns when all that was applied before would survive a crash.
 	flush() error
-	// checkpoint freezes a state that is not behind the last flush; name is of a folder that does not exist yet.
+	// checkpoint captures a state that includes the last flush. name is a directory that does not exist yet.
 	checkpoint(name string) (frozen, error)
 	close() error
 }
 
-// frozen is a state of an engine as files to send.
+// frozen is an engine checkpoint: an immutable set of files to send.
 type frozen interface {
 	system() (System, error)
 	files() ([]frozenFile, error)
@@ -63,15 +63,15 @@ type frozen interface {
 type write struct {
 	key, value []byte
 	deleted    bool
-	// void: it changes nothing, because it was undone or only read.
+	// void marks an entry that was rolled back or only read.
 	void bool
-	// before is the value in the state under the batch, nil for none, when known says that it was read.
+	// before is the value before the batch, or nil if there was none. It is valid only if known is set.
 	before []byte
 	known  bool
 	hash   uint64
 }
 
-// idle reports a write that changes nothing.
-func (w *write) idle() bool {
+// isNoop reports whether the write changes nothing.
+func (w *write) isNoop() bool {
 	return w.void || w.known && w.deleted && w.before == nil
 }

@@ -8,16 +8,17 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// An event stands in two rows: in the feed of all tenants with its body, in that of its tenant with what tells whom it
-// concerns. The events of edges stand in the rows of the event before them if one command tells both, so that a node and
-// its edges are two rows. A row has the key of its first event, and the others have the ordinals after it.
+// An event is stored in two rows: its body in the global feed, and its type and session in its tenant's feed. An edge
+// event joins the rows of the preceding event of the same command, so a node and its edges take two rows. A row has the
+// key of its first event; the other events have the following ordinals.
 const (
-	// maxRowEvents and maxRowBodies bound the events of one row, and the bytes of it that another may still join.
+	// maxRowEvents and maxRowBodies limit the number of events and the body bytes up to which a row accepts another
+	// event.
 	maxRowEvents = 16
 	maxRowBodies = 4 << 10
 )
 
-// lowestRow is the lowest key of a row that an event may stand in.
+// lowestRow returns the lowest key of a row that could hold the event.
 func (k EventKey) lowestRow() EventKey {
 	return EventKey{k.Revision, k.Ordinal - min(k.Ordinal, maxRowEvents-1)}
 }
@@ -25,8 +26,8 @@ func (k EventKey) lowestRow() EventKey {
 // plus is the key of the nth event of a row.
 func (k EventKey) plus(n int) EventKey { return EventKey{k.Revision, k.Ordinal + uint32(n)} }
 
-// telling is the rows that the events of the command at hand go into, until they are written.
-type telling struct {
+// pendingEvents buffers the current feed rows until no more events can join them.
+type pendingEvents struct {
 	first  EventKey
 	tenant graph.Tenant
 	events int // 0 for none
@@ -34,8 +35,8 @@ type telling struct {
 	bodies, index []byte
 }
 
-// takes reports an event that goes into the same rows as the one before it.
-func (r *telling) takes(k EventKey, t graph.Tenant, typ pb.EventType, body []byte) bool {
+// accepts reports whether an event can join the buffered rows.
+func (r *pendingEvents) accepts(k EventKey, t graph.Tenant, typ pb.EventType, body []byte) bool {
 	ofEdge := typ == pb.EventType_EVENT_TYPE_EDGE_CREATED || typ == pb.EventType_EVENT_TYPE_EDGE_DELETED
 	return ofEdge && r.events > 0 && r.events < maxRowEvents && len(r.bodies)+len(body) <= maxRowBodies &&
 		r.tenant == t && r.first.plus(r.events) == k
@@ -43,9 +44,9 @@ func (r *telling) takes(k EventKey, t graph.Tenant, typ pb.EventType, body []byt
 
 // PutEvent appends an event to the feed and to that of its tenant. Keys only grow.
 func (b *Batch) PutEvent(k EventKey, t graph.Tenant, session graph.Position, typ pb.EventType, body []byte) {
-	r := &b.telling
-	if !r.takes(k, t, typ, body) {
-		b.tell()
+	r := &b.pending
+	if !r.accepts(k, t, typ, body) {
+		b.flushEvents()
 		r.first, r.tenant = k, t
 		r.bodies, r.index = appendEventsHead(r.bodies[:0], t), append(r.index[:0], rowFormat)
 	}
@@ -57,15 +58,15 @@ func (b *Batch) PutEvent(k EventKey, t graph.Tenant, session graph.Position, typ
 	b.events = append(b.events, Mark{k, t, session, typ})
 }
 
-// tell writes the rows that wait for more events. Whoever reads the feed calls it first.
-func (b *Batch) tell() {
-	r := &b.telling
+// flushEvents writes the buffered feed rows to the batch. It must be called before the batch reads the feed.
+func (b *Batch) flushEvents() {
+	r := &b.pending
 	if r.events == 0 {
 		return
 	}
 	r.events = 0
-	b.rows.set(b.room.feed(r.first), r.bodies)
-	b.rows.set(b.room.tenantFeed(r.tenant, r.first), r.index)
+	b.rows.set(b.buf.feed(r.first), r.bodies)
+	b.rows.set(b.buf.tenantFeed(r.tenant, r.first), r.index)
 	if cap(r.bodies) > maxScratch {
 		r.bodies = nil
 	}
@@ -86,14 +87,14 @@ func findEvent(rows reader, k EventKey) (row feedRow, n int, ok bool, err error)
 		row.first, value, ok, err = rowBefore(rows, k)
 	}
 	if err != nil || !ok {
-		return row, 0, false, at(feedKey(k), err)
+		return row, 0, false, withKey(feedKey(k), err)
 	}
 	row.tenant, row.bodies, err = decodeEvents(value, nil)
 	n = int(k.Ordinal - row.first.Ordinal)
-	return row, n, err == nil && n < len(row.bodies), at(feedKey(row.first), err)
+	return row, n, err == nil && n < len(row.bodies), withKey(feedKey(row.first), err)
 }
 
-// rowBefore is the last row before a place, if it may hold the event of that place.
+// rowBefore returns the last row before k that could hold the event k.
 func rowBefore(rows reader, k EventKey) (first EventKey, value []byte, ok bool, err error) {
 	c, err := rows.open(keyRange{feedKey(k.lowestRow()), feedKey(k)}, true)
 	if err != nil {
@@ -109,7 +110,7 @@ func rowBefore(rows reader, k EventKey) (first EventKey, value []byte, ok bool, 
 
 // Event is the body of an event; false when there is none or it was trimmed.
 func (b *Batch) Event(k EventKey) ([]byte, bool, error) {
-	b.tell()
+	b.flushEvents()
 	row, n, ok, err := findEvent(b.rows, k)
 	if err != nil || !ok {
 		return nil, false, err
@@ -119,7 +120,7 @@ func (b *Batch) Event(k EventKey) ([]byte, bool, error) {
 
 // SetEvent replaces the body of an event. It does nothing when the event was trimmed.
 func (b *Batch) SetEvent(k EventKey, body []byte) {
-	b.tell()
+	b.flushEvents()
 	row, n, ok, err := findEvent(b.rows, k)
 	if err != nil {
 		panic(fmt.Sprintf("store: change of an event: %v", err))
@@ -132,7 +133,7 @@ func (b *Batch) SetEvent(k EventKey, body []byte) {
 
 // TrimEvents removes the oldest events of revisions below one, at most limit of them.
 func (b *Batch) TrimEvents(below graph.Revision, limit int) (removed int, err error) {
-	b.tell()
+	b.flushEvents()
 	r := keyRange{lower: extend(feedKey(b.system.Trimmed), 0), upper: feedKey(EventKey{Revision: below})}
 	if string(r.lower) >= string(r.upper) {
 		return 0, nil
@@ -160,11 +161,11 @@ func (b *Batch) trimRow(c cursor, limit int) (removed int, err error) {
 		row.tenant, row.bodies, err = decodeEvents(value, nil)
 	}
 	if err != nil {
-		return 0, at(c.key(), err)
+		return 0, withKey(c.key(), err)
 	}
 	index := tenantFeedKey(row.tenant, row.first)
 	if removed = min(limit, len(row.bodies)); removed < len(row.bodies) {
-		events, err := b.indexed(row, index)
+		events, err := b.tenantFeedRow(row, index)
 		if err != nil {
 			return 0, err
 		}
@@ -179,15 +180,15 @@ func (b *Batch) trimRow(c cursor, limit int) (removed int, err error) {
 	return removed, nil
 }
 
-// indexed is what the feed of the tenant has of a row, under its key there.
-func (b *Batch) indexed(row feedRow, key []byte) ([]EventRow, error) {
+// tenantFeedRow reads the tenant feed's entries for a row of the global feed, given their key.
+func (b *Batch) tenantFeedRow(row feedRow, key []byte) ([]EventRow, error) {
 	value, ok, err := b.rows.get(key)
 	if err != nil {
-		return nil, at(key, err)
+		return nil, withKey(key, err)
 	}
 	events, err := decodeEventIndex(row.first, value, nil)
 	if !ok || err == nil && len(events) != len(row.bodies) {
-		return nil, damaged(key, fmt.Sprintf("tells of %d events, the feed of all of %d", len(events), len(row.bodies)))
+		return nil, corruptRow(key, fmt.Sprintf("tells of %d events, the feed of all of %d", len(events), len(row.bodies)))
 	}
-	return events, at(key, err)
+	return events, withKey(key, err)
 }

@@ -112,7 +112,7 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		s := r.Session
 		key := positionKey(graph.Tenant(s.Tenant), kindState, graph.Position(s.Position))
 		if s.State > math.MaxUint8 {
-			return damaged(key, fmt.Sprintf("state %d", s.State))
+			return corruptRow(key, fmt.Sprintf("state %d", s.State))
 		}
 		return l.placed(key, s.Position, encodeState(graph.SessionRecord{
 			Position: graph.Position(s.Position), State: graph.SessionState(s.State), Updated: s.Updated, Tail: graph.Position(s.Tail),
@@ -131,7 +131,7 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		key := positionKey(graph.Tenant(r.Archive.Tenant), kindArchive, graph.Position(r.Archive.Position))
 		a, err := decodeMessage[logpb.ArchiveState](append([]byte{rowFormat}, r.Archive.State...))
 		if err != nil {
-			return at(key, err)
+			return withKey(key, err)
 		}
 		return l.placed(key, r.Archive.Position, encodeSetting(a))
 	case *logpb.StateRecord_Invocations:
@@ -168,15 +168,15 @@ func (l *Load) told(e *logpb.StateEvents) error {
 	t, first := graph.Tenant(e.Tenant), eventKeyOf(e.First)
 	key := feedKey(first)
 	if len(e.Events) == 0 || len(e.Events) > maxRowEvents || first.Ordinal+uint32(len(e.Events)) < first.Ordinal {
-		return damaged(key, fmt.Sprintf("%d events are none that were kept together", len(e.Events)))
+		return corruptRow(key, fmt.Sprintf("%d events are none that were kept together", len(e.Events)))
 	}
 	if l.events > 0 && !l.newest.Less(first) {
-		return damaged(key, fmt.Sprintf("does not come after %v", l.newest))
+		return corruptRow(key, fmt.Sprintf("does not come after %v", l.newest))
 	}
 	bodies, index := appendEventsHead(l.row[:0], t), []byte{rowFormat}
 	for _, one := range e.Events {
 		if one.Type > math.MaxInt32 {
-			return damaged(key, "event type below 0")
+			return corruptRow(key, "event type below 0")
 		}
 		bodies, index = appendBytes(bodies, one.Event), appendEventIndex(index, pb.EventType(one.Type), graph.Position(one.Session))
 	}
@@ -228,10 +228,10 @@ func (l *Load) node(s *logpb.StateNode) error {
 	t, at := graph.Tenant(s.Tenant), graph.Position(s.Position)
 	key, n := positionKey(t, kindNode, at), &pb.Node{}
 	if err := proto.Unmarshal(s.Node, n); err != nil {
-		return damaged(key, err.Error())
+		return corruptRow(key, err.Error())
 	}
 	if n.Type < 0 || n.Type > math.MaxUint8 {
-		return damaged(key, fmt.Sprintf("type %d", n.Type))
+		return corruptRow(key, fmt.Sprintf("type %d", n.Type))
 	}
 	r := graph.NodeRecord{
 		Position: at, Created: graph.Revision(s.Created), Modified: graph.Revision(s.Modified), Ordinal: s.Ordinal, Session: graph.Position(s.Session), Wire: s.Node,
@@ -251,10 +251,10 @@ func (l *Load) edge(s *logpb.StateEdge) error {
 	t, at := graph.Tenant(s.Tenant), graph.Position(s.Position)
 	key, e := positionKey(t, kindEdge, at), &pb.Edge{}
 	if err := proto.Unmarshal(s.Edge, e); err != nil {
-		return damaged(key, err.Error())
+		return corruptRow(key, err.Error())
 	}
 	if e.Type < 0 || e.Type > math.MaxUint8 {
-		return damaged(key, fmt.Sprintf("type %d", e.Type))
+		return corruptRow(key, fmt.Sprintf("type %d", e.Type))
 	}
 	r := graph.EdgeRecord{
 		Position: at, Created: graph.Revision(s.Created), Modified: graph.Revision(s.Modified), Automatic: s.Automatic, Type: e.Type,
@@ -273,7 +273,7 @@ func (l *Load) edge(s *logpb.StateEdge) error {
 // placed writes a covered row at a position, which must have been handed out.
 func (l *Load) placed(key []byte, position uint64, value []byte) error {
 	if position == 0 || position > l.system.Position {
-		return damaged(key, "is at a position that was not handed out")
+		return corruptRow(key, "is at a position that was not handed out")
 	}
 	return l.covered(key, value)
 }
@@ -350,11 +350,11 @@ func (l *Load) Commit() error {
 	s.system, s.flushed, s.expiry = l.system, l.system, nil
 	s.plugins++
 	s.erasures++
-	l.gen.warm = newWarm()
-	passed := s.passedLocked()
+	l.gen.cache = newWriteCache()
+	stale := s.invalidateReadStateLocked()
 	s.mu.Unlock()
 	s.recent.restart(l.system)
-	passed.release()
+	stale.release()
 	l.Close()
 	return nil
 }

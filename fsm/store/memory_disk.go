@@ -44,7 +44,7 @@ func (d *MemoryDisk) Open() (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("store on a disk in memory: %w", err)
 	}
-	return newStore(Options{}.withDefaults(), memoryHome{disk: d}, &generation{engine: e, warm: newWarm()}, sys), nil
+	return newStore(Options{}.withDefaults(), memoryHome{disk: d}, &generation{engine: e, cache: newWriteCache()}, sys), nil
 }
 
 // Cut is the disk that would be found if power were lost now. A store that is open goes on with the old one.

@@ -45,11 +45,11 @@ func (r *nodeReader) NodeAt(pos graph.Position) (graph.NodeRecord, bool, error) 
 	key := positionKey(r.view.tenant, kindNode, pos)
 	b, err := r.near(key, pos < last)
 	if err != nil || b == nil {
-		return graph.NodeRecord{}, false, at(key, err)
+		return graph.NodeRecord{}, false, withKey(key, err)
 	}
 	rec, _, err := decodeNode(b, pos)
 	if err != nil {
-		return graph.NodeRecord{}, false, at(key, err)
+		return graph.NodeRecord{}, false, withKey(key, err)
 	}
 	return r.view.visibleNode(rec)
 }

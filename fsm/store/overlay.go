@@ -60,8 +60,8 @@ func newOverlay() *overlay {
 	return &overlay{seed: maphash.MakeSeed(), slots: make([]uint32, firstSlots)}
 }
 
-// rest lets go of everything but memory. What was copied stays where it is, for whoever has it.
-func (o *overlay) rest() {
+// reset lets go of everything but memory. What was copied stays where it is, for whoever has it.
+func (o *overlay) reset() {
 	o.base, o.order, o.remembered = nil, [classes]*btree.BTreeG[*write]{}, 0
 	for _, w := range o.writes {
 		*w = write{}
@@ -242,7 +242,7 @@ func class(key []byte) int {
 func (o *overlay) all() []*write {
 	var ends [classes + 1]int
 	for _, w := range o.writes {
-		if !w.idle() {
+		if !w.isNoop() {
 			ends[class(w.key)+1]++
 		}
 	}
@@ -253,7 +253,7 @@ func (o *overlay) all() []*write {
 	out := slices.Grow(o.sorted, ends[classes])[:ends[classes]]
 	o.sorted = out
 	for _, w := range o.writes {
-		if !w.idle() {
+		if !w.isNoop() {
 			c := class(w.key)
 			out[ends[c]] = w
 			ends[c]++

@@ -114,7 +114,7 @@ func (h *pebbleHome) openCurrent() (*generation, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &generation{engine: e, warm: newWarm(), name: name}, nil
+	return &generation{engine: e, cache: newWriteCache(), name: name}, nil
 }
 
 // readCurrent reads CURRENT. Without one the folder must be new: the state is then creating.
@@ -167,7 +167,7 @@ func (h *pebbleHome) writeCurrent(name, state string) error {
 		return fmt.Errorf("%s: %w", currentName, err)
 	}
 	if err := syncDir(h.fs, h.dir); err != nil {
-		return fmt.Errorf("%s: %w: %w", currentName, errEither, err)
+		return fmt.Errorf("%s: %w: %w", currentName, errInstallIndeterminate, err)
 	}
 	return nil
 }

@@ -35,10 +35,10 @@ const (
 // pebbleEngine is a Pebble database without a write-ahead log: what is not flushed is lost in a crash, in the order in
 // which it was applied, newest first.
 type pebbleEngine struct {
-	db    *pebble.DB
-	fs    vfs.FS
-	o     pebbleOptions
-	young young // of the one who applies
+	db        *pebble.DB
+	fs        vfs.FS
+	o         pebbleOptions
+	unflushed unflushedIDs // of the one who applies
 }
 
 // openEngine opens the database in dir. fresh makes one where none is; else a missing one is damage.
@@ -61,7 +61,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 		}
 		return nil, fmt.Errorf("generation in %s: %w", dir, err)
 	}
-	return &pebbleEngine{db, fs, o, newYoung()}, nil
+	return &pebbleEngine{db, fs, o, newUnflushedIDs()}, nil
 }
 
 // wrongOptions says what is wrong with the OPTIONS of a database. They have no checksum, and what Pebble makes sure of in them never
@@ -191,7 +191,7 @@ func (e *pebbleEngine) snapshot() (snapshot, error) {
 }
 
 func (e *pebbleEngine) live() snapshot {
-	return &pebbleReader{from: e.db, young: &e.young}
+	return &pebbleReader{from: e.db, unflushed: &e.unflushed}
 }
 
 func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
@@ -207,7 +207,7 @@ func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
 		if err != nil {
 			return err
 		}
-		e.young.add(w.key)
+		e.unflushed.add(w.key)
 		if bytes.Equal(w.key, systemKey) {
 			system = w.value
 		}
@@ -215,19 +215,19 @@ func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
 	if err := b.Commit(pebble.NoSync); err != nil || system == nil {
 		return err
 	}
-	return e.settle(system)
+	return e.rotateFilter(system)
 }
 
-// settle lets go of what is known of ids that are in files by now.
-func (e *pebbleEngine) settle(system []byte) error {
-	if !e.young.full() {
+// rotateFilter drops flushed ids from the filter of unflushed ids once it is full.
+func (e *pebbleEngine) rotateFilter(system []byte) error {
+	if !e.unflushed.full() {
 		return nil
 	}
 	sys, err := decodeSystem(system)
 	if err != nil {
 		return err
 	}
-	return e.young.settle(sys.Applied, func() (uint64, error) {
+	return e.unflushed.rotate(sys.Applied, func() (uint64, error) {
 		row, ok, err := e.durable(systemKey)
 		if err != nil || !ok {
 			return 0, err
@@ -265,9 +265,9 @@ func (e *pebbleEngine) checkpoint(name string) (frozen, error) {
 
 // pebbleReader reads a database or a snapshot of one. It keeps iterators that are not in use for the next cursor.
 type pebbleReader struct {
-	from   pebble.Reader
-	closer io.Closer
-	young  *young // nil for all but the writer's
+	from      pebble.Reader
+	closer    io.Closer
+	unflushed *unflushedIDs // nil for all but the writer's
 
 	mu     sync.Mutex
 	free   []*pebble.Iterator // guarded by mu: for ranges
@@ -278,7 +278,7 @@ type pebbleReader struct {
 
 // get seeks with an iterator that it keeps: several times cheaper than a Get of Pebble, which makes one each time.
 func (r *pebbleReader) get(key []byte) ([]byte, bool, error) {
-	list := r.lookIn(key)
+	list := r.iteratorsFor(key)
 	it, err := r.point(list)
 	if err != nil {
 		return nil, false, err
@@ -301,13 +301,13 @@ func (r *pebbleReader) get(key []byte) ([]byte, bool, error) {
 	return v, true, nil
 }
 
-// lookIn chooses the iterators for a key: those of the writer, who looks for ids to find that there are none, use the filters of the
-// last level too, and pass over the memtables where they can.
-func (r *pebbleReader) lookIn(key []byte) *[]*pebble.Iterator {
+// iteratorsFor returns the iterator pool for a key. The writer looks up ids to confirm their absence, so its iterators
+// also use the filters of the last level, and skip the memtables where possible.
+func (r *pebbleReader) iteratorsFor(key []byte) *[]*pebble.Iterator {
 	switch {
-	case r.young == nil || !asked(key):
+	case r.unflushed == nil || !isTracked(key):
 		return &r.points
-	case r.young.filed(key):
+	case r.unflushed.skipMemtables(key):
 		return &r.filed
 	default:
 		return &r.sought

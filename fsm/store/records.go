@@ -21,7 +21,7 @@ func (sn *Snapshot) Records(fn func(*logpb.StateRecord) error) error {
 	sys := sn.System()
 	w.record.Record = &logpb.StateRecord_System{System: sys.record()}
 	if err := fn(&w.record); err != nil {
-		return at(systemKey, err)
+		return withKey(systemKey, err)
 	}
 	if err := w.each(prefixRange(pluginPrefix), w.plugin); err != nil {
 		return err
@@ -68,7 +68,7 @@ func eachTenant(rows reader, fn func(graph.Tenant) error) error {
 	for ok := c.first(); ok; {
 		key := c.key()
 		if len(key) < tenantPrefixBytes {
-			return damaged(key, "is no key of this store")
+			return corruptRow(key, "is no key of this store")
 		}
 		t := graph.Tenant(binary.BigEndian.Uint32(key[1:]))
 		if err := fn(t); err != nil {

@@ -262,12 +262,12 @@ func TestWritesOfWhatIsNotThereAreBugs(t *testing.T) {
 	edge.Wire = []byte{0xff}
 	mustPanic(t, "edge at position 3", func() { x.RemoveEdge(edge) })
 	mustPanic(t, `plugin "nothing"`, func() { b.RemovePlugin("nothing") })
-	mustPanic(t, "count of edges", func() { b.change(counterKey(1, countEdges, 0), -5) })
+	mustPanic(t, "count of edges", func() { b.addCounter(counterKey(1, countEdges, 0), -5) })
 }
 
 func TestWritesOverDamagePanic(t *testing.T) {
 	for row, change := range map[string]func(b *Batch){
-		"tenant 1, count of edges":     func(b *Batch) { b.change(counterKey(1, countEdges, 0), 1) },
+		"tenant 1, count of edges":     func(b *Batch) { b.addCounter(counterKey(1, countEdges, 0), 1) },
 		"tenant 1, state of session 1": func(b *Batch) { b.Tx(1).RemoveSession(1) },
 		"tenant 1, outcome":            func(b *Batch) { b.PutOutcome(1, [16]byte{1, 15: 2}, 1, nil) },
 		"feed, event 300/1":            func(b *Batch) { b.SetEvent(EventKey{300, 1}, nil) },

@@ -5,8 +5,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// scratch is memory in which the writer makes keys and values, one of each at a time: the overlay copies both. What it makes
-// is what the functions of keys.go and rows.go make; TestScratchKeysAreKeys holds them equal.
+// scratch is the writer's buffer for building one key and one value at a time; the overlay copies both. It must produce
+// the same bytes as keys.go and rows.go, which TestScratchKeysAreKeys checks.
 type scratch struct {
 	key   [64]byte
 	value []byte
@@ -69,13 +69,13 @@ func (s *scratch) expiry(expires int64, t graph.Tenant, id [16]byte) []byte {
 	return append(be32(be64(append(s.key[:0], spaceExpiry), ordered(expires)), uint32(t)), id[:]...)
 }
 
-// keeps remembers a value that outgrew the memory for the next one.
-func (s *scratch) keeps(value []byte) []byte {
+// reuse keeps the memory of a value that outgrew the buffer, for the next value.
+func (s *scratch) reuse(value []byte) []byte {
 	if cap(value) <= maxScratch {
 		s.value = value[:0]
 	}
 	return value
 }
 
-// maxScratch is the largest value whose memory is kept, bytes.
+// maxScratch is the size in bytes of the largest buffer that is kept for reuse.
 const maxScratch = 64 << 10

@@ -8,33 +8,34 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// A state is what the snapshots share that were taken between two commits: making one costs more than reading a row. The
-// store keeps the latest while it is asked for, and no longer: it would keep files that compactions have replaced.
-type state struct {
+// A readState is a reference-counted engine snapshot, shared by all Snapshots taken between two commits because
+// creating one costs more than reading a row. The store caches the latest only while it is being used, since it pins
+// files that compactions have replaced.
+type readState struct {
 	store  *Store
 	gen    *generation
 	rows   snapshot
 	system System
 	users  int // guarded by Store.mu
 
-	mu     sync.Mutex
-	hidden map[graph.Tenant]*hidden // guarded by mu: what was asked for
+	mu         sync.Mutex
+	tombstones map[graph.Tenant]*tombstones // guarded by mu: loaded on demand
 }
 
-// share returns the state after the last commit, for one more user.
-func (s *Store) share() (*state, error) {
-	if st := s.shared(); st != nil {
+// acquireReadState returns a reference to the read state of the last commit, creating it if none is cached.
+func (s *Store) acquireReadState() (*readState, error) {
+	if st := s.cachedReadState(); st != nil {
 		return st, nil
 	}
-	s.making.Lock()
-	defer s.making.Unlock()
-	if st := s.shared(); st != nil {
+	s.readStateMu.Lock()
+	defer s.readStateMu.Unlock()
+	if st := s.cachedReadState(); st != nil {
 		return st, nil
 	}
 	s.mu.Lock()
 	version := s.version
 	s.mu.Unlock()
-	st, err := s.makeState()
+	st, err := s.newReadState()
 	if err != nil {
 		return nil, err
 	}
@@ -42,31 +43,31 @@ func (s *Store) share() (*state, error) {
 	defer s.mu.Unlock()
 	if s.version == version && s.current == st.gen {
 		st.users++
-		s.latest, s.asked = st, true
+		s.latest, s.latestUsed = st, true
 	}
 	return st, nil
 }
 
-func (s *Store) shared() *state {
+func (s *Store) cachedReadState() *readState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.latest == nil {
 		return nil
 	}
 	s.latest.users++
-	s.asked = true
+	s.latestUsed = true
 	return s.latest
 }
 
-func (s *Store) makeState() (*state, error) {
+func (s *Store) newReadState() (*readState, error) {
 	g, err := s.acquire()
 	if err != nil {
 		return nil, err
 	}
-	st := &state{store: s, gen: g, users: 1}
+	st := &readState{store: s, gen: g, users: 1}
 	if st.rows, err = g.engine.snapshot(); err == nil {
 		if st.system, err = readSystem(st.rows); err != nil {
-			s.o.report(closed(st.rows))
+			s.o.report(closeSnapshot(st.rows))
 		}
 	}
 	if err != nil {
@@ -79,9 +80,10 @@ func (s *Store) makeState() (*state, error) {
 	return st, nil
 }
 
-// OldestRead is the last log entry in the oldest state that somebody still reads, the newest there may be when nobody does. What was deleted since stays in the files.
+// OldestRead returns the applied index of the oldest open snapshot, or math.MaxUint64 if none is open. Rows deleted
+// after that index remain in the files.
 func (s *Store) OldestRead() uint64 {
-	s.pass()
+	s.dropReadState()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	oldest := uint64(math.MaxUint64)
@@ -91,38 +93,37 @@ func (s *Store) OldestRead() uint64 {
 	return oldest
 }
 
-// pass lets go of the state that the store keeps for the next snapshot: it would keep old files while it is asked for.
-func (s *Store) pass() {
+// dropReadState releases the cached read state, which would otherwise pin old files for as long as reads keep using it.
+func (s *Store) dropReadState() {
 	s.mu.Lock()
-	passed := s.passedLocked()
+	stale := s.invalidateReadStateLocked()
 	s.mu.Unlock()
-	passed.release()
+	stale.release()
 }
 
-// passedLocked says that the state has moved: whoever comes next gets a new one. The caller releases what it returns, when
-// it has unlocked.
-func (s *Store) passedLocked() *state {
+// invalidateReadStateLocked removes the cached read state, so that the next snapshot creates a new one. The caller
+// releases the returned state after unlocking.
+func (s *Store) invalidateReadStateLocked() *readState {
 	st := s.latest
 	s.version++
 	s.latest = nil
 	return st
 }
 
-// Rest lets go of the state that the store keeps for the next snapshot, unless one was taken since the last call. Call it
-// now and then.
+// Rest releases the cached read state unless a snapshot was taken since the last call. Call it periodically.
 func (s *Store) Rest() {
 	s.mu.Lock()
-	var idle *state
-	if !s.asked {
+	var idle *readState
+	if !s.latestUsed {
 		idle, s.latest = s.latest, nil
 	}
-	s.asked = false
+	s.latestUsed = false
 	s.mu.Unlock()
 	idle.release()
 }
 
-// release gives the state up; its last user frees the rows. nil has none.
-func (st *state) release() {
+// release drops a reference, and closes the engine snapshot with the last one. It does nothing on a nil state.
+func (st *readState) release() {
 	if st == nil {
 		return
 	}
@@ -137,31 +138,31 @@ func (st *state) release() {
 	if !last {
 		return
 	}
-	s.o.report(closed(st.rows))
+	s.o.report(closeSnapshot(st.rows))
 	s.release(st.gen)
 }
 
-func closed(rows snapshot) error {
+func closeSnapshot(rows snapshot) error {
 	if err := rows.close(); err != nil {
 		return fmt.Errorf("close of a snapshot: %w", err)
 	}
 	return nil
 }
 
-// hiddenOf is what deletions hide of a tenant, read once.
-func (st *state) hiddenOf(t graph.Tenant) (*hidden, error) {
+// tombstonesOf returns the tombstones of a tenant, loading them on first use.
+func (st *readState) tombstonesOf(t graph.Tenant) (*tombstones, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if h := st.hidden[t]; h != nil {
+	if h := st.tombstones[t]; h != nil {
 		return h, nil
 	}
-	h, err := loadHidden(st.rows, t)
+	h, err := loadTombstones(st.rows, t)
 	if err != nil {
 		return nil, err
 	}
-	if st.hidden == nil {
-		st.hidden = map[graph.Tenant]*hidden{}
+	if st.tombstones == nil {
+		st.tombstones = map[graph.Tenant]*tombstones{}
 	}
-	st.hidden[t] = h
+	st.tombstones[t] = h
 	return h, nil
 }

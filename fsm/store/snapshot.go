@@ -10,17 +10,17 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Snapshot is the state of all tenants after one batch. It never changes. Several goroutines may use it; each needs a
-// View of its own. Close it: rows that it alone can see take up space.
+// Snapshot is an immutable view of all tenants after one batch. It is safe for concurrent use, but each goroutine needs
+// its own View. Close it promptly: it pins rows that have since been deleted or overwritten.
 type Snapshot struct {
-	state *state
-	err   error // why it could not be made; every read returns it
+	state *readState
+	err   error // set if the snapshot could not be taken; every read returns it
 	once  sync.Once
 }
 
-// Snapshot takes the state after the last commit. It does not wait for a batch.
+// Snapshot returns the state after the last commit. It does not wait for an open batch.
 func (s *Store) Snapshot() *Snapshot {
-	st, err := s.share()
+	st, err := s.acquireReadState()
 	if err != nil {
 		return &Snapshot{err: fmt.Errorf("snapshot: %w", err)}
 	}
@@ -36,10 +36,10 @@ func (sn *Snapshot) Close() {
 	})
 }
 
-// Err is why the snapshot could not be made; nil for a good one. Every read of a bad one returns it too.
+// Err returns the error that prevented the snapshot from being taken, or nil. Every read returns that error too.
 func (sn *Snapshot) Err() error { return sn.err }
 
-// System is as of the snapshot; that of a bad one is empty.
+// System returns the system row of the snapshot, or the zero value if Err is not nil.
 func (sn *Snapshot) System() System {
 	if sn.state == nil {
 		return System{}
@@ -56,11 +56,11 @@ func (sn *Snapshot) reader() reader {
 
 // View reads the graph of a tenant.
 func (sn *Snapshot) View(t graph.Tenant) *View {
-	return &View{rows: sn.reader(), tenant: t, hidden: func() (*hidden, error) {
+	return &View{rows: sn.reader(), tenant: t, tombstones: func() (*tombstones, error) {
 		if sn.err != nil {
 			return nil, sn.err
 		}
-		return sn.state.hiddenOf(t)
+		return sn.state.tombstonesOf(t)
 	}}
 }
 
@@ -72,7 +72,7 @@ func (sn *Snapshot) WalkRows(fn func(key, value []byte) error) error {
 	})
 }
 
-// Digest computes System.Digest anew from every covered row.
+// Digest recomputes System.Digest from every row that it covers.
 func (sn *Snapshot) Digest() (digest [4]uint64, err error) {
 	err = sn.WalkRows(func(key, value []byte) error {
 		if !covered(key) {
@@ -89,13 +89,13 @@ func (sn *Snapshot) Digest() (digest [4]uint64, err error) {
 type EventRow struct {
 	Key  EventKey
 	Type pb.EventType
-	// Session is of the node it is about, 0 for none.
+	// Session is the session of the event's node, or 0.
 	Session graph.Position
 	Body    []byte
 }
 
-// Events yields the events of a tenant, oldest first, strictly after a key. With a session the bodies of the others are
-// not read: a caller can count what it passes.
+// Events yields the events of a tenant after a key, oldest first. If session is not 0, events of other sessions are
+// yielded without a body, so that the caller can count the rows that it skips.
 func (sn *Snapshot) Events(t graph.Tenant, after EventKey, session graph.Position) iter.Seq2[EventRow, error] {
 	return func(yield func(EventRow, error) bool) {
 		if err := sn.events(t, after, session, func(r EventRow) bool { return yield(r, nil) }); err != nil {
@@ -110,7 +110,7 @@ func (sn *Snapshot) events(t graph.Tenant, after EventKey, session graph.Positio
 		return err
 	}
 	defer c.close()
-	told := feedCursor{cursor: c}
+	feed := feedCursor{cursor: c}
 	r := prefixRange(tenantFeedPrefix(t))
 	r.lower = tenantFeedKey(t, after.lowestRow())
 	var list []EventRow
@@ -124,7 +124,7 @@ func (sn *Snapshot) events(t graph.Tenant, after EventKey, session graph.Positio
 				continue
 			}
 			if session == 0 || row.Session == session {
-				if row.Body, err = told.body(t, first, n); err != nil {
+				if row.Body, err = feed.body(t, first, n); err != nil {
 					return false, err
 				}
 			}
@@ -136,11 +136,12 @@ func (sn *Snapshot) events(t graph.Tenant, after EventKey, session graph.Positio
 	})
 }
 
-// feedCursor finds events in the global feed, in its order: the next one is most often in the same row or the next.
+// feedCursor looks up events in the global feed in ascending order. The next event is usually in the same or the next
+// row.
 type feedCursor struct {
 	cursor cursor
 	placed bool
-	row    feedRow // under the cursor, once events were read there
+	row    feedRow // the decoded row under the cursor, once read
 }
 
 // find moves the cursor to a key; false when there is no such row.
@@ -152,7 +153,7 @@ func (f *feedCursor) find(key []byte) bool {
 	return f.placed && string(f.cursor.key()) == string(key)
 }
 
-// body is that of the nth event of a row, which is of a tenant.
+// body returns the body of the nth event of a row, and checks that the row belongs to tenant t.
 func (f *feedCursor) body(t graph.Tenant, first EventKey, n int) ([]byte, error) {
 	if f.row.first != first || len(f.row.bodies) == 0 {
 		if err := f.read(first); err != nil {
@@ -161,9 +162,9 @@ func (f *feedCursor) body(t graph.Tenant, first EventKey, n int) ([]byte, error)
 	}
 	switch {
 	case f.row.tenant != t:
-		return nil, damaged(feedKey(first), fmt.Sprintf("of tenant %d, but in the feed of %d", f.row.tenant, t))
+		return nil, corruptRow(feedKey(first), fmt.Sprintf("of tenant %d, but in the feed of %d", f.row.tenant, t))
 	case n >= len(f.row.bodies):
-		return nil, damaged(feedKey(first), fmt.Sprintf("has %d events, more are in the feed of its tenant", len(f.row.bodies)))
+		return nil, corruptRow(feedKey(first), fmt.Sprintf("has %d events, more are in the feed of its tenant", len(f.row.bodies)))
 	}
 	return append([]byte(nil), f.row.bodies[n]...), nil
 }
@@ -173,15 +174,15 @@ func (f *feedCursor) read(first EventKey) error {
 	key := feedKey(first)
 	if !f.find(key) {
 		if err := f.cursor.err(); err != nil {
-			return at(key, err)
+			return withKey(key, err)
 		}
-		return damaged(key, "missing, but in the feed of its tenant")
+		return corruptRow(key, "missing, but in the feed of its tenant")
 	}
 	value, err := f.cursor.value()
 	if err == nil {
 		f.row.tenant, f.row.bodies, err = decodeEvents(value, f.row.bodies)
 	}
-	return at(key, err)
+	return withKey(key, err)
 }
 
 // FeedRow is an event of the feed of all tenants.
@@ -220,12 +221,12 @@ func (sn *Snapshot) feed(after EventKey, yield func(FeedRow) bool) error {
 	})
 }
 
-// Outcome is the body of an exactly-once row, whether it has expired or not.
+// Outcome returns the body of an idempotency record, even if it has expired.
 func (sn *Snapshot) Outcome(t graph.Tenant, id [16]byte) (body []byte, ok bool, err error) {
 	return readOutcome(sn.reader(), t, id)
 }
 
-// Outcomes yields what is remembered of the requests of a tenant, expired or not, behind a request id.
+// Outcomes yields the idempotency records of a tenant after a request id, including expired ones.
 func (sn *Snapshot) Outcomes(t graph.Tenant, behind [16]byte) iter.Seq2[OutcomeRow, error] {
 	return func(yield func(OutcomeRow, error) bool) {
 		r := prefixRange(outcomeKey(t, behind)[:outcomePrefixBytes])
@@ -245,7 +246,7 @@ func (sn *Snapshot) Outcomes(t graph.Tenant, behind [16]byte) iter.Seq2[OutcomeR
 	}
 }
 
-// DoomedTenant is a tenant that has a deletion with rows still to be swept, the lowest.
+// DoomedTenant returns the lowest tenant that has a tombstone to sweep.
 func (sn *Snapshot) DoomedTenant() (t graph.Tenant, found bool, err error) {
 	err = scan(sn.reader(), prefixRange([]byte{spaceDoomed}), func(key, value []byte) (bool, error) {
 		d, err := decodeDoomed(value)
@@ -259,14 +260,14 @@ func (sn *Snapshot) DoomedTenant() (t graph.Tenant, found bool, err error) {
 	return t, found, err
 }
 
-// Archives yields how far the archivals of a tenant's sessions are, in the order in which the sessions were made, behind a position.
+// Archives yields the archival states of a tenant's sessions after a position, in order of session creation.
 func (sn *Snapshot) Archives(t graph.Tenant, behind graph.Position) iter.Seq2[ArchiveRow, error] {
 	r := prefixRange(tenantKey(t, kindArchive, 0))
 	r.lower = append(positionKey(t, kindArchive, behind), 0)
 	return sn.archives(t, r, false)
 }
 
-// NewestArchives yields the same from the last session on.
+// NewestArchives yields the archival states of a tenant's sessions, newest session first.
 func (sn *Snapshot) NewestArchives(t graph.Tenant) iter.Seq2[ArchiveRow, error] {
 	return sn.archives(t, prefixRange(tenantKey(t, kindArchive, 0)), true)
 }
@@ -329,17 +330,17 @@ func (sn *Snapshot) endEvent(t graph.Tenant, newest bool) (EventKey, bool, error
 	}
 	value, err := c.value()
 	if err != nil {
-		return EventKey{}, false, at(c.key(), err)
+		return EventKey{}, false, withKey(c.key(), err)
 	}
 	events, err := decodeEventIndex(first, value, nil)
-	return events[len(events)-1].Key, err == nil, at(c.key(), err)
+	return events[len(events)-1].Key, err == nil, withKey(c.key(), err)
 }
 
-func damaged(key []byte, what string) error {
+func corruptRow(key []byte, what string) error {
 	return fmt.Errorf("%s: %s: %w", Describe(key), what, ErrDamaged)
 }
 
-// brokenReader answers everything with an error.
+// brokenReader fails every read with err.
 type brokenReader struct{ err error }
 
 func (b brokenReader) get([]byte) ([]byte, bool, error)    { return nil, false, b.err }

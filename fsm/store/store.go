@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 )
 
-// Defaults of Options (D20).
+// Defaults of Options.
 const (
 	DefaultCacheBytes    = 256 << 20
 	DefaultMemTableBytes = 64 << 20
@@ -18,21 +18,20 @@ const (
 
 // Options of a store on disk. The zero value is usable.
 type Options struct {
-	// CacheBytes bounds the cache of blocks, 0 for DefaultCacheBytes.
+	// CacheBytes is the size of the block cache; 0 means DefaultCacheBytes.
 	CacheBytes int64
-	// MemTableBytes is the size of a memtable, of which there are two; 0 for DefaultMemTableBytes. It bounds what a crash
-	// loses, that is what Raft replays.
+	// MemTableBytes is the size of each of the two memtables; 0 means DefaultMemTableBytes. It bounds what a crash
+	// loses, and so what Raft must replay.
 	MemTableBytes uint64
-	// OnMessage hears what the engine does: flushes, compactions. It must not block; nil for none.
+	// OnMessage receives the engine's log messages, such as flushes and compactions. It must not block and may be nil.
 	OnMessage func(text string)
-	// OnError hears of faults, those in the background above all: a write or a sync that failed, a damaged file; of some
-	// more than once. It must not block, and may be called by several goroutines; nil for none.
+	// OnError receives failures, mainly from background work: a failed write or sync, a corrupt file. A failure may be
+	// reported more than once. It must not block, may be called concurrently and may be nil.
 	OnError func(error)
-	// OnFull hears that the disk has no room for a write to a file; true says that there is some more now, so the write is
-	// tried again. nil for nobody: such a write fails like any other.
+	// OnFull is called when a write to a file fails because the disk is full. It returns true if it freed space, and
+	// the write is then retried. If it is nil, the write fails like any other.
 	OnFull func(path string) bool
-	// Pause waits a little; it is called when a write has failed that is not the first one, so that what is tried again is
-	// not tried in a loop. nil does not wait.
+	// Pause is called after each failed write but the first, so that retries do not spin. It may be nil.
 	Pause func()
 }
 
@@ -52,25 +51,25 @@ func (o Options) report(err error) {
 	}
 }
 
-// home is where the generations of a store live, one of them current.
+// home manages the generations of a store, one of which is current.
 type home interface {
-	// kind tells engines apart in checkpoints. Stored: never renumber.
+	// kind identifies the engine in checkpoints. It is stored: never renumber.
 	kind() byte
-	// scratch names a folder for a checkpoint.
+	// scratch returns a directory name for a checkpoint.
 	scratch() string
 	// land prepares a new generation.
 	land() (landing, error)
-	// discard removes a generation that nobody uses any more.
+	// discard removes a generation that is no longer in use.
 	discard(name string) error
 	close() error
 }
 
-// landing takes the files of a checkpoint that comes in.
+// landing receives the files of an incoming checkpoint.
 type landing interface {
 	accept(name string, size int64, r io.Reader) error
 	// open opens what was accepted; the caller closes the engine.
 	open() (engine, error)
-	// adopt makes this the generation that the next start opens, for good.
+	// adopt durably makes this the generation that the next start opens.
 	adopt() error
 	// name is for discard.
 	name() string
@@ -82,52 +81,53 @@ const (
 	kindPebbleEngine = 2
 )
 
-// generation is an engine that is current, or that snapshots still read.
+// generation is one engine instance: the current one, or a replaced one that snapshots still read.
 type generation struct {
 	engine  engine
-	warm    *warm // of the writer
+	cache   *writeCache // used only by the writer
 	name    string
 	users   int  // guarded by Store.mu: the store itself while current, snapshots, batches
 	discard bool // guarded by Store.mu: remove it when the last user is gone
 }
 
-// Store is the rows of one replica. One goroutine at a time may use a Batch; everything else may be called from several.
+// Store holds the rows of one replica. One goroutine at a time may use a Batch; all other methods are safe for
+// concurrent use.
 type Store struct {
 	o    Options
 	home home
 
 	mu      sync.Mutex
-	current *generation // guarded by mu; nil once closed
-	system  System      // guarded by mu: as of the last commit
-	epoch   uint64      // guarded by mu
-	writing bool        // guarded by mu: a Batch is open
-	desk    *desk       // guarded by mu: of the next Batch, nil while one is open
-	flushed System      // guarded by mu: system when everything before it was known to be flushed
-	// expiry is a key below which no expiry row is, so that the search need not pass deleted ones. Guarded by mu.
+	current *generation   // guarded by mu; nil once closed
+	system  System        // guarded by mu: as of the last commit
+	epoch   uint64        // guarded by mu
+	writing bool          // guarded by mu: a Batch is open
+	buffers *batchBuffers // guarded by mu: for the next Batch; nil while one is open
+	flushed System        // guarded by mu: system as of the last completed flush
+	// expiry is a lower bound on the keys of the expiry index, so that scans skip deleted entries. Guarded by mu.
 	expiry []byte
 	open   int // guarded by mu: generations whose engine is open
-	// latest is the state after the last commit if somebody has asked for it, lately when asked says so; version counts what
-	// made it another one.
-	latest  *state // guarded by mu
-	asked   bool   // guarded by mu
-	version uint64 // guarded by mu
-	// states are those that somebody reads, or the store keeps for the next one. Guarded by mu.
-	states   map[*state]struct{}
-	plugins  uint64 // guarded by mu: see PluginsVersion
-	erasures uint64 // guarded by mu: see ErasuresVersion
-	making   sync.Mutex
+	// latest caches the read state of the last commit, or is nil. latestUsed records whether it was used since the last
+	// Rest. version counts its invalidations.
+	latest     *readState // guarded by mu
+	latestUsed bool       // guarded by mu
+	version    uint64     // guarded by mu
+	// states holds the read states that are in use or cached. Guarded by mu.
+	states      map[*readState]struct{}
+	plugins     uint64 // guarded by mu: see PluginsVersion
+	erasures    uint64 // guarded by mu: see ErasuresVersion
+	readStateMu sync.Mutex
 
 	recent recent
 }
 
 // OpenMemory makes an empty store in memory.
 func OpenMemory() *Store {
-	return newStore(Options{}.withDefaults(), memoryHome{}, &generation{engine: newMemoryEngine(), warm: newWarm()}, System{})
+	return newStore(Options{}.withDefaults(), memoryHome{}, &generation{engine: newMemoryEngine(), cache: newWriteCache()}, System{})
 }
 
 func newStore(o Options, h home, g *generation, sys System) *Store {
 	g.users = 1
-	s := &Store{o: o, home: h, current: g, system: sys, flushed: sys, open: 1, states: map[*state]struct{}{}}
+	s := &Store{o: o, home: h, current: g, system: sys, flushed: sys, open: 1, states: map[*readState]struct{}{}}
 	s.recent.restart(sys)
 	return s
 }
@@ -139,15 +139,15 @@ func (s *Store) System() System {
 	return s.system
 }
 
-// Epoch counts the calls of Install that succeeded. A snapshot of an earlier epoch is of what was replaced.
+// Epoch counts the successful calls of Install. A snapshot from an earlier epoch reads the replaced state.
 func (s *Store) Epoch() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.epoch
 }
 
-// DurableApplied is the last log entry that would be in the rows after a crash now. In memory that is the last applied.
-// When the durable state cannot be read it is as of the last Flush that completed.
+// DurableApplied returns the last log entry whose effects would survive a crash now; in memory, the last applied one.
+// If the durable state cannot be read, it returns the entry of the last completed Flush.
 func (s *Store) DurableApplied() (index, term uint64) {
 	g, err := s.acquire()
 	if err != nil {
@@ -175,7 +175,7 @@ func (s *Store) lastFlushed() (index, term uint64) {
 	return s.flushed.Applied, s.flushed.Term
 }
 
-// Flush makes durable what was committed before the call. It does not hold up commits.
+// Flush makes all earlier commits durable. It does not block commits.
 func (s *Store) Flush() error {
 	g, err := s.acquire()
 	if err != nil {
@@ -241,8 +241,7 @@ func (s *Store) releaseErr(g *generation) error {
 	return nil
 }
 
-// Close closes the store. Snapshots that are still open keep their rows; the last of them frees the files. What was
-// committed since the last flush is flushed.
+// Close flushes and closes the store. Open snapshots stay readable, and the last of them releases the files.
 func (s *Store) Close() error {
 	err := s.Flush()
 	if errors.Is(err, ErrClosed) {
@@ -251,18 +250,18 @@ func (s *Store) Close() error {
 	s.mu.Lock()
 	g := s.current
 	s.current = nil
-	passed := s.passedLocked()
+	stale := s.invalidateReadStateLocked()
 	s.mu.Unlock()
-	passed.release()
+	stale.release()
 	if g == nil {
 		return nil
 	}
 	return errors.Join(err, s.releaseErr(g))
 }
 
-// Install replaces everything by what was staged, whose System then says appliedIndex and appliedTerm. It is atomic: after
-// a crash the store is the old or the new one. Snapshots that are open stay readable. No Batch may be open. It panics when it cannot know which of the two
-// the next start will open.
+// Install replaces the whole state with the staged one and sets its applied index and term. It is atomic: after a crash
+// the store is either the old or the new one. Open snapshots stay readable. No Batch may be open. Install panics if it
+// cannot determine which of the two states the next start will open.
 func (s *Store) Install(st *Staged, appliedIndex, appliedTerm uint64) error {
 	if err := s.install(st, appliedIndex, appliedTerm); err != nil {
 		return errors.Join(fmt.Errorf("install: %w", err), st.Close())
@@ -270,8 +269,8 @@ func (s *Store) Install(st *Staged, appliedIndex, appliedTerm uint64) error {
 	return nil
 }
 
-// errEither says that nobody knows which rows the next start opens.
-var errEither = errors.New("it is replaced, but maybe not for good")
+// errInstallIndeterminate means that the next start may open either the old or the new generation.
+var errInstallIndeterminate = errors.New("it is replaced, but maybe not for good")
 
 func (s *Store) install(st *Staged, index, term uint64) error {
 	s.mu.Lock()
@@ -299,17 +298,17 @@ func (s *Store) install(st *Staged, index, term uint64) error {
 	if err := st.engine.flush(); err != nil {
 		return err
 	}
-	if err := st.landing.adopt(); errors.Is(err, errEither) {
+	if err := st.landing.adopt(); errors.Is(err, errInstallIndeterminate) {
 		panic(fmt.Sprintf("store: install: %v", err)) // the next start may open the old rows or the new ones: both must stay
 	} else if err != nil {
 		return err
 	}
-	next := &generation{engine: st.engine, warm: newWarm(), name: st.landing.name(), users: 1}
+	next := &generation{engine: st.engine, cache: newWriteCache(), name: st.landing.name(), users: 1}
 	st.engine = nil
 	s.mu.Lock()
 	old := s.current
 	if seeded.StaleWriteCacheAfterInstall {
-		next.warm = old.warm
+		next.cache = old.cache
 	}
 	old.discard = true
 	s.current, s.system, s.flushed, s.expiry = next, sys, sys, nil
@@ -317,15 +316,15 @@ func (s *Store) install(st *Staged, index, term uint64) error {
 	s.plugins++
 	s.erasures++
 	s.open++
-	passed := s.passedLocked()
+	stale := s.invalidateReadStateLocked()
 	s.mu.Unlock()
 	s.recent.restart(sys)
-	passed.release()
+	stale.release()
 	s.release(old)
 	return nil
 }
 
-// memoryHome is nowhere, or on a disk in memory.
+// memoryHome is the home of an in-memory store, optionally backed by a MemoryDisk.
 type memoryHome struct{ disk *MemoryDisk }
 
 func (memoryHome) kind() byte           { return kindMemoryEngine }

@@ -7,31 +7,32 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// hidden is what deletions have taken away whose rows are not all swept. It is small: a handful of deletions.
-type hidden struct {
+// tombstones is the set of a tenant's committed deletions whose rows have not all been swept. It is small.
+type tombstones struct {
 	sessions, nodes map[graph.Position]bool
-	// stubs are those of the sessions that are to be seen themselves: an archive has the rest.
+	// stubs is the subset of sessions that are archived: the session node stays visible and only its members are
+	// hidden.
 	stubs map[graph.Position]bool
 }
 
-// loadHidden reads it: one seek when nothing is doomed.
-func loadHidden(rows reader, t graph.Tenant) (*hidden, error) {
-	h := &hidden{}
-	err := eachDoomed(rows, t, func(_ []byte, d graph.Doomed) bool {
+// loadTombstones reads the tombstones of a tenant. It costs one seek if there are none.
+func loadTombstones(rows reader, t graph.Tenant) (*tombstones, error) {
+	h := &tombstones{}
+	err := eachTombstone(rows, t, func(_ []byte, d graph.Doomed) bool {
 		if d.Session {
-			h.sessions = mark(h.sessions, d.Position)
+			h.sessions = addToSet(h.sessions, d.Position)
 			if d.Archived {
-				h.stubs = mark(h.stubs, d.Position)
+				h.stubs = addToSet(h.stubs, d.Position)
 			}
 		} else {
-			h.nodes = mark(h.nodes, d.Position)
+			h.nodes = addToSet(h.nodes, d.Position)
 		}
 		return true
 	})
 	return h, err
 }
 
-func mark(set map[graph.Position]bool, at graph.Position) map[graph.Position]bool {
+func addToSet(set map[graph.Position]bool, at graph.Position) map[graph.Position]bool {
 	if set == nil {
 		set = map[graph.Position]bool{}
 	}
@@ -39,8 +40,8 @@ func mark(set map[graph.Position]bool, at graph.Position) map[graph.Position]boo
 	return set
 }
 
-// eachDoomed calls fn with the deletions of a tenant in the order in which they were committed.
-func eachDoomed(rows reader, t graph.Tenant, fn func(key []byte, d graph.Doomed) bool) error {
+// eachTombstone calls fn with the tombstones of a tenant in commit order.
+func eachTombstone(rows reader, t graph.Tenant, fn func(key []byte, d graph.Doomed) bool) error {
 	err := scan(rows, prefixRange(doomedPrefix(t)), func(key, value []byte) (bool, error) {
 		d, err := decodeDoomed(value)
 		return err == nil && fn(key, d), err
@@ -51,29 +52,29 @@ func eachDoomed(rows reader, t graph.Tenant, fn func(key []byte, d graph.Doomed)
 	return nil
 }
 
-func (h *hidden) none() bool { return len(h.sessions) == 0 && len(h.nodes) == 0 }
+func (h *tombstones) empty() bool { return len(h.sessions) == 0 && len(h.nodes) == 0 }
 
-func (h *hidden) node(r graph.NodeRecord) bool {
+func (h *tombstones) hidesNode(r graph.NodeRecord) bool {
 	return h.nodes[r.Position] || h.sessions[r.Session] && !h.stubs[r.Position]
 }
 
-// session reports a session that is hidden itself.
-func (h *hidden) session(at graph.Position) bool {
+// hidesSession reports whether the session node itself is hidden.
+func (h *tombstones) hidesSession(at graph.Position) bool {
 	return h.nodes[at] || h.sessions[at] && !h.stubs[at]
 }
 
-// without is what is hidden from those to whom a session is not.
-func (h *hidden) without(session graph.Position) *hidden {
-	other := &hidden{sessions: maps.Clone(h.sessions), nodes: h.nodes, stubs: h.stubs}
+// without returns the set without the tombstone of one session.
+func (h *tombstones) without(session graph.Position) *tombstones {
+	other := &tombstones{sessions: maps.Clone(h.sessions), nodes: h.nodes, stubs: h.stubs}
 	delete(other.sessions, session)
 	return other
 }
 
-// edge reports an edge with an end that is hidden.
-func (h *hidden) edge(r graph.EdgeRecord) bool {
-	return h.nodes[r.From] || h.nodes[r.To] || h.edgeOfSession(r)
+// hidesEdge reports whether either endpoint of an edge is hidden.
+func (h *tombstones) hidesEdge(r graph.EdgeRecord) bool {
+	return h.nodes[r.From] || h.nodes[r.To] || h.hidesEdgeBySession(r)
 }
 
-func (h *hidden) edgeOfSession(r graph.EdgeRecord) bool {
+func (h *tombstones) hidesEdgeBySession(r graph.EdgeRecord) bool {
 	return h.sessions[r.FromSession] || h.sessions[r.ToSession]
 }

@@ -10,7 +10,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Tx reads and changes the graph of one tenant within a Batch: a graph.Tx. It lives as long as the batch.
+// Tx implements graph.Tx for one tenant within a Batch. It is valid as long as the batch is.
 type Tx struct {
 	View
 	batch *Batch
@@ -18,19 +18,19 @@ type Tx struct {
 
 var _ graph.Tx = (*Tx)(nil)
 
-// NodeIDTaken reports whether a node has the id, hidden or not.
+// NodeIDTaken reports whether a node has the id, even one under a tombstone.
 func (x *Tx) NodeIDTaken(id string) (bool, error) {
 	_, ok, err := x.lookUp(kindNodeID, id)
 	return ok, err
 }
 
-// EdgeIDTaken reports whether an edge has the id, hidden or not.
+// EdgeIDTaken reports whether an edge has the id, even one under a tombstone.
 func (x *Tx) EdgeIDTaken(id string) (bool, error) {
 	_, ok, err := x.lookUp(kindEdgeID, id)
 	return ok, err
 }
 
-// NextPosition hands out the next position.
+// NextPosition allocates the next record sequence number.
 func (x *Tx) NextPosition() graph.Position {
 	x.batch.system.Position++
 	return graph.Position(x.batch.system.Position)
@@ -74,31 +74,31 @@ func (x *Tx) PutNode(rec graph.NodeRecord, node *pb.Node) {
 		node = proto.CloneOf(node)
 		node.Revision = 0
 	}
-	t, typ, rows, room := x.tenant, node.Type, x.batch.rows, &x.batch.room
-	row := room.keeps(graph.Append(appendNodeHead(room.value, rec, typ), node))
-	rows.set(room.position(t, kindNode, rec.Position), row)
-	rows.set(room.id(t, kindNodeID, node.Id), appendNumber(room.value, uint64(rec.Position)))
+	t, typ, rows, buf := x.tenant, node.Type, x.batch.rows, &x.batch.buf
+	row := buf.reuse(graph.Append(appendNodeHead(buf.value, rec, typ), node))
+	rows.set(buf.position(t, kindNode, rec.Position), row)
+	rows.set(buf.id(t, kindNodeID, node.Id), appendNumber(buf.value, uint64(rec.Position)))
 	place := graph.Place{Time: graph.Time(node), Position: rec.Position}
-	rows.set(room.time(t, byte(typ), place), nil)
+	rows.set(buf.time(t, byte(typ), place), nil)
 	if rec.Session != 0 {
-		rows.set(room.session(t, rec.Session, byte(typ), place), nil)
+		rows.set(buf.session(t, rec.Session, byte(typ), place), nil)
 	}
 	for _, a := range graph.Attributes(node) {
-		rows.set(room.attribute(t, numberOf(a), a.Value, byte(typ), place), nil)
+		rows.set(buf.attribute(t, numberOf(a), a.Value, byte(typ), place), nil)
 	}
 	x.countNode(rec, typ, 1)
 }
 
 func (x *Tx) countNode(rec graph.NodeRecord, typ pb.NodeType, by int64) {
-	room := &x.batch.room
-	x.batch.change(room.nodes(x.tenant, typ), by)
+	buf := &x.batch.buf
+	x.batch.addCounter(buf.nodes(x.tenant, typ), by)
 	if rec.Session != 0 {
-		x.batch.change(room.members(x.tenant, rec.Session, typ), by)
+		x.batch.addCounter(buf.members(x.tenant, rec.Session, typ), by)
 	}
 }
 
-// decoded is the node of a record that this store returned.
-func (x *Tx) decoded(rec graph.NodeRecord) *pb.Node {
+// mustDecode decodes a record that this store returned, and panics if it is corrupt.
+func (x *Tx) mustDecode(rec graph.NodeRecord) *pb.Node {
 	n, err := rec.Node()
 	if err != nil {
 		panic(fmt.Sprintf("store: tenant %d: %v", x.tenant, err))
@@ -119,7 +119,7 @@ func (x *Tx) ReplaceNode(old graph.NodeRecord, modified graph.Revision, node *pb
 	for _, k := range next {
 		kept[string(k)] = true
 	}
-	for _, k := range indexKeys(x.tenant, old, x.decoded(old)) {
+	for _, k := range indexKeys(x.tenant, old, x.mustDecode(old)) {
 		if kept[string(k)] {
 			delete(kept, string(k))
 			continue
@@ -135,7 +135,7 @@ func (x *Tx) ReplaceNode(old graph.NodeRecord, modified graph.Revision, node *pb
 
 // RemoveNode removes a node's row, index entries, counters, and a response's invocation counter.
 func (x *Tx) RemoveNode(rec graph.NodeRecord) {
-	node := x.decoded(rec)
+	node := x.mustDecode(rec)
 	typ := node.Type
 	x.removeRow(positionKey(x.tenant, kindNode, rec.Position))
 	x.batch.rows.remove(idKey(x.tenant, kindNodeID, node.Id))
@@ -148,7 +148,7 @@ func (x *Tx) RemoveNode(rec graph.NodeRecord) {
 	}
 }
 
-// removeRow removes a row that must be there: counters would be wrong for ever after.
+// removeRow removes a row and panics if it is missing, because the counters would otherwise stay wrong.
 func (x *Tx) removeRow(key []byte) {
 	if x.batch.take(key) == nil {
 		panic("store: removal of what is not there: " + Describe(key))
@@ -162,12 +162,12 @@ func (x *Tx) PutEdge(rec graph.EdgeRecord, edge *pb.Edge) {
 		edge.Revision = 0
 	}
 	rec.Type = edge.Type
-	rows, room := x.batch.rows, &x.batch.room
-	row := room.keeps(graph.Append(appendEdgeHead(room.value, rec), edge))
-	rows.set(room.position(x.tenant, kindEdge, rec.Position), row)
-	rows.set(room.id(x.tenant, kindEdgeID, edge.Id), appendNumber(room.value, uint64(rec.Position)))
-	rows.set(room.adjacency(x.tenant, kindOut, rec.From, rec.Type, rec.Position), nil)
-	rows.set(room.adjacency(x.tenant, kindIn, rec.To, rec.Type, rec.Position), nil)
+	rows, buf := x.batch.rows, &x.batch.buf
+	row := buf.reuse(graph.Append(appendEdgeHead(buf.value, rec), edge))
+	rows.set(buf.position(x.tenant, kindEdge, rec.Position), row)
+	rows.set(buf.id(x.tenant, kindEdgeID, edge.Id), appendNumber(buf.value, uint64(rec.Position)))
+	rows.set(buf.adjacency(x.tenant, kindOut, rec.From, rec.Type, rec.Position), nil)
+	rows.set(buf.adjacency(x.tenant, kindIn, rec.To, rec.Type, rec.Position), nil)
 	x.countEdge(rec, 1)
 }
 
@@ -185,43 +185,43 @@ func (x *Tx) RemoveEdge(rec graph.EdgeRecord) {
 	x.countEdge(rec, -1)
 }
 
-// countEdge counts an edge once for each session that it has an end in.
+// countEdge updates the edge counters. An edge counts once for each session in which it has an endpoint.
 func (x *Tx) countEdge(rec graph.EdgeRecord, by int64) {
 	b := x.batch
-	b.change(b.room.edges(x.tenant), by)
+	b.addCounter(b.buf.edges(x.tenant), by)
 	if rec.FromSession != 0 {
-		b.change(b.room.touching(x.tenant, rec.FromSession), by)
+		b.addCounter(b.buf.touching(x.tenant, rec.FromSession), by)
 	}
 	if rec.ToSession == 0 || rec.ToSession == rec.FromSession {
 		return
 	}
-	b.change(b.room.touching(x.tenant, rec.ToSession), by)
+	b.addCounter(b.buf.touching(x.tenant, rec.ToSession), by)
 	if rec.FromSession != 0 {
-		b.change(betweenKey(x.tenant, rec.FromSession, rec.ToSession), by)
+		b.addCounter(betweenKey(x.tenant, rec.FromSession, rec.ToSession), by)
 	}
 }
 
-// PutSession stores the changing part of a session and keeps the counter of active ones.
+// PutSession stores the mutable state of a session and maintains the counter of active sessions.
 func (x *Tx) PutSession(rec graph.SessionRecord) {
-	room := &x.batch.room
-	key := room.position(x.tenant, kindState, rec.Position)
-	before := x.batch.replace(key, appendState(room.value, rec))
+	buf := &x.batch.buf
+	key := buf.position(x.tenant, kindState, rec.Position)
+	before := x.batch.replace(key, appendState(buf.value, rec))
 	x.countActive(key, before, rec.State == graph.SessionActive)
 }
 
-// RemoveSession removes the changing part of a session.
+// RemoveSession removes the mutable state of a session.
 func (x *Tx) RemoveSession(pos graph.Position) {
 	key := positionKey(x.tenant, kindState, pos)
 	before := x.batch.take(key)
 	x.countActive(key, before, false)
 }
 
-// PutArchive stores how far the archival of a session is.
+// PutArchive stores the archival state of a session.
 func (x *Tx) PutArchive(pos graph.Position, a *logpb.ArchiveState) {
 	x.batch.rows.set(positionKey(x.tenant, kindArchive, pos), encodeSetting(a))
 }
 
-// RemoveArchive removes that, if it is there.
+// RemoveArchive removes the archival state of a session, if it has one.
 func (x *Tx) RemoveArchive(pos graph.Position) { x.batch.take(positionKey(x.tenant, kindArchive, pos)) }
 
 func (x *Tx) countActive(key, before []byte, is bool) {
@@ -229,15 +229,15 @@ func (x *Tx) countActive(key, before []byte, is bool) {
 	if before != nil {
 		r, err := decodeState(before, 0)
 		if err != nil {
-			panic(fmt.Sprintf("store: write of %v", at(key, err)))
+			panic(fmt.Sprintf("store: write of %v", withKey(key, err)))
 		}
 		was = r.State == graph.SessionActive
 	}
 	switch {
 	case is && !was:
-		x.batch.change(counterKey(x.tenant, countActive, 0), 1)
+		x.batch.addCounter(counterKey(x.tenant, countActive, 0), 1)
 	case was && !is:
-		x.batch.change(counterKey(x.tenant, countActive, 0), -1)
+		x.batch.addCounter(counterKey(x.tenant, countActive, 0), -1)
 	}
 }
 
@@ -252,27 +252,28 @@ func (x *Tx) SetInvocations(response graph.Position, next uint32) {
 	x.batch.rows.set(positionKey(x.tenant, kindInvocations, response), encodeNumber(uint64(next)))
 }
 
-// Doom hides a node or a session with its members from every later read, or notes how far its sweep has come.
+// Doom writes a tombstone, which hides a node, or a session and its members, from all later reads. If the tombstone
+// exists, Doom updates its sweep progress.
 func (x *Tx) Doom(d graph.Doomed) {
-	key, last := x.findDoomed(d)
+	key, last := x.findTombstone(d)
 	if key == nil {
 		key = doomedKey(x.tenant, last+1)
 	}
 	x.batch.rows.set(key, encodeDoomed(d))
-	delete(x.batch.known, x.tenant)
+	delete(x.batch.deleted, x.tenant)
 }
 
-// Spared takes the mark away.
+// Spared clears a tombstone.
 func (x *Tx) Spared(d graph.Doomed) {
-	if key, _ := x.findDoomed(d); key != nil {
+	if key, _ := x.findTombstone(d); key != nil {
 		x.batch.rows.remove(key)
-		delete(x.batch.known, x.tenant)
+		delete(x.batch.deleted, x.tenant)
 	}
 }
 
-// findDoomed finds the row of a deletion, and the last sequence in use.
-func (x *Tx) findDoomed(d graph.Doomed) (key []byte, last uint64) {
-	err := eachDoomed(x.rows, x.tenant, func(k []byte, other graph.Doomed) bool {
+// findTombstone returns the key of a tombstone, or nil, and the highest tombstone sequence number in use.
+func (x *Tx) findTombstone(d graph.Doomed) (key []byte, last uint64) {
+	err := eachTombstone(x.rows, x.tenant, func(k []byte, other graph.Doomed) bool {
 		p := parser{b: k[doomedBytes-8:]}
 		last = p.be64()
 		if other.Position == d.Position && other.Session == d.Session {
@@ -286,9 +287,9 @@ func (x *Tx) findDoomed(d graph.Doomed) (key []byte, last uint64) {
 	return key, last
 }
 
-// NextDoomed is the deletion that was committed first and still has rows, without those that are coming back.
+// NextDoomed returns the oldest tombstone, skipping those of sessions that are being restored.
 func (x *Tx) NextDoomed() (next graph.Doomed, ok bool, err error) {
-	err = eachDoomed(x.rows, x.tenant, func(_ []byte, d graph.Doomed) bool {
+	err = eachTombstone(x.rows, x.tenant, func(_ []byte, d graph.Doomed) bool {
 		if !d.Restoring {
 			next, ok = d, true
 		}
@@ -297,19 +298,19 @@ func (x *Tx) NextDoomed() (next graph.Doomed, ok bool, err error) {
 	return next, ok, err
 }
 
-// Revealed is the same transaction for one that sees what is coming back to a session.
+// Revealed returns the same transaction with a session's tombstone ignored, so that a restore sees its own writes.
 func (x *Tx) Revealed(session graph.Position) graph.Tx {
-	seen := func() (*hidden, error) {
-		h, err := x.batch.hidden(x.tenant)
+	seen := func() (*tombstones, error) {
+		h, err := x.batch.tombstones(x.tenant)
 		if err != nil {
 			return nil, err
 		}
 		return h.without(session), nil
 	}
-	return &Tx{View: View{rows: x.rows, tenant: x.tenant, hidden: seen}, batch: x.batch}
+	return &Tx{View: View{rows: x.rows, tenant: x.tenant, tombstones: seen}, batch: x.batch}
 }
 
-// Unhidden reads the same state with what is doomed still in it.
+// Unhidden returns a view of the same state that ignores all tombstones.
 func (x *Tx) Unhidden() graph.View {
-	return &View{rows: x.rows, tenant: x.tenant, hidden: func() (*hidden, error) { return &hidden{}, nil }}
+	return &View{rows: x.rows, tenant: x.tenant, tombstones: func() (*tombstones, error) { return &tombstones{}, nil }}
 }

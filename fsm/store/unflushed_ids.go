@@ -4,87 +4,92 @@ package store
 
 import "hash/maphash"
 
-// young tells which ids may have been written lately. Of all others the files of the engine have the last word, and their
-// filters say nearly always that there is none: a search of the memtables, which have no filters, costs several times as much.
-// It is of the one who applies, and knows all that was applied since the engine was opened: without a log the memtables are
-// empty then.
+// unflushedIDs is a Bloom filter of the ids that may still be in a memtable. Any other id can be looked up in the
+// SSTables alone, whose filters nearly always rule it out; searching the memtables, which have no filters, costs
+// several times as much. Only the writer uses it. It has seen every write since the engine was opened, and with no
+// write-ahead log the memtables are empty at that point.
 //
-// What is in files need not be known any more. So there are two filters, and the older one is given up when all that it has
-// is there.
-type young struct {
-	seed     maphash.Seed
-	now, old idFilter
-	// most is how many ids a filter takes before it becomes the old one, look how many it has when that is tried next.
-	most, look int
+// Flushed ids need not be tracked, so there are two filters, and the older one is cleared once all its ids are flushed.
+type unflushedIDs struct {
+	seed              maphash.Seed
+	current, previous idFilter
+	// capacity is the number of ids after which the filters are rotated; rotateAt is the count at which rotation is
+	// next attempted.
+	capacity, rotateAt int
 }
 
-// idFilter is a Bloom filter of a cache line for each id.
+// idFilter is a blocked Bloom filter: all bits of an id are in one cache line.
 type idFilter struct {
 	lines [][8]uint64
 	ids   int
-	// upTo is the entry that the ids came with, or one after them.
+	// upTo is a log index at or after the last entry that added an id.
 	upTo uint64
 }
 
 const (
 	filterLines = 1 << filterLineBits
-	// The first bits of a hash choose the line, the last ones bits of it.
+	// The high bits of a hash select the line, and the low bits select bits within it.
 	filterLineBits = 13
 	filterProbes   = 4
-	// youngIDs are two thirds of what two memtables have, or less: of so many, one in two hundred others is searched in vain.
-	youngIDs = 1 << 18
+	// filterCapacity is at most two thirds of the ids that two memtables hold. At that load the false positive rate is
+	// about 1 in 200.
+	filterCapacity = 1 << 18
 )
 
-func newYoung() young { return young{seed: maphash.MakeSeed(), most: youngIDs, look: youngIDs} }
+func newUnflushedIDs() unflushedIDs {
+	return unflushedIDs{seed: maphash.MakeSeed(), capacity: filterCapacity, rotateAt: filterCapacity}
+}
 
-// asked reports keys that are looked up to find that there is none, and that are not known to lie behind all others.
-func asked(key []byte) bool {
+// isTracked reports whether a key is normally looked up only to confirm its absence, and the write cache's upper bound
+// cannot be relied on for that.
+func isTracked(key []byte) bool {
 	switch class(key) {
 	case spaceTenant + kindNodeID, spaceTenant + kindEdgeID:
 		return true
 	case spaceOutcome:
-		return growing(key) == 0
+		return ascendingPrefixLen(key) == 0
 	default:
 		return false
 	}
 }
 
-// add notes the key of a write, one that removes too.
-func (y *young) add(key []byte) {
-	if !asked(key) {
+// add records the key of a write or a deletion.
+func (y *unflushedIDs) add(key []byte) {
+	if !isTracked(key) {
 		return
 	}
-	if y.now.lines == nil {
-		y.now.lines = make([][8]uint64, filterLines)
+	if y.current.lines == nil {
+		y.current.lines = make([][8]uint64, filterLines)
 	}
-	y.now.add(maphash.Bytes(y.seed, key))
+	y.current.add(maphash.Bytes(y.seed, key))
 }
 
-// filed reports a key of which the files have the last word.
-func (y *young) filed(key []byte) bool {
-	if !asked(key) {
+// skipMemtables reports whether a key is certainly in no memtable.
+func (y *unflushedIDs) skipMemtables(key []byte) bool {
+	if !isTracked(key) {
 		return false
 	}
 	h := maphash.Bytes(y.seed, key)
-	return !y.now.has(h) && !y.old.has(h)
+	return !y.current.has(h) && !y.previous.has(h)
 }
 
-// full reports that it is time to settle.
-func (y *young) full() bool { return y.now.ids >= y.look }
+// full reports whether it is time to call rotate.
+func (y *unflushedIDs) full() bool { return y.current.ids >= y.rotateAt }
 
-// settle is told what was applied last, and asks what of it is in files when that may make a difference.
-func (y *young) settle(applied uint64, durable func() (uint64, error)) error {
-	y.look = y.now.ids + y.most/8
-	if y.old.ids > 0 {
-		// Later than upTo, for there may be several batches of one entry.
-		if in, err := durable(); err != nil || in <= y.old.upTo {
+// rotate clears the older filter and swaps the two, unless the older one still has unflushed ids. applied is the last
+// applied index; durable returns the last flushed index and is called only when needed.
+func (y *unflushedIDs) rotate(applied uint64, durable func() (uint64, error)) error {
+	y.rotateAt = y.current.ids + y.capacity/8
+	if y.previous.ids > 0 {
+		// The flushed index must exceed upTo, because one entry may span several batches.
+		if in, err := durable(); err != nil || in <= y.previous.upTo {
 			return err
 		}
 	}
-	y.now, y.old = y.old, y.now
-	y.old.upTo = applied
-	clear(y.now.lines)
-	y.now.ids, y.look = 0, y.most
+	y.current, y.previous = y.previous, y.current
+	y.previous.upTo = applied
+	clear(y.current.lines)
+	y.current.ids, y.rotateAt = 0, y.capacity
 	return nil
 }
 

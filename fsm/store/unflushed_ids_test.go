@@ -19,8 +19,8 @@ func TestTheWriterFindsIDsWhereverTheyAre(t *testing.T) {
 		t.Fatal(err)
 	}
 	closing(t, s)
-	known := &s.current.engine.(*pebbleEngine).young
-	known.most, known.look = 64, 64
+	known := &s.current.engine.(*pebbleEngine).unflushed
+	known.capacity, known.rotateAt = 64, 64
 	const ids = 400
 	stored := map[int]graph.EdgeRecord{}
 	id := func(n int) string { return fmt.Sprintf("%08x-0000-4000-8000-%012x", (n*2654435761)&0xffffffff, n) }
@@ -29,7 +29,7 @@ func TestTheWriterFindsIDsWhereverTheyAre(t *testing.T) {
 	given := 0
 	for step := range 3000 {
 		n := r.IntN(ids)
-		old := known.old.ids
+		old := known.previous.ids
 		commit(t, s, func(b *Batch) {
 			b.System().Applied++
 			x := b.Tx(1)
@@ -56,7 +56,7 @@ func TestTheWriterFindsIDsWhereverTheyAre(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if old > 0 && known.old.ids != old {
+		if old > 0 && known.previous.ids != old {
 			given++
 		}
 	}
@@ -67,8 +67,8 @@ func TestTheWriterFindsIDsWhereverTheyAre(t *testing.T) {
 
 // TestYoungIDsAreKeptUntilTheyAreInFiles: what is not in files is not given up, however much comes.
 func TestYoungIDsAreKeptUntilTheyAreInFiles(t *testing.T) {
-	y := newYoung()
-	y.most, y.look = 8, 8
+	y := newUnflushedIDs()
+	y.capacity, y.rotateAt = 8, 8
 	inFiles := uint64(0)
 	durable := func() (uint64, error) { return inFiles, nil }
 	key := func(n uint64) []byte { return idKey(1, kindEdgeID, fmt.Sprintf("%08x-0000-4000-8000-000000000000", n)) }
@@ -77,33 +77,33 @@ func TestYoungIDsAreKeptUntilTheyAreInFiles(t *testing.T) {
 		if !y.full() {
 			continue
 		}
-		if err := y.settle(n, durable); err != nil {
+		if err := y.rotate(n, durable); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for n := uint64(1); n <= 100; n++ {
-		if y.filed(key(n)) {
+		if y.skipMemtables(key(n)) {
 			t.Fatalf("id %d is not in files, and is said to be", n)
 		}
 	}
 	inFiles = 1000
 	for n := uint64(101); n <= 200; n++ {
 		if y.add(key(n)); y.full() {
-			if err := y.settle(n, durable); err != nil {
+			if err := y.rotate(n, durable); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	gone := 0
 	for n := uint64(1); n <= 100; n++ {
-		if y.filed(key(n)) {
+		if y.skipMemtables(key(n)) {
 			gone++
 		}
 	}
 	if gone < 90 {
 		t.Errorf("of 100 ids in files only %d are left to them", gone)
 	}
-	if y.filed(positionKey(1, kindEdge, 5)) {
+	if y.skipMemtables(positionKey(1, kindEdge, 5)) {
 		t.Error("a row that is no id is left to the files")
 	}
 }

@@ -34,7 +34,7 @@ func (s *Store) CompactAll(ctx context.Context) error {
 		if err := e.db.Compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {
 			return fmt.Errorf("compact: %w", err)
 		}
-		s.pass()
+		s.dropReadState()
 		return nil
 	})
 }
@@ -80,7 +80,7 @@ func (s *Store) Bytes() (bytes uint64, err error) {
 
 // Outdated is how many files are still on disk that no compaction has left in use: the system removes them in a moment, or when those who read an old state are done.
 func (s *Store) Outdated() (files uint64, err error) {
-	s.pass() // Pebble may have compacted by itself since the state was made
+	s.dropReadState() // Pebble may have compacted by itself since the state was made
 	err = s.withPebble(func(e *pebbleEngine) error {
 		t := e.db.Metrics().Table
 		files = uint64(t.ObsoleteCount) + uint64(t.ZombieCount)

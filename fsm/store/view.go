@@ -10,26 +10,26 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// View reads the graph of one tenant in one state: a graph.View. What it returns may be kept, and must not be changed.
+// View implements graph.View for one tenant in one state. Callers may retain what it returns but must not modify it.
 type View struct {
-	rows   reader
-	tenant graph.Tenant
-	hidden func() (*hidden, error)
-	// check is asked every watchEvery rows that visited counts; nil is never asked.
+	rows       reader
+	tenant     graph.Tenant
+	tombstones func() (*tombstones, error)
+	// check, if not nil, is called every watchEvery rows, as counted by visited.
 	check   func() error
 	visited int
 }
 
 var _ graph.View = (*View)(nil)
 
-// watchEvery is how many rows a watched view reads between two looks at whether to go on.
+// watchEvery is the number of rows that a view reads between two cancellation checks.
 const watchEvery = 256
 
-// Watch makes long reads of the view end with the error of check, which they ask every 256 rows that they visit, whether
-// hidden or not. Without it, or with nil, they read to their end.
+// Watch sets a cancellation check. Long reads call it every 256 rows visited, including rows under a tombstone, and
+// stop with its error. With no check they run to completion.
 func (v *View) Watch(check func() error) { v.check = check }
 
-// visit counts one row, and tells whether to end there.
+// visit counts one row and returns an error if the read must stop.
 func (v *View) visit() error {
 	if v.check == nil {
 		return nil
@@ -45,14 +45,14 @@ func (v *View) lookUp(kind byte, id string) (graph.Position, bool, error) {
 	key := idKey(v.tenant, kind, id)
 	b, ok, err := v.rows.get(key)
 	if err != nil || !ok {
-		return 0, false, at(key, err)
+		return 0, false, withKey(key, err)
 	}
 	n, err := decodeNumber(b)
-	return graph.Position(n), err == nil, at(key, err)
+	return graph.Position(n), err == nil, withKey(key, err)
 }
 
-// at names the key in an error.
-func at(key []byte, err error) error {
+// withKey wraps a non-nil error with a description of the key.
+func withKey(key []byte, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -82,29 +82,29 @@ func (v *View) NodeAt(pos graph.Position) (graph.NodeRecord, bool, error) {
 }
 
 func (v *View) visibleNode(r graph.NodeRecord) (graph.NodeRecord, bool, error) {
-	h, err := v.hidden()
-	if err != nil || h.node(r) {
+	h, err := v.tombstones()
+	if err != nil || h.hidesNode(r) {
 		return graph.NodeRecord{}, false, err
 	}
 	return r, true, nil
 }
 
-// node reads a row, hidden or not.
+// node reads a node's row, ignoring tombstones.
 func (v *View) node(pos graph.Position) (graph.NodeRecord, pb.NodeType, bool, error) {
 	key := positionKey(v.tenant, kindNode, pos)
 	b, ok, err := v.rows.get(key)
 	if err != nil || !ok {
-		return graph.NodeRecord{}, 0, false, at(key, err)
+		return graph.NodeRecord{}, 0, false, withKey(key, err)
 	}
 	r, typ, err := decodeNode(b, pos)
-	return r, typ, err == nil, at(key, err)
+	return r, typ, err == nil, withKey(key, err)
 }
 
-// mustNode is node for a position that an index entry names.
+// mustNode is node for a position taken from an index, where a missing row means corruption.
 func (v *View) mustNode(pos graph.Position) (graph.NodeRecord, pb.NodeType, error) {
 	r, typ, ok, err := v.node(pos)
 	if err == nil && !ok {
-		err = damaged(positionKey(v.tenant, kindNode, pos), "missing, but in an index")
+		err = corruptRow(positionKey(v.tenant, kindNode, pos), "missing, but in an index")
 	}
 	return r, typ, err
 }
@@ -132,8 +132,8 @@ func (v *View) EdgeAt(pos graph.Position) (graph.EdgeRecord, bool, error) {
 }
 
 func (v *View) visibleEdge(r graph.EdgeRecord) (graph.EdgeRecord, bool, error) {
-	h, err := v.hidden()
-	if err != nil || h.edge(r) {
+	h, err := v.tombstones()
+	if err != nil || h.hidesEdge(r) {
 		return graph.EdgeRecord{}, false, err
 	}
 	return r, true, nil
@@ -143,24 +143,24 @@ func (v *View) edge(pos graph.Position) (graph.EdgeRecord, bool, error) {
 	key := positionKey(v.tenant, kindEdge, pos)
 	b, ok, err := v.rows.get(key)
 	if err != nil || !ok {
-		return graph.EdgeRecord{}, false, at(key, err)
+		return graph.EdgeRecord{}, false, withKey(key, err)
 	}
 	r, err := decodeEdge(b, pos)
-	return r, err == nil, at(key, err)
+	return r, err == nil, withKey(key, err)
 }
 
 func (v *View) mustEdge(pos graph.Position) (graph.EdgeRecord, error) {
 	r, ok, err := v.edge(pos)
 	if err == nil && !ok {
-		err = damaged(positionKey(v.tenant, kindEdge, pos), "missing, but in an index")
+		err = corruptRow(positionKey(v.tenant, kindEdge, pos), "missing, but in an index")
 	}
 	return r, err
 }
 
 // Session is the state of a session.
 func (v *View) Session(pos graph.Position) (graph.SessionRecord, bool, error) {
-	h, err := v.hidden()
-	if err != nil || h.session(pos) {
+	h, err := v.tombstones()
+	if err != nil || h.hidesSession(pos) {
 		return graph.SessionRecord{}, false, err
 	}
 	return v.state(pos)
@@ -170,21 +170,21 @@ func (v *View) state(pos graph.Position) (graph.SessionRecord, bool, error) {
 	key := positionKey(v.tenant, kindState, pos)
 	b, ok, err := v.rows.get(key)
 	if err != nil || !ok {
-		return graph.SessionRecord{}, false, at(key, err)
+		return graph.SessionRecord{}, false, withKey(key, err)
 	}
 	r, err := decodeState(b, pos)
-	return r, err == nil, at(key, err)
+	return r, err == nil, withKey(key, err)
 }
 
-// Archive is how far the archival of a session is, nil when there is none.
+// Archive returns the archival state of a session, or nil if it has none.
 func (v *View) Archive(pos graph.Position) (*logpb.ArchiveState, error) {
 	key := positionKey(v.tenant, kindArchive, pos)
 	b, ok, err := v.rows.get(key)
 	if err != nil || !ok {
-		return nil, at(key, err)
+		return nil, withKey(key, err)
 	}
 	a, err := decodeMessage[logpb.ArchiveState](b)
-	return a, at(key, err)
+	return a, withKey(key, err)
 }
 
 // Walk yields index entries in order: a seek per type, then one step per entry.
@@ -205,7 +205,7 @@ func (v *View) walk(w graph.Walk, yield func(graph.Entry) bool) error {
 	if !ok {
 		return nil
 	}
-	h, err := v.hidden()
+	h, err := v.tombstones()
 	if err != nil {
 		return err
 	}
@@ -213,31 +213,32 @@ func (v *View) walk(w graph.Walk, yield func(graph.Entry) bool) error {
 		if !h.stubs[w.Session] || !ofSession(w.Type) {
 			return nil
 		}
-		w.Type = pb.NodeType_NODE_TYPE_SESSION // the one member that is not hidden
+		w.Type = pb.NodeType_NODE_TYPE_SESSION // the session node is the only visible member
 	}
 	var broken error
 	m := merged{rows: v.rows, prefix: prefix, typ: byte(w.Type), bounds: b, reverse: w.OldestFirst}
 	err = m.each(func(typ byte, rest []byte) bool {
 		if len(rest) != placeBytes {
-			broken = damaged(append(extend(prefix, typ), rest...), "bad length")
+			broken = corruptRow(append(extend(prefix, typ), rest...), "bad length")
 			return false
 		}
 		if broken = v.visit(); broken != nil {
 			return false
 		}
 		e := graph.Entry{Place: parsePlace(rest), Type: pb.NodeType(typ)}
-		gone, err := v.gone(h, w, e)
+		deleted, err := v.isDeleted(h, w, e)
 		if err != nil {
 			broken = err
 			return false
 		}
-		return gone || yield(e)
+		return deleted || yield(e)
 	})
 	return errors.Join(err, broken)
 }
 
-// gone reports an entry whose node is hidden. Which session it belongs to only its row says.
-func (v *View) gone(h *hidden, w graph.Walk, e graph.Entry) (bool, error) {
+// isDeleted reports whether a tombstone hides the node of an index entry. It may have to read the node's row to learn
+// its session.
+func (v *View) isDeleted(h *tombstones, w graph.Walk, e graph.Entry) (bool, error) {
 	if h.nodes[e.Position] {
 		return true, nil
 	}
@@ -245,7 +246,7 @@ func (v *View) gone(h *hidden, w graph.Walk, e graph.Entry) (bool, error) {
 		return false, nil
 	}
 	r, _, err := v.mustNode(e.Position)
-	return h.node(r), err
+	return h.hidesNode(r), err
 }
 
 func (v *View) walkPrefix(w graph.Walk) ([]byte, error) {
@@ -265,7 +266,8 @@ func (v *View) walkPrefix(w graph.Walk) ([]byte, error) {
 	}
 }
 
-// placeBounds turns times and the place to resume from into bounds on the end of keys. false is an empty walk.
+// placeBounds converts the time range and cursor of a walk to bounds on the key suffix. It returns false if the range
+// is empty.
 func placeBounds(w graph.Walk) (bounds, bool) {
 	var b bounds
 	if w.Before != nil {
@@ -313,7 +315,7 @@ func (v *View) Edges(w graph.EdgeWalk) iter.Seq2[graph.EdgeRecord, error] {
 }
 
 func (v *View) edges(w graph.EdgeWalk, yield func(graph.EdgeRecord) bool) error {
-	h, err := v.hidden()
+	h, err := v.tombstones()
 	if err != nil {
 		return err
 	}
@@ -324,12 +326,12 @@ func (v *View) edges(w graph.EdgeWalk, yield func(graph.EdgeRecord) bool) error 
 			broken = err
 			return false
 		}
-		return h.edge(r) || yield(r)
+		return h.hidesEdge(r) || yield(r)
 	})
 	return errors.Join(err, broken)
 }
 
-// adjacent yields the positions of a node's edges in commit order, hidden or not.
+// adjacent yields the positions of a node's edges in commit order, ignoring tombstones.
 func (v *View) adjacent(w graph.EdgeWalk, yield func(graph.Position) bool) error {
 	kind := byte(kindOut)
 	if w.Incoming {
@@ -346,7 +348,7 @@ func (v *View) adjacent(w graph.EdgeWalk, yield func(graph.Position) bool) error
 		pos := graph.Position(p.be64())
 		p.end()
 		if p.err != nil {
-			broken = damaged(append(extend(prefix, typ), rest...), "bad length")
+			broken = corruptRow(append(extend(prefix, typ), rest...), "bad length")
 			return false
 		}
 		if broken = v.visit(); broken != nil {
@@ -357,7 +359,7 @@ func (v *View) adjacent(w graph.EdgeWalk, yield func(graph.Position) bool) error
 	return errors.Join(err, broken)
 }
 
-// CountSessionEdges is how many edges have an end in a session, hidden or not.
+// CountSessionEdges returns the number of edges with an endpoint in a session, ignoring tombstones.
 func (v *View) CountSessionEdges(session graph.Position) (int64, error) {
 	return v.counter(touchingKey(v.tenant, session))
 }

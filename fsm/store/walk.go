@@ -19,7 +19,7 @@ func scan(rows reader, r keyRange, fn func(key, value []byte) (more bool, err er
 			more, err = fn(c.key(), v)
 		}
 		if err != nil || !more {
-			return at(c.key(), err)
+			return withKey(c.key(), err)
 		}
 	}
 	return c.err()

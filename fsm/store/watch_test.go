@@ -51,7 +51,7 @@ func TestAWatchedViewEndsAmongHiddenRows(t *testing.T) {
 				return nil
 			},
 			"count of edges": func(v *View) error {
-				_, err := v.countEdgesOf(&hidden{}, hub)
+				_, err := v.countEdgesOf(&tombstones{}, hub)
 				return err
 			},
 		}

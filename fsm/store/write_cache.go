@@ -6,109 +6,112 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// warm is what the writer of a generation knows of its rows without reading them. Sessions that are written in are
-// written in again, and new ids lie behind all others: so most commands need no row from the engine.
-type warm struct {
-	// young and old are rows that were read or written lately; nil is no row. When young is full it becomes old.
-	young, old map[warmKey][]byte
-	bytes      int // of young
-	// chunk is what values are copied to.
+// writeCache is the writer's row cache for one generation. Recently written sessions tend to be written again, and new
+// ids sort after all existing ones, so most commands need no read from the engine.
+type writeCache struct {
+	// current and previous hold recently read or written rows; a nil value means that the row is absent. When current
+	// is full it replaces previous.
+	current, previous map[cacheKey][]byte
+	bytes             int // size of current
+	// chunk is the arena that values are copied into.
 	chunk []byte
-	// ends are keys above which there are no others with the prefix.
-	ends map[string][]byte
-	// gone is what deletions hide of a tenant, as of the last commit.
-	gone map[graph.Tenant]*hidden
+	// maxKeys maps a prefix to an upper bound on the keys with that prefix.
+	maxKeys map[string][]byte
+	// deleted holds each tenant's tombstones as of the last commit.
+	deleted map[graph.Tenant]*tombstones
 }
 
 const (
-	// warmBytes bounds the rows of each half, warmRowBytes one of them; warmEnds bounds the prefixes.
-	warmBytes    = 4 << 20
-	warmRowBytes = 4 << 10
-	warmEnds     = 1 << 10
-	// warmTenants bounds the tenants of which it is known what is hidden.
-	warmTenants = 1 << 10
-	// warmOverhead is what a row costs beside its bytes, roughly; warmChunk is how much memory for them is made at a time.
-	warmOverhead = 64
-	warmChunk    = 64 << 10
+	// writeCacheBytes limits each of the two row maps, writeCacheRowBytes one value, and writeCachePrefixes the size of
+	// maxKeys.
+	writeCacheBytes    = 4 << 20
+	writeCacheRowBytes = 4 << 10
+	writeCachePrefixes = 1 << 10
+	// writeCacheTenants limits the tenants whose tombstones are cached.
+	writeCacheTenants = 1 << 10
+	// writeCacheOverhead is the approximate overhead of a row in bytes; writeCacheChunk is the size of an arena chunk.
+	writeCacheOverhead = 64
+	writeCacheChunk    = 64 << 10
 )
 
-// warmKey is a key of a row that is kept, without memory of its own. Longer keys are of ids that are not UUIDs.
-type warmKey struct {
+// cacheKey is a row key stored inline, without an allocation. Only keys of non-UUID ids are too long for it.
+type cacheKey struct {
 	length byte
 	bytes  [tenantPrefixBytes + 1 + 16]byte
 }
 
-func warmKeyOf(key []byte) (k warmKey, ok bool) {
+func cacheKeyOf(key []byte) (k cacheKey, ok bool) {
 	k.length = byte(copy(k.bytes[:], key))
 	return k, len(key) <= len(k.bytes)
 }
 
-func newWarm() *warm {
-	return &warm{young: map[warmKey][]byte{}, old: map[warmKey][]byte{}, ends: map[string][]byte{}, gone: map[graph.Tenant]*hidden{}}
+func newWriteCache() *writeCache {
+	return &writeCache{current: map[cacheKey][]byte{}, previous: map[cacheKey][]byte{}, maxKeys: map[string][]byte{}, deleted: map[graph.Tenant]*tombstones{}}
 }
 
-// hidden is what is known of deletions. Whoever takes it keeps it true: a batch that is not stored leaves nothing in it.
-func (r *warm) hidden() map[graph.Tenant]*hidden {
-	if len(r.gone) > warmTenants {
-		clear(r.gone)
+// tombstones returns the tombstone cache. The batch that takes it must keep it current, and must clear it if the batch
+// is not committed.
+func (r *writeCache) tombstones() map[graph.Tenant]*tombstones {
+	if len(r.deleted) > writeCacheTenants {
+		clear(r.deleted)
 	}
-	return r.gone
+	return r.deleted
 }
 
-// row is what is known of a key.
-func (r *warm) row(key []byte) (value []byte, known bool) {
-	k, ok := warmKeyOf(key)
+// get returns the cached value of a key, and whether the key is cached.
+func (r *writeCache) get(key []byte) (value []byte, known bool) {
+	k, ok := cacheKeyOf(key)
 	if !ok {
 		return nil, false
 	}
-	if v, ok := r.young[k]; ok {
+	if v, ok := r.current[k]; ok {
 		return v, true
 	}
-	if v, ok := r.old[k]; ok {
-		r.keep(key, v)
+	if v, ok := r.previous[k]; ok {
+		r.put(key, v)
 		return v, true
 	}
 	return nil, false
 }
 
-// keep notes a row, or that there is none.
-func (r *warm) keep(key, value []byte) {
-	k, ok := warmKeyOf(key)
-	if !ok || len(value) > warmRowBytes {
-		r.forget(key)
+// put caches a row. A nil value records that the row is absent.
+func (r *writeCache) put(key, value []byte) {
+	k, ok := cacheKeyOf(key)
+	if !ok || len(value) > writeCacheRowBytes {
+		r.evict(key)
 		return
 	}
-	if r.bytes > warmBytes {
-		r.young, r.old = r.old, r.young
-		clear(r.young)
+	if r.bytes > writeCacheBytes {
+		r.current, r.previous = r.previous, r.current
+		clear(r.current)
 		r.bytes = 0
 	}
 	if value != nil {
 		value = r.copy(value)
 	}
-	r.young[k] = value
-	r.bytes += len(key) + len(value) + warmOverhead
+	r.current[k] = value
+	r.bytes += len(key) + len(value) + writeCacheOverhead
 }
 
-// copy is a value in memory of ours, not nil.
-func (r *warm) copy(value []byte) []byte {
+// copy copies a value into the arena. The result is never nil.
+func (r *writeCache) copy(value []byte) []byte {
 	if len(r.chunk)+len(value) > cap(r.chunk) {
-		r.chunk = make([]byte, 0, warmChunk)
+		r.chunk = make([]byte, 0, writeCacheChunk)
 	}
 	start := len(r.chunk)
 	r.chunk = append(r.chunk, value...)
 	return r.chunk[start:len(r.chunk):len(r.chunk)]
 }
 
-func (r *warm) forget(key []byte) {
-	if k, ok := warmKeyOf(key); ok {
-		delete(r.young, k)
-		delete(r.old, k)
+func (r *writeCache) evict(key []byte) {
+	if k, ok := cacheKeyOf(key); ok {
+		delete(r.current, k)
+		delete(r.previous, k)
 	}
 }
 
-// keeps reports the rows that are kept when they are read, and those that are kept when they are written too.
-func (*warm) keeps(key []byte) (read, written bool) {
+// caches reports whether a row is cached when it is read, and whether also when it is written.
+func (*writeCache) caches(key []byte) (read, written bool) {
 	switch class(key) {
 	case spaceTenant + kindNode, spaceTenant + kindState, spaceTenant + kindCounter, spaceTenant + kindInvocations:
 		return true, true
@@ -119,27 +122,27 @@ func (*warm) keeps(key []byte) (read, written bool) {
 	}
 }
 
-// wrote follows a write that was committed.
-func (r *warm) wrote(w *write) {
-	switch read, written := r.keeps(w.key); {
+// onCommit updates the cache for a committed write.
+func (r *writeCache) onCommit(w *write) {
+	switch read, written := r.caches(w.key); {
 	case written:
-		if k, ok := warmKeyOf(w.key); ok {
-			delete(r.old, k)
+		if k, ok := cacheKeyOf(w.key); ok {
+			delete(r.previous, k)
 		}
-		r.keep(w.key, w.value)
+		r.put(w.key, w.value)
 	case read:
-		r.forget(w.key)
+		r.evict(w.key)
 	}
-	if n := growing(w.key); n > 0 && !w.deleted {
-		if end, ok := r.ends[string(w.key[:n])]; ok && bytes.Compare(w.key, end) > 0 {
-			r.ends[string(w.key[:n])] = bytes.Clone(w.key)
+	if n := ascendingPrefixLen(w.key); n > 0 && !w.deleted {
+		if end, ok := r.maxKeys[string(w.key[:n])]; ok && bytes.Compare(w.key, end) > 0 {
+			r.maxKeys[string(w.key[:n])] = bytes.Clone(w.key)
 		}
 	}
 }
 
-// growing is the length of the prefix of keys that come roughly in their order, 0 for others: ids that are UUIDs (those
-// that this server makes begin with the time), and minted request ids.
-func growing(key []byte) int {
+// ascendingPrefixLen returns the prefix length of a key whose kind is created in roughly ascending order, or 0 for
+// other keys. Those kinds are UUIDs (the ones that the server generates begin with the time) and generated request ids.
+func ascendingPrefixLen(key []byte) int {
 	switch class(key) {
 	case spaceTenant + kindNodeID, spaceTenant + kindEdgeID:
 		if key[tenantPrefixBytes] == idUUID {
@@ -153,34 +156,34 @@ func growing(key []byte) int {
 	return 0
 }
 
-// latestRows reads the present state of a generation for its writer.
-type latestRows struct {
+// cachedReader is the writer's reader of a generation's current state, through the write cache.
+type cachedReader struct {
 	snapshot
-	known *warm
+	cache *writeCache
 }
 
-func (l latestRows) get(key []byte) ([]byte, bool, error) {
-	if read, _ := l.known.keeps(key); read {
-		if v, ok := l.known.row(key); ok {
+func (l cachedReader) get(key []byte) ([]byte, bool, error) {
+	if read, _ := l.cache.caches(key); read {
+		if v, ok := l.cache.get(key); ok {
 			return v, v != nil, nil
 		}
 	}
-	if n := growing(key); n > 0 {
-		end, err := l.end(key[:n])
+	if n := ascendingPrefixLen(key); n > 0 {
+		end, err := l.maxKey(key[:n])
 		if err != nil || bytes.Compare(key, end) > 0 {
 			return nil, false, err
 		}
 	}
 	v, ok, err := l.snapshot.get(key)
-	if read, _ := l.known.keeps(key); ok && read {
-		l.known.keep(key, v)
+	if read, _ := l.cache.caches(key); ok && read {
+		l.cache.put(key, v)
 	}
 	return v, ok, err
 }
 
-// end is a key above which there is no other with the prefix; the prefix itself when there is none at all.
-func (l latestRows) end(prefix []byte) ([]byte, error) {
-	if end, ok := l.known.ends[string(prefix)]; ok {
+// maxKey returns an upper bound on the keys with a prefix, or the prefix itself if there are none.
+func (l cachedReader) maxKey(prefix []byte) ([]byte, error) {
+	if end, ok := l.cache.maxKeys[string(prefix)]; ok {
 		return end, nil
 	}
 	c, err := l.open(prefixRange(prefix), true)
@@ -195,9 +198,9 @@ func (l latestRows) end(prefix []byte) ([]byte, error) {
 	if err := c.err(); err != nil {
 		return nil, err
 	}
-	if len(l.known.ends) >= warmEnds {
-		clear(l.known.ends)
+	if len(l.cache.maxKeys) >= writeCachePrefixes {
+		clear(l.cache.maxKeys)
 	}
-	l.known.ends[string(prefix)] = end
+	l.cache.maxKeys[string(prefix)] = end
 	return end, nil
 }

@@ -11,9 +11,9 @@ import (
 
 // TestWarmRowsAreBounded: what the writer keeps in memory has a bound in bytes, whatever it reads and writes.
 func TestWarmRowsAreBounded(t *testing.T) {
-	w := newWarm()
+	w := newWriteCache()
 	held := func() (n int) {
-		for _, half := range []map[warmKey][]byte{w.young, w.old} {
+		for _, half := range []map[cacheKey][]byte{w.current, w.previous} {
 			for k, v := range half {
 				n += len(k.bytes) + len(v)
 			}
@@ -21,10 +21,10 @@ func TestWarmRowsAreBounded(t *testing.T) {
 		return n
 	}
 	for i := range 40_000 {
-		w.keep(positionKey(1, kindNode, graph.Position(i)), make([]byte, i%(2*warmRowBytes)))
-		w.row(positionKey(1, kindNode, graph.Position(i/2)))
+		w.put(positionKey(1, kindNode, graph.Position(i)), make([]byte, i%(2*writeCacheRowBytes)))
+		w.get(positionKey(1, kindNode, graph.Position(i/2)))
 	}
-	if got, most := held(), 2*(warmBytes+warmRowBytes); got > most || got < warmBytes/2 {
+	if got, most := held(), 2*(writeCacheBytes+writeCacheRowBytes); got > most || got < writeCacheBytes/2 {
 		t.Errorf("%d bytes are kept, at most %d", got, most)
 	}
 }
@@ -97,7 +97,7 @@ func TestGrowingIDsAreNotSought(t *testing.T) {
 				t.Errorf("%d is taken: %v", n, got)
 			}
 		}
-		end := s.current.warm.ends[string(idKey(1, kindNodeID, id(0))[:tenantPrefixBytes+1])]
+		end := s.current.cache.maxKeys[string(idKey(1, kindNodeID, id(0))[:tenantPrefixBytes+1])]
 		if !bytes.Equal(end, idKey(1, kindNodeID, id(9))) {
 			t.Errorf("ids are thought to end at %x", end)
 		}

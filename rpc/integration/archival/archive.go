@@ -37,47 +37,50 @@ const (
 	deleted   = logpb.ArchiveStep_ARCHIVE_STEP_DELETED
 )
 
-// maxProblemBytes bounds what is remembered of why an archival went no further.
+// maxProblemBytes limits the error text stored in an archival state.
 const maxProblemBytes = 400
 
-// Config is what an archiver works with.
+// Config configures an Archiver.
 type Config struct {
 	Graph Graph
 	Vault vault.Vault
-	// Lasting says that the vault deletes nothing by itself, as a folder does not.
+	// Lasting means that the vault never expires archives on its own, as with a directory.
 	Lasting bool
 	// Keys wrap the key of each archive.
 	Keys archive.Keys
-	// Spool is the folder for archives on their way, "" for that of the system. They are encrypted there.
+	// Spool is the directory for archives in transit, which are encrypted there. Empty means the system's temporary
+	// directory.
 	Spool string
-	// Keep leaves sessions in the graph when they are archived.
+	// Keep disables eviction: archived sessions stay in the graph.
 	Keep bool
-	// RetentionDays is how long the vault is to keep an archive of a session without a policy, 0 for as its own policies say.
+	// RetentionDays is how long the vault should keep the archive of a session without a retention policy. 0 leaves it
+	// to the vault.
 	RetentionDays int
-	// KeepOld is how long the archive of a session that had left the graph stays when there is a newer one: a backup may name it.
+	// KeepOld is how long a superseded archive of a once evicted session is kept, because a backup may refer to it.
 	KeepOld time.Duration
-	// Idle is after how long without a write a session is archived by itself, Interval how often to look for such.
+	// Idle is how long a session must go without a write before it is archived automatically. Interval is how often to
+	// scan for such sessions.
 	Idle, Interval time.Duration
 	Now            func() time.Time
-	// MayDelete says why no archive is to be deleted, nil when they may. May be nil.
+	// MayDelete returns an error if archives must not be deleted now. It may be nil.
 	MayDelete func() error
 	Logger    hclog.Logger
-	// Done hears of each call of the vault that was needed for an archive: `archive`, `retrieve`, `delete`, `policy`. May be nil.
+	// Done is called after each vault operation: `archive`, `retrieve`, `delete` or `policy`. It may be nil.
 	Done func(operation string, err error)
-	// Swept hears of each sweep: how many sessions it has archived, and what kept others. May be nil.
+	// Swept is called after each sweep with the number of sessions archived and the error, if any. It may be nil.
 	Swept func(archived int, took time.Duration, err error)
 }
 
-// An Archiver archives sessions and brings them back. All of it may be called at once, on any member: of two that work on one session, one is
-// told that somebody else was faster.
+// An Archiver archives and restores sessions. Its methods may be called concurrently and on any member. If two callers
+// work on the same session, one of them gets a conflict error.
 type Archiver struct {
 	config   Config
 	policies policies
-	// known: the vault has been seen to be that of the graph.
-	known atomic.Bool
+	// vaultChecked is set once checkVault has found one of the graph's archives in the vault.
+	vaultChecked atomic.Bool
 }
 
-// New makes an archiver.
+// New returns an Archiver.
 func New(c Config) *Archiver {
 	if c.Done == nil {
 		c.Done = func(string, error) {}
@@ -94,10 +97,10 @@ func New(c Config) *Archiver {
 	return &Archiver{config: c}
 }
 
-// Archive archives a session. One that is archived already stays as it is.
+// Archive archives a session. It does nothing if the session is already archived.
 func (a *Archiver) Archive(ctx context.Context, sessionID string) error {
-	if !a.known.Load() {
-		if err := a.know(ctx, false); err != nil {
+	if !a.vaultChecked.Load() {
+		if err := a.checkVault(ctx, false); err != nil {
 			return err
 		}
 	}
@@ -106,51 +109,56 @@ func (a *Archiver) Archive(ctx context.Context, sessionID string) error {
 }
 
 const (
-	// maxLost is how many archives a vault may lack before it counts as another one.
-	maxLost = 5
-	// lately is since when they were archived: older ones a vault may have deleted by rules of its own.
-	lately = 14 * 24 * time.Hour
+	// vaultProbes is how many known archives checkVault looks for before it concludes that this is the wrong vault.
+	vaultProbes = 5
+	// probeWindow is the maximum age of those archives; the vault's own rules may have expired older ones.
+	probeWindow = 14 * 24 * time.Hour
 )
 
-// Know refuses a vault that is not the one which the graph knows, before something is deleted from it: that would stay where it really is.
-func (a *Archiver) Know(ctx context.Context) error { return a.know(ctx, true) }
+// Know checks that the configured vault is the one that holds the graph's archives. Call it before deleting: a deletion
+// from the wrong vault would succeed and leave the real archive in place.
+func (a *Archiver) Know(ctx context.Context) error { return a.checkVault(ctx, true) }
 
-// know refuses a vault that has none of the archives which are nowhere else, as far as it is asked: a folder that is not mounted, or that is another one on each
-// node. What goes there would be lost, too. When there are none of late it asks for older ones, also for those of before a restore, with any, and where the vault
-// must have them: it deletes none by itself, and the graph may delete from it. As long as a restored graph may not, it may have a vault of its own.
-func (a *Archiver) know(ctx context.Context, any bool) error {
-	within := lately
+// checkVault refuses a vault that has none of a sample of the archives of evicted sessions. That happens when a
+// directory is not mounted or differs between nodes, and new archives stored there would be lost.
+//
+// It samples recent archives first. If there are none, it samples archives of any age, including those from before a
+// restore from backup, in two cases: forDelete is set, or the vault must still have them because it expires nothing and
+// this graph may delete from it. A restored graph that may not yet delete is allowed a vault of its own.
+func (a *Archiver) checkVault(ctx context.Context, forDelete bool) error {
+	within := probeWindow
 	if days := time.Duration(a.config.RetentionDays) * 24 * time.Hour; days > 0 {
 		within = min(within, days)
 	}
-	away, err := a.config.Graph.Away(ctx, within, maxLost)
-	if err == nil && len(away) == 0 && (any || a.config.Lasting && a.config.MayDelete() == nil) {
-		away, err = a.config.Graph.Away(ctx, 0, maxLost)
+	evicted, err := a.config.Graph.Away(ctx, within, vaultProbes)
+	if err == nil && len(evicted) == 0 && (forDelete || a.config.Lasting && a.config.MayDelete() == nil) {
+		evicted, err = a.config.Graph.Away(ctx, 0, vaultProbes)
 	}
-	if err != nil || len(away) == 0 {
+	if err != nil || len(evicted) == 0 {
 		return err
 	}
-	for _, state := range away {
+	for _, state := range evicted {
 		m, err := a.config.Vault.Stat(ctx, cmp.Or(state.VaultId, state.ArchiveId))
 		if errors.Is(err, vault.ErrNotFound) {
 			continue
 		}
-		if err == nil && !any && errors.Is(m.Verify(ctx, a.config.Keys), archive.ErrKey) {
+		if err == nil && !forDelete && errors.Is(m.Verify(ctx, a.config.Keys), archive.ErrKey) {
 			return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonOtherVault, Message: fmt.Sprintf(
 				"the archive of session %s is not opened by the archive keys of this node: all nodes need the same file, and a new key goes before the old ones", state.SessionId)}
 		}
-		a.known.Store(err == nil)
-		return nil // a vault that is not well says so when it is given something
+		a.vaultChecked.Store(err == nil)
+		return nil // an unavailable vault will fail the next operation
 	}
 	return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonOtherVault, Message: fmt.Sprintf(
 		"the vault has no archive of session %s, nor any other that it was asked for, so it is not the one that the graph knows: all nodes need the same, and a folder must be mounted. "+
-			"What is lost for good is given up with `memory-graph archive delete`", away[0].SessionId)}
+			"What is lost for good is given up with `memory-graph archive delete`", evicted[0].SessionId)}
 }
 
-// archive tells, too, whether there was anything to do.
+// archive archives a session and reports whether there was anything to do. If the stored archive turns out to be
+// unusable, it retries once under a new archive id.
 func (a *Archiver) archive(ctx context.Context, id string) (due bool, err error) {
-	for _, anew := range []bool{false, true} {
-		s, err := a.lookWithRoom(ctx, id)
+	for _, newID := range []bool{false, true} {
+		s, err := a.getAndPrune(ctx, id)
 		if err != nil {
 			return true, err
 		}
@@ -162,21 +170,21 @@ func (a *Archiver) archive(ctx context.Context, id string) (due bool, err error)
 		case step == deleting:
 			return true, refused("the archive of session %s is being deleted", id)
 		}
-		err = a.move(ctx, id, s, anew)
+		err = a.runSteps(ctx, id, s, newID)
 		if err == nil {
 			return true, nil
 		}
-		if anew || !spoilt(err) {
-			a.note(ctx, id, err)
+		if newID || !needsNewID(err) {
+			a.recordError(ctx, id, err)
 			return true, fmt.Errorf("archive session %s: %w", id, err)
 		}
 	}
 	return true, nil
 }
 
-// spoilt says that the vault has something else under the id of the archive, or nothing: an agent or a template that the session uses has changed since an
-// earlier try, or the vault has lost it. Then it takes another id.
-func spoilt(err error) bool {
+// needsNewID reports whether the vault holds different or corrupt data under the archive id, or nothing. Either an
+// agent or template that the session uses has changed since an earlier attempt, or the vault has lost the archive.
+func needsNewID(err error) bool {
 	return errors.Is(err, vault.ErrConflict) || errors.Is(err, vault.ErrNotFound) || errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrFormat)
 }
 
@@ -184,36 +192,37 @@ func refused(format string, args ...any) error {
 	return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonArchiveStep, Message: fmt.Sprintf(format, args...)}
 }
 
-// move takes a session all the way. An earlier try that was cut short is made again under the same id, unless anew.
-func (a *Archiver) move(ctx context.Context, id string, s Session, anew bool) error {
-	state, err := a.plan(ctx, id, s, anew)
+// runSteps takes a session through all steps: plan, export and encrypt, upload, read back, evict. An interrupted
+// attempt is repeated under the same archive id unless newID is set.
+func (a *Archiver) runSteps(ctx context.Context, id string, s Session, newID bool) error {
+	state, err := a.plan(ctx, id, s, newID)
 	if err != nil {
 		return err
 	}
 	var sealed *vault.Sealed
 	var vaultID string
 	err = a.whilePlanned(ctx, state, func(ctx context.Context) error {
-		if sealed, err = a.seal(ctx, id, s, state); err == nil {
-			vaultID, err = a.store(ctx, sealed, s.Policy)
+		if sealed, err = a.exportEncrypted(ctx, id, s, state); err == nil {
+			vaultID, err = a.upload(ctx, sealed, s.Policy)
 		}
 		return err
 	})
 	if sealed != nil {
-		defer func() { _ = sealed.Close() }() // a file without a name
+		defer func() { _ = sealed.Close() }() // an unlinked temporary file
 	}
 	state.VaultId = cmp.Or(vaultID, state.VaultId, state.ArchiveId)
-	if errors.Is(err, vault.ErrConflict) { // the vault has another of this name, which is not ours to delete
+	if errors.Is(err, vault.ErrConflict) { // a different archive has this id, and must not be deleted
 		return err
 	}
-	if err != nil { // and the vault may have stored it all the same
-		return errors.Join(err, a.takeBack(ctx, id, state))
+	if err != nil { // the upload may have succeeded despite the error
+		return errors.Join(err, a.undoUpload(ctx, id, state))
 	}
 	if state.Digest, err = hex.DecodeString(sealed.Manifest.ExportSHA256); err != nil {
 		return err
 	}
-	next, err := a.step(ctx, state, stored)
+	next, err := a.commitStep(ctx, state, stored)
 	if err != nil {
-		return errors.Join(err, a.takeBack(ctx, id, state))
+		return errors.Join(err, a.undoUpload(ctx, id, state))
 	}
 	state = next
 	err = vault.ReadBack(ctx, a.config.Vault, state.VaultId, sealed.Manifest, a.config.Keys, nil)
@@ -222,7 +231,7 @@ func (a *Archiver) move(ctx context.Context, id string, s Session, anew bool) er
 		return fmt.Errorf("the vault does not give back what it was given: %w", err)
 	}
 	if s.Policy != nil {
-		if err := a.govern(ctx, state.VaultId, policyOf(s.Policy)); err != nil {
+		if err := a.applyPolicy(ctx, state.VaultId, policyOf(s.Policy)); err != nil {
 			return err
 		}
 	}
@@ -231,35 +240,36 @@ func (a *Archiver) move(ctx context.Context, id string, s Session, anew bool) er
 		last = archived
 	}
 	for _, next := range []logpb.ArchiveStep{verified, archived, removed} {
-		if state, err = a.step(ctx, state, next); err != nil {
+		if state, err = a.commitStep(ctx, state, next); err != nil {
 			return err
 		}
 		if next == last {
 			break
 		}
 	}
-	return a.dropOld(ctx, state)
+	return a.deleteOld(ctx, state)
 }
 
 const (
-	// lookEvery is how often it is looked whether a session is still to be archived while that is on its way, and how long a look may take.
-	lookEvery = 10 * time.Second
-	// landsWithin is how long after a session was deleted its archive may still reach the vault: until that is noticed, and then some, for clocks differ and a vault may
-	// end what its caller has given up.
-	landsWithin = time.Minute
+	// planPollInterval is how often an upload checks that its plan is still current, and the timeout of each check.
+	planPollInterval = 10 * time.Second
+	// uploadGracePeriod is how long after a session's deletion its archive may still reach the vault. It covers the
+	// time to notice the deletion, clock skew, and a vault that completes a cancelled request.
+	uploadGracePeriod = time.Minute
 )
 
-// whilePlanned does what follows a plan, and ends it soon after the session was deleted or somebody else has gone on with it.
+// whilePlanned runs do, and cancels its context soon after the session is deleted or another caller advances its
+// archival.
 func (a *Archiver) whilePlanned(ctx context.Context, plan *logpb.ArchiveState, do func(context.Context) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
-	var looking sync.WaitGroup
-	looking.Go(func() {
-		tick := time.NewTicker(lookEvery)
+	var poller sync.WaitGroup
+	poller.Go(func() {
+		tick := time.NewTicker(planPollInterval)
 		defer tick.Stop()
 		for ctx.Err() == nil {
 			select {
 			case <-tick.C:
-				if err := a.isPlanned(ctx, plan); err != nil {
+				if err := a.checkPlan(ctx, plan); err != nil {
 					stop(err)
 				}
 			case <-ctx.Done():
@@ -271,29 +281,31 @@ func (a *Archiver) whilePlanned(ctx context.Context, plan *logpb.ArchiveState, d
 		err = errors.Join(err, context.Cause(ctx))
 	}
 	stop(nil)
-	looking.Wait()
+	poller.Wait()
 	return err
 }
 
-// isPlanned says why a plan is not to be followed any more.
-func (a *Archiver) isPlanned(ctx context.Context, plan *logpb.ArchiveState) error {
-	ctx, cancel := context.WithTimeout(ctx, lookEvery)
+// checkPlan returns an error if the plan is no longer the session's current archival state.
+func (a *Archiver) checkPlan(ctx context.Context, plan *logpb.ArchiveState) error {
+	ctx, cancel := context.WithTimeout(ctx, planPollInterval)
 	defer cancel()
 	s, err := a.config.Graph.Look(ctx, plan.SessionId)
 	if err == nil && s.Archive.GetChanged() != plan.Changed {
-		err = errElsewhere
+		err = errConcurrentArchival
 	}
 	return err
 }
 
-// MayLand says that an archive of a session that is gone may still be on its way into the vault: it was planned, and not known to be there, when the session was deleted.
+// MayLand reports whether an upload may still be in flight for a deleted session: the archive was planned but not
+// recorded as stored when the session was deleted, and the grace period has not passed.
 func (a *Archiver) MayLand(orphan *logpb.ArchiveState) bool {
-	return len(orphan.Digest) == 0 && a.config.Now().Sub(time.Unix(0, orphan.Changed)).Abs() < landsWithin // the time of the graph may be far ahead
+	return len(orphan.Digest) == 0 && a.config.Now().Sub(time.Unix(0, orphan.Changed)).Abs() < uploadGracePeriod // commit timestamps may be far ahead of this clock
 }
 
-// takeBack deletes from the vault what it was given while somebody else was faster, or the session was deleted: nobody would know of it. A vault that names archives
-// itself gives the same name to whoever stores the same again, so as long as the session is archived under our name it stays.
-func (a *Archiver) takeBack(ctx context.Context, id string, state *logpb.ArchiveState) error {
+// undoUpload deletes an uploaded archive that no archival state refers to, because another caller won the race or the
+// session was deleted. A vault that assigns its own ids returns the same id for the same content, so the archive is
+// kept if the session's current state refers to either of its ids.
+func (a *Archiver) undoUpload(ctx context.Context, id string, state *logpb.ArchiveState) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
 	s, err := a.config.Graph.Look(ctx, id)
@@ -305,11 +317,12 @@ func (a *Archiver) takeBack(ctx context.Context, id string, state *logpb.Archive
 	if needed {
 		return nil
 	}
-	return a.remove(ctx, id, state.VaultId)
+	return a.deleteFromVault(ctx, id, state.VaultId)
 }
 
-// seal exports a session and encrypts it.
-func (a *Archiver) seal(ctx context.Context, id string, s Session, state *logpb.ArchiveState) (*vault.Sealed, error) {
+// exportEncrypted exports a session to an encrypted spool file. If the session will be evicted, it also waits for the
+// feed consumers to receive the session's events.
+func (a *Archiver) exportEncrypted(ctx context.Context, id string, s Session, state *logpb.ArchiveState) (*vault.Sealed, error) {
 	revision, err := RevisionOf(state.ArchiveId)
 	if err != nil {
 		return nil, err
@@ -326,12 +339,12 @@ func (a *Archiver) seal(ctx context.Context, id string, s Session, state *logpb.
 	})
 }
 
-func (a *Archiver) store(ctx context.Context, sealed *vault.Sealed, p *logpb.RetentionPolicy) (id string, err error) {
+func (a *Archiver) upload(ctx context.Context, sealed *vault.Sealed, p *logpb.RetentionPolicy) (id string, err error) {
 	days := a.config.RetentionDays
 	switch {
 	case p.GetAutoDelete():
 		days = int(p.Days)
-	case days > 0: // 0 is for as long as the vault likes
+	case days > 0: // 0 leaves retention to the vault
 		days = max(days, int(p.GetDays()))
 	}
 	id, err = a.config.Vault.Store(ctx, vault.Item{Manifest: sealed.Manifest, Payload: sealed, RetentionDays: days})
@@ -339,13 +352,14 @@ func (a *Archiver) store(ctx context.Context, sealed *vault.Sealed, p *logpb.Ret
 	return id, err
 }
 
-// plan notes that a session is to be archived, and as what. An archive that is no longer what the session is stays until there is a newer one.
-func (a *Archiver) plan(ctx context.Context, id string, s Session, anew bool) (*logpb.ArchiveState, error) {
+// plan commits the PLANNED step with the archive id to use. An outdated archive moves to the list of older ones and is
+// kept until the new one exists.
+func (a *Archiver) plan(ctx context.Context, id string, s Session, newID bool) (*logpb.ArchiveState, error) {
 	old := s.Archive
 	next := &logpb.ArchiveState{SessionId: id, ArchiveId: archiveID(id, s.Revision), Policy: s.Policy.GetName(), Changed: old.GetChanged(), Older: old.GetOlder()}
 	switch {
 	case old.GetArchiveId() == "":
-	case old.Step != restored && s.Unchanged && !anew:
+	case old.Step != restored && s.Unchanged && !newID:
 		next.ArchiveId, next.VaultId = old.ArchiveId, old.VaultId
 	default:
 		until := a.config.Now()
@@ -359,15 +373,15 @@ func (a *Archiver) plan(ctx context.Context, id string, s Session, anew bool) (*
 	if len(next.Older) > graph.MaxOldArchives {
 		return nil, refused("session %s has %d older archives that are still needed or cannot be deleted: restore the archived sessions that it has edges to, then archive it", id, len(old.Older))
 	}
-	return a.step(ctx, next, planned)
+	return a.commitStep(ctx, next, planned)
 }
 
-// archiveID names the archive of a session as it was at a revision.
+// archiveID returns the id for the archive of a session at a revision.
 func archiveID(sessionID string, revision uint64) string {
 	return fmt.Sprintf("%s-%016x", sessionID, revision)
 }
 
-// RevisionOf is that of the graph when an archive was planned, see archiveID.
+// RevisionOf returns the revision at which an archive was planned, which is part of its id.
 func RevisionOf(archiveID string) (uint64, error) {
 	r, err := strconv.ParseUint(archiveID[strings.LastIndexByte(archiveID, '-')+1:], 16, 64)
 	if err != nil {
@@ -376,16 +390,17 @@ func RevisionOf(archiveID string) (uint64, error) {
 	return r, nil
 }
 
-// errElsewhere says that somebody else works on the session.
-var errElsewhere = errors.New("its archival goes on elsewhere")
+// errConcurrentArchival means that another caller has advanced the session's archival.
+var errConcurrentArchival = errors.New("its archival goes on elsewhere")
 
-// step takes a step and returns the state as it then is.
-func (a *Archiver) step(ctx context.Context, state *logpb.ArchiveState, to logpb.ArchiveStep) (*logpb.ArchiveState, error) {
-	return a.stepFor(ctx, nil, state, to)
+// commitStep commits a step through the log and returns the resulting state.
+func (a *Archiver) commitStep(ctx context.Context, state *logpb.ArchiveState, to logpb.ArchiveStep) (*logpb.ArchiveState, error) {
+	return a.commitStepUnder(ctx, nil, state, to)
 }
 
-// stepFor takes a step for a retention policy, as long as the session is under that; nil is for none.
-func (a *Archiver) stepFor(ctx context.Context, p *logpb.RetentionPolicy, state *logpb.ArchiveState, to logpb.ArchiveStep) (*logpb.ArchiveState, error) {
+// commitStepUnder is commitStep on behalf of a retention policy: it is refused unless p still applies to the session. p
+// may be nil.
+func (a *Archiver) commitStepUnder(ctx context.Context, p *logpb.RetentionPolicy, state *logpb.ArchiveState, to logpb.ArchiveStep) (*logpb.ArchiveState, error) {
 	next := proto.CloneOf(state)
 	next.Step, next.Problem = to, ""
 	if err := a.config.Graph.Step(ctx, &logpb.SetArchive{State: next, Policy: p}); err != nil {
@@ -396,15 +411,15 @@ func (a *Archiver) stepFor(ctx context.Context, p *logpb.RetentionPolicy, state 
 		return nil, err
 	}
 	if s.Archive.GetStep() != to || s.Archive.GetArchiveId() != next.ArchiveId {
-		return nil, fmt.Errorf("session %s: %w", state.SessionId, errElsewhere)
+		return nil, fmt.Errorf("session %s: %w", state.SessionId, errConcurrentArchival)
 	}
 	return s.Archive, nil
 }
 
-// note has the state tell why it went no further, unless that is because somebody else is faster. It is for people: when it cannot be noted, the log
-// has it.
-func (a *Archiver) note(ctx context.Context, id string, problem error) {
-	if ctx.Err() != nil || errors.Is(problem, graph.Stale) || errors.Is(problem, errElsewhere) {
+// recordError logs why an archival or restore failed and stores the text in the archival state, where operators see it.
+// Storing is best effort. A cancellation or a lost race with another caller is not recorded.
+func (a *Archiver) recordError(ctx context.Context, id string, problem error) {
+	if ctx.Err() != nil || errors.Is(problem, graph.Stale) || errors.Is(problem, errConcurrentArchival) {
 		return
 	}
 	a.config.Logger.Warn("a session is not archived", "session", id, "error", problem)

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
 
-// Delete deletes the archives of a session, and with them what only they have: a session that has left the graph is then gone for good.
+// Delete deletes the archives of a session. If the session was evicted, this deletes it permanently.
 func (a *Archiver) Delete(ctx context.Context, sessionID string) error {
 	s, err := a.config.Graph.Look(ctx, sessionID)
 	if err != nil {
@@ -28,28 +28,30 @@ func (a *Archiver) Delete(ctx context.Context, sessionID string) error {
 	return a.DeleteSeen(ctx, s.Archive, nil)
 }
 
-// DeleteSeen is Delete as long as the archival has not gone on from a state, and the session is under the retention policy for which it goes, if it is for one.
+// DeleteSeen is a conditional Delete: it is refused if the archival state is no longer state, or if p is not nil and no
+// longer applies to the session.
 func (a *Archiver) DeleteSeen(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) error {
 	err := a.config.MayDelete()
 	if err != nil {
 		return err
 	}
-	if state.Step == restoring { // what has come back goes again
-		if state, err = a.stepFor(ctx, p, state, removed); err != nil {
+	if state.Step == restoring { // abort the restore first
+		if state, err = a.commitStepUnder(ctx, p, state, removed); err != nil {
 			return err
 		}
 	}
-	if state.Step != deleting { // from here on nobody counts on it
-		if state, err = a.stepFor(ctx, p, state, deleting); err != nil {
+	if state.Step != deleting { // from this step on, the archive cannot be restored
+		if state, err = a.commitStepUnder(ctx, p, state, deleting); err != nil {
 			return err
 		}
 	}
-	return a.finish(ctx, state)
+	return a.finishDelete(ctx, state)
 }
 
-// finish deletes the archives of a state at DELETING. What was archived since that was read stays: the graph refuses a step from an older state.
-func (a *Archiver) finish(ctx context.Context, state *logpb.ArchiveState) error {
-	if err := a.dropAll(ctx, state); err != nil {
+// finishDelete deletes the archives of a state at DELETING and commits DELETED. An archive made since the state was
+// read is unaffected, because the graph refuses a step from a stale state.
+func (a *Archiver) finishDelete(ctx context.Context, state *logpb.ArchiveState) error {
+	if err := a.deleteAll(ctx, state); err != nil {
 		return fmt.Errorf("delete the archive of session %s: %w", state.SessionId, err)
 	}
 	next := proto.CloneOf(state)
@@ -57,25 +59,27 @@ func (a *Archiver) finish(ctx context.Context, state *logpb.ArchiveState) error 
 	return a.config.Graph.Step(ctx, &logpb.SetArchive{State: next})
 }
 
-// dropAll deletes the archive of a state, and those from before. Where it is not known how the vault calls it, it is called as it was handed over.
-func (a *Archiver) dropAll(ctx context.Context, state *logpb.ArchiveState) error {
-	err := a.drop(ctx, state.SessionId, cmp.Or(state.VaultId, state.ArchiveId))
+// deleteAll deletes the current and older archives of a state. If the vault's id was never recorded, it uses the
+// archive id.
+func (a *Archiver) deleteAll(ctx context.Context, state *logpb.ArchiveState) error {
+	err := a.deleteIfAllowed(ctx, state.SessionId, cmp.Or(state.VaultId, state.ArchiveId))
 	for _, old := range state.Older {
-		err = errors.Join(err, a.drop(ctx, state.SessionId, old.VaultId))
+		err = errors.Join(err, a.deleteIfAllowed(ctx, state.SessionId, old.VaultId))
 	}
 	return err
 }
 
-// drop deletes an archive of a session, unless archives are to stay.
-func (a *Archiver) drop(ctx context.Context, sessionID, vaultID string) error {
+// deleteIfAllowed deletes an archive of a session unless Config.MayDelete forbids it.
+func (a *Archiver) deleteIfAllowed(ctx context.Context, sessionID, vaultID string) error {
 	if err := a.config.MayDelete(); err != nil {
 		return err
 	}
-	return a.remove(ctx, sessionID, vaultID)
+	return a.deleteFromVault(ctx, sessionID, vaultID)
 }
 
-// remove deletes an archive of a session. One of another session stays: a vault may have said a wrong id when it was stored.
-func (a *Archiver) remove(ctx context.Context, sessionID, vaultID string) error {
+// deleteFromVault deletes an archive of a session. It keeps an archive that belongs to another session, since the vault
+// may have returned a wrong id on upload.
+func (a *Archiver) deleteFromVault(ctx context.Context, sessionID, vaultID string) error {
 	m, err := a.config.Vault.Stat(ctx, vaultID)
 	if err == nil && m.SessionID != sessionID {
 		a.config.Logger.Warn("what was to be deleted is the archive of another session, and stays", "session", sessionID, "archive", vaultID, "of", m.SessionID)
@@ -91,9 +95,10 @@ func (a *Archiver) remove(ctx context.Context, sessionID, vaultID string) error 
 	return err
 }
 
-// sortOld says which archives from before may go: those whose time is over, and the oldest of the others while these take more than half of the room.
-// One that has edges that are nowhere else never does: when all have, the session stays in the graph.
-func sortOld(older []*logpb.OldArchive, now int64) (left, due []*logpb.OldArchive) {
+// partitionOld splits superseded archives into those to keep and those due for deletion. Due are the expired ones, and
+// the oldest others while more than half of graph.MaxOldArchives remain. An archive with edges that exist nowhere else
+// is never due; if the list fills up with those, the session cannot be archived again.
+func partitionOld(older []*logpb.OldArchive, now int64) (left, due []*logpb.OldArchive) {
 	needed := func(old *logpb.OldArchive) bool { return old.Edges || old.Until > now }
 	tooMany := -graph.MaxOldArchives / 2
 	for _, old := range older {
@@ -114,9 +119,9 @@ func sortOld(older []*logpb.OldArchive, now int64) (left, due []*logpb.OldArchiv
 	return left, due
 }
 
-// dropOld deletes archives from before that nobody needs any more. What cannot be deleted now is tried again by [Archiver.Tidy].
-func (a *Archiver) dropOld(ctx context.Context, state *logpb.ArchiveState) error {
-	left, due := sortOld(state.Older, a.config.Now().UnixNano())
+// deleteOld deletes the superseded archives that are no longer needed. [Archiver.Tidy] retries any that fail.
+func (a *Archiver) deleteOld(ctx context.Context, state *logpb.ArchiveState) error {
+	left, due := partitionOld(state.Older, a.config.Now().UnixNano())
 	if len(due) == 0 {
 		return nil
 	}
@@ -125,7 +130,7 @@ func (a *Archiver) dropOld(ctx context.Context, state *logpb.ArchiveState) error
 		return err
 	}
 	for _, old := range due {
-		if err := a.drop(ctx, state.SessionId, old.VaultId); err != nil {
+		if err := a.deleteIfAllowed(ctx, state.SessionId, old.VaultId); err != nil {
 			a.config.Logger.Warn("an old archive is not deleted", "session", state.SessionId, "archive", old.VaultId, "error", err)
 			left = append(left, old)
 		}
@@ -138,31 +143,33 @@ func (a *Archiver) dropOld(ctx context.Context, state *logpb.ArchiveState) error
 	return a.config.Graph.Step(ctx, &logpb.SetArchive{State: next})
 }
 
-// lookWithRoom looks at a session that is to be archived. Where tries that have failed have left as many archives as can be remembered, it deletes them first, as Tidy would later.
-func (a *Archiver) lookWithRoom(ctx context.Context, id string) (Session, error) {
+// getAndPrune gets a session that is about to be archived. If failed attempts have filled its list of older archives,
+// it first deletes those that are due, as Tidy would later.
+func (a *Archiver) getAndPrune(ctx context.Context, id string) (Session, error) {
 	s, err := a.config.Graph.Look(ctx, id)
 	inGraph := slices.Contains([]logpb.ArchiveStep{planned, stored, verified, archived, restored}, s.Archive.GetStep())
 	if err != nil || !inGraph || len(s.Archive.Older) < graph.MaxOldArchives {
 		return s, err
 	}
-	if err := a.mayTidy(ctx); err != nil {
+	if err := a.checkGCAllowed(ctx); err != nil {
 		a.config.Logger.Warn("old archives are not deleted", "session", id, "error", err)
 		return s, nil
 	}
-	if err := a.dropOld(ctx, s.Archive); err != nil {
+	if err := a.deleteOld(ctx, s.Archive); err != nil {
 		return s, err
 	}
 	return a.config.Graph.Look(ctx, id)
 }
 
-// Tidy deletes from the vault what is to go: the archives of sessions that were deleted, those whose deletion was cut short, and old ones.
+// Tidy garbage-collects the vault. It deletes the archives of deleted sessions, finishes interrupted deletions and
+// deletes superseded archives.
 func (a *Archiver) Tidy(ctx context.Context) error {
-	if err := a.mayTidy(ctx); err != nil {
+	if err := a.checkGCAllowed(ctx); err != nil {
 		return err
 	}
 	var problems []error
-	err := a.each(ctx, func(one Archived) error {
-		if err := a.tidy(ctx, one); err != nil && !errors.Is(err, graph.Stale) && len(problems) < maxProblems { // a stale one somebody else sees to
+	err := a.forEachArchive(ctx, func(one Archived) error {
+		if err := a.collectGarbage(ctx, one); err != nil && !errors.Is(err, graph.Stale) && len(problems) < maxProblems { // Stale: another caller is handling it
 			problems = append(problems, fmt.Errorf("session %s: %w", one.State.SessionId, err))
 		}
 		return ctx.Err()
@@ -170,32 +177,32 @@ func (a *Archiver) Tidy(ctx context.Context) error {
 	return errors.Join(append(problems, err)...)
 }
 
-// mayTidy says why nothing is to be deleted by itself.
-func (a *Archiver) mayTidy(ctx context.Context) error {
+// checkGCAllowed returns an error if archives must not be deleted automatically now.
+func (a *Archiver) checkGCAllowed(ctx context.Context) error {
 	if err := a.config.MayDelete(); err != nil {
 		return err
 	}
 	return a.Know(ctx)
 }
 
-// maxProblems is how many archives that cannot be deleted are named.
+// maxProblems limits the failures that Tidy reports.
 const maxProblems = 10
 
-// Sought deletes all archives of some sessions that are gone which the vault has under our names for them: one whose caller died between storing it and saying so is
-// known to nobody.
+// Sought lists the vault and deletes every archive whose id belongs to one of the given deleted sessions. This finds
+// archives that no state refers to because the uploader crashed before committing STORED.
 func (a *Archiver) Sought(ctx context.Context, sessionIDs map[string]bool) error {
 	if err := a.Know(ctx); err != nil {
 		return err
 	}
 	for id, err := range a.config.Vault.List(ctx) {
-		if errors.Is(err, vault.ErrUnsupported) { // the receipt of an erasure says so
+		if errors.Is(err, vault.ErrUnsupported) { // the erasure receipt states this limitation
 			continue
 		}
 		if err != nil {
 			return err
 		}
 		if at := strings.LastIndexByte(id, '-'); at > 0 && sessionIDs[id[:at]] {
-			if err := a.dropStray(ctx, id[:at], id); err != nil {
+			if err := a.deleteStray(ctx, id[:at], id); err != nil {
 				return err
 			}
 		}
@@ -203,8 +210,8 @@ func (a *Archiver) Sought(ctx context.Context, sessionIDs map[string]bool) error
 	return nil
 }
 
-// dropStray deletes an archive of a session that is gone, unless it is that of a later one with the same id.
-func (a *Archiver) dropStray(ctx context.Context, sessionID, vaultID string) error {
+// deleteStray deletes an archive of a deleted session, unless it belongs to a newer session with the same id.
+func (a *Archiver) deleteStray(ctx context.Context, sessionID, vaultID string) error {
 	s, err := a.config.Graph.Look(ctx, sessionID)
 	if err != nil && !errors.Is(err, graph.NotFound) {
 		return err
@@ -213,13 +220,13 @@ func (a *Archiver) dropStray(ctx context.Context, sessionID, vaultID string) err
 	if later.GetArchiveId() == vaultID || later.GetVaultId() == vaultID || slices.ContainsFunc(later.GetOlder(), func(o *logpb.OldArchive) bool { return o.VaultId == vaultID }) {
 		return nil
 	}
-	return a.drop(ctx, sessionID, vaultID)
+	return a.deleteIfAllowed(ctx, sessionID, vaultID)
 }
 
-// each calls do with all archives until it fails.
-func (a *Archiver) each(ctx context.Context, do func(Archived) error) error {
-	for behind := graph.Position(0); ; {
-		some, next, err := a.config.Graph.Archives(ctx, behind)
+// forEachArchive calls do with every archival state, and stops at the first error.
+func (a *Archiver) forEachArchive(ctx context.Context, do func(Archived) error) error {
+	for after := graph.Position(0); ; {
+		some, next, err := a.config.Graph.Archives(ctx, after)
 		if err != nil {
 			return err
 		}
@@ -228,23 +235,23 @@ func (a *Archiver) each(ctx context.Context, do func(Archived) error) error {
 				return err
 			}
 		}
-		if behind = next; behind == 0 {
+		if after = next; after == 0 {
 			return nil
 		}
 	}
 }
 
-func (a *Archiver) tidy(ctx context.Context, l Archived) error {
+func (a *Archiver) collectGarbage(ctx context.Context, l Archived) error {
 	switch {
-	case l.Gone != 0 && a.MayLand(l.State): // nobody would know of it
+	case l.Gone != 0 && a.MayLand(l.State): // keep the state, or a late upload would be untracked
 		return nil
 	case l.Gone != 0:
-		if err := a.dropAll(ctx, l.State); err != nil {
+		if err := a.deleteAll(ctx, l.State); err != nil {
 			return err
 		}
 		return a.config.Graph.Forget(ctx, l.Gone, l.State)
 	case l.State.Step == deleting:
-		return a.finish(ctx, l.State)
+		return a.finishDelete(ctx, l.State)
 	}
-	return a.dropOld(ctx, l.State)
+	return a.deleteOld(ctx, l.State)
 }

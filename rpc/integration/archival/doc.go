@@ -1,7 +1,8 @@
-// Package archival moves sessions from the graph into a vault, and back.
+// Package archival moves sessions from the graph to a vault and restores them.
 //
-// A session leaves the graph only when the vault has given its archive back in a new request, decrypted and equal to what was exported, and when
-// nobody has written to the session since. Every step is state of the cluster, so whoever dies on the way leaves nothing half done that the next try does
-// not finish. A session that is deleted on its way into the vault stays known for a minute: its archive may still arrive there, and is deleted. The
+// A session is evicted from the graph only after its archive has been read back from the vault in a separate request,
+// decrypted and found equal to the export, and only if the session has not been written to since. Every step is
+// replicated state, so after a crash at any point the next attempt finishes the work. If a session is deleted during
+// its upload, its archival state is kept for a minute, so that an archive that still arrives is deleted too. The
 // package knows neither how the graph is stored nor who calls it.
 package archival

@@ -9,57 +9,60 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// A Graph is the graph as archival needs it. Its errors are those of callers: a session that is not there is a [graph.NotFound].
+// A Graph is the part of the graph that archival needs. It returns the same errors as the API: a missing session is a
+// [graph.NotFound].
 type Graph interface {
-	// Look tells how a session stands.
+	// Look gets the current status of a session.
 	Look(ctx context.Context, sessionID string) (Session, error)
-	// Export writes a session with all that belongs to it as JSON Lines. A session that nobody has changed gives the same bytes.
+	// Export writes a session and all its members as JSON Lines. An unchanged session yields the same bytes.
 	Export(ctx context.Context, sessionID string, revision uint64, w io.Writer) (Extent, error)
-	// Told waits a moment until the jobs of the leader have been given all events up to a revision: what leaves the graph takes along what its events
-	// told. The error names one that has not.
+	// Told waits briefly for the feed consumers (the leader's jobs) to receive all events up to a revision, because
+	// eviction redacts the events of the evicted records. The error names a job that is behind.
 	Told(ctx context.Context, revision uint64) error
-	// Step moves the archival of a session a step on, by whoever has seen the one before.
+	// Step advances the archival of a session by one step, as a compare-and-set on the previous step.
 	Step(context.Context, *logpb.SetArchive) error
-	// Restore brings records back to a session that is at RESTORING, and says how many edges had to be left out. Some may come twice. Edges that were left out
-	// before may come alone, at RESTORED too.
+	// Restore writes records back to a session at RESTORING and returns the number of edges skipped. Duplicates are
+	// ignored. Edges that were skipped earlier may be sent on their own, also at RESTORED.
 	Restore(context.Context, *logpb.Import) (leftOut int64, err error)
-	// Tick has the clock of the graph go on, which only writes move: where nobody writes any more, nothing would get older.
+	// Tick advances the commit timestamp. Only writes advance it, so without Tick nothing would age in an idle cluster.
 	Tick(context.Context) error
-	// Idle lists sessions that nobody has written to for a time, that are whole in the graph and under no legal hold, the oldest first, behind a place. It
-	// looks at a bounded number of sessions; the place is 0 when those were the last.
-	Idle(ctx context.Context, behind graph.Place, since time.Duration) (sessionIDs []string, next graph.Place, err error)
-	// Archives lists what is known of archives, behind a position. The next one is 0 when those were the last.
-	Archives(ctx context.Context, behind graph.Position) (some []Archived, next graph.Position, err error)
-	// Away are some sessions that have left the graph lately, and since it was restored, those that were made last; 0 is for whenever.
+	// Idle lists sessions, oldest first and after a cursor, that have had no write for the given duration, are not
+	// evicted and are under no legal hold. It scans a bounded number of sessions; next is zero after the last page.
+	Idle(ctx context.Context, after graph.Place, since time.Duration) (sessionIDs []string, next graph.Place, err error)
+	// Archives lists archival states after a position; next is 0 after the last page.
+	Archives(ctx context.Context, after graph.Position) (some []Archived, next graph.Position, err error)
+	// Away returns up to most archived and evicted sessions, newest session first. It considers those evicted within
+	// the duration lately and since the last restore from backup; a duration of 0 removes both limits.
 	Away(ctx context.Context, lately time.Duration, most int) ([]*logpb.ArchiveState, error)
-	// Forget notes that the vault has no archive any more of a session that is gone.
+	// Forget removes the archival state of a deleted session whose archives have been deleted from the vault.
 	Forget(ctx context.Context, gone graph.Position, state *logpb.ArchiveState) error
 }
 
-// A Session is how a session stands.
+// A Session is the status of a session.
 type Session struct {
-	// Archive is how far its archival is, and whether it is held; nil when there is nothing to say.
+	// Archive holds its archival state and legal hold, or is nil if it has neither.
 	Archive *logpb.ArchiveState
 	// Policy is its retention policy, nil for none.
 	Policy *logpb.RetentionPolicy
-	// Unchanged says that the session is what it was when that was planned, as far as can be told without reading all of it.
+	// Unchanged means that the session has not changed since its archival was planned, as far as can be determined
+	// without reading all of it.
 	Unchanged bool
-	// Revision is that of the state which this was read from.
+	// Revision is the revision at which this status was read.
 	Revision uint64
 	// Created and Updated are the session's own times.
 	Created, Updated time.Time
 }
 
-// Extent is how much was exported.
+// Extent is the size of an export.
 type Extent struct {
 	Nodes, Edges int64
-	// Newest is the revision of the youngest node of the session.
+	// Newest is the revision of the session's newest node.
 	Newest uint64
 }
 
-// Archived is what is known of the archive of a session.
+// Archived is the archival state of one session.
 type Archived struct {
-	// Gone is the position that the session had when it is gone, else 0.
+	// Gone is the former position of a deleted session, or 0 if the session exists.
 	Gone  graph.Position
 	State *logpb.ArchiveState
 }

@@ -11,18 +11,19 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
 
-// Policies that a vault has besides those of sessions. No policy of a session has such a name.
+// Reserved vault policies. No retention policy of a session can have these names.
 const (
 	heldPolicy   = "Legal-Hold"
 	unheldPolicy = "No-Policy"
 )
 
-// policyOf is a policy as a vault has it. It is for those who look there: what is due the leader deletes, who knows which policies and holds there are now.
+// policyOf converts a retention policy to the vault's form. The vault's copy is informational: the leader deletes
+// expired archives, because it knows the current policies and holds.
 func policyOf(p *logpb.RetentionPolicy) vault.Policy {
 	return vault.Policy{PolicyID: p.Name, RetentionDays: int(p.Days), ComplianceLevel: p.Level}
 }
 
-// policies remembers which policies the vault has, and how it calls them.
+// policies caches the policies created in the vault and their ids there.
 type policies struct {
 	mu    sync.Mutex
 	known map[string]named
@@ -55,8 +56,8 @@ func (p *policies) forget(name string) {
 	delete(p.known, name)
 }
 
-// govern puts an archive under a policy, which is made or changed at the vault where that is needed.
-func (a *Archiver) govern(ctx context.Context, vaultID string, p vault.Policy) (err error) {
+// applyPolicy applies a policy to an archive, first creating or updating the policy in the vault if needed.
+func (a *Archiver) applyPolicy(ctx context.Context, vaultID string, p vault.Policy) (err error) {
 	defer func() { a.config.Done("policy", err) }()
 	n, ok := a.policies.of(p.PolicyID)
 	if !ok || n.policy != p {
@@ -74,7 +75,8 @@ func (a *Archiver) govern(ctx context.Context, vaultID string, p vault.Policy) (
 	return nil
 }
 
-// Govern has the vault keep the archives of a session for as long as its policy or a legal hold says. One without an archive needs nothing.
+// Govern applies a session's legal hold or retention policy to its archives in the vault. It does nothing for a session
+// without an archive.
 func (a *Archiver) Govern(ctx context.Context, sessionID string) error {
 	s, err := a.config.Graph.Look(ctx, sessionID)
 	if err != nil || s.Archive == nil {
@@ -87,11 +89,11 @@ func (a *Archiver) Govern(ctx context.Context, sessionID string) error {
 	case s.Policy != nil:
 		p = policyOf(s.Policy)
 	}
-	if s.Archive.VaultId != "" { // while a newer one is made there may be none but older ones
-		err = a.govern(ctx, s.Archive.VaultId, p)
+	if s.Archive.VaultId != "" { // during a new archival there may be only older archives
+		err = a.applyPolicy(ctx, s.Archive.VaultId, p)
 	}
 	for _, old := range s.Archive.Older {
-		if oldErr := a.govern(ctx, old.VaultId, p); !errors.Is(oldErr, vault.ErrNotFound) {
+		if oldErr := a.applyPolicy(ctx, old.VaultId, p); !errors.Is(oldErr, vault.ErrNotFound) {
 			err = errors.Join(err, oldErr)
 		}
 	}

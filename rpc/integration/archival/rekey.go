@@ -8,10 +8,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 )
 
-// Rekey has all archives be opened by the newest key, so that older ones may go. The archives themselves are not written again: each has a key of its own, and that is
-// wrapped anew. It tells now and then how far it is.
-func (a *Archiver) Rekey(ctx context.Context, told func(Progress) error) (p Progress, err error) {
-	err = a.each(ctx, func(one Archived) error {
+// Rekey rewraps the data key of every archive with the newest archive key, so that older keys can be retired. The
+// payloads are not rewritten. It reports progress periodically.
+func (a *Archiver) Rekey(ctx context.Context, report func(Progress) error) (p Progress, err error) {
+	err = a.forEachArchive(ctx, func(one Archived) error {
 		if one.Gone != 0 || one.State.Step == deleting {
 			return nil
 		}
@@ -25,10 +25,10 @@ func (a *Archiver) Rekey(ctx context.Context, told func(Progress) error) (p Prog
 			}
 			if err := a.rewrap(ctx, id); err != nil {
 				p.Failed, p.Session, p.Problem = p.Failed+1, one.State.SessionId, err
-				return told(p)
+				return report(p)
 			}
 			if p.Archived++; p.Archived%maxRecords == 0 {
-				if err := told(p); err != nil {
+				if err := report(p); err != nil {
 					return err
 				}
 			}
@@ -37,7 +37,7 @@ func (a *Archiver) Rekey(ctx context.Context, told func(Progress) error) (p Prog
 	})
 	p.Session, p.Problem = "", nil
 	if err == nil {
-		err = told(p)
+		err = report(p)
 	}
 	return p, err
 }
@@ -51,7 +51,7 @@ func (a *Archiver) rewrap(ctx context.Context, vaultID string) error {
 	if next, err = m.Rewrap(ctx, a.config.Keys); err == nil {
 		err = a.config.Vault.SetManifest(ctx, vaultID, next)
 	}
-	if err == nil { // the old key may go when all are told: so what the vault has now counts, not what it says
+	if err == nil { // read it back: the operator discards the old key once Rekey succeeds
 		m, err = a.config.Vault.Stat(ctx, vaultID)
 	}
 	if err == nil && m.KeyID != next.KeyID {

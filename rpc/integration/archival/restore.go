@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	// What one command restores at the most. The size is that of the lines.
+	// Limits of one restore command, in records and in approximate bytes.
 	maxRecords     = graph.MaxImportRecords
 	maxRecordBytes = 1 << 20
-	// maxLineBytes bounds the line of a record: its text may need six characters for one.
+	// maxLineBytes limits the line of one record. JSON escaping can turn one byte into six.
 	maxLineBytes = 8 * graph.MaxRequestBytes
 )
 
-// Restore brings a session back into the graph as it was, and says how many edges had to be left out: to what is gone meanwhile, or archived itself. The
-// archive stays. For one that is back it tries those edges again.
+// Restore restores a session to the graph and returns the number of edges skipped because their other endpoint is now
+// deleted or archived. The archive is kept. For a session that is already restored, it retries the skipped edges.
 func (a *Archiver) Restore(ctx context.Context, sessionID string) (leftOut int64, err error) {
 	s, err := a.config.Graph.Look(ctx, sessionID)
 	if err != nil {
@@ -36,10 +36,10 @@ func (a *Archiver) Restore(ctx context.Context, sessionID string) (leftOut int64
 	state, onlyEdges := s.Archive, false
 	switch {
 	case state.GetStep() == removed:
-		if state, err = a.step(ctx, state, restoring); err != nil {
+		if state, err = a.commitStep(ctx, state, restoring); err != nil {
 			return 0, err
 		}
-	case state.GetStep() == restoring: // an earlier try was cut short
+	case state.GetStep() == restoring: // resume an interrupted attempt
 	case state.GetStep() == restored && state.EdgesLeftOut > 0:
 		onlyEdges = true
 	case state.GetStep() == deleting:
@@ -47,33 +47,34 @@ func (a *Archiver) Restore(ctx context.Context, sessionID string) (leftOut int64
 	default:
 		return 0, nil
 	}
-	leftOut, err = a.refillAll(ctx, state, onlyEdges)
+	leftOut, err = a.loadArchives(ctx, state, onlyEdges)
 	if err == nil {
 		next := proto.CloneOf(state)
 		next.EdgesLeftOut = leftOut
 		for _, old := range next.Older {
-			if old.Edges && leftOut == 0 { // all that only it had is back
+			if old.Edges && leftOut == 0 { // the edges that only this archive held are restored
 				old.Edges, old.Until = false, a.config.Now().Add(a.config.KeepOld).UnixNano()
 			}
 		}
-		_, err = a.step(ctx, next, restored)
+		_, err = a.commitStep(ctx, next, restored)
 	}
 	if err != nil {
-		return leftOut, a.giveUp(ctx, sessionID, err)
+		return leftOut, a.abortRestore(ctx, sessionID, err)
 	}
 	return leftOut, nil
 }
 
-// refillAll restores what the archive of a session has, and the edges that were left out before and only older ones have.
-func (a *Archiver) refillAll(ctx context.Context, state *logpb.ArchiveState, onlyEdges bool) (leftOut int64, err error) {
-	if leftOut, err = a.refill(ctx, state, state.VaultId, onlyEdges); err != nil {
+// loadArchives restores the records in a session's archive, then the previously skipped edges that only its older
+// archives hold.
+func (a *Archiver) loadArchives(ctx context.Context, state *logpb.ArchiveState, onlyEdges bool) (leftOut int64, err error) {
+	if leftOut, err = a.loadArchive(ctx, state, state.VaultId, onlyEdges); err != nil {
 		return leftOut, err
 	}
 	for _, old := range state.Older {
 		if !old.Edges {
 			continue
 		}
-		more, err := a.refill(ctx, state, old.VaultId, true)
+		more, err := a.loadArchive(ctx, state, old.VaultId, true)
 		if leftOut += more; err != nil {
 			return leftOut, err
 		}
@@ -81,7 +82,7 @@ func (a *Archiver) refillAll(ctx context.Context, state *logpb.ArchiveState, onl
 	return leftOut, nil
 }
 
-// Verify reads the archive of a session, and says whether it is whole and what was archived.
+// Verify reads back the archive of a session and checks that it is intact and matches the recorded digest.
 func (a *Archiver) Verify(ctx context.Context, sessionID string) error {
 	s, err := a.config.Graph.Look(ctx, sessionID)
 	if err != nil {
@@ -104,25 +105,26 @@ func (a *Archiver) Verify(ctx context.Context, sessionID string) error {
 	return nil
 }
 
-// giveUp takes back what has come back of a session, unless it is to go on soon: a caller who has left may come again, or somebody else is at it.
-func (a *Archiver) giveUp(ctx context.Context, id string, why error) error {
+// abortRestore rolls back a failed restore. It leaves the partial state in place if ctx is done, so that the caller can
+// resume, or if another caller has taken over.
+func (a *Archiver) abortRestore(ctx context.Context, id string, why error) error {
 	why = fmt.Errorf("restore session %s: %w", id, why)
 	if ctx.Err() != nil || errors.Is(why, graph.Stale) {
 		return why
 	}
 	s, err := a.config.Graph.Look(ctx, id)
 	if err == nil && s.Archive.GetStep() == restoring {
-		_, err = a.step(ctx, s.Archive, removed)
+		_, err = a.commitStep(ctx, s.Archive, removed)
 	}
 	if err == nil {
-		a.note(ctx, id, why)
+		a.recordError(ctx, id, why)
 	}
 	return errors.Join(why, err)
 }
 
-// refill reads an archive of a session and restores what is in it, or only the edges that were left out before. Nobody sees any of it before all of it has been
-// read and found to be whole.
-func (a *Archiver) refill(ctx context.Context, state *logpb.ArchiveState, vaultID string, onlyEdges bool) (leftOut int64, err error) {
+// loadArchive reads one archive and restores its records, or only the previously skipped edges. The records of a
+// session at RESTORING stay hidden until the whole archive has been read and verified.
+func (a *Archiver) loadArchive(ctx context.Context, state *logpb.ArchiveState, vaultID string, onlyEdges bool) (leftOut int64, err error) {
 	m, payload, err := a.config.Vault.Open(ctx, vaultID)
 	a.config.Done("retrieve", err)
 	if err != nil {
@@ -145,7 +147,7 @@ func (a *Archiver) refill(ctx context.Context, state *logpb.ArchiveState, vaultI
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxLineBytes)
 	for lines.Scan() {
-		if err := b.take(lines.Bytes()); err != nil {
+		if err := b.add(lines.Bytes()); err != nil {
 			return leftOut, err
 		}
 	}
@@ -155,18 +157,19 @@ func (a *Archiver) refill(ctx context.Context, state *logpb.ArchiveState, vaultI
 	return leftOut, b.flush()
 }
 
-// A batch gathers records for one command.
+// A batch collects the records of one restore command.
 type batch struct {
 	restore func([]*pb.Node, []*pb.Edge) error
-	// onlyEdges passes nodes over: they are there.
+	// onlyEdges skips nodes, which are already restored.
 	onlyEdges bool
 	nodes     []*pb.Node
 	edges     []*pb.Edge
 	size      int
 }
 
-// take adds the record of a line. Nodes go before the edges of the same command, which is how they stand in the file.
-func (b *batch) take(line []byte) error {
+// add adds the record on one line. A command restores its nodes before its edges, which is also their order in the
+// archive.
+func (b *batch) add(line []byte) error {
 	if len(bytes.TrimSpace(line)) == 0 {
 		return nil
 	}

@@ -11,50 +11,50 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// Sessions are those of the graph as retention needs them.
+// Sessions is the part of the graph that retention needs.
 type Sessions interface {
-	// Tick is that of [Graph].
+	// Tick is the same as in [Graph].
 	Tick(context.Context) error
-	// Due lists sessions that will have been kept for as long as their policies say after a time from now, the oldest first, behind a place. It looks at a
-	// bounded number of sessions; the place is 0 when those were the last.
-	Due(ctx context.Context, behind graph.Place, ahead time.Duration) (due []Due, next graph.Place, err error)
-	// Expire deletes a session from the graph, unless its policy was changed or somebody has written to it meanwhile.
+	// Due lists sessions, oldest first and after a cursor, whose retention period ends within ahead from now. It scans
+	// a bounded number of sessions; next is zero after the last page.
+	Due(ctx context.Context, after graph.Place, ahead time.Duration) (due []Due, next graph.Place, err error)
+	// Expire deletes a session from the graph, unless it or its policy has changed since it was listed.
 	Expire(context.Context, Due) error
 }
 
-// A Due is a session whose days are over, or soon are.
+// A Due is a session whose retention period has ended or is about to.
 type Due struct {
 	SessionID string
 	Position  graph.Position
 	Policy    *logpb.RetentionPolicy
-	// Over is when they are, Updated when the session was last written to.
+	// Over is the end of the retention period, and Updated the time of the last write to the session.
 	Over, Updated time.Time
-	// Archive is how far its archival is, and whether it is held; nil when there is nothing to say.
+	// Archive holds its archival state and legal hold, or is nil if it has neither.
 	Archive *logpb.ArchiveState
 }
 
-// Goes says that the session is deleted by itself.
+// Goes reports whether the session is deleted automatically: its policy says so, and it is under no legal hold.
 func (d *Due) Goes() bool { return d.Policy.AutoDelete && d.Archive.GetHold() == nil }
 
-// Retention deletes sessions that have been kept for long enough.
+// Retention deletes sessions whose retention period has ended.
 type Retention struct {
 	Sessions Sessions
-	// Archiver has the archives, nil where no vault is known.
+	// Archiver is nil if no vault is configured.
 	Archiver *Archiver
 	Interval time.Duration
 	Logger   hclog.Logger
-	// Swept hears of each sweep: how many sessions it has deleted, and what kept others.
+	// Swept is called after each sweep with the number of sessions deleted and the error, if any.
 	Swept func(deleted int, took time.Duration, err error)
 }
 
 var (
-	errNoVault     = errors.New("it is in a vault, and this node knows none: set --vault-url")
-	errVaultUnwell = errors.New("the vault has failed too often: what it has is tried again later")
+	errNoVault          = errors.New("it is in a vault, and this node knows none: set --vault-url")
+	errVaultUnavailable = errors.New("the vault has failed too often: what it has is tried again later")
 )
 
-// Run deletes what is due for as long as ctx lasts: soon, and then once an interval.
+// Run deletes expired sessions, shortly after it starts and then once per interval, until ctx is done.
 func (r *Retention) Run(ctx context.Context) {
-	timer := time.NewTimer(min(firstLook, r.Interval))
+	timer := time.NewTimer(min(firstSweepDelay, r.Interval))
 	defer timer.Stop()
 	for {
 		select {
@@ -72,85 +72,86 @@ func (r *Retention) Run(ctx context.Context) {
 		}
 		pause := r.Interval
 		if err != nil {
-			pause = min(soon, pause)
+			pause = min(retryDelay, pause)
 		}
 		timer.Reset(pause)
 	}
 }
 
-// Sweep deletes the sessions that are due now and counts them. The error says what kept others. While the vault does not work, those go that are in the graph alone.
+// Sweep deletes the expired sessions and counts them. The error says why others were not deleted. While the vault is
+// unavailable, it still deletes the sessions that are not evicted.
 func (r *Retention) Sweep(ctx context.Context) (deleted, failed int, err error) {
 	if err := r.Sessions.Tick(ctx); err != nil {
 		return 0, 0, err
 	}
-	inRow := map[bool]int{} // failures, of sessions that are in the vault and of others
-	var left error          // why sessions that are in the vault stay
-	unfit := r.vaultUnfit(ctx)
-	for place := (graph.Place{}); ; {
-		due, next, err := r.Sessions.Due(ctx, place, 0)
+	consecutive := map[bool]int{} // consecutive failures, keyed by whether the session is evicted
+	var left error                // why evicted sessions were skipped
+	vaultErr := r.checkVault(ctx)
+	for cursor := (graph.Place{}); ; {
+		due, next, err := r.Sessions.Due(ctx, cursor, 0)
 		if err != nil {
 			return deleted, failed, err
 		}
 		for _, d := range due {
-			away := d.away()
+			evicted := d.evicted()
 			if !d.Goes() {
 				continue
 			}
-			if away && unfit != nil {
-				left = unfit
+			if evicted && vaultErr != nil {
+				left = vaultErr
 				continue
 			}
 			err := r.delete(ctx, d)
 			switch {
 			case err == nil:
-				deleted, inRow[away] = deleted+1, 0
+				deleted, consecutive[evicted] = deleted+1, 0
 				continue
 			case ctx.Err() != nil:
 				return deleted, failed, ctx.Err()
 			}
 			r.Logger.Warn("a session that is due is not deleted", "session", d.SessionID, "policy", d.Policy.Name, "error", err)
-			if failed++; ofSession(err) || errors.Is(err, errNoVault) {
+			if failed++; isSessionError(err) || errors.Is(err, errNoVault) {
 				continue
 			}
-			if inRow[away]++; inRow[away] < maxFailures {
+			if consecutive[evicted]++; consecutive[evicted] < maxFailures {
 				continue
 			}
-			if !away {
+			if !evicted {
 				return deleted, failed, err
 			}
-			unfit, left = errVaultUnwell, errVaultUnwell
+			vaultErr, left = errVaultUnavailable, errVaultUnavailable
 		}
 		if next == (graph.Place{}) {
 			break
 		}
-		place = next
+		cursor = next
 	}
 	if left != nil {
 		return deleted, failed, left
 	}
 	if deleted > 0 && r.Archiver != nil {
-		return deleted, failed, r.Archiver.Tidy(ctx) // what was in the graph may have an archive too
+		return deleted, failed, r.Archiver.Tidy(ctx) // a session that was not evicted may have an archive too
 	}
 	return deleted, failed, nil
 }
 
-// vaultUnfit says why the vault is asked for no deletion now.
-func (r *Retention) vaultUnfit(ctx context.Context) error {
+// checkVault returns an error if nothing may be deleted from the vault now.
+func (r *Retention) checkVault(ctx context.Context) error {
 	if r.Archiver == nil {
 		return nil
 	}
-	return r.Archiver.mayTidy(ctx)
+	return r.Archiver.checkGCAllowed(ctx)
 }
 
-// away says that the vault has to be asked to delete it.
-func (d *Due) away() bool {
+// evicted reports whether the session must be deleted through the vault.
+func (d *Due) evicted() bool {
 	step := d.Archive.GetStep()
 	return step == removed || step == restoring || step == deleting
 }
 
 func (r *Retention) delete(ctx context.Context, d Due) error {
 	switch {
-	case !d.away():
+	case !d.evicted():
 		return r.Sessions.Expire(ctx, d)
 	case r.Archiver == nil:
 		return errNoVault

@@ -14,15 +14,16 @@ import (
 )
 
 const (
-	// firstLook is how long after it has begun to lead a node looks for idle sessions.
-	firstLook = time.Minute
-	// soon is when it looks again after the vault was not well.
-	soon = 10 * time.Minute
+	// firstSweepDelay is the time from becoming leader to the first sweep.
+	firstSweepDelay = time.Minute
+	// retryDelay is the time to the next sweep after one has failed.
+	retryDelay = 10 * time.Minute
 )
 
-// Run deletes from the vault what is to go, and archives idle sessions, for as long as ctx lasts: soon, and then once an interval.
+// Run garbage-collects the vault and archives idle sessions, shortly after it starts and then once per interval, until
+// ctx is done.
 func (a *Archiver) Run(ctx context.Context) {
-	timer := time.NewTimer(min(firstLook, a.config.Interval))
+	timer := time.NewTimer(min(firstSweepDelay, a.config.Interval))
 	defer timer.Stop()
 	for {
 		select {
@@ -43,7 +44,7 @@ func (a *Archiver) Run(ctx context.Context) {
 			a.config.Logger.Info("idle sessions were archived", "archived", p.Archived, "failed", p.Failed)
 		}
 		if err != nil && ctx.Err() == nil {
-			pause = min(soon, pause)
+			pause = min(retryDelay, pause)
 			a.config.Logger.Warn("idle sessions wait to be archived", "again in", pause, "error", err)
 		}
 		timer.Reset(pause)
@@ -51,33 +52,34 @@ func (a *Archiver) Run(ctx context.Context) {
 }
 
 const (
-	// maxFailures of the vault in a row end a sweep.
+	// maxFailures is the number of consecutive vault failures that ends a sweep.
 	maxFailures = 10
-	// workers is how many sessions are archived at once: the vault and the log have time for others while one waits for them.
+	// workers is the number of sessions archived concurrently. Each spends most of its time waiting for the vault or
+	// the log.
 	workers = 32
 )
 
-// Progress is how far a sweep is.
+// Progress is the progress of a sweep.
 type Progress struct {
 	Archived, Failed int
-	// Session is one that was not archived, Problem why; the last of a page.
+	// Session and Problem identify the last failure of the current page.
 	Session string
 	Problem error
 }
 
-// Sweep archives the sessions that nobody has written to for a time, the oldest first, and tells after some of them how far it is. The error says why it ended before it was
-// through.
-func (a *Archiver) Sweep(ctx context.Context, idle time.Duration, told func(Progress) error) (p Progress, err error) {
+// Sweep archives the sessions that have had no write for the idle duration, oldest first, and reports progress after
+// each page. It returns an error only if it stopped early.
+func (a *Archiver) Sweep(ctx context.Context, idle time.Duration, report func(Progress) error) (p Progress, err error) {
 	began := time.Now()
 	defer func() { a.config.Swept(p.Archived, time.Since(began), someFailed(err, p.Failed)) }()
 	if err := a.config.Graph.Tick(ctx); err != nil {
 		return p, err
 	}
-	if err := a.know(ctx, false); err != nil {
+	if err := a.checkVault(ctx, false); err != nil {
 		return p, err
 	}
-	for place, row := (graph.Place{}), 0; ; {
-		ids, next, err := a.config.Graph.Idle(ctx, place, idle)
+	for cursor, consecutive := (graph.Place{}), 0; ; {
+		ids, next, err := a.config.Graph.Idle(ctx, cursor, idle)
 		if err != nil {
 			return p, err
 		}
@@ -88,31 +90,31 @@ func (a *Archiver) Sweep(ctx context.Context, idle time.Duration, told func(Prog
 				return p, ctx.Err()
 			case one.err == nil:
 				if one.due {
-					p.Archived, row = p.Archived+1, 0
+					p.Archived, consecutive = p.Archived+1, 0
 				}
 				continue
 			}
 			p.Failed, p.Session, p.Problem = p.Failed+1, ids[i], one.err
-			if ofSession(one.err) {
+			if isSessionError(one.err) {
 				continue
 			}
-			if row++; row == maxFailures || errors.Is(one.err, outbound.ErrOpen) {
+			if consecutive++; consecutive == maxFailures || errors.Is(one.err, outbound.ErrOpen) {
 				return p, one.err
 			}
 		}
-		if err := told(p); err != nil {
+		if err := report(p); err != nil {
 			return p, err
 		}
 		if next == (graph.Place{}) {
 			return p, nil
 		}
-		place = next
+		cursor = next
 	}
 }
 
 var errSomeFailed = errors.New("some sessions stay as they are")
 
-// someFailed is the error of a sweep that went through, and left some behind.
+// someFailed returns err, or errSomeFailed if a sweep completed with failures.
 func someFailed(err error, failed int) error {
 	if err == nil && failed > 0 {
 		return errSomeFailed
@@ -125,7 +127,7 @@ type archivedOne struct {
 	err error
 }
 
-// archiveAll archives sessions, some at once.
+// archiveAll archives sessions concurrently.
 func (a *Archiver) archiveAll(ctx context.Context, ids []string) []archivedOne {
 	all, next := make([]archivedOne, len(ids)), atomic.Int64{}
 	var working sync.WaitGroup
@@ -140,9 +142,9 @@ func (a *Archiver) archiveAll(ctx context.Context, ids []string) []archivedOne {
 	return all
 }
 
-// ofSession says that an error is about one session alone: others may do better.
-func ofSession(err error) bool {
+// isSessionError reports whether an error is specific to one session, so that a sweep can continue with the others.
+func isSessionError(err error) bool {
 	var refusal *graph.Error
-	return errors.As(err, &refusal) && refusal.Reason != graph.ReasonAwaited || errors.Is(err, errElsewhere) || outbound.Refused(err) || errors.Is(err, archive.ErrDamaged) ||
+	return errors.As(err, &refusal) && refusal.Reason != graph.ReasonAwaited || errors.Is(err, errConcurrentArchival) || outbound.Refused(err) || errors.Is(err, archive.ErrDamaged) ||
 		errors.Is(err, vault.ErrConflict) || errors.Is(err, vault.ErrNotFound) || errors.Is(err, vault.ErrHeld)
 }
