@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -25,7 +24,7 @@ func tight(c *Config) { c.RequestBudget = 2 * graph.MaxRequestBytes }
 
 func (r *rig) wantNothingTaken() {
 	r.t.Helper()
-	r.await(func() bool { return r.server.budget.taken.Load() == 0 })
+	r.await(func() bool { return r.server.admission.Usage().Bytes == 0 })
 }
 
 // huge is a valid request of nearly 4 MiB.
@@ -60,10 +59,14 @@ func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
 	r := start(t, tight)
 	s := r.session()
 	release := r.blocked(calling(r.BatchCreateNodes, huge(s.Id)))
-	if !r.server.budget.take(graph.MaxRequestBytes) {
-		t.Fatal("there is no room for a second request")
+	_, second, err := r.server.admission.Admit(t.Context(), false)
+	if err != nil {
+		t.Fatal(err)
 	}
-	err := calling(r.BatchCreateNodes, huge(s.Id))(r.ctx())
+	if err := second.Grow(graph.MaxRequestBytes); err != nil {
+		t.Fatalf("a second request: %v", err)
+	}
+	err = calling(r.BatchCreateNodes, huge(s.Id))(r.ctx())
 	refusedWith(t, err, codes.ResourceExhausted, "", "")
 	if infoOf(err).Reason != "OVERLOADED" || retryOf(err) <= 0 {
 		t.Errorf("refused with %v, retry after %v", infoOf(err), retryOf(err))
@@ -78,7 +81,7 @@ func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
 		t.Errorf("a small request: %v", err)
 	}
 	release()
-	r.server.budget.release(graph.MaxRequestBytes)
+	second.End()
 	r.wantNothingTaken()
 	if err := calling(r.BatchCreateNodes, huge(s.Id))(r.ctx()); err != nil {
 		t.Errorf("when there is room again: %v", err)
@@ -166,35 +169,6 @@ func TestOnlyTheLastMessageOfAStreamIsHeld(t *testing.T) {
 	r.wantNothingTaken()
 }
 
-// TestANodeCounts: neither a request nor a reply has to be large for many of them to take all memory.
-func TestANodeCounts(t *testing.T) {
-	r := start(t)
-	const size = 60_000
-	node, codec := &pb.Node{Id: strings.Repeat("x", size)}, newCodec(r.server.budget)
-	reply, err := r.server.afford(r.admitted(), &call{method: "GetNode"}, node)
-	if err != nil {
-		t.Fatal(err)
-	}
-	sent := must[mem.BufferSlice](t)(codec.Marshal(reply))
-	if taken := r.server.budget.taken.Load(); taken < size || taken > size+growth {
-		t.Errorf("a reply of %d bytes takes %d", size, taken)
-	}
-	if got := cap(sent[0].ReadOnlyData()); got > size+size/4 {
-		t.Errorf("a reply of %d bytes lies in %d", size, got)
-	}
-	request := &pb.Node{}
-	before := r.server.budget.taken.Load()
-	if err := codec.Unmarshal(sent, request); err != nil {
-		t.Fatal(err)
-	}
-	if taken := r.server.budget.taken.Load() - before; taken < size || claim(request) != taken {
-		t.Errorf("a request of %d bytes takes %d", size, taken)
-	}
-	r.server.budget.release(r.server.budget.taken.Load() - before)
-	sent.Free()
-	r.wantNothingTaken()
-}
-
 // largeChunk is a chunk of about 3 MB.
 func largeChunk() *pb.ImportRequest {
 	req := &pb.ImportRequest{}
@@ -207,20 +181,14 @@ func largeChunk() *pb.ImportRequest {
 	return req
 }
 
-func TestALateMessageHoldsNothing(t *testing.T) {
-	b := &requestBudget{limit: 100}
-	h := &hold{budget: b}
-	if !b.take(60) || b.take(60) {
-		t.Error("60 of 100 bytes can be taken once")
+func TestRequestsOfManySmallPartsAreRefused(t *testing.T) {
+	r := start(t)
+	err := calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: make([]*pb.Node, 300_000)})(r.ctx())
+	refusedWith(t, err, codes.ResourceExhausted, "", "")
+	if got := infoOf(err).Reason; got != "REQUEST_TOO_LARGE" {
+		t.Errorf("reason is %s", got)
 	}
-	h.change(60)
-	h.change(0)
-	if !b.take(100) {
-		t.Error("what was held is not given back")
-	}
-	h.end()
-	h.change(100)
-	if got := b.taken.Load(); got != 0 {
-		t.Errorf("%d bytes are taken", got)
-	}
+	err = calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: make([]*pb.Node, 20_000)})(r.ctx())
+	refusedWith(t, err, codes.InvalidArgument, "", "nodes")
+	r.wantNothingTaken()
 }

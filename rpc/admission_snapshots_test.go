@@ -5,7 +5,6 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -15,44 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
-
-// TestAReaderKeepsPace: what counts is how long the server waits, with one message and in all, for how much.
-func TestAReaderKeepsPace(t *testing.T) {
-	for name, c := range map[string]struct {
-		wait, work time.Duration
-		bytes      int
-		most       time.Duration // after which it has been cut off, 0 for never
-	}{
-		"takes nothing":                     {wait: time.Hour, bytes: 300, most: 70 * time.Second},
-		"takes little, just in time":        {wait: 50 * time.Second, bytes: 300, most: 130 * time.Second},
-		"takes little, often":               {wait: time.Second, bytes: 300, most: 2 * time.Minute},
-		"takes enough":                      {wait: 10 * time.Second, bytes: 20 * slowestReader},
-		"is served slowly":                  {work: time.Second, bytes: 300},
-		"is served slowly and takes enough": {work: time.Second, wait: time.Second, bytes: 2 * slowestReader},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				var cut time.Duration
-				start := time.Now()
-				p := newPace(time.Minute, func() { cut = time.Since(start) })
-				for time.Since(start) < time.Hour {
-					time.Sleep(c.work)
-					p.begin()
-					time.Sleep(c.wait)
-					p.end(c.bytes)
-				}
-				p.stop()
-				switch {
-				case c.most == 0 && cut != 0:
-					t.Errorf("it was cut off after %v", cut)
-				case c.most != 0 && (cut < time.Minute-time.Second || cut > c.most):
-					t.Errorf("it was cut off after %v, want 1m to %v", cut, c.most)
-				}
-			})
-		})
-	}
-}
 
 // TestAReaderThatWasCutOffGoesOn with the token of the error, and misses nothing.
 func TestAReaderThatWasCutOffGoesOn(t *testing.T) {
@@ -83,7 +46,7 @@ func TestAReaderThatWasCutOffGoesOn(t *testing.T) {
 	if len(want) != 0 {
 		t.Errorf("missed %v", want)
 	}
-	r.await(func() bool { return r.server.snapshots.Load() == 0 })
+	r.await(func() bool { return r.server.admission.Usage().Snapshots == 0 })
 }
 
 // readOn takes the nodes of a stream out of those that are wanted, and returns whether it was cut off and where to go on: nowhere else when that
@@ -122,12 +85,12 @@ func TestSnapshotsAreLimited(t *testing.T) {
 	must[metadata.MD](t)(first.Header())
 	second := must[grpc.ServerStreamingClient[pb.ExportResponse]](t)(r.transfer.Export(r.ctx(), &pb.ExportRequest{}))
 	_, err := second.Recv()
-	refusedWith(t, err, codes.ResourceExhausted, errManySnapshots.Error(), "")
+	refusedWith(t, err, codes.ResourceExhausted, admission.ErrTooManySnapshots.Error(), "")
 	for err = nil; err == nil; _, err = first.Recv() {
 	}
 	if !errors.Is(err, io.EOF) {
 		t.Error(err)
 	}
-	r.await(func() bool { return r.server.snapshots.Load() == 0 })
+	r.await(func() bool { return r.server.admission.Usage().Snapshots == 0 })
 	r.export()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
 // History is the log of this node, for those who copy it.
@@ -46,7 +47,7 @@ type backups struct {
 func (b *backups) Create(_ *pb.CreateBackupRequest, stream grpc.ServerStreamingServer[pb.CreateBackupResponse]) error {
 	defer b.underway.Add(-1)
 	if b.underway.Add(1) > maxBackups {
-		return errManySnapshots
+		return admission.ErrTooManySnapshots
 	}
 	st, err := b.readFirst(stream.Context())
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
 // Metadata that callers send.
@@ -59,6 +60,8 @@ type call struct {
 	progress *progress
 	// revision is that of the reply, 0 until it is known.
 	revision atomic.Uint64
+	// ticket is nil until the call is admitted, and for a handler that is called directly.
+	ticket *admission.Ticket
 }
 
 // Services whose calls have names that other services have, too.
@@ -95,6 +98,14 @@ func shortName(fullMethod string) string {
 // at notes the revision that the reply is of.
 func (c *call) at(r graph.Revision) { c.revision.Store(uint64(r)) }
 
+// reserveReply reserves memory for a reply that has grown to the given size while it is being built.
+func (c *call) reserveReply(bytes int) error {
+	if c.ticket == nil {
+		return nil
+	}
+	return c.ticket.Grow(bytes)
+}
+
 // reads tells the unary calls that change nothing.
 func (c *call) reads() bool {
 	return c.method == "Query" || slices.ContainsFunc([]string{"Get", "List", "BatchGet"}, func(p string) bool { return strings.HasPrefix(c.method, p) })
@@ -129,7 +140,7 @@ func TenantName(t graph.Tenant) string {
 
 // newCall reads the metadata of a request. The call is usable even with an error.
 func newCall(ctx context.Context, fullMethod string) (*call, error) {
-	c := &call{method: shortName(fullMethod), tenant: graph.DefaultTenant}
+	c := &call{method: shortName(fullMethod), tenant: graph.DefaultTenant, ticket: admission.Claim(ctx)}
 	md, _ := metadata.FromIncomingContext(ctx)
 	for _, read := range []func(metadata.MD) error{c.readKey, c.readConsistency, c.readMinRevision, c.readCascade} {
 		if err := read(md); err != nil {

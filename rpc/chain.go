@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
 // ownServices begins the names of the calls that metrics count: health checks and reflection are not load.
@@ -34,7 +35,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 		reply, err = s.serve(ctx, req, info.FullMethod, handler)
 	}
 	if err == nil {
-		reply, err = s.afford(ctx, c, reply)
+		reply, err = c.ticket.Reply(ctx, reply, c.reads())
 	}
 	err = s.answer(ctx, c, err)
 	s.finished(info.FullMethod, c, err, start)
@@ -49,7 +50,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 
 // serve runs a handler unless its request did not decode or its time is up. A panic becomes an error.
 func (s *Server) serve(ctx context.Context, req any, method string, handler grpc.UnaryHandler) (reply any, err error) {
-	if err := decodeFault(req); err != nil {
+	if err := callOf(ctx).ticket.Received(req); err != nil {
 		return nil, err
 	}
 	if err := s.unfit(method); err != nil {
@@ -140,9 +141,6 @@ func formatLineage(l uint32) string { return hex.EncodeToString(binary.BigEndian
 
 // stream is what is the same for all streaming calls.
 func (s *Server) stream(srv any, inner grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if err := refusalOf(inner.Context()); err != nil {
-		return err
-	}
 	start := time.Now()
 	ctx, cancel := context.WithCancelCause(inner.Context())
 	defer cancel(nil)
@@ -164,16 +162,15 @@ func (s *Server) stream(srv any, inner grpc.ServerStream, info *grpc.StreamServe
 		err = s.unfit(info.FullMethod)
 	}
 	ctx = context.WithValue(ctx, callKey{}, c)
-	st := &serverStream{ServerStream: inner, ctx: ctx, server: s, call: c, cancel: cancel, hold: hold{budget: s.budget}}
+	st := &serverStream{ServerStream: inner, ctx: ctx, server: s, call: c, cancel: cancel}
 	own := strings.HasPrefix(info.FullMethod, ownServices)
 	if own {
 		s.metrics.Streams(1)
 		defer s.metrics.Streams(-1)
 	}
 	if err == nil && c.holdsSnapshot() {
-		var release func()
-		if release, err = s.paced(st); err == nil {
-			defer release()
+		if st.lease, err = c.ticket.LeaseSnapshot(func() { cancel(errStalled) }); err == nil {
+			defer st.lease.Release()
 		}
 	}
 	if err == nil {
@@ -192,19 +189,6 @@ func (s *Server) stream(srv any, inner grpc.ServerStream, info *grpc.StreamServe
 	return err
 }
 
-// paced lets a stream hold a snapshot if not too many do.
-func (s *Server) paced(st *serverStream) (release func(), err error) {
-	if s.snapshots.Add(1) > int64(s.cfg.MaxSnapshots) {
-		s.snapshots.Add(-1)
-		return nil, errManySnapshots
-	}
-	st.pace = newPace(s.cfg.StallTimeout, func() { st.cancel(errStalled) })
-	return func() {
-		st.pace.stop()
-		s.snapshots.Add(-1)
-	}, nil
-}
-
 // lastWords is how long a handler may take to end once its stream has: to say where an import stands, or a health watch
 // that it ends.
 const lastWords = time.Second
@@ -218,7 +202,7 @@ func (s *Server) run(st *serverStream, srv any, handler grpc.StreamHandler) erro
 		defer s.streams.Done()
 		var err error
 		defer func() { done <- err }()
-		defer st.hold.end()
+		defer st.call.ticket.Close()
 		defer s.recovered(st.call, &err)
 		err = handler(srv, st)
 	}()
@@ -245,12 +229,10 @@ type serverStream struct {
 	call   *call
 	cancel context.CancelCauseFunc
 	opened atomic.Bool
-	// hold is what the last message takes of the budget, until the next is asked for.
-	hold hold
 	// received says that the first message has come; one goroutine receives.
 	received bool
-	// pace ends a stream that holds a snapshot when its reader is too slow; nil for others.
-	pace *pace
+	// lease is set for a stream that holds a store snapshot. It ends the stream if the reader is too slow.
+	lease *admission.SnapshotLease
 }
 
 func (st *serverStream) Context() context.Context { return st.ctx }
@@ -268,18 +250,10 @@ func (st *serverStream) SendMsg(m any) error {
 	if err := st.open(nil); err != nil {
 		return err
 	}
-	if st.pace == nil {
+	if st.lease == nil {
 		return st.ServerStream.SendMsg(m)
 	}
-	size := sizeOf(m)
-	if size > smallRequestBytes {
-		st.server.budget.charge(int64(size))
-		m = newOutgoing(st.ctx, st.server.budget, m, int64(size))
-	}
-	st.pace.begin()
-	err := st.ServerStream.SendMsg(m)
-	st.pace.end(size)
-	return err
+	return st.lease.Send(st.ServerStream, m)
 }
 
 // errNoRequest ends a stream that was opened and not asked anything.
@@ -287,7 +261,7 @@ var errNoRequest = fmt.Errorf("the stream was opened, but its first message did 
 
 // RecvMsg refuses what did not decode. It does not wait longer than the stream lives; m is not to be used after an error.
 func (st *serverStream) RecvMsg(m any) error {
-	st.hold.change(0)
+	st.call.ticket.Release()
 	if !st.received {
 		st.received = true
 		impatient := time.AfterFunc(st.server.cfg.RequestTimeout, func() { st.cancel(errNoRequest) })
@@ -298,15 +272,11 @@ func (st *serverStream) RecvMsg(m any) error {
 	go func() {
 		defer st.server.streams.Done()
 		err := st.ServerStream.RecvMsg(m)
-		st.hold.change(claim(m))
-		received <- err
+		received <- cmp.Or(err, st.call.ticket.Received(m)) // also after an error: it takes over the reserved bytes
 	}()
 	select {
 	case err := <-received:
-		if err != nil {
-			return err
-		}
-		return decodeFault(m)
+		return err
 	case <-st.ctx.Done():
 		return context.Cause(st.ctx)
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
 // ServiceName is what /health calls this program.
@@ -43,7 +45,8 @@ func (s *Server) MetricsServer() *http.Server {
 
 // ServeMetrics answers on lis until the given server is shut down; then it returns nil.
 func ServeMetrics(server *http.Server, lis net.Listener) error {
-	if err := server.Serve(newLimitListener(lis, maxHTTPConnections, maxHTTPPerAddress, func(int) {}, func() {})); !errors.Is(err, http.ErrServerClosed) {
+	limited := admission.LimitListener(lis, maxHTTPConnections, maxHTTPPerAddress, func(int) {}, func() {})
+	if err := server.Serve(limited); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil

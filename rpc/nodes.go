@@ -129,7 +129,7 @@ func (s *Server) BatchGetNodes(ctx context.Context, req *pb.BatchGetNodesRequest
 	if err != nil {
 		return nil, err
 	}
-	reply, sum := &pb.BatchGetNodesResponse{}, budget{paged: size > 0, grown: holdOf(ctx).grow}
+	reply, sum := &pb.BatchGetNodesResponse{}, budget{paged: size > 0, grown: callOf(ctx).reserveReply}
 	for ; next < len(ids) && (size == 0 || len(reply.Nodes) < size); next++ {
 		rec, ok, err := st.view.NodeByID(ids[next])
 		if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -192,7 +193,7 @@ func (s *Server) watched(ctx context.Context, all []subject, done fsm.Result, si
 // hears the answer in time, and a server that goes down waits for their last words alone.
 func (s *Server) watching(ctx context.Context, size int) (context.Context, func()) {
 	limit, cause := s.cfg.Plugins.WatchTime(size), plugin.ErrTimeout
-	if left, set := timeFor(ctx); set && left > 0 && left < limit {
+	if left, set := admission.TimeLeft(ctx); set && left > 0 && left < limit {
 		limit, cause = left, context.DeadlineExceeded // which says nothing of the plugin
 	}
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), limit, cause)
@@ -230,7 +231,7 @@ func (s *Server) asked(ctx context.Context, req *pb.QueryRequest) (answered func
 func callerOf(ctx context.Context) *plugin.Caller {
 	who := &plugin.Caller{Tenant: TenantName(tenantOf(ctx))}
 	if p, ok := peer.FromContext(ctx); ok {
-		who.Name = host(p.Addr)
+		who.Name = admission.Host(p.Addr)
 	}
 	headers, _ := metadata.FromIncomingContext(ctx)
 	for name, values := range headers {

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
 // Fleet is the plugins of all members, as PluginService needs them. Names have been checked for their length. Errors are *[graph.Error]s,
@@ -87,7 +88,7 @@ func (p *pluginAdmin) Reload(ctx context.Context, _ *pb.ReloadPluginsRequest) (*
 func (p *pluginAdmin) Install(stream grpc.ClientStreamingServer[pb.InstallPluginRequest, pb.Plugin]) error {
 	defer p.installing.Add(-1)
 	if p.installing.Add(1) > maxInstalls {
-		return errOverBudget
+		return admission.ErrOverBudget
 	}
 	var module []byte
 	for {

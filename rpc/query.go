@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -10,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
 // selection is a query without what may differ from page to page.
@@ -92,7 +94,7 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 		return nil, err
 	}
 	page, err := q.Page(st.view, graph.Paging{
-		From: from, Offset: q.offset, Limit: q.limit, SkipTotal: req.GetSkipTotal(), MaxBytes: maxPageBytes, Grown: holdOf(ctx).grow, Expired: nearDeadline(ctx),
+		From: from, Offset: q.offset, Limit: q.limit, SkipTotal: req.GetSkipTotal(), MaxBytes: maxPageBytes, Grown: callOf(ctx).reserveReply, Expired: nearDeadline(ctx),
 	})
 	if err != nil {
 		return nil, err
@@ -107,13 +109,10 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 	}, nil
 }
 
-// answerTime is what is left of a call's time for its answer: when counting stops, and at most when it fails.
-const answerTime = 200 * time.Millisecond
-
 // nearDeadline tells when a call has no time left but for its answer.
 func nearDeadline(ctx context.Context) func() bool {
 	deadline, ok := ctx.Deadline()
-	return func() bool { return ctx.Err() != nil || (ok && time.Until(deadline) < answerTime) }
+	return func() bool { return ctx.Err() != nil || (ok && time.Until(deadline) < admission.ReplyMargin) }
 }
 
 // StreamQuery streams all nodes that match, from one snapshot.
@@ -149,7 +148,7 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 	err = q.Each(st.view, from, q.offset, q.limit, func(m graph.Match) (bool, error) {
 		node, err := m.Wire()
 		if err == nil {
-			err = stream.SendMsg(encoded(node))
+			err = stream.SendMsg(admission.Encoded(node))
 		}
 		if err != nil {
 			return false, err
@@ -183,10 +182,47 @@ func (s *Server) readFirst(ctx context.Context) (*state, error) {
 // waitFirst does what a stream waits for before it reads. That alone is bound by the timeout of calls, and by its caller's deadline.
 func (s *Server) waitFirst(ctx context.Context, wait func(context.Context) error) error {
 	patience := s.cfg.RequestTimeout
-	if left, set := timeFor(ctx); set {
+	if left, set := admission.TimeLeft(ctx); set {
 		patience = min(patience, left)
 	}
 	limited, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return wait(limited)
+}
+
+// A progress is how far a stream has come, for whoever is cut off and goes on from there.
+type progress struct {
+	mu     sync.Mutex
+	place  graph.Place
+	passed bool
+	tokens tokens
+}
+
+// progressOf is that of a call, which is told in tokens of its selection.
+func progressOf(ctx context.Context, t tokens) *progress {
+	p := callOf(ctx).progress
+	if p == nil {
+		p = &progress{}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.tokens = t
+	return p
+}
+
+func (p *progress) at(place graph.Place) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.place, p.passed = place, true
+}
+
+// cutOff adds to an error where to go on.
+func (p *progress) cutOff(err error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.passed {
+		return err
+	}
+	place := p.place
+	return &notedError{err: err, notes: map[string]string{"page_token": p.tokens.token(&place)}}
 }

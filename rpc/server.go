@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
@@ -47,22 +48,14 @@ type Server struct {
 	machine *fsm.Machine
 	metrics *telemetry.Metrics
 	logger  hclog.Logger
-	budget  *requestBudget
-	gate    *gate
-	// unpacking are the compressed requests that are being unpacked.
-	unpacking unpacker
+	// admission enforces the limits on calls, memory and snapshots.
+	admission *admission.Controller
 	// scanning has a token for each query that reads records one by one.
 	scanning chan struct{}
-	// snapshots are the calls that hold one while they send.
-	snapshots atomic.Int64
 	// following are the streams of events.
 	following atomic.Int64
-	// dropped is when connections that take no replies were last looked for, Unix nanoseconds.
-	dropped atomic.Int64
-	// partials are the requests that have not come in full.
-	partials *partials
-	grpc     *grpc.Server
-	started  time.Time
+	grpc      *admission.GRPCServer
+	started   time.Time
 	// served: this node was found to serve its role. lostLeader is since when it was found to have no leader, in nanoseconds since started; 0 while it has one.
 	served     atomic.Bool
 	lostLeader atomic.Int64
@@ -81,9 +74,6 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
 	}
 	s := &Server{cfg: cfg, log: log, machine: machine, logger: cfg.Logger, started: time.Now()}
-	s.budget = &requestBudget{limit: cfg.RequestBudget}
-	s.gate = newGate(cfg, s.budget, s.turnedAway)
-	s.unpacking = make(unpacker, runtime.GOMAXPROCS(0))
 	s.scanning = make(chan struct{}, scansPerProcessor*runtime.GOMAXPROCS(0))
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
@@ -92,21 +82,14 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if cfg.Plugins != nil {
 		cfg.Plugins.Watch(plugin.Events{Begin: tracing.Hook, Ran: s.metrics.PluginRan, Failed: s.metrics.PluginFailed})
 	}
-	s.partials = newPartials(cfg.PartialBudget, func(peer net.Addr, bytes int64) {
-		s.metrics.Closed(telemetry.PartialRequests)
-		s.logger.Warn("closed a connection: requests that do not come in full take all the memory that there is for them", "peer", peer, "bytes", bytes)
+	s.admission = admission.New(admission.Config{
+		MaxCalls: cfg.MaxCalls, MaxSnapshots: cfg.MaxSnapshots, RequestBudget: cfg.RequestBudget, PartialBudget: cfg.PartialBudget,
+		RequestTimeout: cfg.RequestTimeout, StallTimeout: cfg.StallTimeout, Logger: s.logger,
+		OnPartialClose: func() { s.metrics.Closed(telemetry.PartialRequests) },
+		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
-	s.partials.untaken = func(peer net.Addr) {
-		s.metrics.Closed(telemetry.UntakenReplies)
-		s.logger.Warn("closed a connection: it takes no replies, and they take all the memory that there is for them", "peer", peer)
-	}
-	s.budget.full = s.dropStale
 	s.stop, s.halt = context.WithCancel(context.Background())
 	options := []grpc.ServerOption{
-		grpc.ForceServerCodecV2(newCodec(s.budget)),
-		//lint:ignore SA1019 what is to be used instead is one for all servers and clients of a process, made at import
-		grpc.RPCDecompressor(s.unpacking),
-		grpc.MaxRecvMsgSize(graph.MaxRequestBytes),
 		grpc.MaxConcurrentStreams(maxConcurrentStreams),
 		grpc.MaxHeaderListSize(maxHeaderListBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
@@ -116,15 +99,14 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 			MaxConnectionAge: cfg.ConnectionAge, MaxConnectionAgeGrace: agedGrace,
 		}),
 		grpc.WaitForHandlers(true),
-		grpc.InTapHandle(s.gate.admit),
 		grpc.UnaryInterceptor(s.unary),
 		grpc.StreamInterceptor(s.stream),
 	}
 	if cfg.Tracing != nil {
 		options = append(options, cfg.Tracing.Server())
 	}
-	s.grpc = grpc.NewServer(options...)
-	services := budgeted{s.grpc, s.budget}
+	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, options...)
+	services := s.grpc
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transfer{Server: s})
 	graphgrpc.RegisterBackupServiceServer(services, &backups{Server: s})
@@ -143,8 +125,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if cfg.Reflection {
 		reflection.Register(services)
 	}
-	s.gate.know(s.grpc.GetServiceInfo())
-	s.logger.Debug("serving", "compression", compression)
+	s.logger.Debug("serving", "compression", admission.Compression)
 	return s, nil
 }
 
@@ -169,7 +150,9 @@ func (s *Server) Metrics() *telemetry.Metrics { return s.metrics }
 
 // Serve answers calls that arrive at lis, which it closes, until Shutdown or Close. Then it returns nil.
 func (s *Server) Serve(lis net.Listener) error {
-	err := s.grpc.Serve(watchedListener{newLimitListener(lis, s.cfg.MaxConnections, s.cfg.MaxPerAddress, s.metrics.Connections, func() { s.metrics.Closed(telemetry.AddressShare) }), s.partials})
+	limited := admission.LimitListener(lis, s.cfg.MaxConnections, s.cfg.MaxPerAddress,
+		s.metrics.Connections, func() { s.metrics.Closed(telemetry.AddressShare) })
+	err := s.grpc.Serve(s.admission.TrackConnections(limited))
 	if errors.Is(err, grpc.ErrServerStopped) {
 		return nil
 	}
@@ -205,21 +188,11 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// dropStale closes the connections that leave replies untaken, when there is no room for other replies: not more often than
-// it can make a difference.
-func (s *Server) dropStale() {
-	now := time.Now()
-	last := s.dropped.Load()
-	if now.UnixNano()-last < int64(s.cfg.StallTimeout/looksPerStall) || !s.dropped.CompareAndSwap(last, now.UnixNano()) {
-		return
-	}
-	s.partials.dropStale(now.Add(-s.cfg.StallTimeout))
-}
-
-// turnedAway counts a call that was not let in.
-func (s *Server) turnedAway(method string, refusal error) {
-	c := &call{method: shortName(method)}
-	s.finished(method, c, refusal, time.Now())
+// refuseGRPC counts a gRPC call that was refused when its headers arrived, and returns its status.
+func (s *Server) refuseGRPC(fullMethod string, err error) error {
+	refusal, _ := asStatus(err)
+	s.finished(fullMethod, &call{method: shortName(fullMethod)}, refusal, time.Now())
+	return refusal
 }
 
 // electionTime is how long nobody leads when a leader has gone. All nodes would say at once that they do not serve, and clients that go by that fail where others wait.

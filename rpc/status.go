@@ -14,6 +14,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -137,9 +138,9 @@ func plainAnswers() []struct {
 		answer
 		message string
 	}{
-		{errOverBudget, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
-		{errTooManyCalls, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
-		{errManySnapshots, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
+		{admission.ErrOverBudget, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
+		{admission.ErrTooManyCalls, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
+		{admission.ErrTooManySnapshots, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{errNoVault, answer{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
 		{errVault, answer{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
 		{errNoRegistry, answer{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},

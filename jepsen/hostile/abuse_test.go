@@ -431,7 +431,7 @@ func (u unwanted) fill(t *testing.T, a *abuse) {
 
 // untaken leaves replies to the server until it has no room. Others get a page again when the server has had enough of it.
 func untaken(t *testing.T, a *abuse, u unwanted) {
-	closed := func() int { return strings.Count(a.node.Logs(), "it takes no replies") }
+	closed := func() int { return strings.Count(a.node.Logs(), "does not read its replies") }
 	before := closed()
 	for range u.conns {
 		u.ask(t, a, u.streams)

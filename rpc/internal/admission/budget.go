@@ -1,70 +1,69 @@
-package rpc
+package admission
 
 import (
-	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 	protobuf "google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// smallRequestBytes is what a request or a reply may have without being counted: however many large ones there are, small ones
-// are let in. A connection can leave a hundred of them to the server for as long as it lives, so it is little.
-const smallRequestBytes = 4 << 10
+// smallMessageBytes is the size up to which a request or reply is not counted, so that large messages cannot starve
+// small ones. It is low because a connection can leave a hundred unread replies on the server for as long as it lives.
+const smallMessageBytes = 4 << 10
 
-// errOverBudget refuses a request that was not decoded, or a reply that was not sent.
-var errOverBudget = errors.New("the requests and replies under way take all the memory that there is for them")
+// ErrOverBudget refuses a request before it is decoded, or the reply of a read before it is sent.
+var ErrOverBudget = errors.New("the memory budget for requests and replies in flight is exhausted")
 
-// errTooMuch refuses a request of very many small parts.
-var errTooMuch = &graph.Error{
+// errDecodedTooLarge refuses a request with very many small entries.
+var errDecodedTooLarge = &graph.Error{
 	Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE",
-	Message: "the lists and maps of the request have so many entries that it would take more than 64 MiB: keep to their limits",
+	Message: "the request has so many list and map entries that it would exceed 64 MiB when decoded: split it",
 }
 
-// A requestBudget bounds the bytes, as decoded, of the large requests that are decoded and not yet done with, and of the large replies that
-// are not sent yet, of all connections.
-type requestBudget struct {
-	limit int64
-	taken atomic.Int64
-	// full hears of replies that do not fit; nil for nobody.
-	full func()
+// A budget bounds, over all connections, the decoded bytes of the large requests being handled and the bytes of the
+// large replies not yet written.
+type budget struct {
+	limit    int64
+	reserved atomic.Int64
+	// onFull is called when a reply does not fit. It may be nil.
+	onFull func()
 }
 
-// take is false when the bytes do not fit.
-func (b *requestBudget) take(bytes int64) bool {
-	if b.taken.Add(bytes) <= b.limit {
+// tryReserve reserves the bytes, or returns false if they do not fit.
+func (b *budget) tryReserve(bytes int64) bool {
+	if b.reserved.Add(bytes) <= b.limit {
 		return true
 	}
-	b.taken.Add(-bytes)
+	b.reserved.Add(-bytes)
 	return false
 }
 
-// charge takes bytes whether they fit or not.
-func (b *requestBudget) charge(bytes int64) { b.taken.Add(bytes) }
+// forceReserve reserves the bytes even if they exceed the limit.
+func (b *budget) forceReserve(bytes int64) { b.reserved.Add(bytes) }
 
-func (b *requestBudget) release(bytes int64) { b.taken.Add(-bytes) }
+func (b *budget) release(bytes int64) { b.reserved.Add(-bytes) }
 
-// What a message carries from the codec to whoever receives it, in fields that it cannot have, as unknown fields never
-// survive decoding: why it did not decode, that it was not let in, or the bytes that it has taken of the budget.
+// The codec passes its result to the receiver of a message in one of these unknown fields: why decoding failed, that
+// the message was refused, or how many bytes are reserved for it. A caller cannot forge them, because the codec
+// discards unknown fields.
 const (
-	faultField   protowire.Number = 1<<29 - 1
-	refusedField protowire.Number = 1<<29 - 2
-	takenField   protowire.Number = 1<<29 - 3
+	decodeErrorField protowire.Number = 1<<29 - 1
+	refusedField     protowire.Number = 1<<29 - 2
+	reservedField    protowire.Number = 1<<29 - 3
 )
 
-// carry makes a message carry a number and nothing else of what the fields above are for.
-func carry(m protobuf.Message, field protowire.Number, n int64) {
+// annotate sets one of the fields above to n and clears the others.
+func annotate(m protobuf.Message, field protowire.Number, n int64) {
 	b := protowire.AppendTag(nil, field, protowire.VarintType)
 	m.ProtoReflect().SetUnknown(protowire.AppendVarint(b, uint64(n)))
 }
 
-// carried is what a message carries: the field, 0 for nothing, and its value.
-func carried(v any) (field protowire.Number, value []byte) {
+// annotation returns the field above that a message has, or 0, and its encoded value.
+func annotation(v any) (field protowire.Number, value []byte) {
 	m, ok := v.(protobuf.Message)
 	if !ok || len(m.ProtoReflect().GetUnknown()) == 0 {
 		return 0, nil
@@ -77,10 +76,10 @@ func carried(v any) (field protowire.Number, value []byte) {
 	return number, unknown[n:]
 }
 
-// claim takes over what a message has taken of the budget: the message does not carry it any more.
-func claim(v any) int64 {
-	field, value := carried(v)
-	if field != takenField {
+// takeReserved returns the bytes reserved for a message and removes the annotation. The caller must release them.
+func takeReserved(v any) int64 {
+	field, value := annotation(v)
+	if field != reservedField {
 		return 0
 	}
 	n, _ := protowire.ConsumeVarint(value)
@@ -88,128 +87,110 @@ func claim(v any) int64 {
 	return int64(n)
 }
 
-// A hold is what one call holds of the budget.
-type hold struct {
-	budget *requestBudget
-	// refusal is the answer to a call for which there was no place: it holds nothing.
-	refusal error
+// A Reservation is one call's share of the memory budget. It is safe for concurrent use.
+type Reservation struct {
+	budget *budget
+	// viaCodec is true if the call's messages pass this package's gRPC codec.
+	viaCodec bool
 
-	mu    sync.Mutex
-	bytes int64
-	over  bool
+	mu     sync.Mutex
+	bytes  int64
+	closed bool
 }
 
-// change gives back what was held and holds other bytes, which must have been taken.
-func (h *hold) change(bytes int64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.budget.release(h.bytes)
-	h.bytes = bytes
-	if h.over {
-		h.budget.release(bytes)
-		h.bytes = 0
+// replace releases the bytes held and takes ownership of others, which must be reserved already.
+func (r *Reservation) replace(bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.budget.release(r.bytes)
+	r.bytes = bytes
+	if r.closed {
+		r.budget.release(bytes)
+		r.bytes = 0
 	}
 }
 
-// growth is how much a reply that is being made takes at a time.
-const growth = 16 << 10
+// growthStep is the unit in which a reservation grows while a reply is being built.
+const growthStep = 16 << 10
 
-// grow takes what a reply of so many bytes needs, unless it does not fit.
-func (h *hold) grow(bytes int) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if bytes <= smallRequestBytes || int64(bytes) <= h.bytes || h.over {
+// Grow extends the reservation to cover a message of the given size, or returns [ErrOverBudget].
+func (r *Reservation) Grow(bytes int) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if bytes <= smallMessageBytes || int64(bytes) <= r.bytes || r.closed {
 		return nil
 	}
-	more := (int64(bytes) - h.bytes + growth - 1) / growth * growth
-	if !h.budget.take(more) {
-		if h.budget.full != nil {
-			h.budget.full()
+	more := (int64(bytes) - r.bytes + growthStep - 1) / growthStep * growthStep
+	if !r.budget.tryReserve(more) {
+		if r.budget.onFull != nil {
+			r.budget.onFull()
 		}
-		return errOverBudget
+		return ErrOverBudget
 	}
-	h.bytes += more
+	r.bytes += more
 	return nil
 }
 
-// handOver leaves what is held to whoever sends a reply of so many bytes, and tells how much that is.
-func (h *hold) handOver(size int64) int64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	bytes := max(h.bytes, size)
-	h.budget.charge(bytes - h.bytes)
-	h.bytes = 0
+// Received accounts for a request message. It returns an error if the message does not fit the budget or, over gRPC,
+// could not be decoded; the message must not be used then. A stream calls Release before it receives each message.
+func (r *Reservation) Received(m any) error {
+	if !r.viaCodec {
+		return r.Grow(sizeOf(m))
+	}
+	if bytes := takeReserved(m); bytes > 0 {
+		r.replace(bytes)
+	}
+	return decodeError(m)
+}
+
+// Release releases the bytes held. The reservation stays usable.
+func (r *Reservation) Release() { r.replace(0) }
+
+// detach empties the reservation and returns its bytes, raised to at least size even if that exceeds the limit. The
+// caller must release them.
+func (r *Reservation) detach(size int64) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	bytes := max(r.bytes, size)
+	r.budget.forceReserve(bytes - r.bytes)
+	r.bytes = 0
 	return bytes
 }
 
-// end gives back all, also what a change that comes late brings.
-func (h *hold) end() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.budget.release(h.bytes)
-	h.bytes, h.over = 0, true
+// Close releases the reservation, and also the bytes of any message that is received later.
+func (r *Reservation) Close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.budget.release(r.bytes)
+	r.bytes, r.closed = 0, true
 }
 
-// budgeted registers services so that a unary call holds what its request has taken of the budget, whether it came to its
-// interceptor or not: gRPC gives up on a call that does not end after its request, and none is asked then. Here, too, a call that the
-// gate has refused ends: nothing of its request is read before.
-type budgeted struct {
-	*grpc.Server
-	budget *requestBudget
-}
-
-// RegisterService wraps every unary call.
-func (b budgeted) RegisterService(desc *grpc.ServiceDesc, impl any) {
-	wrapped := *desc
-	wrapped.Methods = make([]grpc.MethodDesc, len(desc.Methods))
-	for i, m := range desc.Methods {
-		wrapped.Methods[i] = grpc.MethodDesc{MethodName: m.MethodName, Handler: b.unary(m.Handler)}
-	}
-	b.Server.RegisterService(&wrapped, impl)
-}
-
-func (b budgeted) unary(handler grpc.MethodHandler) grpc.MethodHandler {
-	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-		held := holdOf(ctx)
-		if held.refusal != nil {
-			return nil, held.refusal
-		}
-		reply, err := handler(srv, ctx, func(v any) error {
-			err := decode(v)
-			held.change(claim(v))
-			return err
-		}, interceptor)
-		if err != nil {
-			held.change(0)
-		}
-		return reply, err
-	}
-}
-
-// admit takes the bytes of a request for the message that it is to be decoded into, unless they do not fit.
-func (b *requestBudget) admit(m protobuf.Message, bytes int) (taken int64, ok bool) {
-	b.release(claim(m)) // gRPC decodes a second request of a call that has but one into the same message
-	if bytes <= smallRequestBytes {
+// reserveEncoded reserves the wire size of a request that will be decoded into m. If that does not fit, it marks m as
+// refused.
+func (b *budget) reserveEncoded(m protobuf.Message, bytes int) (reserved int64, ok bool) {
+	b.release(takeReserved(m)) // if a unary call sends a second request, gRPC decodes it into the same message
+	if bytes <= smallMessageBytes {
 		return 0, true
 	}
-	if !b.take(int64(bytes)) {
+	if !b.tryReserve(int64(bytes)) {
 		protobuf.Reset(m)
-		carry(m, refusedField, int64(bytes))
+		annotate(m, refusedField, int64(bytes))
 		return 0, false
 	}
 	return int64(bytes), true
 }
 
-// settle takes for a message what it will have when it is decoded, in place of what it took as it came, unless it does not fit.
-func (b *requestBudget) settle(m protobuf.Message, taken int64, bytes int) (now int64, ok bool) {
+// reserveDecoded replaces the reservation of the wire size by one of the decoded size. If that does not fit, it marks m
+// as refused.
+func (b *budget) reserveDecoded(m protobuf.Message, reserved int64, bytes int) (now int64, ok bool) {
 	size := int64(bytes)
-	if size <= smallRequestBytes {
+	if size <= smallMessageBytes {
 		size = 0
 	}
-	if more := size - taken; bytes > maxDecodedBytes || more > 0 && !b.take(more) {
-		b.release(taken)
+	if more := size - reserved; bytes > maxDecodedBytes || more > 0 && !b.tryReserve(more) {
+		b.release(reserved)
 		protobuf.Reset(m)
-		carry(m, refusedField, int64(bytes))
+		annotate(m, refusedField, int64(bytes))
 		return 0, false
 	} else if more < 0 {
 		b.release(-more)

@@ -1,6 +1,7 @@
-package rpc
+package admission
 
 import (
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -14,40 +15,41 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// codec is gRPC's own for protobuf, but for what a caller sent that does not decode: gRPC would answer INTERNAL, so the fault
-// is kept beside the message, for the first interceptor to answer INVALID_ARGUMENT (D23). Unknown fields are dropped. A large
-// request that the budget has no room for is not decoded at all.
+// codec wraps gRPC's protobuf codec. If a request does not decode, gRPC would answer INTERNAL; this codec records the
+// error in the message instead, so that the server can answer INVALID_ARGUMENT and name the field. It discards unknown
+// fields, and does not decode a large request that does not fit the budget.
 type codec struct {
 	encoding.CodecV2
-	budget *requestBudget
+	budget *budget
 	// buffers are for large replies.
 	buffers mem.BufferPool
 }
 
-func newCodec(b *requestBudget) codec { return codec{encoding.GetCodecV2(proto.Name), b, newBuffers()} }
+func newCodec(b *budget) codec { return codec{encoding.GetCodecV2(proto.Name), b, newBuffers()} }
 
-// encoded is a message that is encoded already. Nobody may change it after it was sent.
-type encoded []byte
+// Encoded is a reply that is already in the protobuf wire format. It must not be modified after it is sent.
+type Encoded []byte
 
-// Marshal encodes a reply, unless that has been done.
+// Marshal encodes a reply, unless it is encoded already.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	switch v := v.(type) {
-	case encoded:
+	case Encoded:
 		return mem.BufferSlice{mem.SliceBuffer(v)}, nil
-	case *outgoing:
-		return c.send(v)
+	case *largeReply:
+		return c.marshalLarge(v)
 	default:
 		return c.CodecV2.Marshal(v)
 	}
 }
 
-// Unmarshal never fails for a protobuf message. Whoever receives the message has to claim what it has taken of the budget.
+// Unmarshal never fails for a protobuf message. The receiver must take over the bytes reserved for the message
+// (takeReserved) and check decodeError.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	m, ok := v.(protobuf.Message)
 	if !ok {
 		return c.CodecV2.Unmarshal(data, v)
 	}
-	taken, ok := c.budget.admit(m, data.Len())
+	reserved, ok := c.budget.reserveEncoded(m, data.Len())
 	if !ok {
 		return nil
 	}
@@ -55,58 +57,58 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	defer buf.Free()
 	size := data.Len()
 	if size > tinyRequestBytes {
-		size = decodedSize(buf.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxFaultDepth)
+		size = decodedSize(buf.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
 	}
-	if taken, ok = c.budget.settle(m, taken, size); !ok {
+	if reserved, ok = c.budget.reserveDecoded(m, reserved, size); !ok {
 		return nil
 	}
 	err := protobuf.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(buf.ReadOnlyData(), m)
 	if err == nil {
-		if taken > 0 {
-			carry(m, takenField, taken)
+		if reserved > 0 {
+			annotate(m, reservedField, reserved)
 		}
 		return nil
 	}
-	c.budget.release(taken)
-	field, what := findFault(buf.ReadOnlyData(), m.ProtoReflect().Descriptor(), "")
-	if what == "" {
-		what = "is malformed"
+	c.budget.release(reserved)
+	field, problem := findBadField(buf.ReadOnlyData(), m.ProtoReflect().Descriptor(), "")
+	if problem == "" {
+		problem = "is malformed"
 	}
 	protobuf.Reset(m)
-	b := protowire.AppendTag(nil, faultField, protowire.BytesType)
-	m.ProtoReflect().SetUnknown(protowire.AppendString(b, field+"\x00"+what))
+	b := protowire.AppendTag(nil, decodeErrorField, protowire.BytesType)
+	m.ProtoReflect().SetUnknown(protowire.AppendString(b, field+"\x00"+problem))
 	return nil
 }
 
-// decodeFault is the refusal of a message that was not or could not be decoded, nil for one that was.
-func decodeFault(v any) error {
-	number, value := carried(v)
+// decodeError returns why the codec refused or could not decode a message, or nil if it decoded it.
+func decodeError(v any) error {
+	number, value := annotation(v)
 	switch number {
 	case refusedField:
 		if size, _ := protowire.ConsumeVarint(value); size > maxDecodedBytes {
-			return errTooMuch
+			return errDecodedTooLarge
 		}
-		return errOverBudget
-	case faultField:
+		return ErrOverBudget
+	case decodeErrorField:
 	default:
 		return nil
 	}
 	text, _ := protowire.ConsumeString(value)
-	field, what, _ := strings.Cut(text, "\x00")
+	field, problem, _ := strings.Cut(text, "\x00")
 	if field == "" {
-		return &graph.Error{Kind: graph.Invalid, Message: "the request is not a valid protobuf message: it " + what}
+		return &graph.Error{Kind: graph.Invalid, Message: "the request is not a valid protobuf message: it " + problem}
 	}
-	return graph.Invalidf(field, "%s", what)
+	return graph.Invalidf(field, "%s", problem)
 }
 
-// maxFaultDepth bounds the search for a fault; deeper than this no message of ours nests.
-const maxFaultDepth = 16
+// maxDepth bounds the recursion into nested messages. No message of the API nests deeper.
+const maxDepth = 16
 
-// findFault names the first field of a message that does not decode and what is wrong with it; both are empty when it
+// findBadField returns the path of the first field that does not decode and what is wrong with it. Both are empty if it
 // finds none.
-func findFault(b []byte, d protoreflect.MessageDescriptor, path string) (field, what string) {
+func findBadField(b []byte, d protoreflect.MessageDescriptor, path string) (field, problem string) {
 	const malformed = "is malformed"
-	if strings.Count(path, ".") > maxFaultDepth {
+	if strings.Count(path, ".") > maxDepth {
 		return path, malformed
 	}
 	seen := map[protowire.Number]int{}
@@ -117,14 +119,14 @@ func findFault(b []byte, d protoreflect.MessageDescriptor, path string) (field, 
 		}
 		b = b[n:]
 		f := d.Fields().ByNumber(number)
-		place := path
+		fieldPath := path
 		if f != nil {
-			place = join(path, f, d, seen[number])
+			fieldPath = joinPath(path, f, d, seen[number])
 			seen[number]++
 		}
 		n = protowire.ConsumeFieldValue(number, wire, b)
 		if n < 0 {
-			return place, "is cut off or malformed"
+			return fieldPath, "is truncated or malformed"
 		}
 		value := b[:n]
 		b = b[n:]
@@ -134,22 +136,22 @@ func findFault(b []byte, d protoreflect.MessageDescriptor, path string) (field, 
 		body, _ := protowire.ConsumeBytes(value)
 		switch {
 		case f.Kind() == protoreflect.StringKind && !utf8.Valid(body):
-			return place, "is not valid UTF-8"
+			return fieldPath, "is not valid UTF-8"
 		case f.Message() != nil:
-			if field, what := findFault(body, f.Message(), place); what != "" {
-				return field, what
+			if field, problem := findBadField(body, f.Message(), fieldPath); problem != "" {
+				return field, problem
 			}
 		}
 	}
 	return "", ""
 }
 
-// join appends a field to a path, the nth of a list with its index. The key and value of a map entry are named by their
-// map alone.
-func join(path string, f protoreflect.FieldDescriptor, d protoreflect.MessageDescriptor, nth int) string {
+// joinPath appends a field to a path, with the index nth if the field is a list. The key and value of a map entry are
+// named by their map alone.
+func joinPath(path string, f protoreflect.FieldDescriptor, d protoreflect.MessageDescriptor, nth int) string {
 	name := string(f.Name())
 	if f.IsList() {
-		name = at(name, nth)
+		name += "[" + strconv.Itoa(nth) + "]"
 	}
 	switch {
 	case d.IsMapEntry():

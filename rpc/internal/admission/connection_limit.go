@@ -1,45 +1,49 @@
-package rpc
+package admission
 
 import (
 	"net"
 	"sync"
 )
 
-// limitListener bounds how many of its connections are open: in all, where further ones wait in the queue of the system, and
-// from one address, where further ones are closed.
+// limitListener bounds its open connections. Over the total, new connections wait in the kernel's accept queue. Over
+// the limit of their address, they are closed.
 type limitListener struct {
 	net.Listener
 	slots chan struct{}
-	// share is what one address may have, 0 for all of it.
-	share int
-	mu    sync.Mutex
-	// open are the connections by address, when they have a share.
+	// perAddress is the limit for one address, 0 for none.
+	perAddress int
+	mu         sync.Mutex
+	// open counts the connections by address, if perAddress is set.
 	open map[string]int
-	// count hears how many more, or less, are open; refused hears of each that was over the share of its address.
-	count   func(delta int)
-	refused func()
-	once    sync.Once
-	done    chan struct{}
+	// onChange and onRefuse are described at LimitListener.
+	onChange func(delta int)
+	onRefuse func()
+	once     sync.Once
+	done     chan struct{}
 }
 
-func newLimitListener(l net.Listener, most, share int, count func(delta int), refused func()) *limitListener {
+// LimitListener returns a listener that keeps at most total connections open, and at most perAddress (0 for no limit)
+// from one address. onChange is called with each change in the number of open connections, and onRefuse for each
+// connection closed because of perAddress.
+func LimitListener(l net.Listener, total, perAddress int, onChange func(delta int), onRefuse func()) net.Listener {
 	return &limitListener{
-		Listener: l, slots: make(chan struct{}, most), share: share, open: map[string]int{}, count: count, refused: refused, done: make(chan struct{}),
+		Listener: l, slots: make(chan struct{}, total), perAddress: perAddress, open: map[string]int{},
+		onChange: onChange, onRefuse: onRefuse, done: make(chan struct{}),
 	}
 }
 
-// Accept waits for a slot, then for a connection from an address that has not used up its share.
+// Accept waits for a slot, then for a connection from an address that is below its limit.
 func (l *limitListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.accept()
 		if err != nil {
 			return nil, err
 		}
-		if l.enter(c) {
+		if l.addToAddress(c) {
 			return c, nil
 		}
-		l.refused()
-		_ = c.Close() // nobody has said anything on it yet
+		l.onRefuse()
+		_ = c.Close() // nothing was read or written yet
 	}
 }
 
@@ -54,43 +58,43 @@ func (l *limitListener) accept() (*limitedConn, error) {
 		<-l.slots
 		return nil, err
 	}
-	l.count(1)
-	limited := &limitedConn{Conn: c, address: host(c.RemoteAddr())}
+	l.onChange(1)
+	limited := &limitedConn{Conn: c, address: Host(c.RemoteAddr())}
 	limited.release = func() {
-		l.leave(limited)
-		l.count(-1)
+		l.removeFromAddress(limited)
+		l.onChange(-1)
 		<-l.slots
 	}
 	return limited, nil
 }
 
-// host is an address without its port.
-func host(a net.Addr) string {
+// Host returns an address without its port.
+func Host(a net.Addr) string {
 	if name, _, err := net.SplitHostPort(a.String()); err == nil {
 		return name
 	}
 	return a.String()
 }
 
-// enter counts a connection for its address, unless that has its share.
-func (l *limitListener) enter(c *limitedConn) bool {
-	if l.share == 0 {
+// addToAddress counts a connection for its address, or returns false if the address is at its limit.
+func (l *limitListener) addToAddress(c *limitedConn) bool {
+	if l.perAddress == 0 {
 		return true
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.open[c.address] >= l.share {
+	if l.open[c.address] >= l.perAddress {
 		return false
 	}
 	l.open[c.address]++
-	c.entered = true
+	c.counted = true
 	return true
 }
 
-func (l *limitListener) leave(c *limitedConn) {
+func (l *limitListener) removeFromAddress(c *limitedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !c.entered {
+	if !c.counted {
 		return
 	}
 	if l.open[c.address]--; l.open[c.address] == 0 {
@@ -98,7 +102,7 @@ func (l *limitListener) leave(c *limitedConn) {
 	}
 }
 
-// Close ends an Accept that waits for a slot, too.
+// Close closes the listener and unblocks an Accept that waits for a slot.
 func (l *limitListener) Close() error {
 	l.once.Do(func() { close(l.done) })
 	return l.Listener.Close()
@@ -106,9 +110,9 @@ func (l *limitListener) Close() error {
 
 type limitedConn struct {
 	net.Conn
-	// address is where it comes from; entered says that it counts there.
+	// address is the peer's host; counted is true if the connection counts towards its limit.
 	address string
-	entered bool
+	counted bool
 	once    sync.Once
 	release func()
 }

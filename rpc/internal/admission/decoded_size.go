@@ -1,25 +1,26 @@
-package rpc
+package admission
 
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// What decoded fields take in memory beside their bytes, roughly: a message of a list may have none of its own and be a hundred
-// times as large as on the wire.
+// Approximate memory overhead of decoded fields, in bytes. An empty message in a list can be a hundred times as large
+// in memory as on the wire.
 const (
 	messageOverhead = 64
 	fieldOverhead   = 16
 	entryCost       = 128 // of a map
 	listOverhead    = 48  // for each element: a list is copied as it grows
-	// maxDecodedBytes is what no request that keeps to the limits of its lists and maps comes near.
+	// maxDecodedBytes is far above any request that respects the limits on its lists and maps.
 	maxDecodedBytes = 64 << 20
-	// Requests up to this size are not looked through: it is more than a short prompt has, and a hundred times as much is no harm.
+	// Requests up to this size are not scanned. It covers a short prompt, and a hundredfold expansion of it is
+	// harmless.
 	tinyRequestBytes = 512
 )
 
-// decodedSize estimates what the bytes of a message take when they are decoded: known fields only, as others are dropped. It stops
-// where bytes are malformed, which decoding notices, and when there is no need to know more exactly.
+// decodedSize estimates the memory that a message takes once decoded. It counts known fields only, since others are
+// discarded. It stops at malformed bytes, which the decoder will report, and once the estimate exceeds maxDecodedBytes.
 func decodedSize(b []byte, d protoreflect.MessageDescriptor, depth int) int {
 	size := messageOverhead + fieldOverhead*d.Fields().Len()
 	for len(b) > 0 && size <= maxDecodedBytes {

@@ -1,4 +1,4 @@
-package rpc
+package admission
 
 import (
 	"bytes"
@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	protobuf "google.golang.org/protobuf/proto"
@@ -20,7 +19,7 @@ func manyOf(field protowire.Number, n int) []byte {
 	return bytes.Repeat(protowire.AppendBytes(protowire.AppendTag(nil, field, protowire.BytesType), nil), n)
 }
 
-// TestDecodedSizesAreNearTheTruth: what is estimated is what decoding allocates, within a factor of three.
+// The estimate is within a factor of three of what decoding allocates.
 func TestDecodedSizesAreNearTheTruth(t *testing.T) {
 	custom := map[string]string{}
 	for i := range 2000 {
@@ -49,7 +48,7 @@ func TestDecodedSizesAreNearTheTruth(t *testing.T) {
 			t.Fatal(err)
 		}
 		runtime.ReadMemStats(&after)
-		got, truth := decodedSize(c.bytes, c.into.ProtoReflect().Descriptor(), maxFaultDepth), int(after.TotalAlloc-before.TotalAlloc)
+		got, truth := decodedSize(c.bytes, c.into.ProtoReflect().Descriptor(), maxDepth), int(after.TotalAlloc-before.TotalAlloc)
 		t.Logf("%s: %d bytes become %d, estimated %d", name, len(c.bytes), truth, got)
 		if got < truth/3 || got > truth*3 {
 			t.Errorf("%s: estimated %d, it was %d", name, got, truth)
@@ -57,22 +56,19 @@ func TestDecodedSizesAreNearTheTruth(t *testing.T) {
 	}
 }
 
-// TestRequestsOfManySmallPartsAreRefused before they are decoded; what was taken for them is given back.
-func TestRequestsOfManySmallPartsAreRefused(t *testing.T) {
-	r := start(t)
+// The request is refused before it is decoded, and its reservation is released.
+func TestRequestsOfManySmallPartsAreNotDecoded(t *testing.T) {
+	c := New(testConfig())
 	tooMany := &pb.BatchCreateNodesRequest{}
-	if err := newCodec(r.server.budget).Unmarshal(mem.BufferSlice{mem.SliceBuffer(manyOf(1, 2_000_000))}, tooMany); err != nil {
+	if err := newCodec(c.budget).Unmarshal(mem.BufferSlice{mem.SliceBuffer(manyOf(1, 2_000_000))}, tooMany); err != nil {
 		t.Fatal(err)
 	}
-	if len(tooMany.Nodes) != 0 || decodeFault(tooMany) != error(errTooMuch) {
-		t.Errorf("%d nodes are decoded: %v", len(tooMany.Nodes), decodeFault(tooMany))
+	if len(tooMany.Nodes) != 0 || decodeError(tooMany) != error(errDecodedTooLarge) {
+		t.Errorf("%d nodes are decoded: %v", len(tooMany.Nodes), decodeError(tooMany))
 	}
-	r.wantNothingTaken()
-	err := calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: make([]*pb.Node, 300_000)})(r.ctx())
-	refusedWith(t, err, codes.ResourceExhausted, errTooMuch.Message, "")
-	err = calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: make([]*pb.Node, 20_000)})(r.ctx())
-	refusedWith(t, err, codes.InvalidArgument, "", "nodes")
-	r.wantNothingTaken()
+	if got := c.Usage().Bytes; got != 0 {
+		t.Errorf("%d bytes are still reserved", got)
+	}
 }
 
 func BenchmarkDecodedSize(b *testing.B) {
@@ -88,6 +84,6 @@ func BenchmarkDecodedSize(b *testing.B) {
 	}
 	d := (&pb.BatchCreateNodesRequest{}).ProtoReflect().Descriptor()
 	for b.Loop() {
-		decodedSize(data, d, maxFaultDepth)
+		decodedSize(data, d, maxDepth)
 	}
 }

@@ -1,4 +1,4 @@
-package rpc
+package admission
 
 import (
 	"fmt"
@@ -10,26 +10,27 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// compression names what requests may be compressed with besides nothing.
-const compression = gzip.Name
+// Compression is the only compression that requests may use.
+const Compression = gzip.Name
 
-// An unpacker unpacks requests, as many at a time as it has room: each may be a thousand times as large as what came, which is known, and
-// counted, only when it is unpacked. What waits is still packed, and what is unpacked has come in full, so that nobody waits for a peer.
-type unpacker chan struct{}
+// A decompressor is a semaphore that bounds how many requests are decompressed at once. A request can grow a
+// thousandfold, and its size is known and counted only afterwards. A waiting request is still compressed, and has
+// arrived in full, so no holder of the semaphore waits for a peer.
+type decompressor chan struct{}
 
-// Type is the compression.
-func (unpacker) Type() string { return compression }
+// Type returns the name of the compression.
+func (decompressor) Type() string { return Compression }
 
-// Do unpacks a message, and no more of it than shows that it is too large.
-func (u unpacker) Do(packed io.Reader) (message []byte, err error) {
-	u <- struct{}{}
-	defer func() { <-u }()
-	r, err := encoding.GetCompressor(compression).Decompress(packed)
+// Do decompresses a message. It stops one byte past the size limit, which is enough for gRPC to refuse it.
+func (d decompressor) Do(compressed io.Reader) (message []byte, err error) {
+	d <- struct{}{}
+	defer func() { <-d }()
+	r, err := encoding.GetCompressor(Compression).Decompress(compressed)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", compression, err)
+		return nil, fmt.Errorf("%s: %w", Compression, err)
 	}
 	if c, ok := r.(io.Closer); ok {
-		defer c.Close() // it goes back to where it is taken from
+		defer c.Close() // returns the reader to gRPC's pool
 	}
 	return io.ReadAll(io.LimitReader(r, graph.MaxRequestBytes+1))
 }

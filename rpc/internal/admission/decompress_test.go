@@ -1,4 +1,4 @@
-package rpc
+package admission
 
 import (
 	"bytes"
@@ -16,10 +16,11 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// packed is so many bytes, compressed.
-func packed(t *testing.T, size int) []byte {
+// compressed returns size zero bytes, compressed.
+func compressed(t *testing.T, size int) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
@@ -32,82 +33,82 @@ func packed(t *testing.T, size int) []byte {
 	return b.Bytes()
 }
 
-// heldReader is not read before it is let go, and counts those that are.
-type heldReader struct {
+// blockingReader blocks its first Read until it is unblocked, and counts the readers that got that far.
+type blockingReader struct {
 	io.Reader
 	reading *int
-	letGo   chan struct{}
+	unblock chan struct{}
 }
 
-func (r *heldReader) Read(b []byte) (int, error) {
-	if r.letGo != nil {
+func (r *blockingReader) Read(b []byte) (int, error) {
+	if r.unblock != nil {
 		*r.reading++
-		<-r.letGo
-		r.letGo = nil
+		<-r.unblock
+		r.unblock = nil
 	}
 	return r.Reader.Read(b)
 }
 
-// TestFewRequestsAreUnpackedAtOnce, and all in the end, those among them that do not unpack.
-func TestFewRequestsAreUnpackedAtOnce(t *testing.T) {
+// All requests are decompressed eventually, and a truncated one frees its slot too.
+func TestConcurrentDecompressionIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const calls, room = 7, 1
-		u, reading, letGo, done := make(unpacker, room), 0, make(chan struct{}), make(chan error, calls)
+		const calls, slots = 7, 1
+		u, reading, unblock, done := make(decompressor, slots), 0, make(chan struct{}), make(chan error, calls)
 		for i := range calls {
-			body := packed(t, 1000)
+			body := compressed(t, 1000)
 			if i%2 == 1 {
 				body = body[:len(body)/2]
 			}
 			go func() {
-				_, err := u.Do(&heldReader{bytes.NewReader(body), &reading, letGo})
+				_, err := u.Do(&blockingReader{bytes.NewReader(body), &reading, unblock})
 				done <- err
 			}()
 		}
-		damaged := 0
+		truncated := 0
 		for i := range calls {
 			synctest.Wait()
-			if reading != i+room {
-				t.Fatalf("%d are unpacked at once", reading-i)
+			if reading != i+slots {
+				t.Fatalf("%d are decompressed at once", reading-i)
 			}
-			letGo <- struct{}{}
+			unblock <- struct{}{}
 			if err := <-done; errors.Is(err, io.ErrUnexpectedEOF) {
-				damaged++
+				truncated++
 			} else if err != nil {
 				t.Error(err)
 			}
 		}
-		if damaged != calls/2 {
-			t.Errorf("%d are damaged", damaged)
+		if truncated != calls/2 {
+			t.Errorf("%d are reported as truncated", truncated)
 		}
 	})
 }
 
-// TestCompressedCallsWaitForTheirTurn, and others do not.
+// Compressed calls wait for a slot of the decompressor. Uncompressed calls do not.
 func TestCompressedCallsWaitForTheirTurn(t *testing.T) {
-	r := start(t)
-	get := &pb.GetNodeRequest{NodeId: r.session().Id}
-	for range cap(r.server.unpacking) {
-		r.server.unpacking <- struct{}{}
+	s := New(testConfig()).NewGRPCServer(exhausted)
+	client, get := graphgrpc.NewMemoryGraphServiceClient(serve(t, s)), &pb.GetNodeRequest{NodeId: "n"}
+	for range cap(s.decompressor) {
+		s.decompressor <- struct{}{}
 	}
-	short, cancel := context.WithTimeout(r.ctx(), 300*time.Millisecond)
+	short, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if _, err := r.GetNode(short, get, grpc.UseCompressor(compression)); status.Code(err) != codes.DeadlineExceeded {
+	if _, err := client.GetNode(short, get, grpc.UseCompressor(Compression)); status.Code(err) != codes.DeadlineExceeded {
 		t.Errorf("a compressed call that has no turn: %v", err)
 	}
-	if _, err := r.GetNode(r.ctx(), get); err != nil {
+	if _, err := client.GetNode(t.Context(), get); err != nil {
 		t.Errorf("a call that is not compressed: %v", err)
 	}
-	for range cap(r.server.unpacking) {
-		<-r.server.unpacking
+	for range cap(s.decompressor) {
+		<-s.decompressor
 	}
-	if _, err := r.GetNode(r.ctx(), get, grpc.UseCompressor(compression)); err != nil {
+	if _, err := client.GetNode(t.Context(), get, grpc.UseCompressor(Compression)); err != nil {
 		t.Errorf("a compressed call that has its turn: %v", err)
 	}
 }
 
-// TestNoMoreIsUnpackedThanNeeded to see that a message is larger than any may be.
-func TestNoMoreIsUnpackedThanNeeded(t *testing.T) {
-	got, err := make(unpacker, 1).Do(bytes.NewReader(packed(t, 3*graph.MaxRequestBytes)))
+// One byte past the limit is enough to see that a message is too large.
+func TestDecompressionStopsAtTheSizeLimit(t *testing.T) {
+	got, err := make(decompressor, 1).Do(bytes.NewReader(compressed(t, 3*graph.MaxRequestBytes)))
 	if err != nil || len(got) != graph.MaxRequestBytes+1 {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}

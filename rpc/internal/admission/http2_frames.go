@@ -1,8 +1,8 @@
-package rpc
+package admission
 
 import "encoding/binary"
 
-// What is read of HTTP/2 (RFC 9113, sections 3.4, 4.1 and 6).
+// The parts of HTTP/2 that the scanner needs (RFC 9113, sections 3.4, 4.1 and 6).
 const (
 	http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 	frameHeader  = 9
@@ -15,32 +15,35 @@ const (
 	flagPadded    = 0x8
 )
 
-// frame is what the header of a frame says.
+// frame is a parsed frame header.
 type frame struct {
 	kind, flags byte
 	stream      uint32
 }
 
-// ends reports that no more comes of the stream in this direction, or at all. last says that all of the frame has come.
-func (f *frame) ends(last bool) bool {
+// endsStream reports whether the frame ends its stream, in this direction or in both. last is true once the frame is
+// complete.
+func (f *frame) endsStream(last bool) bool {
 	return last && (f.kind == frameReset || f.flags&flagEndStream != 0 && (f.kind == frameData || f.kind == frameHeaders))
 }
 
-// frames cuts what goes over a connection into frames. It keeps nothing but where in a frame it is, whatever comes.
-type frames struct {
-	// skip bytes come before the first frame.
+// A frameScanner splits one direction of a connection into frames. Whatever the input, it keeps only its position in
+// the current frame.
+type frameScanner struct {
+	// skip is the number of bytes before the first frame.
 	skip   int
 	header [frameHeader]byte
 	have   int
 	frame
-	// data and padding of the payload are to come; a padded frame says first how much of it is padding.
+	// data and padding are the payload bytes still expected. padded is true until the pad length of a padded frame is
+	// read.
 	data, padding int
 	padded        bool
 }
 
-// each hands on the data of each frame, in as many pieces as it comes in; of frames other than DATA it is empty. last comes with
-// the last piece.
-func (s *frames) each(b []byte, visit func(f *frame, data []byte, last bool)) {
+// scan calls visit with the data of each frame in b, in as many pieces as it arrives in. The data is empty for frames
+// other than DATA. last is true for the last piece of a frame.
+func (s *frameScanner) scan(b []byte, visit func(f *frame, data []byte, last bool)) {
 	n := min(s.skip, len(b))
 	s.skip, b = s.skip-n, b[n:]
 	for len(b) > 0 {
@@ -50,7 +53,7 @@ func (s *frames) each(b []byte, visit func(f *frame, data []byte, last bool)) {
 			if s.have += n; s.have < frameHeader {
 				return
 			}
-			s.begin()
+			s.parseHeader()
 		} else if s.padded {
 			s.padding = min(int(b[0]), s.data-1)
 			s.data -= 1 + s.padding
@@ -60,15 +63,15 @@ func (s *frames) each(b []byte, visit func(f *frame, data []byte, last bool)) {
 	}
 }
 
-// begin reads a header.
-func (s *frames) begin() {
+// parseHeader parses the completed frame header.
+func (s *frameScanner) parseHeader() {
 	s.data, s.padding = int(s.header[0])<<16|int(s.header[1])<<8|int(s.header[2]), 0
 	s.frame = frame{s.header[3], s.header[4], binary.BigEndian.Uint32(s.header[5:]) &^ (1 << 31)}
 	s.padded = s.kind == frameData && s.flags&flagPadded != 0 && s.data > 0
 }
 
-// payload passes what there is of the payload, and returns the rest.
-func (s *frames) payload(b []byte, visit func(f *frame, data []byte, last bool)) []byte {
+// payload visits the part of the payload that is in b and returns the rest of b.
+func (s *frameScanner) payload(b []byte, visit func(f *frame, data []byte, last bool)) []byte {
 	if s.padded {
 		return b
 	}

@@ -1,4 +1,4 @@
-package rpc
+package admission
 
 import (
 	"encoding/binary"
@@ -9,28 +9,28 @@ import (
 	"time"
 )
 
-// partials bound the bytes of requests that have begun to come and are not complete, of all connections together. gRPC keeps
-// them in memory without a bound of its own: each of the calls of each connection may hold all but one byte of the largest
-// request. Where they exceed the limit, the connections that hold most for longest are closed.
-type partials struct {
+// A connTracker bounds the bytes of partially received requests, over all connections. gRPC buffers them without a
+// limit of its own: every call on every connection may hold all but one byte of the largest request. Over the limit,
+// the connections that have held the most for the longest are closed.
+type connTracker struct {
 	limit int64
 	bytes atomic.Int64
-	// closed hears of each connection that was.
-	closed func(peer net.Addr, bytes int64)
-	// untaken hears of each that was because its peer takes no replies.
-	untaken func(peer net.Addr)
+	// onPartialClose is called for each connection closed for that reason.
+	onPartialClose func(peer net.Addr, bytes int64)
+	// onUnreadClose is called for each connection closed because its peer does not read its replies.
+	onUnreadClose func(peer net.Addr)
 
 	mu    sync.Mutex
-	conns map[*partialConn]struct{}
+	conns map[*trackedConn]struct{}
 }
 
-func newPartials(limit int64, closed func(net.Addr, int64)) *partials {
-	return &partials{limit: limit, closed: closed, conns: map[*partialConn]struct{}{}}
+func newConnTracker(limit int64, onPartialClose func(net.Addr, int64)) *connTracker {
+	return &connTracker{limit: limit, onPartialClose: onPartialClose, conns: map[*trackedConn]struct{}{}}
 }
 
-// wrap watches a connection that speaks HTTP/2 in the clear.
-func (p *partials) wrap(c net.Conn) net.Conn {
-	w := &partialConn{Conn: c, all: p, open: map[uint32]struct{}{}, streams: map[uint32]*partial{}, unsent: map[*account]struct{}{}}
+// wrap tracks a connection that carries plaintext HTTP/2.
+func (p *connTracker) wrap(c net.Conn) net.Conn {
+	w := &trackedConn{Conn: c, tracker: p, open: map[uint32]struct{}{}, streams: map[uint32]*partialMessage{}, unsent: map[*unsentReply]struct{}{}}
 	w.in.skip = len(http2Preface)
 	p.mu.Lock()
 	p.conns[w] = struct{}{}
@@ -38,27 +38,33 @@ func (p *partials) wrap(c net.Conn) net.Conn {
 	return w
 }
 
-// watchedListener watches the connections that it accepts.
-type watchedListener struct {
+// TrackConnections returns a listener whose connections count towards Config.PartialBudget, and are closed when they
+// hold the memory budget with unread replies. The connections must carry plaintext HTTP/2: terminate TLS below it.
+func (c *Controller) TrackConnections(l net.Listener) net.Listener {
+	return trackingListener{l, c.conns}
+}
+
+// trackingListener tracks the connections that it accepts.
+type trackingListener struct {
 	net.Listener
-	partials *partials
+	tracker *connTracker
 }
 
 // Accept waits for a connection.
-func (l watchedListener) Accept() (net.Conn, error) {
+func (l trackingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return l.partials.wrap(c), nil
+	return l.tracker.wrap(c), nil
 }
 
-// enough closes connections until an eighth of the limit is free.
-func (p *partials) enough(now time.Time) {
+// evict closes connections, in order of weight, until an eighth of the limit is free.
+func (p *connTracker) evict(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	type holder struct {
-		conn   *partialConn
+		conn   *trackedConn
 		weight float64
 	}
 	var holders []holder
@@ -81,55 +87,55 @@ func (p *partials) enough(now time.Time) {
 		if p.bytes.Load() <= p.limit-p.limit/8 {
 			return
 		}
-		p.closed(h.conn.RemoteAddr(), h.conn.letGo())
-		_ = h.conn.Conn.Close() // gRPC hears of it as of any connection that breaks
+		p.onPartialClose(h.conn.RemoteAddr(), h.conn.releaseAll())
+		_ = h.conn.Conn.Close() // gRPC handles it like any broken connection
 	}
 }
 
-// partialConn follows the frames of one connection.
-type partialConn struct {
+// A trackedConn follows the HTTP/2 frames of one connection.
+type trackedConn struct {
 	net.Conn
-	all     *partials
-	in, out frames
+	tracker *connTracker
+	in, out frameScanner
 
 	mu sync.Mutex
-	// open are the streams that have begun and that neither side has ended: what comes for others is thrown away by gRPC.
+	// open holds the streams that have begun and that neither side has ended. gRPC discards data for other streams.
 	open map[uint32]struct{}
-	// streams are those of which a message has begun to come; held is what of it has.
-	streams map[uint32]*partial
+	// streams holds the partial message of each stream that has one; held is the sum of their bytes.
+	streams map[uint32]*partialMessage
 	held    int64
-	over    bool
-	// unsent are large messages that are on their way to the peer.
-	unsent map[*account]struct{}
-	// some is the length of open, to be read without the lock.
-	some atomic.Int32
+	closed  bool
+	// unsent holds the large replies that are not yet written to the peer.
+	unsent map[*unsentReply]struct{}
+	// numOpen is len(open), readable without the lock.
+	numOpen atomic.Int32
 }
 
-// partial is a message that is not complete.
-type partial struct {
+// A partialMessage is a gRPC message that has not arrived in full.
+type partialMessage struct {
 	since time.Time
-	// prefix is what has come of the five bytes before a message: whether it is compressed, and its length.
+	// prefix is the received part of the five-byte message header: the compression flag and the length.
 	prefix [5]byte
 	have   int
-	// left of the message is to come.
+	// left is the number of bytes still expected, held the number counted so far.
 	left, held int64
 }
 
-// Read watches what comes.
-func (c *partialConn) Read(b []byte) (int, error) {
+// Read accounts for incoming frames.
+func (c *trackedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.in.each(b[:n], c.came)
-	if c.all.bytes.Load() > c.all.limit {
-		c.all.enough(time.Now())
+	c.in.scan(b[:n], c.onFrame)
+	if c.tracker.bytes.Load() > c.tracker.limit {
+		c.tracker.evict(time.Now())
 	}
 	return n, err
 }
 
-// Write watches what goes: the server ends streams, too.
-func (c *partialConn) Write(b []byte) (int, error) {
+// Write scans outgoing frames, because the server also ends streams.
+func (c *trackedConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
-	c.out.each(b[:n], func(f *frame, data []byte, last bool) {
-		if f.ends(last) && c.some.Load() > 0 {
+	c.out.scan(b[:n], func(f *frame, data []byte, last bool) {
+		if f.endsStream(last) && c.numOpen.Load() > 0 {
 			c.mu.Lock()
 			c.endLocked(f.stream)
 			c.mu.Unlock()
@@ -138,28 +144,28 @@ func (c *partialConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the connection, which then holds nothing.
-func (c *partialConn) Close() error {
+// Close closes the connection and releases its bytes.
+func (c *trackedConn) Close() error {
 	err := c.Conn.Close()
-	c.letGo()
-	c.all.mu.Lock()
-	delete(c.all.conns, c)
-	c.all.mu.Unlock()
+	c.releaseAll()
+	c.tracker.mu.Lock()
+	delete(c.tracker.conns, c)
+	c.tracker.mu.Unlock()
 	return err
 }
 
-func (c *partialConn) letGo() (held int64) {
+func (c *trackedConn) releaseAll() (held int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	held = c.held
 	c.holdLocked(-held)
-	c.open, c.streams, c.over = map[uint32]struct{}{}, map[uint32]*partial{}, true
-	c.some.Store(0)
+	c.open, c.streams, c.closed = map[uint32]struct{}{}, map[uint32]*partialMessage{}, true
+	c.numOpen.Store(0)
 	return held
 }
 
-// weight is how much a connection holds, times how long the oldest of it has been held.
-func (c *partialConn) weight(now time.Time) float64 {
+// weight is the bytes that the connection holds, multiplied by the age of its oldest partial message.
+func (c *trackedConn) weight(now time.Time) float64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	oldest := now
@@ -171,74 +177,74 @@ func (c *partialConn) weight(now time.Time) float64 {
 	return float64(c.held) * (now.Sub(oldest) + time.Millisecond).Seconds()
 }
 
-func (c *partialConn) holdLocked(bytes int64) {
-	if bytes != 0 && !c.over {
+func (c *trackedConn) holdLocked(bytes int64) {
+	if bytes != 0 && !c.closed {
 		c.held += bytes
-		c.all.bytes.Add(bytes)
+		c.tracker.bytes.Add(bytes)
 	}
 }
 
-// partialCost is what a message that has begun takes beside its bytes.
+// partialCost is the overhead of a partial message, in bytes.
 const partialCost = 256
 
-func (c *partialConn) endLocked(stream uint32) {
+func (c *trackedConn) endLocked(stream uint32) {
 	c.completeLocked(stream)
 	delete(c.open, stream)
-	c.some.Store(int32(len(c.open)))
+	c.numOpen.Store(int32(len(c.open)))
 }
 
-// completeLocked says that no message of a stream is begun any more.
-func (c *partialConn) completeLocked(stream uint32) {
+// completeLocked releases the partial message of a stream, if it has one.
+func (c *trackedConn) completeLocked(stream uint32) {
 	if p := c.streams[stream]; p != nil {
 		c.holdLocked(-p.held)
 		delete(c.streams, stream)
 	}
 }
 
-// came follows the messages of a stream.
-func (c *partialConn) came(f *frame, data []byte, last bool) {
+// onFrame accounts for a piece of an incoming frame.
+func (c *trackedConn) onFrame(f *frame, data []byte, last bool) {
 	if len(data) == 0 && !last {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f.kind == frameHeaders && last && !c.over {
+	if f.kind == frameHeaders && last && !c.closed {
 		c.open[f.stream] = struct{}{}
-		c.some.Store(int32(len(c.open)))
+		c.numOpen.Store(int32(len(c.open)))
 	}
 	if _, open := c.open[f.stream]; !open {
 		data = nil
 	}
-	for len(data) > 0 && !c.over {
+	for len(data) > 0 && !c.closed {
 		p := c.streams[f.stream]
 		if p == nil {
-			p = &partial{since: time.Now(), held: partialCost}
+			p = &partialMessage{since: time.Now(), held: partialCost}
 			c.streams[f.stream] = p
 			c.holdLocked(partialCost)
 		}
-		took, complete := p.take(data)
-		data = data[took:]
-		p.held += int64(took)
-		c.holdLocked(int64(took))
+		consumed, complete := p.consume(data)
+		data = data[consumed:]
+		p.held += int64(consumed)
+		c.holdLocked(int64(consumed))
 		if complete {
 			c.completeLocked(f.stream)
 		}
 	}
-	if f.ends(last) {
+	if f.endsStream(last) {
 		c.endLocked(f.stream)
 	}
 }
 
-// take takes what belongs to the message from the beginning of data.
-func (p *partial) take(data []byte) (took int, complete bool) {
+// consume consumes the bytes at the start of data that belong to the message.
+func (p *partialMessage) consume(data []byte) (consumed int, complete bool) {
 	if p.have < len(p.prefix) {
-		took = copy(p.prefix[p.have:], data)
-		if p.have += took; p.have < len(p.prefix) {
-			return took, false
+		consumed = copy(p.prefix[p.have:], data)
+		if p.have += consumed; p.have < len(p.prefix) {
+			return consumed, false
 		}
 		p.left = int64(binary.BigEndian.Uint32(p.prefix[1:]))
 	}
-	n := min(int64(len(data)-took), p.left)
+	n := min(int64(len(data)-consumed), p.left)
 	p.left -= n
-	return took + int(n), p.left == 0
+	return consumed + int(n), p.left == 0
 }

@@ -1,137 +1,144 @@
-package rpc
+package admission
 
 import (
-	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
 	protobuf "google.golang.org/protobuf/proto"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
 const (
-	// slowestReader is how many bytes a second a reader who holds a snapshot has to take, but for Config.StallTimeout in all.
-	slowestReader = 32 << 10
-	// looksPerStall is how often a stream is looked at in the time that it may be left waiting.
-	looksPerStall = 16
+	// minReadRate is the rate, in bytes a second, that the reader of a snapshot must sustain. It may fall behind that
+	// rate by Config.StallTimeout in total.
+	minReadRate = 32 << 10
+	// checksPerTimeout is how often a stream is checked within one stall timeout.
+	checksPerTimeout = 16
 )
 
-var errManySnapshots = errors.New("as many calls read a snapshot of the store as this node keeps at a time")
+// ErrTooManySnapshots refuses a stream that would hold a store snapshot.
+var ErrTooManySnapshots = errors.New("too many streams hold a store snapshot on this node")
 
-// A pace cuts off a reader who holds a snapshot of the store and keeps the server waiting for too long: with one message, or
-// with all of them together. It looks from time to time, so that sending costs next to nothing.
-type pace struct {
-	patience time.Duration
-	cut      func()
-	// waiting says that a message is being sent; sent are messages, bytes those that were.
+// A SnapshotLease allows a stream to hold a store snapshot while it sends, as long as its reader keeps up.
+type SnapshotLease struct {
+	ticket *Ticket
+	stalls *stallDetector
+}
+
+// LeaseSnapshot counts the call as holding a snapshot until [SnapshotLease.Release], or returns [ErrTooManySnapshots].
+// onStall is called at most once, when the reader is too slow; it must end the stream and must not block.
+func (t *Ticket) LeaseSnapshot(onStall func()) (*SnapshotLease, error) {
+	c := t.controller
+	if c.snapshots.Add(1) > int64(c.cfg.MaxSnapshots) {
+		c.snapshots.Add(-1)
+		return nil, ErrTooManySnapshots
+	}
+	return &SnapshotLease{ticket: t, stalls: newStallDetector(c.cfg.StallTimeout, onStall)}, nil
+}
+
+// Send sends a message and measures how long the reader keeps the server waiting. A large message counts towards the
+// memory budget until it is written, and is never refused.
+func (l *SnapshotLease) Send(stream grpc.ServerStream, m any) error {
+	size := sizeOf(m)
+	if b := l.ticket.budget; size > smallMessageBytes {
+		b.forceReserve(int64(size))
+		if l.ticket.viaCodec {
+			m = newLargeReply(stream.Context(), b, m, int64(size))
+		} else {
+			defer b.release(int64(size))
+		}
+	}
+	l.stalls.beginSend()
+	err := stream.SendMsg(m)
+	l.stalls.endSend(size)
+	return err
+}
+
+// Release ends the lease. Call it once.
+func (l *SnapshotLease) Release() {
+	l.stalls.stop()
+	l.ticket.controller.snapshots.Add(-1)
+}
+
+// A stallDetector detects a reader that keeps the server waiting too long, for one message or for all messages
+// together. It samples on a timer, so that sending a message does not have to read the clock.
+type stallDetector struct {
+	timeout time.Duration
+	onStall func()
+	// waiting is true while a message is being sent. sent and bytes count the messages that were sent.
 	waiting     atomic.Bool
 	sent, bytes atomic.Int64
 
-	mu    sync.Mutex
-	timer *time.Timer
-	over  bool
-	// last is what was sent at the last look; alone and all are how long the present message and all have waited.
-	last       int64
-	alone, all time.Duration
+	mu      sync.Mutex
+	timer   *time.Timer
+	stopped bool
+	// last is the value of sent at the last check. current and total are the time spent waiting for the current message
+	// and for all messages.
+	last           int64
+	current, total time.Duration
 }
 
-func newPace(patience time.Duration, cut func()) *pace {
-	p := &pace{patience: patience, cut: cut}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.timer = time.AfterFunc(p.every(), p.look)
-	return p
+func newStallDetector(timeout time.Duration, onStall func()) *stallDetector {
+	d := &stallDetector{timeout: timeout, onStall: onStall}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.timer = time.AfterFunc(d.interval(), d.check)
+	return d
 }
 
-func (p *pace) every() time.Duration { return max(p.patience/looksPerStall, time.Millisecond) }
-
-func (p *pace) begin() { p.waiting.Store(true) }
-
-func (p *pace) end(bytes int) {
-	p.waiting.Store(false)
-	p.bytes.Add(int64(bytes))
-	p.sent.Add(1)
+func (d *stallDetector) interval() time.Duration {
+	return max(d.timeout/checksPerTimeout, time.Millisecond)
 }
 
-// look counts the time since the last look as waited for the reader if the server waits now.
-func (p *pace) look() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.over {
+func (d *stallDetector) beginSend() { d.waiting.Store(true) }
+
+func (d *stallDetector) endSend(bytes int) {
+	d.waiting.Store(false)
+	d.bytes.Add(int64(bytes))
+	d.sent.Add(1)
+}
+
+// check counts the interval since the last check as waiting time if a send is in progress.
+func (d *stallDetector) check() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.stopped {
 		return
 	}
-	sent := p.sent.Load()
-	if sent != p.last {
-		p.last, p.alone = sent, 0
+	sent := d.sent.Load()
+	if sent != d.last {
+		d.last, d.current = sent, 0
 	}
-	if p.waiting.Load() {
-		p.alone += p.every()
-		p.all += p.every()
+	if d.waiting.Load() {
+		d.current += d.interval()
+		d.total += d.interval()
 	}
-	allowed := p.patience + time.Duration(float64(p.bytes.Load())/slowestReader*float64(time.Second))
-	if p.alone >= p.patience || p.all >= allowed {
-		p.over = true
-		p.cut()
+	allowed := d.timeout + time.Duration(float64(d.bytes.Load())/minReadRate*float64(time.Second))
+	if d.current >= d.timeout || d.total >= allowed {
+		d.stopped = true
+		d.onStall()
 		return
 	}
-	p.timer.Reset(p.every())
+	d.timer.Reset(d.interval())
 }
 
-func (p *pace) stop() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.over = true
-	p.timer.Stop()
+func (d *stallDetector) stop() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stopped = true
+	d.timer.Stop()
 }
 
-// sizeOf is how many bytes a message takes on the wire.
+// sizeOf returns the wire size of a message.
 func sizeOf(m any) int {
 	switch m := m.(type) {
-	case encoded:
+	case Encoded:
 		return len(m)
 	case protobuf.Message:
 		return protobuf.Size(m)
 	default:
 		return 0
 	}
-}
-
-// A progress is how far a stream has come, for whoever is cut off and goes on from there.
-type progress struct {
-	mu     sync.Mutex
-	place  graph.Place
-	passed bool
-	tokens tokens
-}
-
-// progressOf is that of a call, which is told in tokens of its selection.
-func progressOf(ctx context.Context, t tokens) *progress {
-	p := callOf(ctx).progress
-	if p == nil {
-		p = &progress{}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.tokens = t
-	return p
-}
-
-func (p *progress) at(place graph.Place) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.place, p.passed = place, true
-}
-
-// cutOff adds to an error where to go on.
-func (p *progress) cutOff(err error) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.passed {
-		return err
-	}
-	place := p.place
-	return &notedError{err: err, notes: map[string]string{"page_token": p.tokens.token(&place)}}
 }

@@ -1,4 +1,4 @@
-package rpc
+package admission
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 	protobuf "google.golang.org/protobuf/proto"
@@ -14,137 +16,168 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// An outgoing is a large message on its way to a peer, with what it takes of the budget until it is written or dropped. gRPC
-// calls a call done when its reply is queued, and keeps the queue of a peer that takes nothing for as long as its connection.
-type outgoing struct {
+// Reply reserves the size of a unary reply in place of the request's, and returns the value to give to the transport.
+// Only a refusable reply can fail, with [ErrOverBudget]: the reply of a write that has committed must be sent.
+//
+// Over gRPC a large reply is wrapped, and counts until gRPC has written or dropped it. Otherwise it is returned as it
+// is, and counts until the ticket ends.
+func (t *Ticket) Reply(ctx context.Context, reply any, refusable bool) (any, error) {
+	size := sizeOf(reply)
+	if size <= smallMessageBytes {
+		t.Release()
+		return reply, nil
+	}
+	if refusable {
+		if err := t.Grow(size); err != nil {
+			return nil, err
+		}
+	}
+	bytes := t.detach(int64(size))
+	if !t.viaCodec {
+		t.replace(bytes)
+		return reply, nil
+	}
+	// gRPC frees a buffer as soon as it has compressed it, which would release the bytes before they are sent.
+	if err := grpc.SetSendCompressor(ctx, encoding.Identity); err != nil {
+		method, _ := grpc.Method(ctx)
+		t.controller.cfg.Logger.Debug("cannot disable compression for a large reply", "method", method, "error", err)
+	}
+	return newLargeReply(ctx, t.budget, reply, bytes), nil
+}
+
+// A largeReply is a message whose bytes stay reserved until gRPC has written or dropped it. gRPC considers a call
+// finished when its reply is queued, and keeps the queue of a peer that does not read for as long as the connection
+// lives.
+type largeReply struct {
 	message any
-	pool    *settling
+	pool    *releasingPool
 }
 
-// newOutgoing sends a message for which so many bytes are taken.
-func newOutgoing(ctx context.Context, b *requestBudget, message any, bytes int64) *outgoing {
-	a := newAccount(ctx, b, bytes)
-	o := &outgoing{message: message, pool: &settling{account: a}}
-	runtime.AddCleanup(o.pool, (*account).settle, a) // what gRPC drops it does not free
-	return o
+// newLargeReply wraps a message and takes ownership of the bytes reserved for it.
+func newLargeReply(ctx context.Context, b *budget, message any, bytes int64) *largeReply {
+	u := newUnsentReply(ctx, b, bytes)
+	r := &largeReply{message: message, pool: &releasingPool{unsent: u}}
+	runtime.AddCleanup(r.pool, (*unsentReply).release, u) // gRPC does not free the buffers that it drops
+	return r
 }
 
-// An account is what one message takes, and of which connection.
-type account struct {
-	budget *requestBudget
+// An unsentReply is the reservation of one largeReply, and the connection on which it waits.
+type unsentReply struct {
+	budget *budget
 	bytes  int64
 	since  time.Time
-	conn   *partialConn // nil where nobody watches connections
+	conn   *trackedConn // nil if the connection is not tracked
 	once   sync.Once
 }
 
-func newAccount(ctx context.Context, b *requestBudget, bytes int64) *account {
-	a := &account{budget: b, bytes: bytes, since: time.Now()}
+func newUnsentReply(ctx context.Context, b *budget, bytes int64) *unsentReply {
+	u := &unsentReply{budget: b, bytes: bytes, since: time.Now()}
 	if p, ok := peer.FromContext(ctx); ok {
 		if addr, ok := p.Addr.(connAddr); ok {
-			a.conn = addr.conn
-			a.conn.owes(a)
+			u.conn = addr.conn
+			u.conn.addUnsent(u)
 		}
 	}
-	return a
+	return u
 }
 
-// settle gives back, once.
-func (a *account) settle() {
-	a.once.Do(func() {
-		a.budget.release(a.bytes)
-		if a.conn != nil {
-			a.conn.paid(a)
+// release releases the bytes. Only the first call has an effect.
+func (u *unsentReply) release() {
+	u.once.Do(func() {
+		u.budget.release(u.bytes)
+		if u.conn != nil {
+			u.conn.removeUnsent(u)
 		}
 	})
 }
 
-// connAddr is the address of a peer that knows its connection: gRPC tells handlers nothing else of it.
+// connAddr is a peer address that points to its connection. gRPC exposes nothing else of a connection to handlers.
 type connAddr struct {
 	net.Addr
-	conn *partialConn
+	conn *trackedConn
 }
 
-// RemoteAddr is the address of the peer.
-func (c *partialConn) RemoteAddr() net.Addr { return connAddr{c.Conn.RemoteAddr(), c} }
+// RemoteAddr returns the peer's address as a connAddr.
+func (c *trackedConn) RemoteAddr() net.Addr { return connAddr{c.Conn.RemoteAddr(), c} }
 
-func (c *partialConn) owes(a *account) {
+func (c *trackedConn) addUnsent(u *unsentReply) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unsent[a] = struct{}{}
+	c.unsent[u] = struct{}{}
 }
 
-func (c *partialConn) paid(a *account) {
+func (c *trackedConn) removeUnsent(u *unsentReply) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.unsent, a)
+	delete(c.unsent, u)
 }
 
-// stale reports that a message has waited for the peer since before a moment.
-func (c *partialConn) stale(before time.Time) bool {
+// hasUnsentSince reports whether a reply has been waiting for the peer since before the given time.
+func (c *trackedConn) hasUnsentSince(before time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for a := range c.unsent {
-		if a.since.Before(before) {
+	for u := range c.unsent {
+		if u.since.Before(before) {
 			return true
 		}
 	}
 	return false
 }
 
-// dropStale closes the connections whose peers have left a large message untaken since before a moment.
-func (p *partials) dropStale(before time.Time) {
+// closeUnread closes the connections whose peers have left a large reply unread since before the given time.
+func (p *connTracker) closeUnread(before time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.conns {
-		if c.stale(before) {
-			p.untaken(c.RemoteAddr())
-			_ = c.Conn.Close() // gRPC hears of it as of any connection that breaks
+		if c.hasUnsentSince(before) {
+			p.onUnreadClose(c.RemoteAddr())
+			_ = c.Conn.Close() // gRPC handles it like any broken connection
 		}
 	}
 }
 
-// send encodes an outgoing message into a buffer that settles its account when gRPC frees it, or the collector does.
-func (c codec) send(o *outgoing) (mem.BufferSlice, error) {
+// marshalLarge encodes a large reply into a buffer that releases the reservation when gRPC frees it or the garbage
+// collector finds it unreachable.
+func (c codec) marshalLarge(r *largeReply) (mem.BufferSlice, error) {
 	var buf *[]byte
-	switch m := o.message.(type) {
-	case encoded:
+	switch m := r.message.(type) {
+	case Encoded:
 		buf = (*[]byte)(&m)
 	case protobuf.Message:
 		size := protobuf.Size(m)
 		buf = c.buffers.Get(size)
-		o.pool.back = c.buffers
+		r.pool.parent = c.buffers
 		if _, err := (protobuf.MarshalOptions{UseCachedSize: true}).MarshalAppend((*buf)[:0], m); err != nil {
-			o.pool.Put(buf)
+			r.pool.Put(buf)
 			return nil, err
 		}
 	}
-	return mem.BufferSlice{mem.NewBuffer(buf, o.pool)}, nil
+	return mem.BufferSlice{mem.NewBuffer(buf, r.pool)}, nil
 }
 
-// newBuffers is a pool in which a message takes less than twice its size. gRPC's has nothing between 32 KiB and 1 MiB: what waits for a
-// peer would take far more than it is counted for.
+// newBuffers returns a pool whose buffers are less than twice the size requested. gRPC's pool has no size between 32
+// KiB and 1 MiB, so an unsent reply would take far more memory than is reserved for it.
 func newBuffers() mem.BufferPool {
 	var sizes []int
-	for size := 2 * smallRequestBytes; size <= graph.MaxRequestBytes; size *= 2 {
+	for size := 2 * smallMessageBytes; size <= graph.MaxRequestBytes; size *= 2 {
 		sizes = append(sizes, size)
 	}
 	return mem.NewTieredBufferPool(sizes...)
 }
 
-// settling is the pool of one buffer.
-type settling struct {
-	account *account
-	back    mem.BufferPool // where the buffer goes, nil for nowhere
+// releasingPool is the pool of a single buffer: returning the buffer releases its reservation.
+type releasingPool struct {
+	unsent *unsentReply
+	parent mem.BufferPool // the pool that the buffer came from, or nil
 }
 
-// Get is not called: the buffer is made before.
-func (s *settling) Get(n int) *[]byte { return mem.DefaultBufferPool().Get(n) }
+// Get is never called: the buffer is allocated beforehand.
+func (s *releasingPool) Get(n int) *[]byte { return mem.DefaultBufferPool().Get(n) }
 
-// Put settles.
-func (s *settling) Put(b *[]byte) {
-	s.account.settle()
-	if s.back != nil {
-		s.back.Put(b)
+// Put releases the reservation and recycles the buffer.
+func (s *releasingPool) Put(b *[]byte) {
+	s.unsent.release()
+	if s.parent != nil {
+		s.parent.Put(b)
 	}
 }

@@ -1,0 +1,93 @@
+package admission
+
+import (
+	"context"
+	"runtime"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/tap"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+)
+
+// A GRPCServer is a gRPC server whose calls pass a [Controller]. Its unary interceptor must pass each request to
+// [Reservation.Received] and each reply to [Ticket.Reply]; its stream interceptor must pass each received message
+// to Received.
+type GRPCServer struct {
+	*grpc.Server
+	controller   *Controller
+	decompressor decompressor
+	refuse       func(method string, err error) error
+	// streaming has an entry for each registered method, by full name: whether it is a stream. It is read-only once the
+	// server serves.
+	streaming map[string]bool
+}
+
+// NewGRPCServer returns a server with the given options and those that enforce the limits. refuse turns the error of a
+// call that was not admitted into a gRPC status; no interceptor sees such a call. It runs on the goroutine that reads
+// the connection and must not block.
+func (c *Controller) NewGRPCServer(refuse func(method string, err error) error, options ...grpc.ServerOption) *GRPCServer {
+	s := &GRPCServer{
+		controller: c, refuse: refuse, streaming: map[string]bool{},
+		decompressor: make(decompressor, runtime.GOMAXPROCS(0)),
+	}
+	s.Server = grpc.NewServer(append([]grpc.ServerOption{
+		grpc.InTapHandle(s.admit),
+		grpc.ForceServerCodecV2(newCodec(c.budget)),
+		//lint:ignore SA1019 the replacement registers a compressor for every server and client of the process
+		grpc.RPCDecompressor(s.decompressor),
+		grpc.MaxRecvMsgSize(graph.MaxRequestBytes),
+	}, options...)...)
+	return s
+}
+
+// admit admits a call when its headers arrive. An interceptor would be too late: gRPC calls it only when a unary
+// request is complete, and waits for that without a deadline.
+//
+// It needs gRPC 1.86 or later. Earlier versions keep the deadline timer of a call that a tap refuses until it fires.
+func (s *GRPCServer) admit(ctx context.Context, info *tap.Info) (context.Context, error) {
+	streaming, known := s.streaming[info.FullMethodName]
+	admitted, t, err := s.controller.Admit(ctx, streaming)
+	if err != nil {
+		if !known {
+			// gRPC answers UNIMPLEMENTED without reading the request, and a made-up name must not become a metric label.
+			return ctx, nil
+		}
+		return ctx, s.refuse(info.FullMethodName, err)
+	}
+	t.viaCodec = true
+	context.AfterFunc(ctx, t.End)
+	return admitted, nil
+}
+
+// RegisterService registers a service with its unary methods wrapped. Call it before Serve.
+func (s *GRPCServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	wrapped := *desc
+	wrapped.Methods = make([]grpc.MethodDesc, len(desc.Methods))
+	for i, m := range desc.Methods {
+		wrapped.Methods[i] = grpc.MethodDesc{MethodName: m.MethodName, Handler: reserveRequest(m.Handler)}
+		s.streaming["/"+desc.ServiceName+"/"+m.MethodName] = false
+	}
+	for _, m := range desc.Streams {
+		s.streaming["/"+desc.ServiceName+"/"+m.StreamName] = true
+	}
+	s.Server.RegisterService(&wrapped, impl)
+}
+
+// reserveRequest moves the bytes that the codec reserved for a unary request to the call's ticket. An interceptor
+// cannot do it: gRPC decodes the request, then waits for the end of the stream, and calls no interceptor if that does
+// not come.
+func reserveRequest(handler grpc.MethodHandler) grpc.MethodHandler {
+	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+		t := ticketOf(ctx)
+		reply, err := handler(srv, ctx, func(v any) error {
+			err := decode(v)
+			t.replace(takeReserved(v))
+			return err
+		}, interceptor)
+		if err != nil {
+			t.Release()
+		}
+		return reply, err
+	}
+}
