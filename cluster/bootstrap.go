@@ -21,26 +21,26 @@ var ErrOtherCluster = errors.New("node is of another cluster")
 // one of the members alone, and only when all of them are of no cluster. It returns when the configuration is on disk here; then tell the
 // others, which membership does (see [Node.Adopt]).
 func (n *Node) Found(members []Server) error {
-	n.joining.Lock()
-	defer n.joining.Unlock()
+	n.joinMu.Lock()
+	defer n.joinMu.Unlock()
 	if n.peers == nil {
 		return errNoPeers
 	}
 	if meta := n.Identity(); !meta.Waits() {
 		return fmt.Errorf("found a cluster: this node is of cluster %s: %w", meta.ClusterID, ErrOtherCluster)
 	}
-	configuration, err := n.founders(members)
+	configuration, err := n.initialConfiguration(members)
 	if err != nil {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
 	if err := n.raft.BootstrapCluster(configuration).Error(); err != nil {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
-	return n.finishFounding()
+	return n.finishBootstrap()
 }
 
-// founders is the first configuration, in the order of node ids.
-func (n *Node) founders(members []Server) (raft.Configuration, error) {
+// initialConfiguration is the first configuration, in the order of node ids.
+func (n *Node) initialConfiguration(members []Server) (raft.Configuration, error) {
 	var c raft.Configuration
 	self := Server{NodeID: n.Identity().NodeID, Address: n.peers.port.Address(), Voter: true}
 	if !slices.Contains(members, self) {
@@ -62,8 +62,8 @@ func (n *Node) founders(members []Server) (raft.Configuration, error) {
 	return c, nil
 }
 
-// finishFounding gives the cluster, whose first entry is in the log, its id.
-func (n *Node) finishFounding() error {
+// finishBootstrap gives the cluster, whose first entry is in the log, its id.
+func (n *Node) finishBootstrap() error {
 	meta, err := n.newIdentity()
 	if err != nil {
 		return err
@@ -74,8 +74,8 @@ func (n *Node) finishFounding() error {
 // Adopt makes this node, which is of no cluster, one of a cluster. From then on it takes the traffic of that cluster. It may be done
 // again. The error is of the kind [ErrOtherCluster] for another cluster.
 func (n *Node) Adopt(clusterID string, lineage uint32) error {
-	n.joining.Lock()
-	defer n.joining.Unlock()
+	n.joinMu.Lock()
+	defer n.joinMu.Unlock()
 	if n.peers == nil {
 		return errNoPeers
 	}
@@ -104,8 +104,8 @@ func (n *Node) join(clusterID string, lineage uint32) error {
 	return nil
 }
 
-// resumeJoining puts right what a crash in Found left: a term without an entry, or an entry without a cluster id.
-func (n *Node) resumeJoining(logs raft.LogStore, stable raft.StableStore) error {
+// resumeBootstrap puts right what a crash in Found left: a term without an entry, or an entry without a cluster id.
+func (n *Node) resumeBootstrap(logs raft.LogStore, stable raft.StableStore) error {
 	if !n.Identity().Waits() {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (n *Node) resumeJoining(logs raft.LogStore, stable raft.StableStore) error 
 		return err
 	}
 	if last > 0 {
-		return n.finishFounding()
+		return n.finishBootstrap()
 	}
 	term, err := stable.GetUint64([]byte(keyCurrentTerm))
 	if err != nil && !errors.Is(err, raftlog.ErrKeyNotFound) || term == 0 {

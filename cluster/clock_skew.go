@@ -16,18 +16,18 @@ import (
 // leadership, before it stamps anything, and every ten seconds, and hands over when it is the one that is off. A jump of its clock
 // is not stamped before the others confirm it.
 const (
-	clockBound    = 5 * time.Second
-	clockJump     = time.Minute
+	maxClockSkew  = 5 * time.Second
+	maxClockJump  = time.Minute
 	clockInterval = 10 * time.Second
 	// The comparison at a takeover may not cost writers much: it ends when all have answered, a moment after the majority has, or
 	// with the last bound.
-	clockPatience = 300 * time.Millisecond
-	clockGrace    = 100 * time.Millisecond
-	// agreedGrace is that moment when the rest cannot change what this node does: about as long as the first entry of the term takes anyway.
-	agreedGrace = 5 * time.Millisecond
-	// leastClocks is how many clocks it takes to say which one is off: of two nobody can.
-	leastClocks = 3
-	statusTime  = time.Second
+	takeoverClockTimeout = 300 * time.Millisecond
+	clockGrace           = 100 * time.Millisecond
+	// inSyncGrace is that moment when the rest cannot change what this node does: about as long as the first entry of the term takes anyway.
+	inSyncGrace = 5 * time.Millisecond
+	// minClocks is how many clocks it takes to say which one is off: of two nobody can.
+	minClocks     = 3
+	statusTimeout = time.Second
 )
 
 // A voterStatus is what another voter said.
@@ -38,10 +38,10 @@ type voterStatus struct {
 	ahead time.Duration
 }
 
-// askVoters asks all other voters where they stand, and returns those that answered in time. Enough, given the answers so far and
+// pollVoters asks all other voters where they stand, and returns those that answered in time. Enough, given the answers so far and
 // how many were asked, may end it before the rest: it is called for each answer, and says how long to wait for more.
-func (n *Node) askVoters(ctx context.Context, enough func(answers []voterStatus, asked int) (time.Duration, bool)) []voterStatus {
-	ctx, cancel := context.WithTimeout(ctx, statusTime)
+func (n *Node) pollVoters(ctx context.Context, enough func(answers []voterStatus, asked int) (time.Duration, bool)) []voterStatus {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var asked []raft.Server
 	for _, s := range n.members().Servers {
@@ -52,24 +52,24 @@ func (n *Node) askVoters(ctx context.Context, enough func(answers []voterStatus,
 	answers := make(chan *voterStatus, len(asked))
 	var asking sync.WaitGroup
 	for _, s := range asked {
-		asking.Go(func() { answers <- n.askVoter(ctx, s) })
+		asking.Go(func() { answers <- n.pollVoter(ctx, s) })
 	}
 	var all []voterStatus
-	var over <-chan time.Time
+	var graceOver <-chan time.Time
 	for range asked {
 		select {
 		case one := <-answers:
 			if one != nil {
 				all = append(all, *one)
 			}
-		case <-over:
+		case <-graceOver:
 			cancel()
 			asking.Wait()
 			return all
 		}
 		if enough != nil {
-			if grace, ok := enough(all, len(asked)); ok && over == nil {
-				over = time.After(grace)
+			if grace, ok := enough(all, len(asked)); ok && graceOver == nil {
+				graceOver = time.After(grace)
 			}
 		}
 	}
@@ -77,7 +77,7 @@ func (n *Node) askVoters(ctx context.Context, enough func(answers []voterStatus,
 	return all
 }
 
-func (n *Node) askVoter(ctx context.Context, s raft.Server) *voterStatus {
+func (n *Node) pollVoter(ctx context.Context, s raft.Server) *voterStatus {
 	address, _ := n.peers.addresses.find(s.ID)
 	sent, wall := time.Now(), n.config.Clock()
 	reply, err := n.PeerStatus(ctx, string(s.ID), address)
@@ -85,7 +85,7 @@ func (n *Node) askVoter(ctx context.Context, s raft.Server) *voterStatus {
 		n.logger.Debug("status of a voter", "voter", s.ID, "error", err)
 		return nil
 	}
-	n.peers.noteRoom(s.ID, reply.HasRoom)
+	n.peers.setHasSpace(s.ID, reply.HasRoom)
 	took := time.Since(sent)
 	here := wall.Add(took / 2).UnixNano()
 	return &voterStatus{server: s, reply: reply, ahead: time.Duration(reply.WallClock - here)}
@@ -93,36 +93,38 @@ func (n *Node) askVoter(ctx context.Context, s raft.Server) *voterStatus {
 
 // A clockCheck is a comparison of clocks.
 type clockCheck struct {
-	// off is how far this node's clock is ahead of the median of all that were read, its own among them.
-	off time.Duration
+	// skew is how far this node's clock is ahead of the median of all that were read, its own among them.
+	skew time.Duration
 	// clocks is how many those are, majority whether they are one of the voters.
 	clocks   int
 	majority bool
-	// vouched is how far ahead of this node's clock a time is that a majority of the voters has reached; only with a majority.
-	vouched time.Duration
-	voters  []voterStatus
-	// of is the clock that was compared.
-	of reading
+	// quorumOffset is how far ahead of this node's clock a time is that a majority of the voters has reached; only with a majority.
+	quorumOffset time.Duration
+	voters       []voterStatus
+	// local is the clock that was compared.
+	local clockReading
 }
 
 // A reading is what a wall clock said, and when by the monotonic clock.
-type reading struct{ wall, at time.Time }
+type clockReading struct{ wall, at time.Time }
 
-// later is what that clock says at a later moment if nobody sets it.
-func (r reading) later(at time.Time) time.Time { return r.wall.Add(at.Sub(r.at)) }
+// projectTo is what that clock says at a later moment if nobody sets it.
+func (r clockReading) projectTo(at time.Time) time.Time { return r.wall.Add(at.Sub(r.at)) }
 
 // readClock reads this node's wall clock.
-func (n *Node) readClock() reading { return reading{wall: n.config.Clock().Round(0), at: time.Now()} }
-
-// isOff: this clock is wrong, and not another.
-func (c clockCheck) isOff() bool { return c.clocks >= leastClocks && c.off.Abs() > clockBound }
-
-// isRight: nothing says that the clock of another voter is wrong.
-func (c clockCheck) isRight(v voterStatus) bool {
-	return c.clocks < leastClocks || (v.ahead+c.off).Abs() <= clockBound
+func (n *Node) readClock() clockReading {
+	return clockReading{wall: n.config.Clock().Round(0), at: time.Now()}
 }
 
-func compare(voters []voterStatus, asked int) clockCheck {
+// isOff: this clock is wrong, and not another.
+func (c clockCheck) isSkewed() bool { return c.clocks >= minClocks && c.skew.Abs() > maxClockSkew }
+
+// isRight: nothing says that the clock of another voter is wrong.
+func (c clockCheck) isInSync(v voterStatus) bool {
+	return c.clocks < minClocks || (v.ahead+c.skew).Abs() <= maxClockSkew
+}
+
+func compareClocks(voters []voterStatus, asked int) clockCheck {
 	ahead := []time.Duration{0}
 	for _, v := range voters {
 		ahead = append(ahead, v.ahead)
@@ -132,9 +134,9 @@ func compare(voters []voterStatus, asked int) clockCheck {
 	if len(ahead)%2 == 0 {
 		median = (median + ahead[len(ahead)/2-1]) / 2
 	}
-	c := clockCheck{off: -median, clocks: len(ahead), majority: len(ahead) > (asked+1)/2, voters: voters}
+	c := clockCheck{skew: -median, clocks: len(ahead), majority: len(ahead) > (asked+1)/2, voters: voters}
 	if c.majority {
-		c.vouched = ahead[len(ahead)-(asked+1)/2-1]
+		c.quorumOffset = ahead[len(ahead)-(asked+1)/2-1]
 	}
 	return c
 }
@@ -142,38 +144,38 @@ func compare(voters []voterStatus, asked int) clockCheck {
 // checkClocks compares now.
 func (n *Node) checkClocks(ctx context.Context) clockCheck {
 	of := n.readClock()
-	c := compare(n.askVoters(ctx, nil), n.otherVoters())
-	c.of = of
+	c := compareClocks(n.pollVoters(ctx, nil), n.otherVoters())
+	c.local = of
 	return c
 }
 
-// checkClocksSoon compares without making writers wait for the dead, or for longer than some time.
-func (n *Node) checkClocksSoon(ctx context.Context, patience time.Duration) clockCheck {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// checkClocksWithin compares without making writers wait for the dead, or for longer than some time.
+func (n *Node) checkClocksWithin(ctx context.Context, timeout time.Duration) clockCheck {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	of := n.readClock()
-	voters := n.askVoters(ctx, n.graceAfter)
-	c := compare(voters, n.otherVoters())
-	c.of = of
+	voters := n.pollVoters(ctx, n.graceAfter)
+	c := compareClocks(voters, n.otherVoters())
+	c.local = of
 	return c
 }
 
 // graceAfter is how long the other voters are waited for once a majority has answered. When all of that majority are near this node's clock, so is the
 // median, whatever the rest says; but a node without room has to hear who has some.
 func (n *Node) graceAfter(answers []voterStatus, asked int) (grace time.Duration, majority bool) {
-	grace = agreedGrace
-	if n.room.Refusal() != nil || slices.ContainsFunc(answers, func(v voterStatus) bool { return v.ahead.Abs() > clockBound }) {
+	grace = inSyncGrace
+	if n.space.Refusal() != nil || slices.ContainsFunc(answers, func(v voterStatus) bool { return v.ahead.Abs() > maxClockSkew }) {
 		grace = clockGrace
 	}
 	return grace, len(answers)+1 > (asked+1)/2
 }
 
-// insistOnClocks compares until a majority has answered, for a second at most: connections may have to be made first.
-func (n *Node) insistOnClocks(ctx context.Context) clockCheck {
-	ctx, cancel := context.WithTimeout(ctx, statusTime)
+// checkClocksUntilQuorum compares until a majority has answered, for a second at most: connections may have to be made first.
+func (n *Node) checkClocksUntilQuorum(ctx context.Context) clockCheck {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	for {
-		c := n.checkClocksSoon(ctx, statusTime)
+		c := n.checkClocksWithin(ctx, statusTimeout)
 		if c.majority {
 			return c
 		}
@@ -185,43 +187,43 @@ func (n *Node) insistOnClocks(ctx context.Context) clockCheck {
 	}
 }
 
-// actOnClocks tells of a clock that is off, and hands leadership to a voter with a better one. It reports whether somebody else leads now.
-func (n *Node) actOnClocks(ctx context.Context, c clockCheck) bool {
+// handleClockSkew tells of a clock that is off, and hands leadership to a voter with a better one. It reports whether somebody else leads now.
+func (n *Node) handleClockSkew(ctx context.Context, c clockCheck) bool {
 	if c.majority {
-		n.clock.confirm(reading{wall: c.of.wall.Add(c.vouched), at: c.of.at})
+		n.clock.confirm(clockReading{wall: c.local.wall.Add(c.quorumOffset), at: c.local.at})
 	}
-	if c.off.Abs() <= clockBound {
+	if c.skew.Abs() <= maxClockSkew {
 		return false
 	}
-	if !c.isOff() {
-		n.logger.Error("clocks differ, and two cannot tell which one is wrong: check the time of both machines", "ahead", c.off)
-		n.config.Events.clock(c.off, false)
+	if !c.isSkewed() {
+		n.logger.Error("clocks differ, and two cannot tell which one is wrong: check the time of both machines", "ahead", c.skew)
+		n.config.Events.clock(c.skew, false)
 		return false
 	}
-	better := furthest(c.voters, c.isRight)
-	soon, cancel := context.WithTimeout(ctx, handOverTimeout)
+	better := mostUpToDate(c.voters, c.isInSync)
+	soon, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	handed := better != nil && n.transfer(soon, string(better.server.ID)) == nil
-	n.logger.Error("the clock of this leader is off: check the time of this machine", "ahead", c.off, "clocks", c.clocks, "handed_over", handed)
-	n.config.Events.clock(c.off, handed)
+	n.logger.Error("the clock of this leader is off: check the time of this machine", "ahead", c.skew, "clocks", c.clocks, "handed_over", handed)
+	n.config.Events.clock(c.skew, handed)
 	return handed
 }
 
-// furthest is the voter that has most of the log among those that will do, nil when none does.
-func furthest(voters []voterStatus, will func(voterStatus) bool) *voterStatus {
+// mostUpToDate is the voter that has most of the log among those that will do, nil when none does.
+func mostUpToDate(voters []voterStatus, eligible func(voterStatus) bool) *voterStatus {
 	var best *voterStatus
 	for i, v := range voters {
-		if will(v) && (best == nil || v.reply.LastLogIndex > best.reply.LastLogIndex) {
+		if eligible(v) && (best == nil || v.reply.LastLogIndex > best.reply.LastLogIndex) {
 			best = &voters[i]
 		}
 	}
 	return best
 }
 
-// hear notes the instant of the rows, and when that was applied here.
-func (n *Node) hear(instant int64) {
-	if h := n.heard.Load(); h == nil || h.wall.UnixNano() < instant {
-		n.heard.Store(&reading{wall: time.Unix(0, instant), at: time.Now()})
+// observeTimestamp notes the instant of the rows, and when that was applied here.
+func (n *Node) observeTimestamp(instant int64) {
+	if h := n.lastApplied.Load(); h == nil || h.wall.UnixNano() < instant {
+		n.lastApplied.Store(&clockReading{wall: time.Unix(0, instant), at: time.Now()})
 	}
 }
 
@@ -230,58 +232,58 @@ func (n *Node) hear(instant int64) {
 // which request ids are forgotten. Now is for one goroutine.
 type jumpGuard struct {
 	clock func() time.Time
-	// heard is the newest instant of the rows; nil before there is one.
-	heard func() *reading
-	// suspects has a token when there was a jump; asked is when that was last put there.
-	suspects chan struct{}
-	asked    time.Time
+	// lastApplied is the newest instant of the rows; nil before there is one.
+	lastApplied func() *clockReading
+	// jumped has a token when there was a jump; asked is when that was last put there.
+	jumped      chan struct{}
+	signalledAt time.Time
 	// confirmed is a time that a majority had reached. It vouches for a clock that has gone on from there, and for no jump after it.
-	confirmed atomic.Pointer[reading]
+	confirmed atomic.Pointer[clockReading]
 
 	// last is what the clock said last.
-	last reading
+	last clockReading
 }
 
-// suspectAgain is how often the others are asked about a jump.
-const suspectAgain = time.Second
+// jumpCheckInterval is how often the others are asked about a jump.
+const jumpCheckInterval = time.Second
 
-func newJumpGuard(clock func() time.Time, heard func() *reading) *jumpGuard {
-	return &jumpGuard{clock: clock, heard: heard, suspects: make(chan struct{}, 1), last: reading{wall: clock(), at: time.Now()}}
+func newJumpGuard(clock func() time.Time, heard func() *clockReading) *jumpGuard {
+	return &jumpGuard{clock: clock, lastApplied: heard, jumped: make(chan struct{}, 1), last: clockReading{wall: clock(), at: time.Now()}}
 }
 
 // now is the time to stamp.
 func (g *jumpGuard) now() time.Time {
 	wall, at := g.clock().Round(0), time.Now()
-	expected := g.last.later(at)
-	if h := g.heard(); h != nil {
-		expected = h.later(at)
+	expected := g.last.projectTo(at)
+	if h := g.lastApplied(); h != nil {
+		expected = h.projectTo(at)
 	}
-	if c := g.confirmed.Load(); c != nil && c.later(at).After(expected) {
-		expected = c.later(at)
+	if c := g.confirmed.Load(); c != nil && c.projectTo(at).After(expected) {
+		expected = c.projectTo(at)
 	}
-	if wall.Sub(expected) <= clockJump {
-		g.last = reading{wall: wall, at: at}
+	if wall.Sub(expected) <= maxClockJump {
+		g.last = clockReading{wall: wall, at: at}
 		return wall
 	}
-	if at.Sub(g.asked) >= suspectAgain {
-		g.asked = at
+	if at.Sub(g.signalledAt) >= jumpCheckInterval {
+		g.signalledAt = at
 		select {
-		case g.suspects <- struct{}{}:
+		case g.jumped <- struct{}{}:
 		default:
 		}
 	}
 	return expected
 }
 
-// doubts says whether now would be another time than the clock's. It may be called from any goroutine; a nil guard doubts nothing.
-func (g *jumpGuard) doubts() bool {
-	if g == nil || g.heard() == nil {
+// hasUnconfirmedJump says whether now would be another time than the clock's. It may be called from any goroutine; a nil guard doubts nothing.
+func (g *jumpGuard) hasUnconfirmedJump() bool {
+	if g == nil || g.lastApplied() == nil {
 		return false
 	}
 	wall, at := g.clock().Round(0), time.Now()
 	c := g.confirmed.Load()
-	return wall.Sub(g.heard().later(at)) > clockJump && (c == nil || wall.Sub(c.later(at)) > clockJump)
+	return wall.Sub(g.lastApplied().projectTo(at)) > maxClockJump && (c == nil || wall.Sub(c.projectTo(at)) > maxClockJump)
 }
 
 // confirm lets the time be what a majority has reached, and go on from there.
-func (g *jumpGuard) confirm(r reading) { g.confirmed.Store(&r) }
+func (g *jumpGuard) confirm(r clockReading) { g.confirmed.Store(&r) }

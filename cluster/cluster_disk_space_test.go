@@ -30,7 +30,7 @@ func newRoomyTrio(t *testing.T) *roomyTrio {
 	c.trio = newTrio(t, len(c.full), func(i int, config *Config) {
 		config.Folder = t.TempDir() // for the ballast
 		config.DiskReserve = 1 << 20
-		config.measureRoom = func(string) (reserve.Space, error) {
+		config.measureSpace = func(string) (reserve.Space, error) {
 			if c.full[i].Load() {
 				return reserve.Space{Free: 1, Total: 1 << 30}, nil
 			}
@@ -152,7 +152,7 @@ func TestANewLeaderSoonKnowsWhoHasRoom(t *testing.T) {
 		if err := old.TransferLeadership(timeout(t), next.Identity().NodeID); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(statusTime)
+		time.Sleep(statusTimeout)
 		if !next.peers.isFull(raft.ServerID(c.nodes[without].Identity().NodeID)) {
 			t.Error("it would hand over to a voter without room")
 		}
@@ -167,7 +167,7 @@ func TestATakeoverWithoutRoomWaitsForSlowVoters(t *testing.T) {
 		without, slow := c.followers(at)[0], c.followers(at)[1]
 		c.fill(without)
 		c.slow[slow].Store(true)
-		if heard := c.nodes[without].checkClocksSoon(t.Context(), clockPatience).voters; len(heard) != 2 {
+		if heard := c.nodes[without].checkClocksWithin(t.Context(), takeoverClockTimeout).voters; len(heard) != 2 {
 			t.Errorf("it has heard %d voters, want 2", len(heard))
 		}
 		c.slow[slow].Store(false)
@@ -178,21 +178,21 @@ func TestATakeoverWithoutRoomWaitsForSlowVoters(t *testing.T) {
 // TestALeaderThatStaysWithoutRoomIsBelieved after a while, and then at once; callers are told to ask again before long.
 func TestALeaderThatStaysWithoutRoomIsBelieved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &leaderStream{forwarder: &forwarder{sent: newSentCommands()}, leader: Leader{NodeID: "n1"}}
+		s := &forwardStream{forwarder: &forwarder{inflight: newInflightCommands()}, leader: Leader{NodeID: "n1"}}
 		refusal := &peerpb.Verdict{Kind: peerpb.Verdict_NO_ROOM, Reason: "full"}
 		first, second := newProposal(repeatable(t, 0)), newProposal(repeatable(t, 1))
-		if !s.tryOnceMore(first, false, refusal) {
+		if !s.handleAck(first, false, refusal) {
 			t.Error("the leader had no time to give way")
 		}
-		time.Sleep(roomPatience)
+		time.Sleep(leaderFullGrace)
 		for _, p := range []*proposal{first, second} {
-			if s.tryOnceMore(p, false, refusal) {
+			if s.handleAck(p, false, refusal) {
 				t.Fatal("it is tried for ever")
 			}
 			err := (<-p.done).err
 			wantError(t, "the refusal", err, NoRoom, true)
 			var told *Error
-			if !errors.As(err, &told) || told.RetryAfter != passedOnPause || !strings.Contains(err.Error(), "n1") {
+			if !errors.As(err, &told) || told.RetryAfter != leaderRefusalRetryAfter || !strings.Contains(err.Error(), "n1") {
 				t.Errorf("got %+v", told)
 			}
 		}
@@ -209,7 +209,7 @@ func TestWhoStopsGetsNoLeadershipBack(t *testing.T) {
 		if err := old.HandOver(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * roomPause)
+		time.Sleep(2 * spaceCheckInterval)
 		next, now := c.leader(at)
 		if next.raft.CurrentTerm() != term+1 {
 			t.Errorf("node %d leads in term %d, after %d", now, next.raft.CurrentTerm(), term)
@@ -219,18 +219,18 @@ func TestWhoStopsGetsNoLeadershipBack(t *testing.T) {
 
 // TestWhoLacksMuchDoesNotLeadNext: Raft would wait until it has been sent all of it.
 func TestWhoLacksMuchDoesNotLeadNext(t *testing.T) {
-	best := candidate{nodeID: "near, with room", near: true, roomy: true, match: 5}
+	best := candidate{nodeID: "near, with room", nearlyCaughtUp: true, hasSpace: true, match: 5}
 	for _, other := range []candidate{
-		{nodeID: "nothing known"}, {nodeID: "far", roomy: true, match: 9}, {nodeID: "full", near: true, match: 9}, {nodeID: "behind", near: true, roomy: true, match: 4},
+		{nodeID: "nothing known"}, {nodeID: "far", hasSpace: true, match: 9}, {nodeID: "full", nearlyCaughtUp: true, match: 9}, {nodeID: "behind", nearlyCaughtUp: true, hasSpace: true, match: 4},
 	} {
 		if !best.better(other) || other.better(best) {
 			t.Errorf("%s would lead", other.nodeID)
 		}
 	}
-	if free, waited := (candidate{heard: true}), (candidate{heard: true, behind: true, near: true, match: 9}); !free.better(waited) || !waited.better(best) {
+	if free, waited := (candidate{responsive: true}), (candidate{responsive: true, behind: true, nearlyCaughtUp: true, match: 9}); !free.better(waited) || !waited.better(best) {
 		t.Error("want one that answers, and of those one that need not be waited for")
 	}
-	if full, far := (candidate{near: true}), (candidate{roomy: true}); !full.better(far) {
+	if full, far := (candidate{nearlyCaughtUp: true}), (candidate{hasSpace: true}); !full.better(far) {
 		t.Error("a voter with room that lacks much would lead before one that is full")
 	}
 }

@@ -203,21 +203,21 @@ func TestAnAnswerFromBeforeTheReadProvesNothing(t *testing.T) {
 		n, _ := c.leader()
 		transport, self, members := n.peers.transport, raft.ServerID(n.Identity().NodeID), n.members()
 		term := n.raft.CurrentTerm()
-		before := transport.order.Add(1)
-		since := transport.order.Load()
+		before := transport.sequence.Add(1)
+		since := transport.sequence.Load()
 		for _, s := range members.Servers {
 			transport.mu.Lock()
-			transport.acks[s.ID] = ack{term: term}
+			transport.acks[s.ID] = Ack{term: term}
 			transport.mu.Unlock()
-			transport.note(s.ID, before, time.Now(), &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true})
+			transport.recordAck(s.ID, before, time.Now(), &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true})
 		}
-		if transport.haveAcked(since, term, members, self) {
+		if transport.QuorumAcked(since, term, members, self) {
 			t.Error("answers to what was sent before the read counted")
 		}
 		for _, s := range members.Servers {
-			transport.note(s.ID, transport.order.Add(1), time.Now(), &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term})
+			transport.recordAck(s.ID, transport.sequence.Add(1), time.Now(), &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term})
 		}
-		if !transport.haveAcked(since, term, members, self) || transport.haveAcked(since, term+1, members, self) {
+		if !transport.QuorumAcked(since, term, members, self) || transport.QuorumAcked(since, term+1, members, self) {
 			t.Error("answers to what was sent since then count in their own term alone")
 		}
 	})
@@ -242,7 +242,7 @@ func TestAFollowerThatFailsToStoreCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fail [3]atomic.Int64
 		c := newTrio(t, 3, func(i int, config *Config) {
-			config.underLogs = func(l raft.LogStore) raft.LogStore { return failingLogs{l, &fail[i]} }
+			config.wrapLogs = func(l raft.LogStore) raft.LogStore { return failingLogs{l, &fail[i]} }
 		})
 		w := c.write(t, 6)
 		for range 10 {
@@ -292,7 +292,7 @@ func TestNoReadBeforeTheTermsOwnEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hold [3]atomic.Pointer[chan struct{}]
 		c := newTrio(t, 3, func(i int, config *Config) {
-			config.underLogs = func(l raft.LogStore) raft.LogStore { return slowLogs{l, &hold[i]} }
+			config.wrapLogs = func(l raft.LogStore) raft.LogStore { return slowLogs{l, &hold[i]} }
 		})
 		propose(t, c.nodes[0], repeatable(t, 0))
 		c.agree()

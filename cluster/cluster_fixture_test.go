@@ -120,7 +120,7 @@ func (c *trio) leader(but ...int) (*Node, int) {
 			if n == nil || contains(but, i) {
 				continue
 			}
-			if term, _ := n.LeadingTerm(); term != 0 && n.leads(term) {
+			if term, _ := n.LeadingTerm(); term != 0 && n.isLeaderIn(term) {
 				return n, i
 			}
 		}

@@ -192,7 +192,7 @@ func TestALeaderAheadOfTheOneOtherStampsByTheRows(t *testing.T) {
 // TestAfterANightInstantsAreOfToday: all nodes have been down, or idle, for an hour, and are so far apart that they do not tell their time in the time that a takeover has.
 func TestAfterANightInstantsAreOfToday(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const faraway = 2 * clockPatience
+		const faraway = 2 * takeoverClockTimeout
 		var later atomic.Int64
 		var near atomic.Int32
 		near.Store(-1)
@@ -225,7 +225,7 @@ func TestAfterANightInstantsAreOfToday(t *testing.T) {
 
 // TestATakeoverDoesNotWaitForASlowVoter, unless that one has to say whose clock is wrong.
 func TestATakeoverDoesNotWaitForASlowVoter(t *testing.T) {
-	for name, ahead := range map[string]time.Duration{"two agree": 0, "two differ": 6 * clockBound} {
+	for name, ahead := range map[string]time.Duration{"two agree": 0, "two differ": 6 * maxClockSkew} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const slowness = clockGrace / 2
@@ -271,7 +271,7 @@ func TestATakeoverDoesNotWaitForASlowVoter(t *testing.T) {
 func TestAJumpIsNotStampedUntilItIsConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ahead time.Duration
-		g := newJumpGuard(func() time.Time { return time.Now().Add(ahead) }, func() *reading { return nil })
+		g := newJumpGuard(func() time.Time { return time.Now().Add(ahead) }, func() *clockReading { return nil })
 		time.Sleep(time.Hour)
 		want := func(what string, at time.Time) {
 			t.Helper()
@@ -281,7 +281,7 @@ func TestAJumpIsNotStampedUntilItIsConfirmed(t *testing.T) {
 		}
 		want("steady", time.Now())
 		// The comparisons of every day vouch for no jump that comes later.
-		agree := func() { g.confirm(reading{wall: time.Now().Add(ahead).Round(0), at: time.Now()}) }
+		agree := func() { g.confirm(clockReading{wall: time.Now().Add(ahead).Round(0), at: time.Now()}) }
 		agree()
 		ahead = 50 * time.Second
 		want("a small step", time.Now().Add(ahead))
@@ -289,7 +289,7 @@ func TestAJumpIsNotStampedUntilItIsConfirmed(t *testing.T) {
 		want("a jump", time.Now().Add(50*time.Second))
 		time.Sleep(time.Second)
 		want("a second later", time.Now().Add(50*time.Second))
-		<-g.suspects
+		<-g.jumped
 		agree()
 		want("confirmed", time.Now().Add(ahead))
 		ahead -= time.Hour
@@ -321,9 +321,9 @@ func TestCompareClocks(t *testing.T) {
 		{"no majority", at(), 2, 0, 0, false, false},
 		{"alone", at(), 0, 0, 0, true, false},
 	} {
-		got := compare(c.others, c.asked)
-		if got.off != c.off || got.vouched != c.vouched || got.majority != c.majority || got.isOff() != c.wantsOff {
-			t.Errorf("%s: off %v, vouched %v, majority %v, is off %v", c.name, got.off, got.vouched, got.majority, got.isOff())
+		got := compareClocks(c.others, c.asked)
+		if got.skew != c.off || got.quorumOffset != c.vouched || got.majority != c.majority || got.isSkewed() != c.wantsOff {
+			t.Errorf("%s: off %v, vouched %v, majority %v, is off %v", c.name, got.skew, got.quorumOffset, got.majority, got.isSkewed())
 		}
 	}
 }
@@ -332,19 +332,19 @@ func TestCompareClocks(t *testing.T) {
 func TestATransferThatNeverEndsEndsTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failed := make(chan error, 1)
-		n := &Node{startedAt: time.Now().Add(-time.Hour), logger: testConfig(t).withDefaults().Logger, queue: newQueue(), gate: newGate(), fail: func() {}, stopProposing: func() {}}
+		n := &Node{startedAt: time.Now().Add(-time.Hour), logger: testConfig(t).withDefaults().Logger, queue: newQueue(), leaderReady: newLeaderReady(), signalFailure: func() {}, stopProposing: func() {}}
 		n.config.InMemory, n.config.Fatal = true, func(err error) { failed <- err }
 		n.running.Store(true)
-		stuck := surely(NoLeader, raft.ErrLeadershipTransferInProgress)
+		stuck := definite(NoLeader, raft.ErrLeadershipTransferInProgress)
 		refuse := func(seconds int) {
 			for range seconds {
-				n.stuckTransfer(stuck)
+				n.detectStuckTransfer(stuck)
 				time.Sleep(time.Second)
 			}
 		}
 		for range 3 {
 			refuse(9)
-			n.stuckTransfer(nil)
+			n.detectStuckTransfer(nil)
 		}
 		refuse(5)
 		time.Sleep(20 * time.Second) // the process was stopped
@@ -472,7 +472,7 @@ func TestChoresAreTheLeaders(t *testing.T) {
 
 // TestACommandWhoseEntryWasSkippedIsTriedAgain: its entry came in a snapshot, which has no results.
 func TestACommandWhoseEntryWasSkippedIsTriedAgain(t *testing.T) {
-	s := newSentCommands()
+	s := newInflightCommands()
 	one, two, three := newProposal([]byte("one")), newProposal([]byte("two")), newProposal([]byte("three"))
 	for _, p := range []*proposal{one, two, three} {
 		s.add(p)
@@ -481,7 +481,7 @@ func TestACommandWhoseEntryWasSkippedIsTriedAgain(t *testing.T) {
 	if s.accept(one, 5) || s.accept(two, 9) {
 		t.Error("missed before anything was applied")
 	}
-	if missed := s.skipped(7); len(missed) != 1 || missed[0] != one {
+	if missed := s.skipTo(7); len(missed) != 1 || missed[0] != one {
 		t.Errorf("skipped up to 7: got %d, want the command at 5", len(missed))
 	}
 	if !s.accept(three, 6) {
@@ -496,7 +496,7 @@ func TestACommandWhoseEntryWasSkippedIsTriedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	results := []fsm.Result{{Revision: 1}, {Revision: 2}, {Revision: 3}}
-	if err := s.applied([]fsm.LogEntry{{Index: 8, Data: entry}}, [][]fsm.Result{results}); err != nil {
+	if err := s.completeApplied([]fsm.LogEntry{{Index: 8, Data: entry}}, [][]fsm.Result{results}); err != nil {
 		t.Fatal(err)
 	}
 	if got := (<-one.done).result.Revision; got != 2 {

@@ -77,7 +77,7 @@ func (c *trio) sendSnapshot() (leader *Node, at int, away *Node, i, sessions int
 	propose(c.t, leader, largeSession(c.t, 0))
 	sessions = c.cutLog(1)
 	c.network.cutLink(addressOf(at), addressOf(i), false)
-	c.until("the snapshot to be under way", func() bool { return away.snapshots.underway.Load() })
+	c.until("the snapshot to be under way", func() bool { return away.snapshots.receiving.Load() })
 	return leader, at, away, i, sessions
 }
 
@@ -154,7 +154,7 @@ func TestAFollowerThatWasAwayGetsASnapshot(t *testing.T) {
 		i := c.followers(at)[0]
 		c.network.cutLink(addressOf(at), addressOf(i), true) // it may still send
 		// What is stuck on the link arrives in the end: let that be another entry than the command's.
-		if _, err := leader.putMark(); err != nil {
+		if _, err := leader.commitCheckpoint(); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -225,7 +225,7 @@ func TestADivergedLogIsFenced(t *testing.T) {
 	sessions := c.cutLog(0)
 	leader, _ := c.leader()
 	// The tail goes from an early entry to well past the end of the log of the others.
-	c.configs[i].underLogs = func(l raft.LogStore) raft.LogStore {
+	c.configs[i].wrapLogs = func(l raft.LogStore) raft.LogStore {
 		last, err := l.LastIndex()
 		if err != nil {
 			t.Error(err)
@@ -247,7 +247,7 @@ func TestADivergedLogIsFenced(t *testing.T) {
 		t.Fatal("a log that has diverged was not noticed")
 	}
 	c.crash(i)
-	c.configs[i].underLogs = nil
+	c.configs[i].wrapLogs = nil
 	c.configs[i].Fatal = func(err error) { t.Errorf("fatal: %v", err) }
 	n = c.open(i)
 	if n.Identity().NodeID != id {
@@ -261,13 +261,13 @@ func TestSnapshotsAreSentInTurnAndNotTooFast(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		leads := true
 		th := newThrottle(ctx, 1<<20, func(uint64) bool { return leads })
-		leave, err := th.enter(1)
+		leave, err := th.acquire(1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
 		ended := 0
-		slow := &throttled{from: bytes.NewReader(make([]byte, 5<<20)), throttle: th, term: 1, sent: func() { ended++ }}
+		slow := &throttledReader{from: bytes.NewReader(make([]byte, 5<<20)), throttle: th, term: 1, onEOF: func() { ended++ }}
 		if n, err := io.Copy(io.Discard, slow); n != 5<<20 || err != nil {
 			t.Errorf("copied %d: %v", n, err)
 		}
@@ -279,7 +279,7 @@ func TestSnapshotsAreSentInTurnAndNotTooFast(t *testing.T) {
 		}
 		second := make(chan error, 1)
 		go func() {
-			leave, err := th.enter(1)
+			leave, err := th.acquire(1)
 			if err == nil {
 				leave()
 			}
@@ -299,8 +299,8 @@ func TestSnapshotsAreSentInTurnAndNotTooFast(t *testing.T) {
 		if _, err := slow.Read(make([]byte, 1)); !errors.Is(err, raft.ErrNotLeader) {
 			t.Errorf("read when somebody else leads: %v", err)
 		}
-		hold, _ := th.enter(1)
-		if _, err := th.enter(1); !errors.Is(err, raft.ErrNotLeader) {
+		hold, _ := th.acquire(1)
+		if _, err := th.acquire(1); !errors.Is(err, raft.ErrNotLeader) {
 			t.Errorf("turn when somebody else leads: %v", err)
 		}
 		hold()
@@ -322,7 +322,7 @@ func TestOneSnapshotIsEnough(t *testing.T) {
 		})
 		_, _, away, i, sessions := c.sendSnapshot()
 		sessions = c.cutLog(sessions)
-		if !away.snapshots.underway.Load() {
+		if !away.snapshots.receiving.Load() {
 			t.Fatal("the snapshot was there before more was written: this shows nothing")
 		}
 		c.nodes[i] = away
@@ -369,8 +369,8 @@ func TestTheFirstEntriesAfterASnapshotMayComeTwice(t *testing.T) {
 				t.Errorf("%d entries a second time: %+v, %v", len(entries), answer, err)
 			}
 		}
-		late := &sink{snapshots: away.snapshots, meta: raft.SnapshotMeta{Index: end - 1, Term: last.Term}}
-		if err := (&replicaSnapshot{replica: away.replica}).Persist(late); err == nil {
+		late := &snapshotSink{snapshots: away.snapshots, meta: raft.SnapshotMeta{Index: end - 1, Term: last.Term}}
+		if err := (&fsmSnapshot{replica: away.replica}).Persist(late); err == nil {
 			t.Error("a snapshot from before the one that came in is taken")
 		}
 		c.wantOnce(sessions + 1)
@@ -392,10 +392,10 @@ func largeSession(t testing.TB, i int) []byte {
 
 // TestAnEmptyLogGoesOnAfterTheRows: what comes for it from before is old.
 func TestAnEmptyLogGoesOnAfterTheRows(t *testing.T) {
-	r := &replica{logs: raft.NewInmemStore()}
-	r.begun.Store(10)
+	r := &raftFSM{logs: raft.NewInmemStore()}
+	r.baseIndex.Store(10)
 	for at, want := range map[uint64]uint64{0: 10, 9: 10, 10: 10, 11: 0} {
-		if got := r.cut(at); got != want {
+		if got := r.compactedThrough(at); got != want {
 			t.Errorf("cut off at entry %d: got up to %d, want %d", at, got, want)
 		}
 	}
@@ -436,7 +436,7 @@ func TestTheLogGrowsForWhoIsSentASnapshot(t *testing.T) {
 		leader, _, away, i, sessions := c.sendSnapshot()
 		propose(t, leader, largeSession(t, sessions))
 		sessions = c.cutLog(sessions + 1)
-		if !away.snapshots.underway.Load() {
+		if !away.snapshots.receiving.Load() {
 			t.Fatal("the snapshot was there before more was written: this shows nothing")
 		}
 		c.nodes[i] = away
@@ -456,16 +456,16 @@ func TestALogThatIsMostlyFreeGetsASmallerFile(t *testing.T) {
 			config.MaxLogBytes = minLogBytes
 		})
 		n, _ := c.leader()
-		const sessions = slimAtOnce/(2<<20) + 2
+		const sessions = maxDefragBytes/(2<<20) + 2
 		for i := range sessions {
 			propose(t, n, largeSession(t, i))
 		}
 		c.cutLog(sessions)
-		if !n.logs.Bloated(slimAtOnce, slimAtOnce) {
+		if !n.logs.Bloated(maxDefragBytes, maxDefragBytes) {
 			t.Fatal("most of the file is in use: this shows nothing")
 		}
-		time.Sleep(2 * slimAgain)
-		if n.logs.Bloated(slimAtOnce, slimAtOnce) {
+		time.Sleep(2 * defragInterval)
+		if n.logs.Bloated(maxDefragBytes, maxDefragBytes) {
 			t.Error("the file is as large as it was")
 		}
 		c.wantOnce(sessions + 1)
@@ -484,7 +484,7 @@ func TestRequestsHaveSoManyBytes(t *testing.T) {
 		sizes []int
 		want  int
 	}{{nil, 0}, {[]int{1, 2, 3}, 3}, {[]int{5, 5, 1}, 2}, {[]int{20, 1}, 1}, {[]int{1, 20}, 1}} {
-		if got := len(upTo(10, entries(c.sizes...))); got != c.want {
+		if got := len(limitEntries(10, entries(c.sizes...))); got != c.want {
 			t.Errorf("of %v: got %d entries, want %d", c.sizes, got, c.want)
 		}
 	}
@@ -492,21 +492,21 @@ func TestRequestsHaveSoManyBytes(t *testing.T) {
 
 // TestASlowLinkGetsSmallerRequests: the same one would fail for ever.
 func TestASlowLinkGetsSmallerRequests(t *testing.T) {
-	transport := &ackTransport{portions: map[raft.ServerID]int{}}
+	transport := &Transport{appendLimits: map[raft.ServerID]int{}}
 	for range 20 {
-		transport.adaptPortion("n2", false, false)
+		transport.adjustAppendLimit("n2", false, false)
 	}
-	if got, other := transport.portion("n2"), transport.portion("n3"); got != minAppendBytes || other != maxAppendBytes {
+	if got, other := transport.appendLimit("n2"), transport.appendLimit("n3"); got != minAppendBytes || other != maxAppendBytes {
 		t.Errorf("after failures: got %d, and %d for another peer", got, other)
 	}
-	transport.adaptPortion("n2", true, false)
-	if got := transport.portion("n2"); got != minAppendBytes {
+	transport.adjustAppendLimit("n2", true, false)
+	if got := transport.appendLimit("n2"); got != minAppendBytes {
 		t.Errorf("after a success that took long: got %d", got)
 	}
 	for range 20 {
-		transport.adaptPortion("n2", true, true)
+		transport.adjustAppendLimit("n2", true, true)
 	}
-	if got := transport.portion("n2"); got != maxAppendBytes || len(transport.portions) != 0 {
+	if got := transport.appendLimit("n2"); got != maxAppendBytes || len(transport.appendLimits) != 0 {
 		t.Errorf("after successes: got %d", got)
 	}
 }

@@ -20,77 +20,77 @@ import (
 // Each of them tells something new that the leader has sent entries for, so they do not keep a leader alive whose requests no longer arrive.
 
 // An agreed says that the entries up to index are committed, and were when somebody was in term.
-type agreed struct{ term, index uint64 }
+type CommitPoint struct{ Term, Index uint64 }
 
-// agreement is the newest that this node was told beside Raft.
-type agreement struct {
-	// moved has a token when there is more.
-	moved chan struct{}
+// commitTracker is the newest that this node was told beside Raft.
+type commitTracker struct {
+	// advanced has a token when there is more.
+	advanced chan struct{}
 
 	// mu guards newest.
 	mu     sync.Mutex
-	newest agreed
+	newest CommitPoint
 }
 
-func (a *agreement) learn(one agreed) {
+func (a *commitTracker) advance(point CommitPoint) {
 	a.mu.Lock()
-	more := one.index > a.newest.index
-	if more {
-		a.newest = one
+	advanced := point.Index > a.newest.Index
+	if advanced {
+		a.newest = point
 	}
 	a.mu.Unlock()
-	if !more {
+	if !advanced {
 		return
 	}
 	select {
-	case a.moved <- struct{}{}:
+	case a.advanced <- struct{}{}:
 	default:
 	}
 }
 
-func (a *agreement) get() agreed {
+func (a *commitTracker) get() CommitPoint {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.newest
 }
 
 // A hastener knows what Raft has been told. It is of one goroutine.
-type hastener struct {
-	// heard is the newest request of the newest leader, as if it had come without entries and after them.
-	heard raft.AppendEntriesRequest
-	// told is how far Raft knows of commits.
-	told uint64
+type commitNotifier struct {
+	// latest is the newest request of the newest leader, as if it had come without entries and after them.
+	latest raft.AppendEntriesRequest
+	// notified is how far Raft knows of commits.
+	notified uint64
 }
 
-// before is what Raft should hear before a request that it will be busy with, nil for nothing.
-func (h *hastener) before(a *raft.AppendEntriesRequest, known agreed) *raft.AppendEntriesRequest {
-	if a.Term < h.heard.Term || isHeartbeat(a) {
+// beforeRequest is what Raft should hear before a request that it will be busy with, nil for nothing.
+func (h *commitNotifier) beforeRequest(a *raft.AppendEntriesRequest, known CommitPoint) *raft.AppendEntriesRequest {
+	if a.Term < h.latest.Term || isHeartbeat(a) {
 		return nil
 	}
-	h.heard = *a
-	h.heard.Entries = nil
+	h.latest = *a
+	h.latest.Entries = nil
 	if len(a.Entries) == 0 {
-		h.told = max(h.told, min(a.LeaderCommitIndex, a.PrevLogEntry))
+		h.notified = max(h.notified, min(a.LeaderCommitIndex, a.PrevLogEntry))
 		return nil
 	}
-	early := h.more(known)
+	early := h.pending(known)
 	last := a.Entries[len(a.Entries)-1]
-	h.heard.PrevLogEntry, h.heard.PrevLogTerm = last.Index, last.Term
-	h.told = max(h.told, min(a.LeaderCommitIndex, last.Index))
+	h.latest.PrevLogEntry, h.latest.PrevLogTerm = last.Index, last.Term
+	h.notified = max(h.notified, min(a.LeaderCommitIndex, last.Index))
 	return early
 }
 
-// more tells Raft of commits that it has not heard of, nil when there are none.
-func (h *hastener) more(known agreed) *raft.AppendEntriesRequest {
-	index := h.heard.LeaderCommitIndex
-	if known.term <= h.heard.Term {
-		index = max(index, known.index)
+// pending tells Raft of commits that it has not heard of, nil when there are none.
+func (h *commitNotifier) pending(known CommitPoint) *raft.AppendEntriesRequest {
+	index := h.latest.LeaderCommitIndex
+	if known.Term <= h.latest.Term {
+		index = max(index, known.Index)
 	}
-	if index = min(index, h.heard.PrevLogEntry); index <= h.told {
+	if index = min(index, h.latest.PrevLogEntry); index <= h.notified {
 		return nil
 	}
-	h.told = index
-	request := h.heard
+	h.notified = index
+	request := h.latest
 	request.LeaderCommitIndex = index
 	return &request
 }

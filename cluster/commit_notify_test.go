@@ -47,24 +47,24 @@ func TestWhatRaftHearsEarlier(t *testing.T) {
 	request := func(term, previous, committed uint64, entries []*raft.Log) *raft.AppendEntriesRequest {
 		return &raft.AppendEntriesRequest{Term: term, PrevLogEntry: previous, PrevLogTerm: 2, LeaderCommitIndex: committed, Entries: entries}
 	}
-	var h hastener
+	var h commitNotifier
 	for _, step := range []struct {
 		name    string
 		request *raft.AppendEntriesRequest
-		known   agreed
+		known   CommitPoint
 		// before and after are the commit indexes that Raft hears before the request and after it, 0 for none.
 		before, after uint64
 	}{
-		{"nothing known", nil, agreed{}, 0, 0},
-		{"known before any leader", nil, agreed{3, 9}, 0, 0},
-		{"what the request will tell", request(3, 10, 10, nil), agreed{3, 9}, 0, 0},
-		{"a commit before new entries", request(3, 11, 11, entries(3, 12)), agreed{3, 9}, 11, 0},
-		{"one that the leader has told elsewhere", nil, agreed{3, 12}, 0, 12},
-		{"the same again", nil, agreed{3, 12}, 0, 0},
-		{"further than the entries that came", request(3, 12, 12, entries(3, 13, 14)), agreed{3, 20}, 0, 14},
-		{"of a later term than the leader's, whose entries may be others", request(3, 14, 14, entries(3, 15, 16)), agreed{4, 20}, 0, 0},
-		{"the later leader", request(4, 14, 14, entries(4, 15)), agreed{4, 20}, 0, 15},
-		{"the former leader", request(3, 16, 16, entries(3, 17)), agreed{4, 20}, 0, 0},
+		{"nothing known", nil, CommitPoint{}, 0, 0},
+		{"known before any leader", nil, CommitPoint{3, 9}, 0, 0},
+		{"what the request will tell", request(3, 10, 10, nil), CommitPoint{3, 9}, 0, 0},
+		{"a commit before new entries", request(3, 11, 11, entries(3, 12)), CommitPoint{3, 9}, 11, 0},
+		{"one that the leader has told elsewhere", nil, CommitPoint{3, 12}, 0, 12},
+		{"the same again", nil, CommitPoint{3, 12}, 0, 0},
+		{"further than the entries that came", request(3, 12, 12, entries(3, 13, 14)), CommitPoint{3, 20}, 0, 14},
+		{"of a later term than the leader's, whose entries may be others", request(3, 14, 14, entries(3, 15, 16)), CommitPoint{4, 20}, 0, 0},
+		{"the later leader", request(4, 14, 14, entries(4, 15)), CommitPoint{4, 20}, 0, 15},
+		{"the former leader", request(3, 16, 16, entries(3, 17)), CommitPoint{4, 20}, 0, 0},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			check := func(when string, got *raft.AppendEntriesRequest, want uint64) {
@@ -78,9 +78,9 @@ func TestWhatRaftHearsEarlier(t *testing.T) {
 				}
 			}
 			if step.request != nil {
-				check("before", h.before(step.request, step.known), step.before)
+				check("before", h.beforeRequest(step.request, step.known), step.before)
 			}
-			check("after", h.more(step.known), step.after)
+			check("after", h.pending(step.known), step.after)
 		})
 	}
 }

@@ -119,11 +119,11 @@ type Config struct {
 	// process, and must not call Close on the calling goroutine; the write that hangs may never come back. The node proposes and applies nothing afterwards.
 	Fatal func(error)
 
-	// measureRoom and underLogs stand in for the disk in tests: of a node in memory, too.
-	measureRoom func(folder string) (reserve.Space, error)
-	underLogs   func(raft.LogStore) raft.LogStore
-	underStable func(raft.StableStore) raft.StableStore
-	openStore   func(folder string, o store.Options) (*store.Store, error)
+	// measureSpace and underLogs stand in for the disk in tests: of a node in memory, too.
+	measureSpace func(folder string) (reserve.Space, error)
+	wrapLogs     func(raft.LogStore) raft.LogStore
+	wrapStable   func(raft.StableStore) raft.StableStore
+	openStore    func(folder string, o store.Options) (*store.Store, error)
 }
 
 func (c Config) withDefaults() Config {

@@ -94,45 +94,45 @@ func serversOf(c raft.Configuration) []Server {
 // made on, 0 for whatever it is now: another one is refused. It returns the index of the new configuration once that is
 // committed. Only the leader can; one change at a time. The error is an [*Error] of the kind NoLeader on another node.
 func (n *Node) AddVoter(ctx context.Context, nodeID, address string, prevIndex uint64) (uint64, error) {
-	return n.change(ctx, "add voter "+nodeID, func(patience time.Duration) raft.IndexFuture {
-		return n.raft.AddVoter(raft.ServerID(nodeID), raft.ServerAddress(address), prevIndex, patience)
+	return n.changeConfiguration(ctx, "add voter "+nodeID, func(timeout time.Duration) raft.IndexFuture {
+		return n.raft.AddVoter(raft.ServerID(nodeID), raft.ServerAddress(address), prevIndex, timeout)
 	})
 }
 
 // AddNonvoter makes a node a member that only follows, or gives such a one another address. Otherwise it is like AddVoter.
 func (n *Node) AddNonvoter(ctx context.Context, nodeID, address string, prevIndex uint64) (uint64, error) {
-	return n.change(ctx, "add non-voter "+nodeID, func(patience time.Duration) raft.IndexFuture {
-		return n.raft.AddNonvoter(raft.ServerID(nodeID), raft.ServerAddress(address), prevIndex, patience)
+	return n.changeConfiguration(ctx, "add non-voter "+nodeID, func(timeout time.Duration) raft.IndexFuture {
+		return n.raft.AddNonvoter(raft.ServerID(nodeID), raft.ServerAddress(address), prevIndex, timeout)
 	})
 }
 
 // DemoteVoter makes a voter a member that only follows. Otherwise it is like AddVoter.
 func (n *Node) DemoteVoter(ctx context.Context, nodeID string, prevIndex uint64) (uint64, error) {
-	return n.change(ctx, "demote "+nodeID, func(patience time.Duration) raft.IndexFuture {
-		return n.raft.DemoteVoter(raft.ServerID(nodeID), prevIndex, patience)
+	return n.changeConfiguration(ctx, "demote "+nodeID, func(timeout time.Duration) raft.IndexFuture {
+		return n.raft.DemoteVoter(raft.ServerID(nodeID), prevIndex, timeout)
 	})
 }
 
 // RemoveServer takes a node out of the cluster. Otherwise it is like AddVoter.
 func (n *Node) RemoveServer(ctx context.Context, nodeID string, prevIndex uint64) (uint64, error) {
-	return n.change(ctx, "remove "+nodeID, func(patience time.Duration) raft.IndexFuture {
-		return n.raft.RemoveServer(raft.ServerID(nodeID), prevIndex, patience)
+	return n.changeConfiguration(ctx, "remove "+nodeID, func(timeout time.Duration) raft.IndexFuture {
+		return n.raft.RemoveServer(raft.ServerID(nodeID), prevIndex, timeout)
 	})
 }
 
-// change waits for one change of the configuration, for as long as ctx lets it. When that ends the change may still come.
-func (n *Node) change(ctx context.Context, what string, begin func(patience time.Duration) raft.IndexFuture) (uint64, error) {
-	if err := n.gone(); err != nil {
+// changeConfiguration waits for one change of the configuration, for as long as ctx lets it. When that ends the change may still come.
+func (n *Node) changeConfiguration(ctx context.Context, what string, begin func(timeout time.Duration) raft.IndexFuture) (uint64, error) {
+	if err := n.checkRunning(); err != nil {
 		return 0, err
 	}
-	if err := n.room.Admit(); err != nil { // Raft would take a change for made that its log has no room for
-		return 0, surely(NoRoom, fmt.Errorf("%s: %w", what, err))
+	if err := n.space.Admit(); err != nil { // Raft would take a change for made that its log has no room for
+		return 0, definite(NoRoom, fmt.Errorf("%s: %w", what, err))
 	}
-	patience := enqueueTimeout
+	timeout := enqueueTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = max(time.Millisecond, min(patience, time.Until(deadline)))
+		timeout = max(time.Millisecond, min(timeout, time.Until(deadline)))
 	}
-	future := begin(patience)
+	future := begin(timeout)
 	if err := await(ctx, future); err != nil {
 		if ctx.Err() != nil {
 			return 0, &Error{Kind: Interrupted, Err: fmt.Errorf("%s: %w", what, err)}
@@ -169,7 +169,7 @@ func await(ctx context.Context, future raft.Future) error {
 func (n *Node) LastContact() time.Time {
 	last := n.raft.LastContact() // which stands still while Raft is busy
 	if n.peers != nil {
-		if beat := n.peers.transport.beat.Load(); beat != nil && beat.After(last) {
+		if beat := n.peers.transport.lastHeartbeat.Load(); beat != nil && beat.After(last) {
 			return *beat
 		}
 	}
@@ -197,9 +197,9 @@ func (n *Node) Progress() []Progress {
 			continue
 		}
 		p := Progress{NodeID: string(s.ID)}
-		if a, ok := n.peers.transport.ack(s.ID, term); ok {
-			p.Match, p.Silence = a.match, time.Since(a.sentAt)
-		} else if since := n.ledSince.Load(); since != nil && n.gate.open() {
+		if a, ok := n.peers.transport.LastAck(s.ID, term); ok {
+			p.Match, p.Silence = a.Match, time.Since(a.SentAt)
+		} else if since := n.ledSince.Load(); since != nil && n.leaderReady.isReady() {
 			p.Silence = time.Since(*since)
 		}
 		all = append(all, p)

@@ -19,14 +19,14 @@ import (
 )
 
 func TestJudge(t *testing.T) {
-	said := func(text string) (voters int, all []testimony) {
+	said := func(text string) (voters int, all []memberDigest) {
 		for i, field := range strings.Fields(text) {
 			voter := strings.ToUpper(field) == field
 			if voter {
 				voters++
 			}
 			if field != "-" {
-				all = append(all, testimony{id: raft.ServerID(string('a' + rune(i))), voter: voter, digest: [32]byte{strings.ToUpper(field)[0]}})
+				all = append(all, memberDigest{id: raft.ServerID(string('a' + rune(i))), voter: voter, digest: [32]byte{strings.ToUpper(field)[0]}})
 			}
 		}
 		return voters, all
@@ -53,27 +53,27 @@ func TestJudge(t *testing.T) {
 		{"- - x y", nil, true},
 	} {
 		voters, all := said(c.said)
-		f := judge(voters, all)
-		if diff := cmp.Diff(c.wrong, f.wrong); diff != "" || f.disputed != c.disputed {
+		f := compareDigests(voters, all)
+		if diff := cmp.Diff(c.wrong, f.diverged); diff != "" || f.disputed != c.disputed {
 			t.Errorf("%s: disputed %v, wrong (-want +got):\n%s", c.said, f.disputed, diff)
 		}
 	}
 }
 
 func TestMarksAreBounded(t *testing.T) {
-	m := &marks{}
-	for i := range uint64(maxMarks + 10) {
-		m.pass(i+1, &Mark{Index: i + 1})
+	m := &checkpoints{}
+	for i := range uint64(maxCheckpoints + 10) {
+		m.advance(i+1, &Mark{Index: i + 1})
 	}
-	if _, known, passed, _ := m.at(10); known || !passed || len(m.all) != maxMarks {
+	if _, known, passed, _ := m.at(10); known || !passed || len(m.all) != maxCheckpoints {
 		t.Errorf("%d marks, the 10th is known: %v", len(m.all), known)
 	}
-	if newest, _ := m.newest(); newest.Index != maxMarks+10 {
+	if newest, _ := m.newest(); newest.Index != maxCheckpoints+10 {
 		t.Errorf("newest: %+v", newest)
 	}
-	m.forget(1000)
+	m.reset(1000)
 	var none *ErrNoMark
-	if _, err := m.wait(t.Context(), maxMarks+10); !errors.As(err, &none) {
+	if _, err := m.wait(t.Context(), maxCheckpoints+10); !errors.As(err, &none) {
 		t.Errorf("a mark before the snapshot: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -220,7 +220,7 @@ func TestANodeInQuarantineThatIsElectedGivesWay(t *testing.T) {
 		propose(t, c.nodes[0], repeatable(t, 0))
 		leader, at := c.leader()
 		bad := (at + 1) % 3
-		c.nodes[bad].isolate(errors.New("for the test"))
+		c.nodes[bad].enterQuarantine(errors.New("for the test"))
 		if err := leader.TransferLeadership(timeout(t), c.nodes[bad].Identity().NodeID); err != nil {
 			t.Fatal(err)
 		}
@@ -258,8 +258,8 @@ func TestQuarantineOutlivesARestart(t *testing.T) {
 	n := start(t, config)
 	ready(t, n)
 	why := errors.New("for the test")
-	n.noteQuarantine(why)
-	n.isolate(why)
+	n.saveQuarantine(why)
+	n.enterQuarantine(why)
 	stop(t, n)
 	again, err := Open(config)
 	if err != nil {

@@ -96,7 +96,7 @@ func grow(t *testing.T, n *Node, entries int) {
 	for range 32 {
 		g.Go(func() {
 			for left.Add(-1) >= 0 {
-				if _, err := n.commit(nil); err != nil {
+				if _, err := n.commitDirect(nil); err != nil {
 					t.Errorf("append: %v", err)
 					return
 				}
@@ -333,7 +333,7 @@ func TestFolderInUseIsRefused(t *testing.T) {
 func TestRegroupingCommandsChangesNothing(t *testing.T) {
 	c := testConfig(t)
 	var logs gatheringLogs
-	c.underLogs = logs.under
+	c.wrapLogs = logs.under
 	n := start(t, c)
 	var filling sync.WaitGroup
 	logs.gather(t, n, 16, func() { filling.Go(func() { fill(t, n, 0, 300) }) })

@@ -59,7 +59,7 @@ func fullConfig(t *testing.T, free uint64) (Config, *fakeDisk) {
 	d := &fakeDisk{}
 	d.free.Store(free)
 	c := testConfig(t)
-	c.Folder, c.DiskReserve, c.measureRoom, c.underLogs = t.TempDir(), 100*mib, d.measure, d.under
+	c.Folder, c.DiskReserve, c.measureSpace, c.wrapLogs = t.TempDir(), 100*mib, d.measure, d.under
 	c.Timing, c.TickInterval = LAN(), time.Second
 	return c, d
 }
@@ -182,8 +182,8 @@ func TestFullNodeReadsAgainAfterARestart(t *testing.T) {
 			d.pages.Store(2)
 			n := start(t, c)
 			wantSessions(t, n, 20)
-			if err := n.Ready(); err != nil || n.room.IsMet() != (free == 0) {
-				t.Errorf("ready: %v; met no room %t", err, n.room.IsMet())
+			if err := n.Ready(); err != nil || n.space.IsMet() != (free == 0) {
+				t.Errorf("ready: %v; met no room %t", err, n.space.IsMet())
 			}
 			_, err := n.Propose(timeout(t), createSession(t, sessionID(999)))
 			wantNoRoom(t, "propose", err)
@@ -200,7 +200,7 @@ func stoppedFull(t *testing.T) (Config, *fakeDisk) {
 	fill(t, n, 0, 20)
 	c = crashed(t, c)
 	d := &fakeDisk{}
-	c.DiskReserve, c.measureRoom, c.underLogs = 100*mib, d.measure, d.under
+	c.DiskReserve, c.measureSpace, c.wrapLogs = 100*mib, d.measure, d.under
 	return c, d
 }
 
@@ -256,7 +256,7 @@ func TestNodeWithoutRoomCloses(t *testing.T) {
 		c, d := fullConfig(t, 200*mib)
 		n := start(t, c)
 		d.free.Store(0)
-		_, err := n.commit(nil)
+		_, err := n.commitDirect(nil)
 		if !errors.Is(err, raftlog.ErrFull) {
 			t.Fatalf("got %v", err)
 		}
@@ -271,7 +271,7 @@ func TestWhatWaitsIsRefusedWhenTheDiskIsFull(t *testing.T) {
 		n, _ := proposing(t, time.Now)
 		n.logger = hclog.NewNullLogger()
 		waits := ask(context.Background(), n, []byte("x"))
-		n.roomChanged(reserve.State{Folder: "f", Refusing: true})
+		n.onSpaceChanged(reserve.State{Folder: "f", Refusing: true})
 		wantNoRoom(t, "waiting command", <-waits)
 	})
 }
@@ -286,7 +286,7 @@ func TestChoresMayUseHalfOfTheReserve(t *testing.T) {
 		fill(t, n, 0, 50)
 		d.free.Store(60 * mib)
 		time.Sleep(2 * reserve.Interval)
-		if due, err := n.chore(t.Context()); !due || err != nil {
+		if due, err := n.proposeGC(t.Context()); !due || err != nil {
 			t.Errorf("with more than half of the reserve free: due %t, %v", due, err)
 		}
 		if rows := n.Machine().Store().System().EventRows; rows >= 50 {
@@ -294,7 +294,7 @@ func TestChoresMayUseHalfOfTheReserve(t *testing.T) {
 		}
 		d.free.Store(40 * mib)
 		time.Sleep(2 * reserve.Interval)
-		if n.room.RefusalOfChores() == nil {
+		if n.space.RefusalOfChores() == nil {
 			t.Error("chores go on below half of the reserve")
 		}
 		stop(t, n)

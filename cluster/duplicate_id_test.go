@@ -27,7 +27,7 @@ func TestACopiedFolderIsRefusedBesideItsOriginal(t *testing.T) {
 	}
 	c.ready()
 	_, err := Open(copied)
-	if !errors.Is(err, errTwin) || !strings.Contains(err.Error(), addressOf(1)) || !strings.Contains(err.Error(), addressOf(8)) {
+	if !errors.Is(err, errDuplicateID) || !strings.Contains(err.Error(), addressOf(1)) || !strings.Contains(err.Error(), addressOf(8)) {
 		t.Fatalf("beside its original: %v", err)
 	}
 	c.crash(1)
@@ -48,7 +48,7 @@ func TestOnlyTheSameNodeIsATwin(t *testing.T) {
 		n := c.nodes[0]
 		for what, at := range map[string]string{"another node": addressOf(1), "nobody": addressOf(8), "where it is": addressOf(0)} {
 			members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.Identity().NodeID), Address: raft.ServerAddress(at)}}}
-			if twin, _ := n.findTwin(t.Context(), members); twin != nil {
+			if twin, _ := n.findDuplicate(t.Context(), members); twin != nil {
 				t.Errorf("%s, asked at %s, is taken for a twin: %v", what, at, twin)
 			}
 		}
@@ -105,7 +105,7 @@ func wantTwin(t *testing.T, ended <-chan error, at int) {
 	t.Helper()
 	select {
 	case err := <-ended:
-		if !errors.Is(err, errTwin) || !strings.Contains(err.Error(), addressOf(at)) {
+		if !errors.Is(err, errDuplicateID) || !strings.Contains(err.Error(), addressOf(at)) {
 			t.Errorf("it ended: %v", err)
 		}
 	case <-timeout(t).Done():

@@ -66,12 +66,12 @@ func (e *Error) Is(target error) bool {
 	return ok && k == e.Kind
 }
 
-func surely(kind Kind, err error) error { return &Error{Kind: kind, NotProposed: true, Err: err} }
+func definite(kind Kind, err error) error { return &Error{Kind: kind, NotProposed: true, Err: err} }
 
-func perhaps(kind Kind, err error) error { return &Error{Kind: kind, Err: err} }
+func indeterminate(kind Kind, err error) error { return &Error{Kind: kind, Err: err} }
 
-// notSurely takes back that a command was surely not proposed.
-func notSurely(err error) error {
+// asIndeterminate takes back that a command was surely not proposed.
+func asIndeterminate(err error) error {
 	var e *Error
 	if !errors.As(err, &e) || !e.NotProposed {
 		return err
@@ -89,12 +89,12 @@ func applyError(err error) error {
 	var full *reserve.FullError
 	switch {
 	case errors.As(err, &full), errors.Is(err, raftlog.ErrFull):
-		return surely(NoRoom, err)
+		return definite(NoRoom, err)
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return surely(NoLeader, err)
+		return definite(NoLeader, err)
 	case errors.Is(err, raft.ErrRaftShutdown):
-		return perhaps(Stopping, err)
+		return indeterminate(Stopping, err)
 	default:
-		return perhaps(NoLeader, err)
+		return indeterminate(NoLeader, err)
 	}
 }

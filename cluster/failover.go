@@ -16,50 +16,50 @@ import (
 // had been transferred to it. Whoever cannot tell, as when a machine has gone, leaves it to the timers of Raft.
 const (
 	// The streams break a moment before the address refuses, and the others look at the same time.
-	lostTries = 10
-	lostPause = 20 * time.Millisecond
+	probeAttempts = 10
+	probePause    = 20 * time.Millisecond
 )
 
-// watchLeader looks after the leader whenever a stream from another node has broken.
-func (n *Node) watchLeader(ctx context.Context) {
+// watchLeaderProcess looks after the leader whenever a stream from another node has broken.
+func (n *Node) watchLeaderProcess(ctx context.Context) {
 	for {
 		select {
-		case <-n.peers.transport.streams.broken:
+		case <-n.peers.transport.streams.inboundClosed:
 		case <-ctx.Done():
 			return
 		}
-		n.lookAfter(ctx)
-		n.refusing.Store(nil) // what was found is of this moment
+		n.checkLeader(ctx)
+		n.deadLeader.Store(nil) // what was found is of this moment
 	}
 }
 
-// lookAfter looks whether the process of the leader has ended, and sees to another if so.
-func (n *Node) lookAfter(ctx context.Context) {
-	leader, _ := n.route.get()
-	for range lostTries {
-		if now, _ := n.route.get(); now != leader || !n.mayStand(leader) {
+// checkLeader looks whether the process of the leader has ended, and sees to another if so.
+func (n *Node) checkLeader(ctx context.Context) {
+	leader, _ := n.knownLeader.get()
+	for range probeAttempts {
+		if now, _ := n.knownLeader.get(); now != leader || !n.mayCampaign(leader) {
 			return
 		}
-		answers, refuses := n.knock(leader)
-		if answers {
+		alive, refused := n.probeLeader(leader)
+		if alive {
 			return // its process lives: the stream was another's, or has ended by itself
 		}
-		if !refuses {
-			n.refusing.Store(nil)
-		} else if before, lost := n.hasLost(ctx, leader); lost {
-			n.stand(ctx, leader, before)
+		if !refused {
+			n.deadLeader.Store(nil)
+		} else if preferred, dead := n.confirmLeaderDead(ctx, leader); dead {
+			n.campaign(ctx, leader, preferred)
 			return
 		}
 		select {
-		case <-time.After(lostPause):
+		case <-time.After(probePause):
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// mayStand reports whether this node follows a leader, and may lead itself.
-func (n *Node) mayStand(leader Leader) bool {
+// mayCampaign reports whether this node follows a leader, and may lead itself.
+func (n *Node) mayCampaign(leader Leader) bool {
 	self := n.Identity().NodeID
 	if leader.NodeID == "" || leader.NodeID == self || n.raft.State() != raft.Follower || n.Quarantine() != nil || n.failed() != nil {
 		return false
@@ -72,13 +72,13 @@ func (n *Node) mayStand(leader Leader) bool {
 	return false
 }
 
-// hasLost reports whether a majority of the voters, this node being one that does, finds that the process of the leader has ended, and nobody
+// confirmLeaderDead reports whether a majority of the voters, this node being one that does, finds that the process of the leader has ended, and nobody
 // knows better. Before counts those voters that should lead rather than this node.
-func (n *Node) hasLost(ctx context.Context, leader Leader) (before int, lost bool) {
-	n.refusing.Store(&leader)
+func (n *Node) confirmLeaderDead(ctx context.Context, leader Leader) (preferred int, dead bool) {
+	n.deadLeader.Store(&leader)
 	ctx, cancel := context.WithTimeout(ctx, n.config.Timing.Heartbeat)
 	defer cancel()
-	others := n.askVoters(ctx, nil)
+	others := n.pollVoters(ctx, nil)
 	index, term := n.lastLog()
 	found := 1
 	for _, v := range others {
@@ -90,39 +90,39 @@ func (n *Node) hasLost(ctx context.Context, leader Leader) (before int, lost boo
 			found++
 		}
 		if cmp.Or(cmp.Compare(r.LastLogTerm, term), cmp.Compare(r.LastLogIndex, index), cmp.Compare(n.Identity().NodeID, r.NodeId)) > 0 {
-			before++
+			preferred++
 		}
 	}
-	return before, found > (n.otherVoters()+1)/2
+	return preferred, found > (n.otherVoters()+1)/2
 }
 
-// knock reports whether the leader answers where it was, or nobody listens there. It may be neither: the streams of a process that ends break one after the other.
-func (n *Node) knock(leader Leader) (answers, refuses bool) {
+// probeLeader reports whether the leader answers where it was, or nobody listens there. It may be neither: the streams of a process that ends break one after the other.
+func (n *Node) probeLeader(leader Leader) (alive, refused bool) {
 	address, ok := n.peers.addresses.find(raft.ServerID(leader.NodeID))
 	if !ok {
 		return false, false
 	}
-	c, err := n.peers.port.Streams().Dial(PeerAddress(leader.NodeID, address), dialTimeout)
+	c, err := n.peers.port.Streams().Dial(PeerAddress(leader.NodeID, address), DialTimeout)
 	if err == nil {
 		_ = c.Close() // it has greeted: that is all
 	}
 	return err == nil, errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// stand asks for votes, after those that should lead rather than this node have had their time.
-func (n *Node) stand(ctx context.Context, lost Leader, before int) {
-	turn := time.After(time.Duration(before) * n.config.Timing.Heartbeat)
+// campaign asks for votes, after those that should lead rather than this node have had their time.
+func (n *Node) campaign(ctx context.Context, dead Leader, preferred int) {
+	turn := time.After(time.Duration(preferred) * n.config.Timing.Heartbeat)
 	for {
-		now, moved := n.route.get()
-		if now.NodeID != "" && now != lost {
+		now, moved := n.knownLeader.get()
+		if now.NodeID != "" && now != dead {
 			return
 		}
 		select {
 		case <-turn:
 			if n.raft.State() == raft.Follower {
-				n.logger.Info("the process of the leader has ended: this node asks for votes", "leader", lost.NodeID)
+				n.logger.Info("the process of the leader has ended: this node asks for votes", "leader", dead.NodeID)
 				soon, cancel := context.WithTimeout(ctx, n.config.Timing.Heartbeat)
-				n.peers.transport.stand(soon)
+				n.peers.transport.Campaign(soon)
 				cancel()
 			}
 			return

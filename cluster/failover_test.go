@@ -46,7 +46,7 @@ func TestALeaderThatOthersReachIsNotDeposed(t *testing.T) {
 		for range 20 {
 			c.network.crashLinks(addressOf(at))
 			time.Sleep(100 * time.Millisecond)
-			if _, lost := follower.hasLost(t.Context(), known); lost {
+			if _, lost := follower.confirmLeaderDead(t.Context(), known); lost {
 				t.Error("the leader is taken for lost")
 			}
 		}
@@ -64,7 +64,7 @@ func TestALeaderThatAnswersIsDialledOnce(t *testing.T) {
 		c.ready()
 		time.Sleep(time.Second)
 		before := c.network.streamsTo(addressOf(at))
-		c.nodes[(at+1)%3].peers.transport.streams.broken <- struct{}{}
+		c.nodes[(at+1)%3].peers.transport.streams.inboundClosed <- struct{}{}
 		time.Sleep(time.Second)
 		if dialled := c.network.streamsTo(addressOf(at)) - before; dialled != 1 {
 			t.Errorf("dialled %d times", dialled)
@@ -95,7 +95,7 @@ func TestAnOrderToStandExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hold [3]atomic.Pointer[chan struct{}]
 		c := newTrio(t, 3, func(i int, config *Config) {
-			config.underLogs = func(l raft.LogStore) raft.LogStore { return slowLogs{l, &hold[i]} }
+			config.wrapLogs = func(l raft.LogStore) raft.LogStore { return slowLogs{l, &hold[i]} }
 		})
 		leader, at := c.leader()
 		busy := c.followers(at)[0]
@@ -106,7 +106,7 @@ func TestAnOrderToStandExpires(t *testing.T) {
 		before := leader.raft.CurrentTerm()
 		ctx, cancel := context.WithTimeout(t.Context(), LAN().Heartbeat)
 		defer cancel()
-		c.nodes[busy].peers.transport.stand(ctx)
+		c.nodes[busy].peers.transport.Campaign(ctx)
 		hold[busy].Store(nil)
 		close(hung)
 		c.ready()
@@ -116,7 +116,7 @@ func TestAnOrderToStandExpires(t *testing.T) {
 		}
 
 		// One that is taken has its effect.
-		c.nodes[busy].peers.transport.stand(t.Context())
+		c.nodes[busy].peers.transport.Campaign(t.Context())
 		c.until("the other to lead", func() bool { term, _ := c.nodes[busy].LeadingTerm(); return term > before })
 	})
 }

@@ -16,15 +16,15 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
-// maxBatchesHeld bounds the batches of one stream that wait for their verdicts here. A node of ours has fewer.
-const maxBatchesHeld = 64
+// maxPendingBatches bounds the batches of one stream that wait for their verdicts here. A node of ours has fewer.
+const maxPendingBatches = 64
 
-var errNotLeading = errors.New("this node does not lead")
+var errNotLeader = errors.New("this node does not lead")
 
 // Propose puts the commands of another node into the queue of this one, which leads. It is one hop: they are never sent on.
 func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeRequest, peerpb.ProposeReply]) error {
-	held := make(chan struct{}, maxBatchesHeld)
-	replies := make(chan *peerpb.ProposeReply, maxBatchesHeld)
+	pending := make(chan struct{}, maxPendingBatches)
+	replies := make(chan *peerpb.ProposeReply, maxPendingBatches)
 	ctx, cancel := context.WithCancel(stream.Context())
 	var sending sync.WaitGroup
 	sending.Go(func() {
@@ -35,7 +35,7 @@ func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeReque
 				if stream.Send(reply) != nil {
 					return
 				}
-				<-held
+				<-pending
 			case <-ctx.Done():
 				return
 			}
@@ -52,66 +52,66 @@ func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeReque
 			return fmt.Errorf("batch of %d commands with %d patiences: want up to %d of each", len(request.Commands), len(request.Patience), MaxEntryCommands)
 		}
 		select {
-		case held <- struct{}{}:
+		case pending <- struct{}{}:
 		case <-ctx.Done():
 			return nil
 		}
-		s.node.takeIn(request, func(reply *peerpb.ProposeReply) { replies <- reply })
+		s.node.enqueueForwardedBatch(request, func(reply *peerpb.ProposeReply) { replies <- reply })
 	}
 }
 
-// takeIn proposes a batch of another node, and answers when every command has its verdict.
-func (n *Node) takeIn(request *peerpb.ProposeRequest, answer func(*peerpb.ProposeReply)) {
+// enqueueForwardedBatch proposes a batch of another node, and answers when every command has its verdict.
+func (n *Node) enqueueForwardedBatch(request *peerpb.ProposeRequest, respond func(*peerpb.ProposeReply)) {
 	reply := &peerpb.ProposeReply{Batch: request.Batch, Verdicts: make([]*peerpb.Verdict, len(request.Commands))}
 	var left atomic.Int64
 	left.Store(int64(len(request.Commands)))
 	now := time.Now()
 	for i, command := range request.Commands {
-		p := &proposal{command: command, tell: func(o outcome) {
-			reply.Verdicts[i] = verdictOn(o)
+		p := &proposal{command: command, onResult: func(o proposalResult) {
+			reply.Verdicts[i] = verdictFor(o)
 			if left.Add(-1) == 0 {
 				reply.Term = n.raft.CurrentTerm()
-				answer(reply)
+				respond(reply)
 			}
 		}}
-		if patience := request.Patience[i]; patience > 0 {
-			p.deadline = now.Add(time.Duration(patience))
+		if timeout := request.Patience[i]; timeout > 0 {
+			p.deadline = now.Add(time.Duration(timeout))
 		}
-		n.takeInOne(p)
+		n.enqueueForwarded(p)
 	}
 }
 
-func (n *Node) takeInOne(p *proposal) {
+func (n *Node) enqueueForwarded(p *proposal) {
 	if err := checkForwarded(p.command); err != nil {
-		p.settle(outcome{err: &badCommand{err}})
+		p.complete(proposalResult{err: &invalidCommandError{err}})
 		return
 	}
 	if n.failed() != nil || n.raft.State() != raft.Leader {
-		p.turnAway(NoLeader, errNotLeading)
+		p.reject(NoLeader, errNotLeader)
 		return
 	}
 	if err := n.Quarantine(); err != nil {
-		p.turnAway(NoLeader, err)
+		p.reject(NoLeader, err)
 		return
 	}
-	if err := n.room.Refusal(); err != nil {
-		p.turnAway(NoRoom, err)
+	if err := n.space.Refusal(); err != nil {
+		p.reject(NoRoom, err)
 		return
 	}
-	switch err := n.queue.put(p); err {
+	switch err := n.queue.push(p); err {
 	case nil:
 	case errQueueFull:
 		n.config.Events.refused()
-		p.turnAway(Overloaded, err)
+		p.reject(Overloaded, err)
 	default:
-		p.turnAway(Stopping, err)
+		p.reject(Stopping, err)
 	}
 }
 
-// badCommand says that another node sent what must not come into the log.
-type badCommand struct{ err error }
+// invalidCommandError says that another node sent what must not come into the log.
+type invalidCommandError struct{ err error }
 
-func (b *badCommand) Error() string { return b.err.Error() }
+func (b *invalidCommandError) Error() string { return b.err.Error() }
 
 // checkForwarded lets only commands of clients in: what cannot be applied would stop every node, and what keeps the cluster itself is for
 // its leader alone.
@@ -133,18 +133,18 @@ func checkForwarded(command []byte) error {
 	return nil
 }
 
-// refuseForwarded gives back what other nodes have sent and still waits, for this node no longer leads.
-func (n *Node) refuseForwarded() {
+// rejectForwarded gives back what other nodes have sent and still waits, for this node no longer leads.
+func (n *Node) rejectForwarded() {
 	for _, p := range n.queue.takeForwarded() {
-		p.turnAway(NoLeader, errNotLeading)
+		p.reject(NoLeader, errNotLeader)
 	}
 }
 
-// onTime leaves out the commands of other nodes for which nobody waits any more.
-func onTime(batch []*proposal) []*proposal {
+// dropExpired leaves out the commands of other nodes for which nobody waits any more.
+func dropExpired(batch []*proposal) []*proposal {
 	late := false
 	for _, p := range batch {
-		late = late || p.tell != nil && !p.deadline.IsZero()
+		late = late || p.onResult != nil && !p.deadline.IsZero()
 	}
 	if !late {
 		return batch
@@ -152,8 +152,8 @@ func onTime(batch []*proposal) []*proposal {
 	now := time.Now()
 	left := batch[:0]
 	for _, p := range batch {
-		if p.tell != nil && !p.deadline.IsZero() && now.After(p.deadline) {
-			p.turnAway(Interrupted, context.DeadlineExceeded)
+		if p.onResult != nil && !p.deadline.IsZero() && now.After(p.deadline) {
+			p.reject(Interrupted, context.DeadlineExceeded)
 			continue
 		}
 		left = append(left, p)

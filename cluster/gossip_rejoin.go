@@ -10,13 +10,13 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
-// meetInterval is how often members are looked for that gossip does not know.
-const meetInterval = 5 * time.Second
+// rejoinInterval is how often members are looked for that gossip does not know.
+const rejoinInterval = 5 * time.Second
 
-// meet brings together by gossip who belongs to the cluster. Where all seeds are gone for good a node that restarts would hear of nobody, and the leader
+// runGossipRejoin brings together by gossip who belongs to the cluster. Where all seeds are gone for good a node that restarts would hear of nobody, and the leader
 // of no new node that joins another member. Every node does it, and not the leader alone: before there is one, who has moved must be heard of.
-func (w *memberWork) meet(ctx context.Context) {
-	tick := time.NewTicker(meetInterval)
+func (w *memberRunner) runGossipRejoin(ctx context.Context) {
+	tick := time.NewTicker(rejoinInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -24,7 +24,7 @@ func (w *memberWork) meet(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		for _, s := range w.unheard() {
+		for _, s := range w.missingFromGossip() {
 			if err := w.joinMember(ctx, s); err != nil {
 				w.node.logger.Debug("a member is not joined by gossip, it is tried again", "node", s.ID, "error", err)
 			}
@@ -32,15 +32,15 @@ func (w *memberWork) meet(ctx context.Context) {
 	}
 }
 
-// unheard are the members that gossip does not know.
-func (w *memberWork) unheard() []raft.Server {
-	heard := map[raft.ServerID]bool{raft.ServerID(w.node.Identity().NodeID): true}
+// missingFromGossip are the members that gossip does not know.
+func (w *memberRunner) missingFromGossip() []raft.Server {
+	known := map[raft.ServerID]bool{raft.ServerID(w.node.Identity().NodeID): true}
 	for _, m := range w.gossip.Members() {
-		heard[raft.ServerID(m.NodeID)] = true
+		known[raft.ServerID(m.NodeID)] = true
 	}
 	var all []raft.Server
 	for _, s := range w.node.members().Servers {
-		if !heard[s.ID] {
+		if !known[s.ID] {
 			all = append(all, s)
 		}
 	}
@@ -48,7 +48,7 @@ func (w *memberWork) unheard() []raft.Server {
 }
 
 // joinMember asks a member where its gossip is, and joins that.
-func (w *memberWork) joinMember(ctx context.Context, s raft.Server) error {
+func (w *memberRunner) joinMember(ctx context.Context, s raft.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, membership.DefaultAskTimeout)
 	defer cancel()
 	client, err := memberPeers{w}.client(membership.Server{ID: membership.NodeID(s.ID), Address: string(s.Address)})

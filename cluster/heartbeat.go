@@ -11,31 +11,31 @@ import (
 // a term may go back after a vote. So a heartbeat that changes nothing is answered here, and every other by the main goroutine.
 
 // SetHeartbeatHandler is called by Raft. Its handler is not taken.
-func (t *ackTransport) SetHeartbeatHandler(func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(t.heartbeat)
+func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {
+	t.NetworkTransport.SetHeartbeatHandler(t.handleHeartbeat)
 }
 
-func (t *ackTransport) heartbeat(beat raft.RPC) {
-	request, ok := beat.Command.(*raft.AppendEntriesRequest)
-	if !ok || !t.is(raft.Follower, request.Term) {
+func (t *Transport) handleHeartbeat(rpc raft.RPC) {
+	request, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if !ok || !t.hasState(raft.Follower, request.Term) {
 		select {
-		case t.beats <- beat:
+		case t.heartbeats <- rpc:
 		case <-t.done:
-			beat.Respond(nil, raft.ErrTransportShutdown)
+			rpc.Respond(nil, raft.ErrTransportShutdown)
 		}
 		return
 	}
 	now := time.Now()
-	t.beat.Store(&now)
-	beat.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: request.Term, Success: true}, nil)
+	t.lastHeartbeat.Store(&now)
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: request.Term, Success: true}, nil)
 	select {
-	case t.beats <- unanswered(request): // from which Raft knows that the leader is there
+	case t.heartbeats <- withoutResponse(request): // from which Raft knows that the leader is there
 	default:
 	}
 }
 
-// unanswered is a request of which nobody wants the answer.
-func unanswered(request *raft.AppendEntriesRequest) raft.RPC {
+// withoutResponse is a request of which nobody wants the answer.
+func withoutResponse(request *raft.AppendEntriesRequest) raft.RPC {
 	return raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}
 }
 

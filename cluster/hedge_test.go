@@ -105,7 +105,7 @@ func TestALargeEntryCrossesASlowLink(t *testing.T) {
 		leader, _ := c.leader()
 		began := time.Now()
 		propose(t, leader, largeSession(t, 1))
-		if took := time.Since(began); took < rpcTimeout || took > 3*rpcTimeout {
+		if took := time.Since(began); took < RPCTimeout || took > 3*RPCTimeout {
 			t.Errorf("it took %v, which shows nothing when it is short, and when it is long was sent more than once", took)
 		}
 	})
@@ -119,7 +119,7 @@ func TestALeaderThatNobodySucceedsGoesOn(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					var slow atomic.Bool
 					c := newLateTrio(t, func(bytes int) time.Duration {
-						if slow.Load() && bytes < smallRequest {
+						if slow.Load() && bytes < MaxHedgedBytes {
 							return latency
 						}
 						return time.Duration(bytes) * time.Second / slowRate
@@ -142,7 +142,7 @@ func TestALeaderThatNobodySucceedsGoesOn(t *testing.T) {
 func transferInVain(t *testing.T, leader *Node) {
 	t.Helper()
 	try := func() {
-		ctx, cancel := context.WithTimeout(t.Context(), handOverTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), transferTimeout)
 		defer cancel()
 		if err := leader.TransferLeadership(ctx, ""); err == nil {
 			t.Error("somebody leads who lacks an entry")
@@ -151,9 +151,9 @@ func transferInVain(t *testing.T, leader *Node) {
 	first := sendLarge(t, leader, 1)
 	try()
 	second := sendLarge(t, leader, 2)
-	for began := time.Now(); time.Since(began) < 5*rpcTimeout/2; {
+	for began := time.Now(); time.Since(began) < 5*RPCTimeout/2; {
 		try()
-		time.Sleep(handOverPause)                                                                                                      // Raft answers before it says that a transfer is over
+		time.Sleep(transferRetryPause)                                                                                                 // Raft answers before it says that a transfer is over
 		if err := leader.raft.DemoteVoter("nobody", math.MaxUint64, 0).Error(); errors.Is(err, raft.ErrLeadershipTransferInProgress) { // else refused for its index, at once
 			t.Fatalf("%v after the first transfer the leader takes no command", time.Since(began))
 		}
@@ -169,9 +169,9 @@ func TestAMissedTransferIsForgotten(t *testing.T) {
 		c := newLateTrio(t, func(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowRate })
 		leader, _ := c.leader()
 		transferInVain(t, leader)
-		time.Sleep(orderTakenWithin)
+		time.Sleep(staleTransferWindow)
 		sent := sendLarge(t, leader, 3)
-		if heir := leader.heir(); leader.isBehind(heir) {
+		if heir := leader.bestTransferTarget(); leader.isBehind(heir) {
 			t.Errorf("%s is still waited for", heir)
 		}
 		if err := <-sent; err != nil {

@@ -10,11 +10,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// sentProposal is what is kept of a proposal that is on its way through a leader, or was.
-type sentProposal struct {
-	// first is when it was first on its way, into this node's log or another's; only the goroutine that has the proposal in its
+// inflightState is what is kept of a proposal that is on its way through a leader, or was.
+type inflightState struct {
+	// firstSent is when it was first on its way, into this node's log or another's; only the goroutine that has the proposal in its
 	// hands uses it.
-	first time.Time
+	firstSent time.Time
 	// hash is that of its command, while registered; both are guarded by sentCommands.mu, accepted too.
 	hash       uint64
 	registered bool
@@ -23,82 +23,82 @@ type sentProposal struct {
 }
 
 // begin notes when a proposal is on its way, if it is for the first time.
-func (s *sentProposal) begin(now time.Time) {
-	if s.first.IsZero() {
-		s.first = now
+func (s *inflightState) begin(now time.Time) {
+	if s.firstSent.IsZero() {
+		s.firstSent = now
 	}
 }
 
 // tooOld reports that another try might take effect again.
-func (s *sentProposal) tooOld(now time.Time) bool {
-	return !s.first.IsZero() && elapsed(s.first, now) > retryFor
+func (s *inflightState) tooOld(now time.Time) bool {
+	return !s.firstSent.IsZero() && elapsed(s.firstSent, now) > retryWindow
 }
 
-// sentCommands are the commands that this node waits to see in the log: it applies them itself, so no result has to travel. One is
+// inflightCommands are the commands that this node waits to see in the log: it applies them itself, so no result has to travel. One is
 // known by all its bytes: two calls may share a request id and differ.
-type sentCommands struct {
+type inflightCommands struct {
 	seed maphash.Seed
 	// count lets the many entries without one by.
 	count atomic.Int64
-	// upTo is the last entry that was looked at.
-	upTo atomic.Uint64
+	// lastSeen is the last entry that was looked at.
+	lastSeen atomic.Uint64
 
 	// mu guards waiting, by the hash of the command.
 	mu      sync.Mutex
 	waiting map[uint64][]*proposal
 }
 
-func newSentCommands() *sentCommands {
-	return &sentCommands{seed: maphash.MakeSeed(), waiting: map[uint64][]*proposal{}}
+func newInflightCommands() *inflightCommands {
+	return &inflightCommands{seed: maphash.MakeSeed(), waiting: map[uint64][]*proposal{}}
 }
 
 // add begins to wait for a command.
-func (s *sentCommands) add(p *proposal) {
+func (s *inflightCommands) add(p *proposal) {
 	hash := maphash.Bytes(s.seed, p.command)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p.sent.accepted = 0
-	if p.sent.registered {
+	p.inflight.accepted = 0
+	if p.inflight.registered {
 		return
 	}
-	p.sent.hash, p.sent.registered = hash, true
+	p.inflight.hash, p.inflight.registered = hash, true
 	s.waiting[hash] = append(s.waiting[hash], p)
 	s.count.Add(1)
 }
 
 // remove ends the wait.
-func (s *sentCommands) remove(p *proposal) {
+func (s *inflightCommands) remove(p *proposal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removeLocked(p)
 }
 
-func (s *sentCommands) removeLocked(p *proposal) {
-	if !p.sent.registered {
+func (s *inflightCommands) removeLocked(p *proposal) {
+	if !p.inflight.registered {
 		return
 	}
-	p.sent.registered = false
+	p.inflight.registered = false
 	s.count.Add(-1)
-	left := s.waiting[p.sent.hash][:0]
-	for _, q := range s.waiting[p.sent.hash] {
+	left := s.waiting[p.inflight.hash][:0]
+	for _, q := range s.waiting[p.inflight.hash] {
 		if q != p {
 			left = append(left, q)
 		}
 	}
 	if len(left) == 0 {
-		delete(s.waiting, p.sent.hash)
+		delete(s.waiting, p.inflight.hash)
 		return
 	}
-	clear(s.waiting[p.sent.hash][len(left):])
-	s.waiting[p.sent.hash] = left
+	clear(s.waiting[p.inflight.hash][len(left):])
+	s.waiting[p.inflight.hash] = left
 }
 
-// applied looks for commands that wait among entries that were just applied, and settles them.
-func (s *sentCommands) applied(entries []fsm.LogEntry, results [][]fsm.Result) error {
+// completeApplied looks for commands that wait among entries that were just applied, and settles them.
+func (s *inflightCommands) completeApplied(entries []fsm.LogEntry, results [][]fsm.Result) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	defer s.upTo.Store(entries[len(entries)-1].Index)
+	defer s.lastSeen.Store(entries[len(entries)-1].Index)
 	if s.count.Load() == 0 {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (s *sentCommands) applied(entries []fsm.LogEntry, results [][]fsm.Result) e
 		}
 		for j, c := range commands {
 			if p := s.take(c.Command); p != nil {
-				p.settle(outcome{result: results[i][j], index: e.Index})
+				p.complete(proposalResult{result: results[i][j], index: e.Index})
 			}
 		}
 	}
@@ -120,7 +120,7 @@ func (s *sentCommands) applied(entries []fsm.LogEntry, results [][]fsm.Result) e
 }
 
 // take ends the wait for one command with these bytes, the first that came.
-func (s *sentCommands) take(command []byte) *proposal {
+func (s *inflightCommands) take(command []byte) *proposal {
 	hash := maphash.Bytes(s.seed, command)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,22 +135,22 @@ func (s *sentCommands) take(command []byte) *proposal {
 
 // accept notes the entry that has a command. It reports whether the command was missed: its entry came with a snapshot, and
 // only another try can tell the result.
-func (s *sentCommands) accept(p *proposal, index uint64) (missed bool) {
+func (s *inflightCommands) accept(p *proposal, index uint64) (missed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p.sent.accepted = index
-	return p.sent.registered && s.upTo.Load() >= index
+	p.inflight.accepted = index
+	return p.inflight.registered && s.lastSeen.Load() >= index
 }
 
-// skipped ends the look at entries up to an index that came with a snapshot, and returns the commands that were in them.
-func (s *sentCommands) skipped(index uint64) []*proposal {
+// skipTo ends the look at entries up to an index that came with a snapshot, and returns the commands that were in them.
+func (s *inflightCommands) skipTo(index uint64) []*proposal {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.upTo.Store(index)
+	s.lastSeen.Store(index)
 	var missed []*proposal
 	for _, all := range s.waiting {
 		for _, p := range all {
-			if p.sent.accepted != 0 && p.sent.accepted <= index {
+			if p.inflight.accepted != 0 && p.inflight.accepted <= index {
 				missed = append(missed, p)
 			}
 		}
@@ -159,7 +159,7 @@ func (s *sentCommands) skipped(index uint64) []*proposal {
 }
 
 // all are the commands that wait.
-func (s *sentCommands) all() []*proposal {
+func (s *inflightCommands) all() []*proposal {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []*proposal

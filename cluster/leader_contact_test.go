@@ -13,7 +13,7 @@ func TestANodeThatIsCutOffIsOutOfTouch(t *testing.T) {
 		_, at := c.leader()
 		c.network.cutOff(addressOf(at), true)
 		former := c.nodes[at]
-		time.Sleep(outOfTouch - time.Second)
+		time.Sleep(leaderContactTimeout - time.Second)
 		for i, n := range c.nodes {
 			if n.InTouch().Err() != nil {
 				t.Errorf("node %d is out of touch too soon", i+1)

@@ -7,13 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// roomPause is how often a leader without room looks for a voter that has some.
-const roomPause = 5 * time.Second
+// spaceCheckInterval is how often a leader without room looks for a voter that has some.
+const spaceCheckInterval = 5 * time.Second
 
-// duties does what a leader among others owes them, for as long as this node leads.
-func (n *Node) duties(ctx context.Context) {
+// runLeaderLoops does what a leader among others owes them, for as long as this node leads.
+func (n *Node) runLeaderLoops(ctx context.Context) {
 	for {
-		term, changed := n.gate.state()
+		term, changed := n.leaderReady.state()
 		if term == 0 {
 			select {
 			case <-changed:
@@ -22,19 +22,19 @@ func (n *Node) duties(ctx context.Context) {
 				return
 			}
 		}
-		n.leadDutifully(ctx, changed)
+		n.runLeaderTerm(ctx, changed)
 		if ctx.Err() != nil {
 			return
 		}
 	}
 }
 
-// leadDutifully compares clocks now and then, and gives way when this node has no room, until the gate moves.
-func (n *Node) leadDutifully(ctx context.Context, changed <-chan struct{}) {
-	n.background.Go(func() { n.askVoters(ctx, nil) }) // who has room: the takeover has not waited for all, and a hand-over may come soon
-	clocks, room := time.NewTicker(clockInterval), time.NewTicker(roomPause)
+// runLeaderTerm compares clocks now and then, and gives way when this node has no room, until the gate moves.
+func (n *Node) runLeaderTerm(ctx context.Context, changed <-chan struct{}) {
+	n.background.Go(func() { n.pollVoters(ctx, nil) }) // who has room: the takeover has not waited for all, and a hand-over may come soon
+	clocks, space := time.NewTicker(clockInterval), time.NewTicker(spaceCheckInterval)
 	defer clocks.Stop()
-	defer room.Stop()
+	defer space.Stop()
 	for {
 		select {
 		case <-changed:
@@ -42,44 +42,44 @@ func (n *Node) leadDutifully(ctx context.Context, changed <-chan struct{}) {
 		case <-ctx.Done():
 			return
 		case <-clocks.C:
-			n.actOnClocks(ctx, n.checkClocks(ctx))
-			n.forgetStrangers()
-		case <-n.clock.suspects:
-			n.actOnClocks(ctx, n.checkClocks(ctx))
-		case <-n.roomMoved:
-			n.lookForRoom(ctx)
-		case <-room.C:
-			n.lookForRoom(ctx)
+			n.handleClockSkew(ctx, n.checkClocks(ctx))
+			n.closeNonMemberConnections()
+		case <-n.clock.jumped:
+			n.handleClockSkew(ctx, n.checkClocks(ctx))
+		case <-n.spaceChanged:
+			n.checkDiskSpace(ctx)
+		case <-space.C:
+			n.checkDiskSpace(ctx)
 		}
 	}
 }
 
-func (n *Node) lookForRoom(ctx context.Context) {
-	if n.room.Refusal() != nil {
-		n.giveWayForRoom(ctx, n.checkClocks(ctx))
+func (n *Node) checkDiskSpace(ctx context.Context) {
+	if n.space.Refusal() != nil {
+		n.transferIfDiskFull(ctx, n.checkClocks(ctx))
 	}
 }
 
-// giveWayForRoom hands leadership to a voter that has room, when this node has none (DECISIONS.md D11): to none that would hand it back for
+// transferIfDiskFull hands leadership to a voter that has room, when this node has none (DECISIONS.md D11): to none that would hand it back for
 // its clock or its state, or the two would pass it to and fro. It reports whether this node no longer leads.
-func (n *Node) giveWayForRoom(ctx context.Context, c clockCheck) bool {
-	if n.room.Refusal() == nil || n.otherVoters() == 0 {
+func (n *Node) transferIfDiskFull(ctx context.Context, c clockCheck) bool {
+	if n.space.Refusal() == nil || n.otherVoters() == 0 {
 		return false
 	}
-	roomy := furthest(c.voters, func(v voterStatus) bool {
-		return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" && n.isNear(v.reply.LastLogIndex) && c.isRight(v)
+	target := mostUpToDate(c.voters, func(v voterStatus) bool {
+		return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" && n.isNearlyCaughtUp(v.reply.LastLogIndex) && c.isInSync(v)
 	})
-	if roomy == nil {
+	if target == nil {
 		n.logger.Warn("disk is full, and no other voter is known to have room: this node goes on leading, without writes")
 		return false
 	}
-	err := n.handOverTo(ctx, string(roomy.server.ID))
-	n.logger.Warn("disk is full: leadership goes to a voter with room", "to", roomy.server.ID, "error", err)
+	err := n.transferWithRetries(ctx, string(target.server.ID))
+	n.logger.Warn("disk is full: leadership goes to a voter with room", "to", target.server.ID, "error", err)
 	return n.raft.State() != raft.Leader
 }
 
-func (n *Node) forgetStrangers() {
-	if err := n.peers.forget(n.members()); err != nil {
+func (n *Node) closeNonMemberConnections() {
+	if err := n.peers.closeNonMembers(n.members()); err != nil {
 		n.logger.Debug("connections to nodes that are no members", "error", err)
 	}
 }

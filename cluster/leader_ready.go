@@ -3,7 +3,7 @@ package cluster
 import "sync"
 
 // A gate is open while this node leads and has applied all that was committed before its term.
-type gate struct {
+type leaderReady struct {
 	mu sync.Mutex
 	// term is that of the leadership, 0 while the gate is closed.
 	term uint64
@@ -11,10 +11,10 @@ type gate struct {
 	changed chan struct{}
 }
 
-func newGate() *gate { return &gate{changed: make(chan struct{})} }
+func newLeaderReady() *leaderReady { return &leaderReady{changed: make(chan struct{})} }
 
 // set opens the gate for a term, or closes it with 0. It reports whether that was a change.
-func (g *gate) set(term uint64) bool {
+func (g *leaderReady) set(term uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.term == term {
@@ -26,13 +26,13 @@ func (g *gate) set(term uint64) bool {
 	return true
 }
 
-func (g *gate) state() (term uint64, changed <-chan struct{}) {
+func (g *leaderReady) state() (term uint64, changed <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.term, g.changed
 }
 
-func (g *gate) open() bool {
+func (g *leaderReady) isReady() bool {
 	term, _ := g.state()
 	return term != 0
 }

@@ -18,23 +18,23 @@ import (
 // takeoverPause is how long a leader waits before it tries once more to finish its takeover.
 const takeoverPause = 100 * time.Millisecond
 
-// lead follows the leadership of this node and keeps the gate. (A leader's first duty is an entry of its own term: only
+// watchLeadership follows the leadership of this node and keeps the gate. (A leader's first duty is an entry of its own term: only
 // when that is applied does it know all that was committed before, and may stamp, read and work.)
-func (n *Node) lead(ctx context.Context) {
+func (n *Node) watchLeadership(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case leading := <-n.notify:
+		case leading := <-n.leaderCh:
 			if leading {
 				n.takeOver(ctx)
 				continue
 			}
-			n.transferring.Store(0)
-			if n.gate.set(0) {
+			n.transferSince.Store(0)
+			if n.leaderReady.set(0) {
 				n.config.Events.leader(false, n.raft.CurrentTerm())
 			}
-			n.refuseForwarded()
+			n.rejectForwarded()
 		}
 	}
 }
@@ -43,20 +43,20 @@ func (n *Node) lead(ctx context.Context) {
 func (n *Node) takeOver(ctx context.Context) {
 	for n.failed() == nil {
 		if n.Quarantine() != nil {
-			n.giveWay(ctx)
+			n.stepDownQuarantined(ctx)
 			return
 		}
 		term := n.raft.CurrentTerm()
-		clocks := n.beginClocks(ctx)
+		clocks := n.startClockCheck(ctx)
 		if seeded.S2 {
-			n.gate.set(term)
+			n.leaderReady.set(term)
 		}
-		err := n.establish()
+		err := n.commitFirstEntries()
 		others := <-clocks
-		if !others.majority && n.clock.doubts() { // as after a night in which nobody ran: what is stamped now would be of yesterday, and its request ids soon forgotten
-			others = n.insistOnClocks(ctx)
+		if !others.majority && n.clock.hasUnconfirmedJump() { // as after a night in which nobody ran: what is stamped now would be of yesterday, and its request ids soon forgotten
+			others = n.checkClocksUntilQuorum(ctx)
 		}
-		if n.actOnClocks(ctx, others) || n.giveWayForRoom(ctx, others) {
+		if n.handleClockSkew(ctx, others) || n.transferIfDiskFull(ctx, others) {
 			return
 		}
 		leading := n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
@@ -64,9 +64,9 @@ func (n *Node) takeOver(ctx context.Context) {
 		case err == nil && leading:
 			now := time.Now()
 			n.ledSince.Store(&now)
-			n.gate.set(term)
+			n.leaderReady.set(term)
 			if n.Quarantine() != nil { // begun meanwhile
-				n.gate.set(0)
+				n.leaderReady.set(0)
 				continue
 			}
 			n.config.Events.leader(true, term)
@@ -84,26 +84,26 @@ func (n *Node) takeOver(ctx context.Context) {
 	}
 }
 
-// beginClocks compares clocks while the first entry of the term is on its way.
-func (n *Node) beginClocks(ctx context.Context) <-chan clockCheck {
+// startClockCheck compares clocks while the first entry of the term is on its way.
+func (n *Node) startClockCheck(ctx context.Context) <-chan clockCheck {
 	result := make(chan clockCheck, 1)
 	if n.peers == nil {
 		result <- clockCheck{}
 		return result
 	}
-	n.background.Go(func() { result <- n.checkClocksSoon(ctx, clockPatience) })
+	n.background.Go(func() { result <- n.checkClocksWithin(ctx, takeoverClockTimeout) })
 	return result
 }
 
-// establish commits an empty entry in this term and, in a cluster that has none, its identity. (Raft's own barrier would
+// commitFirstEntries commits an empty entry in this term and, in a cluster that has none, its identity. (Raft's own barrier would
 // not move the state machine's applied index, and readers wait for that.)
-func (n *Node) establish() error {
-	if _, err := n.commit(nil); err != nil {
+func (n *Node) commitFirstEntries() error {
+	if _, err := n.commitDirect(nil); err != nil {
 		return fmt.Errorf("barrier: %w", err)
 	}
 	known := n.machine.Store().System().ClusterID
 	if known == "" {
-		if err := n.bootstrap(); err != nil {
+		if err := n.commitBootstrap(); err != nil {
 			return err
 		}
 	} else if known != n.Identity().ClusterID {
@@ -111,12 +111,12 @@ func (n *Node) establish() error {
 		return n.failed()
 	}
 	if n.config.AutoFinalize && n.peers == nil {
-		return n.raise(fsm.FeatureLevel)
+		return n.raiseFeatureLevel(fsm.FeatureLevel)
 	}
 	return nil
 }
 
-func (n *Node) bootstrap() error {
+func (n *Node) commitBootstrap() error {
 	key := make([]byte, 32)
 	if _, err := io.ReadFull(n.config.Random, key); err != nil {
 		return fmt.Errorf("bootstrap: make a key: %w", err)
@@ -127,7 +127,7 @@ func (n *Node) bootstrap() error {
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	results, err := n.commit([]*logpb.Stamped{{Stamp: n.config.Clock().UnixNano(), Command: command}})
+	results, err := n.commitDirect([]*logpb.Stamped{{Stamp: n.config.Clock().UnixNano(), Command: command}})
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
@@ -138,8 +138,8 @@ func (n *Node) bootstrap() error {
 	return nil
 }
 
-// putMark puts an entry without commands into the log, and returns its index when it is applied.
-func (n *Node) putMark() (index uint64, err error) {
+// commitCheckpoint puts an entry without commands into the log, and returns its index when it is applied.
+func (n *Node) commitCheckpoint() (index uint64, err error) {
 	data, err := fsm.EncodeEntry(nil)
 	if err != nil {
 		return 0, err
@@ -152,8 +152,8 @@ func (n *Node) putMark() (index uint64, err error) {
 	return future.Index(), err
 }
 
-// commit puts one entry into the log, past the queue, and waits until it is applied.
-func (n *Node) commit(commands []*logpb.Stamped) ([]fsm.Result, error) {
+// commitDirect puts one entry into the log, past the queue, and waits until it is applied.
+func (n *Node) commitDirect(commands []*logpb.Stamped) ([]fsm.Result, error) {
 	data, err := fsm.EncodeEntry(commands)
 	if err != nil {
 		return nil, err
@@ -169,8 +169,8 @@ func (n *Node) commit(commands []*logpb.Stamped) ([]fsm.Result, error) {
 	return results, err
 }
 
-// tidy proposes, while this node leads, what keeps the state in order: sweeps of hidden rows, trimming of events.
-func (n *Node) tidy(ctx context.Context) {
+// runGC proposes, while this node leads, what keeps the state in order: sweeps of hidden rows, trimming of events.
+func (n *Node) runGC(ctx context.Context) {
 	tick := time.NewTicker(n.config.TickInterval)
 	defer tick.Stop()
 	var clean uint64 // nothing was due in the state at this index
@@ -181,12 +181,12 @@ func (n *Node) tidy(ctx context.Context) {
 		case <-tick.C:
 		}
 		// Chores give room back in the end: some of them may go on when commands are refused.
-		for n.gate.open() && n.Ready() == nil && n.room.RefusalOfChores() == nil {
+		for n.leaderReady.isReady() && n.Ready() == nil && n.space.RefusalOfChores() == nil {
 			at := n.machine.Applied()
 			if at == clean {
 				break
 			}
-			due, err := n.chore(ctx)
+			due, err := n.proposeGC(ctx)
 			if err != nil {
 				if ctx.Err() == nil {
 					n.logger.Warn("chore", "error", err)
@@ -201,8 +201,8 @@ func (n *Node) tidy(ctx context.Context) {
 	}
 }
 
-// chore does one of the chores, and reports whether there was one.
-func (n *Node) chore(ctx context.Context) (due bool, err error) {
+// proposeGC does one of the chores, and reports whether there was one.
+func (n *Node) proposeGC(ctx context.Context) (due bool, err error) {
 	command, err := n.machine.Chore(n.config.Retention)
 	if err != nil || command == nil {
 		return false, err

@@ -14,35 +14,35 @@ import (
 
 // A leader that goes hands its leadership over: that costs writers a few milliseconds, an election much more.
 const (
-	handOverTries   = 3
-	handOverTimeout = 2 * time.Second
-	handOverPause   = 50 * time.Millisecond
+	transferAttempts   = 3
+	transferTimeout    = 2 * time.Second
+	transferRetryPause = 50 * time.Millisecond
 )
 
 // TransferLeadership hands leadership to a voter, to the one that is furthest when nodeID is empty, and returns when this node no
 // longer leads. Commands wait meanwhile. The error is an [*Error] of the kind NoLeader when this node does not lead. A voter that is named and
 // has no room for writes is refused: it would hand leadership back at once; and one that needs a snapshot, as Raft would wait for that without an end.
 func (n *Node) TransferLeadership(ctx context.Context, nodeID string) error {
-	if n.raft.State() == raft.Leader && n.room.Refusal() == nil && n.asksForRoom(ctx, nodeID) {
+	if n.raft.State() == raft.Leader && n.space.Refusal() == nil && n.reportsDiskFull(ctx, nodeID) {
 		return fmt.Errorf("transfer leadership: the disk of %s is too full for writes: make room there, or choose another voter", nodeID)
 	}
 	if nodeID != "" && n.raft.State() == raft.Leader && n.isBehind(nodeID) {
-		return stillBehind(nodeID)
+		return behindError(nodeID)
 	}
 	return n.transfer(ctx, nodeID)
 }
 
-func stillBehind(nodeID string) error {
+func behindError(nodeID string) error {
 	return fmt.Errorf("transfer leadership: %s is still being sent what it lacks: wait until it has it, or choose another voter", nodeID)
 }
 
-// asksForRoom reports that a voter says that it has no room.
-func (n *Node) asksForRoom(ctx context.Context, nodeID string) bool {
-	ctx, cancel := context.WithTimeout(ctx, statusTime)
+// reportsDiskFull reports that a voter says that it has no room.
+func (n *Node) reportsDiskFull(ctx context.Context, nodeID string) bool {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	for _, s := range n.members().Servers {
 		if string(s.ID) == nodeID && s.Suffrage == raft.Voter && nodeID != n.Identity().NodeID {
-			v := n.askVoter(ctx, s)
+			v := n.pollVoter(ctx, s)
 			return v != nil && !v.reply.HasRoom
 		}
 	}
@@ -51,70 +51,70 @@ func (n *Node) asksForRoom(ctx context.Context, nodeID string) bool {
 
 // transfer is TransferLeadership to whomever.
 func (n *Node) transfer(ctx context.Context, nodeID string) error {
-	heir, err := n.awaitHeir(ctx, nodeID)
+	target, err := n.awaitTransferTarget(ctx, nodeID)
 	if err != nil {
 		return err
 	}
 	term := n.raft.CurrentTerm()
-	if err := await(ctx, n.beginTransfer(heir)); err != nil {
-		if n.peers != nil && isMember(n.members(), heir) {
-			n.missed.Store(heir, missedTransfer{term: term, last: n.raft.LastIndex(), at: time.Now()})
+	if err := await(ctx, n.beginTransfer(target)); err != nil {
+		if n.peers != nil && isMember(n.members(), target) {
+			n.failedTransfers.Store(target, failedTransfer{term: term, last: n.raft.LastIndex(), at: time.Now()})
 		}
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
 	return nil
 }
 
-// awaitHeir waits until a voter is not behind: the one that is named, else the best of the moment.
-func (n *Node) awaitHeir(ctx context.Context, nodeID string) (heir string, err error) {
+// awaitTransferTarget waits until a voter is not behind: the one that is named, else the best of the moment.
+func (n *Node) awaitTransferTarget(ctx context.Context, nodeID string) (target string, err error) {
 	for {
-		if err := n.gone(); err != nil {
+		if err := n.checkRunning(); err != nil {
 			return "", err
 		}
 		if n.raft.State() != raft.Leader {
-			return "", surely(NoLeader, errors.New("transfer leadership: this node does not lead"))
+			return "", definite(NoLeader, errors.New("transfer leadership: this node does not lead"))
 		}
 		if n.peers != nil {
-			n.peers.transport.handOver()
+			n.peers.transport.BeginTransfer()
 		}
-		if heir = cmp.Or(nodeID, n.heir()); !n.isBehind(heir) {
-			return heir, nil
+		if target = cmp.Or(nodeID, n.bestTransferTarget()); !n.isBehind(target) {
+			return target, nil
 		}
 		select {
-		case <-time.After(handOverPause):
+		case <-time.After(transferRetryPause):
 		case <-ctx.Done():
-			return "", errors.Join(stillBehind(heir), ctx.Err())
+			return "", errors.Join(behindError(target), ctx.Err())
 		}
 	}
 }
 
 // A missedTransfer is one that a voter did not take, when the log ended with last. Raft has left an order for the goroutine that sends entries there. The next transfer of the term
 // waits for that goroutine without an end, and no command is taken meanwhile (hashicorp/raft#696).
-type missedTransfer struct {
+type failedTransfer struct {
 	term, last uint64
 	at         time.Time
 }
 
 const (
-	// fewBytes of entries cross the slowest link before a transfer counts as stuck.
-	fewBytes = 512 << 10
-	// orderTakenWithin is how long that goroutine may prefer new entries to the order. It chooses by chance each time that it has sent all.
-	orderTakenWithin = 5 * time.Minute
+	// maxTransferLagBytes of entries cross the slowest link before a transfer counts as stuck.
+	maxTransferLagBytes = 512 << 10
+	// staleTransferWindow is how long that goroutine may prefer new entries to the order. It chooses by chance each time that it has sent all.
+	staleTransferWindow = 5 * time.Minute
 )
 
 // wouldStall reports that a voter has missed a transfer, and lacks entries of that time, or more than few bytes while the order may still be there.
 func (n *Node) wouldStall(nodeID string) bool {
-	noted, _ := n.missed.Load(nodeID)
-	missed, ok := noted.(missedTransfer)
-	if !ok || missed.term != n.raft.CurrentTerm() {
+	value, _ := n.failedTransfers.Load(nodeID)
+	failed, ok := value.(failedTransfer)
+	if !ok || failed.term != n.raft.CurrentTerm() {
 		return false
 	}
-	a, known := n.peers.transport.ack(raft.ServerID(nodeID), missed.term)
-	if !known || a.match < missed.last {
+	a, known := n.peers.transport.LastAck(raft.ServerID(nodeID), failed.term)
+	if !known || a.Match < failed.last {
 		return true
 	}
-	few, _ := n.logs.Newest(fewBytes)
-	return time.Since(missed.at) < orderTakenWithin && a.match+few < n.raft.LastIndex()
+	entries, _ := n.logs.Newest(maxTransferLagBytes)
+	return time.Since(failed.at) < staleTransferWindow && a.Match+entries < n.raft.LastIndex()
 }
 
 func (n *Node) beginTransfer(nodeID string) raft.Future {
@@ -132,40 +132,40 @@ func (n *Node) beginTransfer(nodeID string) raft.Future {
 
 // A candidate is a voter that could lead next.
 type candidate struct {
-	nodeID                     string
-	heard, behind, near, roomy bool
-	match                      uint64
+	nodeID                                       string
+	responsive, behind, nearlyCaughtUp, hasSpace bool
+	match                                        uint64
 }
 
 // better orders candidates: one that has just answered, then one that need not be waited for, one that lacks little, then one that can write, then the furthest.
 func (c candidate) better(o candidate) bool {
 	switch {
-	case c.heard != o.heard:
-		return c.heard
+	case c.responsive != o.responsive:
+		return c.responsive
 	case c.behind != o.behind:
 		return o.behind
-	case c.near != o.near:
-		return c.near
-	case c.roomy != o.roomy:
-		return c.roomy
+	case c.nearlyCaughtUp != o.nearlyCaughtUp:
+		return c.nearlyCaughtUp
+	case c.hasSpace != o.hasSpace:
+		return c.hasSpace
 	}
 	return c.match > o.match
 }
 
-// isNear reports that a voter whose log ends there lacks so little that it can lead in a moment. Raft waits without an end for one that is being
+// isNearlyCaughtUp reports that a voter whose log ends there lacks so little that it can lead in a moment. Raft waits without an end for one that is being
 // sent a snapshot (hashicorp/raft#696).
-func (n *Node) isNear(last uint64) bool {
+func (n *Node) isNearlyCaughtUp(last uint64) bool {
 	return last+membership.DefaultMaxTrailingLogs >= n.raft.LastIndex()
 }
 
 // isBehind reports that a member is being sent a snapshot, or what comes after it, or that another transfer to it would stall.
 func (n *Node) isBehind(nodeID string) bool {
-	return n.peers != nil && (n.peers.transport.isOwed(raft.ServerID(nodeID), n.raft.LastIndex()) || n.wouldStall(nodeID))
+	return n.peers != nil && (n.peers.transport.IsCatchingUp(raft.ServerID(nodeID), n.raft.LastIndex()) || n.wouldStall(nodeID))
 }
 
-// heir is the best of the other voters, empty when there is none. Raft itself takes the one that it has sent most to, which may
+// bestTransferTarget is the best of the other voters, empty when there is none. Raft itself takes the one that it has sent most to, which may
 // have gone, and would take it again at the next try.
-func (n *Node) heir() string {
+func (n *Node) bestTransferTarget() string {
 	if n.peers == nil {
 		return ""
 	}
@@ -175,12 +175,12 @@ func (n *Node) heir() string {
 		if s.Suffrage != raft.Voter || string(s.ID) == n.Identity().NodeID {
 			continue
 		}
-		a, known := n.peers.transport.ack(s.ID, term)
+		a, known := n.peers.transport.LastAck(s.ID, term)
 		if !known {
-			a = ack{}
+			a = Ack{}
 		}
-		heard := known && time.Since(a.sentAt) < n.config.Timing.Heartbeat
-		if c := (candidate{string(s.ID), heard, n.isBehind(string(s.ID)), n.isNear(a.match), !n.peers.isFull(s.ID), a.match}); best.nodeID == "" || c.better(best) {
+		responsive := known && time.Since(a.SentAt) < n.config.Timing.Heartbeat
+		if c := (candidate{string(s.ID), responsive, n.isBehind(string(s.ID)), n.isNearlyCaughtUp(a.Match), !n.peers.isFull(s.ID), a.Match}); best.nodeID == "" || c.better(best) {
 			best = c
 		}
 	}
@@ -196,24 +196,24 @@ func (f failedFuture) Error() error { return f.err }
 // of two seconds. Everything goes on as before. It returns at once on a node that does not lead, or is the only voter.
 func (n *Node) HandOver(ctx context.Context) error {
 	n.stopping.Store(true)
-	return n.handOverTo(ctx, "")
+	return n.transferWithRetries(ctx, "")
 }
 
-// handOverTo does it to a voter, to the best one when nodeID is empty.
-func (n *Node) handOverTo(ctx context.Context, nodeID string) error {
+// transferWithRetries does it to a voter, to the best one when nodeID is empty.
+func (n *Node) transferWithRetries(ctx context.Context, nodeID string) error {
 	var err error
-	for try := range handOverTries {
-		if n.raft.State() != raft.Leader || n.gone() != nil || n.otherVoters() == 0 {
+	for try := range transferAttempts {
+		if n.raft.State() != raft.Leader || n.checkRunning() != nil || n.otherVoters() == 0 {
 			return nil
 		}
 		if try > 0 {
 			select {
-			case <-time.After(handOverPause):
+			case <-time.After(transferRetryPause):
 			case <-ctx.Done():
 				return errors.Join(err, ctx.Err())
 			}
 		}
-		one, cancel := context.WithTimeout(ctx, handOverTimeout)
+		one, cancel := context.WithTimeout(ctx, transferTimeout)
 		err = n.transfer(one, nodeID)
 		cancel()
 		if err == nil {
@@ -235,28 +235,28 @@ func (n *Node) otherVoters() int {
 	return voters
 }
 
-// stuckAfter is how long a leader may answer that a transfer is in progress. Raft can forget to end one (hashicorp/raft#696), and such a
+// stuckTransferTimeout is how long a leader may answer that a transfer is in progress. Raft can forget to end one (hashicorp/raft#696), and such a
 // leader takes no command any more, nor gives way.
-const stuckAfter = 10 * time.Second
+const stuckTransferTimeout = 10 * time.Second
 
-// refusalsPause is the longest time between two refusals of one transfer: who waits tries again sooner, unless this process was stopped.
-const refusalsPause = 3 * time.Second
+// maxRefusalGap is the longest time between two refusals of one transfer: who waits tries again sooner, unless this process was stopped.
+const maxRefusalGap = 3 * time.Second
 
-// stuckTransfer hears what this node's log answers, nil for success, and ends a node that does not come out of a transfer.
-func (n *Node) stuckTransfer(err error) {
+// detectStuckTransfer hears what this node's log answers, nil for success, and ends a node that does not come out of a transfer.
+func (n *Node) detectStuckTransfer(err error) {
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		n.transferring.Store(0)
+		n.transferSince.Store(0)
 		return
 	}
 	now := int64(time.Since(n.startedAt))
-	gap := now - n.refusedAt.Swap(now)
-	if n.transferring.CompareAndSwap(0, now) {
+	gap := now - n.transferRefusedAt.Swap(now)
+	if n.transferSince.CompareAndSwap(0, now) {
 		return
 	}
-	if gap > int64(refusalsPause) { // which does not count
-		n.transferring.Add(gap - int64(refusalsPause))
+	if gap > int64(maxRefusalGap) { // which does not count
+		n.transferSince.Add(gap - int64(maxRefusalGap))
 	}
-	if since := time.Duration(now - n.transferring.Load()); since > stuckAfter {
+	if since := time.Duration(now - n.transferSince.Load()); since > stuckTransferTimeout {
 		n.fatal(fmt.Errorf("leadership transfer has been in progress for %v: this node would neither lead nor follow: %w", since, err))
 	}
 }

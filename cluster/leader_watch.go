@@ -16,16 +16,16 @@ type Leader struct {
 }
 
 // A route is the way to the leader.
-type route struct {
+type leaderTracker struct {
 	mu     sync.Mutex
 	leader Leader
 	// changed is closed and replaced whenever leader has.
 	changed chan struct{}
 }
 
-func newRoute() *route { return &route{changed: make(chan struct{})} }
+func newLeaderTracker() *leaderTracker { return &leaderTracker{changed: make(chan struct{})} }
 
-func (r *route) set(l Leader) {
+func (r *leaderTracker) set(l Leader) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leader == l {
@@ -36,24 +36,24 @@ func (r *route) set(l Leader) {
 	r.changed = make(chan struct{})
 }
 
-func (r *route) get() (Leader, <-chan struct{}) {
+func (r *leaderTracker) get() (Leader, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.leader, r.changed
 }
 
 // none says that nobody is known to lead.
-func (r *route) none() bool {
+func (r *leaderTracker) none() bool {
 	leader, _ := r.get()
 	return leader.NodeID == ""
 }
 
 // Leader is who leads, as far as this node knows, and a channel that is closed when that has changed.
-func (n *Node) Leader() (Leader, <-chan struct{}) { return n.route.get() }
+func (n *Node) Leader() (Leader, <-chan struct{}) { return n.knownLeader.get() }
 
 // LeadingTerm is the term in which this node leads and is ready to propose, 0 when it does not lead, and a channel that is closed when
 // that has changed. What only a leader may do is done while the term stays.
-func (n *Node) LeadingTerm() (term uint64, changed <-chan struct{}) { return n.gate.state() }
+func (n *Node) LeadingTerm() (term uint64, changed <-chan struct{}) { return n.leaderReady.state() }
 
 const (
 	// leaderBuffer is how many changes of leader may wait; one that finds no room is seen at the next look.
@@ -61,8 +61,8 @@ const (
 	leaderPoll   = time.Second
 )
 
-// followLeader keeps the route.
-func (n *Node) followLeader(ctx context.Context) {
+// trackLeader keeps the route.
+func (n *Node) trackLeader(ctx context.Context) {
 	changes := make(chan raft.Observation, leaderBuffer)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
 		switch data := o.Data.(type) {
@@ -86,7 +86,7 @@ func (n *Node) followLeader(ctx context.Context) {
 			last = now
 			n.config.Events.leaderChanged(now)
 		}
-		n.route.set(Leader{NodeID: string(id), Address: string(address)})
+		n.knownLeader.set(Leader{NodeID: string(id), Address: string(address)})
 		select {
 		case <-ctx.Done():
 			return

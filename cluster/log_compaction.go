@@ -13,18 +13,18 @@ import (
 // is for what is added until that snapshot is done.
 func (c Config) keepBytes() uint64 { return c.MaxLogBytes / 2 }
 
-// maxOwedBytes is how much a log keeps for members that are being sent a snapshot, where the disk has room: a log of a gigabyte is the largest that starts in good time.
-const maxOwedBytes = 768 << 20
+// maxCatchUpBytes is how much a log keeps for members that are being sent a snapshot, where the disk has room: a log of a gigabyte is the largest that starts in good time.
+const maxCatchUpBytes = 768 << 20
 
 func (c Config) snapshotBytes() uint64 { return min(c.SnapshotBytes, c.MaxLogBytes/4) }
 
-// compact lets the store rest, and takes a snapshot when the log has grown by enough bytes; Raft itself counts entries. It takes one at the start too
+// runCompaction lets the store rest, and takes a snapshot when the log has grown by enough bytes; Raft itself counts entries. It takes one at the start too
 // if the log is long: the count of bytes begins with the process, and a node that crashes often would never come to the end.
-func (n *Node) compact(ctx context.Context) {
+func (n *Node) runCompaction(ctx context.Context) {
 	tick := time.NewTicker(n.config.TickInterval)
 	defer tick.Stop()
 	started := false
-	n.slimmed = time.Now().Add(-rand.N(slimAgain))
+	n.lastDefrag = time.Now().Add(-rand.N(defragInterval))
 	for {
 		select {
 		case <-ctx.Done():
@@ -32,7 +32,7 @@ func (n *Node) compact(ctx context.Context) {
 		case <-tick.C:
 		}
 		n.machine.Store().Rest()
-		n.slim()
+		n.defragmentLog()
 		due := n.logs.AppendedBytes()-n.replica.snapshotAt.Load() >= n.config.snapshotBytes()
 		if !started && n.Ready() == nil {
 			started = true
@@ -48,40 +48,40 @@ func (n *Node) compact(ctx context.Context) {
 }
 
 const (
-	// slimAtOnce is how many bytes of entries are copied at most: the copy takes room, and its syncs compete with those of appends.
-	slimAtOnce = 64 << 20
-	// slimAgain is how long it is from one try to the next. The first comes within it, so that two nodes hardly do it at once.
-	slimAgain = 10 * time.Minute
+	// maxDefragBytes is how many bytes of entries are copied at most: the copy takes room, and its syncs compete with those of appends.
+	maxDefragBytes = 64 << 20
+	// defragInterval is how long it is from one try to the next. The first comes within it, so that two nodes hardly do it at once.
+	defragInterval = 10 * time.Minute
 )
 
-// slim copies the log into a new file when most of the old one is free, as after an import: bbolt writes down what is free with every change.
-func (n *Node) slim() {
-	if time.Since(n.slimmed) < slimAgain || n.room.Refusal() != nil || n.failed() != nil || !n.logs.Bloated(slimAtOnce, max(slimAtOnce, 2*n.config.MaxLogBytes)) {
+// defragmentLog copies the log into a new file when most of the old one is free, as after an import: bbolt writes down what is free with every change.
+func (n *Node) defragmentLog() {
+	if time.Since(n.lastDefrag) < defragInterval || n.space.Refusal() != nil || n.failed() != nil || !n.logs.Bloated(maxDefragBytes, max(maxDefragBytes, 2*n.config.MaxLogBytes)) {
 		return
 	}
-	n.slimmed = time.Now()
+	n.lastDefrag = time.Now()
 	if err := n.logs.Rewrite(); err != nil {
 		n.logger.Warn("the file of the log stays as large as it is", "error", err)
 		return
 	}
-	n.logger.Info("the log has a smaller file", "took", time.Since(n.slimmed).Round(time.Millisecond))
+	n.logger.Info("the log has a smaller file", "took", time.Since(n.lastDefrag).Round(time.Millisecond))
 }
 
-// adaptTrailing tells Raft how many entries to keep: as many as configured, or as members need that were sent a snapshot, or as have no more bytes
+// adjustTrailingLogs tells Raft how many entries to keep: as many as configured, or as members need that were sent a snapshot, or as have no more bytes
 // than the log may keep, but always so many that a node that was away for a moment needs no snapshot (DECISIONS.md D20).
-func (n *Node) adaptTrailing(r *raft.Raft) error {
-	trailing, most := n.config.TrailingLogs, n.config.keepBytes()
+func (n *Node) adjustTrailingLogs(r *raft.Raft) error {
+	trailing, maxBytes := n.config.TrailingLogs, n.config.keepBytes()
 	switch {
-	case n.keepFew.Load():
+	case n.minimalTrailing.Load():
 		trailing = minTrailingLogs
 	case n.peers != nil:
-		if owed := n.peers.transport.arrears(r.LastIndex()); owed > 0 {
-			trailing = max(trailing, owed+minTrailingLogs) // more come before Raft looks
-			room := n.room.State()
-			most = max(most, min(maxOwedBytes, (room.Free-min(room.Free, room.Resume))/4))
+		if needed := n.peers.transport.EntriesToRetain(r.LastIndex()); needed > 0 {
+			trailing = max(trailing, needed+minTrailingLogs) // more come before Raft looks
+			space := n.space.State()
+			maxBytes = max(maxBytes, min(maxCatchUpBytes, (space.Free-min(space.Free, space.Resume))/4))
 		}
 	}
-	if entries, all := n.logs.Newest(most); !all {
+	if entries, all := n.logs.Newest(maxBytes); !all {
 		trailing = max(min(entries, trailing), minTrailingLogs)
 	}
 	config := r.ReloadableConfig()

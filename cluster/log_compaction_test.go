@@ -30,7 +30,7 @@ func fillLarge(t testing.TB, n *Node, from, to int) {
 				command := encode(t, &logpb.Command{Operation: &logpb.Command_CreateSession{CreateSession: &logpb.CreateSession{
 					Session: &pb.Session{Id: sessionID(i), Metadata: map[string]string{"much": strings.Repeat("x", largeBytes)}},
 				}}})
-				results, err := n.commit([]*logpb.Stamped{{Stamp: n.config.Clock().UnixNano(), Command: command}})
+				results, err := n.commitDirect([]*logpb.Stamped{{Stamp: n.config.Clock().UnixNano(), Command: command}})
 				if err != nil || results[0].Err != nil {
 					t.Errorf("session %d: %v, %v", i, err, results)
 				}
@@ -178,7 +178,7 @@ func TestLogOnDiskIsCutAndStartsAgain(t *testing.T) {
 func TestRaftThatRefusesItsConfigKeepsTheSnapshotOut(t *testing.T) {
 	n := start(t, testConfig(t))
 	refused := func() error { return io.ErrClosedPipe }
-	n.replica.trail.Store(&refused)
+	n.replica.beforeTruncate.Store(&refused)
 	before := n.replica.snapshotAt.Load()
 	if err := n.Snapshot(); err == nil || !strings.Contains(err.Error(), io.ErrClosedPipe.Error()) || n.replica.snapshotAt.Load() != before {
 		t.Errorf("got %v", err)

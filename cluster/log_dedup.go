@@ -8,51 +8,51 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// repeatEvery is how often Raft may complain of the same thing about the same member: it does so with every request that fails, five times a
+// dedupInterval is how often Raft may complain of the same thing about the same member: it does so with every request that fails, five times a
 // second, for as long as one is dead.
-const repeatEvery = time.Minute
+const dedupInterval = time.Minute
 
-// repeatLogger writes an error again only after repeatEvery, and says how often it came before.
-type repeatLogger struct {
+// dedupLogger writes an error again only after repeatEvery, and says how often it came before.
+type dedupLogger struct {
 	hclog.Logger
 
 	// mu guards told.
-	mu   sync.Mutex
-	told map[string]*repeat
+	mu     sync.Mutex
+	logged map[string]*loggedError
 }
 
 // A repeat is an error that was written, and how often it has come since.
-type repeat struct {
-	at       time.Time
-	silenced int
+type loggedError struct {
+	at         time.Time
+	suppressed int
 }
 
-func newRepeatLogger(logger hclog.Logger) *repeatLogger {
-	return &repeatLogger{Logger: logger, told: map[string]*repeat{}}
+func newDedupLogger(logger hclog.Logger) *dedupLogger {
+	return &dedupLogger{Logger: logger, logged: map[string]*loggedError{}}
 }
 
 // Error takes a message and its figures as pairs of a name and a value. The first pair says whom it is about.
-func (l *repeatLogger) Error(message string, figures ...any) {
-	about := message
-	if len(figures) > 1 {
-		about = fmt.Sprint(message, figures[1])
+func (l *dedupLogger) Error(message string, args ...any) {
+	key := message
+	if len(args) > 1 {
+		key = fmt.Sprint(message, args[1])
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	for what, one := range l.told {
-		if what != about && now.Sub(one.at) > 2*repeatEvery {
-			delete(l.told, what)
+	for other, one := range l.logged {
+		if other != key && now.Sub(one.at) > 2*dedupInterval {
+			delete(l.logged, other)
 		}
 	}
-	one := l.told[about]
-	if one != nil && now.Sub(one.at) < repeatEvery {
-		one.silenced++
+	one := l.logged[key]
+	if one != nil && now.Sub(one.at) < dedupInterval {
+		one.suppressed++
 		return
 	}
-	if one != nil && one.silenced > 0 {
-		figures = append(figures[:len(figures):len(figures)], "and_before", one.silenced)
+	if one != nil && one.suppressed > 0 {
+		args = append(args[:len(args):len(args)], "and_before", one.suppressed)
 	}
-	l.Logger.Error(message, figures...)
-	l.told[about] = &repeat{at: now}
+	l.Logger.Error(message, args...)
+	l.logged[key] = &loggedError{at: now}
 }

@@ -14,7 +14,7 @@ import (
 func TestADeadMemberDoesNotFillTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		l := newRepeatLogger(hclog.New(&hclog.LoggerOptions{Output: &out}))
+		l := newDedupLogger(hclog.New(&hclog.LoggerOptions{Output: &out}))
 		for range 5 * 150 { // two minutes and a half
 			l.Error("failed to heartbeat to", "peer", "n2", "error", "refused")
 			l.Error("failed to heartbeat to", "peer", "n3", "error", "refused")
@@ -24,10 +24,10 @@ func TestADeadMemberDoesNotFillTheLog(t *testing.T) {
 			t.Errorf("it says\n%s", text)
 		}
 		l.Error("alone")
-		time.Sleep(3 * repeatEvery)
+		time.Sleep(3 * dedupInterval)
 		l.Error("something else")
-		if len(l.told) != 1 {
-			t.Errorf("it remembers %d errors", len(l.told))
+		if len(l.logged) != 1 {
+			t.Errorf("it remembers %d errors", len(l.logged))
 		}
 	})
 }

@@ -15,17 +15,17 @@ import (
 )
 
 // memberNode is the node as a former has it.
-type memberNode struct{ work *memberWork }
+type memberNode struct{ runner *memberRunner }
 
 // Cluster is what the node belongs to.
 func (m memberNode) Cluster() membership.Cluster {
-	meta := m.work.node.Identity()
+	meta := m.runner.node.Identity()
 	return membership.Cluster{ID: meta.ClusterID, Lineage: meta.Lineage}
 }
 
 // Found makes a cluster with these voters.
 func (m memberNode) Found(_ context.Context, voters []membership.Server) error {
-	n := m.work.node
+	n := m.runner.node
 	var servers []Server
 	for _, v := range voters {
 		s := Server{NodeID: string(v.ID), Address: v.Address, Voter: true}
@@ -35,25 +35,25 @@ func (m memberNode) Found(_ context.Context, voters []membership.Server) error {
 		servers = append(servers, s)
 	}
 	err := n.Found(servers)
-	m.work.publish()
+	m.runner.publish()
 	return err
 }
 
 // Adopt makes the node one of a cluster.
 func (m memberNode) Adopt(c membership.Cluster) error {
-	err := m.work.node.Adopt(c.ID, c.Lineage)
-	m.work.publish()
+	err := m.runner.node.Adopt(c.ID, c.Lineage)
+	m.runner.publish()
 	return err
 }
 
 // memberGossip is gossip as membership has it.
-type memberGossip struct{ work *memberWork }
+type memberGossip struct{ runner *memberRunner }
 
 // Servers are the live nodes. What this node is it knows better than what it has said of it.
 func (m memberGossip) Servers() []membership.Server {
-	self := m.work.report()
+	self := m.runner.report()
 	servers := []membership.Server{serverOf(self)}
-	for _, g := range m.work.gossip.Members() {
+	for _, g := range m.runner.gossip.Members() {
 		if g.NodeID != string(self.ID) {
 			servers = append(servers, membership.Server{
 				ID: membership.NodeID(g.NodeID), ClusterID: g.ClusterID, Address: g.PeerAddr, API: g.APIAddr, Role: roleOf(g.Role),
@@ -86,7 +86,7 @@ func roleOf(r gossip.Role) membership.Role {
 // Left are those that have said that they go.
 func (m memberGossip) Left() []membership.NodeID {
 	var left []membership.NodeID
-	for _, d := range m.work.gossip.Departed() {
+	for _, d := range m.runner.gossip.Departed() {
 		if d.State == gossip.Left {
 			left = append(left, membership.NodeID(d.NodeID))
 		}
@@ -95,29 +95,29 @@ func (m memberGossip) Left() []membership.NodeID {
 }
 
 // Unjoined is gossip's.
-func (m memberGossip) Unjoined() error { return m.work.gossip.Unjoined() }
+func (m memberGossip) Unjoined() error { return m.runner.gossip.Unjoined() }
 
 // Changed is gossip's.
-func (m memberGossip) Changed() <-chan struct{} { return m.work.gossip.Changed() }
+func (m memberGossip) Changed() <-chan struct{} { return m.runner.gossip.Changed() }
 
 // memberRaft is the log as a keeper has it.
-type memberRaft struct{ work *memberWork }
+type memberRaft struct{ runner *memberRunner }
 
 // Leading is whether this node leads and is ready to propose.
 func (m memberRaft) Leading() (term uint64, ok bool) {
-	term, _ = m.work.node.LeadingTerm()
+	term, _ = m.runner.node.LeadingTerm()
 	return term, term != 0
 }
 
 // LeadershipChanged is closed when that has changed.
 func (m memberRaft) LeadershipChanged() <-chan struct{} {
-	_, changed := m.work.node.LeadingTerm()
+	_, changed := m.runner.node.LeadingTerm()
 	return changed
 }
 
 // Configuration is the newest one that this node knows.
 func (m memberRaft) Configuration() (membership.Configuration, error) {
-	have, err := m.work.node.Configuration()
+	have, err := m.runner.node.Configuration()
 	if err != nil {
 		return membership.Configuration{}, err
 	}
@@ -130,7 +130,7 @@ func (m memberRaft) Configuration() (membership.Configuration, error) {
 
 // Change makes one change of the configuration.
 func (m memberRaft) Change(ctx context.Context, c membership.Change) error {
-	n, id := m.work.node, string(c.ID)
+	n, id := m.runner.node, string(c.ID)
 	var err error
 	switch {
 	case c.Kind == membership.Promote, c.Kind == membership.Move && c.Voter:
@@ -148,14 +148,14 @@ func (m memberRaft) Change(ctx context.Context, c membership.Change) error {
 }
 
 // Report says how this node does.
-func (m memberRaft) Report() membership.Report { return m.work.report() }
+func (m memberRaft) Report() membership.Report { return m.runner.report() }
 
 // Level is the feature level of the rows.
-func (m memberRaft) Level() uint32 { return m.work.node.machine.Store().System().FeatureLevel }
+func (m memberRaft) Level() uint32 { return m.runner.node.machine.Store().System().FeatureLevel }
 
 // Raise raises it.
 func (m memberRaft) Raise(ctx context.Context, level uint32) error {
-	return m.work.node.RaiseFeatureLevel(ctx, level)
+	return m.runner.node.RaiseFeatureLevel(ctx, level)
 }
 
 // RaiseFeatureLevel raises the feature level of the replicated state, if it is lower (DECISIONS.md D1). There is no way back to a
@@ -165,13 +165,13 @@ func (n *Node) RaiseFeatureLevel(_ context.Context, level uint32) error {
 	if level > fsm.FeatureLevel {
 		return fmt.Errorf("raise the feature level to %d: this release knows %d at most", level, fsm.FeatureLevel)
 	}
-	if term, _ := n.gate.state(); term == 0 {
-		return surely(NoLeader, fmt.Errorf("raise the feature level to %d: this node does not lead", level))
+	if term, _ := n.leaderReady.state(); term == 0 {
+		return definite(NoLeader, fmt.Errorf("raise the feature level to %d: this node does not lead", level))
 	}
-	return n.raise(level)
+	return n.raiseFeatureLevel(level)
 }
 
-func (n *Node) raise(level uint32) error {
+func (n *Node) raiseFeatureLevel(level uint32) error {
 	if n.machine.Store().System().FeatureLevel >= level {
 		return nil
 	}
@@ -180,7 +180,7 @@ func (n *Node) raise(level uint32) error {
 		return fmt.Errorf("raise the feature level to %d: %w", level, err)
 	}
 	// It needs no time of its own, and the clock of this node may be wrong.
-	results, err := n.commit([]*logpb.Stamped{{Stamp: n.machine.Store().System().Instant, Command: command}})
+	results, err := n.commitDirect([]*logpb.Stamped{{Stamp: n.machine.Store().System().Instant, Command: command}})
 	if err != nil {
 		return fmt.Errorf("raise the feature level to %d: %w", level, applyError(err))
 	}
@@ -188,10 +188,10 @@ func (n *Node) raise(level uint32) error {
 }
 
 // memberPeers asks other nodes over the peer port.
-type memberPeers struct{ work *memberWork }
+type memberPeers struct{ runner *memberRunner }
 
 func (m memberPeers) client(to membership.Server) (graphgrpc.MembershipServiceClient, error) {
-	conn, err := m.work.node.Connect(string(to.ID), to.Address)
+	conn, err := m.runner.node.Connect(string(to.ID), to.Address)
 	if err != nil {
 		return nil, err
 	}
@@ -204,9 +204,9 @@ func (m memberPeers) Ask(ctx context.Context, to membership.Server) (membership.
 	if err != nil {
 		return membership.Report{}, err
 	}
-	s, err := client.Report(ctx, &peerpb.ReportRequest{Removed: m.work.removed.list()})
-	if err == nil && s.ClusterId == m.work.node.Identity().ClusterID {
-		m.work.hearOfRemovals(s.Removed)
+	s, err := client.Report(ctx, &peerpb.ReportRequest{Removed: m.runner.removed.list()})
+	if err == nil && s.ClusterId == m.runner.node.Identity().ClusterID {
+		m.runner.mergeRemovals(s.Removed)
 	}
 	if err != nil {
 		return membership.Report{}, err
@@ -242,8 +242,8 @@ func (m memberPeers) Pledge(ctx context.Context, to membership.Server, p members
 
 // Tell gives a node another role.
 func (m memberPeers) Tell(ctx context.Context, to membership.Server, r membership.Role) error {
-	if to.ID == membership.NodeID(m.work.node.Identity().NodeID) {
-		return m.work.take(r)
+	if to.ID == membership.NodeID(m.runner.node.Identity().NodeID) {
+		return m.runner.setRole(r)
 	}
 	client, err := m.client(to)
 	if err != nil {
@@ -269,7 +269,7 @@ type memberServer struct {
 	members *Members
 }
 
-func (s *memberServer) work() (*memberWork, error) {
+func (s *memberServer) runner() (*memberRunner, error) {
 	w := s.members.running.Load()
 	if w == nil {
 		return nil, errNotStarted
@@ -279,11 +279,11 @@ func (s *memberServer) work() (*memberWork, error) {
 
 // Report is what this node says of itself.
 func (s *memberServer) Report(_ context.Context, request *peerpb.ReportRequest) (*peerpb.ReportReply, error) {
-	w, err := s.work()
+	w, err := s.runner()
 	if err != nil {
 		return nil, err
 	}
-	w.hearOfRemovals(request.Removed)
+	w.mergeRemovals(request.Removed)
 	r := w.report()
 	return &peerpb.ReportReply{
 		NodeId: string(r.ID), ClusterId: r.Cluster.ID, Lineage: r.Cluster.Lineage, PeerAddress: r.Address, ApiAddress: r.API,
@@ -297,7 +297,7 @@ func (s *memberServer) Report(_ context.Context, request *peerpb.ReportRequest) 
 
 // Pledge gives this node's word, or does not.
 func (s *memberServer) Pledge(_ context.Context, request *peerpb.PledgeRequest) (*peerpb.PledgeReply, error) {
-	w, err := s.work()
+	w, err := s.runner()
 	if err != nil {
 		return nil, err
 	}
@@ -306,7 +306,7 @@ func (s *memberServer) Pledge(_ context.Context, request *peerpb.PledgeRequest) 
 
 // TakeIn makes this node one of a cluster.
 func (s *memberServer) TakeIn(_ context.Context, request *peerpb.TakeInRequest) (*peerpb.TakeInReply, error) {
-	w, err := s.work()
+	w, err := s.runner()
 	if err != nil {
 		return nil, err
 	}
@@ -316,11 +316,11 @@ func (s *memberServer) TakeIn(_ context.Context, request *peerpb.TakeInRequest) 
 
 // SetRole gives this node another role.
 func (s *memberServer) SetRole(_ context.Context, request *peerpb.SetRoleRequest) (*peerpb.SetRoleReply, error) {
-	w, err := s.work()
+	w, err := s.runner()
 	if err != nil {
 		return nil, err
 	}
-	return &peerpb.SetRoleReply{Refusal: textOf(w.take(membership.Role(request.Role)))}, nil
+	return &peerpb.SetRoleReply{Refusal: textOf(w.setRole(membership.Role(request.Role)))}, nil
 }
 
 func textOf(err error) string {

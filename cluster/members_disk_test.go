@@ -138,11 +138,11 @@ func foundIn(t *testing.T, c *company, founder *worker, when string) {
 	n := founder.node
 	switch when {
 	case "before its entry":
-		if err := n.replica.remember(keyCurrentTerm, 1); err != nil {
+		if err := n.replica.saveIndex(keyCurrentTerm, 1); err != nil {
 			t.Fatal(err)
 		}
 	case "between entry and cluster id":
-		configuration, err := n.founders(members)
+		configuration, err := n.initialConfiguration(members)
 		if err == nil {
 			err = n.raft.BootstrapCluster(configuration).Error()
 		}

@@ -234,7 +234,7 @@ func (c *company) leader() *worker {
 		if w.node == nil {
 			continue
 		}
-		if term, _ := w.node.LeadingTerm(); term != 0 && w.node.leads(term) {
+		if term, _ := w.node.LeadingTerm(); term != 0 && w.node.isLeaderIn(term) {
 			return w
 		}
 	}

@@ -15,8 +15,8 @@ const maxRemovals = 256
 // removals are the nodes that operators have removed and that could not be told. Every node keeps them; a leader tells those that it knows of to
 // whom it asks for a report, and hears of others.
 type removals struct {
-	// folder is empty in memory.
-	folder identity.Folder
+	// dir is empty in memory.
+	dir identity.Folder
 
 	mu  sync.Mutex
 	ids []string
@@ -27,9 +27,9 @@ func openRemovals(n *Node) (*removals, error) {
 	if n.config.InMemory {
 		return r, nil
 	}
-	r.folder = identity.Folder(n.config.Folder)
+	r.dir = identity.Folder(n.config.Folder)
 	var err error
-	r.ids, err = r.folder.Removed()
+	r.ids, err = r.dir.Removed()
 	return r, err
 }
 
@@ -43,7 +43,7 @@ func (r *removals) Removed() []membership.NodeID {
 }
 
 // NoteRemoved remembers one more.
-func (r *removals) NoteRemoved(id membership.NodeID) error { return r.note([]string{string(id)}) }
+func (r *removals) NoteRemoved(id membership.NodeID) error { return r.add([]string{string(id)}) }
 
 func (r *removals) list() []string {
 	r.mu.Lock()
@@ -51,17 +51,17 @@ func (r *removals) list() []string {
 	return slices.Clone(r.ids)
 }
 
-// hearOfRemovals remembers what another node says. What does not work is logged, and heard again with the next report.
-func (w *memberWork) hearOfRemovals(ids []string) {
-	if err := w.removed.note(ids); err != nil {
+// mergeRemovals remembers what another node says. What does not work is logged, and heard again with the next report.
+func (w *memberRunner) mergeRemovals(ids []string) {
+	if err := w.removed.add(ids); err != nil {
 		w.node.logger.Warn("removed nodes", "error", err)
 	}
 }
 
 var errManyRemovals = fmt.Errorf("%d removed nodes are remembered already", maxRemovals)
 
-// note remembers those that are new, as far as there is room.
-func (r *removals) note(ids []string) error {
+// add remembers those that are new, as far as there is room.
+func (r *removals) add(ids []string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := slices.Clone(r.ids)
@@ -78,8 +78,8 @@ func (r *removals) note(ids []string) error {
 	if len(all) == len(r.ids) {
 		return full
 	}
-	if r.folder != "" {
-		if err := r.folder.SetRemoved(all); err != nil {
+	if r.dir != "" {
+		if err := r.dir.SetRemoved(all); err != nil {
 			return fmt.Errorf("remember who was removed: %w", err)
 		}
 	}

@@ -12,19 +12,19 @@ import (
 )
 
 func TestRemovalsAreBounded(t *testing.T) {
-	r := &removals{folder: identity.Folder(t.TempDir())}
+	r := &removals{dir: identity.Folder(t.TempDir())}
 	for i := range maxRemovals {
-		if err := r.note([]string{fmt.Sprint(i)}); err != nil {
+		if err := r.add([]string{fmt.Sprint(i)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := r.note([]string{"0", ""}); err != nil {
+	if err := r.add([]string{"0", ""}); err != nil {
 		t.Errorf("nothing new: %v", err)
 	}
 	if err := r.NoteRemoved("one more"); !errors.Is(err, errManyRemovals) {
 		t.Errorf("one more: got %v, want %v", err, errManyRemovals)
 	}
-	kept, err := r.folder.Removed()
+	kept, err := r.dir.Removed()
 	if err != nil || len(kept) != maxRemovals {
 		t.Errorf("kept %d, %v", len(kept), err)
 	}
@@ -35,7 +35,7 @@ func TestAReportIsGivenWhenRemovalsCannotBeWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTrio(t, 1, nil).nodes[0]
 		m := &Members{}
-		m.running.Store(&memberWork{node: n, gossip: ear{}, removed: &removals{folder: identity.Folder(filepath.Join(t.TempDir(), "gone"))}})
+		m.running.Store(&memberRunner{node: n, gossip: ear{}, removed: &removals{dir: identity.Folder(filepath.Join(t.TempDir(), "gone"))}})
 		reply, err := (&memberServer{members: m}).Report(t.Context(), &peerpb.ReportRequest{Removed: []string{"n7"}})
 		if err != nil || reply.NodeId != n.Identity().NodeID {
 			t.Errorf("report: %v, %v", reply, err)

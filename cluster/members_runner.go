@@ -66,11 +66,11 @@ type MembersConfig struct {
 type Members struct {
 	config MembersConfig
 	// running is nil before Start.
-	running atomic.Pointer[memberWork]
+	running atomic.Pointer[memberRunner]
 }
 
-// memberWork is what runs.
-type memberWork struct {
+// memberRunner is what runs.
+type memberRunner struct {
 	config MembersConfig
 	node   *Node
 	gossip Gossip
@@ -84,20 +84,20 @@ type memberWork struct {
 	// publishing is held while this node says what it is: the newest is said last.
 	publishing sync.Mutex
 
-	// said is what this node last said of itself, guarded by publishing.
-	said gossip.Metadata
+	// published is what this node last said of itself, guarded by publishing.
+	published gossip.Metadata
 	// told: tellFate has said something. emptySince is when it found a cluster without an entry; only follow uses that.
-	told       atomic.Bool
-	emptySince time.Time
+	warnedEmpty atomic.Bool
+	emptySince  time.Time
 
 	// mu guards what follows.
 	mu sync.Mutex
-	// ordered is the role that an operator gave, empty for none.
-	ordered membership.Role
+	// assignedRole is the role that an operator gave, empty for none.
+	assignedRole membership.Role
 	// joins: the node expects nobody any more.
 	joins bool
-	// noted are the addresses that the node was told of.
-	noted map[string]string
+	// addresses are the addresses that the node was told of.
+	addresses map[string]string
 }
 
 // NewMembers makes what Start begins.
@@ -128,17 +128,17 @@ func (m *Members) Metadata(n *Node) (gossip.Metadata, error) {
 	return w.metadata(), nil
 }
 
-func (m *Members) prepare(n *Node, g Gossip) (*memberWork, error) {
+func (m *Members) prepare(n *Node, g Gossip) (*memberRunner, error) {
 	if n.peers == nil {
 		return nil, errNoPeers
 	}
-	w := &memberWork{config: m.config, node: n, gossip: g, noted: map[string]string{}}
+	w := &memberRunner{config: m.config, node: n, gossip: g, addresses: map[string]string{}}
 	if !n.config.InMemory {
 		role, err := identity.Folder(n.config.Folder).Role()
 		if err != nil {
 			return nil, err
 		}
-		w.ordered = membership.Role(role)
+		w.assignedRole = membership.Role(role)
 	}
 	var err error
 	w.removed, err = openRemovals(n)
@@ -155,7 +155,7 @@ func (m *Members) Start(n *Node, g Gossip) error {
 	logger := n.config.Logger.Named("members")
 	w.former = membership.NewFormer(membership.FormerConfig{
 		Self: self, Settings: m.config.Settings, Expect: m.config.Expect, Node: memberNode{w}, Gossip: memberGossip{w}, Peers: memberPeers{w},
-		Logger: logger, Clock: time.Now, Joins: w.expectNobody,
+		Logger: logger, Clock: time.Now, Joins: w.stopExpecting,
 	})
 	w.keeper = membership.NewKeeper(membership.KeeperConfig{
 		Self: self, Settings: m.config.Settings, Raft: memberRaft{w}, Gossip: memberGossip{w}, Peers: memberPeers{w},
@@ -170,8 +170,8 @@ func (m *Members) Start(n *Node, g Gossip) error {
 	ctx, stop := context.WithCancel(context.Background())
 	w.stop = stop
 	m.running.Store(w)
-	w.loops.Go(func() { w.follow(ctx) })
-	w.loops.Go(func() { w.meet(ctx) })
+	w.loops.Go(func() { w.syncWithGossip(ctx) })
+	w.loops.Go(func() { w.runGossipRejoin(ctx) })
 	w.loops.Go(func() {
 		if w.former.Run(ctx) == nil {
 			w.publish()
@@ -210,12 +210,12 @@ func (m *Members) Outside() string {
 		}
 		return why
 	case w.isRemoved():
-		return wasRemoved
+		return removedMessage
 	}
 	return ""
 }
 
-var errVoteless = errors.New("this node has no vote yet: it gets one when it has been well for a while")
+var errNotVoterYet = errors.New("this node has no vote yet: it gets one when it has been well for a while")
 
 // AwaitsVote is nil unless this node is to vote and does not yet. Such a node serves, so [Node.Ready] is nil, but it is no help to the quorum: whoever
 // stops nodes one after the other has to wait for it.
@@ -226,7 +226,7 @@ func (m *Members) AwaitsVote() error {
 	}
 	members, err := w.node.Configuration()
 	if self, _ := members.Find(w.node.Identity().NodeID); err == nil && !self.Voter {
-		return errVoteless
+		return errNotVoterYet
 	}
 	return err
 }
@@ -239,15 +239,15 @@ func (m *Members) Servers() []membership.Server {
 	return nil
 }
 
-// follow tells the node where the others are, and the others what this node is.
-func (w *memberWork) follow(ctx context.Context) {
+// syncWithGossip tells the node where the others are, and the others what this node is.
+func (w *memberRunner) syncWithGossip(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		changed := w.gossip.Changed()
-		w.noteAddresses()
+		w.updateAddresses()
 		w.publish()
-		w.tellFate()
+		w.checkMembership()
 		select {
 		case <-ctx.Done():
 			return
@@ -257,8 +257,8 @@ func (w *memberWork) follow(ctx context.Context) {
 	}
 }
 
-// noteAddresses hands on where live nodes are. An address is kept when its node dies, as long as it is a member: it may come back.
-func (w *memberWork) noteAddresses() {
+// updateAddresses hands on where live nodes are. An address is kept when its node dies, as long as it is a member: it may come back.
+func (w *memberRunner) updateAddresses() {
 	if at := w.gossip.Elsewhere(); at != "" {
 		w.node.NoteAddress(w.node.Identity().NodeID, at) // watchTwin asks there
 	}
@@ -267,80 +267,80 @@ func (w *memberWork) noteAddresses() {
 	live := map[string]bool{}
 	for _, m := range w.gossip.Members() {
 		live[m.NodeID] = true
-		if m.PeerAddr == "" || m.NodeID == w.node.Identity().NodeID || w.noted[m.NodeID] == m.PeerAddr {
+		if m.PeerAddr == "" || m.NodeID == w.node.Identity().NodeID || w.addresses[m.NodeID] == m.PeerAddr {
 			continue
 		}
-		w.noted[m.NodeID] = m.PeerAddr
+		w.addresses[m.NodeID] = m.PeerAddr
 		w.node.NoteAddress(m.NodeID, m.PeerAddr)
 	}
 	members := w.node.members()
-	for id := range w.noted {
+	for id := range w.addresses {
 		if !live[id] && !isMember(members, id) {
-			delete(w.noted, id)
+			delete(w.addresses, id)
 			w.node.NoteAddress(id, "")
 		}
 	}
 }
 
-// firstEntryPatience is how long a node that was taken in waits for the first entry before it tells of it.
-const firstEntryPatience = time.Minute
+// firstEntryTimeout is how long a node that was taken in waits for the first entry before it tells of it.
+const firstEntryTimeout = time.Minute
 
-// tellRemoval has this node serve nobody while it was removed.
-func (w *memberWork) tellRemoval(clusterID string) {
+// updateRemoved has this node serve nobody while it was removed.
+func (w *memberRunner) updateRemoved(clusterID string) {
 	if w.isRemoved() {
-		if w.node.setRemoved(errors.New(wasRemoved)) {
-			w.node.logger.Warn(wasRemoved, "cluster", clusterID)
+		if w.node.setRemoved(errors.New(removedMessage)) {
+			w.node.logger.Warn(removedMessage, "cluster", clusterID)
 		}
 	} else if w.node.setRemoved(nil) {
 		w.node.logger.Warn("this node is a member after all, and serves again", "cluster", clusterID)
 	}
 }
 
-const wasRemoved = "this node was removed from its cluster: stop it; with an empty data folder it may join as a new node"
+const removedMessage = "this node was removed from its cluster: stop it; with an empty data folder it may join as a new node"
 
-// removalPatience is how long a node that was told to go waits for the entry that removes it: the leader stops sending as soon as that is committed.
-const removalPatience = 5 * time.Second
+// removalGrace is how long a node that was told to go waits for the entry that removes it: the leader stops sending as soon as that is committed.
+const removalGrace = 5 * time.Second
 
-func (w *memberWork) isRemoved() bool {
+func (w *memberRunner) isRemoved() bool {
 	if w.role() != membership.RoleRemoved {
 		return false
 	}
 	silent := w.node.sinceContact()
-	return !isMember(w.node.members(), w.node.Identity().NodeID) || silent < 0 || silent > removalPatience
+	return !isMember(w.node.members(), w.node.Identity().NodeID) || silent < 0 || silent > removalGrace
 }
 
-// tellFate says once what only an operator can change: that this node was removed, or that its cluster does not begin.
-func (w *memberWork) tellFate() {
+// checkMembership says once what only an operator can change: that this node was removed, or that its cluster does not begin.
+func (w *memberRunner) checkMembership() {
 	meta := w.node.Identity()
 	switch {
 	case meta.Waits():
 	case len(w.node.members().Servers) > 0 || w.node.machine.Applied() > 0:
-		w.tellRemoval(meta.ClusterID)
-	case w.told.Load():
+		w.updateRemoved(meta.ClusterID)
+	case w.warnedEmpty.Load():
 	case w.emptySince.IsZero():
 		w.emptySince = time.Now()
-	case time.Since(w.emptySince) > firstEntryPatience:
-		w.told.Store(true)
+	case time.Since(w.emptySince) > firstEntryTimeout:
+		w.warnedEmpty.Store(true)
 		w.node.logger.Warn("this node was taken into a cluster and has heard nothing of it since: if its founder is gone for good, remove the data folder; nothing is in it", "cluster", meta.ClusterID)
 	}
 }
 
 // publish says what this node is, when that has changed.
-func (w *memberWork) publish() {
+func (w *memberRunner) publish() {
 	w.publishing.Lock()
 	defer w.publishing.Unlock()
 	now := w.metadata()
-	if now == w.said {
+	if now == w.published {
 		return
 	}
 	if err := w.gossip.Update(now); err != nil {
 		w.node.logger.Warn("others do not hear of what has changed here", "error", err)
 		return
 	}
-	w.said = now
+	w.published = now
 }
 
-func (w *memberWork) metadata() gossip.Metadata {
+func (w *memberRunner) metadata() gossip.Metadata {
 	r := w.report()
 	roles := map[membership.Role]gossip.Role{membership.RoleVoter: gossip.Voter, membership.RoleReader: gossip.Reader, membership.RoleRemoved: gossip.Removed}
 	return gossip.Metadata{
@@ -350,7 +350,7 @@ func (w *memberWork) metadata() gossip.Metadata {
 }
 
 // report is what this node says of itself.
-func (w *memberWork) report() membership.Report {
+func (w *memberRunner) report() membership.Report {
 	n := w.node
 	s := n.peerStatus()
 	r := membership.Report{
@@ -375,22 +375,22 @@ func (w *memberWork) report() membership.Report {
 }
 
 // role is what the node may be: what an operator said goes before how it was started, but for a read replica that shall vote.
-func (w *memberWork) role() membership.Role {
+func (w *memberRunner) role() membership.Role {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case w.ordered == membership.RoleRemoved:
-		return w.ordered
+	case w.assignedRole == membership.RoleRemoved:
+		return w.assignedRole
 	case w.config.ReadReplica:
 		return membership.RoleReader
-	case w.ordered != "":
-		return w.ordered
+	case w.assignedRole != "":
+		return w.assignedRole
 	}
 	return membership.RoleVoter
 }
 
-// take gives the node a role for good.
-func (w *memberWork) take(r membership.Role) error {
+// setRole gives the node a role for good.
+func (w *memberRunner) setRole(r membership.Role) error {
 	if !r.Known() {
 		return fmt.Errorf("role %q is not known to this release", string(r))
 	}
@@ -404,14 +404,14 @@ func (w *memberWork) take(r membership.Role) error {
 			return err
 		}
 	}
-	w.ordered = r
+	w.assignedRole = r
 	w.mu.Unlock()
 	w.publish()
 	return nil
 }
 
-// expectNobody is for a node that has met a cluster.
-func (w *memberWork) expectNobody() {
+// stopExpecting is for a node that has met a cluster.
+func (w *memberRunner) stopExpecting() {
 	w.mu.Lock()
 	w.joins = true
 	w.mu.Unlock()

@@ -80,8 +80,8 @@ func TestJoinerIsPromotedAndReplicaIsNot(t *testing.T) {
 		joiner := c.hire(testConfig(t), MembersConfig{Joins: true})
 		joiner.start()
 		c.has(founders, []*worker{replica, joiner})
-		if err := joiner.works.AwaitsVote(); !errors.Is(err, errVoteless) {
-			t.Errorf("a node that serves and has no vote yet: got %v, want %v", err, errVoteless)
+		if err := joiner.works.AwaitsVote(); !errors.Is(err, errNotVoterYet) {
+			t.Errorf("a node that serves and has no vote yet: got %v, want %v", err, errNotVoterYet)
 		}
 		c.has(append(founders, joiner), []*worker{replica})
 		for _, w := range c.staff {
@@ -219,11 +219,11 @@ func TestNodeThatWasRemovedWhileItWasAway(t *testing.T) {
 func TestARemovedNodeKnowsItWithoutTheEntry(t *testing.T) {
 	inCompany(t, 4, func(t *testing.T, c *company) {
 		told := c.other(0)
-		if err := told.works.running.Load().take(membership.RoleRemoved); err != nil {
+		if err := told.works.running.Load().setRole(membership.RoleRemoved); err != nil {
 			t.Fatal(err)
 		}
 		c.network.cutOff(told.address, true)
-		c.until("the node to know", func() bool { return told.works.Outside() == wasRemoved })
+		c.until("the node to know", func() bool { return told.works.Outside() == removedMessage })
 	})
 }
 
@@ -313,7 +313,7 @@ func TestNodeTellsWhatOnlyAnOperatorCanChange(t *testing.T) {
 		if err := w.node.Adopt("11111111-2222-4333-8444-555555555555", 7); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * firstEntryPatience)
+		time.Sleep(2 * firstEntryTimeout)
 		c.stop()
 		if !strings.Contains(says.String(), "remove the data folder") {
 			t.Errorf("got %q, want what to do", says.String())

@@ -24,84 +24,84 @@ type Node struct {
 	logger  hclog.Logger
 	machine *fsm.Machine
 	// meta changes once, when a node that was of no cluster becomes a member of one; joining guards that.
-	meta    atomic.Pointer[identity.Meta]
-	joining sync.Mutex
+	meta   atomic.Pointer[identity.Meta]
+	joinMu sync.Mutex
 	// peers is what a node has that is not alone, nil without a port.
 	peers *peers
 
-	logs      *raftlog.Logs
-	snapshots *snapshots
-	replica   *replica
-	marks     *marks
-	// refusing is the leader at whose address nobody listens any more, as this node has found; nil for none.
-	refusing atomic.Pointer[Leader]
+	logs        *raftlog.Logs
+	snapshots   *snapshotStore
+	replica     *raftFSM
+	checkpoints *checkpoints
+	// deadLeader is the leader at whose address nobody listens any more, as this node has found; nil for none.
+	deadLeader atomic.Pointer[Leader]
 	// startID is another one at each start; startedAt is when that was.
-	startID   [16]byte
-	startedAt time.Time
-	isolation *quarantine
-	standing  *standing
-	touch     *touch
-	raft      *raft.Raft
-	// parts are closed in the end, the last first.
-	parts closers
+	startID    [16]byte
+	startedAt  time.Time
+	quarantine *quarantine
+	serving    *servingState
+	contact    *leaderContact
+	raft       *raft.Raft
+	// closers are closed in the end, the last first.
+	closers closers
 
 	// cache has the newest entries of the log. keepFew has a snapshot leave as few as may be, purging is what is done about orders to drop old bytes.
-	cache   *raftlog.Cache
-	keepFew atomic.Bool
-	purging purge
-	// slimmed is when the file of the log was last made smaller; of compact.
-	slimmed time.Time
+	cache           *raftlog.Cache
+	minimalTrailing atomic.Bool
+	purgeState      purgeState
+	// lastDefrag is when the file of the log was last made smaller; of compact.
+	lastDefrag time.Time
 
-	// room watches the disk; nil in memory.
-	room  *reserve.Guard
-	queue *queue
-	gate  *gate
-	// stored has a token when the log has taken entries.
-	stored chan struct{}
-	route  *route
-	// sent are commands that wait for their entries; forward takes them to the leader, nil on a node without others.
-	sent    *sentCommands
-	forward *forwarder
+	// space watches the disk; nil in memory.
+	space       *reserve.Guard
+	queue       *queue
+	leaderReady *leaderReady
+	// appended has a token when the log has taken entries.
+	appended    chan struct{}
+	knownLeader *leaderTracker
+	// inflight are commands that wait for their entries; forward takes them to the leader, nil on a node without others.
+	inflight  *inflightCommands
+	forwarder *forwarder
 	// clock is what a leader among others stamps with; roomMoved has a token when the disk became full or has room again.
 	clock *jumpGuard
-	// heard is the newest instant of the rows, and when it was applied here.
-	heard     atomic.Pointer[reading]
-	roomMoved chan struct{}
-	// confirms find read indexes where this node leads, asks where another does.
-	confirms, asks *rounds
-	reads          readClock
-	notify         chan bool
+	// lastApplied is the newest instant of the rows, and when it was applied here.
+	lastApplied  atomic.Pointer[clockReading]
+	spaceChanged chan struct{}
+	// leaderBatcher find read indexes where this node leads, asks where another does.
+	leaderBatcher, followerBatcher *readIndexBatcher
+	freshness                      readFreshness
+	leaderCh                       chan bool
 
 	// stopProposing ends the proposer at once, stop the loops of background.
 	stopProposing context.CancelFunc
-	stop          context.CancelFunc
+	stopLoops     context.CancelFunc
 	proposing     sync.WaitGroup
 	background    sync.WaitGroup
-	// life ends, and dead with it is closed, when nothing will answer any more.
-	life context.Context
-	dead <-chan struct{}
-	die  context.CancelFunc
+	// ctx ends, and dead with it is closed, when nothing will answer any more.
+	ctx    context.Context
+	done   <-chan struct{}
+	cancel context.CancelFunc
 	// stopping: this node has begun to go.
 	stopping atomic.Bool
-	// transferring is since when Raft says that a leadership transfer is in progress, refusedAt when it last said so, in nanoseconds since the start; 0 for not.
-	transferring, refusedAt atomic.Int64
-	// missed has the newest missedTransfer of voters, by their ids.
-	missed sync.Map
+	// transferSince is since when Raft says that a leadership transfer is in progress, refusedAt when it last said so, in nanoseconds since the start; 0 for not.
+	transferSince, transferRefusedAt atomic.Int64
+	// failedTransfers has the newest missedTransfer of voters, by their ids.
+	failedTransfers sync.Map
 	// running: Open has done its checks, so that what fails is no longer returned by it.
 	running atomic.Bool
-	// started is closed when raft is there.
-	started chan struct{}
+	// raftStarted is closed when raft is there.
+	raftStarted chan struct{}
 	// ledSince is when this node last began to lead, and had applied what was committed before; nil for never.
 	ledSince atomic.Pointer[time.Time]
 	// failure is why this node cannot go on; able ends with it. damage is what the store told of before the node ran.
-	failure atomic.Pointer[error]
-	able    context.Context
-	fail    context.CancelFunc
-	damage  atomic.Pointer[error]
-	// patience is how long Close waits for a node that has failed.
-	patience  time.Duration
-	closeOnce sync.Once
-	closeErr  error
+	failure       atomic.Pointer[error]
+	untilFailure  context.Context
+	signalFailure context.CancelFunc
+	corruption    atomic.Pointer[error]
+	// closeTimeout is how long Close waits for a node that has failed.
+	closeTimeout time.Duration
+	closeOnce    sync.Once
+	closeErr     error
 }
 
 // closers are closed in reverse.
@@ -127,17 +127,17 @@ func Open(config Config) (*Node, error) {
 	config = config.withDefaults()
 	n := &Node{
 		config: config, logger: config.Logger.Named("cluster"),
-		queue: newQueue(), gate: newGate(), stored: make(chan struct{}, 1), route: newRoute(), sent: newSentCommands(), roomMoved: make(chan struct{}, 1), notify: make(chan bool, notifyBuffer),
-		isolation: newQuarantine(), startedAt: time.Now(),
-		started: make(chan struct{}), patience: failedCloseTimeout,
+		queue: newQueue(), leaderReady: newLeaderReady(), appended: make(chan struct{}, 1), knownLeader: newLeaderTracker(), inflight: newInflightCommands(), spaceChanged: make(chan struct{}, 1), leaderCh: make(chan bool, notifyBuffer),
+		quarantine: newQuarantine(), startedAt: time.Now(),
+		raftStarted: make(chan struct{}), closeTimeout: failedCloseTimeout,
 	}
-	n.standing, n.touch = newStanding(n.isolation), newTouch()
-	n.life, n.die = context.WithCancel(context.Background())
-	n.dead = n.life.Done()
-	n.able, n.fail = context.WithCancel(context.Background())
+	n.serving, n.contact = newServingState(n.quarantine), newLeaderContact()
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.done = n.ctx.Done()
+	n.untilFailure, n.signalFailure = context.WithCancel(context.Background())
 	if err := n.open(); err != nil {
-		n.die()
-		return nil, fmt.Errorf("open node: %w", errors.Join(err, n.parts.close()))
+		n.cancel()
+		return nil, fmt.Errorf("open node: %w", errors.Join(err, n.closers.close()))
 	}
 	return n, nil
 }
@@ -146,20 +146,20 @@ func (n *Node) open() error {
 	// Until the node runs there is nothing to stop: what fails is returned.
 	proposing, stopProposing := context.WithCancel(context.Background())
 	ctx, stop := context.WithCancel(context.Background())
-	n.stopProposing, n.stop = stopProposing, stop
-	n.parts.add(func() error {
+	n.stopProposing, n.stopLoops = stopProposing, stop
+	n.closers.add(func() error {
 		stopProposing()
 		stop()
 		return nil
 	})
-	f, err := n.openFiles()
+	f, err := n.openStorage()
 	if err != nil {
 		return err
 	}
-	if err := n.checkFiles(f); err != nil {
+	if err := n.checkStorage(f); err != nil {
 		return err
 	}
-	if err := n.readQuarantine(); err != nil {
+	if err := n.loadQuarantine(); err != nil {
 		return err
 	}
 	if _, err := io.ReadFull(n.config.Random, n.startID[:]); err != nil {
@@ -168,74 +168,74 @@ func (n *Node) open() error {
 	if err := n.openPeers(); err != nil {
 		return err
 	}
-	if err := n.refuseTwin(); err != nil {
+	if err := n.checkDuplicateAtStart(); err != nil {
 		return err
 	}
 	if err := n.startRaft(ctx, f); err != nil {
 		return err
 	}
-	n.startForwarding(ctx)
+	n.startPeerLoops(ctx)
 	n.servePeers()
 	p := &proposer{
-		forward: n.forward,
-		queue:   n.queue, gate: n.gate, log: roomyLog{n.raft, n.room}, clock: n.stampClock(), events: n.config.Events,
-		slots: make(chan struct{}, MaxEntriesInFlight), stored: n.stored,
-		instant: func() int64 { return n.machine.Store().System().Instant },
+		forwarder: n.forwarder,
+		queue:     n.queue, leaderReady: n.leaderReady, log: spaceCheckedLog{n.raft, n.space}, clock: n.stampClock(), events: n.config.Events,
+		slots: make(chan struct{}, MaxEntriesInFlight), appended: n.appended,
+		appliedTimestamp: func() int64 { return n.machine.Store().System().Instant },
 	}
 	n.proposing.Go(func() { p.run(proposing) })
-	n.background.Go(func() { n.lead(ctx) })
-	n.background.Go(func() { n.tidy(ctx) })
-	n.background.Go(func() { n.compact(ctx) })
-	if n.room != nil {
-		n.background.Go(func() { n.room.Run(ctx) })
+	n.background.Go(func() { n.watchLeadership(ctx) })
+	n.background.Go(func() { n.runGC(ctx) })
+	n.background.Go(func() { n.runCompaction(ctx) })
+	if n.space != nil {
+		n.background.Go(func() { n.space.Run(ctx) })
 	}
 	return nil
 }
 
-func (n *Node) startRaft(ctx context.Context, f files) error {
+func (n *Node) startRaft(ctx context.Context, f storage) error {
 	transport := n.openTransport(ctx)
-	dog := raftlog.Watchdog{Slow: n.slowDisk, Hung: n.fatal, Stored: n.logStored}
+	dog := raftlog.Watchdog{Slow: n.onSlowDisk, Hung: n.fatal, Stored: n.onLogAppended}
 	var log raft.LogStore = f.logs
-	if n.config.underLogs != nil {
-		log = n.config.underLogs(log)
+	if n.config.wrapLogs != nil {
+		log = n.config.wrapLogs(log)
 	}
-	watched := &roomyLogs{LogStore: raftlog.NewWatchLogs(log, dog), room: n.room, insists: n.takesOverAlone, stop: ctx.Done(), leads: func() bool { return n.state() == raft.Leader }, fatal: n.fatal, begun: n.replica.begun.Load}
+	watched := &diskFullLogStore{LogStore: raftlog.NewWatchLogs(log, dog), space: n.space, mustRetry: n.isSoleMemberTakeover, stop: ctx.Done(), isLeader: func() bool { return n.raftState() == raft.Leader }, fatal: n.fatal, baseIndex: n.replica.baseIndex.Load}
 	logs := raftlog.NewCache(watched, raftlog.DefaultCacheBytes)
 	var vote raft.StableStore = f.stable
-	if n.config.underStable != nil {
-		vote = n.config.underStable(vote)
+	if n.config.wrapStable != nil {
+		vote = n.config.wrapStable(vote)
 	}
 	stable := raftlog.NewVotes(raftlog.NewWatchStable(vote, dog))
 	n.replica.logs, n.cache = logs, logs
-	n.replica.remember = func(key string, index uint64) error { return stable.SetUint64([]byte(key), index) }
-	if err := forgetOvertaken(f, logs); err != nil {
+	n.replica.saveIndex = func(key string, index uint64) error { return stable.SetUint64([]byte(key), index) }
+	if err := dropSupersededLogAtStart(f, logs); err != nil {
 		return err
 	}
-	n.replica.begun.Store(f.rows.System().Applied)
-	if err := n.begin(logs, stable); err != nil {
+	n.replica.baseIndex.Store(f.store.System().Applied)
+	if err := n.initLog(logs, stable); err != nil {
 		return err
 	}
 	n.running.Store(true)
-	if damage := n.damage.Load(); damage != nil {
+	if damage := n.corruption.Load(); damage != nil {
 		n.fatal(*damage)
 	}
 	if n.peers != nil {
-		n.peers.transport.start()
+		n.peers.transport.Start()
 	}
 	r, err := raft.NewRaft(n.raftConfig(), n.replica, logs, stable, n.snapshots, transport)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	n.raft = r
-	close(n.started)
-	trail := func() error { return n.adaptTrailing(r) }
-	n.replica.trail.Store(&trail)
-	n.parts.add(func() error { return n.endRaft().Error() })
+	close(n.raftStarted)
+	trail := func() error { return n.adjustTrailingLogs(r) }
+	n.replica.beforeTruncate.Store(&trail)
+	n.closers.add(func() error { return n.beginRaftShutdown().Error() })
 	return nil
 }
 
-// slowDisk tells of a write that does not come back. If it never does, the node ends.
-func (n *Node) slowDisk(operation string, running time.Duration) {
+// onSlowDisk tells of a write that does not come back. If it never does, the node ends.
+func (n *Node) onSlowDisk(operation string, running time.Duration) {
 	n.logger.Warn("the disk is slow, and so is every change of the graph while this node leads", "operation", operation, "running", running)
 	n.config.Events.slowDisk(operation, running)
 }
@@ -244,7 +244,7 @@ func (n *Node) slowDisk(operation string, running time.Duration) {
 func (n *Node) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.Identity().NodeID)
-	c.Logger = newRepeatLogger(n.config.Logger.Named("raft"))
+	c.Logger = newDedupLogger(n.config.Logger.Named("raft"))
 	c.HeartbeatTimeout, c.ElectionTimeout = n.config.Timing.Heartbeat, n.config.Timing.Election
 	c.LeaderLeaseTimeout, c.CommitTimeout = n.config.Timing.Heartbeat, n.config.Timing.Commit
 	c.MaxAppendEntries = maxAppendEntries
@@ -254,7 +254,7 @@ func (n *Node) raftConfig() *raft.Config {
 	c.TrailingLogs = n.config.TrailingLogs
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
-	c.NotifyCh = n.notify
+	c.NotifyCh = n.leaderCh
 	return c
 }
 
@@ -268,11 +268,11 @@ func (n *Node) Close() error {
 		select {
 		case n.closeErr = <-closed:
 			return
-		case <-n.able.Done():
+		case <-n.untilFailure.Done():
 		}
 		select {
 		case n.closeErr = <-closed:
-		case <-time.After(n.patience):
+		case <-time.After(n.closeTimeout):
 			n.closeErr = fmt.Errorf("close node: it does not come to an end: %w", n.failed())
 		}
 	})
@@ -281,40 +281,40 @@ func (n *Node) Close() error {
 
 func (n *Node) close() error {
 	if n.peers != nil {
-		if err := n.HandOver(n.life); err != nil {
+		if err := n.HandOver(n.ctx); err != nil {
 			n.logger.Warn("this node goes down while it leads", "error", err)
 		}
 	}
 	n.queue.close()
-	if leader, _ := n.forward.leader(); !n.gate.open() && leader == (Leader{}) {
+	if leader, _ := n.forwarder.remoteLeader(); !n.leaderReady.isReady() && leader == (Leader{}) {
 		n.stopProposing()
 	}
 	drained := time.AfterFunc(drainTimeout, n.stopProposing)
 	n.proposing.Wait()
 	drained.Stop()
-	n.stop()
-	err := n.shutRaft()
+	n.stopLoops()
+	err := n.shutdownRaft()
 	n.background.Wait()
-	n.gate.set(0)
-	n.die()
-	if err = errors.Join(err, n.parts.close()); err != nil {
+	n.leaderReady.set(0)
+	n.cancel()
+	if err = errors.Join(err, n.closers.close()); err != nil {
 		return fmt.Errorf("close node: %w", err)
 	}
 	return nil
 }
 
-func (n *Node) endRaft() raft.Future {
-	n.replica.end()
+func (n *Node) beginRaftShutdown() raft.Future {
+	n.replica.stop()
 	return n.raft.Shutdown()
 }
 
-// shutRaft ends Raft. Its calls to other nodes, which it waits for, end with the streams that they are on.
-func (n *Node) shutRaft() error {
-	down := n.endRaft()
+// shutdownRaft ends Raft. Its calls to other nodes, which it waits for, end with the streams that they are on.
+func (n *Node) shutdownRaft() error {
+	down := n.beginRaftShutdown()
 	if n.peers == nil {
 		return down.Error()
 	}
-	n.forward.close()
+	n.forwarder.close()
 	err := n.peers.transport.Close()
 	return errors.Join(down.Error(), err)
 }
@@ -325,12 +325,12 @@ func (n *Node) fatal(err error) {
 	if !n.running.Load() || !n.failure.CompareAndSwap(nil, &err) {
 		return
 	}
-	n.fail()
+	n.signalFailure()
 	n.logger.Error("this node cannot go on", "error", err)
-	n.noteDamage(err)
+	n.recordCorruption(err)
 	n.queue.close()
 	n.stopProposing()
-	n.gate.set(0)
+	n.leaderReady.set(0)
 	if n.config.Fatal != nil {
 		n.config.Fatal(err)
 	}

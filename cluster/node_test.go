@@ -302,7 +302,7 @@ func TestReadersAreToldThatTheNodeHasFailed(t *testing.T) {
 		c := testConfig(t)
 		c.Fatal = func(error) {}
 		n := start(t, c)
-		n.gate.set(0)
+		n.leaderReady.set(0)
 		ctx := timeout(t)
 		leader, entry := make(chan error, 1), make(chan error, 1)
 		go func() { leader <- n.Barrier(ctx, 0) }()

@@ -26,26 +26,26 @@ func (s *peerServer) Status(context.Context, *peerpb.StatusRequest) (*peerpb.Sta
 
 func (n *Node) peerStatus() *peerpb.StatusReply {
 	meta, sys := n.Identity(), n.machine.Store().System()
-	leader, _ := n.route.get()
+	leader, _ := n.knownLeader.get()
 	lastIndex, lastTerm := n.lastLog()
 	reply := &peerpb.StatusReply{
 		NodeId: meta.NodeID, ClusterId: meta.ClusterID, Lineage: meta.Lineage,
 		State: n.raft.State().String(), LeaderId: leader.NodeID, Term: n.raft.CurrentTerm(),
 		LastLogIndex: lastIndex, LastLogTerm: lastTerm, Committed: n.raft.CommitIndex(),
 		Applied: n.machine.Applied(), Revision: uint64(fsm.Revision(sys)),
-		LastContact: int64(n.sinceContact()), WallClock: n.config.Clock().UnixNano(), HasRoom: n.room.Refusal() == nil,
+		LastContact: int64(n.sinceContact()), WallClock: n.config.Clock().UnixNano(), HasRoom: n.space.Refusal() == nil,
 		FeatureLevel: sys.FeatureLevel, MaxFeatureLevel: fsm.FeatureLevel, Version: n.config.Version,
 		Servers: uint32(len(n.members().Servers)), ReadReplica: n.config.Peers != nil && n.config.Peers.ReadReplica,
 		Ready: n.Ready() == nil, Stopping: n.stopping.Load(), StartId: n.startID[:], RunningFor: int64(time.Since(n.startedAt)),
 	}
-	if gone := n.refusing.Load(); gone != nil && *gone == leader {
+	if gone := n.deadLeader.Load(); gone != nil && *gone == leader {
 		reply.LeaderRefuses = true
 	}
 	if why := n.Quarantine(); why != nil {
 		reply.Quarantine = errors.Unwrap(why).Error()
 	}
 	if n.peers != nil {
-		reply.CommandsForwarded, reply.ReadIndexesAsked, reply.ReadIndexesAnswered = n.forward.forwarded.Load(), n.asks.asked.Load(), n.peers.readIndexes.Load()
+		reply.CommandsForwarded, reply.ReadIndexesAsked, reply.ReadIndexesAnswered = n.forwarder.forwarded.Load(), n.followerBatcher.requests.Load(), n.peers.readIndexes.Load()
 	}
 	return reply
 }

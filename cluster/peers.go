@@ -17,12 +17,12 @@ import (
 // peers is what a node has that is not alone: its port, and what it knows of the others.
 type peers struct {
 	port      Port
-	transport *ackTransport
+	transport *Transport
 	addresses *addressBook
 	server    *grpc.Server
 	serving   sync.WaitGroup
-	// hurried has a token when a read round wants heartbeats at once.
-	hurried chan struct{}
+	// heartbeatWanted has a token when a read round wants heartbeats at once.
+	heartbeatWanted chan struct{}
 	// readIndexes counts those that were found for other nodes.
 	readIndexes atomic.Uint64
 
@@ -47,9 +47,9 @@ func (n *Node) openPeers() error {
 	if err != nil {
 		return fmt.Errorf("peer port: %w", err)
 	}
-	p := &peers{port: port, connections: map[string]connection{}, full: map[raft.ServerID]bool{}, hurried: make(chan struct{}, 1)}
+	p := &peers{port: port, connections: map[string]connection{}, full: map[raft.ServerID]bool{}, heartbeatWanted: make(chan struct{}, 1)}
 	p.addresses = &addressBook{self: raft.ServerID(n.Identity().NodeID), own: raft.ServerAddress(port.Address()), members: n.members, known: map[raft.ServerID]string{}}
-	n.parts.add(p.close)
+	n.closers.add(p.close)
 	if id := n.Identity().ClusterID; id != "" {
 		port.SetCluster(id)
 	}
@@ -60,7 +60,7 @@ func (n *Node) openPeers() error {
 // members is Raft's newest configuration; none before Raft is there.
 func (n *Node) members() raft.Configuration {
 	select {
-	case <-n.started:
+	case <-n.raftStarted:
 	default:
 		return raft.Configuration{}
 	}
@@ -75,13 +75,13 @@ func (n *Node) members() raft.Configuration {
 func (n *Node) openTransport(ctx context.Context) raft.Transport {
 	if n.peers == nil {
 		_, alone := raft.NewInmemTransport(raft.ServerAddress(n.Identity().NodeID))
-		n.parts.add(alone.Close)
+		n.closers.add(alone.Close)
 		return alone
 	}
-	t := newTransport(n.peers.port, n.peers.addresses, newThrottle(ctx, n.config.Peers.SnapshotRate, n.leads), n.replica.cut, n.config.Logger.Named("raft-net"))
-	t.is, t.patience, t.heartbeatTimeout = n.is, n.config.Timing.Election, n.config.Timing.Heartbeat
+	t := newTransport(n.peers.port, n.peers.addresses, newThrottle(ctx, n.config.Peers.SnapshotRate, n.isLeaderIn), n.replica.compactedThrough, n.config.Logger.Named("raft-net"))
+	t.hasState, t.electionTimeout, t.heartbeatTimeout = n.hasState, n.config.Timing.Election, n.config.Timing.Heartbeat
 	n.peers.transport = t
-	n.parts.add(t.Close)
+	n.closers.add(t.Close)
 	return t
 }
 
@@ -107,34 +107,34 @@ func (n *Node) servePeers() {
 	})
 }
 
-// startForwarding starts what a node among others does beside Raft.
-func (n *Node) startForwarding(ctx context.Context) {
-	n.background.Go(func() { n.followLeader(ctx) })
+// startPeerLoops starts what a node among others does beside Raft.
+func (n *Node) startPeerLoops(ctx context.Context) {
+	n.background.Go(func() { n.trackLeader(ctx) })
 	if n.peers == nil {
 		return
 	}
-	n.forward = &forwarder{
-		self: n.Identity().NodeID, queue: n.queue, sent: n.sent, route: n.route, gate: n.gate, connect: n.connectTo,
-		logger: n.logger, life: n.life, learn: n.peers.transport.agreement.learn, stuck: n.stuckTransfer, window: make(chan struct{}, maxBatchesInFlight),
+	n.forwarder = &forwarder{
+		self: n.Identity().NodeID, queue: n.queue, inflight: n.inflight, knownLeader: n.knownLeader, leaderReady: n.leaderReady, connect: n.connectToLeader,
+		logger: n.logger, ctx: n.ctx, onCommit: n.peers.transport.commits.advance, onLocalApply: n.detectStuckTransfer, window: make(chan struct{}, maxBatchesInFlight),
 	}
-	n.clock = newJumpGuard(n.config.Clock, n.heard.Load)
-	n.confirms, n.asks = newRounds(n.timed(false, n.confirm)), newRounds(n.timed(true, n.askLeader))
-	n.background.Go(func() { n.forward.watch(ctx) })
-	n.background.Go(func() { n.hurry(ctx) })
-	n.background.Go(func() { n.confirms.run(ctx) })
-	n.background.Go(func() { n.asks.run(ctx) })
-	n.background.Go(func() { n.keepFresh(ctx) })
-	n.background.Go(func() { n.duties(ctx) })
-	n.background.Go(func() { n.watchDigests(ctx) })
-	n.background.Go(func() { n.watchTwin(ctx) })
-	n.background.Go(func() { n.watchLeader(ctx) })
+	n.clock = newJumpGuard(n.config.Clock, n.lastApplied.Load)
+	n.leaderBatcher, n.followerBatcher = newReadIndexBatcher(n.instrument(false, n.confirmLeadership)), newReadIndexBatcher(n.instrument(true, n.requestReadIndex))
+	n.background.Go(func() { n.forwarder.watchLeader(ctx) })
+	n.background.Go(func() { n.triggerHeartbeats(ctx) })
+	n.background.Go(func() { n.leaderBatcher.run(ctx) })
+	n.background.Go(func() { n.followerBatcher.run(ctx) })
+	n.background.Go(func() { n.refreshReadIndex(ctx) })
+	n.background.Go(func() { n.runLeaderLoops(ctx) })
+	n.background.Go(func() { n.runConsistencyChecks(ctx) })
+	n.background.Go(func() { n.watchForDuplicate(ctx) })
+	n.background.Go(func() { n.watchLeaderProcess(ctx) })
 }
 
-// timed tells of each question for a read index.
-func (n *Node) timed(ofLeader bool, ask func(context.Context) (agreed, error)) func(context.Context) (agreed, error) {
-	return func(ctx context.Context) (agreed, error) {
+// instrument tells of each question for a read index.
+func (n *Node) instrument(ofLeader bool, fetch func(context.Context) (CommitPoint, error)) func(context.Context) (CommitPoint, error) {
+	return func(ctx context.Context) (CommitPoint, error) {
 		start := time.Now()
-		found, err := ask(ctx)
+		found, err := fetch(ctx)
 		n.config.Events.readIndex(ofLeader, time.Since(start), err)
 		return found, err
 	}
@@ -191,7 +191,7 @@ func (p *peers) connect(nodeID, address string) (*grpc.ClientConn, error) {
 	return conn, err
 }
 
-func (p *peers) noteRoom(id raft.ServerID, has bool) {
+func (p *peers) setHasSpace(id raft.ServerID, has bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if has {
@@ -210,8 +210,8 @@ func (p *peers) isFull(id raft.ServerID) bool {
 // maxConnections is how many connections are kept before those to nodes that are not members are closed.
 const maxConnections = 32
 
-// connectTo is the connection to a node that leads, where it was last seen.
-func (n *Node) connectTo(l Leader) (*grpc.ClientConn, error) {
+// connectToLeader is the connection to a node that leads, where it was last seen.
+func (n *Node) connectToLeader(l Leader) (*grpc.ClientConn, error) {
 	address, ok := n.peers.addresses.find(raft.ServerID(l.NodeID))
 	if !ok {
 		address = l.Address
@@ -219,8 +219,8 @@ func (n *Node) connectTo(l Leader) (*grpc.ClientConn, error) {
 	return n.peers.connect(l.NodeID, address)
 }
 
-// forget closes the connections to nodes that are not members, if there are many.
-func (p *peers) forget(members raft.Configuration) error {
+// closeNonMembers closes the connections to nodes that are not members, if there are many.
+func (p *peers) closeNonMembers(members raft.Configuration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.connections) <= maxConnections {

@@ -201,8 +201,8 @@ func (r *powerRun) round(i int) {
 		m.left += 40 // else the power may go while the node starts
 	}
 	c := r.config
-	c.underLogs = func(l raft.LogStore) raft.LogStore { return powerLogs{l, m} }
-	c.underStable = func(s raft.StableStore) raft.StableStore { return powerStable{s, m} }
+	c.wrapLogs = func(l raft.LogStore) raft.LogStore { return powerLogs{l, m} }
+	c.wrapStable = func(s raft.StableStore) raft.StableStore { return powerStable{s, m} }
 	c.openStore = func(_ string, o store.Options) (*store.Store, error) { return r.rows.Open(o) }
 	c.Events.Rebuilt = func(_ string, damage error) { t.Errorf("a loss of power was taken for damage: %v", damage) }
 	n, err := Open(c)

@@ -34,8 +34,8 @@ func (n *Node) Propose(ctx context.Context, command []byte) (fsm.Result, error) 
 	if err := n.Unfit(); err != nil {
 		return fsm.Result{}, err
 	}
-	if err := n.room.Refusal(); err != nil {
-		return fsm.Result{}, surely(NoRoom, err)
+	if err := n.space.Refusal(); err != nil {
+		return fsm.Result{}, definite(NoRoom, err)
 	}
 	return n.submit(ctx, command)
 }
@@ -43,52 +43,52 @@ func (n *Node) Propose(ctx context.Context, command []byte) (fsm.Result, error) 
 // submit puts a command into the queue and waits for its outcome.
 func (n *Node) submit(ctx context.Context, command []byte) (fsm.Result, error) {
 	if err := n.failed(); err != nil {
-		return fsm.Result{}, surely(Failed, err)
+		return fsm.Result{}, definite(Failed, err)
 	}
 	p := newProposal(command)
 	p.deadline, _ = ctx.Deadline()
-	if err := n.queue.put(p); err == errQueueFull {
+	if err := n.queue.push(p); err == errQueueFull {
 		n.config.Events.refused()
-		return fsm.Result{}, surely(Overloaded, err)
+		return fsm.Result{}, definite(Overloaded, err)
 	} else if err != nil {
-		return fsm.Result{}, surely(Stopping, err)
+		return fsm.Result{}, definite(Stopping, err)
 	}
-	fit := n.Fit() // done already, when this node became unfit since it was asked above
+	serving := n.Fit() // done already, when this node became unfit since it was asked above
 	select {
 	case o := <-p.done:
-		return n.told(o)
+		return n.resultOf(o)
 	case <-ctx.Done():
-		why := ctx.Err()
-		if n.peers != nil && n.route.none() {
-			why = n.waitedInVain(why)
+		cause := ctx.Err()
+		if n.peers != nil && n.knownLeader.none() {
+			cause = n.leaderWaitError(cause)
 		}
-		return n.giveUp(p, Interrupted, why)
-	case <-fit.Done():
-		var why *Error
-		errors.As(context.Cause(fit), &why)
-		return n.giveUp(p, why.Kind, why.Err)
-	case <-n.dead:
-		return n.giveUp(p, Stopping, errClosed)
+		return n.abandon(p, Interrupted, cause)
+	case <-serving.Done():
+		var cause *Error
+		errors.As(context.Cause(serving), &cause)
+		return n.abandon(p, cause.Kind, cause.Err)
+	case <-n.done:
+		return n.abandon(p, Stopping, errClosed)
 	}
 }
 
-// told is what a caller hears of an outcome: nothing that comes from wrong rows.
-func (n *Node) told(o outcome) (fsm.Result, error) {
-	var why *Error
-	if errors.As(n.Quarantine(), &why) && o.err == nil {
-		return fsm.Result{}, perhaps(Quarantined, why.Err)
+// resultOf is what a caller hears of an outcome: nothing that comes from wrong rows.
+func (n *Node) resultOf(o proposalResult) (fsm.Result, error) {
+	var cause *Error
+	if errors.As(n.Quarantine(), &cause) && o.err == nil {
+		return fsm.Result{}, indeterminate(Quarantined, cause.Err)
 	}
 	return o.result, o.err
 }
 
-// giveUp ends the wait for a proposal: it is surely not proposed when it still waits and was never on its way.
-func (n *Node) giveUp(p *proposal, kind Kind, why error) (fsm.Result, error) {
-	waited := n.queue.remove(p)
-	if p.settled.Swap(true) {
-		return n.told(<-p.done)
+// abandon ends the wait for a proposal: it is surely not proposed when it still waits and was never on its way.
+func (n *Node) abandon(p *proposal, kind Kind, cause error) (fsm.Result, error) {
+	wasQueued := n.queue.remove(p)
+	if p.completed.Swap(true) {
+		return n.resultOf(<-p.done)
 	}
-	n.sent.remove(p)
-	return fsm.Result{}, &Error{Kind: kind, NotProposed: waited && (!p.maybe.Load() || seeded.S21), Err: why}
+	n.inflight.remove(p)
+	return fsm.Result{}, &Error{Kind: kind, NotProposed: wasQueued && (!p.maybeProposed.Load() || seeded.S21), Err: cause}
 }
 
 // applyLog is what a proposer needs of Raft.
@@ -101,91 +101,91 @@ type applyLog interface {
 // It batches by itself: while all entries that may be in flight are, commands gather; as soon as one is applied, all that
 // gathered goes into the next. An idle node has entries of one command and no delay (RAFT.md 4.1).
 type proposer struct {
-	queue  *queue
-	gate   *gate
-	log    applyLog
-	clock  func() time.Time
-	events Events
-	// forward takes commands to another node that leads; nil on a node without others.
-	forward *forwarder
+	queue       *queue
+	leaderReady *leaderReady
+	log         applyLog
+	clock       func() time.Time
+	events      Events
+	// forwarder takes commands to another node that leads; nil on a node without others.
+	forwarder *forwarder
 
 	slots   chan struct{}
-	flights sync.WaitGroup
-	// stored has a token when the log has taken entries; nil where nobody says so.
-	stored <-chan struct{}
+	pending sync.WaitGroup
+	// appended has a token when the log has taken entries; nil where nobody says so.
+	appended <-chan struct{}
 	// term, last and newest are of the run goroutine: the term that the last stamp was made in, the stamp, and what is closed
 	// when the newest entry has its outcome, nil when the log has taken that entry.
-	term   uint64
-	last   int64
-	newest <-chan struct{}
-	// instant reads the last instant of the state machine.
-	instant func() int64
+	term          uint64
+	lastStamp     int64
+	lastEntryDone <-chan struct{}
+	// appliedTimestamp reads the last instant of the state machine.
+	appliedTimestamp func() int64
 }
 
 // run proposes until the queue is closed and empty, or ctx ends. What then still waits is surely not proposed. It returns
 // when every entry in flight has its outcome.
 func (p *proposer) run(ctx context.Context) {
-	for p.next(ctx) {
+	for p.proposeNext(ctx) {
 	}
 	for {
-		left := p.queue.take()
+		left := p.queue.takeBatch()
 		if len(left) == 0 {
 			break
 		}
 		for _, q := range left {
-			q.turnAway(Stopping, errClosed)
+			q.reject(Stopping, errClosed)
 		}
 	}
-	p.flights.Wait()
-	p.forward.abandon()
+	p.pending.Wait()
+	p.forwarder.failInflight()
 }
 
-// next proposes one entry; false when there is nothing more to do.
-func (p *proposer) next(ctx context.Context) bool {
+// proposeNext proposes one entry; false when there is nothing more to do.
+func (p *proposer) proposeNext(ctx context.Context) bool {
 	busy := p.busy() // before the queue is looked at: what is on its way may come back to it
 	waiting, closed := p.queue.state()
 	if waiting == 0 {
-		return p.idle(ctx, closed, busy)
+		return p.waitForWork(ctx, closed, busy)
 	}
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
 		return false
 	}
-	if !p.gather(ctx) {
+	if !p.awaitPreviousAppend(ctx) {
 		return false
 	}
-	term, err := p.way(ctx)
+	term, err := p.awaitLeader(ctx)
 	if err != nil {
 		return false
 	}
 	if term == 0 {
 		<-p.slots
-		return p.forward.next(ctx)
+		return p.forwarder.forwardBatch(ctx)
 	}
-	batch := onTime(p.queue.take())
+	batch := dropExpired(p.queue.takeBatch())
 	if len(batch) == 0 {
 		<-p.slots // all of it was taken back
 		return true
 	}
-	p.propose(term, batch)
+	p.proposeBatch(term, batch)
 	return true
 }
 
-// idle waits for something to take. When the queue is closed it waits for what may come back to be tried again; false when that is
+// waitForWork waits for something to take. When the queue is closed it waits for what may come back to be tried again; false when that is
 // nothing, or ctx ends.
-func (p *proposer) idle(ctx context.Context, closed, busy bool) bool {
-	var look <-chan time.Time
+func (p *proposer) waitForWork(ctx context.Context, closed, busy bool) bool {
+	var poll <-chan time.Time
 	if closed {
 		if !busy {
 			return false
 		}
-		look = time.After(drainPoll)
+		poll = time.After(drainPoll)
 	}
 	select {
 	case <-p.queue.wake:
 		return true
-	case <-look:
+	case <-poll:
 		return true
 	case <-ctx.Done():
 		return false
@@ -196,115 +196,117 @@ func (p *proposer) idle(ctx context.Context, closed, busy bool) bool {
 const drainPoll = 5 * time.Millisecond
 
 // busy reports that there are commands on their way that may have to be tried again.
-func (p *proposer) busy() bool { return p.forward != nil && (!p.forward.idle() || len(p.slots) > 0) }
+func (p *proposer) busy() bool {
+	return p.forwarder != nil && (!p.forwarder.idle() || len(p.slots) > 0)
+}
 
-// way waits until commands can go somewhere: into the log of this node, in a term, or to another node, which is 0.
-func (p *proposer) way(ctx context.Context) (term uint64, err error) {
+// awaitLeader waits until commands can go somewhere: into the log of this node, in a term, or to another node, which is 0.
+func (p *proposer) awaitLeader(ctx context.Context) (term uint64, err error) {
 	for {
-		term, changed := p.gate.state()
+		term, changed := p.leaderReady.state()
 		if term != 0 {
 			return term, nil
 		}
-		leader, moved := p.forward.leader()
+		leader, leaderChanged := p.forwarder.remoteLeader()
 		if leader != (Leader{}) {
 			return 0, nil
 		}
 		select {
 		case <-changed:
-		case <-moved:
+		case <-leaderChanged:
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
 	}
 }
 
-// gather waits until the log has taken the entry before: Raft does not begin another one until then, so what comes meanwhile
+// awaitPreviousAppend waits until the log has taken the entry before: Raft does not begin another one until then, so what comes meanwhile
 // goes into it. Without that every second entry under load is one of a single command. False when ctx ends.
-func (p *proposer) gather(ctx context.Context) bool {
-	if p.stored == nil || p.newest == nil {
+func (p *proposer) awaitPreviousAppend(ctx context.Context) bool {
+	if p.appended == nil || p.lastEntryDone == nil {
 		return true
 	}
 	select {
-	case <-p.stored:
-	case <-p.newest:
+	case <-p.appended:
+	case <-p.lastEntryDone:
 	case <-ctx.Done():
 		return false
 	}
-	p.newest = nil
+	p.lastEntryDone = nil
 	return true
 }
 
-// logStored says that the log has taken entries.
-func (n *Node) logStored() {
+// onLogAppended says that the log has taken entries.
+func (n *Node) onLogAppended() {
 	select {
-	case n.stored <- struct{}{}:
+	case n.appended <- struct{}{}:
 	default:
 	}
 }
 
-func (p *proposer) propose(term uint64, batch []*proposal) {
+func (p *proposer) proposeBatch(term uint64, batch []*proposal) {
 	data, err := fsm.EncodeEntry(p.stamp(term, batch))
 	if err != nil {
-		p.settle(batch, nil, 0, surely(Failed, err))
+		p.completeBatch(batch, nil, 0, definite(Failed, err))
 		return
 	}
 	select {
-	case <-p.stored: // of an entry before
+	case <-p.appended: // of an entry before
 	default:
 	}
 	start := time.Now()
 	for _, q := range batch {
-		q.sent.begin(start)
+		q.inflight.begin(start)
 	}
 	future := p.log.Apply(data, enqueueTimeout)
-	over := make(chan struct{})
-	p.newest = over
-	p.flights.Go(func() {
+	done := make(chan struct{})
+	p.lastEntryDone = done
+	p.pending.Go(func() {
 		var results []fsm.Result
 		err := future.Error()
-		close(over)
+		close(done)
 		if err != nil {
 			err = applyError(err)
 		} else {
 			results, err = resultsOf(future.Response())
 		}
 		p.events.entry(len(batch), len(data), time.Since(start), err)
-		if p.forward.tryAgain(batch, err) {
-			p.forward.rest(p.forward.life)
+		if p.forwarder.retryLocalFailure(batch, err) {
+			p.forwarder.backoff(p.forwarder.ctx)
 			<-p.slots
 			return
 		}
 		if err == nil {
-			p.forward.worked()
+			p.forwarder.onLocalSuccess()
 		}
-		p.settle(batch, results, future.Index(), err)
+		p.completeBatch(batch, results, future.Index(), err)
 	})
 }
 
 // stamp gives every command its moment, later than all before it (D7).
 func (p *proposer) stamp(term uint64, batch []*proposal) []*logpb.Stamped {
 	if term != p.term {
-		p.term, p.last = term, p.instant()
+		p.term, p.lastStamp = term, p.appliedTimestamp()
 	}
 	out := make([]*logpb.Stamped, len(batch))
 	for i, q := range batch {
-		p.last = max(p.clock().UnixNano(), p.last+1)
-		out[i] = &logpb.Stamped{Stamp: p.last, Command: q.command}
+		p.lastStamp = max(p.clock().UnixNano(), p.lastStamp+1)
+		out[i] = &logpb.Stamped{Stamp: p.lastStamp, Command: q.command}
 	}
 	return out
 }
 
-// settle hands out the results and gives the slot back.
-func (p *proposer) settle(batch []*proposal, results []fsm.Result, index uint64, err error) {
+// completeBatch hands out the results and gives the slot back.
+func (p *proposer) completeBatch(batch []*proposal, results []fsm.Result, index uint64, err error) {
 	if err == nil && len(results) != len(batch) {
-		err = perhaps(Failed, fmt.Errorf("%d results for %d commands", len(results), len(batch)))
+		err = indeterminate(Failed, fmt.Errorf("%d results for %d commands", len(results), len(batch)))
 	}
 	for i, q := range batch {
 		if err != nil {
-			q.settle(outcome{err: err})
+			q.complete(proposalResult{err: err})
 			continue
 		}
-		q.settle(outcome{result: results[i], index: index})
+		q.complete(proposalResult{result: results[i], index: index})
 	}
 	<-p.slots
 }
@@ -315,8 +317,8 @@ func resultsOf(response any) ([]fsm.Result, error) {
 	case []fsm.Result:
 		return r, nil
 	case error:
-		return nil, perhaps(Failed, r)
+		return nil, indeterminate(Failed, r)
 	default:
-		return nil, perhaps(Failed, fmt.Errorf("state machine answered %T", response))
+		return nil, indeterminate(Failed, fmt.Errorf("state machine answered %T", response))
 	}
 }

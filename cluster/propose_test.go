@@ -89,16 +89,16 @@ func (l *heldLog) releaseAll() {
 // proposing is a node of which only the road to the log is there, and its log. Only inside of a bubble.
 func proposing(t *testing.T, clock func() time.Time, change ...func(*Node, *proposer)) (*Node, *heldLog) {
 	isolation := newQuarantine()
-	n := &Node{isolation: isolation, standing: newStanding(isolation), queue: newQueue(), gate: newGate(), sent: newSentCommands(), stored: make(chan struct{}, 1)}
+	n := &Node{quarantine: isolation, serving: newServingState(isolation), queue: newQueue(), leaderReady: newLeaderReady(), inflight: newInflightCommands(), appended: make(chan struct{}, 1)}
 	n.config.Clock = clock
 	ctx, cancel := context.WithCancel(t.Context())
 	n.stopProposing = cancel
-	n.life, n.die = context.WithCancel(t.Context())
-	n.dead = n.life.Done()
+	n.ctx, n.cancel = context.WithCancel(t.Context())
+	n.done = n.ctx.Done()
 	l := &heldLog{}
 	p := &proposer{
-		queue: n.queue, gate: n.gate, log: l, clock: clock, slots: make(chan struct{}, MaxEntriesInFlight), stored: n.stored,
-		instant: func() int64 { return 0 },
+		queue: n.queue, leaderReady: n.leaderReady, log: l, clock: clock, slots: make(chan struct{}, MaxEntriesInFlight), appended: n.appended,
+		appliedTimestamp: func() int64 { return 0 },
 	}
 	for _, c := range change {
 		c(n, p)
@@ -114,7 +114,7 @@ func proposing(t *testing.T, clock func() time.Time, change ...func(*Node, *prop
 		cancel()
 		l.releaseAll()
 		<-done
-		n.die()
+		n.cancel()
 	})
 	return n, l
 }
@@ -133,17 +133,17 @@ func ask(ctx context.Context, n *Node, command []byte) <-chan error {
 func TestCommandsGatherWhileEntriesAreInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, l := proposing(t, time.Now)
-		n.gate.set(1)
+		n.leaderReady.set(1)
 		var all []<-chan error
 		for range 2 + 600 {
 			all = append(all, ask(t.Context(), n, []byte("x")))
 		}
-		n.logStored()
+		n.onLogAppended()
 		synctest.Wait()
 		if got, want := l.sizes(), []int{1, MaxEntryCommands}; !slices.Equal(got, want) {
 			t.Fatalf("entries while two are in flight: got %v, want %v", got, want)
 		}
-		n.logStored()
+		n.onLogAppended()
 		l.release(nil, nil)
 		synctest.Wait()
 		l.release(nil, nil)
@@ -164,15 +164,15 @@ func TestCommandsGatherWhileEntriesAreInFlight(t *testing.T) {
 func TestCommandsGatherWhileTheLogWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, l := proposing(t, time.Now)
-		n.gate.set(1)
-		n.logStored() // of something else: nothing waits for it
+		n.leaderReady.set(1)
+		n.onLogAppended() // of something else: nothing waits for it
 		for range 4 {
 			ask(t.Context(), n, []byte("x"))
 		}
 		if got, want := l.sizes(), []int{1}; !slices.Equal(got, want) {
 			t.Fatalf("entries while the first is written: got %v, want %v", got, want)
 		}
-		n.logStored()
+		n.onLogAppended()
 		synctest.Wait()
 		if got, want := l.sizes(), []int{1, 3}; !slices.Equal(got, want) {
 			t.Fatalf("entries when it is: got %v, want %v", got, want)
@@ -193,7 +193,7 @@ func TestEntryIsBoundedInBytesUnlessOneCommandIsLarger(t *testing.T) {
 		for _, size := range []int{100, MaxEntryBytes - 100, 1, MaxEntryBytes + 1, 1, 1} {
 			ask(t.Context(), n, make([]byte, size))
 		}
-		n.gate.set(1)
+		n.leaderReady.set(1)
 		l.releaseAll()
 		if got, want := l.sizes(), []int{2, 1, 1, 2}; !slices.Equal(got, want) {
 			t.Errorf("commands of the entries: got %v, want %v", got, want)
@@ -212,7 +212,7 @@ func TestStampsOnlyGrowWhateverTheClockDoes(t *testing.T) {
 		for range len(times) {
 			ask(t.Context(), n, []byte("x"))
 		}
-		n.gate.set(1)
+		n.leaderReady.set(1)
 		l.releaseAll()
 		// A new term begins after the state machine's last instant, here 0; its stamps are clamped by apply.
 		var stamps []int64
@@ -236,7 +236,7 @@ func TestNothingIsStampedBeforeTheGateOpens(t *testing.T) {
 		if calls != 0 || len(l.sizes()) != 0 {
 			t.Errorf("gate is closed: got %d stamps, %d entries", calls, len(l.sizes()))
 		}
-		n.gate.set(3)
+		n.leaderReady.set(3)
 		l.releaseAll()
 		if err := <-errs; err != nil || calls != 1 {
 			t.Errorf("gate is open: got %v, %d stamps", err, calls)
@@ -258,7 +258,7 @@ func TestCallerWhoGivesUp(t *testing.T) {
 		if waiting, _ := n.queue.state(); waiting != 0 || n.queue.bytes != 0 {
 			t.Errorf("queue after that: got %d commands, %d bytes", waiting, n.queue.bytes)
 		}
-		n.gate.set(1)
+		n.leaderReady.set(1)
 		ctx, cancel = context.WithCancel(t.Context())
 		flying := ask(ctx, n, []byte("x"))
 		cancel()
@@ -279,16 +279,16 @@ func TestACommandThatWasOnItsWayForTooLongIsNotTriedAgain(t *testing.T) {
 		name    string
 		after   time.Duration
 		entries int
-	}{{"soon", retryFor - time.Second, 2}, {"late", retryFor + time.Second, 1}} {
+	}{{"soon", retryWindow - time.Second, 2}, {"late", retryWindow + time.Second, 1}} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n, l := proposing(t, time.Now, func(n *Node, p *proposer) {
-					p.forward = &forwarder{
-						self: "n1", queue: n.queue, sent: n.sent, route: newRoute(), gate: n.gate, logger: hclog.NewNullLogger(),
-						life: n.life, stuck: func(error) {}, window: make(chan struct{}, 1),
+					p.forwarder = &forwarder{
+						self: "n1", queue: n.queue, inflight: n.inflight, knownLeader: newLeaderTracker(), leaderReady: n.leaderReady, logger: hclog.NewNullLogger(),
+						ctx: n.ctx, onLocalApply: func(error) {}, window: make(chan struct{}, 1),
 					}
 				})
-				n.gate.set(1)
+				n.leaderReady.set(1)
 				done := ask(t.Context(), n, repeatable(t, 0))
 				time.Sleep(c.after)
 				l.release(raft.ErrLeadershipLost, nil)
@@ -319,7 +319,7 @@ func TestFullQueueRefusesAtOnce(t *testing.T) {
 		if refused != 1 {
 			t.Errorf("refusals told: got %d, want 1", refused)
 		}
-		n.gate.set(1)
+		n.leaderReady.set(1)
 		l.releaseAll()
 		for _, errs := range all {
 			if err := <-errs; err != nil {
@@ -338,7 +338,7 @@ func TestFullQueueRefusesAtOnce(t *testing.T) {
 		if !errors.Is(err, graph.Exhausted) {
 			t.Errorf("command that is too large: got %v, want exhausted", err)
 		}
-		n.gate.set(1)
+		n.leaderReady.set(1)
 		l.releaseAll()
 	})
 }
@@ -363,7 +363,7 @@ func TestErrorsOfTheLogSayWhetherTheCommandMayBeInIt(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n, l := proposing(t, time.Now)
-			n.gate.set(1)
+			n.leaderReady.set(1)
 			errs := ask(t.Context(), n, []byte("x"))
 			l.release(c.err, c.response)
 			wantError(t, "propose", <-errs, c.kind, c.notProposed)
@@ -383,9 +383,9 @@ func TestWhatWaitsWhenTheNodeGoesIsSurelyNotProposed(t *testing.T) {
 	})
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := proposing(t, time.Now)
-		n.gate.set(1)
+		n.leaderReady.set(1)
 		errs := ask(t.Context(), n, []byte("x"))
-		n.die()
+		n.cancel()
 		wantError(t, "in flight of a dead node", <-errs, Stopping, false)
 	})
 }

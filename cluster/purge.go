@@ -21,8 +21,8 @@ import (
 // padding is how many entries are put into the log beyond those that stay after a snapshot.
 const padding = 16
 
-// mostCopied is how many bytes the newest entries may have without more padding: they are copied, and writes may have to wait for that.
-const mostCopied = 32 << 20
+// maxCopiedBytes is how many bytes the newest entries may have without more padding: they are copied, and writes may have to wait for that.
+const maxCopiedBytes = 32 << 20
 
 // padsInFlight bounds the entries that are put there at once.
 const padsInFlight = 64
@@ -38,7 +38,7 @@ func (n *Node) Pad(ctx context.Context, index uint64) error {
 		return fmt.Errorf("pad the log: %w", err)
 	}
 	until := index + minTrailingLogs + padding
-	if few, all := n.logs.Newest(min(mostCopied, n.config.keepBytes())); !all && few < minTrailingLogs { // as during an import
+	if few, all := n.logs.Newest(min(maxCopiedBytes, n.config.keepBytes())); !all && few < minTrailingLogs { // as during an import
 		until = max(until, n.raft.LastIndex()+minTrailingLogs)
 	}
 	for n.raft.LastIndex() < until {
@@ -60,46 +60,46 @@ func (n *Node) Pad(ctx context.Context, index uint64) error {
 }
 
 // A purge is what this node does about one of the orders to drop old bytes.
-type purge struct {
+type purgeState struct {
 	// mu guards what follows.
 	mu sync.Mutex
 	// done is the entry up to which all is dropped, cut that up to which the log is, under is what one that runs is about, 0 for none; failed is why the last one
 	// ended early.
-	done, cut, under uint64
-	failed           error
+	done, logPurged, running uint64
+	failed                   error
 	// spoilt: the rows were replaced while one ran.
-	spoilt bool
+	invalidated bool
 }
 
-// forget has the next order be carried out again, and so the one that is under way.
-func (p *purge) forget() {
+// invalidate has the next order be carried out again, and so the one that is under way.
+func (p *purgeState) invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.done, p.cut, p.spoilt = 0, 0, true
+	p.done, p.logPurged, p.invalidated = 0, 0, true
 }
 
 // Purge has this node drop what it keeps, besides its state, of what was deleted up to an entry, and says whether it has: old rows, entries of the log, and what
 // it has in memory. It is asked again until it has. The log must have been padded. Rewriting the store takes a while; the error is that of the last try.
 func (n *Node) Purge(index uint64) (done bool, err error) {
-	if err := n.gone(); err != nil {
+	if err := n.checkRunning(); err != nil {
 		return false, err
 	}
-	p := &n.purging
+	p := &n.purgeState
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.done >= index {
-		return !n.snapshots.underway.Load(), nil // what comes in may have what was purged here
+		return !n.snapshots.receiving.Load(), nil // what comes in may have what was purged here
 	}
-	if p.under != 0 || n.snapshots.underway.Load() {
+	if p.running != 0 || n.snapshots.receiving.Load() {
 		return false, nil
 	}
-	err, p.failed, p.under, p.spoilt = p.failed, nil, index, false
+	err, p.failed, p.running, p.invalidated = p.failed, nil, index, false
 	n.background.Go(func() {
-		err := n.drop(n.life, index)
+		err := n.runPurge(n.ctx, index)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.failed, p.under = err, 0
-		if err == nil && !p.spoilt {
+		p.failed, p.running = err, 0
+		if err == nil && !p.invalidated {
 			p.done = index
 		}
 	})
@@ -109,39 +109,39 @@ func (n *Node) Purge(index uint64) (done bool, err error) {
 // purgeWait is how long a purge waits for the entries that it needs.
 const purgeWait = time.Minute
 
-func (n *Node) drop(ctx context.Context, index uint64) error {
+func (n *Node) runPurge(ctx context.Context, index uint64) error {
 	began := time.Now()
 	waiting, cancel := context.WithTimeout(ctx, purgeWait)
 	defer cancel()
 	if err := n.machine.WaitApplied(waiting, index+minTrailingLogs); err != nil {
 		return fmt.Errorf("wait for the log to be padded: %w", err)
 	}
-	if err := n.dropLog(index); err != nil {
+	if err := n.purgeLog(index); err != nil {
 		return err
 	}
-	if err := n.copies(); err != nil { // before the store is rewritten in vain, again and again
+	if err := n.checkNoOldCopies(); err != nil { // before the store is rewritten in vain, again and again
 		return err
 	}
 	if err := n.compactStore(ctx, index); err != nil {
 		return err
 	}
-	if err := n.copies(); err != nil { // that have come meanwhile
+	if err := n.checkNoOldCopies(); err != nil { // that have come meanwhile
 		return err
 	}
 	n.logger.Info("old bytes are dropped", "up to", index, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 
-// dropLog cuts off the log up to an entry and copies the rest into a new file, once: what comes after it may fail many times.
-func (n *Node) dropLog(index uint64) error {
-	p := &n.purging
+// purgeLog cuts off the log up to an entry and copies the rest into a new file, once: what comes after it may fail many times.
+func (n *Node) purgeLog(index uint64) error {
+	p := &n.purgeState
 	p.mu.Lock()
-	done := p.cut >= index
+	done := p.logPurged >= index
 	p.mu.Unlock()
 	if done {
 		return nil
 	}
-	if err := n.cutUpTo(index); err != nil {
+	if err := n.truncateLog(index); err != nil {
 		return err
 	}
 	// Now, while there is little in it but padding.
@@ -151,17 +151,17 @@ func (n *Node) dropLog(index uint64) error {
 	n.cache.Purge()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.spoilt {
-		p.cut = index
+	if !p.invalidated {
+		p.logPurged = index
 	}
 	return nil
 }
 
-// cutUpTo takes a snapshot and cuts off the log up to an entry. Raft does that, but where a snapshot came in: it leaves what lay under it.
-func (n *Node) cutUpTo(index uint64) error {
-	n.keepFew.Store(true)
+// truncateLog takes a snapshot and cuts off the log up to an entry. Raft does that, but where a snapshot came in: it leaves what lay under it.
+func (n *Node) truncateLog(index uint64) error {
+	n.minimalTrailing.Store(true)
 	err := n.snapshot()
-	n.keepFew.Store(false)
+	n.minimalTrailing.Store(false)
 	if err != nil {
 		return err
 	}

@@ -15,23 +15,23 @@ import (
 type proposal struct {
 	command []byte
 	// done gets the outcome once, and never blocks whoever sends it; nil when tell does.
-	done chan outcome
-	// tell is called with the outcome of a command that another node has sent, instead of done.
-	tell func(outcome)
+	done chan proposalResult
+	// onResult is called with the outcome of a command that another node has sent, instead of done.
+	onResult func(proposalResult)
 	// deadline is when whoever waits gives up; zero for never.
 	deadline time.Time
 	// settled: it has its outcome, or nobody waits for one any more.
-	settled atomic.Bool
+	completed atomic.Bool
 	// maybe: a try before may have put it into the log, or may yet.
-	maybe atomic.Bool
-	// place is where it waits; guarded by queue.mu, nil once it is taken.
-	place *list.Element
-	// sent is what is kept of it while its result is waited for in the entries that are applied here.
-	sent sentProposal
+	maybeProposed atomic.Bool
+	// element is where it waits; guarded by queue.mu, nil once it is taken.
+	element *list.Element
+	// inflight is what is kept of it while its result is waited for in the entries that are applied here.
+	inflight inflightState
 }
 
 // An outcome is what became of a proposal.
-type outcome struct {
+type proposalResult struct {
 	result fsm.Result
 	err    error
 	// index is that of the log entry, 0 where it is not known.
@@ -39,26 +39,28 @@ type outcome struct {
 }
 
 func newProposal(command []byte) *proposal {
-	return &proposal{command: command, done: make(chan outcome, 1)}
+	return &proposal{command: command, done: make(chan proposalResult, 1)}
 }
 
-// settle hands out the outcome, unless there was one.
-func (p *proposal) settle(o outcome) {
-	if p.settled.Swap(true) {
+// complete hands out the outcome, unless there was one.
+func (p *proposal) complete(o proposalResult) {
+	if p.completed.Swap(true) {
 		return
 	}
-	if o.err != nil && p.maybe.Load() {
-		o.err = notSurely(o.err)
+	if o.err != nil && p.maybeProposed.Load() {
+		o.err = asIndeterminate(o.err)
 	}
-	if p.tell != nil {
-		p.tell(o)
+	if p.onResult != nil {
+		p.onResult(o)
 		return
 	}
 	p.done <- o
 }
 
-// turnAway settles a proposal that is not going to be proposed now: surely not, unless an earlier try may have worked.
-func (p *proposal) turnAway(kind Kind, why error) { p.settle(outcome{err: surely(kind, why)}) }
+// reject settles a proposal that is not going to be proposed now: surely not, unless an earlier try may have worked.
+func (p *proposal) reject(kind Kind, cause error) {
+	p.complete(proposalResult{err: definite(kind, cause)})
+}
 
 var (
 	errQueueFull = errors.New("too many commands wait to be proposed")
@@ -80,8 +82,8 @@ func newQueue() *queue {
 	return &queue{wake: make(chan struct{}, 1), waiting: list.New()}
 }
 
-// put appends a proposal, or refuses it with errQueueFull or errClosed.
-func (q *queue) put(p *proposal) error {
+// push appends a proposal, or refuses it with errQueueFull or errClosed.
+func (q *queue) push(p *proposal) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -90,21 +92,21 @@ func (q *queue) put(p *proposal) error {
 	case q.waiting.Len() >= MaxQueuedCommands, q.bytes+len(p.command) > MaxQueuedBytes:
 		return errQueueFull
 	}
-	p.place = q.waiting.PushBack(p)
+	p.element = q.waiting.PushBack(p)
 	q.bytes += len(p.command)
 	q.signal()
 	return nil
 }
 
-// putBack puts proposals that were taken before all others, but for those that are settled. It never refuses: they were let in before.
-func (q *queue) putBack(again []*proposal) {
+// pushFront puts proposals that were taken before all others, but for those that are settled. It never refuses: they were let in before.
+func (q *queue) pushFront(proposals []*proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, p := range slices.Backward(again) {
-		if p.place != nil || p.settled.Load() {
+	for _, p := range slices.Backward(proposals) {
+		if p.element != nil || p.completed.Load() {
 			continue
 		}
-		p.place = q.waiting.PushFront(p)
+		p.element = q.waiting.PushFront(p)
 		q.bytes += len(p.command)
 	}
 	q.signal()
@@ -118,7 +120,7 @@ func (q *queue) takeForwarded() []*proposal {
 	for e := q.waiting.Front(); e != nil; {
 		p := e.Value.(*proposal)
 		e = e.Next()
-		if p.tell != nil {
+		if p.onResult != nil {
 			q.dropLocked(p)
 			taken = append(taken, p)
 		}
@@ -130,22 +132,22 @@ func (q *queue) takeForwarded() []*proposal {
 func (q *queue) remove(p *proposal) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if p.place == nil {
+	if p.element == nil {
 		return false
 	}
 	q.dropLocked(p)
 	return true
 }
 
-// take returns the next proposals, as many as fit into one entry; at least one unless none waits.
-func (q *queue) take() []*proposal {
+// takeBatch returns the next proposals, as many as fit into one entry; at least one unless none waits.
+func (q *queue) takeBatch() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var taken []*proposal
 	bytes := 0
 	for front := q.waiting.Front(); front != nil && len(taken) < MaxEntryCommands; front = q.waiting.Front() {
 		p := front.Value.(*proposal)
-		if p.settled.Load() {
+		if p.completed.Load() {
 			q.dropLocked(p)
 			continue
 		}
@@ -175,8 +177,8 @@ func (q *queue) close() {
 }
 
 func (q *queue) dropLocked(p *proposal) {
-	q.waiting.Remove(p.place)
-	p.place = nil
+	q.waiting.Remove(p.element)
+	p.element = nil
 	q.bytes -= len(p.command)
 }
 

@@ -15,39 +15,39 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-var _ raft.BatchingFSM = (*replica)(nil)
+var _ raft.BatchingFSM = (*raftFSM)(nil)
 
 // A replica is the state machine as Raft drives it.
-type replica struct {
+type raftFSM struct {
 	machine *fsm.Machine
 	events  Events
 	// fatal hears of what the node does not survive.
 	fatal func(error)
 	// appended is the count of bytes that went to the log.
 	appended func() uint64
-	// trail is called before Raft cuts the log, from one goroutine; nil until Raft is there.
-	trail atomic.Pointer[func() error]
-	// remember keeps an index under one of the keys of raftlog, for good.
-	remember func(key string, index uint64) error
+	// beforeTruncate is called before Raft cuts the log, from one goroutine; nil until Raft is there.
+	beforeTruncate atomic.Pointer[func() error]
+	// saveIndex keeps an index under one of the keys of raftlog, for good.
+	saveIndex func(key string, index uint64) error
 	// snapshotAt is the count at the last snapshot.
 	snapshotAt atomic.Uint64
 
 	// logs is the log as Raft has it; set before Raft starts.
 	logs raft.LogStore
-	// sent are the commands of this node that wait for their entries, skipped is called when a snapshot brought some.
-	sent    *sentCommands
-	skipped func([]*proposal)
-	// heard is told the instant of the rows when commands were applied.
-	heard func(instant int64)
-	// replaced is called when the rows were replaced by those of another node.
-	replaced func()
-	// marks are the digests of the state that others can compare theirs with.
-	marks *marks
+	// inflight are the commands of this node that wait for their entries, skipped is called when a snapshot brought some.
+	inflight  *inflightCommands
+	onSkipped func([]*proposal)
+	// onApplied is told the instant of the rows when commands were applied.
+	onApplied func(instant int64)
+	// onReplaced is called when the rows were replaced by those of another node.
+	onReplaced func()
+	// checkpoints are the digests of the state that others can compare theirs with.
+	checkpoints *checkpoints
 
 	// installed is where the newest snapshot ended that came in since the start: the log may have other entries up to there than were agreed on.
 	installed atomic.Uint64
-	// begun is the last entry of the rows as they were when the node started, or when the newest snapshot came in: the log may begin after it.
-	begun atomic.Uint64
+	// baseIndex is the last entry of the rows as they were when the node started, or when the newest snapshot came in: the log may begin after it.
+	baseIndex atomic.Uint64
 
 	// mu lets one goroutine at a time at the parts of machine that are for one.
 	mu sync.Mutex
@@ -56,19 +56,19 @@ type replica struct {
 }
 
 // Apply applies one entry. Raft does not call it, because there is ApplyBatch.
-func (r *replica) Apply(log *raft.Log) any { return r.ApplyBatch([]*raft.Log{log})[0] }
+func (r *raftFSM) Apply(log *raft.Log) any { return r.ApplyBatch([]*raft.Log{log})[0] }
 
 // ApplyBatch applies entries in one store batch, or in several where there are marks. The response to each is its []fsm.Result, or an error
 // when the store has failed: after that nothing is applied any more, because an entry must never be skipped.
-func (r *replica) ApplyBatch(logs []*raft.Log) []any {
-	if end := upToMark(logs); end < len(logs) {
+func (r *raftFSM) ApplyBatch(logs []*raft.Log) []any {
+	if end := throughCheckpoint(logs); end < len(logs) {
 		return append(r.applyBatch(logs[:end]), r.ApplyBatch(logs[end:])...)
 	}
 	return r.applyBatch(logs)
 }
 
 // applyBatch applies entries of which none but the last is a mark.
-func (r *replica) applyBatch(logs []*raft.Log) []any {
+func (r *raftFSM) applyBatch(logs []*raft.Log) []any {
 	entries := make([]fsm.LogEntry, len(logs))
 	for i, log := range logs {
 		entries[i] = fsm.LogEntry{Index: log.Index, Term: log.Term}
@@ -92,9 +92,9 @@ func (r *replica) applyBatch(logs []*raft.Log) []any {
 		commands += len(results[i])
 	}
 	if err == nil {
-		r.mark(logs, before)
-		r.heard(r.machine.Store().System().Instant)
-		err = r.sent.applied(entries, results)
+		r.recordCheckpoint(logs, before)
+		r.onApplied(r.machine.Store().System().Instant)
+		err = r.inflight.completeApplied(entries, results)
 	}
 	if err == nil {
 		r.events.applied(len(entries), commands, time.Since(start))
@@ -102,19 +102,19 @@ func (r *replica) applyBatch(logs []*raft.Log) []any {
 	return responses
 }
 
-// mark notes the digest of the state after entries that end with a mark. The state may have been past it at the start of the node.
-func (r *replica) mark(logs []*raft.Log, before uint64) {
+// recordCheckpoint notes the digest of the state after entries that end with a mark. The state may have been past it at the start of the node.
+func (r *raftFSM) recordCheckpoint(logs []*raft.Log, before uint64) {
 	last := logs[len(logs)-1]
-	if !isMark(last) || before >= last.Index {
-		r.marks.pass(last.Index, nil)
+	if !isCheckpoint(last) || before >= last.Index {
+		r.checkpoints.advance(last.Index, nil)
 		return
 	}
 	sys := r.machine.Store().System()
-	r.marks.pass(last.Index, &Mark{Index: last.Index, Revision: last.Index + sys.Base, Digest: fsm.Digest(sys)})
+	r.checkpoints.advance(last.Index, &Mark{Index: last.Index, Revision: last.Index + sys.Base, Digest: fsm.Digest(sys)})
 }
 
 // apply turns the panic of a machine that cannot go on into the end of this replica.
-func (r *replica) apply(entries []fsm.LogEntry) (results [][]fsm.Result, err error) {
+func (r *raftFSM) apply(entries []fsm.LogEntry) (results [][]fsm.Result, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failed != nil {
@@ -128,8 +128,8 @@ func (r *replica) apply(entries []fsm.LogEntry) (results [][]fsm.Result, err err
 	return r.machine.Apply(entries), nil
 }
 
-// end lets no more entries in. Raft that shuts down may drop some and hand over those that follow.
-func (r *replica) end() {
+// stop lets no more entries in. Raft that shuts down may drop some and hand over those that follow.
+func (r *raftFSM) stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failed == nil {
@@ -137,8 +137,8 @@ func (r *replica) end() {
 	}
 }
 
-// alone does something with the rows while nothing is applied.
-func (r *replica) alone(do func() error) error {
+// exclusive does something with the rows while nothing is applied.
+func (r *raftFSM) exclusive(do func() error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failed != nil {
@@ -147,7 +147,7 @@ func (r *replica) alone(do func() error) error {
 	return do()
 }
 
-func (r *replica) failLocked(cause any) error {
+func (r *raftFSM) failLocked(cause any) error {
 	err, ok := cause.(error)
 	if !ok {
 		err = fmt.Errorf("%v", cause)
@@ -158,39 +158,39 @@ func (r *replica) failLocked(cause any) error {
 }
 
 // Snapshot notes where the log stands. The rows are on disk or on their way there, so there is nothing to copy.
-func (r *replica) Snapshot() (raft.FSMSnapshot, error) {
-	return &replicaSnapshot{replica: r, appended: r.appended()}, nil
+func (r *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
+	return &fsmSnapshot{replica: r, appended: r.appended()}, nil
 }
 
 // Restore replaces the rows by a snapshot that came in whole.
-func (r *replica) Restore(rc io.ReadCloser) error {
-	in, err := incomingOf(rc)
+func (r *raftFSM) Restore(rc io.ReadCloser) error {
+	in, err := unwrapReceived(rc)
 	if err != nil {
 		return err
 	}
-	defer in.snapshots.underway.Store(false)
+	defer in.snapshots.receiving.Store(false)
 	start := time.Now()
 	if err := r.install(in); err != nil {
 		return fmt.Errorf("install snapshot at entry %d: %w", in.meta.Index, err)
 	}
-	r.replaced() // by files of another node, which may have what was purged here
-	if err := r.fence(in.meta); err != nil {
-		r.begun.Store(0) // Raft stays where it was, and must not be told that it has what is in the rows
+	r.onReplaced() // by files of another node, which may have what was purged here
+	if err := r.failIfDiverged(in.meta); err != nil {
+		r.baseIndex.Store(0) // Raft stays where it was, and must not be told that it has what is in the rows
 		return err
 	}
 	r.snapshotAt.Store(r.appended())
-	r.marks.forget(in.meta.Index)
-	r.heard(r.machine.Store().System().Instant)
-	if missed := r.sent.skipped(in.meta.Index); len(missed) > 0 {
-		r.skipped(missed)
+	r.checkpoints.reset(in.meta.Index)
+	r.onApplied(r.machine.Store().System().Instant)
+	if missed := r.inflight.skipTo(in.meta.Index); len(missed) > 0 {
+		r.onSkipped(missed)
 	}
 	r.events.installed(in.meta.Index, time.Since(start))
 	return nil
 }
 
-// cut says up to where the log was cut off, 0 where it has the entry at an index, or would have it if there was one.
-func (r *replica) cut(index uint64) uint64 {
-	begun := r.begun.Load()
+// compactedThrough says up to where the log was cut off, 0 where it has the entry at an index, or would have it if there was one.
+func (r *raftFSM) compactedThrough(index uint64) uint64 {
+	begun := r.baseIndex.Load()
 	if begun == 0 || index > begun {
 		return 0
 	}
@@ -204,11 +204,11 @@ func (r *replica) cut(index uint64) uint64 {
 	return first - 1
 }
 
-// fence ends the node when its log has another entry in the place where the snapshot ended: then all that follows was never committed,
+// failIfDiverged ends the node when its log has another entry in the place where the snapshot ended: then all that follows was never committed,
 // but Raft would keep it, find that it does not fit, and have the snapshot sent again, for ever (hashicorp/raft#697). The rows are
 // those of the snapshot now, so the log can go, and the next start goes on from there.
-func (r *replica) fence(snapshot raft.SnapshotMeta) error {
-	own, err := dropOvertaken(r.logs, snapshot.Index, snapshot.Term)
+func (r *raftFSM) failIfDiverged(snapshot raft.SnapshotMeta) error {
+	own, err := dropSupersededLog(r.logs, snapshot.Index, snapshot.Term)
 	if err != nil || own == 0 {
 		return err
 	}
@@ -220,9 +220,9 @@ func (r *replica) fence(snapshot raft.SnapshotMeta) error {
 
 var errDiverged = errors.New("log had diverged")
 
-// dropOvertaken removes a log that does not lead to the last entry of the rows, which came with a snapshot: some of it may never have been agreed on, and whoever
+// dropSupersededLog removes a log that does not lead to the last entry of the rows, which came with a snapshot: some of it may never have been agreed on, and whoever
 // asked for that would be told it. Where the log has another entry in that place it says of which term, else 0.
-func dropOvertaken(logs raft.LogStore, applied, term uint64) (own uint64, err error) {
+func dropSupersededLog(logs raft.LogStore, applied, term uint64) (own uint64, err error) {
 	last, err := logs.LastIndex()
 	if err != nil {
 		return 0, err
@@ -241,11 +241,11 @@ func dropOvertaken(logs raft.LogStore, applied, term uint64) (own uint64, err er
 	return there.Term, dropAll(logs)
 }
 
-// forgetOvertaken does it at the start, for a node that died before.
-func forgetOvertaken(f files, logs raft.LogStore) error {
-	installed, err := remembered(f.stable, raftlog.KeyInstalled)
-	if sys := f.rows.System(); err == nil && installed > 0 && sys.Applied >= installed {
-		_, err = dropOvertaken(logs, sys.Applied, sys.Term)
+// dropSupersededLogAtStart does it at the start, for a node that died before.
+func dropSupersededLogAtStart(f storage, logs raft.LogStore) error {
+	installed, err := storedIndex(f.stable, raftlog.KeyInstalled)
+	if sys := f.store.System(); err == nil && installed > 0 && sys.Applied >= installed {
+		_, err = dropSupersededLog(logs, sys.Applied, sys.Term)
 	}
 	return err
 }
@@ -263,7 +263,7 @@ func dropAll(logs raft.LogStore) error {
 }
 
 // install swaps the rows. The members are those that Raft names: a snapshot of another cluster brings others.
-func (r *replica) install(in *incoming) (err error) {
+func (r *raftFSM) install(in *receivedSnapshot) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	staged, err := in.take()
@@ -278,7 +278,7 @@ func (r *replica) install(in *incoming) (err error) {
 			err = r.failLocked(p)
 		}
 	}()
-	if err := r.remember(raftlog.KeyInstalled, in.meta.Index); err != nil {
+	if err := r.saveIndex(raftlog.KeyInstalled, in.meta.Index); err != nil {
 		return errors.Join(err, staged.Close())
 	}
 	r.installed.Store(in.meta.Index)
@@ -286,13 +286,13 @@ func (r *replica) install(in *incoming) (err error) {
 	if err := r.machine.Install(staged, in.meta.Index, in.meta.Term); err != nil {
 		return err
 	}
-	r.begun.Store(in.meta.Index)
+	r.baseIndex.Store(in.meta.Index)
 	return nil
 }
 
-// witness takes over what Raft knows of a snapshot and the machine does not: an index past its own, of entries that carry
+// advanceTo takes over what Raft knows of a snapshot and the machine does not: an index past its own, of entries that carry
 // no commands, and the members. So the log can be cut there without a gap.
-func (r *replica) witness(s *sink) (err error) {
+func (r *raftFSM) advanceTo(s *snapshotSink) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failed != nil {
@@ -314,22 +314,22 @@ func (r *replica) witness(s *sink) (err error) {
 	return nil
 }
 
-// replicaSnapshot is a moment in the log.
-type replicaSnapshot struct {
-	replica *replica
+// fsmSnapshot is a moment in the log.
+type fsmSnapshot struct {
+	replica *raftFSM
 	// appended is the count of bytes in the log at the moment.
 	appended uint64
 }
 
 // Persist makes the rows durable up to the index of the sink. It runs while entries are applied.
-func (s *replicaSnapshot) Persist(raftSink raft.SnapshotSink) error {
-	sink, ok := raftSink.(*sink)
+func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
+	sink, ok := raftSink.(*snapshotSink)
 	if !ok {
 		return fmt.Errorf("snapshot into a foreign sink %T", raftSink)
 	}
 	start := time.Now()
 	r := s.replica
-	if err := r.witness(sink); err != nil {
+	if err := r.advanceTo(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	if err := r.machine.Store().Flush(); err != nil {
@@ -339,16 +339,16 @@ func (s *replicaSnapshot) Persist(raftSink raft.SnapshotSink) error {
 	if durable, _ := r.machine.Store().DurableApplied(); durable < sink.meta.Index {
 		return errors.Join(fmt.Errorf("rows are durable up to entry %d, snapshot is at %d", durable, sink.meta.Index), sink.Cancel())
 	}
-	if err := r.remember(raftlog.KeyDurable, sink.meta.Index); err != nil {
+	if err := r.saveIndex(raftlog.KeyDurable, sink.meta.Index); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	// Every snapshot comes by here just before Raft looks at how many entries it keeps, its own ones too.
-	if trail := r.trail.Load(); trail != nil {
+	if trail := r.beforeTruncate.Load(); trail != nil {
 		if err := (*trail)(); err != nil {
 			return errors.Join(err, sink.Cancel())
 		}
 	}
-	if newer := r.begun.Load(); sink.meta.Index < newer { // Raft would take the place of its snapshot back to this one
+	if newer := r.baseIndex.Load(); sink.meta.Index < newer { // Raft would take the place of its snapshot back to this one
 		return errors.Join(fmt.Errorf("a snapshot up to entry %d has come in meanwhile", newer), sink.Cancel())
 	}
 	r.snapshotAt.Store(s.appended)
@@ -357,4 +357,4 @@ func (s *replicaSnapshot) Persist(raftSink raft.SnapshotSink) error {
 }
 
 // Release has nothing to free.
-func (*replicaSnapshot) Release() {}
+func (*fsmSnapshot) Release() {}

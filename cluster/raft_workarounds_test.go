@@ -28,7 +28,7 @@ func (c *trio) forge(as *Node) forger {
 		c.t.Fatal(err)
 	}
 	port.SetCluster(as.Identity().ClusterID)
-	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: port.Streams(), MaxPool: 1, MaxRPCsInFlight: 1, Timeout: rpcTimeout})
+	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: port.Streams(), MaxPool: 1, MaxRPCsInFlight: 1, Timeout: RPCTimeout})
 	c.t.Cleanup(func() { t.Close(); port.Close() }) // nothing of them is kept
 	id, address := peerOf(as)
 	return forger{t, raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte(address)}}
@@ -231,7 +231,7 @@ func TestAStartForgetsWhatASnapshotOvertook(t *testing.T) {
 	c.ready()
 	c.crash(i)
 	const stale = 5
-	c.configs[i].underLogs = func(l raft.LogStore) raft.LogStore {
+	c.configs[i].wrapLogs = func(l raft.LogStore) raft.LogStore {
 		err := dropAll(l)
 		for index := range uint64(stale) {
 			err = errors.Join(err, l.StoreLog(&raft.Log{Index: index + 1, Term: 1, Type: raft.LogNoop}))
@@ -254,7 +254,7 @@ func TestNothingIsAppliedWhileRaftEnds(t *testing.T) {
 	n := start(t, testConfig(t))
 	ready(t, n)
 	applied := n.machine.Applied()
-	if err := n.endRaft().Error(); err != nil {
+	if err := n.beginRaftShutdown().Error(); err != nil {
 		t.Fatal(err)
 	}
 	answers := n.replica.ApplyBatch([]*raft.Log{{Index: applied + 2, Term: 1, Type: raft.LogNoop}})
@@ -284,10 +284,10 @@ func TestANodeEndsWhoseLogLacksWhatRaftTakesForWritten(t *testing.T) {
 			disk := &fakeDisk{}
 			disk.free.Store(mib)
 			var ended error
-			logs := &roomyLogs{
-				LogStore: disk.under(raft.NewInmemStore()), insists: func(*raft.Log) bool { return false },
-				leads: func() bool { return c.leads }, fatal: func(err error) { ended = err }, room: start(t, config).room,
-				begun: func() uint64 { return c.rows },
+			logs := &diskFullLogStore{
+				LogStore: disk.under(raft.NewInmemStore()), mustRetry: func(*raft.Log) bool { return false },
+				isLeader: func() bool { return c.leads }, fatal: func(err error) { ended = err }, space: start(t, config).space,
+				baseIndex: func() uint64 { return c.rows },
 			}
 			for i := range uint64(3) {
 				if err := logs.StoreLog(&raft.Log{Index: i + 1, Term: 1}); err != nil {
@@ -314,7 +314,7 @@ func TestANodeEndsWhoseLogLacksWhatRaftTakesForWritten(t *testing.T) {
 func TestNothingIsToldFromWrongRows(t *testing.T) {
 	n := start(t, testConfig(t))
 	ready(t, n)
-	n.isolate(errors.New("for the test"))
-	_, err := n.told(outcome{index: 3})
+	n.enterQuarantine(errors.New("for the test"))
+	_, err := n.resultOf(proposalResult{index: 3})
 	wantError(t, "a write that was applied", err, Quarantined, false)
 }

@@ -15,66 +15,66 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// rounds let any number of readers share the answers to one question: one is asked at a time, and who comes while it is asked waits for
+// readIndexBatcher let any number of readers share the answers to one question: one is asked at a time, and who comes while it is asked waits for
 // the next, because the one under way began before.
-type rounds struct {
-	// ask finds a read index: it is at or past every write that was acknowledged before the call.
-	ask func(context.Context) (agreed, error)
+type readIndexBatcher struct {
+	// fetch finds a read index: it is at or past every write that was acknowledged before the call.
+	fetch func(context.Context) (CommitPoint, error)
 	// wake has a token when somebody waits.
 	wake chan struct{}
-	// asked counts questions, for people.
-	asked atomic.Uint64
+	// requests counts questions, for people.
+	requests atomic.Uint64
 
 	// mu guards next.
 	mu   sync.Mutex
-	next *round
+	next *readIndexBatch
 }
 
 // A round is one question.
-type round struct {
+type readIndexBatch struct {
 	// done is closed when found and err are there.
 	done  chan struct{}
-	found agreed
+	found CommitPoint
 	err   error
 }
 
-func newRounds(ask func(context.Context) (agreed, error)) *rounds {
-	return &rounds{ask: ask, wake: make(chan struct{}, 1)}
+func newReadIndexBatcher(fetch func(context.Context) (CommitPoint, error)) *readIndexBatcher {
+	return &readIndexBatcher{fetch: fetch, wake: make(chan struct{}, 1)}
 }
 
 // join waits for a round that begins after the call.
-func (r *rounds) join(ctx context.Context) (agreed, error) {
+func (r *readIndexBatcher) join(ctx context.Context) (CommitPoint, error) {
 	r.mu.Lock()
 	if r.next == nil {
-		r.next = &round{done: make(chan struct{})}
+		r.next = &readIndexBatch{done: make(chan struct{})}
 	}
-	mine := r.next
+	batch := r.next
 	r.mu.Unlock()
 	select {
 	case r.wake <- struct{}{}:
 	default:
 	}
 	select {
-	case <-mine.done:
-		return mine.found, mine.err
+	case <-batch.done:
+		return batch.found, batch.err
 	case <-ctx.Done():
-		return agreed{}, ctx.Err()
+		return CommitPoint{}, ctx.Err()
 	}
 }
 
 // run asks until ctx ends.
-func (r *rounds) run(ctx context.Context) {
+func (r *readIndexBatcher) run(ctx context.Context) {
 	for {
 		select {
 		case <-r.wake:
 		case <-ctx.Done():
-			r.finish(r.take(), agreed{}, errClosed)
+			r.finish(r.take(), CommitPoint{}, errClosed)
 			return
 		}
-		for one := r.take(); one != nil; one = r.take() {
-			r.asked.Add(1)
-			found, err := r.ask(ctx)
-			r.finish(one, found, err)
+		for batch := r.take(); batch != nil; batch = r.take() {
+			r.requests.Add(1)
+			found, err := r.fetch(ctx)
+			r.finish(batch, found, err)
 			if seeded.S22 {
 				r.finish(r.take(), found, err)
 			}
@@ -82,69 +82,69 @@ func (r *rounds) run(ctx context.Context) {
 	}
 }
 
-func (r *rounds) take() *round {
+func (r *readIndexBatcher) take() *readIndexBatch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	one := r.next
+	batch := r.next
 	r.next = nil
-	return one
+	return batch
 }
 
-func (*rounds) finish(one *round, found agreed, err error) {
-	if one == nil {
+func (*readIndexBatcher) finish(batch *readIndexBatch, found CommitPoint, err error) {
+	if batch == nil {
 		return
 	}
-	one.found, one.err = found, err
-	close(one.done)
+	batch.found, batch.err = found, err
+	close(batch.done)
 }
 
 const (
-	// confirmAgain is how often a leader that waits for the majority asks for heartbeats again.
-	confirmAgain = 100 * time.Millisecond
-	// askTimeout bounds one question to the leader.
-	askTimeout = 2 * time.Second
+	// heartbeatRetryInterval is how often a leader that waits for the majority asks for heartbeats again.
+	heartbeatRetryInterval = 100 * time.Millisecond
+	// readIndexTimeout bounds one question to the leader.
+	readIndexTimeout = 2 * time.Second
 )
 
 var (
-	errNoGate    = errors.New("this node does not lead, or has not applied the first entry of its term yet")
-	errDeposed   = errors.New("leadership was lost while a majority was asked")
-	errNoneLeads = errors.New("nobody is known to lead")
+	errLeaderNotReady = errors.New("this node does not lead, or has not applied the first entry of its term yet")
+	errDeposed        = errors.New("leadership was lost while a majority was asked")
+	errNoLeader       = errors.New("nobody is known to lead")
 )
 
-// confirm finds a read index on the leader (RAFT.md 4.7): the gate of the term is open, so the commit index is not behind what an earlier
+// confirmLeadership finds a read index on the leader (RAFT.md 4.7): the gate of the term is open, so the commit index is not behind what an earlier
 // leader has committed; a majority of voters has answered in this term something sent after the index was taken, so nobody can have
 // been elected before that; and the term is still the same. No clocks of two machines are compared.
-func (n *Node) confirm(ctx context.Context) (agreed, error) {
-	term, closed := n.gate.state()
+func (n *Node) confirmLeadership(ctx context.Context) (CommitPoint, error) {
+	term, readyChanged := n.leaderReady.state()
 	index := n.raft.CommitIndex()
-	if term == 0 || !n.leads(term) {
-		return agreed{}, errNoGate
+	if term == 0 || !n.isLeaderIn(term) {
+		return CommitPoint{}, errLeaderNotReady
 	}
-	transport := n.peers.transport
-	since := transport.order.Load()
+	t := n.peers.transport
+	since := t.sequence.Load()
 	self := raft.ServerID(n.Identity().NodeID)
 	members := n.members()
-	for !transport.haveAcked(since, term, members, self) {
+	for !t.QuorumAcked(since, term, members, self) {
 		select {
-		case n.peers.hurried <- struct{}{}:
+		case n.peers.heartbeatWanted <- struct{}{}:
 		default:
 		}
-		if err := n.awaitAcks(ctx, closed, func() bool { return transport.haveAcked(since, term, members, self) }); err != nil {
-			return agreed{}, err
+		if err := n.awaitAcks(ctx, readyChanged, func() bool { return t.QuorumAcked(since, term, members, self) }); err != nil {
+			return CommitPoint{}, err
 		}
 	}
-	if !n.leads(term) {
-		return agreed{}, errDeposed
+	if !n.isLeaderIn(term) {
+		return CommitPoint{}, errDeposed
 	}
-	return agreed{term, index}, nil
+	return CommitPoint{term, index}, nil
 }
 
-// hurry makes heartbeats leave at once when a round wants them. The answer proves nothing. A Raft whose disk hangs takes no question, but goes on
+// triggerHeartbeats makes heartbeats leave at once when a round wants them. The answer proves nothing. A Raft whose disk hangs takes no question, but goes on
 // with its usual heartbeats: so a round does not ask by itself.
-func (n *Node) hurry(ctx context.Context) {
+func (n *Node) triggerHeartbeats(ctx context.Context) {
 	for {
 		select {
-		case <-n.peers.hurried:
+		case <-n.peers.heartbeatWanted:
 			n.raft.VerifyLeader()
 		case <-ctx.Done():
 			return
@@ -152,22 +152,22 @@ func (n *Node) hurry(ctx context.Context) {
 	}
 }
 
-// agree finds a read index with nobody but the node that asks for it, where the two are a majority, as among three. Its question says what
+// confirmWithRequester finds a read index with nobody but the node that asks for it, where the two are a majority, as among three. Its question says what
 // a heartbeat would have to find out: after the read had begun that node was still in this term, so it had voted for nobody in a later
 // one, and neither has this node until now. So nobody else can have led, and have acknowledged a write, before the question was sent.
-func (n *Node) agree(question *peerpb.ReadIndexRequest) (found agreed, ok bool) {
-	term, _ := n.gate.state()
+func (n *Node) confirmWithRequester(request *peerpb.ReadIndexRequest) (found CommitPoint, ok bool) {
+	term, _ := n.leaderReady.state()
 	index := n.raft.CommitIndex()
-	if term == 0 || question.Term != term {
-		return agreed{}, false
+	if term == 0 || request.Term != term {
+		return CommitPoint{}, false
 	}
-	self, other := raft.ServerID(n.Identity().NodeID), raft.ServerID(question.NodeId)
-	two := majority(n.members(), func(id raft.ServerID) bool { return id == self || id == other })
-	return agreed{term, index}, two && n.leads(term) // last: index and members are of a leader
+	self, other := raft.ServerID(n.Identity().NodeID), raft.ServerID(request.NodeId)
+	quorum := Majority(n.members(), func(id raft.ServerID) bool { return id == self || id == other })
+	return CommitPoint{term, index}, quorum && n.isLeaderIn(term) // last: index and members are of a leader
 }
 
-// majority reports whether something is true of more than half of the voters.
-func majority(members raft.Configuration, is func(raft.ServerID) bool) bool {
+// Majority reports whether something is true of more than half of the voters.
+func Majority(members raft.Configuration, is func(raft.ServerID) bool) bool {
 	voters, found := 0, 0
 	for _, s := range members.Servers {
 		if s.Suffrage != raft.Voter {
@@ -182,18 +182,18 @@ func majority(members raft.Configuration, is func(raft.ServerID) bool) bool {
 }
 
 // awaitAcks waits until enough have answered, or it is time to ask again.
-func (n *Node) awaitAcks(ctx context.Context, closed <-chan struct{}, enough func() bool) error {
-	again := time.NewTimer(confirmAgain)
-	defer again.Stop()
+func (n *Node) awaitAcks(ctx context.Context, readyChanged <-chan struct{}, enough func() bool) error {
+	retry := time.NewTimer(heartbeatRetryInterval)
+	defer retry.Stop()
 	for {
 		select {
 		case <-n.peers.transport.acked:
 			if enough() {
 				return nil
 			}
-		case <-again.C:
+		case <-retry.C:
 			return nil
-		case <-closed:
+		case <-readyChanged:
 			return errDeposed
 		case <-ctx.Done():
 			return ctx.Err()
@@ -201,38 +201,38 @@ func (n *Node) awaitAcks(ctx context.Context, closed <-chan struct{}, enough fun
 	}
 }
 
-// leads reports that this node leads in a term, as far as it knows.
-func (n *Node) leads(term uint64) bool { return n.is(raft.Leader, term) }
+// isLeaderIn reports that this node leads in a term, as far as it knows.
+func (n *Node) isLeaderIn(term uint64) bool { return n.hasState(raft.Leader, term) }
 
-func (n *Node) is(state raft.RaftState, term uint64) bool {
-	return n.state() == state && n.raft.CurrentTerm() == term
+func (n *Node) hasState(state raft.RaftState, term uint64) bool {
+	return n.raftState() == state && n.raft.CurrentTerm() == term
 }
 
-// state is Raft's, raft.Shutdown before that is there.
-func (n *Node) state() raft.RaftState {
+// raftState is Raft's, raft.Shutdown before that is there.
+func (n *Node) raftState() raft.RaftState {
 	select {
-	case <-n.started:
+	case <-n.raftStarted:
 		return n.raft.State()
 	default:
 		return raft.Shutdown
 	}
 }
 
-// askLeader finds a read index elsewhere. It gives up when another node leads.
-func (n *Node) askLeader(ctx context.Context) (agreed, error) {
-	leader, moved := n.route.get()
+// requestReadIndex finds a read index elsewhere. It gives up when another node leads.
+func (n *Node) requestReadIndex(ctx context.Context) (CommitPoint, error) {
+	leader, leaderChanged := n.knownLeader.get()
 	if leader.NodeID == "" || leader.NodeID == n.Identity().NodeID {
-		return agreed{}, errNoneLeads
+		return CommitPoint{}, errNoLeader
 	}
-	conn, err := n.connectTo(leader)
+	conn, err := n.connectToLeader(leader)
 	if err != nil {
-		return agreed{}, err
+		return CommitPoint{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readIndexTimeout)
 	defer cancel()
 	go func() {
 		select {
-		case <-moved:
+		case <-leaderChanged:
 			cancel()
 		case <-ctx.Done():
 		}
@@ -241,25 +241,25 @@ func (n *Node) askLeader(ctx context.Context) (agreed, error) {
 		NodeId: n.Identity().NodeID, Term: n.raft.CurrentTerm(),
 	})
 	if err != nil {
-		return agreed{}, fmt.Errorf("read index of the leader, %s: %w", leader.NodeID, err)
+		return CommitPoint{}, fmt.Errorf("read index of the leader, %s: %w", leader.NodeID, err)
 	}
 	if reply.Index == 0 {
-		return agreed{}, fmt.Errorf("read index of the leader, %s: %s", leader.NodeID, reply.Reason)
+		return CommitPoint{}, fmt.Errorf("read index of the leader, %s: %s", leader.NodeID, reply.Reason)
 	}
-	found := agreed{reply.Term, reply.Index}
-	n.peers.transport.agreement.learn(found)
+	found := CommitPoint{reply.Term, reply.Index}
+	n.peers.transport.commits.advance(found)
 	return found, nil
 }
 
 // ReadIndex finds a read index for another node.
-func (s *peerServer) ReadIndex(ctx context.Context, question *peerpb.ReadIndexRequest) (*peerpb.ReadIndexReply, error) {
-	found, ok := s.node.agree(question)
+func (s *peerServer) ReadIndex(ctx context.Context, request *peerpb.ReadIndexRequest) (*peerpb.ReadIndexReply, error) {
+	found, ok := s.node.confirmWithRequester(request)
 	if !ok {
 		var err error
-		if found, err = s.node.confirms.join(ctx); err != nil {
+		if found, err = s.node.leaderBatcher.join(ctx); err != nil {
 			return &peerpb.ReadIndexReply{Reason: err.Error()}, nil
 		}
 	}
 	s.node.peers.readIndexes.Add(1)
-	return &peerpb.ReadIndexReply{Index: found.index, Term: found.term}, nil
+	return &peerpb.ReadIndexReply{Index: found.Index, Term: found.Term}, nil
 }

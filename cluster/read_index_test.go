@@ -16,7 +16,7 @@ func TestReadsGoOnWhileTheLeadersDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hold [3]atomic.Pointer[chan struct{}]
 		c := newTrio(t, 3, func(i int, config *Config) {
-			config.underLogs = func(l raft.LogStore) raft.LogStore { return slowLogs{l, &hold[i]} }
+			config.wrapLogs = func(l raft.LogStore) raft.LogStore { return slowLogs{l, &hold[i]} }
 		})
 		leader, at := c.leader()
 		hung := make(chan struct{})
@@ -52,8 +52,8 @@ func TestAReadIndexCarriesItsTerm(t *testing.T) {
 			if err := follower.Barrier(timeout(t), 0); err != nil {
 				t.Fatal(err)
 			}
-			want := agreed{leader.raft.CurrentTerm(), leader.raft.CommitIndex()}
-			if got := follower.peers.transport.agreement.get(); got != want {
+			want := CommitPoint{leader.raft.CurrentTerm(), leader.raft.CommitIndex()}
+			if got := follower.peers.transport.commits.get(); got != want {
 				t.Errorf("the follower was told %+v, want %+v", got, want)
 			}
 			if err := leader.TransferLeadership(timeout(t), follower.Identity().NodeID); err != nil {
@@ -69,11 +69,11 @@ func TestAQuestionAnswersForItsNode(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTrio(t, size, nil)
 			leader, at := c.leader()
-			asked := leader.confirms.asked.Load()
+			asked := leader.leaderBatcher.requests.Load()
 			if err := c.nodes[c.followers(at)[0]].Barrier(timeout(t), 0); err != nil {
 				t.Fatal(err)
 			}
-			if now := leader.confirms.asked.Load(); (now == asked) != alone {
+			if now := leader.leaderBatcher.requests.Load(); (now == asked) != alone {
 				t.Errorf("of %d nodes the leader asked the others %d times for one read", size, now-asked)
 			}
 		})
@@ -99,7 +99,7 @@ func TestWhoseQuestionAnswersForAMajority(t *testing.T) {
 			"an older node, says no who": {leader, &peerpb.ReadIndexRequest{}, false},
 			"asked of one that follows":  {follower, &peerpb.ReadIndexRequest{NodeId: id, Term: term}, false},
 		} {
-			if found, ok := ask.of.agree(ask.question); ok != ask.want || ok && (found.term != term || found.index < leader.Machine().Applied()) {
+			if found, ok := ask.of.confirmWithRequester(ask.question); ok != ask.want || ok && (found.Term != term || found.Index < leader.Machine().Applied()) {
 				t.Errorf("%s: %v, %v", name, found, ok)
 			}
 		}

@@ -164,8 +164,8 @@ func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 		Begun: r.now(), By: r.Version, NodeID: meta.NodeID, FromCluster: meta.ClusterID, FromLineage: meta.Lineage,
 		ToCluster: next.ClusterID, ToLineage: next.Lineage,
 	}
-	return record, r.with(f, meta, func(files files) error {
-		sys := files.rows.System()
+	return record, r.with(f, meta, func(files storage) error {
+		sys := files.store.System()
 		last, err := files.logs.LastIndex()
 		if err != nil {
 			return err
@@ -206,32 +206,32 @@ func hasCommands(log *raft.Log) bool {
 }
 
 // with opens log and rows, checked as at the start of a node.
-func (r Recovery) with(f identity.Folder, meta identity.Meta, do func(files) error) (err error) {
-	var opened files
+func (r Recovery) with(f identity.Folder, meta identity.Meta, do func(storage) error) (err error) {
+	var opened storage
 	opened.logs, opened.stable, err = raftlog.OpenBolt(f.Raft(), func(error) {})
 	if err != nil {
 		return fmt.Errorf("raft log: %w", err)
 	}
 	defer func() { err = errors.Join(err, opened.logs.Close(), opened.stable.Close()) }()
-	if opened.rows, err = store.OpenPebble(f.Store(), r.Store); err != nil {
+	if opened.store, err = store.OpenPebble(f.Store(), r.Store); err != nil {
 		return fmt.Errorf("store: %w: start the node once, it makes its store again from the log", err)
 	}
-	defer func() { err = errors.Join(err, opened.rows.Close()) }()
+	defer func() { err = errors.Join(err, opened.store.Close()) }()
 	n := &Node{config: Config{Folder: r.Folder}, logger: hclog.NewNullLogger()}
 	n.meta.Store(&meta)
-	if err := n.checkFiles(opened); err != nil {
+	if err := n.checkStorage(opened); err != nil {
 		return err
 	}
 	return do(opened)
 }
 
 // entries are those in the log that the rows lack.
-func (r Recovery) entries(f files, each func(*raft.Log)) error {
+func (r Recovery) entries(f storage, each func(*raft.Log)) error {
 	last, err := f.logs.LastIndex()
 	if err != nil {
 		return err
 	}
-	for i := f.rows.System().Applied + 1; i <= last; i++ {
+	for i := f.store.System().Applied + 1; i <= last; i++ {
 		var log raft.Log
 		if err := f.logs.GetLog(i, &log); err != nil {
 			return err
@@ -315,13 +315,13 @@ func (r Recovery) replay(f identity.Folder, before identity.Meta, record *Recove
 	if _, err := os.Stat(record.RaftLog); err == nil {
 		return nil
 	}
-	return r.with(f, before, func(files files) (err error) {
+	return r.with(f, before, func(files storage) (err error) {
 		defer func() {
 			if p := recover(); p != nil {
 				err = fmt.Errorf("an entry cannot be applied: %v", p)
 			}
 		}()
-		machine := fsm.New(files.rows)
+		machine := fsm.New(files.store)
 		err = r.entries(files, func(log *raft.Log) {
 			entry := fsm.LogEntry{Index: log.Index, Term: log.Term}
 			switch log.Type {
@@ -332,7 +332,7 @@ func (r Recovery) replay(f identity.Folder, before identity.Meta, record *Recove
 			}
 			machine.Apply([]fsm.LogEntry{entry})
 		})
-		return errors.Join(err, files.rows.Flush())
+		return errors.Join(err, files.store.Flush())
 	})
 }
 

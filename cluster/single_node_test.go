@@ -53,7 +53,7 @@ func TestBubble(t *testing.T) {
 func TestConcurrentCommandsShareEntries(t *testing.T) {
 	c := diskConfig(t)
 	var logs gatheringLogs
-	c.underLogs = logs.under
+	c.wrapLogs = logs.under
 	var entries, commands atomic.Int64
 	c.Events.Entry = func(n, bytes int, took time.Duration, err error) {
 		if err != nil || bytes == 0 || took <= 0 {
@@ -133,18 +133,18 @@ func TestBoundedReadsRenewTheReadIndex(t *testing.T) {
 	if err := n.Barrier(timeout(t), time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	asked := n.reads.asked
-	if err := n.Barrier(timeout(t), time.Hour); err != nil || n.reads.asked != asked {
-		t.Errorf("within the bound: got %v, asked anew %v", err, n.reads.asked != asked)
+	asked := n.freshness.requestedAt
+	if err := n.Barrier(timeout(t), time.Hour); err != nil || n.freshness.requestedAt != asked {
+		t.Errorf("within the bound: got %v, asked anew %v", err, n.freshness.requestedAt != asked)
 	}
-	if err := n.Barrier(timeout(t), time.Nanosecond); err != nil || !n.reads.asked.After(asked) {
-		t.Errorf("past the bound: got %v, asked anew %v", err, n.reads.asked.After(asked))
+	if err := n.Barrier(timeout(t), time.Nanosecond); err != nil || !n.freshness.requestedAt.After(asked) {
+		t.Errorf("past the bound: got %v, asked anew %v", err, n.freshness.requestedAt.After(asked))
 	}
 }
 
 func TestReadersWaitForALeader(t *testing.T) {
 	n := start(t, testConfig(t))
-	n.gate.set(0)
+	n.leaderReady.set(0)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 	defer cancel()
 	err := n.Barrier(ctx, 0)
@@ -155,7 +155,7 @@ func TestReadersWaitForALeader(t *testing.T) {
 	wantError(t, "ready", n.Ready(), NoLeader, true)
 	late := make(chan error, 1)
 	go func() { late <- n.Barrier(context.Background(), 0) }()
-	n.gate.set(n.raft.CurrentTerm())
+	n.leaderReady.set(n.raft.CurrentTerm())
 	if err := <-late; err != nil {
 		t.Errorf("barrier when a leader is back: %v", err)
 	}
@@ -163,7 +163,7 @@ func TestReadersWaitForALeader(t *testing.T) {
 	if err := <-late; err != nil {
 		t.Error(err)
 	}
-	n.gate.set(n.raft.CurrentTerm() + 1) // a gate that has not heard yet
+	n.leaderReady.set(n.raft.CurrentTerm() + 1) // a gate that has not heard yet
 	go func() { late <- n.Barrier(context.Background(), 0) }()
 	stop(t, n)
 	wantError(t, "barrier of a node that goes", <-late, Stopping, true)
@@ -175,7 +175,7 @@ func TestReaderGivesUpWaitingForTheStateMachine(t *testing.T) {
 	cancel()
 	err := n.waitApplied(ctx, n.Machine().Applied()+1, time.Now())
 	wantError(t, "wait", err, Interrupted, true)
-	n.gate.set(n.raft.CurrentTerm() + 1)
+	n.leaderReady.set(n.raft.CurrentTerm() + 1)
 	wantError(t, "wait for the gate", n.Barrier(ctx, 0), Interrupted, true)
 }
 
@@ -191,12 +191,12 @@ func TestLeadershipComesBack(t *testing.T) {
 	n := start(t, c)
 	first := <-moves
 	propose(t, n, createSession(t, sessionID(0)))
-	n.notify <- false // as Raft says it
+	n.leaderCh <- false // as Raft says it
 	if lost := <-moves; lost.leading {
 		t.Errorf("lost: got %+v", lost)
 	}
 	wantError(t, "ready", n.Ready(), NoLeader, true)
-	n.notify <- true
+	n.leaderCh <- true
 	again := <-moves
 	if !first.leading || !again.leading || again.term == 0 {
 		t.Errorf("leaderships: got %+v, then %+v", first, again)
@@ -244,7 +244,7 @@ func TestCloseGivesUpOnANodeThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	ready(t, n)
-	n.patience = time.Millisecond
+	n.closeTimeout = time.Millisecond
 	n.background.Add(1) // one of its goroutines hangs
 	hangs := errors.New("the disk hangs")
 	n.fatal(hangs)
@@ -252,7 +252,7 @@ func TestCloseGivesUpOnANodeThatHangs(t *testing.T) {
 		t.Errorf("close: got %v, want that the disk hangs", err)
 	}
 	n.background.Done()
-	<-n.dead
+	<-n.done
 }
 
 // live opens the node's own snapshot.
@@ -292,7 +292,7 @@ func TestSnapshotOfOneNodeInstallsIntoAnother(t *testing.T) {
 			if index := <-installed; index <= meta.Index {
 				t.Errorf("installed at %d, want after %d", index, meta.Index)
 			}
-			if _, err := second.commit(nil); err != nil {
+			if _, err := second.commitDirect(nil); err != nil {
 				t.Fatal(err)
 			}
 			wantSessions(t, second, 100)
@@ -437,7 +437,7 @@ type raftSink struct{ raft.SnapshotSink }
 func TestListOfAnEmptyStoreIsEmpty(t *testing.T) {
 	s := store.OpenMemory()
 	defer s.Close()
-	if list, err := newSnapshots(s).List(); len(list) != 0 || err != nil {
+	if list, err := newSnapshotStore(s).List(); len(list) != 0 || err != nil {
 		t.Errorf("got %v, %v", list, err)
 	}
 }
@@ -473,7 +473,7 @@ func TestConfigIsCheckedWhole(t *testing.T) {
 
 func TestKindsReadWell(t *testing.T) {
 	for k := NoLeader; k <= Failed; k++ {
-		if k.Error() == "" || !errors.Is(surely(k, nil), k) || surely(k, nil).Error() != k.Error() {
+		if k.Error() == "" || !errors.Is(definite(k, nil), k) || definite(k, nil).Error() != k.Error() {
 			t.Errorf("kind %d: %q", k, k.Error())
 		}
 	}

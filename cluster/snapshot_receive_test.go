@@ -17,9 +17,9 @@ func TestAStreamThatStandsStillIsEnded(t *testing.T) {
 		heard time.Duration
 		want  time.Duration
 	}{
-		{"nobody is heard", 0, leaderlessStall * beats},
-		{"the leader goes later", 3 * time.Second, 3*time.Second + leaderlessStall*beats},
-		{"the leader is there", time.Hour, readStall + 200*time.Millisecond},
+		{"nobody is heard", 0, maxSilentChecks * beats},
+		{"the leader goes later", 3 * time.Second, 3*time.Second + maxSilentChecks*beats},
+		{"the leader is there", time.Hour, snapshotStallTimeout + 200*time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -27,7 +27,7 @@ func TestAStreamThatStandsStillIsEnded(t *testing.T) {
 				var beat atomic.Pointer[time.Time]
 				ended := make(chan struct{})
 				r, w := io.Pipe()
-				p := newParts(r, beats, &beat, func() {
+				p := newStallReader(r, beats, &beat, func() {
 					close(ended)
 					w.Close()
 				})
@@ -54,7 +54,7 @@ func TestAStreamThatStandsStillIsEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var beat atomic.Pointer[time.Time]
 		r, w := io.Pipe()
-		p := newParts(r, beats, &beat, func() { t.Error("a stream was ended while nobody waited for it") })
+		p := newStallReader(r, beats, &beat, func() { t.Error("a stream was ended while nobody waited for it") })
 		go func() { _, _ = w.Write([]byte{1}) }()
 		if _, err := p.Read(make([]byte, 1)); err != nil {
 			t.Error(err)

@@ -16,33 +16,33 @@ import (
 const liveID = "live"
 
 var (
-	_ raft.SnapshotStore = (*snapshots)(nil)
-	_ raft.SnapshotSink  = (*sink)(nil)
+	_ raft.SnapshotStore = (*snapshotStore)(nil)
+	_ raft.SnapshotSink  = (*snapshotSink)(nil)
 
 	errCancelled = errors.New("snapshot was cancelled")
 )
 
-// snapshots serves Raft's snapshots from the live store (RAFT.md 4.3): taking one is a flush, a copy is made only when
+// snapshotStore serves Raft's snapshots from the live store (RAFT.md 4.3): taking one is a flush, a copy is made only when
 // somebody has to be sent one. A snapshot that comes in is staged beside the store until it is restored.
-type snapshots struct {
+type snapshotStore struct {
 	store *store.Store
-	// unfit says why the store must not be sent to anybody, nil for no reason.
-	unfit func() error
+	// quarantined says why the store must not be sent to anybody, nil for no reason.
+	quarantined func() error
 	// underway: one comes in, until it is restored or given up.
-	underway atomic.Bool
+	receiving atomic.Bool
 
 	// mu guards incoming and last.
 	mu       sync.Mutex
-	incoming map[string]*incoming
+	received map[string]*receivedSnapshot
 	last     int
 }
 
-func newSnapshots(s *store.Store) *snapshots {
-	return &snapshots{store: s, incoming: map[string]*incoming{}}
+func newSnapshotStore(s *store.Store) *snapshotStore {
+	return &snapshotStore{store: s, received: map[string]*receivedSnapshot{}}
 }
 
 // List gives the live store as of what a crash would leave, or nothing.
-func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	index, term := s.store.DurableApplied()
 	if index == 0 {
 		return nil, nil
@@ -58,18 +58,18 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 
 // Open freezes the live store and streams it, with the index that the stream itself has, which may be past the one that
 // List said; or opens what came in.
-func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id != liveID {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		in, ok := s.incoming[id]
+		in, ok := s.received[id]
 		if !ok {
 			return nil, nil, fmt.Errorf("snapshot %q is not here", id)
 		}
 		return &in.meta, in, nil
 	}
-	if s.unfit != nil {
-		if err := s.unfit(); err != nil {
+	if s.quarantined != nil {
+		if err := s.quarantined(); err != nil {
 			return nil, nil, fmt.Errorf("open snapshot: %w", err)
 		}
 	}
@@ -103,36 +103,36 @@ func metaOf(sys store.System) (meta *raft.SnapshotMeta, err error) {
 }
 
 // Create begins a snapshot: of the live store, when nothing is written to the sink, else one that comes in.
-func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("snapshot version %d, want %d", version, raft.SnapshotVersionMax)
 	}
 	meta := raft.SnapshotMeta{Version: version, ID: liveID, Index: index, Term: term, Configuration: members, ConfigurationIndex: membersIndex}
-	return &sink{snapshots: s, meta: meta}, nil
+	return &snapshotSink{snapshots: s, meta: meta}, nil
 }
 
 // keep holds a staged snapshot until it is restored; an earlier one that nobody restored goes.
-func (s *snapshots) keep(meta raft.SnapshotMeta, staged *store.Staged) error {
+func (s *snapshotStore) keep(meta raft.SnapshotMeta, staged *store.Staged) error {
 	err := s.drop()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.incoming[meta.ID] = &incoming{snapshots: s, meta: meta, staged: staged}
+	s.received[meta.ID] = &receivedSnapshot{snapshots: s, meta: meta, staged: staged}
 	return err
 }
 
 // drop removes every staged snapshot that was not restored.
-func (s *snapshots) drop() error {
+func (s *snapshotStore) drop() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var errs []error
-	for id, in := range s.incoming {
+	for id, in := range s.received {
 		errs = append(errs, in.staged.Close())
-		delete(s.incoming, id)
+		delete(s.received, id)
 	}
 	return errors.Join(errs...)
 }
 
-func (s *snapshots) nextID() string {
+func (s *snapshotStore) nextID() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last++
@@ -140,8 +140,8 @@ func (s *snapshots) nextID() string {
 }
 
 // A sink is one snapshot that is being made. Raft uses it from one goroutine.
-type sink struct {
-	snapshots *snapshots
+type snapshotSink struct {
+	snapshots *snapshotStore
 	meta      raft.SnapshotMeta
 
 	// pipe leads to the goroutine that stages, nil until something is written.
@@ -156,13 +156,13 @@ type stagedOrErr struct {
 }
 
 // ID is that of the live store unless something was written.
-func (k *sink) ID() string { return k.meta.ID }
+func (k *snapshotSink) ID() string { return k.meta.ID }
 
 // Write takes in a part of the stream. A stream that is damaged is an error as soon as that shows.
-func (k *sink) Write(p []byte) (int, error) {
+func (k *snapshotSink) Write(p []byte) (int, error) {
 	if k.pipe == nil {
 		k.meta.ID = k.snapshots.nextID()
-		k.snapshots.underway.Store(true)
+		k.snapshots.receiving.Store(true)
 		r, w := io.Pipe()
 		k.pipe, k.staged = w, make(chan stagedOrErr, 1)
 		go func() {
@@ -177,7 +177,7 @@ func (k *sink) Write(p []byte) (int, error) {
 }
 
 // Close ends the stream and waits until it is staged whole.
-func (k *sink) Close() error {
+func (k *snapshotSink) Close() error {
 	if k.done || k.pipe == nil {
 		return nil
 	}
@@ -185,19 +185,19 @@ func (k *sink) Close() error {
 	k.pipe.Close()
 	got := <-k.staged
 	if got.err != nil {
-		k.snapshots.underway.Store(false)
+		k.snapshots.receiving.Store(false)
 		return fmt.Errorf("stage snapshot at entry %d: %w", k.meta.Index, got.err)
 	}
 	return k.snapshots.keep(k.meta, got.staged)
 }
 
 // Cancel gives up the stream and removes what was staged.
-func (k *sink) Cancel() error {
+func (k *snapshotSink) Cancel() error {
 	if k.done || k.pipe == nil {
 		return nil
 	}
 	k.done = true
-	defer k.snapshots.underway.Store(false)
+	defer k.snapshots.receiving.Store(false)
 	k.pipe.CloseWithError(errCancelled)
 	if got := <-k.staged; got.err == nil {
 		return got.staged.Close()
@@ -205,33 +205,33 @@ func (k *sink) Cancel() error {
 	return nil
 }
 
-// incoming is a snapshot that came in whole. It was read when it was staged, so there is nothing to read.
-type incoming struct {
-	snapshots *snapshots
+// receivedSnapshot is a snapshot that came in whole. It was read when it was staged, so there is nothing to read.
+type receivedSnapshot struct {
+	snapshots *snapshotStore
 	meta      raft.SnapshotMeta
 	staged    *store.Staged
 }
 
-func (*incoming) Read([]byte) (int, error) { return 0, io.EOF }
+func (*receivedSnapshot) Read([]byte) (int, error) { return 0, io.EOF }
 
-func (*incoming) Close() error { return nil }
+func (*receivedSnapshot) Close() error { return nil }
 
 // take hands over the staged rows, once.
-func (in *incoming) take() (*store.Staged, error) {
+func (in *receivedSnapshot) take() (*store.Staged, error) {
 	in.snapshots.mu.Lock()
 	defer in.snapshots.mu.Unlock()
-	if in.snapshots.incoming[in.meta.ID] != in {
+	if in.snapshots.received[in.meta.ID] != in {
 		return nil, fmt.Errorf("snapshot %q was restored or dropped before", in.meta.ID)
 	}
-	delete(in.snapshots.incoming, in.meta.ID)
+	delete(in.snapshots.received, in.meta.ID)
 	return in.staged, nil
 }
 
-// incomingOf finds the snapshot inside of what Raft wraps around it.
-func incomingOf(rc io.ReadCloser) (*incoming, error) {
+// unwrapReceived finds the snapshot inside of what Raft wraps around it.
+func unwrapReceived(rc io.ReadCloser) (*receivedSnapshot, error) {
 	for {
 		switch r := rc.(type) {
-		case *incoming:
+		case *receivedSnapshot:
 			return r, nil
 		case raft.ReadCloserWrapper:
 			rc = r.WrappedReadCloser()

@@ -55,14 +55,14 @@ func (n *Node) Status() (Status, error) {
 	sys := n.machine.Store().System()
 	durable, _ := n.machine.Store().DurableApplied()
 	queued, _ := n.queue.state()
-	leader, _ := n.route.get()
+	leader, _ := n.knownLeader.get()
 	members, err := n.Configuration()
 	if err != nil {
 		return Status{}, fmt.Errorf("status: %w", err)
 	}
 	var forwarded, answered uint64
 	if n.peers != nil {
-		forwarded, answered = n.forward.forwarded.Load(), n.peers.readIndexes.Load()
+		forwarded, answered = n.forwarder.forwarded.Load(), n.peers.readIndexes.Load()
 	}
 	return Status{
 		CommandsForwarded: forwarded, ReadIndexesAnswered: answered,
@@ -84,7 +84,7 @@ func (n *Node) Snapshot() error {
 }
 
 func (n *Node) snapshot() error {
-	if err := n.gone(); err != nil {
+	if err := n.checkRunning(); err != nil {
 		return err
 	}
 	err := n.raft.Snapshot().Error()
@@ -95,7 +95,7 @@ func (n *Node) snapshot() error {
 }
 
 // Disk is how full the disk of the data folder is, as of the last second; zero in memory.
-func (n *Node) Disk() reserve.State { return n.room.State() }
+func (n *Node) Disk() reserve.State { return n.space.State() }
 
 // DamagedStores counts the damaged stores that were moved aside and are still in the data folder. That nobody can look is
 // logged.

@@ -12,18 +12,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// files are what a node keeps, on disk or in memory.
-type files struct {
+// storage are what a node keeps, on disk or in memory.
+type storage struct {
 	logs   *raftlog.Logs
 	stable *raftlog.Stable
-	rows   *store.Store
+	store  *store.Store
 }
 
 // Keys that hashicorp/raft keeps in the stable store.
 const keyCurrentTerm = "CurrentTerm"
 
-// openFiles opens or makes what the node keeps.
-func (n *Node) openFiles() (files, error) {
+// openStorage opens or makes what the node keeps.
+func (n *Node) openStorage() (storage, error) {
 	if !n.config.InMemory {
 		return n.openDisk()
 	}
@@ -32,36 +32,36 @@ func (n *Node) openFiles() (files, error) {
 	}
 	meta, err := n.firstIdentity()
 	if err != nil {
-		return files{}, err
+		return storage{}, err
 	}
-	if n.config.measureRoom != nil {
-		if err := n.openRoom(); err != nil {
-			return files{}, err
+	if n.config.measureSpace != nil {
+		if err := n.openSpaceGuard(); err != nil {
+			return storage{}, err
 		}
 	}
 	logs, stable := raftlog.NewMemory(n.fatal)
-	f := files{logs: logs, stable: stable, rows: store.OpenMemory()}
-	n.keep(meta, f)
+	f := storage{logs: logs, stable: stable, store: store.OpenMemory()}
+	n.attachStorage(meta, f)
 	return f, nil
 }
 
-// keep hangs the files on the node, which closes them from now on.
-func (n *Node) keep(meta identity.Meta, f files) {
+// attachStorage hangs the files on the node, which closes them from now on.
+func (n *Node) attachStorage(meta identity.Meta, f storage) {
 	n.meta.Store(&meta)
 	n.logs = f.logs
-	n.machine = fsm.New(f.rows)
+	n.machine = fsm.New(f.store)
 	if n.config.Peers != nil {
 		n.machine.SetName(meta.NodeID)
 	}
-	n.snapshots = newSnapshots(f.rows)
-	n.snapshots.unfit = n.Quarantine
-	n.marks = &marks{upTo: n.machine.Applied()}
-	n.replica = &replica{machine: n.machine, events: n.config.Events, fatal: n.fatal, appended: f.logs.AppendedBytes, sent: n.sent, skipped: n.sendAgain, heard: n.hear, marks: n.marks,
-		replaced: n.purging.forget}
-	n.parts.add(f.stable.Close)
-	n.parts.add(f.logs.Close)
-	n.parts.add(n.machine.Close)
-	n.parts.add(n.snapshots.drop)
+	n.snapshots = newSnapshotStore(f.store)
+	n.snapshots.quarantined = n.Quarantine
+	n.checkpoints = &checkpoints{applied: n.machine.Applied()}
+	n.replica = &raftFSM{machine: n.machine, events: n.config.Events, fatal: n.fatal, appended: f.logs.AppendedBytes, inflight: n.inflight, onSkipped: n.retrySkipped, onApplied: n.observeTimestamp, checkpoints: n.checkpoints,
+		onReplaced: n.purgeState.invalidate}
+	n.closers.add(f.stable.Close)
+	n.closers.add(f.logs.Close)
+	n.closers.add(n.machine.Close)
+	n.closers.add(n.snapshots.drop)
 }
 
 func (n *Node) newIdentity() (identity.Meta, error) {
@@ -81,10 +81,10 @@ func (n *Node) firstIdentity() (identity.Meta, error) {
 	return meta, err
 }
 
-// checkFiles sees that log and rows are whole and belong together. Damage of either is not repaired by starting over:
+// checkStorage sees that log and rows are whole and belong together. Damage of either is not repaired by starting over:
 // what was promised to clients, and later to other nodes, would be taken back (DECISIONS.md D21).
-func (n *Node) checkFiles(f files) error {
-	sys := f.rows.System()
+func (n *Node) checkStorage(f storage) error {
+	sys := f.store.System()
 	if sys.ClusterID != "" && sys.ClusterID != n.Identity().ClusterID {
 		return fmt.Errorf("store is of cluster %s, %s says %s: the folders of two nodes were mixed", sys.ClusterID, n.config.Folder, n.Identity().ClusterID)
 	}
@@ -95,17 +95,17 @@ func (n *Node) checkFiles(f files) error {
 	if err != nil {
 		return err
 	}
-	durable, err := remembered(f.stable, raftlog.KeyDurable)
+	durable, err := storedIndex(f.stable, raftlog.KeyDurable)
 	if err != nil {
 		return err
 	}
 	if first > sys.Applied+1 {
-		return fmt.Errorf("log begins at entry %d, store ends at entry %d (it was durable up to entry %d): the entries between are lost; "+remedy, first, sys.Applied, durable)
+		return fmt.Errorf("log begins at entry %d, store ends at entry %d (it was durable up to entry %d): the entries between are lost; "+corruptionRemedy, first, sys.Applied, durable)
 	}
 	if _, err := f.logs.Verify(sys.Applied); err != nil {
-		return fmt.Errorf("log is not whole; "+remedy+": %w", err)
+		return fmt.Errorf("log is not whole; "+corruptionRemedy+": %w", err)
 	}
-	if err := n.checkEnds(f, sys.Applied, durable); err != nil {
+	if err := n.checkLastIndexes(f, sys.Applied, durable); err != nil {
 		return err
 	}
 	term, err := f.stable.GetUint64([]byte(keyCurrentTerm))
@@ -113,31 +113,31 @@ func (n *Node) checkFiles(f files) error {
 		return err
 	}
 	if term == 0 && (first > 0 || sys.Applied > 0) {
-		return fmt.Errorf("vote file has no term, but the log begins at entry %d and the store ends at entry %d: "+remedy, first, sys.Applied)
+		return fmt.Errorf("vote file has no term, but the log begins at entry %d and the store ends at entry %d: "+corruptionRemedy, first, sys.Applied)
 	}
 	return nil
 }
 
-// remedy is what to do about a folder whose damage cannot be made good from what is in it.
-const remedy = "start with an empty folder and --join if others have the data, else restore a backup"
+// corruptionRemedy is what to do about a folder whose damage cannot be made good from what is in it.
+const corruptionRemedy = "start with an empty folder and --join if others have the data, else restore a backup"
 
-// checkEnds compares where log and rows end with what is remembered: rot at the end of either would look as if it had never
+// checkLastIndexes compares where log and rows end with what is remembered: rot at the end of either would look as if it had never
 // been longer. Rows that went back are made good by the log. A log that is shorter than the rows was synced once, and is
 // damaged, unless a snapshot that came in went past it.
-func (n *Node) checkEnds(f files, applied, durable uint64) error {
+func (n *Node) checkLastIndexes(f storage, applied, durable uint64) error {
 	last, err := f.logs.LastIndex()
 	if err != nil {
 		return err
 	}
-	installed, err := remembered(f.stable, raftlog.KeyInstalled)
+	installed, err := storedIndex(f.stable, raftlog.KeyInstalled)
 	if err != nil {
 		return err
 	}
-	if err := reaches(f, last, durable, installed); err != nil {
+	if err := checkLogCoversDurable(f, last, durable, installed); err != nil {
 		return err
 	}
 	if applied > last && installed <= last {
-		return fmt.Errorf("%s ends at entry %d, but the store has entry %d, which was in it before: "+remedy+": %w", f.logs.File(), last, applied, raftlog.ErrDamaged)
+		return fmt.Errorf("%s ends at entry %d, but the store has entry %d, which was in it before: "+corruptionRemedy+": %w", f.logs.File(), last, applied, raftlog.ErrDamaged)
 	}
 	if applied < durable {
 		n.logger.Error("store has lost rows that were durable: its MANIFEST is damaged; they are made again from the log", "folder", n.config.Folder, "ends_at", applied, "was_durable_to", durable)
@@ -146,17 +146,17 @@ func (n *Node) checkEnds(f files, applied, durable uint64) error {
 	return nil
 }
 
-// reaches sees that the log goes as far as rows were durable, which were made of it: what is gone of it was synced. A snapshot
+// checkLogCoversDurable sees that the log goes as far as rows were durable, which were made of it: what is gone of it was synced. A snapshot
 // that came in leaves no entries up to its end.
-func reaches(f files, last, durable, installed uint64) error {
+func checkLogCoversDurable(f storage, last, durable, installed uint64) error {
 	if last < durable && installed <= last {
-		return fmt.Errorf("%s ends at entry %d, but the store was durable up to entry %d, which was in it before: "+remedy+": %w", f.logs.File(), last, durable, raftlog.ErrDamaged)
+		return fmt.Errorf("%s ends at entry %d, but the store was durable up to entry %d, which was in it before: "+corruptionRemedy+": %w", f.logs.File(), last, durable, raftlog.ErrDamaged)
 	}
 	return nil
 }
 
-// remembered reads an index that a replica remembered, 0 for none.
-func remembered(stable *raftlog.Stable, key string) (uint64, error) {
+// storedIndex reads an index that a replica remembered, 0 for none.
+func storedIndex(stable *raftlog.Stable, key string) (uint64, error) {
 	index, err := stable.GetUint64([]byte(key))
 	if errors.Is(err, raftlog.ErrKeyNotFound) {
 		return 0, nil
@@ -164,19 +164,19 @@ func remembered(stable *raftlog.Stable, key string) (uint64, error) {
 	return index, err
 }
 
-// begin makes the first entry of a new cluster, of which this node is the only voter; a node with a port waits for Found or Adopt
+// initLog makes the first entry of a new cluster, of which this node is the only voter; a node with a port waits for Found or Adopt
 // instead. It does nothing when the log has an entry, and can be done again when a first start was cut short.
-func (n *Node) begin(logs raft.LogStore, stable raft.StableStore) error {
+func (n *Node) initLog(logs raft.LogStore, stable raft.StableStore) error {
 	if n.peers != nil {
-		return n.resumeJoining(logs, stable)
+		return n.resumeBootstrap(logs, stable)
 	}
 	if n.Identity().Waits() {
 		return fmt.Errorf("%s is of a node that waits for a cluster: start it with its peer port", n.config.Folder)
 	}
-	return n.foundAlone(logs, stable)
+	return n.bootstrapSingleNode(logs, stable)
 }
 
-func (n *Node) foundAlone(logs raft.LogStore, stable raft.StableStore) error {
+func (n *Node) bootstrapSingleNode(logs raft.LogStore, stable raft.StableStore) error {
 	last, err := logs.LastIndex()
 	if err != nil {
 		return err

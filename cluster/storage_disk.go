@@ -15,63 +15,63 @@ import (
 )
 
 // openDisk opens the data folder, or makes it that of a new node.
-func (n *Node) openDisk() (files, error) {
-	folder := identity.Folder(n.config.Folder)
-	if err := folder.Make(); err != nil {
-		return files{}, err
+func (n *Node) openDisk() (storage, error) {
+	dir := identity.Folder(n.config.Folder)
+	if err := dir.Make(); err != nil {
+		return storage{}, err
 	}
-	lock, err := identity.Acquire(folder)
+	lock, err := identity.Acquire(dir)
 	if err != nil {
-		return files{}, err
+		return storage{}, err
 	}
-	n.parts.add(lock.Release)
-	if err := n.openRoom(); err != nil {
-		return files{}, err
+	n.closers.add(lock.Release)
+	if err := n.openSpaceGuard(); err != nil {
+		return storage{}, err
 	}
-	meta, err := identity.Load(folder)
+	meta, err := identity.Load(dir)
 	fresh := errors.Is(err, identity.ErrNone)
 	if err != nil && !fresh {
-		return files{}, err
+		return storage{}, err
 	}
-	f, err := n.openLogs(folder, fresh)
+	f, err := n.openLogs(dir, fresh)
 	if err != nil {
-		return files{}, err
+		return storage{}, err
 	}
-	if f.rows, err = n.openRows(folder, f, fresh); err != nil {
-		return files{}, errors.Join(err, f.logs.Close(), f.stable.Close())
+	if f.store, err = n.openOrRebuildStore(dir, f, fresh); err != nil {
+		return storage{}, errors.Join(err, f.logs.Close(), f.stable.Close())
 	}
 	if fresh {
-		meta, err = n.settle(folder, f.rows)
+		meta, err = n.initIdentity(dir, f.store)
 	}
 	if err != nil {
-		return files{}, errors.Join(err, f.rows.Close(), f.logs.Close(), f.stable.Close())
+		return storage{}, errors.Join(err, f.store.Close(), f.logs.Close(), f.stable.Close())
 	}
-	n.keep(meta, f)
+	n.attachStorage(meta, f)
 	return f, nil
 }
 
-func (n *Node) openLogs(folder identity.Folder, fresh bool) (f files, err error) {
+func (n *Node) openLogs(dir identity.Folder, fresh bool) (f storage, err error) {
 	open := raftlog.OpenBolt
 	if fresh {
 		open = raftlog.CreateBolt
 	}
-	f.logs, f.stable, err = open(folder.Raft(), n.fatal)
+	f.logs, f.stable, err = open(dir.Raft(), n.fatal)
 	if err != nil {
 		err = fmt.Errorf("raft log: %w", err)
 	}
 	return f, err
 }
 
-// settle gives an empty folder its identity. That comes last: a first start that is cut short is simply done again.
-func (n *Node) settle(folder identity.Folder, rows *store.Store) (identity.Meta, error) {
-	if at := rows.System().Applied; at > 0 {
-		return identity.Meta{}, fmt.Errorf("%s is missing, but the store ends at entry %d: restore the file from a copy", folder.Meta(), at)
+// initIdentity gives an empty folder its identity. That comes last: a first start that is cut short is simply done again.
+func (n *Node) initIdentity(dir identity.Folder, st *store.Store) (identity.Meta, error) {
+	if at := st.System().Applied; at > 0 {
+		return identity.Meta{}, fmt.Errorf("%s is missing, but the store ends at entry %d: restore the file from a copy", dir.Meta(), at)
 	}
 	meta, err := n.firstIdentity()
 	if err != nil {
 		return identity.Meta{}, err
 	}
-	return meta, identity.Save(folder, meta)
+	return meta, identity.Save(dir, meta)
 }
 
 // compactStore rewrites the store without what was deleted up to an entry; in memory that is gone. It waits for those who still read a state from before.
@@ -79,45 +79,45 @@ func (n *Node) compactStore(ctx context.Context, index uint64) error {
 	if n.config.InMemory {
 		return nil
 	}
-	rows := n.machine.Store()
-	bytes, err := rows.Bytes()
+	st := n.machine.Store()
+	bytes, err := st.Bytes()
 	if err != nil {
 		return err
 	}
 	if disk := n.Disk(); disk.Reserve > 0 && disk.Free < bytes+disk.Resume {
 		return fmt.Errorf("the store is to be written anew and has %d bytes, and %d are to stay free besides: %s has %d free", bytes, disk.Resume, disk.Folder, disk.Free)
 	}
-	if err := until(ctx, "a backup, an export or a long query to end that still reads what was deleted", func() (bool, error) { return rows.OldestRead() >= index, nil }); err != nil {
+	if err := pollUntil(ctx, "a backup, an export or a long query to end that still reads what was deleted", func() (bool, error) { return st.OldestRead() >= index, nil }); err != nil {
 		return err
 	}
-	if err := n.replica.alone(rows.Stir); err != nil {
+	if err := n.replica.exclusive(st.Stir); err != nil {
 		return err
 	}
-	if err := rows.CompactAll(ctx); err != nil {
+	if err := st.CompactAll(ctx); err != nil {
 		return err
 	}
-	return until(ctx, "old files of the store to be let go", func() (bool, error) {
-		files, err := rows.Outdated()
+	return pollUntil(ctx, "old files of the store to be let go", func() (bool, error) {
+		files, err := st.Outdated()
 		return files == 0, err
 	})
 }
 
-// patience is how long a purge waits for others before it says so; it is tried again.
-const patience = time.Minute
+// purgeStepTimeout is how long a purge waits for others before it says so; it is tried again.
+const purgeStepTimeout = time.Minute
 
-// until waits for something that others do.
-func until(ctx context.Context, what string, is func() (bool, error)) error {
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
-	tired := time.After(patience)
+// pollUntil waits for something that others do.
+func pollUntil(ctx context.Context, what string, done func() (bool, error)) error {
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
+	timeout := time.After(purgeStepTimeout)
 	for {
-		yes, err := is()
-		if err != nil || yes {
+		ok, err := done()
+		if err != nil || ok {
 			return err
 		}
 		select {
-		case <-look.C:
-		case <-tired:
+		case <-poll.C:
+		case <-timeout:
 			return fmt.Errorf("waits for %s", what)
 		case <-ctx.Done():
 			return ctx.Err()
@@ -125,8 +125,8 @@ func until(ctx context.Context, what string, is func() (bool, error)) error {
 	}
 }
 
-// copies fails while the data folder has other copies of old rows.
-func (n *Node) copies() error {
+// checkNoOldCopies fails while the data folder has other copies of old rows.
+func (n *Node) checkNoOldCopies() error {
 	if n.config.InMemory {
 		return nil
 	}
@@ -150,11 +150,11 @@ func (n *Node) storeOptions() store.Options {
 		}
 		err = fmt.Errorf("store: %w", err)
 		if errors.Is(err, store.ErrDamaged) { // a compaction may meet it while the node opens, and not again
-			n.damage.CompareAndSwap(nil, &err)
+			n.corruption.CompareAndSwap(nil, &err)
 		}
 		n.fatal(err)
 	}
-	o.OnFull = n.storeFull
+	o.OnFull = n.onStoreFull
 	o.Pause = func() { time.Sleep(storePause) }
 	if o.OnMessage == nil {
 		logger := n.config.Logger.Named("store")
@@ -163,11 +163,11 @@ func (n *Node) storeOptions() store.Options {
 	return o
 }
 
-// storeFull frees the ballast, once: a flush cannot be refused as a command can. Without one the store fails, which ends the
+// onStoreFull frees the ballast, once: a flush cannot be refused as a command can. Without one the store fails, which ends the
 // node.
-func (n *Node) storeFull(path string) bool {
-	n.room.Met()
-	freed := n.room.FreeBallast()
+func (n *Node) onStoreFull(path string) bool {
+	n.space.Met()
+	freed := n.space.FreeBallast()
 	if freed {
 		n.logger.Error("disk is full: the ballast is freed for the store", "file", path)
 	}

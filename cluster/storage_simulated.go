@@ -26,16 +26,16 @@ type Disk interface {
 }
 
 // openSimulated opens what the disk has, or makes it that of a new node. The identity comes last, as in a folder.
-func (n *Node) openSimulated(d Disk) (files, error) {
+func (n *Node) openSimulated(d Disk) (storage, error) {
 	o := raftlog.Options{File: raftlog.MemoryFile, OnFault: n.fatal}
-	f := files{logs: raftlog.NewLogs(d.Logs(), o), stable: raftlog.NewStable(d.Stable(), o)}
+	f := storage{logs: raftlog.NewLogs(d.Logs(), o), stable: raftlog.NewStable(d.Stable(), o)}
 	meta, err := d.Identity()
 	fresh := errors.Is(err, identity.ErrNone)
 	if err != nil && !fresh {
-		return files{}, err
+		return storage{}, err
 	}
-	if f.rows, err = d.Rows(); err != nil {
-		return files{}, err
+	if f.store, err = d.Rows(); err != nil {
+		return storage{}, err
 	}
 	if fresh {
 		if meta, err = n.firstIdentity(); err == nil {
@@ -43,9 +43,9 @@ func (n *Node) openSimulated(d Disk) (files, error) {
 		}
 	}
 	if err != nil {
-		return files{}, errors.Join(fmt.Errorf("identity: %w", err), f.rows.Close())
+		return storage{}, errors.Join(fmt.Errorf("identity: %w", err), f.store.Close())
 	}
-	n.keep(meta, f)
+	n.attachStorage(meta, f)
 	return f, nil
 }
 

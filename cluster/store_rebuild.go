@@ -16,40 +16,40 @@ import (
 // log has all that was promised (DECISIONS.md D21). The damaged one is moved aside and kept. Where the log begins later,
 // the node is refused, and its folder left as it is. Log and vote are never made again.
 
-// openRows opens the rows, or makes them again.
-func (n *Node) openRows(folder identity.Folder, f files, fresh bool) (*store.Store, error) {
-	noted, err := folder.Damage()
+// openOrRebuildStore opens the rows, or makes them again.
+func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, fresh bool) (*store.Store, error) {
+	noted, err := dir.Damage()
 	if err != nil {
 		return nil, err
 	}
-	rows, err := n.openStore(folder)
+	st, err := n.openStore(dir)
 	if err == nil && noted != "" {
-		if err = readsWhole(rows); err != nil {
-			err = errors.Join(fmt.Errorf("store was found damaged (%s) and is: %w", noted, err), rows.Close())
+		if err = verifyStore(st); err != nil {
+			err = errors.Join(fmt.Errorf("store was found damaged (%s) and is: %w", noted, err), st.Close())
 		}
 	}
 	switch {
 	case err == nil && noted != "":
 		n.logger.Warn("store was found damaged, but now all of it can be read and is what its digest says", "found", noted)
-		return rows, folder.ClearDamage()
+		return st, dir.ClearDamage()
 	case err == nil:
-		return rows, nil
+		return st, nil
 	case fresh || !errors.Is(err, store.ErrDamaged):
 		return nil, err
 	}
-	return n.rebuild(folder, f, err)
+	return n.rebuildStore(dir, f, err)
 }
 
-func (n *Node) openStore(folder identity.Folder) (*store.Store, error) {
+func (n *Node) openStore(dir identity.Folder) (*store.Store, error) {
 	if n.config.openStore != nil {
-		return n.config.openStore(folder.Store(), n.storeOptions())
+		return n.config.openStore(dir.Store(), n.storeOptions())
 	}
-	return store.OpenPebble(folder.Store(), n.storeOptions())
+	return store.OpenPebble(dir.Store(), n.storeOptions())
 }
 
-// readsWhole reads every row and compares the digest.
-func readsWhole(rows *store.Store) error {
-	snap := rows.Snapshot()
+// verifyStore reads every row and compares the digest.
+func verifyStore(st *store.Store) error {
+	snap := st.Snapshot()
 	defer snap.Close()
 	got, err := snap.Digest()
 	if err != nil {
@@ -61,59 +61,59 @@ func readsWhole(rows *store.Store) error {
 	return nil
 }
 
-// rebuild moves a damaged store aside and begins an empty one, which Raft fills from the log.
-func (n *Node) rebuild(folder identity.Folder, f files, damage error) (*store.Store, error) {
+// rebuildStore moves a damaged store aside and begins an empty one, which Raft fills from the log.
+func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*store.Store, error) {
 	first, err := f.logs.FirstIndex()
 	if err != nil {
-		return nil, errors.Join(damage, err)
+		return nil, errors.Join(corruption, err)
 	}
 	if first != 1 {
-		return nil, fmt.Errorf("store is damaged, and cannot be made again from the log, which begins at entry %d: "+remedy+": %w", first, damage)
+		return nil, fmt.Errorf("store is damaged, and cannot be made again from the log, which begins at entry %d: "+corruptionRemedy+": %w", first, corruption)
 	}
 	if _, err := f.logs.Verify(0); err != nil {
-		return nil, fmt.Errorf("store is damaged, and so is the log: "+remedy+": %w", errors.Join(damage, err))
+		return nil, fmt.Errorf("store is damaged, and so is the log: "+corruptionRemedy+": %w", errors.Join(corruption, err))
 	}
-	if err := hasAll(f); err != nil {
-		return nil, fmt.Errorf("store is damaged, and cannot be made again from the log: %w", errors.Join(err, damage))
+	if err := checkLogComplete(f); err != nil {
+		return nil, fmt.Errorf("store is damaged, and cannot be made again from the log: %w", errors.Join(err, corruption))
 	}
-	aside, err := folder.MoveStoreAside(n.config.Clock())
+	aside, err := dir.MoveStoreAside(n.config.Clock())
 	if err != nil {
-		return nil, errors.Join(damage, err)
+		return nil, errors.Join(corruption, err)
 	}
 	// Only now: a start that was cut short before has still to find that the log reaches so far.
 	if err := f.stable.SetUint64([]byte(raftlog.KeyDurable), 0); err != nil {
-		return nil, errors.Join(damage, err)
+		return nil, errors.Join(corruption, err)
 	}
-	n.logger.Error("store is damaged: it is moved aside and made again from the log", "error", damage, "moved_to", aside)
-	n.config.Events.rebuilt(aside, damage)
-	n.damage.Store(nil) // it was of the other store
-	return n.openStore(folder)
+	n.logger.Error("store is damaged: it is moved aside and made again from the log", "error", corruption, "moved_to", aside)
+	n.config.Events.rebuilt(aside, corruption)
+	n.corruption.Store(nil) // it was of the other store
+	return n.openStore(dir)
 }
 
-// hasAll sees that the log reaches to all that the store is known to have had: nothing else would notice that its end is
+// checkLogComplete sees that the log reaches to all that the store is known to have had: nothing else would notice that its end is
 // gone.
-func hasAll(f files) error {
+func checkLogComplete(f storage) error {
 	last, err := f.logs.LastIndex()
 	if err != nil {
 		return err
 	}
-	durable, err := remembered(f.stable, raftlog.KeyDurable)
+	durable, err := storedIndex(f.stable, raftlog.KeyDurable)
 	if err != nil {
 		return err
 	}
-	installed, err := remembered(f.stable, raftlog.KeyInstalled)
+	installed, err := storedIndex(f.stable, raftlog.KeyInstalled)
 	if err != nil {
 		return err
 	}
 	if installed > last {
-		return fmt.Errorf("%s ends at entry %d, a snapshot that came in ended at entry %d: "+remedy, f.logs.File(), last, installed)
+		return fmt.Errorf("%s ends at entry %d, a snapshot that came in ended at entry %d: "+corruptionRemedy, f.logs.File(), last, installed)
 	}
-	return reaches(f, last, durable, installed)
+	return checkLogCoversDurable(f, last, durable, installed)
 }
 
-// noteDamage writes down that the store was found damaged while the node ran, for the next start: the damage may lie where
+// recordCorruption writes down that the store was found damaged while the node ran, for the next start: the damage may lie where
 // opening a store does not look.
-func (n *Node) noteDamage(err error) {
+func (n *Node) recordCorruption(err error) {
 	if n.config.InMemory || !errors.Is(err, store.ErrDamaged) {
 		return
 	}

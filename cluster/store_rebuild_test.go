@@ -474,7 +474,7 @@ func answersOrNames(t *testing.T, c Config, name string, at int, want [32]byte, 
 
 // readAllRows reads every row of a node and compares the digest that it keeps with them.
 func readAllRows(n *Node) (rows int, err error) {
-	if err := readsWhole(n.Machine().Store()); err != nil {
+	if err := verifyStore(n.Machine().Store()); err != nil {
 		return 0, err
 	}
 	snap := n.Machine().Store().Snapshot()

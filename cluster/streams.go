@@ -11,59 +11,59 @@ import (
 
 // Bounds of the streams under the transport.
 const (
-	dialTimeout = 2 * time.Second
-	// writeStall is how long a part of what is written may take, of maxPart bytes. Raft gives a snapshot 10 s for each 256 KiB in all, so hours: a follower that is
+	DialTimeout = 2 * time.Second
+	// writeStallTimeout is how long a part of what is written may take, of maxPart bytes. Raft gives a snapshot 10 s for each 256 KiB in all, so hours: a follower that is
 	// stopped would keep the turn of the others.
-	writeStall = 30 * time.Second
-	maxPart    = 256 << 10
-	// leastRate is how many bytes a second a link takes at least. Raft gives entries rpcTimeout however many bytes they have, and one alone may have 4 MiB: over a
+	writeStallTimeout = 30 * time.Second
+	maxWriteChunk     = 256 << 10
+	// minBytesPerSecond is how many bytes a second a link takes at least. Raft gives entries rpcTimeout however many bytes they have, and one alone may have 4 MiB: over a
 	// slow link it would be sent again for ever, and no write be acknowledged.
-	leastRate = 64 << 10
+	minBytesPerSecond = 64 << 10
 )
 
-// ownStreams close every stream in the end: Raft's transport leaves those open that it waits on.
-type ownStreams struct {
+// trackedStreams close every stream in the end: Raft's transport leaves those open that it waits on.
+type trackedStreams struct {
 	raft.StreamLayer
-	// broken has a token when a stream that another node has made has ended.
-	broken chan struct{}
+	// inboundClosed has a token when a stream that another node has made has ended.
+	inboundClosed chan struct{}
 
 	// mu guards what follows.
 	mu     sync.Mutex
-	open   map[*ownConn]struct{}
+	open   map[*trackedConn]struct{}
 	closed bool
 }
 
 // Accept takes a stream.
-func (s *ownStreams) Accept() (net.Conn, error) {
+func (s *trackedStreams) Accept() (net.Conn, error) {
 	c, err := s.StreamLayer.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return s.own(c, true)
+	return s.track(c, true)
 }
 
 // Dial makes a stream.
-func (s *ownStreams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	c, err := s.StreamLayer.Dial(address, min(timeout, dialTimeout))
+func (s *trackedStreams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	c, err := s.StreamLayer.Dial(address, min(timeout, DialTimeout))
 	if err != nil {
 		return nil, err
 	}
-	return s.own(c, false)
+	return s.track(c, false)
 }
 
-func (s *ownStreams) own(c net.Conn, accepted bool) (net.Conn, error) {
+func (s *trackedStreams) track(c net.Conn, accepted bool) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return nil, errors.Join(net.ErrClosed, c.Close())
 	}
-	o := &ownConn{Conn: c, streams: s, accepted: accepted}
+	o := &trackedConn{Conn: c, streams: s, inbound: accepted}
 	s.open[o] = struct{}{}
 	return o, nil
 }
 
 // Close ends the listening and every stream.
-func (s *ownStreams) Close() error {
+func (s *trackedStreams) Close() error {
 	s.mu.Lock()
 	open := s.open
 	s.open, s.closed = nil, true
@@ -75,12 +75,12 @@ func (s *ownStreams) Close() error {
 	return err
 }
 
-// endAccepted ends the streams that others have made. They make new ones.
-func (s *ownStreams) endAccepted() {
+// closeInbound ends the streams that others have made. They make new ones.
+func (s *trackedStreams) closeInbound() {
 	s.mu.Lock()
-	var accepted []*ownConn
+	var accepted []*trackedConn
 	for c := range s.open {
-		if c.accepted {
+		if c.inbound {
 			accepted = append(accepted, c)
 		}
 	}
@@ -90,33 +90,33 @@ func (s *ownStreams) endAccepted() {
 	}
 }
 
-type ownConn struct {
+type trackedConn struct {
 	net.Conn
-	streams  *ownStreams
-	accepted bool
-	// limit is the deadline that Raft has set; it reads and writes from one goroutine.
-	limit time.Time
+	streams *trackedStreams
+	inbound bool
+	// deadline is the deadline that Raft has set; it reads and writes from one goroutine.
+	deadline time.Time
 }
 
 // SetDeadline bounds what comes.
-func (c *ownConn) SetDeadline(t time.Time) error {
-	c.limit = t
+func (c *trackedConn) SetDeadline(t time.Time) error {
+	c.deadline = t
 	return c.Conn.SetDeadline(t)
 }
 
 // Write writes, and gives up when nothing of it is taken for long. The deadline moves on with the bytes that have to be there by then.
-func (c *ownConn) Write(p []byte) (n int, err error) {
-	if !c.limit.IsZero() {
-		err = c.SetDeadline(c.limit.Add(time.Duration(len(p)) * time.Second / leastRate))
+func (c *trackedConn) Write(p []byte) (n int, err error) {
+	if !c.deadline.IsZero() {
+		err = c.SetDeadline(c.deadline.Add(time.Duration(len(p)) * time.Second / minBytesPerSecond))
 	}
 	for n < len(p) && err == nil {
-		due := time.Now().Add(writeStall)
-		if !c.limit.IsZero() && c.limit.Before(due) {
-			due = c.limit
+		due := time.Now().Add(writeStallTimeout)
+		if !c.deadline.IsZero() && c.deadline.Before(due) {
+			due = c.deadline
 		}
 		if err = c.Conn.SetWriteDeadline(due); err == nil {
 			var part int
-			part, err = c.Conn.Write(p[n:min(n+maxPart, len(p))])
+			part, err = c.Conn.Write(p[n:min(n+maxWriteChunk, len(p))])
 			n += part
 		}
 	}
@@ -124,13 +124,13 @@ func (c *ownConn) Write(p []byte) (n int, err error) {
 }
 
 // Close closes the stream.
-func (c *ownConn) Close() error {
+func (c *trackedConn) Close() error {
 	c.streams.mu.Lock()
 	delete(c.streams.open, c)
 	c.streams.mu.Unlock()
-	if c.accepted {
+	if c.inbound {
 		select {
-		case c.streams.broken <- struct{}{}:
+		case c.streams.inboundClosed <- struct{}{}:
 		default:
 		}
 	}

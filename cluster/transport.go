@@ -18,143 +18,143 @@ import (
 const (
 	maxRPCsInFlight  = 1
 	maxPooledStreams = 3
-	rpcTimeout       = 10 * time.Second
+	RPCTimeout       = 10 * time.Second
 	// maxAppendBytes bounds the entries of one request: who was away during an import would get 64 of 4 MiB each, with ten seconds for them. Raft reads all
 	// 64 again for the next, so that fewer bytes cost more. Where it fails the next has half as many, as a slow link needs.
 	maxAppendBytes, minAppendBytes = 32 << 20, 256 << 10
-	// mostSilence is how long Raft is not told that a peer takes no entries while that does not answer heartbeats either, handingOver for how long it
+	// maxPeerSilence is how long Raft is not told that a peer takes no entries while that does not answer heartbeats either, handingOver for how long it
 	// is told at once after a transfer of leadership has begun.
-	mostSilence = time.Minute
-	handingOver = 30 * time.Second
-	// memberCheck is how often it is looked whether such a peer is still a member.
-	memberCheck = time.Second
+	maxPeerSilence = time.Minute
+	transferWindow = 30 * time.Second
+	// memberCheckInterval is how often it is looked whether such a peer is still a member.
+	memberCheckInterval = time.Second
 )
 
 // An ackTransport remembers, per peer, when the newest request was sent that the peer answered in the same term. That is what a
 // strict read round asks for; raft.VerifyLeader also takes the answer to a request from before the read began.
-type ackTransport struct {
+type Transport struct {
 	*raft.NetworkTransport
-	logger  *endLogger
-	streams *ownStreams
+	logger  *shutdownLogger
+	streams *trackedStreams
 	// members is Raft's newest configuration.
 	members func() raft.Configuration
-	// snapshots bounds what is sent of snapshots.
-	snapshots *throttle
+	// throttle bounds what is sent of snapshots.
+	throttle *throttle
 	// acked has a token when an answer came.
 	acked chan struct{}
-	// is says what Raft is now, without a question to its main goroutine; false before it is there.
-	is func(state raft.RaftState, term uint64) bool
-	// cut says up to where the log was cut off, 0 where it has the entry at an index.
-	cut func(index uint64) uint64
-	// patience is how long an heir may take to answer that it is to stand for election, heartbeatTimeout how long a follower waits for a leader.
-	patience, heartbeatTimeout time.Duration
-	// beats are heartbeats for Raft, beat is when the newest of its leader came.
-	beats chan raft.RPC
-	beat  atomic.Pointer[time.Time]
+	// hasState says what Raft is now, without a question to its main goroutine; false before it is there.
+	hasState func(state raft.RaftState, term uint64) bool
+	// compactedThrough says up to where the log was cut off, 0 where it has the entry at an index.
+	compactedThrough func(index uint64) uint64
+	// electionTimeout is how long an heir may take to answer that it is to stand for election, heartbeatTimeout how long a follower waits for a leader.
+	electionTimeout, heartbeatTimeout time.Duration
+	// heartbeats are heartbeats for Raft, beat is when the newest of its leader came.
+	heartbeats    chan raft.RPC
+	lastHeartbeat atomic.Pointer[time.Time]
 	// consumer is what Raft takes its requests from: those of other nodes, and orders of this one.
 	consumer chan raft.RPC
-	// agreement is what Raft hears of earlier than from the leader.
-	agreement agreement
+	// commits is what Raft hears of earlier than from the leader.
+	commits commitTracker
 	// done is closed at the end, and passing waited for.
-	done    chan struct{}
-	ending  sync.Once
-	passing sync.WaitGroup
-	// order counts what is sent, and read rounds begin between two counts: a clock may stand still.
-	order atomic.Uint64
+	done       chan struct{}
+	closeOnce  sync.Once
+	dispatcher sync.WaitGroup
+	// sequence counts what is sent, and read rounds begin between two counts: a clock may stand still.
+	sequence atomic.Uint64
 
 	// mu guards what follows.
 	mu   sync.Mutex
-	acks map[raft.ServerID]ack
-	// silent are peers that took no entries, each with what is closed when it answers something.
-	silent map[raft.ServerID]chan struct{}
-	// handsOver is until when nobody waits for those.
-	handsOver time.Time
-	// owed are members that were sent a snapshot.
-	owed map[raft.ServerID]owed
-	// portions are how many bytes of entries a request may have, of peers to which one has failed.
-	portions map[raft.ServerID]int
+	acks map[raft.ServerID]Ack
+	// unreachable are peers that took no entries, each with what is closed when it answers something.
+	unreachable map[raft.ServerID]chan struct{}
+	// transferUntil is until when nobody waits for those.
+	transferUntil time.Time
+	// catchingUp are members that were sent a snapshot.
+	catchingUp map[raft.ServerID]snapshotSent
+	// appendLimits are how many bytes of entries a request may have, of peers to which one has failed.
+	appendLimits map[raft.ServerID]int
 }
 
 // An ack is what is known of one peer.
-type ack struct {
-	// sent is the place in the order of the newest request that the peer has answered in term, sentAt when that was.
-	sent   uint64
-	sentAt time.Time
-	term   uint64
-	// match is the last entry that the peer is known to have.
-	match uint64
+type Ack struct {
+	// sequence is the place in the order of the newest request that the peer has answered in term, sentAt when that was.
+	sequence uint64
+	SentAt   time.Time
+	term     uint64
+	// Match is the last entry that the peer is known to have.
+	Match uint64
 }
 
-func newTransport(port Port, addresses *addressBook, snapshots *throttle, cut func(uint64) uint64, logger hclog.Logger) *ackTransport {
-	quiet := &endLogger{Logger: logger}
-	streams := &ownStreams{StreamLayer: port.Streams(), open: map[*ownConn]struct{}{}, broken: make(chan struct{}, 1)}
-	return &ackTransport{
-		logger: quiet, streams: streams, members: addresses.members, cut: cut,
+func newTransport(port Port, addresses *addressBook, snapshots *throttle, cut func(uint64) uint64, logger hclog.Logger) *Transport {
+	shutdownAware := &shutdownLogger{Logger: logger}
+	streams := &trackedStreams{StreamLayer: port.Streams(), open: map[*trackedConn]struct{}{}, inboundClosed: make(chan struct{}, 1)}
+	return &Transport{
+		logger: shutdownAware, streams: streams, members: addresses.members, compactedThrough: cut,
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: streams, ServerAddressProvider: addresses, Logger: quiet,
-			MaxPool: maxPooledStreams, MaxRPCsInFlight: maxRPCsInFlight, Timeout: rpcTimeout,
+			Stream: streams, ServerAddressProvider: addresses, Logger: shutdownAware,
+			MaxPool: maxPooledStreams, MaxRPCsInFlight: maxRPCsInFlight, Timeout: RPCTimeout,
 		}),
-		snapshots: snapshots, beats: make(chan raft.RPC, 1), acked: make(chan struct{}, 1), acks: map[raft.ServerID]ack{}, owed: map[raft.ServerID]owed{}, portions: map[raft.ServerID]int{}, silent: map[raft.ServerID]chan struct{}{},
+		throttle: snapshots, heartbeats: make(chan raft.RPC, 1), acked: make(chan struct{}, 1), acks: map[raft.ServerID]Ack{}, catchingUp: map[raft.ServerID]snapshotSent{}, appendLimits: map[raft.ServerID]int{}, unreachable: map[raft.ServerID]chan struct{}{},
 		consumer: make(chan raft.RPC), done: make(chan struct{}),
-		agreement: agreement{moved: make(chan struct{}, 1)},
+		commits: commitTracker{advanced: make(chan struct{}, 1)},
 	}
 }
 
-// start begins to hand requests to Raft. What they are compared with has to be there.
-func (t *ackTransport) start() { t.passing.Go(t.pass) }
+// Start begins to hand requests to Raft. What they are compared with has to be there.
+func (t *Transport) Start() { t.dispatcher.Go(t.dispatch) }
 
 // Close ends the transport and all of its streams.
-func (t *ackTransport) Close() error {
-	t.logger.ended.Store(true)
-	t.ending.Do(func() { close(t.done) })
+func (t *Transport) Close() error {
+	t.logger.closed.Store(true)
+	t.closeOnce.Do(func() { close(t.done) })
 	err := t.NetworkTransport.Close()
-	t.passing.Wait()
+	t.dispatcher.Wait()
 	return err
 }
 
 // Consumer is where Raft hears of requests.
-func (t *ackTransport) Consumer() <-chan raft.RPC { return t.consumer }
+func (t *Transport) Consumer() <-chan raft.RPC { return t.consumer }
 
-// pass hands requests to Raft, and tells it of commits as soon as they are known here.
-func (t *ackTransport) pass() {
-	var h hastener
+// dispatch hands requests to Raft, and tells it of commits as soon as they are known here.
+func (t *Transport) dispatch() {
+	var h commitNotifier
 	for {
 		var request raft.RPC
 		select {
 		case request = <-t.NetworkTransport.Consumer():
-		case request = <-t.beats:
-		case <-t.agreement.moved:
+		case request = <-t.heartbeats:
+		case <-t.commits.advanced:
 		case <-t.done:
 			return
 		}
 		if a, ok := request.Command.(*raft.AppendEntriesRequest); ok {
-			boundCommit(a)
-			t.tell(h.before(a, t.agreement.get()))
+			clampCommitIndex(a)
+			t.notify(h.beforeRequest(a, t.commits.get()))
 			if !isHeartbeat(a) {
-				skipCut(a, t.cut(a.PrevLogEntry))
+				skipCompacted(a, t.compactedThrough(a.PrevLogEntry))
 			}
 		}
 		switch request.Command.(type) {
 		case nil:
 		case *raft.InstallSnapshotRequest:
-			t.takeIn(request)
+			t.receiveSnapshot(request)
 		default:
-			t.hand(request)
+			t.deliver(request)
 		}
-		t.tell(h.more(t.agreement.get()))
+		t.notify(h.pending(t.commits.get()))
 	}
 }
 
-// boundCommit lets Raft commit only what a request speaks of, as the Raft paper says. Raft 1.7.3 commits up to the end of its own log, and a leader that is
+// clampCommitIndex lets Raft commit only what a request speaks of, as the Raft paper says. Raft 1.7.3 commits up to the end of its own log, and a leader that is
 // slow to write a request names a commit index beyond that request: a former leader would apply entries that only it has.
-func boundCommit(a *raft.AppendEntriesRequest) {
+func clampCommitIndex(a *raft.AppendEntriesRequest) {
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
 }
 
-// skipCut leaves out of a request what was cut off from the log here, and so is in the rows. Raft looks in its log for the entry before a request, which after a snapshot is not
+// skipCompacted leaves out of a request what was cut off from the log here, and so is in the rows. Raft looks in its log for the entry before a request, which after a snapshot is not
 // there: sent the first entries a second time, as the answer was lost, it would refuse them, and be sent the snapshot again, maybe for ever (hashicorp/raft#205). Every leader has
 // what was agreed on, so there is nothing to compare.
-func skipCut(a *raft.AppendEntriesRequest, upTo uint64) {
+func skipCompacted(a *raft.AppendEntriesRequest, upTo uint64) {
 	if upTo == 0 {
 		return
 	}
@@ -162,76 +162,76 @@ func skipCut(a *raft.AppendEntriesRequest, upTo uint64) {
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 }
 
-// tell hands Raft a request of which nobody wants the answer, if there is one.
-func (t *ackTransport) tell(request *raft.AppendEntriesRequest) {
+// notify hands Raft a request of which nobody wants the answer, if there is one.
+func (t *Transport) notify(request *raft.AppendEntriesRequest) {
 	if request != nil {
-		t.hand(unanswered(request))
+		t.deliver(withoutResponse(request))
 	}
 }
 
-func (t *ackTransport) hand(request raft.RPC) {
+func (t *Transport) deliver(request raft.RPC) {
 	select {
 	case t.consumer <- request:
 	case <-t.done:
 	}
 }
 
-// stand makes Raft ask for votes, as a leader does that transfers its leadership to this node. An order that Raft has not taken when ctx ends is dropped:
+// Campaign makes Raft ask for votes, as a leader does that transfers its leadership to this node. An order that Raft has not taken when ctx ends is dropped:
 // by then there may be another leader.
-func (t *ackTransport) stand(ctx context.Context) {
-	order := raft.RPC{
+func (t *Transport) Campaign(ctx context.Context) {
+	rpc := raft.RPC{
 		Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}},
 		RespChan: make(chan raft.RPCResponse, 1),
 	}
 	select {
-	case t.consumer <- order:
+	case t.consumer <- rpc:
 	case <-t.done:
 	case <-ctx.Done():
 	}
 }
 
-// endLogger makes no errors of what comes to its end because the node does.
-type endLogger struct {
+// shutdownLogger makes no errors of what comes to its end because the node does.
+type shutdownLogger struct {
 	hclog.Logger
-	ended atomic.Bool
+	closed atomic.Bool
 }
 
 // Error logs an error, unless the end has come.
-func (l *endLogger) Error(message string, figures ...any) {
-	if l.ended.Load() {
+func (l *shutdownLogger) Error(message string, figures ...any) {
+	if l.closed.Load() {
 		l.Debug(message, figures...)
 		return
 	}
 	l.Logger.Error(message, figures...)
 }
 
-// portion is how many bytes of entries the next request to a peer may have.
-func (t *ackTransport) portion(id raft.ServerID) int {
+// appendLimit is how many bytes of entries the next request to a peer may have.
+func (t *Transport) appendLimit(id raft.ServerID) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return cmp.Or(t.portions[id], maxAppendBytes)
+	return cmp.Or(t.appendLimits[id], maxAppendBytes)
 }
 
-// adaptPortion halves it when a request has not arrived in time, and doubles it again with each that did not take long.
-func (t *ackTransport) adaptPortion(id raft.ServerID, arrived, quick bool) {
+// adjustAppendLimit halves it when a request has not arrived in time, and doubles it again with each that did not take long.
+func (t *Transport) adjustAppendLimit(id raft.ServerID, arrived, quick bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	bytes, less := t.portions[id]
+	bytes, reduced := t.appendLimits[id]
 	switch {
 	case !arrived:
-		t.portions[id] = max(cmp.Or(bytes, maxAppendBytes)/2, minAppendBytes)
-	case !less || !quick:
+		t.appendLimits[id] = max(cmp.Or(bytes, maxAppendBytes)/2, minAppendBytes)
+	case !reduced || !quick:
 	case bytes*2 >= maxAppendBytes:
-		delete(t.portions, id)
+		delete(t.appendLimits, id)
 	default:
-		t.portions[id] = bytes * 2
+		t.appendLimits[id] = bytes * 2
 	}
 }
 
-// upTo are the first entries that have no more than so many bytes together, one at least.
-func upTo(most int, entries []*raft.Log) []*raft.Log {
+// limitEntries are the first entries that have no more than so many bytes together, one at least.
+func limitEntries(limit int, entries []*raft.Log) []*raft.Log {
 	for i, e := range entries {
-		if most -= len(e.Data) + len(e.Extensions); most < 0 {
+		if limit -= len(e.Data) + len(e.Extensions); limit < 0 {
 			return entries[:max(i, 1)]
 		}
 	}
@@ -240,16 +240,16 @@ func upTo(most int, entries []*raft.Log) []*raft.Log {
 
 // AppendEntries sends entries, or a heartbeat, and notes the answer. Entries that were read while another leader changed the log are not sent: they may be of
 // both.
-func (t *ackTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
-	if !isHeartbeat(request) && !t.is(raft.Leader, request.Term) {
+func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
+	if !isHeartbeat(request) && !t.hasState(raft.Leader, request.Term) {
 		return raft.ErrNotLeader
 	}
-	request.Entries = upTo(t.portion(id), request.Entries) // Raft goes on after the last of them
-	sent, at := t.order.Add(1), time.Now()
-	err := t.sendSoon(id, target, *request, response)
+	request.Entries = limitEntries(t.appendLimit(id), request.Entries) // Raft goes on after the last of them
+	sent, at := t.sequence.Add(1), time.Now()
+	err := t.sendHedged(id, target, *request, response)
 	if len(request.Entries) > 0 {
 		took := time.Since(at)
-		t.adaptPortion(id, err == nil && took < rpcTimeout, took < rpcTimeout/4)
+		t.adjustAppendLimit(id, err == nil && took < RPCTimeout, took < RPCTimeout/4)
 	}
 	if err != nil {
 		if seeded.S3 {
@@ -257,99 +257,99 @@ func (t *ackTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress
 			return nil
 		}
 		if request.PrevLogEntry > 0 { // no heartbeat: these go on
-			t.awaitAnswer(id)
+			t.awaitPeer(id)
 		}
 		return err
 	}
-	t.answered(id)
+	t.releasePeer(id)
 	// The same term: the peer had not moved on when it handled what was sent at that time.
 	if response.Term == request.Term {
-		t.note(id, sent, at, request, response)
+		t.recordAck(id, sent, at, request, response)
 	}
 	return nil
 }
 
 // TimeoutNow tells a voter to stand for election. Raft waits for the answer before it takes commands again, so one that does not come soon is not
 // awaited: the voter may stand later.
-func (t *ackTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, request *raft.TimeoutNowRequest, response *raft.TimeoutNowResponse) error {
+func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, request *raft.TimeoutNowRequest, response *raft.TimeoutNowResponse) error {
 	var answer raft.TimeoutNowResponse
-	told := make(chan error, 1)
-	go func() { told <- t.NetworkTransport.TimeoutNow(id, target, request, &answer) }()
-	patience := time.NewTimer(t.patience)
-	defer patience.Stop()
+	result := make(chan error, 1)
+	go func() { result <- t.NetworkTransport.TimeoutNow(id, target, request, &answer) }()
+	timeout := time.NewTimer(t.electionTimeout)
+	defer timeout.Stop()
 	select {
-	case err := <-told:
+	case err := <-result:
 		*response = answer
 		return err
-	case <-patience.C:
+	case <-timeout.C:
 		return fmt.Errorf("%s does not answer", id)
 	}
 }
 
-// awaitAnswer waits until a peer that took no entries answers a heartbeat. (One that needs a snapshot still waits for Raft.) Raft sends entries again after a pause that doubles with each failure, to ten seconds:
+// awaitPeer waits until a peer that took no entries answers a heartbeat. (One that needs a snapshot still waits for Raft.) Raft sends entries again after a pause that doubles with each failure, to ten seconds:
 // a node that was away for a while would be a follower without entries for as long again. Nobody waits for one that was removed: until the
 // goroutine that sends entries is back Raft goes on with heartbeats to it.
-func (t *ackTransport) awaitAnswer(id raft.ServerID) {
+func (t *Transport) awaitPeer(id raft.ServerID) {
 	t.mu.Lock()
-	if time.Now().Before(t.handsOver) {
+	if time.Now().Before(t.transferUntil) {
 		t.mu.Unlock()
 		return
 	}
-	answers := t.silent[id]
-	if answers == nil {
-		answers = make(chan struct{})
-		t.silent[id] = answers
+	reachable := t.unreachable[id]
+	if reachable == nil {
+		reachable = make(chan struct{})
+		t.unreachable[id] = reachable
 	}
 	t.mu.Unlock()
-	patience, check := time.NewTimer(mostSilence), time.NewTicker(memberCheck)
-	defer patience.Stop()
+	timeout, check := time.NewTimer(maxPeerSilence), time.NewTicker(memberCheckInterval)
+	defer timeout.Stop()
 	defer check.Stop()
 	for isMember(t.members(), string(id)) {
 		select {
 		case <-check.C:
 			continue
-		case <-answers:
-		case <-patience.C:
+		case <-reachable:
+		case <-timeout.C:
 		case <-t.done:
 		}
 		return
 	}
-	t.answered(id) // nothing more is awaited of it
+	t.releasePeer(id) // nothing more is awaited of it
 }
 
-// handOver lets Raft hear at once who takes no entries: a transfer of leadership waits for the goroutine that sends them, without an end
+// BeginTransfer lets Raft hear at once who takes no entries: a transfer of leadership waits for the goroutine that sends them, without an end
 // (hashicorp/raft#696), and no command is taken meanwhile.
-func (t *ackTransport) handOver() {
+func (t *Transport) BeginTransfer() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.handsOver = time.Now().Add(handingOver)
-	for id, answers := range t.silent {
-		close(answers)
-		delete(t.silent, id)
+	t.transferUntil = time.Now().Add(transferWindow)
+	for id, reachable := range t.unreachable {
+		close(reachable)
+		delete(t.unreachable, id)
 	}
 }
 
-// answered lets who waits for a peer go on. An answer in a later term counts: Raft hears of that only when it sends entries, and would go on to lead.
-func (t *ackTransport) answered(id raft.ServerID) {
+// releasePeer lets who waits for a peer go on. An answer in a later term counts: Raft hears of that only when it sends entries, and would go on to lead.
+func (t *Transport) releasePeer(id raft.ServerID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if answers := t.silent[id]; answers != nil {
-		close(answers)
-		delete(t.silent, id)
+	if reachable := t.unreachable[id]; reachable != nil {
+		close(reachable)
+		delete(t.unreachable, id)
 	}
 }
 
-func (t *ackTransport) note(id raft.ServerID, sent uint64, at time.Time, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) {
+func (t *Transport) recordAck(id raft.ServerID, sent uint64, at time.Time, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) {
 	t.mu.Lock()
 	a := t.acks[id]
 	if request.Term > a.term {
-		a = ack{term: request.Term}
+		a = Ack{term: request.Term}
 	}
-	if request.Term == a.term && sent > a.sent {
-		a.sent, a.sentAt = sent, at
+	if request.Term == a.term && sent > a.sequence {
+		a.sequence, a.SentAt = sent, at
 	}
 	if last := request.PrevLogEntry + uint64(len(request.Entries)); request.Term == a.term && response.Success && last > 0 {
-		a.match = max(a.match, last)
+		a.Match = max(a.Match, last)
 	}
 	t.acks[id] = a
 	t.mu.Unlock()
@@ -359,21 +359,21 @@ func (t *ackTransport) note(id raft.ServerID, sent uint64, at time.Time, request
 	}
 }
 
-// ack is what is known of a peer in a term.
-func (t *ackTransport) ack(id raft.ServerID, term uint64) (ack, bool) {
+// LastAck is what is known of a peer in a term.
+func (t *Transport) LastAck(id raft.ServerID, term uint64) (Ack, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a := t.acks[id]
 	return a, a.term == term
 }
 
-// haveAcked reports whether a majority of the voters, this node being one or not, has answered in term something sent after a place in
+// QuorumAcked reports whether a majority of the voters, this node being one or not, has answered in term something sent after a place in
 // the order.
-func (t *ackTransport) haveAcked(since uint64, term uint64, members raft.Configuration, self raft.ServerID) bool {
+func (t *Transport) QuorumAcked(since uint64, term uint64, members raft.Configuration, self raft.ServerID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return majority(members, func(id raft.ServerID) bool {
+	return Majority(members, func(id raft.ServerID) bool {
 		a := t.acks[id]
-		return id == self || (a.term == term && a.sent > since)
+		return id == self || (a.term == term && a.sequence > since)
 	})
 }
