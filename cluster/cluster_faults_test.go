@@ -195,34 +195,6 @@ func TestADeposedLeaderServesNoStaleRead(t *testing.T) {
 	})
 }
 
-// TestAnAnswerFromBeforeTheReadProvesNothing holds up the answer to a heartbeat that was sent before a read: it comes when the read is
-// under way. raft.VerifyLeader takes it for a proof, a strict round does not.
-func TestAnAnswerFromBeforeTheReadProvesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3, nil)
-		n, _ := c.leader()
-		transport, self, members := n.peers.transport, raft.ServerID(n.Identity().NodeID), n.members()
-		term := n.raft.CurrentTerm()
-		before := transport.sequence.Add(1)
-		since := transport.sequence.Load()
-		for _, s := range members.Servers {
-			transport.mu.Lock()
-			transport.acks[s.ID] = Ack{term: term}
-			transport.mu.Unlock()
-			transport.recordAck(s.ID, before, time.Now(), &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true})
-		}
-		if transport.QuorumAcked(since, term, members, self) {
-			t.Error("answers to what was sent before the read counted")
-		}
-		for _, s := range members.Servers {
-			transport.recordAck(s.ID, transport.sequence.Add(1), time.Now(), &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term})
-		}
-		if !transport.QuorumAcked(since, term, members, self) || transport.QuorumAcked(since, term+1, members, self) {
-			t.Error("answers to what was sent since then count in their own term alone")
-		}
-	})
-}
-
 // failingLogs fail some appends of a follower.
 type failingLogs struct {
 	raft.LogStore

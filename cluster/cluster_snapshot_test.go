@@ -1,11 +1,9 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
-	"io"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -256,61 +254,6 @@ func TestADivergedLogIsFenced(t *testing.T) {
 	c.wantOnce(sessions)
 }
 
-func TestSnapshotsAreSentInTurnAndNotTooFast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(context.Background())
-		leads := true
-		th := newThrottle(ctx, 1<<20, func(uint64) bool { return leads })
-		leave, err := th.acquire(1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		began := time.Now()
-		ended := 0
-		slow := &throttledReader{from: bytes.NewReader(make([]byte, 5<<20)), throttle: th, term: 1, onEOF: func() { ended++ }}
-		if n, err := io.Copy(io.Discard, slow); n != 5<<20 || err != nil {
-			t.Errorf("copied %d: %v", n, err)
-		}
-		if took := time.Since(began); took < 4*time.Second || took > 6*time.Second {
-			t.Errorf("5 MiB at 1 MiB/s took %v", took)
-		}
-		if ended != 1 {
-			t.Errorf("told %d times that all is sent", ended)
-		}
-		second := make(chan error, 1)
-		go func() {
-			leave, err := th.acquire(1)
-			if err == nil {
-				leave()
-			}
-			second <- err
-		}()
-		synctest.Wait()
-		select {
-		case <-second:
-			t.Error("two snapshots at once")
-		default:
-		}
-		leave()
-		if err := <-second; err != nil {
-			t.Error(err)
-		}
-		leads = false
-		if _, err := slow.Read(make([]byte, 1)); !errors.Is(err, raft.ErrNotLeader) {
-			t.Errorf("read when somebody else leads: %v", err)
-		}
-		hold, _ := th.acquire(1)
-		if _, err := th.acquire(1); !errors.Is(err, raft.ErrNotLeader) {
-			t.Errorf("turn when somebody else leads: %v", err)
-		}
-		hold()
-		cancel()
-		if _, err := slow.Read(make([]byte, 1)); !errors.Is(err, context.Canceled) {
-			t.Errorf("read when the node goes: %v", err)
-		}
-	})
-}
-
 // TestOneSnapshotIsEnough: a member that was away is sent a snapshot, and meanwhile more is written than the log keeps. The next snapshot would take as long.
 func TestOneSnapshotIsEnough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -470,43 +413,4 @@ func TestALogThatIsMostlyFreeGetsASmallerFile(t *testing.T) {
 		}
 		c.wantOnce(sessions + 1)
 	})
-}
-
-// TestRequestsHaveSoManyBytes, and one entry at least.
-func TestRequestsHaveSoManyBytes(t *testing.T) {
-	entries := func(sizes ...int) (all []*raft.Log) {
-		for _, size := range sizes {
-			all = append(all, &raft.Log{Data: make([]byte, size)})
-		}
-		return all
-	}
-	for _, c := range []struct {
-		sizes []int
-		want  int
-	}{{nil, 0}, {[]int{1, 2, 3}, 3}, {[]int{5, 5, 1}, 2}, {[]int{20, 1}, 1}, {[]int{1, 20}, 1}} {
-		if got := len(limitEntries(10, entries(c.sizes...))); got != c.want {
-			t.Errorf("of %v: got %d entries, want %d", c.sizes, got, c.want)
-		}
-	}
-}
-
-// TestASlowLinkGetsSmallerRequests: the same one would fail for ever.
-func TestASlowLinkGetsSmallerRequests(t *testing.T) {
-	transport := &Transport{appendLimits: map[raft.ServerID]int{}}
-	for range 20 {
-		transport.adjustAppendLimit("n2", false, false)
-	}
-	if got, other := transport.appendLimit("n2"), transport.appendLimit("n3"); got != minAppendBytes || other != maxAppendBytes {
-		t.Errorf("after failures: got %d, and %d for another peer", got, other)
-	}
-	transport.adjustAppendLimit("n2", true, false)
-	if got := transport.appendLimit("n2"); got != minAppendBytes {
-		t.Errorf("after a success that took long: got %d", got)
-	}
-	for range 20 {
-		transport.adjustAppendLimit("n2", true, true)
-	}
-	if got := transport.appendLimit("n2"); got != maxAppendBytes || len(transport.appendLimits) != 0 {
-		t.Errorf("after successes: got %d", got)
-	}
 }

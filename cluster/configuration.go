@@ -169,8 +169,8 @@ func await(ctx context.Context, future raft.Future) error {
 func (n *Node) LastContact() time.Time {
 	last := n.raft.LastContact() // which stands still while Raft is busy
 	if n.peers != nil {
-		if beat := n.peers.transport.lastHeartbeat.Load(); beat != nil && beat.After(last) {
-			return *beat
+		if beat := n.peers.transport.LastHeartbeat(); beat.After(last) {
+			return beat
 		}
 	}
 	return last

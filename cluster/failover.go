@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 )
 
 // A leader whose process has ended leaves connections that break at once and an address that refuses others. Raft only sees that heartbeats do
@@ -24,7 +26,7 @@ const (
 func (n *Node) watchLeaderProcess(ctx context.Context) {
 	for {
 		select {
-		case <-n.peers.transport.streams.inboundClosed:
+		case <-n.peers.transport.InboundClosed():
 		case <-ctx.Done():
 			return
 		}
@@ -102,7 +104,7 @@ func (n *Node) probeLeader(leader Leader) (alive, refused bool) {
 	if !ok {
 		return false, false
 	}
-	c, err := n.peers.port.Streams().Dial(PeerAddress(leader.NodeID, address), DialTimeout)
+	c, err := n.peers.port.Streams().Dial(PeerAddress(leader.NodeID, address), transport.DialTimeout)
 	if err == nil {
 		_ = c.Close() // it has greeted: that is all
 	}

@@ -64,7 +64,12 @@ func TestALeaderThatAnswersIsDialledOnce(t *testing.T) {
 		c.ready()
 		time.Sleep(time.Second)
 		before := c.network.streamsTo(addressOf(at))
-		c.nodes[(at+1)%3].peers.transport.streams.inboundClosed <- struct{}{}
+		_, follower := peerOf(c.nodes[(at+1)%3])
+		stream, err := c.nodes[(at+2)%3].peers.port.Streams().Dial(follower, time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stream.Close()
 		time.Sleep(time.Second)
 		if dialled := c.network.streamsTo(addressOf(at)) - before; dialled != 1 {
 			t.Errorf("dialled %d times", dialled)

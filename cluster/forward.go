@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
@@ -46,7 +47,7 @@ type forwarder struct {
 	logger      hclog.Logger
 	ctx         context.Context
 	// onCommit hears of what is committed.
-	onCommit func(CommitPoint)
+	onCommit func(transport.CommitPoint)
 	// onLocalApply hears of the errors of this node's own log, nil for none.
 	onLocalApply func(error)
 

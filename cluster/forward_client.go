@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
@@ -103,7 +104,7 @@ func (f *forwarder) reportCommit(reply *peerpb.ProposeReply) {
 		last = max(last, v.Index)
 	}
 	if reply.Term > 0 {
-		f.onCommit(CommitPoint{reply.Term, last})
+		f.onCommit(transport.CommitPoint{Term: reply.Term, Index: last})
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 )
 
 // latePort is a port on a bad line, on which each write takes as long as late says, and what follows on the same stream waits.
@@ -105,7 +107,7 @@ func TestALargeEntryCrossesASlowLink(t *testing.T) {
 		leader, _ := c.leader()
 		began := time.Now()
 		propose(t, leader, largeSession(t, 1))
-		if took := time.Since(began); took < RPCTimeout || took > 3*RPCTimeout {
+		if took := time.Since(began); took < transport.RPCTimeout || took > 3*transport.RPCTimeout {
 			t.Errorf("it took %v, which shows nothing when it is short, and when it is long was sent more than once", took)
 		}
 	})
@@ -119,7 +121,7 @@ func TestALeaderThatNobodySucceedsGoesOn(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					var slow atomic.Bool
 					c := newLateTrio(t, func(bytes int) time.Duration {
-						if slow.Load() && bytes < MaxHedgedBytes {
+						if slow.Load() && bytes < transport.MaxHedgedBytes {
 							return latency
 						}
 						return time.Duration(bytes) * time.Second / slowRate
@@ -151,7 +153,7 @@ func transferInVain(t *testing.T, leader *Node) {
 	first := sendLarge(t, leader, 1)
 	try()
 	second := sendLarge(t, leader, 2)
-	for began := time.Now(); time.Since(began) < 5*RPCTimeout/2; {
+	for began := time.Now(); time.Since(began) < 5*transport.RPCTimeout/2; {
 		try()
 		time.Sleep(transferRetryPause)                                                                                                 // Raft answers before it says that a transfer is over
 		if err := leader.raft.DemoteVoter("nobody", math.MaxUint64, 0).Error(); errors.Is(err, raft.ErrLeadershipTransferInProgress) { // else refused for its index, at once

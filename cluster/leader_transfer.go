@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 )
 
@@ -177,7 +178,7 @@ func (n *Node) bestTransferTarget() string {
 		}
 		a, known := n.peers.transport.LastAck(s.ID, term)
 		if !known {
-			a = Ack{}
+			a = transport.Ack{}
 		}
 		responsive := known && time.Since(a.SentAt) < n.config.Timing.Heartbeat
 		if c := (candidate{string(s.ID), responsive, n.isBehind(string(s.ID)), n.isNearlyCaughtUp(a.Match), !n.peers.isFull(s.ID), a.Match}); best.nodeID == "" || c.better(best) {

@@ -193,7 +193,7 @@ func (n *Node) open() error {
 }
 
 func (n *Node) startRaft(ctx context.Context, f storage) error {
-	transport := n.openTransport(ctx)
+	raftTransport := n.openTransport(ctx)
 	dog := raftlog.Watchdog{Slow: n.onSlowDisk, Hung: n.fatal, Stored: n.onLogAppended}
 	var log raft.LogStore = f.logs
 	if n.config.wrapLogs != nil {
@@ -222,7 +222,7 @@ func (n *Node) startRaft(ctx context.Context, f storage) error {
 	if n.peers != nil {
 		n.peers.transport.Start()
 	}
-	r, err := raft.NewRaft(n.raftConfig(), n.replica, logs, stable, n.snapshots, transport)
+	r, err := raft.NewRaft(n.raftConfig(), n.replica, logs, stable, n.snapshots, raftTransport)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}

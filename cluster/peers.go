@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,13 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
 // peers is what a node has that is not alone: its port, and what it knows of the others.
 type peers struct {
 	port      Port
-	transport *Transport
+	transport *transport.Transport
 	addresses *addressBook
 	server    *grpc.Server
 	serving   sync.WaitGroup
@@ -78,8 +80,18 @@ func (n *Node) openTransport(ctx context.Context) raft.Transport {
 		n.closers.add(alone.Close)
 		return alone
 	}
-	t := newTransport(n.peers.port, n.peers.addresses, newThrottle(ctx, n.config.Peers.SnapshotRate, n.isLeaderIn), n.replica.compactedThrough, n.config.Logger.Named("raft-net"))
-	t.hasState, t.electionTimeout, t.heartbeatTimeout = n.hasState, n.config.Timing.Election, n.config.Timing.Heartbeat
+	t := transport.New(ctx, transport.Config{
+		Streams:          n.peers.port.Streams(),
+		Addresses:        n.peers.addresses,
+		IsMember:         func(id raft.ServerID) bool { return isMember(n.members(), string(id)) },
+		HasState:         n.hasState,
+		CompactedThrough: n.replica.compactedThrough,
+		ElectionTimeout:  n.config.Timing.Election,
+		HeartbeatTimeout: n.config.Timing.Heartbeat,
+		SnapshotRate:     cmp.Or(n.config.Peers.SnapshotRate, DefaultSnapshotRate),
+		CaughtUpLag:      minTrailingLogs,
+		Logger:           n.config.Logger.Named("raft-net"),
+	})
 	n.peers.transport = t
 	n.closers.add(t.Close)
 	return t
@@ -115,7 +127,7 @@ func (n *Node) startPeerLoops(ctx context.Context) {
 	}
 	n.forwarder = &forwarder{
 		self: n.Identity().NodeID, queue: n.queue, inflight: n.inflight, knownLeader: n.knownLeader, leaderReady: n.leaderReady, connect: n.connectToLeader,
-		logger: n.logger, ctx: n.ctx, onCommit: n.peers.transport.commits.advance, onLocalApply: n.detectStuckTransfer, window: make(chan struct{}, maxBatchesInFlight),
+		logger: n.logger, ctx: n.ctx, onCommit: n.peers.transport.NotifyCommit, onLocalApply: n.detectStuckTransfer, window: make(chan struct{}, maxBatchesInFlight),
 	}
 	n.clock = newJumpGuard(n.config.Clock, n.lastApplied.Load)
 	n.leaderBatcher, n.followerBatcher = newReadIndexBatcher(n.instrument(false, n.confirmLeadership)), newReadIndexBatcher(n.instrument(true, n.requestReadIndex))
@@ -131,8 +143,8 @@ func (n *Node) startPeerLoops(ctx context.Context) {
 }
 
 // instrument tells of each question for a read index.
-func (n *Node) instrument(ofLeader bool, fetch func(context.Context) (CommitPoint, error)) func(context.Context) (CommitPoint, error) {
-	return func(ctx context.Context) (CommitPoint, error) {
+func (n *Node) instrument(ofLeader bool, fetch func(context.Context) (transport.CommitPoint, error)) func(context.Context) (transport.CommitPoint, error) {
+	return func(ctx context.Context) (transport.CommitPoint, error) {
 		start := time.Now()
 		found, err := fetch(ctx)
 		n.config.Events.readIndex(ofLeader, time.Since(start), err)

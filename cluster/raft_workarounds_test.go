@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/raftlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
@@ -28,7 +29,7 @@ func (c *trio) forge(as *Node) forger {
 		c.t.Fatal(err)
 	}
 	port.SetCluster(as.Identity().ClusterID)
-	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: port.Streams(), MaxPool: 1, MaxRPCsInFlight: 1, Timeout: RPCTimeout})
+	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: port.Streams(), MaxPool: 1, MaxRPCsInFlight: 1, Timeout: transport.RPCTimeout})
 	c.t.Cleanup(func() { t.Close(); port.Close() }) // nothing of them is kept
 	id, address := peerOf(as)
 	return forger{t, raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte(address)}}

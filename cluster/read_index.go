@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
@@ -19,7 +20,7 @@ import (
 // the next, because the one under way began before.
 type readIndexBatcher struct {
 	// fetch finds a read index: it is at or past every write that was acknowledged before the call.
-	fetch func(context.Context) (CommitPoint, error)
+	fetch func(context.Context) (transport.CommitPoint, error)
 	// wake has a token when somebody waits.
 	wake chan struct{}
 	// requests counts questions, for people.
@@ -34,16 +35,16 @@ type readIndexBatcher struct {
 type readIndexBatch struct {
 	// done is closed when found and err are there.
 	done  chan struct{}
-	found CommitPoint
+	found transport.CommitPoint
 	err   error
 }
 
-func newReadIndexBatcher(fetch func(context.Context) (CommitPoint, error)) *readIndexBatcher {
+func newReadIndexBatcher(fetch func(context.Context) (transport.CommitPoint, error)) *readIndexBatcher {
 	return &readIndexBatcher{fetch: fetch, wake: make(chan struct{}, 1)}
 }
 
 // join waits for a round that begins after the call.
-func (r *readIndexBatcher) join(ctx context.Context) (CommitPoint, error) {
+func (r *readIndexBatcher) join(ctx context.Context) (transport.CommitPoint, error) {
 	r.mu.Lock()
 	if r.next == nil {
 		r.next = &readIndexBatch{done: make(chan struct{})}
@@ -58,7 +59,7 @@ func (r *readIndexBatcher) join(ctx context.Context) (CommitPoint, error) {
 	case <-batch.done:
 		return batch.found, batch.err
 	case <-ctx.Done():
-		return CommitPoint{}, ctx.Err()
+		return transport.CommitPoint{}, ctx.Err()
 	}
 }
 
@@ -68,7 +69,7 @@ func (r *readIndexBatcher) run(ctx context.Context) {
 		select {
 		case <-r.wake:
 		case <-ctx.Done():
-			r.finish(r.take(), CommitPoint{}, errClosed)
+			r.finish(r.take(), transport.CommitPoint{}, errClosed)
 			return
 		}
 		for batch := r.take(); batch != nil; batch = r.take() {
@@ -90,7 +91,7 @@ func (r *readIndexBatcher) take() *readIndexBatch {
 	return batch
 }
 
-func (*readIndexBatcher) finish(batch *readIndexBatch, found CommitPoint, err error) {
+func (*readIndexBatcher) finish(batch *readIndexBatch, found transport.CommitPoint, err error) {
 	if batch == nil {
 		return
 	}
@@ -114,14 +115,14 @@ var (
 // confirmLeadership finds a read index on the leader (RAFT.md 4.7): the gate of the term is open, so the commit index is not behind what an earlier
 // leader has committed; a majority of voters has answered in this term something sent after the index was taken, so nobody can have
 // been elected before that; and the term is still the same. No clocks of two machines are compared.
-func (n *Node) confirmLeadership(ctx context.Context) (CommitPoint, error) {
+func (n *Node) confirmLeadership(ctx context.Context) (transport.CommitPoint, error) {
 	term, readyChanged := n.leaderReady.state()
 	index := n.raft.CommitIndex()
 	if term == 0 || !n.isLeaderIn(term) {
-		return CommitPoint{}, errLeaderNotReady
+		return transport.CommitPoint{}, errLeaderNotReady
 	}
 	t := n.peers.transport
-	since := t.sequence.Load()
+	since := t.Sequence()
 	self := raft.ServerID(n.Identity().NodeID)
 	members := n.members()
 	for !t.QuorumAcked(since, term, members, self) {
@@ -130,13 +131,13 @@ func (n *Node) confirmLeadership(ctx context.Context) (CommitPoint, error) {
 		default:
 		}
 		if err := n.awaitAcks(ctx, readyChanged, func() bool { return t.QuorumAcked(since, term, members, self) }); err != nil {
-			return CommitPoint{}, err
+			return transport.CommitPoint{}, err
 		}
 	}
 	if !n.isLeaderIn(term) {
-		return CommitPoint{}, errDeposed
+		return transport.CommitPoint{}, errDeposed
 	}
-	return CommitPoint{term, index}, nil
+	return transport.CommitPoint{Term: term, Index: index}, nil
 }
 
 // triggerHeartbeats makes heartbeats leave at once when a round wants them. The answer proves nothing. A Raft whose disk hangs takes no question, but goes on
@@ -155,30 +156,15 @@ func (n *Node) triggerHeartbeats(ctx context.Context) {
 // confirmWithRequester finds a read index with nobody but the node that asks for it, where the two are a majority, as among three. Its question says what
 // a heartbeat would have to find out: after the read had begun that node was still in this term, so it had voted for nobody in a later
 // one, and neither has this node until now. So nobody else can have led, and have acknowledged a write, before the question was sent.
-func (n *Node) confirmWithRequester(request *peerpb.ReadIndexRequest) (found CommitPoint, ok bool) {
+func (n *Node) confirmWithRequester(request *peerpb.ReadIndexRequest) (found transport.CommitPoint, ok bool) {
 	term, _ := n.leaderReady.state()
 	index := n.raft.CommitIndex()
 	if term == 0 || request.Term != term {
-		return CommitPoint{}, false
+		return transport.CommitPoint{}, false
 	}
 	self, other := raft.ServerID(n.Identity().NodeID), raft.ServerID(request.NodeId)
-	quorum := Majority(n.members(), func(id raft.ServerID) bool { return id == self || id == other })
-	return CommitPoint{term, index}, quorum && n.isLeaderIn(term) // last: index and members are of a leader
-}
-
-// Majority reports whether something is true of more than half of the voters.
-func Majority(members raft.Configuration, is func(raft.ServerID) bool) bool {
-	voters, found := 0, 0
-	for _, s := range members.Servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
-		if is(s.ID) {
-			found++
-		}
-	}
-	return found > voters/2
+	quorum := transport.Majority(n.members(), func(id raft.ServerID) bool { return id == self || id == other })
+	return transport.CommitPoint{Term: term, Index: index}, quorum && n.isLeaderIn(term) // last: index and members are of a leader
 }
 
 // awaitAcks waits until enough have answered, or it is time to ask again.
@@ -187,7 +173,7 @@ func (n *Node) awaitAcks(ctx context.Context, readyChanged <-chan struct{}, enou
 	defer retry.Stop()
 	for {
 		select {
-		case <-n.peers.transport.acked:
+		case <-n.peers.transport.Acked():
 			if enough() {
 				return nil
 			}
@@ -219,14 +205,14 @@ func (n *Node) raftState() raft.RaftState {
 }
 
 // requestReadIndex finds a read index elsewhere. It gives up when another node leads.
-func (n *Node) requestReadIndex(ctx context.Context) (CommitPoint, error) {
+func (n *Node) requestReadIndex(ctx context.Context) (transport.CommitPoint, error) {
 	leader, leaderChanged := n.knownLeader.get()
 	if leader.NodeID == "" || leader.NodeID == n.Identity().NodeID {
-		return CommitPoint{}, errNoLeader
+		return transport.CommitPoint{}, errNoLeader
 	}
 	conn, err := n.connectToLeader(leader)
 	if err != nil {
-		return CommitPoint{}, err
+		return transport.CommitPoint{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, readIndexTimeout)
 	defer cancel()
@@ -241,13 +227,13 @@ func (n *Node) requestReadIndex(ctx context.Context) (CommitPoint, error) {
 		NodeId: n.Identity().NodeID, Term: n.raft.CurrentTerm(),
 	})
 	if err != nil {
-		return CommitPoint{}, fmt.Errorf("read index of the leader, %s: %w", leader.NodeID, err)
+		return transport.CommitPoint{}, fmt.Errorf("read index of the leader, %s: %w", leader.NodeID, err)
 	}
 	if reply.Index == 0 {
-		return CommitPoint{}, fmt.Errorf("read index of the leader, %s: %s", leader.NodeID, reply.Reason)
+		return transport.CommitPoint{}, fmt.Errorf("read index of the leader, %s: %s", leader.NodeID, reply.Reason)
 	}
-	found := CommitPoint{reply.Term, reply.Index}
-	n.peers.transport.commits.advance(found)
+	found := transport.CommitPoint{Term: reply.Term, Index: reply.Index}
+	n.peers.transport.NotifyCommit(found)
 	return found, nil
 }
 

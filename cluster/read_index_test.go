@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
@@ -52,8 +53,8 @@ func TestAReadIndexCarriesItsTerm(t *testing.T) {
 			if err := follower.Barrier(timeout(t), 0); err != nil {
 				t.Fatal(err)
 			}
-			want := CommitPoint{leader.raft.CurrentTerm(), leader.raft.CommitIndex()}
-			if got := follower.peers.transport.commits.get(); got != want {
+			want := transport.CommitPoint{Term: leader.raft.CurrentTerm(), Index: leader.raft.CommitIndex()}
+			if got := follower.peers.transport.KnownCommit(); got != want {
 				t.Errorf("the follower was told %+v, want %+v", got, want)
 			}
 			if err := leader.TransferLeadership(timeout(t), follower.Identity().NodeID); err != nil {

@@ -32,7 +32,7 @@ const (
 )
 
 // noisyPackages are those of ours that order writes and bring reads up to date. With more of them a server gets less done, and less is found.
-var noisyPackages = []string{"cluster"}
+var noisyPackages = []string{"cluster", "cluster/internal/transport"}
 
 // pauseSource is the file that each noisy package gets.
 //

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"sync"
@@ -6,25 +6,38 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower of Raft hears that an entry is committed with the leader's next request, and looks at that only after it has stored what comes with it: two
-// syncs later under load, Timing.Commit later when nothing follows. Whoever reads there, or has written through it, waits. So the transport tells
-// Raft earlier: before it hands over a request with entries, and when an answer of the leader has shown that more is committed. It
-// does that in Raft's own words, by the leader's newest request without the entries.
+// Early commit notification.
 //
-// Why that is right. Such a request says: this is my term, my log has this entry, entries up to here are committed. The first two are copied from a
-// request of the leader, whose log only grows while it leads, so it might have sent the same at any time after. The third is the leader's own
-// word, or an [agreed] from the same term or one before: what is committed is in the log of every later leader. It never goes
-// past the entry that the request names, and Raft takes it only when this node's log has that entry in the same term, hence all before it, too. A message of
-// Raft may come late, twice, or not at all. Nothing answers the leader for it, so the leader counts on nothing.
+// A follower learns that an entry is committed from the leader's next AppendEntries, and Raft reads that commit index
+// only after it has stored the request's entries: two syncs later under load, or Timing.Commit later on an idle
+// cluster. Reads on the follower, and writes forwarded through it, would wait that long. So the transport notifies Raft
+// earlier: before it delivers a request with entries, and when a response from the leader shows a higher commit index.
+// The notification is an ordinary AppendEntries: the leader's latest request without its entries.
 //
-// Each of them tells something new that the leader has sent entries for, so they do not keep a leader alive whose requests no longer arrive.
+// This is safe. Such a request asserts three things: the leader's term, that the leader's log holds a certain entry,
+// and that entries up to some index are committed. The first two are copied from a request of the leader, whose log
+// only grows during its term, so the leader could have sent the same at any later time. The third comes from that
+// request or from a [CommitPoint] of the same or an earlier term, and a committed entry is in the log of every later
+// leader. The commit index never exceeds the entry that the request names, and Raft accepts the request only if the
+// local log has that entry with the same term, and therefore all earlier ones. Raft tolerates delayed, duplicated and
+// lost messages. No response goes to the leader, so the leader relies on nothing.
+//
+// Each notification advances the commit index within entries that the leader has already sent, so notifications cannot
+// keep a follower from timing out once the leader's requests stop.
 
-// An agreed says that the entries up to index are committed, and were when somebody was in term.
+// A CommitPoint states that the entries up to Index were committed in Term or earlier.
 type CommitPoint struct{ Term, Index uint64 }
 
-// commitTracker is the newest that this node was told beside Raft.
+// NotifyCommit reports a commit point that this node learned outside of Raft. The transport passes it on to Raft as
+// soon as that is safe.
+func (t *Transport) NotifyCommit(point CommitPoint) { t.commits.advance(point) }
+
+// KnownCommit returns the highest commit point that NotifyCommit was given.
+func (t *Transport) KnownCommit() CommitPoint { return t.commits.get() }
+
+// commitTracker holds the highest commit point that this node learned outside of Raft.
 type commitTracker struct {
-	// advanced has a token when there is more.
+	// advanced is signalled when newest has advanced.
 	advanced chan struct{}
 
 	// mu guards newest.
@@ -32,65 +45,67 @@ type commitTracker struct {
 	newest CommitPoint
 }
 
-func (a *commitTracker) advance(point CommitPoint) {
-	a.mu.Lock()
-	advanced := point.Index > a.newest.Index
+func (c *commitTracker) advance(point CommitPoint) {
+	c.mu.Lock()
+	advanced := point.Index > c.newest.Index
 	if advanced {
-		a.newest = point
+		c.newest = point
 	}
-	a.mu.Unlock()
+	c.mu.Unlock()
 	if !advanced {
 		return
 	}
 	select {
-	case a.advanced <- struct{}{}:
+	case c.advanced <- struct{}{}:
 	default:
 	}
 }
 
-func (a *commitTracker) get() CommitPoint {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.newest
+func (c *commitTracker) get() CommitPoint {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.newest
 }
 
-// A hastener knows what Raft has been told. It is of one goroutine.
+// A commitNotifier builds the early notifications. Only the dispatch goroutine uses it.
 type commitNotifier struct {
-	// latest is the newest request of the newest leader, as if it had come without entries and after them.
+	// latest is the most recent request of the most recent leader, with its entries removed and PrevLogEntry moved to
+	// the last of them.
 	latest raft.AppendEntriesRequest
-	// notified is how far Raft knows of commits.
+	// notified is the highest commit index that Raft has been given.
 	notified uint64
 }
 
-// beforeRequest is what Raft should hear before a request that it will be busy with, nil for nothing.
-func (h *commitNotifier) beforeRequest(a *raft.AppendEntriesRequest, known CommitPoint) *raft.AppendEntriesRequest {
-	if a.Term < h.latest.Term || isHeartbeat(a) {
+// beforeRequest records a request from the leader. It returns the notification to deliver before Raft gets busy storing
+// that request's entries, or nil.
+func (n *commitNotifier) beforeRequest(a *raft.AppendEntriesRequest, known CommitPoint) *raft.AppendEntriesRequest {
+	if a.Term < n.latest.Term || isHeartbeat(a) {
 		return nil
 	}
-	h.latest = *a
-	h.latest.Entries = nil
+	n.latest = *a
+	n.latest.Entries = nil
 	if len(a.Entries) == 0 {
-		h.notified = max(h.notified, min(a.LeaderCommitIndex, a.PrevLogEntry))
+		n.notified = max(n.notified, min(a.LeaderCommitIndex, a.PrevLogEntry))
 		return nil
 	}
-	early := h.pending(known)
+	early := n.pending(known)
 	last := a.Entries[len(a.Entries)-1]
-	h.latest.PrevLogEntry, h.latest.PrevLogTerm = last.Index, last.Term
-	h.notified = max(h.notified, min(a.LeaderCommitIndex, last.Index))
+	n.latest.PrevLogEntry, n.latest.PrevLogTerm = last.Index, last.Term
+	n.notified = max(n.notified, min(a.LeaderCommitIndex, last.Index))
 	return early
 }
 
-// pending tells Raft of commits that it has not heard of, nil when there are none.
-func (h *commitNotifier) pending(known CommitPoint) *raft.AppendEntriesRequest {
-	index := h.latest.LeaderCommitIndex
-	if known.Term <= h.latest.Term {
+// pending returns a notification if more is committed than Raft has been given, else nil.
+func (n *commitNotifier) pending(known CommitPoint) *raft.AppendEntriesRequest {
+	index := n.latest.LeaderCommitIndex
+	if known.Term <= n.latest.Term {
 		index = max(index, known.Index)
 	}
-	if index = min(index, h.latest.PrevLogEntry); index <= h.notified {
+	if index = min(index, n.latest.PrevLogEntry); index <= n.notified {
 		return nil
 	}
-	h.notified = index
-	request := h.latest
+	n.notified = index
+	request := n.latest
 	request.LeaderCommitIndex = index
 	return &request
 }

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"time"
@@ -6,13 +6,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft takes heartbeats in beside its main goroutine, so that a slow disk does not look like a leader that is gone. There it changes state and term
-// without a lock (hashicorp/raft#695): a leader may store an entry under the term of the next one, a late vote may make a second leader of a term, and
-// a term may go back after a vote. So a heartbeat that changes nothing is answered here, and every other by the main goroutine.
+// Raft handles heartbeats outside its main goroutine, so that a slow disk does not look like a lost leader. That
+// handler changes state and term without a lock (hashicorp/raft#695): a leader may store an entry under its successor's
+// term, a late vote may produce two leaders in one term, and the term may regress after a vote. So the transport itself
+// answers a heartbeat that changes nothing, and passes every other one to the main goroutine.
 
-// SetHeartbeatHandler is called by Raft. Its handler is not taken.
+// SetHeartbeatHandler ignores the handler that Raft offers and installs the transport's own.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(t.handleHeartbeat)
+}
+
+// LastHeartbeat returns when the transport last answered a heartbeat on Raft's behalf, or the zero time.
+func (t *Transport) LastHeartbeat() time.Time {
+	if at := t.lastHeartbeat.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
 }
 
 func (t *Transport) handleHeartbeat(rpc raft.RPC) {
@@ -29,17 +38,17 @@ func (t *Transport) handleHeartbeat(rpc raft.RPC) {
 	t.lastHeartbeat.Store(&now)
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: request.Term, Success: true}, nil)
 	select {
-	case t.heartbeats <- withoutResponse(request): // from which Raft knows that the leader is there
+	case t.heartbeats <- withoutResponse(request): // resets Raft's election timer
 	default:
 	}
 }
 
-// withoutResponse is a request of which nobody wants the answer.
+// withoutResponse wraps a request whose response is discarded.
 func withoutResponse(request *raft.AppendEntriesRequest) raft.RPC {
 	return raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}
 }
 
-// isHeartbeat: it says nothing of entries.
+// isHeartbeat reports whether a request neither carries nor refers to an entry.
 func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return a.PrevLogEntry == 0 && len(a.Entries) == 0
 }

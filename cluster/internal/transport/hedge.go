@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"math"
@@ -7,12 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MaxHedgedBytes is how many bytes of entries are sent a second time at most: a link that is slow has enough to do.
+// MaxHedgedBytes is the most entry data that a hedged request carries. Duplicating more would overload a slow link.
 const MaxHedgedBytes = 16 << 10
 
-// sendHedged sends entries or a heartbeat, and the same once more over another stream when the answer takes long. TCP sends again what was lost after 200 ms at the earliest, and
-// whatever follows on that stream waits: where a tenth of all packets is lost, a leader would be succeeded every few seconds, and writes would wait as long. Whoever gets
-// entries twice has them.
+// sendHedged sends entries or a heartbeat, and repeats the request on another stream if the response is late. TCP
+// retransmits after 200 ms at the earliest, and everything behind the lost packet waits: at 10% packet loss the cluster
+// would change leader every few seconds, and writes would stall as long. AppendEntries is idempotent, so the duplicate
+// is harmless.
 func (t *Transport) sendHedged(id raft.ServerID, target raft.ServerAddress, request raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	type answer struct {
 		raft.AppendEntriesResponse
@@ -36,7 +37,7 @@ func (t *Transport) sendHedged(id raft.ServerID, target raft.ServerAddress, requ
 				*response = a.AppendEntriesResponse
 				return a.err
 			}
-			failed = a.err // the other has as long as it had
+			failed = a.err // the other attempt gets one more delay
 			hedge.Reset(wait)
 		case <-hedge.C:
 			if failed != nil {
@@ -48,7 +49,8 @@ func (t *Transport) sendHedged(id raft.ServerID, target raft.ServerAddress, requ
 	}
 }
 
-// hedgeDelay is how long the answer to a request may take. Entries wait for a disk, and many bytes for a link.
+// hedgeDelay returns how long to wait for a response before hedging. Entries get longer than heartbeats, because the
+// peer must sync them. Large requests are never hedged.
 func (t *Transport) hedgeDelay(request *raft.AppendEntriesRequest) time.Duration {
 	if isHeartbeat(request) {
 		return t.heartbeatTimeout / 4

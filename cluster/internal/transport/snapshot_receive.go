@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"io"
@@ -8,22 +8,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft reads a snapshot that comes in in its main goroutine, which neither votes nor takes entries meanwhile. So one that stands still is ended after
-// readStall, and after so many heartbeat timeouts when its leader is not heard either: the others may need that vote for another.
+// Raft reads an incoming snapshot on its main goroutine, which meanwhile neither votes nor appends. So a stalled
+// snapshot is aborted after snapshotStallTimeout, or after maxSilentChecks heartbeat timeouts if heartbeats have
+// stopped too: the other nodes may need this node's vote to elect a new leader.
 const (
 	snapshotStallTimeout = 10 * time.Second
 	maxSilentChecks      = 4
 )
 
-// receiveSnapshot has Raft install a snapshot, and waits for that: what came meanwhile is to be compared with the log as it is then.
+// receiveSnapshot delivers an InstallSnapshot request and waits until Raft has handled it, so that requests which
+// arrive meanwhile are checked against the log as it is after the install.
 func (t *Transport) receiveSnapshot(request raft.RPC) {
 	install := request.Command.(*raft.InstallSnapshotRequest)
-	// First a heartbeat, after which this node follows: one that asks for votes would not note those that come meanwhile.
+	// A heartbeat first makes this node a follower: a candidate would not record the heartbeats that arrive meanwhile.
 	t.deliver(withoutResponse(&raft.AppendEntriesRequest{RPCHeader: install.RPCHeader, Term: install.Term}))
 	answer, answers := request.RespChan, make(chan raft.RPCResponse, 1)
 	request.RespChan = answers
 	request.Reader = newStallReader(request.Reader, t.heartbeatTimeout, &t.lastHeartbeat, func() {
-		t.logger.Warn("a snapshot that comes in stands still: its stream is ended")
+		t.logger.Warn("incoming snapshot stalled: closing its stream")
 		t.streams.closeInbound()
 	})
 	t.deliver(request)
@@ -34,16 +36,17 @@ func (t *Transport) receiveSnapshot(request raft.RPC) {
 	}
 }
 
-// stallReader is the stream of a snapshot that comes in. Raft reads it from one goroutine.
+// A stallReader wraps an incoming snapshot and calls abort if a Read blocks too long. Raft reads from one goroutine.
 type stallReader struct {
 	stream io.Reader
-	// lastHeartbeat is when the leader was heard last; look is how often that is looked at while a part is awaited.
+	// lastHeartbeat is when the leader's last heartbeat arrived. It is checked every interval while a Read blocks.
 	lastHeartbeat *atomic.Pointer[time.Time]
 	interval      time.Duration
 	abort         func()
 
 	timer *time.Timer
-	// awaited: a part is. looks counts since when, silent those in a row in which there was no heartbeat.
+	// reading is true during a Read. checks counts the checks since that Read began, and silent the consecutive ones
+	// that saw no heartbeat.
 	reading        atomic.Bool
 	checks, silent atomic.Int64
 }
@@ -54,20 +57,20 @@ func newStallReader(stream io.Reader, interval time.Duration, lastHeartbeat *ato
 	return p
 }
 
-// Read waits for a part.
+// Read reads from the stream under the stall timer.
 func (p *stallReader) Read(b []byte) (int, error) {
 	p.checks.Store(0)
 	p.silent.Store(0)
 	p.reading.Store(true)
 	p.timer.Reset(p.interval)
 	defer func() {
-		p.reading.Store(false) // to stage it is no standing still
+		p.reading.Store(false) // time spent staging the data is not a stall
 		p.timer.Stop()
 	}()
 	return p.stream.Read(b)
 }
 
-// check counts looks, not time: a process that was stopped has missed nothing.
+// check counts timer firings instead of measuring time, so that a suspended process does not abort on resuming.
 func (p *stallReader) check() {
 	if !p.reading.Load() {
 		return

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"io"
@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// TestAStreamThatStandsStillIsEnded: soon when its leader is not heard, later when it is, and never because of what this node does itself.
+// TestAStreamThatStandsStillIsEnded checks that a stalled snapshot is aborted soon without heartbeats, later with them,
+// and never because the receiver is slow.
 func TestAStreamThatStandsStillIsEnded(t *testing.T) {
 	const beats = 300 * time.Millisecond
 	for _, c := range []struct {
 		name string
-		// heard is how long heartbeats come.
+		// heard is how long heartbeats keep arriving.
 		heard time.Duration
 		want  time.Duration
 	}{

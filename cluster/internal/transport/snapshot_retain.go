@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"time"
@@ -6,32 +6,35 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft cuts the log while it sends a snapshot, too, and sends the next one when the entries after the first are gone: a member that takes longer to get one than the log
-// lasts would never catch up (consul#9609). So the leader keeps what such a member still needs, as far as the log may have so many bytes.
+// Raft keeps compacting the log while it sends a snapshot, and sends another snapshot if the entries after the first
+// are gone. A follower whose transfer outlasts the retained log would never catch up (hashicorp/consul#9609). So the
+// transport tracks what such followers still need, and the leader retains it within the log's byte limit.
 
-// snapshotSent is what a member was sent last: a snapshot that ends with an entry.
+// snapshotSent describes the latest snapshot that was sent to a follower.
 type snapshotSent struct {
 	lastIndex uint64
 	at        time.Time
 }
 
-// recordSnapshot notes that a member is sent a snapshot.
+// recordSnapshot records that a follower is being sent a snapshot that ends at lastIndex.
 func (t *Transport) recordSnapshot(id raft.ServerID, lastIndex uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.catchingUp[id] = snapshotSent{lastIndex: lastIndex, at: time.Now()}
 }
 
-// IsCatchingUp says whether a member is still being sent that, or what comes after it.
+// IsCatchingUp reports whether a follower is still receiving a snapshot or the entries after it. last is the leader's
+// last index.
 func (t *Transport) IsCatchingUp(id raft.ServerID, last uint64) bool {
-	t.EntriesToRetain(last) // which forgets those that are not any more
+	t.EntriesToRetain(last) // drops the followers that are done
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, is := t.catchingUp[id]
 	return is
 }
 
-// EntriesToRetain is how many entries before the last one members need that were sent a snapshot. One that has not been heard of for a minute is given up.
+// EntriesToRetain returns how many entries, counted back from last, are needed by followers that were sent a snapshot.
+// It gives up on a follower that has been silent for maxPeerSilence.
 func (t *Transport) EntriesToRetain(last uint64) (entries uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,7 +44,7 @@ func (t *Transport) EntriesToRetain(last uint64) (entries uint64) {
 			delete(t.catchingUp, id)
 			continue
 		}
-		if a.Match >= o.lastIndex && last < a.Match+minTrailingLogs { // it has caught up
+		if a.Match >= o.lastIndex && last < a.Match+t.caughtUpLag { // caught up
 			delete(t.catchingUp, id)
 			continue
 		}

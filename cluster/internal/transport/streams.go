@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"errors"
@@ -9,31 +9,31 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Bounds of the streams under the transport.
+// Limits of the streams under the transport.
 const (
 	DialTimeout = 2 * time.Second
-	// writeStallTimeout is how long a part of what is written may take, of maxPart bytes. Raft gives a snapshot 10 s for each 256 KiB in all, so hours: a follower that is
-	// stopped would keep the turn of the others.
+	// writeStallTimeout bounds the write of one chunk of maxWriteChunk bytes. Raft's own deadline for a snapshot is 10
+	// s per 256 KiB of the total, which can be hours: a suspended follower would hold the only snapshot slot that long.
 	writeStallTimeout = 30 * time.Second
 	maxWriteChunk     = 256 << 10
-	// minBytesPerSecond is how many bytes a second a link takes at least. Raft gives entries rpcTimeout however many bytes they have, and one alone may have 4 MiB: over a
-	// slow link it would be sent again for ever, and no write be acknowledged.
+	// minBytesPerSecond is the slowest link supported. Raft allows RPCTimeout for a request of any size, and a single
+	// entry may have 4 MiB: on a slow link Raft would resend it forever and no write would be acknowledged.
 	minBytesPerSecond = 64 << 10
 )
 
-// trackedStreams close every stream in the end: Raft's transport leaves those open that it waits on.
+// trackedStreams tracks open streams so that Close can close them: Raft's transport leaves open those it is blocked on.
 type trackedStreams struct {
 	raft.StreamLayer
-	// inboundClosed has a token when a stream that another node has made has ended.
+	// inboundClosed is signalled when an accepted stream closes.
 	inboundClosed chan struct{}
 
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu     sync.Mutex
 	open   map[*trackedConn]struct{}
 	closed bool
 }
 
-// Accept takes a stream.
+// Accept accepts and tracks a stream.
 func (s *trackedStreams) Accept() (net.Conn, error) {
 	c, err := s.StreamLayer.Accept()
 	if err != nil {
@@ -42,7 +42,7 @@ func (s *trackedStreams) Accept() (net.Conn, error) {
 	return s.track(c, true)
 }
 
-// Dial makes a stream.
+// Dial opens and tracks a stream.
 func (s *trackedStreams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	c, err := s.StreamLayer.Dial(address, min(timeout, DialTimeout))
 	if err != nil {
@@ -62,7 +62,7 @@ func (s *trackedStreams) track(c net.Conn, accepted bool) (net.Conn, error) {
 	return o, nil
 }
 
-// Close ends the listening and every stream.
+// Close closes the listener and every open stream.
 func (s *trackedStreams) Close() error {
 	s.mu.Lock()
 	open := s.open
@@ -70,12 +70,12 @@ func (s *trackedStreams) Close() error {
 	s.mu.Unlock()
 	err := s.StreamLayer.Close()
 	for c := range open {
-		c.Conn.Close() // nobody reads from it any more: whether that works does not matter
+		c.Conn.Close() // the stream is abandoned, so the error does not matter
 	}
 	return err
 }
 
-// closeInbound ends the streams that others have made. They make new ones.
+// closeInbound closes all accepted streams. The peers will redial.
 func (s *trackedStreams) closeInbound() {
 	s.mu.Lock()
 	var accepted []*trackedConn
@@ -86,7 +86,7 @@ func (s *trackedStreams) closeInbound() {
 	}
 	s.mu.Unlock()
 	for _, c := range accepted {
-		c.Close() // whoever reads from it finds out
+		c.Close() // the blocked reader gets the error
 	}
 }
 
@@ -94,17 +94,17 @@ type trackedConn struct {
 	net.Conn
 	streams *trackedStreams
 	inbound bool
-	// deadline is the deadline that Raft has set; it reads and writes from one goroutine.
+	// deadline is the deadline that Raft set. Raft reads and writes a stream from one goroutine.
 	deadline time.Time
 }
 
-// SetDeadline bounds what comes.
+// SetDeadline sets the deadline and records it for Write.
 func (c *trackedConn) SetDeadline(t time.Time) error {
 	c.deadline = t
 	return c.Conn.SetDeadline(t)
 }
 
-// Write writes, and gives up when nothing of it is taken for long. The deadline moves on with the bytes that have to be there by then.
+// Write extends the deadline in proportion to len(p), and fails if one chunk stalls for writeStallTimeout.
 func (c *trackedConn) Write(p []byte) (n int, err error) {
 	if !c.deadline.IsZero() {
 		err = c.SetDeadline(c.deadline.Add(time.Duration(len(p)) * time.Second / minBytesPerSecond))
@@ -136,3 +136,7 @@ func (c *trackedConn) Close() error {
 	}
 	return c.Conn.Close()
 }
+
+// InboundClosed is signalled when a stream that another node opened has closed, which is the first sign that the
+// process of that node has exited. It supports one receiver.
+func (t *Transport) InboundClosed() <-chan struct{} { return t.streams.inboundClosed }

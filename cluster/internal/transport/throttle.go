@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -11,28 +11,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A throttle lets one snapshot at a time through, at a rate: a follower that is far behind must not cost the others their latency.
+// A throttle admits one outgoing snapshot at a time and limits its rate, so that a follower far behind does not raise
+// the latency of the others.
 type throttle struct {
-	// rate is in bytes a second.
+	// rate is in bytes per second.
 	rate int64
 	slot chan struct{}
-	// ctx ends with the node.
+	// ctx is cancelled when the node shuts down.
 	ctx context.Context
-	// isLeader says whether sending makes sense still.
+	// isLeader reports whether this node is still the leader of the term.
 	isLeader func(term uint64) bool
 }
 
 func newThrottle(ctx context.Context, rate int64, isLeader func(term uint64) bool) *throttle {
-	if rate == 0 {
-		rate = DefaultSnapshotRate
-	}
 	return &throttle{rate: rate, slot: make(chan struct{}, 1), ctx: ctx, isLeader: isLeader}
 }
 
-// leadershipPoll is how often who waits for a turn looks whether it still leads.
+// leadershipPoll is how often a sender that waits for the slot checks that it is still the leader.
 const leadershipPoll = 100 * time.Millisecond
 
-// acquire waits for the turn of one snapshot; leave gives it back.
+// acquire waits for the snapshot slot. The caller must call release.
 func (t *throttle) acquire(term uint64) (release func(), err error) {
 	tick := time.NewTicker(leadershipPoll)
 	defer tick.Stop()
@@ -60,7 +58,7 @@ func (t *throttle) check(term uint64) error {
 	return nil
 }
 
-// InstallSnapshot sends a snapshot, in its turn and not too fast. Heartbeats go on meanwhile; they have a goroutine of their own.
+// InstallSnapshot sends a snapshot through the throttle. Heartbeats continue meanwhile on their own goroutine.
 func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader) error {
 	t.recordSnapshot(id, request.LastLogIndex)
 	release, err := t.throttle.acquire(request.Term)
@@ -69,30 +67,30 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	}
 	once := sync.OnceFunc(release)
 	defer once()
-	// The follower may take its time to install it: the next one's turn begins when all is sent.
+	// Release the slot once everything is sent: the follower may take long to install the snapshot.
 	slow := &throttledReader{from: data, throttle: t.throttle, term: request.Term, onEOF: once}
 	return t.NetworkTransport.InstallSnapshot(id, target, request, response, slow)
 }
 
-// throttledReader reads no faster than its throttle allows, and ends when its node no longer leads.
+// A throttledReader reads at the throttle's rate, and fails once the node is no longer the leader.
 type throttledReader struct {
 	from     io.Reader
 	throttle *throttle
 	term     uint64
-	// next is when the next part may be read.
+	// next is the earliest time for the next read.
 	next time.Time
-	// onEOF is called when all was read; it may be nil.
+	// onEOF, if not nil, is called at the end of the data.
 	onEOF func()
 }
 
 const (
-	// snapshotChunk bounds one read, so that the rate is even.
+	// snapshotChunk bounds one read, to keep the rate even.
 	snapshotChunk = 256 << 10
-	// maxBurst is how much of the time is made up for that went by without a read: what stood still must not come all at once.
+	// maxBurst bounds how much idle time the reader makes up for, so that a stall is not followed by a burst.
 	maxBurst = 20 * time.Millisecond
 )
 
-// Read reads a part when its time has come.
+// Read waits as the rate requires, then reads one chunk.
 func (r *throttledReader) Read(p []byte) (int, error) {
 	if err := r.throttle.check(r.term); err != nil {
 		return 0, err

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"cmp"
@@ -14,96 +14,128 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 )
 
-// Values of the transport (RAFT.md 7). One RPC at a time to a peer: with two, a follower that once fails to store wedges for good.
+// Transport limits. Pipelining is off: with two RPCs in flight, a follower that fails one append never recovers.
 const (
 	maxRPCsInFlight  = 1
 	maxPooledStreams = 3
 	RPCTimeout       = 10 * time.Second
-	// maxAppendBytes bounds the entries of one request: who was away during an import would get 64 of 4 MiB each, with ten seconds for them. Raft reads all
-	// 64 again for the next, so that fewer bytes cost more. Where it fails the next has half as many, as a slow link needs.
+	// maxAppendBytes bounds the entries of one request. Without it, a follower that missed an import would be sent 64
+	// entries of 4 MiB within one RPCTimeout. Raft rereads all 64 for the next request, so a lower bound costs more.
+	// After a failure the limit halves, down to minAppendBytes, to suit a slow link.
 	maxAppendBytes, minAppendBytes = 32 << 20, 256 << 10
-	// maxPeerSilence is how long Raft is not told that a peer takes no entries while that does not answer heartbeats either, handingOver for how long it
-	// is told at once after a transfer of leadership has begun.
+	// maxPeerSilence bounds how long awaitPeer withholds a failed append from Raft. For transferWindow after a
+	// leadership transfer begins, failures are returned at once.
 	maxPeerSilence = time.Minute
 	transferWindow = 30 * time.Second
-	// memberCheckInterval is how often it is looked whether such a peer is still a member.
+	// memberCheckInterval is how often awaitPeer checks that the peer is still a member.
 	memberCheckInterval = time.Second
 )
 
-// An ackTransport remembers, per peer, when the newest request was sent that the peer answered in the same term. That is what a
-// strict read round asks for; raft.VerifyLeader also takes the answer to a request from before the read began.
+// A Transport is the raft.Transport of a node that has peers. Its methods may be called from any goroutine.
 type Transport struct {
 	*raft.NetworkTransport
 	logger  *shutdownLogger
 	streams *trackedStreams
-	// members is Raft's newest configuration.
-	members func() raft.Configuration
-	// throttle bounds what is sent of snapshots.
-	throttle *throttle
-	// acked has a token when an answer came.
-	acked chan struct{}
-	// hasState says what Raft is now, without a question to its main goroutine; false before it is there.
-	hasState func(state raft.RaftState, term uint64) bool
-	// compactedThrough says up to where the log was cut off, 0 where it has the entry at an index.
-	compactedThrough func(index uint64) uint64
-	// electionTimeout is how long an heir may take to answer that it is to stand for election, heartbeatTimeout how long a follower waits for a leader.
+
+	// These are copied from Config.
+	isMember                          func(raft.ServerID) bool
+	hasState                          func(state raft.RaftState, term uint64) bool
+	compactedThrough                  func(index uint64) uint64
 	electionTimeout, heartbeatTimeout time.Duration
-	// heartbeats are heartbeats for Raft, beat is when the newest of its leader came.
+	caughtUpLag                       uint64
+
+	// throttle limits outgoing snapshots.
+	throttle *throttle
+	// acked is signalled whenever a peer acknowledges a request.
+	acked chan struct{}
+	// heartbeats queues heartbeats for Raft's main goroutine. lastHeartbeat is when the current leader's last one
+	// arrived.
 	heartbeats    chan raft.RPC
 	lastHeartbeat atomic.Pointer[time.Time]
-	// consumer is what Raft takes its requests from: those of other nodes, and orders of this one.
+	// consumer delivers requests to Raft: those of other nodes, and those that the transport generates.
 	consumer chan raft.RPC
-	// commits is what Raft hears of earlier than from the leader.
+	// commits is the commit index as learned outside of Raft.
 	commits commitTracker
-	// done is closed at the end, and passing waited for.
+	// done is closed by Close, which then waits for dispatcher.
 	done       chan struct{}
 	closeOnce  sync.Once
 	dispatcher sync.WaitGroup
-	// sequence counts what is sent, and read rounds begin between two counts: a clock may stand still.
+	// sequence numbers the outgoing requests. A read is ordered against them by number, because a clock may not advance
+	// between two events.
 	sequence atomic.Uint64
 
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu   sync.Mutex
 	acks map[raft.ServerID]Ack
-	// unreachable are peers that took no entries, each with what is closed when it answers something.
+	// unreachable holds the peers whose last append failed, each with a channel that is closed when the peer responds.
 	unreachable map[raft.ServerID]chan struct{}
-	// transferUntil is until when nobody waits for those.
+	// transferUntil is the time until which awaitPeer does not wait.
 	transferUntil time.Time
-	// catchingUp are members that were sent a snapshot.
+	// catchingUp holds the followers that were sent a snapshot and have not caught up.
 	catchingUp map[raft.ServerID]snapshotSent
-	// appendLimits are how many bytes of entries a request may have, of peers to which one has failed.
+	// appendLimits holds the reduced byte limits of peers to which an append has failed.
 	appendLimits map[raft.ServerID]int
 }
 
-// An ack is what is known of one peer.
-type Ack struct {
-	// sequence is the place in the order of the newest request that the peer has answered in term, sentAt when that was.
-	sequence uint64
-	SentAt   time.Time
-	term     uint64
-	// Match is the last entry that the peer is known to have.
-	Match uint64
+// Config is what a Transport needs from its node. All fields are required. The functions are called from any goroutine.
+type Config struct {
+	// Streams carries the RPCs. The Transport closes it.
+	Streams raft.StreamLayer
+	// Addresses resolves a server id to the address that Streams dials.
+	Addresses raft.ServerAddressProvider
+	// IsMember reports whether a server is in Raft's latest configuration.
+	IsMember func(raft.ServerID) bool
+	// HasState reports whether Raft is in the given state and term. It must not wait for Raft's main goroutine, and
+	// must return false until Raft exists.
+	HasState func(state raft.RaftState, term uint64) bool
+	// CompactedThrough returns the last index that was compacted away if the entry at index is among those, else 0.
+	CompactedThrough func(index uint64) uint64
+	// ElectionTimeout and HeartbeatTimeout are those of Raft.
+	ElectionTimeout, HeartbeatTimeout time.Duration
+	// SnapshotRate limits outgoing snapshots, in bytes per second.
+	SnapshotRate int64
+	// CaughtUpLag is the lag, in entries, below which a follower that was sent a snapshot counts as caught up.
+	CaughtUpLag uint64
+	Logger      hclog.Logger
 }
 
-func newTransport(port Port, addresses *addressBook, snapshots *throttle, cut func(uint64) uint64, logger hclog.Logger) *Transport {
-	shutdownAware := &shutdownLogger{Logger: logger}
-	streams := &trackedStreams{StreamLayer: port.Streams(), open: map[*trackedConn]struct{}{}, inboundClosed: make(chan struct{}, 1)}
+// New returns a Transport that accepts connections but delivers nothing to Raft before Start. Cancelling ctx aborts
+// outgoing snapshots.
+func New(ctx context.Context, c Config) *Transport {
+	logger := &shutdownLogger{Logger: c.Logger}
+	streams := &trackedStreams{
+		StreamLayer: c.Streams, open: map[*trackedConn]struct{}{}, inboundClosed: make(chan struct{}, 1),
+	}
 	return &Transport{
-		logger: shutdownAware, streams: streams, members: addresses.members, compactedThrough: cut,
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: streams, ServerAddressProvider: addresses, Logger: shutdownAware,
+			Stream: streams, ServerAddressProvider: c.Addresses, Logger: logger,
 			MaxPool: maxPooledStreams, MaxRPCsInFlight: maxRPCsInFlight, Timeout: RPCTimeout,
 		}),
-		throttle: snapshots, heartbeats: make(chan raft.RPC, 1), acked: make(chan struct{}, 1), acks: map[raft.ServerID]Ack{}, catchingUp: map[raft.ServerID]snapshotSent{}, appendLimits: map[raft.ServerID]int{}, unreachable: map[raft.ServerID]chan struct{}{},
-		consumer: make(chan raft.RPC), done: make(chan struct{}),
-		commits: commitTracker{advanced: make(chan struct{}, 1)},
+		logger:           logger,
+		streams:          streams,
+		isMember:         c.IsMember,
+		hasState:         c.HasState,
+		compactedThrough: c.CompactedThrough,
+		electionTimeout:  c.ElectionTimeout,
+		heartbeatTimeout: c.HeartbeatTimeout,
+		caughtUpLag:      c.CaughtUpLag,
+		throttle:         newThrottle(ctx, c.SnapshotRate, func(term uint64) bool { return c.HasState(raft.Leader, term) }),
+		acked:            make(chan struct{}, 1),
+		heartbeats:       make(chan raft.RPC, 1),
+		consumer:         make(chan raft.RPC),
+		commits:          commitTracker{advanced: make(chan struct{}, 1)},
+		done:             make(chan struct{}),
+		acks:             map[raft.ServerID]Ack{},
+		unreachable:      map[raft.ServerID]chan struct{}{},
+		catchingUp:       map[raft.ServerID]snapshotSent{},
+		appendLimits:     map[raft.ServerID]int{},
 	}
 }
 
-// Start begins to hand requests to Raft. What they are compared with has to be there.
+// Start begins delivering requests to Raft. Config.CompactedThrough must be usable by then.
 func (t *Transport) Start() { t.dispatcher.Go(t.dispatch) }
 
-// Close ends the transport and all of its streams.
+// Close closes the transport and all of its streams.
 func (t *Transport) Close() error {
 	t.logger.closed.Store(true)
 	t.closeOnce.Do(func() { close(t.done) })
@@ -112,12 +144,12 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// Consumer is where Raft hears of requests.
+// Consumer returns the channel from which Raft receives requests.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.consumer }
 
-// dispatch hands requests to Raft, and tells it of commits as soon as they are known here.
+// dispatch delivers incoming requests to Raft, corrected as below and interleaved with commit notifications.
 func (t *Transport) dispatch() {
-	var h commitNotifier
+	var notifier commitNotifier
 	for {
 		var request raft.RPC
 		select {
@@ -129,7 +161,7 @@ func (t *Transport) dispatch() {
 		}
 		if a, ok := request.Command.(*raft.AppendEntriesRequest); ok {
 			clampCommitIndex(a)
-			t.notify(h.beforeRequest(a, t.commits.get()))
+			t.notify(notifier.beforeRequest(a, t.commits.get()))
 			if !isHeartbeat(a) {
 				skipCompacted(a, t.compactedThrough(a.PrevLogEntry))
 			}
@@ -141,28 +173,31 @@ func (t *Transport) dispatch() {
 		default:
 			t.deliver(request)
 		}
-		t.notify(h.pending(t.commits.get()))
+		t.notify(notifier.pending(t.commits.get()))
 	}
 }
 
-// clampCommitIndex lets Raft commit only what a request speaks of, as the Raft paper says. Raft 1.7.3 commits up to the end of its own log, and a leader that is
-// slow to write a request names a commit index beyond that request: a former leader would apply entries that only it has.
+// clampCommitIndex limits the commit index to the last entry that the request covers, as the Raft paper requires.
+// hashicorp/raft 1.7.3 commits up to the end of the follower's own log, and a leader that is slow to build a request
+// may send a commit index beyond that request: a former leader would then apply entries that only it has.
 func clampCommitIndex(a *raft.AppendEntriesRequest) {
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
 }
 
-// skipCompacted leaves out of a request what was cut off from the log here, and so is in the rows. Raft looks in its log for the entry before a request, which after a snapshot is not
-// there: sent the first entries a second time, as the answer was lost, it would refuse them, and be sent the snapshot again, maybe for ever (hashicorp/raft#205). Every leader has
-// what was agreed on, so there is nothing to compare.
-func skipCompacted(a *raft.AppendEntriesRequest, upTo uint64) {
-	if upTo == 0 {
+// skipCompacted strips from a request the entries up to through, which the local store has and the local log does not.
+//
+// Raft looks up the entry before a request in its log, where it is missing after a snapshot. If the first entries after
+// the snapshot are resent because a response was lost, Raft would reject them and be sent the snapshot again, possibly
+// forever (hashicorp/raft#205). Every leader has all committed entries, so the consistency check is unnecessary.
+func skipCompacted(a *raft.AppendEntriesRequest, through uint64) {
+	if through == 0 {
 		return
 	}
-	a.Entries = a.Entries[min(upTo-a.PrevLogEntry, uint64(len(a.Entries))):]
+	a.Entries = a.Entries[min(through-a.PrevLogEntry, uint64(len(a.Entries))):]
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 }
 
-// notify hands Raft a request of which nobody wants the answer, if there is one.
+// notify delivers a commit notification, unless it is nil, and discards the response.
 func (t *Transport) notify(request *raft.AppendEntriesRequest) {
 	if request != nil {
 		t.deliver(withoutResponse(request))
@@ -176,8 +211,8 @@ func (t *Transport) deliver(request raft.RPC) {
 	}
 }
 
-// Campaign makes Raft ask for votes, as a leader does that transfers its leadership to this node. An order that Raft has not taken when ctx ends is dropped:
-// by then there may be another leader.
+// Campaign makes Raft start an election, as if the leader had transferred leadership to this node. If Raft has not
+// accepted the request when ctx ends, it is dropped: by then there may be a new leader.
 func (t *Transport) Campaign(ctx context.Context) {
 	rpc := raft.RPC{
 		Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}},
@@ -190,29 +225,29 @@ func (t *Transport) Campaign(ctx context.Context) {
 	}
 }
 
-// shutdownLogger makes no errors of what comes to its end because the node does.
+// shutdownLogger demotes errors to debug level once the transport is closed, when they are expected.
 type shutdownLogger struct {
 	hclog.Logger
 	closed atomic.Bool
 }
 
-// Error logs an error, unless the end has come.
-func (l *shutdownLogger) Error(message string, figures ...any) {
+// Error logs at error level, or at debug level after Close.
+func (l *shutdownLogger) Error(message string, args ...any) {
 	if l.closed.Load() {
-		l.Debug(message, figures...)
+		l.Debug(message, args...)
 		return
 	}
-	l.Logger.Error(message, figures...)
+	l.Logger.Error(message, args...)
 }
 
-// appendLimit is how many bytes of entries the next request to a peer may have.
+// appendLimit returns the byte limit for the entries of the next request to a peer.
 func (t *Transport) appendLimit(id raft.ServerID) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return cmp.Or(t.appendLimits[id], maxAppendBytes)
 }
 
-// adjustAppendLimit halves it when a request has not arrived in time, and doubles it again with each that did not take long.
+// adjustAppendLimit halves the limit after a request that failed or timed out, and doubles it after a quick one.
 func (t *Transport) adjustAppendLimit(id raft.ServerID, arrived, quick bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -228,7 +263,7 @@ func (t *Transport) adjustAppendLimit(id raft.ServerID, arrived, quick bool) {
 	}
 }
 
-// limitEntries are the first entries that have no more than so many bytes together, one at least.
+// limitEntries returns the longest prefix of entries that fits in limit bytes, but at least one entry.
 func limitEntries(limit int, entries []*raft.Log) []*raft.Log {
 	for i, e := range entries {
 		if limit -= len(e.Data) + len(e.Extensions); limit < 0 {
@@ -238,13 +273,14 @@ func limitEntries(limit int, entries []*raft.Log) []*raft.Log {
 	return entries
 }
 
-// AppendEntries sends entries, or a heartbeat, and notes the answer. Entries that were read while another leader changed the log are not sent: they may be of
-// both.
+// AppendEntries sends entries or a heartbeat and records the acknowledgement. It refuses to send entries once this node
+// is no longer the leader of the request's term: the new leader may have changed the log while they were read, so they
+// could be a mix of both logs.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	if !isHeartbeat(request) && !t.hasState(raft.Leader, request.Term) {
 		return raft.ErrNotLeader
 	}
-	request.Entries = limitEntries(t.appendLimit(id), request.Entries) // Raft goes on after the last of them
+	request.Entries = limitEntries(t.appendLimit(id), request.Entries) // Raft continues after the last one
 	sent, at := t.sequence.Add(1), time.Now()
 	err := t.sendHedged(id, target, *request, response)
 	if len(request.Entries) > 0 {
@@ -256,21 +292,21 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 			response.Term, response.Success = request.Term, true
 			return nil
 		}
-		if request.PrevLogEntry > 0 { // no heartbeat: these go on
+		if request.PrevLogEntry > 0 { // not a heartbeat: heartbeats must continue
 			t.awaitPeer(id)
 		}
 		return err
 	}
 	t.releasePeer(id)
-	// The same term: the peer had not moved on when it handled what was sent at that time.
+	// An equal term proves that the peer had seen no later term when it handled the request.
 	if response.Term == request.Term {
 		t.recordAck(id, sent, at, request, response)
 	}
 	return nil
 }
 
-// TimeoutNow tells a voter to stand for election. Raft waits for the answer before it takes commands again, so one that does not come soon is not
-// awaited: the voter may stand later.
+// TimeoutNow asks a voter to start an election. Raft accepts no commands until this returns, so it waits at most one
+// election timeout. The voter may still start the election later.
 func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, request *raft.TimeoutNowRequest, response *raft.TimeoutNowResponse) error {
 	var answer raft.TimeoutNowResponse
 	result := make(chan error, 1)
@@ -282,13 +318,14 @@ func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, requ
 		*response = answer
 		return err
 	case <-timeout.C:
-		return fmt.Errorf("%s does not answer", id)
+		return fmt.Errorf("%s did not respond within the election timeout", id)
 	}
 }
 
-// awaitPeer waits until a peer that took no entries answers a heartbeat. (One that needs a snapshot still waits for Raft.) Raft sends entries again after a pause that doubles with each failure, to ten seconds:
-// a node that was away for a while would be a follower without entries for as long again. Nobody waits for one that was removed: until the
-// goroutine that sends entries is back Raft goes on with heartbeats to it.
+// awaitPeer blocks after a failed append until the peer answers a heartbeat. Raft doubles its retry delay with each
+// failure, up to ten seconds, so a follower that returns after an outage would otherwise get no entries for that long.
+// (A follower that needs a snapshot is still subject to that backoff.) It does not wait for a removed peer: Raft keeps
+// sending it heartbeats until the replication goroutine returns.
 func (t *Transport) awaitPeer(id raft.ServerID) {
 	t.mu.Lock()
 	if time.Now().Before(t.transferUntil) {
@@ -304,7 +341,7 @@ func (t *Transport) awaitPeer(id raft.ServerID) {
 	timeout, check := time.NewTimer(maxPeerSilence), time.NewTicker(memberCheckInterval)
 	defer timeout.Stop()
 	defer check.Stop()
-	for isMember(t.members(), string(id)) {
+	for t.isMember(id) {
 		select {
 		case <-check.C:
 			continue
@@ -314,11 +351,11 @@ func (t *Transport) awaitPeer(id raft.ServerID) {
 		}
 		return
 	}
-	t.releasePeer(id) // nothing more is awaited of it
+	t.releasePeer(id) // no longer a member
 }
 
-// BeginTransfer lets Raft hear at once who takes no entries: a transfer of leadership waits for the goroutine that sends them, without an end
-// (hashicorp/raft#696), and no command is taken meanwhile.
+// BeginTransfer releases every awaitPeer and disables it for transferWindow. A leadership transfer waits without a
+// timeout for the replication goroutine (hashicorp/raft#696), and Raft accepts no commands meanwhile.
 func (t *Transport) BeginTransfer() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -329,7 +366,8 @@ func (t *Transport) BeginTransfer() {
 	}
 }
 
-// releasePeer lets who waits for a peer go on. An answer in a later term counts: Raft hears of that only when it sends entries, and would go on to lead.
+// releasePeer ends awaitPeer for a peer that has responded. A response with a later term counts too: Raft notices the
+// later term only when it sends entries, and would otherwise remain leader.
 func (t *Transport) releasePeer(id raft.ServerID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -337,43 +375,4 @@ func (t *Transport) releasePeer(id raft.ServerID) {
 		close(reachable)
 		delete(t.unreachable, id)
 	}
-}
-
-func (t *Transport) recordAck(id raft.ServerID, sent uint64, at time.Time, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) {
-	t.mu.Lock()
-	a := t.acks[id]
-	if request.Term > a.term {
-		a = Ack{term: request.Term}
-	}
-	if request.Term == a.term && sent > a.sequence {
-		a.sequence, a.SentAt = sent, at
-	}
-	if last := request.PrevLogEntry + uint64(len(request.Entries)); request.Term == a.term && response.Success && last > 0 {
-		a.Match = max(a.Match, last)
-	}
-	t.acks[id] = a
-	t.mu.Unlock()
-	select {
-	case t.acked <- struct{}{}:
-	default:
-	}
-}
-
-// LastAck is what is known of a peer in a term.
-func (t *Transport) LastAck(id raft.ServerID, term uint64) (Ack, bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	a := t.acks[id]
-	return a, a.term == term
-}
-
-// QuorumAcked reports whether a majority of the voters, this node being one or not, has answered in term something sent after a place in
-// the order.
-func (t *Transport) QuorumAcked(since uint64, term uint64, members raft.Configuration, self raft.ServerID) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return Majority(members, func(id raft.ServerID) bool {
-		a := t.acks[id]
-		return id == self || (a.term == term && a.sequence > since)
-	})
 }
