@@ -48,7 +48,7 @@ func (n *Node) takeOver(ctx context.Context) {
 		}
 		term := n.raft.CurrentTerm()
 		clocks := n.startClockCheck(ctx)
-		if seeded.S2 {
+		if seeded.ServeBeforeTermCommit {
 			n.leaderReady.set(term)
 		}
 		err := n.commitFirstEntries()

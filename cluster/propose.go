@@ -88,7 +88,7 @@ func (n *Node) abandon(p *proposal, kind Kind, cause error) (fsm.Result, error) 
 		return n.resultOf(<-p.done)
 	}
 	n.inflight.remove(p)
-	return fsm.Result{}, &Error{Kind: kind, NotProposed: wasQueued && (!p.maybeProposed.Load() || seeded.S21), Err: cause}
+	return fsm.Result{}, &Error{Kind: kind, NotProposed: wasQueued && (!p.maybeProposed.Load() || seeded.IndeterminateAsNotProposed), Err: cause}
 }
 
 // applyLog is what a proposer needs of Raft.

@@ -85,11 +85,11 @@ func (n *Node) localReadIndex() (index uint64, ok bool) {
 	if term == 0 {
 		return index, n.canReadWithoutLeader()
 	}
-	return index, n.isLeaderIn(term) && (n.peers == nil || n.isSoleMember() || seeded.S1)
+	return index, n.isLeaderIn(term) && (n.peers == nil || n.isSoleMember() || seeded.LeaderSkipsQuorumCheck)
 }
 
 func (n *Node) waitApplied(ctx context.Context, index uint64, requestedAt time.Time) error {
-	if n.machine.Applied() >= index || seeded.S23 { // as nearly always
+	if n.machine.Applied() >= index || seeded.ReadSkipsApplyWait { // as nearly always
 		n.freshness.applied(requestedAt)
 		return nil
 	}

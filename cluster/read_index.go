@@ -76,7 +76,7 @@ func (r *readIndexBatcher) run(ctx context.Context) {
 			r.requests.Add(1)
 			found, err := r.fetch(ctx)
 			r.finish(batch, found, err)
-			if seeded.S22 {
+			if seeded.ReuseStaleReadIndex {
 				r.finish(r.take(), found, err)
 			}
 		}

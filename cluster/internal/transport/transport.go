@@ -288,7 +288,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		t.adjustAppendLimit(id, err == nil && took < RPCTimeout, took < RPCTimeout/4)
 	}
 	if err != nil {
-		if seeded.S3 {
+		if seeded.UnreachableFollowerAcks {
 			response.Term, response.Success = request.Term, true
 			return nil
 		}
