@@ -120,7 +120,7 @@ const afterRevisionField = "after_revision"
 func sendHeadersOf(stream grpc.ServerStream) error {
 	if typed, ok := stream.(*grpc.GenericServerStream[pb.FollowBackupRequest, pb.FollowBackupResponse]); ok {
 		if st, ok := typed.ServerStream.(*serverStream); ok {
-			return st.open(nil)
+			return st.sendHeaders(nil)
 		}
 	}
 	return stream.SendHeader(nil)

@@ -8,9 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
@@ -45,9 +47,9 @@ const (
 
 // A call is who asks and under which conditions, as its interceptor has read it from the request.
 type call struct {
-	// method is the short name, see [shortName].
-	method string
-	tenant graph.Tenant
+	// fullMethod is the gRPC name, `/package.Service/Method`; method is its [shortName].
+	fullMethod, method string
+	tenant             graph.Tenant
 	// idempotencyKey is empty when the caller gave none. shortLived says that it serves the retries of one call: it is remembered as
 	// long as the keys that nodes mint, and counts to no bound.
 	idempotencyKey string
@@ -62,7 +64,29 @@ type call struct {
 	revision atomic.Uint64
 	// ticket is nil until the call is admitted, and for a handler that is called directly.
 	ticket *admission.Ticket
+	// stream is nil for a unary call, and unary is empty for a stream.
+	stream *serverStream
+	unary  unaryCall
 }
+
+// unaryCall holds the input and the output of a unary call while it passes the chain.
+type unaryCall struct {
+	handler        grpc.UnaryHandler
+	request, reply any
+	header         metadata.MD
+}
+
+// newCall returns a call with the default options.
+func newCall(fullMethod string) *call {
+	c := &call{fullMethod: fullMethod, method: shortName(fullMethod), tenant: graph.DefaultTenant}
+	if c.method == "StreamQuery" {
+		c.progress = &progress{}
+	}
+	return c
+}
+
+// ownServices is the prefix of the full names of this product's methods.
+const ownServices = "/llm.memory.graph.v1."
 
 // Services whose calls have names that other services have, too.
 const (
@@ -106,8 +130,8 @@ func (c *call) reserveReply(bytes int) error {
 	return c.ticket.Grow(bytes)
 }
 
-// reads tells the unary calls that change nothing.
-func (c *call) reads() bool {
+// isRead reports whether a unary call changes nothing, so that its reply may be refused.
+func (c *call) isRead() bool {
 	return c.method == "Query" || slices.ContainsFunc([]string{"Get", "List", "BatchGet"}, func(p string) bool { return strings.HasPrefix(c.method, p) })
 }
 
@@ -116,7 +140,28 @@ func (c *call) holdsSnapshot() bool {
 	return c.method == "StreamQuery" || c.method == "Export" || c.method == "BackupCreate"
 }
 
+// needsState reports whether a method reads or writes the graph. The others report on the node and the cluster.
+func needsState(fullMethod string) bool {
+	return strings.HasPrefix(fullMethod, ownServices) && fullMethod != graphgrpc.MemoryGraphService_Health_FullMethodName &&
+		!strings.HasPrefix(fullMethod, clusterCalls)
+}
+
+// isSubscription reports whether a method streams new commits for as long as its caller wants.
+func isSubscription(fullMethod string) bool {
+	switch fullMethod {
+	case graphgrpc.MemoryGraphService_StreamEvents_FullMethodName,
+		graphgrpc.MemoryGraphService_SubscribeToSession_FullMethodName,
+		graphgrpc.BackupService_Follow_FullMethodName:
+		return true
+	}
+	return false
+}
+
 type callKey struct{}
+
+func withCall(ctx context.Context, c *call) context.Context {
+	return context.WithValue(ctx, callKey{}, c)
+}
 
 // callOf is the call that a handler serves.
 func callOf(ctx context.Context) *call {
@@ -136,21 +181,6 @@ func TenantName(t graph.Tenant) string {
 		return "default"
 	}
 	return strconv.FormatUint(uint64(t), 10)
-}
-
-// newCall reads the metadata of a request. The call is usable even with an error.
-func newCall(ctx context.Context, fullMethod string) (*call, error) {
-	c := &call{method: shortName(fullMethod), tenant: graph.DefaultTenant, ticket: admission.Claim(ctx)}
-	md, _ := metadata.FromIncomingContext(ctx)
-	for _, read := range []func(metadata.MD) error{c.readKey, c.readConsistency, c.readMinRevision, c.readCascade} {
-		if err := read(md); err != nil {
-			return c, err
-		}
-	}
-	if c.method == "StreamQuery" {
-		c.progress = &progress{}
-	}
-	return c, nil
 }
 
 // only is the one value of a key.

@@ -8,9 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,96 +18,106 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
-// ownServices begins the names of the calls that metrics count: health checks and reflection are not load.
-const ownServices = "/llm.memory.graph.v1."
+// newChain lists the stages that every call passes, unary or streaming, whatever protocol it arrived by. A call goes
+// down the list and its result comes back up, so a stage sees the errors of all stages below it. Stages above "status"
+// see them as gRPC statuses, the others as Go errors.
+func (s *Server) newChain() chain {
+	return chain{
+		{"metrics", s.recordMetrics},
+		{"status", s.mapErrors},
+		{"recover", s.recoverPanics},
+		{"admission", s.admit},
+		{"headers", s.setReplyHeaders},
+		{"metadata", parseMetadata},
+		{"messages", accountMessages},
+		{"availability", s.checkAvailability},
+		{"snapshot", leaseSnapshot},
+		{"handler", s.runHandler},
+	}
+}
 
-// unary is what is the same for all unary calls.
-func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+// A stage is one step of the request chain. It refuses the call by returning an error, or continues with next.run.
+type stage struct {
+	name string
+	run  func(ctx context.Context, c *call, next chain) error
+}
+
+// A chain is the stages that a call has yet to pass. Running it allocates nothing.
+type chain []stage
+
+func (ch chain) run(ctx context.Context, c *call) error { return ch[0].run(ctx, c, ch[1:]) }
+
+// serveUnary is the entry to the chain for a unary call. It needs no gRPC transport: ctx carries the request metadata
+// (metadata.NewIncomingContext) and the caller's address (peer.NewContext) if there are any. The error is a gRPC
+// status. The headers accompany errors too, and are nil only if the call was not admitted.
+func (s *Server) serveUnary(ctx context.Context, fullMethod string, req any, handler grpc.UnaryHandler) (reply any, header metadata.MD, err error) {
+	c := newCall(fullMethod)
+	c.unary = unaryCall{request: req, handler: handler}
+	if err := s.chain.run(withCall(ctx, c), c); err != nil {
+		return nil, c.unary.header, err
+	}
+	return c.unary.reply, c.unary.header, nil
+}
+
+// serveStream is the entry to the chain for a streaming call, and gRPC's stream interceptor. Any protocol can implement
+// grpc.ServerStream. Its SendMsg gets a protobuf message or an admission.Encoded, and its SendMsg and RecvMsg must
+// return once serveStream has, because Shutdown waits for the handler. The error is a gRPC status.
+func (s *Server) serveStream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	c := newCall(info.FullMethod)
+	c.stream = &serverStream{ServerStream: stream, server: s, call: c, service: service, handler: handler}
+	return s.chain.run(withCall(stream.Context(), c), c)
+}
+
+// interceptUnary is gRPC's unary interceptor.
+func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	reply, header, err := s.serveUnary(ctx, info.FullMethod, req, handler)
+	if err := grpc.SetHeader(ctx, header); err != nil {
+		s.logger.Debug("reply headers not sent", "method", shortName(info.FullMethod), "error", err)
+	}
+	return reply, err
+}
+
+// refuseGRPC returns the status of a gRPC call that was refused when its headers arrived. No interceptor sees such a
+// call, so it passes the stages above "admission" here, on the goroutine that reads the connection: those stages must
+// not block.
+func (s *Server) refuseGRPC(fullMethod string, refusal error) error {
+	at := slices.IndexFunc(s.chain, func(st stage) bool { return st.name == "admission" })
+	refuse := stage{"admission", func(context.Context, *call, chain) error { return refusal }}
+	c := newCall(fullMethod)
+	return append(s.chain[:at:at], refuse).run(withCall(context.Background(), c), c)
+}
+
+// recordMetrics counts the calls of this product's services. Health checks and reflection are not load.
+func (s *Server) recordMetrics(ctx context.Context, c *call, next chain) error {
+	if !strings.HasPrefix(c.fullMethod, ownServices) {
+		return next.run(ctx, c)
+	}
+	if c.stream != nil {
+		s.metrics.Streams(1)
+		defer s.metrics.Streams(-1)
+	}
 	start := time.Now()
-	c, err := newCall(ctx, info.FullMethod)
-	var reply any
-	if err == nil {
-		ctx = context.WithValue(ctx, callKey{}, c)
-		reply, err = s.serve(ctx, req, info.FullMethod, handler)
-	}
-	if err == nil {
-		reply, err = c.ticket.Reply(ctx, reply, c.reads())
-	}
-	err = s.answer(ctx, c, err)
-	s.finished(info.FullMethod, c, err, start)
-	if header := grpc.SetHeader(ctx, s.headers(c)); header != nil {
-		s.logger.Debug("reply headers not sent", "method", c.method, "error", header)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return reply, nil
+	err := next.run(ctx, c)
+	s.metrics.Finished(c.method, codeName(err), time.Since(start))
+	return err
 }
 
-// serve runs a handler unless its request did not decode or its time is up. A panic becomes an error.
-func (s *Server) serve(ctx context.Context, req any, method string, handler grpc.UnaryHandler) (reply any, err error) {
-	if err := callOf(ctx).ticket.Received(req); err != nil {
-		return nil, err
-	}
-	if err := s.unfit(method); err != nil {
-		return nil, err
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	defer s.recovered(callOf(ctx), &err)
-	return handler(ctx, req)
-}
-
-// recovered turns a panic into an error and logs where it came from. For use in defer.
-func (s *Server) recovered(c *call, err *error) {
-	if p := recover(); p != nil {
-		s.logger.Error("panic in a call", "method", c.method, "panic", p, "stack", string(debug.Stack()))
-		*err = fmt.Errorf("%s: %w: %v", c.method, errPanic, p)
-	}
-}
-
-// unfit says why this node cannot answer a call that needs its state; nil as long as it can.
-func (s *Server) unfit(method string) error {
-	if s.cfg.Fit == nil || s.cfg.Fit().Err() == nil || !needsState(method) {
-		return nil
-	}
-	return s.cfg.Unfit()
-}
-
-// needsState reports a call that reads the graph or writes to it. Others tell how the node and the cluster are.
-func needsState(method string) bool {
-	return strings.HasPrefix(method, ownServices) && method != graphgrpc.MemoryGraphService_Health_FullMethodName &&
-		!strings.HasPrefix(method, "/"+graphgrpc.ClusterService_ServiceDesc.ServiceName+"/")
-}
-
-// errOutOfTouch ends streams that would tell nothing, maybe for ever: their clients find a node that does.
-var errOutOfTouch error = &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("this node finds no leader, and so hears no news")}
-
-// awaitsNews reports a stream that tells what happens, for as long as its caller wants.
-func awaitsNews(method string) bool {
-	switch method {
-	case graphgrpc.MemoryGraphService_StreamEvents_FullMethodName, graphgrpc.MemoryGraphService_SubscribeToSession_FullMethodName, graphgrpc.BackupService_Follow_FullMethodName:
-		return true
-	}
-	return false
-}
-
-// answer is the error as the caller gets it.
-func (s *Server) answer(ctx context.Context, c *call, err error) error {
-	st, damaged := asStatus(ended(ctx, err))
-	if damaged {
-		s.logger.Error("the store cannot be read", "method", c.method, "error", err)
+// mapErrors turns an error into a gRPC status, by the table in status.go.
+func (s *Server) mapErrors(ctx context.Context, c *call, next chain) error {
+	err := withCancelCause(ctx, next.run(ctx, c))
+	st, corrupt := toStatus(err)
+	if corrupt {
+		s.logger.Error("cannot read the store", "method", c.method, "error", err)
 	}
 	return st
 }
 
-// ended replaces the error of a context by why it ended; what became of a proposal stays what it was.
-func ended(ctx context.Context, err error) error {
+// withCancelCause replaces context.Canceled by the cause with which ctx was cancelled. It keeps the NotProposed flag of
+// the original error, because that says whether a write may still take effect.
+func withCancelCause(ctx context.Context, err error) error {
 	cause := context.Cause(ctx)
 	if !errors.Is(err, context.Canceled) || ctx.Err() == nil || errors.Is(cause, context.Canceled) {
 		return err
@@ -119,14 +129,52 @@ func ended(ctx context.Context, err error) error {
 	return cause
 }
 
-func (s *Server) finished(fullMethod string, c *call, err error, start time.Time) {
-	if strings.HasPrefix(fullMethod, ownServices) {
-		s.metrics.Finished(c.method, codeName(err), time.Since(start))
+// recoverPanics turns a panic of a later stage, or of a unary handler, into an error.
+func (s *Server) recoverPanics(ctx context.Context, c *call, next chain) (err error) {
+	defer s.panicToError(c, &err)
+	return next.run(ctx, c)
+}
+
+// panicToError recovers from a panic, logs its stack and stores an error in err. It must be deferred directly.
+func (s *Server) panicToError(c *call, err *error) {
+	if p := recover(); p != nil {
+		s.logger.Error("panic in a call", "method", c.method, "panic", p, "stack", string(debug.Stack()))
+		*err = fmt.Errorf("%s: %w: %v", c.method, errPanic, p)
 	}
 }
 
-// headers are those of every reply. A reply that read nothing tells the revision of this node.
-func (s *Server) headers(c *call) metadata.MD {
+// admit enforces the limit on calls in flight and gives a unary call its deadline. A transport that has admitted the
+// call before reading it, as gRPC does, has left the ticket in ctx and ends it after writing the reply. Any other call
+// is admitted here, and counts until it returns.
+func (s *Server) admit(ctx context.Context, c *call, next chain) (err error) {
+	if c.ticket = admission.Claim(ctx); c.ticket == nil {
+		if ctx, _, err = s.admission.Admit(ctx, c.stream != nil); err != nil {
+			return err
+		}
+		c.ticket = admission.Claim(ctx)
+		defer c.ticket.End()
+	}
+	return next.run(ctx, c)
+}
+
+// setReplyHeaders gives every reply its headers, also an error or a panic. A stream that has sent a message has sent
+// its headers already.
+func (s *Server) setReplyHeaders(ctx context.Context, c *call, next chain) error {
+	defer func() {
+		if c.stream == nil {
+			c.unary.header = s.replyHeaders(c)
+		} else if !c.stream.headersSent.Load() {
+			if err := c.stream.SetHeader(s.replyHeaders(c)); err != nil {
+				s.logger.Debug("reply headers not sent", "method", c.method, "error", err)
+			}
+		}
+	}()
+	return next.run(ctx, c)
+}
+
+// replyHeaders returns the revision and the lineage (the cluster's epoch). A call that read and wrote nothing reports
+// the current revision of this node.
+func (s *Server) replyHeaders(c *call) metadata.MD {
 	sys := s.machine.Store().System()
 	revision := graph.Revision(c.revision.Load())
 	if revision == 0 {
@@ -139,145 +187,99 @@ func formatRevision(r graph.Revision) string { return strconv.FormatUint(uint64(
 
 func formatLineage(l uint32) string { return hex.EncodeToString(binary.BigEndian.AppendUint32(nil, l)) }
 
-// stream is what is the same for all streaming calls.
-func (s *Server) stream(srv any, inner grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	start := time.Now()
-	ctx, cancel := context.WithCancelCause(inner.Context())
+// parseMetadata reads the idempotency key, the consistency level and the other options of a call.
+func parseMetadata(ctx context.Context, c *call, next chain) error {
+	md, _ := metadata.FromIncomingContext(ctx)
+	for _, read := range []func(metadata.MD) error{c.readKey, c.readConsistency, c.readMinRevision, c.readCascade} {
+		if err := read(md); err != nil {
+			return err
+		}
+	}
+	return next.run(ctx, c)
+}
+
+// accountMessages charges the request and the reply of a unary call to the memory budget, and refuses a request that
+// did not decode. A stream does the same for each message, in [serverStream].
+func accountMessages(ctx context.Context, c *call, next chain) (err error) {
+	if c.stream != nil {
+		return next.run(ctx, c)
+	}
+	if err := c.ticket.Received(c.unary.request); err != nil {
+		return err
+	}
+	if err := next.run(ctx, c); err != nil {
+		return err
+	}
+	c.unary.reply, err = c.ticket.Reply(ctx, c.unary.reply, c.isRead())
+	return err
+}
+
+// checkAvailability refuses a call that this node cannot serve, and ends a stream when that becomes true later: the
+// node is fenced, has lost contact with the leader, or shuts down.
+func (s *Server) checkAvailability(ctx context.Context, c *call, next chain) error {
+	if c.stream == nil {
+		if err := cmp.Or(s.fenced(c.fullMethod), ctx.Err()); err != nil {
+			return err
+		}
+		return next.run(ctx, c)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	c, err := newCall(ctx, info.FullMethod)
-	if !c.holdsSnapshot() { // those that do end by themselves, and their clients cannot go on elsewhere
+	c.stream.cancel = cancel
+	if !c.holdsSnapshot() { // those that do are finite, and their clients cannot resume on another node
 		defer context.AfterFunc(s.stop, func() { cancel(errStopping) })()
 	}
-	if s.cfg.Fit != nil && needsState(info.FullMethod) {
-		defer context.AfterFunc(s.cfg.Fit(), func() { cancel(cmp.Or(s.unfit(info.FullMethod), errStopping)) })()
+	if s.cfg.Fit != nil && needsState(c.fullMethod) {
+		defer context.AfterFunc(s.cfg.Fit(), func() { cancel(cmp.Or(s.fenced(c.fullMethod), errStopping)) })()
 	}
-	if s.cfg.InTouch != nil && awaitsNews(info.FullMethod) && c.consistency != local {
-		touch := s.cfg.InTouch()
-		defer context.AfterFunc(touch, func() { cancel(errOutOfTouch) })()
-		if err == nil && touch.Err() != nil {
-			err = errOutOfTouch
+	if s.cfg.InTouch != nil && isSubscription(c.fullMethod) && c.consistency != local {
+		contact := s.cfg.InTouch()
+		defer context.AfterFunc(contact, func() { cancel(errNoLeaderContact) })()
+		if contact.Err() != nil {
+			return errNoLeaderContact
 		}
 	}
-	if err == nil {
-		err = s.unfit(info.FullMethod)
+	if err := s.fenced(c.fullMethod); err != nil {
+		return err
 	}
-	ctx = context.WithValue(ctx, callKey{}, c)
-	st := &serverStream{ServerStream: inner, ctx: ctx, server: s, call: c, cancel: cancel}
-	own := strings.HasPrefix(info.FullMethod, ownServices)
-	if own {
-		s.metrics.Streams(1)
-		defer s.metrics.Streams(-1)
+	return withCancelCause(ctx, next.run(ctx, c))
+}
+
+// fenced returns an error if the method needs the state of this node and the node is quarantined or removed.
+func (s *Server) fenced(fullMethod string) error {
+	if s.cfg.Fit == nil || s.cfg.Fit().Err() == nil || !needsState(fullMethod) {
+		return nil
 	}
-	if err == nil && c.holdsSnapshot() {
-		if st.lease, err = c.ticket.LeaseSnapshot(func() { cancel(errStalled) }); err == nil {
-			defer st.lease.Release()
-		}
+	return s.cfg.Unfit()
+}
+
+// errNoLeaderContact ends subscriptions that could stay silent for ever, so that their clients move to another node.
+var errNoLeaderContact error = &LogError{
+	Kind: NoLeader, NotProposed: true, Err: errors.New("no leader: this node cannot deliver events; try another node"),
+}
+
+// leaseSnapshot bounds the streams that hold a store snapshot, and ends one whose reader is too slow.
+func leaseSnapshot(ctx context.Context, c *call, next chain) (err error) {
+	st := c.stream
+	if st == nil || !c.holdsSnapshot() {
+		return next.run(ctx, c)
 	}
-	if err == nil {
-		err = s.run(st, srv, handler)
+	if st.lease, err = c.ticket.LeaseSnapshot(func() { st.cancel(errStalled) }); err != nil {
+		return err
 	}
+	defer st.lease.Release()
+	err = next.run(ctx, c)
 	if c.progress != nil && errors.Is(err, errStalled) {
-		err = c.progress.cutOff(err)
-	}
-	err = s.answer(ctx, c, err)
-	s.finished(info.FullMethod, c, err, start)
-	if !st.opened.Load() {
-		if header := inner.SetHeader(s.headers(c)); header != nil {
-			s.logger.Debug("reply headers not sent", "method", c.method, "error", header)
-		}
+		return c.progress.withResumeToken(err)
 	}
 	return err
 }
 
-// lastWords is how long a handler may take to end once its stream has: to say where an import stands, or a health watch
-// that it ends.
-const lastWords = time.Second
-
-// run runs the handler of a stream. One that waits for its peer, to send or to read, is left behind when the stream ends:
-// it returns once gRPC has closed the stream, and Shutdown waits for it.
-func (s *Server) run(st *serverStream, srv any, handler grpc.StreamHandler) error {
-	done := make(chan error, 1)
-	s.streams.Add(1)
-	go func() {
-		defer s.streams.Done()
-		var err error
-		defer func() { done <- err }()
-		defer st.call.ticket.Close()
-		defer s.recovered(st.call, &err)
-		err = handler(srv, st)
-	}()
-	select {
-	case err := <-done:
-		return err
-	case <-st.ctx.Done():
+// runHandler is the last stage.
+func (s *Server) runHandler(ctx context.Context, c *call, _ chain) (err error) {
+	if c.stream != nil {
+		return c.stream.runHandler(ctx)
 	}
-	patience := time.NewTimer(lastWords)
-	defer patience.Stop()
-	select {
-	case err := <-done:
-		return err
-	case <-patience.C:
-		return context.Cause(st.ctx)
-	}
-}
-
-// serverStream sends the headers of every reply with the first message, checks what it receives, and ends with the server.
-type serverStream struct {
-	grpc.ServerStream
-	ctx    context.Context
-	server *Server
-	call   *call
-	cancel context.CancelCauseFunc
-	opened atomic.Bool
-	// received says that the first message has come; one goroutine receives.
-	received bool
-	// lease is set for a stream that holds a store snapshot. It ends the stream if the reader is too slow.
-	lease *admission.SnapshotLease
-}
-
-func (st *serverStream) Context() context.Context { return st.ctx }
-
-// open sends the headers, with more than those of every reply.
-func (st *serverStream) open(more metadata.MD) error {
-	if !st.opened.CompareAndSwap(false, true) {
-		return nil
-	}
-	return st.ServerStream.SendHeader(metadata.Join(st.server.headers(st.call), more))
-}
-
-// SendMsg gives up on a reader that holds a snapshot and is too slow.
-func (st *serverStream) SendMsg(m any) error {
-	if err := st.open(nil); err != nil {
-		return err
-	}
-	if st.lease == nil {
-		return st.ServerStream.SendMsg(m)
-	}
-	return st.lease.Send(st.ServerStream, m)
-}
-
-// errNoRequest ends a stream that was opened and not asked anything.
-var errNoRequest = fmt.Errorf("the stream was opened, but its first message did not come in time: %w", context.DeadlineExceeded)
-
-// RecvMsg refuses what did not decode. It does not wait longer than the stream lives; m is not to be used after an error.
-func (st *serverStream) RecvMsg(m any) error {
-	st.call.ticket.Release()
-	if !st.received {
-		st.received = true
-		impatient := time.AfterFunc(st.server.cfg.RequestTimeout, func() { st.cancel(errNoRequest) })
-		defer impatient.Stop()
-	}
-	received := make(chan error, 1)
-	st.server.streams.Add(1)
-	go func() {
-		defer st.server.streams.Done()
-		err := st.ServerStream.RecvMsg(m)
-		received <- cmp.Or(err, st.call.ticket.Received(m)) // also after an error: it takes over the reserved bytes
-	}()
-	select {
-	case err := <-received:
-		return err
-	case <-st.ctx.Done():
-		return context.Cause(st.ctx)
-	}
+	c.unary.reply, err = c.unary.handler(ctx, c.unary.request)
+	return err
 }

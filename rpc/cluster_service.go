@@ -211,6 +211,6 @@ func (p *peerAdmin) SetJob(ctx context.Context, req *pb.ClusterSetJobRequest) (*
 
 // ready makes an error a status, as the interceptors of the public port do.
 func ready[R any](reply R, err error) (R, error) {
-	st, _ := asStatus(err)
+	st, _ := toStatus(err)
 	return reply, st
 }

@@ -230,7 +230,7 @@ func TestErrorsAreReadyForThePeerPort(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		// What came from another node goes to the caller as it came.
-		if st, _ := asStatus(err); st.Error() != err.Error() {
+		if st, _ := toStatus(err); st.Error() != err.Error() {
 			t.Errorf("%s: became %v", name, st)
 		}
 	}

@@ -136,7 +136,7 @@ func TestEveryKindHasACode(t *testing.T) {
 		graph.OutOfRange: codes.OutOfRange,
 	}
 	for k := graph.Kind(1); !strings.HasPrefix(k.Error(), "kind "); k++ {
-		st, damaged := asStatus(fmt.Errorf("wrapped: %w", &graph.Error{Kind: k, Message: "m"}))
+		st, damaged := toStatus(fmt.Errorf("wrapped: %w", &graph.Error{Kind: k, Message: "m"}))
 		if got := status.Code(st); got != want[k] || damaged {
 			t.Errorf("%v becomes %v, want %v", k, got, want[k])
 		}
@@ -178,7 +178,7 @@ func TestErrorsThatAreNoRefusals(t *testing.T) {
 		{fmt.Errorf("x: %w", errPanic), codes.Internal, 0, "INTERNAL", "", false},
 		{status.Error(codes.Unimplemented, "x"), codes.Unimplemented, 0, "", "", false},
 	} {
-		st, damaged := asStatus(c.err)
+		st, damaged := toStatus(c.err)
 		info := infoOf(st)
 		if status.Code(st) != c.code || retryOf(st) != c.retry || info.Reason != c.reason || info.Metadata["not_proposed"] != c.not || damaged != c.damaged {
 			t.Errorf("%v becomes %v, retry %v, info %v, damaged %v", c.err, st, retryOf(st), info, damaged)
@@ -190,10 +190,10 @@ func TestErrorsThatAreNoRefusals(t *testing.T) {
 			t.Errorf("%v tells what the disk said", st)
 		}
 	}
-	if st, _ := asStatus(nil); st != nil {
+	if st, _ := toStatus(nil); st != nil {
 		t.Error("no error becomes one")
 	}
-	long, _ := asStatus(&graph.Error{Kind: graph.Invalid, Field: strings.Repeat("f", 9000), Message: strings.Repeat("é", 9000)})
+	long, _ := toStatus(&graph.Error{Kind: graph.Invalid, Field: strings.Repeat("f", 9000), Message: strings.Repeat("é", 9000)})
 	if n := len(status.Convert(long).Message()); n > maxMessageBytes+4 {
 		t.Errorf("a message of %d bytes is sent", n)
 	}
@@ -448,7 +448,7 @@ func TestInsist(t *testing.T) {
 		}
 		lags := fmt.Errorf("n3 lags by 5 entries: %w", context.DeadlineExceeded)
 		err := r.server.insist(ctx, func(context.Context) error { return &LogError{Kind: Interrupted, NotProposed: true, Err: lags} })
-		if st, _ := asStatus(err); !strings.HasSuffix(status.Convert(st).Message(), "nothing has changed (n3 lags by 5 entries)") {
+		if st, _ := toStatus(err); !strings.HasSuffix(status.Convert(st).Message(), "nothing has changed (n3 lags by 5 entries)") {
 			t.Errorf("a node that lags: %v", st)
 		}
 		r.log.set(func() { r.log.ready = errors.New("no leader") })
@@ -467,7 +467,7 @@ func TestInsist(t *testing.T) {
 			tries++
 			return &LogError{Kind: Interrupted, Err: fmt.Errorf("lost track: %w", context.DeadlineExceeded)}
 		})
-		if code := status.Code(func() error { st, _ := asStatus(err); return st }()); tries != 1 || code != codes.DeadlineExceeded {
+		if code := status.Code(func() error { st, _ := toStatus(err); return st }()); tries != 1 || code != codes.DeadlineExceeded {
 			t.Errorf("a command that may not be sent again, after %d tries: %v", tries, err)
 		}
 		r.log.set(func() { r.log.ready = nil })

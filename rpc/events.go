@@ -188,7 +188,7 @@ func sendHeaders(stream grpc.ServerStream, snap *store.Snapshot, t graph.Tenant)
 	}
 	more := metadata.Pairs(headerLastEvent, last)
 	if st, ok := innermost(stream).(*serverStream); ok {
-		return st.open(more)
+		return st.sendHeaders(more)
 	}
 	return stream.SendHeader(more)
 }

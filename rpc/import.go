@@ -52,11 +52,11 @@ func (t *transfer) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb
 		}
 		// What was wrong with an earlier message comes first, and it counts what came before it.
 		if err != nil {
-			return im.stopped(ended(ctx, cmp.Or(im.wait(), err)))
+			return im.stopped(withCancelCause(ctx, cmp.Or(im.wait(), err)))
 		}
 	}
 	if err := im.wait(); err != nil {
-		return im.stopped(ended(ctx, err))
+		return im.stopped(withCancelCause(ctx, err))
 	}
 	if im.chunks < im.skip {
 		return im.stopped(graph.Invalidf("resume_token", "names %d chunks, but only %d came", im.skip, im.chunks))

@@ -407,18 +407,18 @@ func TestServeMetricsEndsWithItsServer(t *testing.T) {
 func TestAStreamThatEndsTellsWhatBecameOfItsProposal(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cut := &LogError{Kind: Interrupted, Err: context.Canceled}
-	if got := ended(ctx, cut); !errors.Is(got, cut) {
+	if got := withCancelCause(ctx, cut); !errors.Is(got, cut) {
 		t.Errorf("of a stream that goes on: %v", got)
 	}
 	cancel(errStopping)
 	var log *LogError
-	if err := ended(ctx, cut); !errors.As(err, &log) || log.Kind != Stopping || log.NotProposed {
+	if err := withCancelCause(ctx, cut); !errors.As(err, &log) || log.Kind != Stopping || log.NotProposed {
 		t.Errorf("of a proposal: %v", err)
 	}
-	if err := ended(ctx, ctx.Err()); !errors.As(err, &log) || log.Kind != Stopping || !log.NotProposed {
+	if err := withCancelCause(ctx, ctx.Err()); !errors.As(err, &log) || log.Kind != Stopping || !log.NotProposed {
 		t.Errorf("of a read: %v", err)
 	}
-	if err := ended(ctx, errDisk); !errors.Is(err, errDisk) {
+	if err := withCancelCause(ctx, errDisk); !errors.Is(err, errDisk) {
 		t.Errorf("of another error: %v", err)
 	}
 }

@@ -197,7 +197,7 @@ func (s *Server) watching(ctx context.Context, size int) (context.Context, func(
 		limit, cause = left, context.DeadlineExceeded // which says nothing of the plugin
 	}
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), limit, cause)
-	stop := context.AfterFunc(s.stop, func() { time.AfterFunc(lastWords, cancel) })
+	stop := context.AfterFunc(s.stop, func() { time.AfterFunc(handlerGrace, cancel) })
 	return ctx, func() { stop(); cancel() }
 }
 

@@ -216,8 +216,8 @@ func (p *progress) at(place graph.Place) {
 	p.place, p.passed = place, true
 }
 
-// cutOff adds to an error where to go on.
-func (p *progress) cutOff(err error) error {
+// withResumeToken adds to an error the page token from which the stream can be resumed.
+func (p *progress) withResumeToken(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.passed {

@@ -48,6 +48,7 @@ type Server struct {
 	machine *fsm.Machine
 	metrics *telemetry.Metrics
 	logger  hclog.Logger
+	chain   chain
 	// admission enforces the limits on calls, memory and snapshots.
 	admission *admission.Controller
 	// scanning has a token for each query that reads records one by one.
@@ -88,6 +89,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		OnPartialClose: func() { s.metrics.Closed(telemetry.PartialRequests) },
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
+	s.chain = s.newChain()
 	s.stop, s.halt = context.WithCancel(context.Background())
 	options := []grpc.ServerOption{
 		grpc.MaxConcurrentStreams(maxConcurrentStreams),
@@ -99,8 +101,8 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 			MaxConnectionAge: cfg.ConnectionAge, MaxConnectionAgeGrace: agedGrace,
 		}),
 		grpc.WaitForHandlers(true),
-		grpc.UnaryInterceptor(s.unary),
-		grpc.StreamInterceptor(s.stream),
+		grpc.UnaryInterceptor(s.interceptUnary),
+		grpc.StreamInterceptor(s.serveStream),
 	}
 	if cfg.Tracing != nil {
 		options = append(options, cfg.Tracing.Server())
@@ -186,13 +188,6 @@ func (s *Server) Close() error {
 	s.grpc.Stop()
 	s.streams.Wait()
 	return nil
-}
-
-// refuseGRPC counts a gRPC call that was refused when its headers arrived, and returns its status.
-func (s *Server) refuseGRPC(fullMethod string, err error) error {
-	refusal, _ := asStatus(err)
-	s.finished(fullMethod, &call{method: shortName(fullMethod)}, refusal, time.Now())
-	return refusal
 }
 
 // electionTime is how long nobody leads when a leader has gone. All nodes would say at once that they do not serve, and clients that go by that fail where others wait.

@@ -161,8 +161,8 @@ var (
 	errStalled = errors.New("the stream was read too slowly: it held a snapshot of the store meanwhile")
 )
 
-// asStatus turns the error of a call into what the caller gets. damaged tells that it came from the store of this node.
-func asStatus(err error) (st error, damaged bool) {
+// toStatus turns the error of a call into what the caller gets. damaged tells that it came from the store of this node.
+func toStatus(err error) (st error, damaged bool) {
 	if err == nil {
 		return nil, false
 	}
