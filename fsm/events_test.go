@@ -31,7 +31,8 @@ func feed(t T, s *store.Store) (keys []store.EventKey, all []*logpb.StoredEvent)
 	return keys, events(t, s, store.EventKey{})
 }
 
-// TestTheChainHolds computes it anew: h_n = H(h_{n-1} ‖ d_n), where d_n is keyed and is of the event as it was made (D10).
+// TestTheChainHolds recomputes the hash chain: h_n = H(h_{n-1} ‖ d_n), where d_n is the keyed digest of the event as it
+// was emitted.
 func TestTheChainHolds(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range []*logpb.Command{

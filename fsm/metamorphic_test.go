@@ -128,7 +128,7 @@ func (w way) apply(t *testing.T, log []fsm.LogEntry, atOnce func(left int) int) 
 }
 
 // TestEveryWayEndsAlike: answers, events, digest and rows do not depend on how a log is cut, stored, snapshotted or interrupted; how
-// commands are grouped into entries shows in revisions alone (D16).
+// commands are grouped into entries shows in revisions alone (docs/DECISIONS.md, D16).
 func TestEveryWayEndsAlike(t *testing.T) {
 	all := ways()
 	rapid.Check(t, func(r *rapid.T) {

@@ -16,7 +16,7 @@ type Imported struct {
 	EdgesLeftOut int64
 }
 
-// Import writes records verbatim (D8): with their ids, times and counts, and without automatic edges. A record equal to
+// Import writes records verbatim: with their ids, times and counts, and without automatic edges. A record equal to
 // the stored one stays as it is; a different one under the same id is refused.
 func (c *Change) Import(nodes []*pb.Node, edges []*pb.Edge) (Imported, error) {
 	var done Imported

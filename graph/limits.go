@@ -2,7 +2,7 @@ package graph
 
 import "time"
 
-// Limits of requests and records (D13). Sizes are bytes unless the name says otherwise.
+// Limits of requests and records (docs/DECISIONS.md, D13). Sizes are bytes unless the name says otherwise.
 const (
 	MaxRequestBytes       = 4 << 20
 	MaxReplyBytes         = 4 << 20
@@ -41,15 +41,15 @@ const (
 	MaxPolicies           = 256
 	MaxErasures           = 256
 	MaxErasedSessions     = 10_000
-	// MaxScanRows bounds the rows that one call reads for filters without an index, and for counting (D14).
+	// MaxScanRows bounds the rows that one call reads for filters without an index, and for counting.
 	MaxScanRows = 1_000_000
-	// MaxRowsPerApply bounds what one command touches; larger deletions are swept (D6).
+	// MaxRowsPerApply bounds what one command touches; larger deletions are swept (docs/DECISIONS.md, D6).
 	MaxRowsPerApply = 10_000
 	// SweepRows is how many rows one sweep removes at the most.
 	SweepRows = 1000
 )
 
-// MaxAhead is how far a record's own timestamp may be ahead of the instant of its commit (D8).
+// MaxAhead is how far a record's own timestamp may be ahead of its commit timestamp.
 const MaxAhead = 5 * time.Minute
 
 // MinTime and MaxTime bound every timestamp, in Unix nanoseconds: the range of int64, 1677-09-21 to 2262-04-11.

@@ -341,7 +341,7 @@ func all(filters []filter, n *pb.Node) bool {
 }
 
 // count counts all matches: from counters where they tell, else by a walk that stops at MaxScanRows or when the caller's
-// time is up (D14).
+// time is up (docs/DECISIONS.md, D14).
 func (q *Query) count(v View, expired func() bool) (n int64, lowerBound bool, err error) {
 	w, err := q.walk(v)
 	if err != nil {

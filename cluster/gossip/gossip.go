@@ -22,15 +22,15 @@ import (
 // DefaultPort is that of seeds which name none.
 const DefaultPort = 50053
 
-// Values of memberlist (RAFT.md 5.2), where they are not those for a LAN.
+// Settings that differ from memberlist's LAN defaults.
 const (
 	label            = "memory-graph"
 	suspicion        = 6
 	pushPullInterval = 15 * time.Second
 	streamTimeout    = 5 * time.Second
-	// reclaimAfter is how long a node must have been dead before its id may come from another address. It is found dead after six
-	// seconds and more without an answer, which is the wait that matters: with the 30 s of RAFT.md a node that had moved was heard of
-	// after 42 to 53 s, with this after 8 s.
+	// reclaimAfter is how long a node must have been dead before its id is accepted from another address. Declaring it
+	// dead already takes at least six seconds without a reply, and that is the wait that protects the id. With 30 s
+	// here, a node that had moved was seen again after 42 to 53 s; with this value, after 8 s.
 	reclaimAfter = time.Millisecond
 	// settle lets several wishes become one round of joining, and reclaimAfter pass.
 	settle = 100 * time.Millisecond

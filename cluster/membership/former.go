@@ -46,8 +46,8 @@ type FormerConfig struct {
 	Joins func()
 }
 
-// A Former brings a node that has no cluster into one. (RAFT.md 5.3, but that nodes which make a cluster give their word before:
-// so two that do not see the same nodes cannot make two clusters of them.)
+// A Former is the bootstrapper: it brings a node that has no cluster into one. Each node first promises itself to one
+// founder, so two founders that see different sets of nodes cannot bootstrap two clusters from them.
 //
 // The one with the smallest id of those that are there asks the next ones for their pledge to make a cluster with nobody else; it
 // founds when it has all of them, and then welcomes them. A pledge is kept in memory, and for a time: nothing has to be undone when

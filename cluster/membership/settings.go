@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Defaults of [Settings] (RAFT.md 5.4).
+// Defaults of [Settings].
 const (
 	DefaultInterval             = 2 * time.Second
 	DefaultAskTimeout           = 2 * time.Second
@@ -41,7 +41,7 @@ type Settings struct {
 	Grace time.Duration
 	// PledgeFor is how long a node keeps its word to make a cluster with nobody else.
 	PledgeFor time.Duration
-	// AutoFinalize raises the feature level as soon as every member can apply the next one (DECISIONS.md D1).
+	// AutoFinalize raises the feature level as soon as every member can apply the next one (docs/DECISIONS.md, D1).
 	AutoFinalize bool
 }
 

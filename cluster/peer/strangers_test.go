@@ -48,7 +48,7 @@ func overTLS(dial dialOnly, config *tls.Config) dialOnly {
 }
 
 // TestStrangersCanDoNothing: without the secret of the cluster, or a certificate with the role of a node, nobody reads, writes, votes,
-// deposes a leader, sends a snapshot or calls anything. With an open port of Raft two calls forge an entry (JEPSEN.md F4).
+// deposes a leader, sends a snapshot or calls anything. On an unauthenticated Raft port, two calls forge an entry.
 func TestStrangersCanDoNothing(t *testing.T) {
 	for _, c := range []struct {
 		name string

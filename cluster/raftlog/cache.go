@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// DefaultCacheBytes bounds the cache of recent entries (DECISIONS.md D13).
+// DefaultCacheBytes bounds the cache of recent entries.
 const DefaultCacheBytes = 64 << 20
 
 // entryOverheadBytes is what an entry costs in memory beside its data, roughly.

@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// faultFS tells of writes and syncs that fail, and of reads that the disk cannot do (DECISIONS.md D11). A write that finds no
-// room is tried again when somebody has made some.
+// faultFS reports failed writes and syncs, and reads that fail with an I/O error (docs/DECISIONS.md, D11). A write that
+// finds the disk full is retried if Options.OnFull has freed space.
 type faultFS struct {
 	vfs.FS
 	o      Options

@@ -19,8 +19,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// pebbleFormat is the newest on-disk format of the Pebble that this was built with. It is named, so that a newer library
-// does not raise it behind the feature level (D1).
+// pebbleFormat is the newest on-disk format of the Pebble version in go.mod. It is pinned, so that a library upgrade
+// cannot change the format without a new feature level (docs/DECISIONS.md, D1).
 const pebbleFormat = pebble.FormatValueSeparation
 
 const (

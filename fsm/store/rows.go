@@ -9,7 +9,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// rowFormat is the first byte of every value that is not empty. A new layout gets a new number behind a feature level (D1).
+// rowFormat is the first byte of every non-empty value. A new layout needs a new number and a new feature level
+// (docs/DECISIONS.md, D1).
 const rowFormat = 1
 
 // flagAutomatic marks an edge that only its node can take away.

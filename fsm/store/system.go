@@ -35,7 +35,8 @@ type System struct {
 	// ConfigIndex and Config are the last committed configuration of Raft, as its bytes.
 	ConfigIndex uint64
 	Config      []byte
-	// Lineage, Base: D5. A revision is a log index plus Base.
+	// Lineage is the cluster epoch, which changes with each restore or recovery. A revision is a log index plus Base
+	// (docs/DECISIONS.md, D5).
 	Lineage uint32
 	Base    uint64
 	// ClusterID is UUID text. Key keys the digests of events, fingerprints and page tokens.
