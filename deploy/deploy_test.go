@@ -23,7 +23,7 @@ import (
 const (
 	dockerfile  = "docker/Dockerfile"
 	composefile = "docker/compose.yaml"
-	sources     = "../cmd/program"
+	sources     = "../cmd"
 )
 
 // compose is what of a compose file this folder uses; a key that is not here fails the test.

@@ -1,181 +1,19 @@
 package program
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
-
-// Variables that hold secrets themselves.
-const (
-	vaultKeyVariable   = "VAULT_API_KEY"
-	archiveKeyVariable = "ARCHIVE_KEY"
-)
-
-// Defaults of archival.
-const (
-	defaultArchiveAfter    = 30 * 24 * time.Hour
-	defaultArchiveInterval = 24 * time.Hour
-	defaultRetentionDays   = 365
-	// keepOldArchives is how long an archive stays that a newer one has replaced: backups from before name it.
-	keepOldArchives = 35 * 24 * time.Hour
-)
-
-// archiveConfig says where sessions go that leave the graph, and when.
-type archiveConfig struct {
-	url, second, keyFile, archiveKeyFile string
-	// keyText and archiveKeyText are those of the variables.
-	keyText, archiveKeyText string
-	after, interval         time.Duration
-	keep                    bool
-	days                    int
-}
-
-func (c *archiveConfig) flags(cmd *cobra.Command) {
-	f := cmd.Flags()
-	f.StringVar(&c.url, "vault-url", "", "vault for archives: https://host, s3://bucket/prefix or, one folder for all nodes, file:///folder; none if empty (VAULT_URL)")
-	f.StringVar(&c.second, "second-vault-url", "", "vault that takes new archives while the first one has failed again and again; it has the same key")
-	f.StringVar(&c.keyFile, "vault-api-key-file", "", "file with the key for the vault ("+vaultKeyVariable+" holds the key itself)")
-	f.StringVar(&c.archiveKeyFile, "archive-key-file", "", "file with the keys that archives are encrypted with, one a line, the newest first ("+archiveKeyVariable+" holds a key itself)")
-	f.DurationVar(&c.after, "archive-after", defaultArchiveAfter, "archive sessions that nobody has written to for so long, 0 for none")
-	f.DurationVar(&c.interval, "archive-interval", defaultArchiveInterval, "how often to look for such sessions")
-	f.BoolVar(&c.keep, "archive-keep", false, "keep sessions in the graph when they are archived")
-	f.IntVar(&c.days, "archive-retention-days", defaultRetentionDays, "how long the vault is to keep an archive, 0 for as its policies say")
-	_ = cmd.MarkFlagFilename("vault-api-key-file")
-	_ = cmd.MarkFlagFilename("archive-key-file")
-}
-
-// secret is what a file or, without one, a variable holds.
-func secretOf(flag, file, variable string) (string, error) {
-	if file == "" {
-		return variable, nil
-	}
-	text, err := readBounded(file, maxSecretsBytes)
-	if err != nil {
-		return "", fmt.Errorf("--%s: %w", flag, err)
-	}
-	return text, nil
-}
-
-// open opens the vault, nil for none. Nothing is sent yet. Archives on their way lie in the folder spool.
-func (c *archiveConfig) open(spool string, attempted func(outbound.Attempt)) (vault.Vault, archive.Keys, error) {
-	if c.url == "" {
-		if c.second != "" {
-			return nil, nil, errors.New("--second-vault-url names a second vault, and there is no first: name one with --vault-url")
-		}
-		if cmp.Or(c.keyFile, c.archiveKeyFile, c.keyText, c.archiveKeyText) != "" {
-			return nil, nil, errors.New("there is a key for archives, and no vault: name one with --vault-url")
-		}
-		return nil, nil, nil
-	}
-	text, err := secretOf("vault-api-key-file", c.keyFile, c.keyText)
-	if err != nil {
-		return nil, nil, err
-	}
-	key, err := outbound.NewKey(text)
-	if err != nil {
-		return nil, nil, fmt.Errorf("key for the vault: %w", err)
-	}
-	if text, err = secretOf("archive-key-file", c.archiveKeyFile, c.archiveKeyText); err != nil {
-		return nil, nil, err
-	}
-	if strings.TrimSpace(text) == "" {
-		return nil, nil, errors.New("--vault-url needs a key that archives are encrypted with: `openssl rand -hex 32 > archive.key`, keep it safe, and name it with --archive-key-file on every node")
-	}
-	keys, err := archive.ParseKeyring([]byte(text))
-	if err != nil {
-		return nil, nil, fmt.Errorf("key for archives: %w", err)
-	}
-	o := vault.Options{Key: key, Spool: spool, HTTP: outbound.Config{OnAttempt: attempted}, S3: bucketAccess()}
-	v, err := vault.Open(c.url, o)
-	if err != nil {
-		return nil, nil, fmt.Errorf("--vault-url: %w", err)
-	}
-	if c.second != "" {
-		second, err := vault.Open(c.second, o)
-		if err != nil {
-			return nil, nil, errors.Join(fmt.Errorf("--second-vault-url: %w", err), v.Close())
-		}
-		v = vault.Failover(v, second)
-	}
-	return v, keys, nil
-}
-
-// lasting says that archives lie in folders, which delete nothing by themselves.
-func (c *archiveConfig) lasting() bool {
-	return strings.HasPrefix(c.url, "file:") && (c.second == "" || strings.HasPrefix(c.second, "file:"))
-}
-
-// bucketAccess is what the usual variables say of S3.
-func bucketAccess() s3.Access {
-	return s3.Access{
-		Endpoint: os.Getenv("AWS_ENDPOINT_URL"), Region: os.Getenv("AWS_REGION"),
-		Credentials: func() (id, secret, token string) {
-			return os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
-		},
-	}
-}
-
-func (c *archiveConfig) validate() error {
-	var problems []error
-	if c.after < 0 || c.interval < time.Second {
-		problems = append(problems, fmt.Errorf("--archive-after is %v, at least 0; --archive-interval is %v, at least 1s", c.after, c.interval))
-	}
-	if c.days < 0 || c.days > vault.MaxRetentionDays {
-		problems = append(problems, fmt.Errorf("--archive-retention-days is %d, 0 to %d", c.days, vault.MaxRetentionDays))
-	}
-	if c.url != "" || c.keyText+c.archiveKeyText+c.keyFile+c.archiveKeyFile != "" {
-		v, _, err := c.open("", nil)
-		if err == nil && v != nil {
-			err = v.Close()
-		}
-		problems = append(problems, err)
-	}
-	return errors.Join(problems...)
-}
-
-// archiver makes what moves sessions, nil without a vault. A folder for archives on their way is made below that of the data: there is room, and an image
-// has no other.
-func (c *archiveConfig) archiver(server *rpc.Server, dataDir string, mayDelete func() error, logger hclog.Logger) (*archival.Archiver, vault.Vault, error) {
-	spool := ""
-	if dataDir != "" && c.url != "" {
-		spool = filepath.Join(dataDir, "spool")
-		if err := os.MkdirAll(spool, 0o700); err != nil {
-			return nil, nil, fmt.Errorf("folder for archives on their way: %w", err)
-		}
-	}
-	v, keys, err := c.open(spool, nil)
-	if err != nil || v == nil {
-		return nil, nil, err
-	}
-	a := archival.New(archival.Config{
-		Graph: server.Archives(), Vault: v, Lasting: c.lasting(), Keys: keys, Keep: c.keep, RetentionDays: c.days, KeepOld: keepOldArchives, Spool: spool,
-		Idle: c.after, Interval: c.interval, MayDelete: mayDelete, Logger: logger, Done: server.Metrics().VaultAsked,
-		Swept: func(archived int, took time.Duration, err error) {
-			server.Metrics().JobRan("archival", archived, took, err)
-		},
-	})
-	server.SetArchiver(a)
-	return a, v, nil
-}
 
 func (p *program) newArchiveCommand() *cobra.Command {
 	return p.group("archive", "Move sessions into a vault, and back",
@@ -197,7 +35,7 @@ session that somebody writes to meanwhile stays.`,
 			if err != nil {
 				return err
 			}
-			return c.out.show(a, func() string { return archiveText(a) })
+			return c.out.Show(a, func() string { return archiveText(a) })
 		}),
 	})
 }
@@ -221,7 +59,7 @@ func (p *program) newArchiveRunCommand() *cobra.Command {
 		long:    `run does at once what the leader does once a day, the oldest sessions first. Those that cannot be archived stay, and ` + "`archive list`" + ` says why.`,
 		example: "  memory-graph archive run --idle 720h",
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().DurationVar(&idle, "idle", defaultArchiveAfter, "for how long nobody has written to them")
+			cmd.Flags().DurationVar(&idle, "idle", config.DefaultArchiveAfter, "for how long nobody has written to them")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
 			stream, err := c.archives.ArchiveIdle(ctx, &pb.ArchiveIdleRequest{IdleSeconds: int64(idle / time.Second)})
@@ -239,8 +77,8 @@ func (c *call) untilDone(stream grpc.ServerStreamingClient[pb.ArchiveProgress], 
 	for {
 		p, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			err := c.out.show(last, func() string {
-				return facts(done, whole(uint64(last.GetArchived())), "not "+done, whole(uint64(last.GetFailed())))
+			err := c.out.Show(last, func() string {
+				return render.Fields(done, whole(uint64(last.GetArchived())), "not "+done, whole(uint64(last.GetFailed())))
 			})
 			if n := last.GetFailed(); n > 0 && err == nil {
 				err = fmt.Errorf("%d were not %s: see above, and `memory-graph archive list`", n, done)
@@ -251,7 +89,7 @@ func (c *call) untilDone(stream grpc.ServerStreamingClient[pb.ArchiveProgress], 
 			return err
 		}
 		if p.GetProblem() != "" {
-			fmt.Fprintf(c.stderr, "session %s is not %s: %s\n", printable(p.GetSessionId()), done, printable(p.GetProblem()))
+			fmt.Fprintf(c.stderr, "session %s is not %s: %s\n", render.Sanitize(p.GetSessionId()), done, render.Sanitize(p.GetProblem()))
 		}
 		if last = p; p.GetArchived() > 0 {
 			fmt.Fprintf(c.stderr, "%s %s\n", whole(uint64(p.GetArchived())), done)
@@ -284,7 +122,9 @@ func (p *program) newArchiveVerifyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(a, func() string { return facts("archive", a.GetArchiveId(), "is", "whole", "sha256", a.GetSha256()) })
+			return c.out.Show(a, func() string {
+				return render.Fields("archive", a.GetArchiveId(), "is", "whole", "sha256", a.GetSha256())
+			})
 		}),
 	})
 }
@@ -304,12 +144,12 @@ func (p *program) newArchiveListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
+			return c.out.Show(r, func() string {
 				var rows [][]string
 				for _, a := range r.GetArchives() {
 					rows = append(rows, []string{a.GetSessionId(), a.GetState(), instantText(a.GetChangedAt()), whole(uint64(a.GetNodes())), a.GetHold(), a.GetProblem()})
 				}
-				text := grid([]string{"session", "state", "since", "nodes", "legal hold", "problem"}, rows)
+				text := render.Table([]string{"session", "state", "since", "nodes", "legal hold", "problem"}, rows)
 				if r.GetNextPageToken() != "" {
 					text += "\nmore: --page-token " + r.GetNextPageToken() + "\n"
 				}
@@ -328,13 +168,13 @@ func (p *program) newArchiveShowCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(a, func() string { return archiveText(a) })
+			return c.out.Show(a, func() string { return archiveText(a) })
 		},
 	})
 }
 
 func archiveText(a *pb.SessionArchive) string {
-	return facts("session", a.GetSessionId(), "state", a.GetState(), "since", instantText(a.GetChangedAt()), "archive", a.GetArchiveId(),
+	return render.Fields("session", a.GetSessionId(), "state", a.GetState(), "since", instantText(a.GetChangedAt()), "archive", a.GetArchiveId(),
 		"nodes", whole(uint64(a.GetNodes())), "edges", whole(uint64(a.GetEdges())), "sha256", a.GetSha256(), "policy", a.GetPolicy(), "legal hold", a.GetHold(), "problem", a.GetProblem())
 }
 
@@ -348,7 +188,7 @@ func (p *program) newArchiveRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
+			return c.out.Show(r, func() string {
 				text := archiveText(r.GetArchive())
 				if n := r.GetEdgesLeftOut(); n > 0 {
 					text += fmt.Sprintf("left out: %d edges to what is gone or archived: restore it again when that is back\n", n)
@@ -368,7 +208,7 @@ func (p *program) newArchiveDeleteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string { return facts("deleted", id) })
+			return c.out.Show(r, func() string { return render.Fields("deleted", id) })
 		}),
 	})
 }

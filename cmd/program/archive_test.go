@@ -5,12 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 )
 
 // TestASessionLeavesForItsArchiveAndComesBack, over a restart of the server.
 func TestASessionLeavesForItsArchiveAndComesBack(t *testing.T) {
-	env := map[string]string{"VAULT_URL": "file://" + t.TempDir(), archiveKeyVariable: archive.NewKey()}
+	env := map[string]string{"VAULT_URL": "file://" + t.TempDir(), config.ArchiveKeyVariable: archive.NewKey()}
 	flags := []string{"--data-dir", t.TempDir(), "--grpc-port", "0", "--metrics-port", "0"}
 	s := startDevWith(t, env, flags...)
 	id := converse(t, s.api)
@@ -53,9 +54,9 @@ func TestArchiveSettingsAreChecked(t *testing.T) {
 		want string
 	}{
 		"no key":        {[]string{"--vault-url", "file:///a"}, nil, "openssl rand -hex 32"},
-		"a weak key":    {[]string{"--vault-url", "file:///a"}, map[string]string{archiveKeyVariable: "secret"}, "key for archives"},
-		"key alone":     {nil, map[string]string{archiveKeyVariable: key}, "name one with --vault-url"},
-		"no vault":      {[]string{"--vault-url", "ftp://a"}, map[string]string{archiveKeyVariable: key}, "--vault-url"},
+		"a weak key":    {[]string{"--vault-url", "file:///a"}, map[string]string{config.ArchiveKeyVariable: "secret"}, "key for archives"},
+		"key alone":     {nil, map[string]string{config.ArchiveKeyVariable: key}, "name one with --vault-url"},
+		"no vault":      {[]string{"--vault-url", "ftp://a"}, map[string]string{config.ArchiveKeyVariable: key}, "--vault-url"},
 		"no file":       {[]string{"--vault-url", "file:///a", "--archive-key-file", filepath.Join(t.TempDir(), "key")}, nil, "--archive-key-file"},
 		"no time":       {[]string{"--archive-interval", "0s"}, nil, "--archive-interval"},
 		"too many days": {[]string{"--archive-retention-days", "100000"}, nil, "--archive-retention-days"},

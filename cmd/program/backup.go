@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
@@ -53,7 +55,7 @@ cut off. With --consistency local, any node answers from what it has, also one t
 }
 
 func (c *call) backupCreate(ctx context.Context, file string) error {
-	restrictFiles()
+	process.RestrictUmask()
 	bar, finish := c.byteBar("backup", -1)
 	var done backup.File
 	var err error
@@ -70,7 +72,7 @@ func (c *call) backupCreate(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.stderr, "%s: %s\n", printable(file), contents(done))
+	fmt.Fprintf(c.stderr, "%s: %s\n", render.Sanitize(file), contents(done))
 	return nil
 }
 
@@ -104,29 +106,8 @@ func instantText(t *timestamppb.Timestamp) string {
 	return t.AsTime().UTC().Format(time.RFC3339Nano)
 }
 
-// backupFile is what `backup list -o json` prints of a file.
-type backupFile struct {
-	File string `json:"file"`
-	Kind string `json:"kind"`
-	// After is the revision that an increment begins after; Revision where a file ends, Instant the moment of that.
-	After     uint64 `json:"after,omitempty"`
-	Revision  uint64 `json:"revision"`
-	Instant   string `json:"instant,omitempty"`
-	ClusterID string `json:"cluster_id,omitempty"`
-	Lineage   string `json:"lineage,omitempty"`
-	Nodes     uint64 `json:"nodes,omitempty"`
-	Edges     uint64 `json:"edges,omitempty"`
-	Commands  uint64 `json:"commands,omitempty"`
-	Created   string `json:"created,omitempty"`
-	// Bytes and State are told of backups that a leader has taken: "verified", "not verified", "not good".
-	Bytes int64  `json:"bytes,omitempty"`
-	State string `json:"state,omitempty"`
-	// Damage is why nothing else is known.
-	Damage string `json:"damage,omitempty"`
-}
-
-func describeFile(f backup.File) backupFile {
-	b := backupFile{
+func describeFile(f backup.File) render.BackupFile {
+	b := render.BackupFile{
 		File: filepath.Base(f.Name), Kind: "full", Revision: f.Trailer.GetRevision(), Instant: instantText(f.Trailer.GetInstant()),
 		ClusterID: f.Header.GetClusterId(), Lineage: f.Header.GetLineage(), Nodes: f.Trailer.GetNodes(), Edges: f.Trailer.GetEdges(),
 		Commands: f.Trailer.GetCommands(), Created: instantText(f.Header.GetCreated()),
@@ -139,7 +120,7 @@ func describeFile(f backup.File) backupFile {
 
 // backupList is what `backup list -o json` prints.
 type backupList struct {
-	Files []backupFile `json:"files"`
+	Files []render.BackupFile `json:"files"`
 	// Gap says why a restore cannot go from the last full backup to the end; empty when it can.
 	Gap string `json:"gap,omitempty"`
 }
@@ -162,11 +143,11 @@ are listed by their names.`,
 			if err != nil {
 				return err
 			}
-			out := &output{w: p.stdout, format: f, width: p.terminalWidth()}
-			return out.showValue(list, func() string { return listText(list) })
+			out := &render.Printer{W: p.stdout, Format: f, Width: p.terminalWidth()}
+			return out.ShowValue(list, func() string { return listText(list) })
 		},
 	}
-	cmd.Flags().StringVarP(&format, "output", "o", string(formatTable), "table, json or yaml")
+	cmd.Flags().StringVarP(&format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	return cmd
 }
 
@@ -174,7 +155,7 @@ func listBackups(ctx context.Context, where string) (backupList, error) {
 	if inBucket(where) {
 		return listBucket(ctx, where)
 	}
-	list := backupList{Files: []backupFile{}}
+	list := backupList{Files: []render.BackupFile{}}
 	dir := localPath(where)
 	files, damaged, err := backups.Folder(dir).Files()
 	if err != nil || len(files)+len(damaged) == 0 {
@@ -190,7 +171,7 @@ func listBackups(ctx context.Context, where string) (backupList, error) {
 		list.Files = append(list.Files, described)
 	}
 	for _, d := range damaged {
-		list.Files = append(list.Files, backupFile{File: d.Name, Kind: "damaged", Damage: d.Err.Error()})
+		list.Files = append(list.Files, render.BackupFile{File: d.Name, Kind: "damaged", Damage: d.Err.Error()})
 	}
 	if _, err := backup.Choose(files, nil, backup.Until{}); err != nil && len(files) > 0 {
 		list.Gap = err.Error()
@@ -221,9 +202,9 @@ func listText(list backupList) string {
 		}
 		rows = append(rows, []string{f.File, f.Kind, revisions, f.Instant, what})
 	}
-	text := gridOf([]string{"file", "kind", "revision", "moment", "holds"}, rows, maxCell) + "\n"
+	text := render.TableWithCellWidth([]string{"file", "kind", "revision", "moment", "holds"}, rows, render.MaxCellWidth) + "\n"
 	if list.Gap != "" {
-		text += "gap: " + printable(list.Gap) + "\n"
+		text += "gap: " + render.Sanitize(list.Gap) + "\n"
 	}
 	return text
 }

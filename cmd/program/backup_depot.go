@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 )
 
@@ -38,7 +40,7 @@ func splitBackup(where string) (depotURL, name string) {
 
 // backupsAt lists what leaders have taken to a URL.
 func backupsAt(ctx context.Context, where string) (all []depot.Backup, err error) {
-	d, err := depot.Open(where, bucketAccess())
+	d, err := depot.Open(where, config.S3Access())
 	if err != nil {
 		return nil, err
 	}
@@ -61,10 +63,10 @@ func statesIn(ctx context.Context, dir string) (map[string]string, error) {
 }
 
 func listBucket(ctx context.Context, where string) (backupList, error) {
-	list := backupList{Files: []backupFile{}}
+	list := backupList{Files: []render.BackupFile{}}
 	all, err := backupsAt(ctx, where)
 	for _, b := range all {
-		list.Files = append(list.Files, backupFile{
+		list.Files = append(list.Files, render.BackupFile{
 			File: b.Name, Kind: "full", Revision: b.Revision, Lineage: b.Lineage, Created: b.Taken.Format("2006-01-02T15:04:05Z07:00"), Bytes: b.Bytes, State: string(b.Verdict),
 		})
 	}
@@ -114,7 +116,7 @@ func (r bucketReader) Close() error { return errors.Join(r.ReadCloser.Close(), r
 
 func openInBucket(ctx context.Context, where string) (io.ReadCloser, error) {
 	from, name := splitBackup(where)
-	d, err := depot.Open(from, bucketAccess())
+	d, err := depot.Open(from, config.S3Access())
 	if err != nil {
 		return nil, err
 	}

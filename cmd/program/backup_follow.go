@@ -8,6 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
 )
@@ -16,7 +19,7 @@ import (
 type followFlags struct {
 	dir              string
 	every, fullEvery time.Duration
-	bytes            size
+	bytes            config.Size
 	once             bool
 }
 
@@ -51,12 +54,12 @@ func (c *call) backupFollow(ctx context.Context, f followFlags) error {
 	if f.every < time.Millisecond || f.fullEvery < 0 || f.bytes < 1 {
 		return usagef("--every is at least 1ms, --bytes at least 1, --full-every at least 0")
 	}
-	restrictFiles()
+	process.RestrictUmask()
 	follower := &backups.Follower{
 		Client: c.backup, Folder: backups.Folder(f.dir), Every: f.every, Bytes: int64(f.bytes), FullEvery: f.fullEvery, Once: f.once, Version: version,
-		Report: func(text string) { fmt.Fprintln(c.stderr, printable(text)) },
+		Report: func(text string) { fmt.Fprintln(c.stderr, render.Sanitize(text)) },
 		Took: func(file backup.File) {
-			fmt.Fprintf(c.stdout, "%s: %s\n", printable(filepath.Base(file.Name)), contents(file))
+			fmt.Fprintf(c.stdout, "%s: %s\n", render.Sanitize(filepath.Base(file.Name)), contents(file))
 		},
 	}
 	return follower.Run(ctx)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -63,7 +65,7 @@ backup that is not whole is refused; no server starts in a folder that was not f
 				return usagef("name the FILE of a full backup, or a folder with --follow")
 			}
 			p.started = true
-			restrictFiles()
+			process.RestrictUmask()
 			if len(args) > 0 {
 				where, err := located(cmd.Context(), args[0])
 				if err != nil {
@@ -77,14 +79,14 @@ backup that is not whole is refused; no server starts in a folder that was not f
 					f.from, _ = splitBackup(args[0])
 				}
 			}
-			return p.restore(cmd.Context(), r, f, &output{w: p.stdout, format: format, width: p.terminalWidth()})
+			return p.restore(cmd.Context(), r, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
 	}
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "folder to make, empty or not there; required")
 	cmd.Flags().StringVar(&f.follow, "follow", "", "folder that backup follow has kept")
 	cmd.Flags().StringVar(&f.until, "until", "", "end at a revision, or at a moment: RFC 3339, a date, or a duration ago such as 90m")
 	cmd.Flags().StringVar(&f.node, "node-id", "", "what the id of the node begins with: 1 to 63 of a-z, 0-9 and hyphens (default node)")
-	cmd.Flags().StringVarP(&f.format, "output", "o", string(formatTable), "table, json or yaml")
+	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagRequired("data-dir")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("follow")
@@ -124,13 +126,13 @@ type restoreResult struct {
 	Increments []string `json:"increments"`
 }
 
-func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags, out *output) error {
+func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags, out *render.Printer) error {
 	name := f.node
 	if name == "" {
 		name = "node"
 	}
 	r.Into = cluster.Restore{Folder: f.dataDir, Name: name, Version: version, Random: rand.Reader, Clock: p.now, Store: store.Options{CacheBytes: 64 << 20}}
-	r.Report = func(text string) { fmt.Fprintln(p.stderr, printable(text)) }
+	r.Report = func(text string) { fmt.Fprintln(p.stderr, render.Sanitize(text)) }
 	var bar func(int64)
 	finish := func() {}
 	r.Progress = func(done, total int64) error {
@@ -149,7 +151,7 @@ func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags
 	}
 	result := resultOf(done)
 	result.BackupTo = f.from
-	return out.showValue(result, func() string { return restoredText(result) })
+	return out.ShowValue(result, func() string { return restoredText(result) })
 }
 
 func resultOf(done backups.Restored) restoreResult {
@@ -168,11 +170,11 @@ func resultOf(done backups.Restored) restoreResult {
 }
 
 func restoredText(r restoreResult) string {
-	next, erasures := "memory-graph dev --data-dir "+quoted(r.Folder), ""
+	next, erasures := "memory-graph dev --data-dir "+render.QuoteValue(r.Folder), ""
 	if r.BackupTo != "" {
-		next, erasures = next+" --backup-to "+quoted(r.BackupTo), "that are newer are made again, as long as --backup-to is set"
+		next, erasures = next+" --backup-to "+render.QuoteValue(r.BackupTo), "that are newer are made again, as long as --backup-to is set"
 	}
-	return facts("folder", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "begins at", "revision "+strconv.FormatUint(r.Revision, 10),
+	return render.Fields("folder", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "begins at", "revision "+strconv.FormatUint(r.Revision, 10),
 		"restored", fmt.Sprintf("revision %d, of %s", r.Source.Revision, r.Source.Instant), "of cluster", r.Source.ClusterID, "digest", r.Source.Digest,
 		"from", fmt.Sprintf("%s and %d increments", filepath.Base(r.Full), len(r.Increments)),
 		"archives", "stay in the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures, "next", next)

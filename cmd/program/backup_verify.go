@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -48,37 +50,25 @@ is not.`,
 				return usagef("--max-findings is %d, at least 0", f.most)
 			}
 			p.started = true
-			restrictFiles()
-			return p.verify(cmd.Context(), args, f, &output{w: p.stdout, format: format, width: p.terminalWidth()})
+			process.RestrictUmask()
+			return p.verify(cmd.Context(), args, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
 	}
 	cmd.Flags().StringVar(&f.scratch, "scratch", "", "folder for the store that a full backup is loaded into; a temporary one if empty")
 	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "findings to print of each file; all are counted")
-	cmd.Flags().StringVarP(&f.format, "output", "o", string(formatTable), "table, json or yaml")
+	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagDirname("scratch")
 	return cmd
 }
 
-// verified is what the command prints of a file.
-type verified struct {
-	backupFile
-	Good    bool   `json:"good"`
-	Problem string `json:"problem,omitempty"`
-	// Damaged: the problem is one of the file, not of reading it.
-	Damaged  bool            `json:"damaged,omitempty"`
-	Rows     *store.Checked  `json:"rows,omitempty"`
-	Total    int             `json:"total_findings"`
-	Findings []store.Finding `json:"findings,omitempty"`
-}
-
-func (p *program) verify(ctx context.Context, paths []string, f verifyFlags, out *output) error {
+func (p *program) verify(ctx context.Context, paths []string, f verifyFlags, out *render.Printer) error {
 	names, gaps, err := filesOf(ctx, paths)
 	if err != nil {
 		return err
 	}
 	good := len(gaps) == 0
 	for _, gap := range gaps {
-		fmt.Fprintln(p.stderr, printable(gap))
+		fmt.Fprintln(p.stderr, render.Sanitize(gap))
 	}
 	for _, name := range names {
 		v, err := p.verifyFile(ctx, name, f)
@@ -90,7 +80,7 @@ func (p *program) verify(ctx context.Context, paths []string, f verifyFlags, out
 		}
 		v.File, v.Good, v.Damaged = name, err == nil && v.Total == 0, errors.Is(err, backup.ErrDamaged) || v.Total > 0
 		good = good && v.Good
-		if err := out.item(func() ([]byte, error) { return marshalValue(v) }, func() string { return verifiedText(v) }); err != nil {
+		if err := out.Item(func() ([]byte, error) { return render.MarshalValue(v) }, func() string { return render.VerificationText(v) }); err != nil {
 			return err
 		}
 	}
@@ -144,7 +134,7 @@ func filesOf(ctx context.Context, paths []string) (names, gaps []string, err err
 }
 
 // verifyFile reads one file. What it says is kept also when something is wrong with it.
-func (p *program) verifyFile(ctx context.Context, name string, f verifyFlags) (v verified, err error) {
+func (p *program) verifyFile(ctx context.Context, name string, f verifyFlags) (v render.BackupVerification, err error) {
 	file, size, err := p.openBackup(ctx, name)
 	if err != nil {
 		return v, err
@@ -163,16 +153,16 @@ func (p *program) verifyFile(ctx context.Context, name string, f verifyFlags) (v
 		return v, err
 	}
 	defer in.Close()
-	defer func() { v.backupFile = describeRead(name, in) }()
+	defer func() { v.BackupFile = describeRead(name, in) }()
 	if in.Header().GetKind() == pb.BackupKind_BACKUP_KIND_INCREMENT {
 		_, err := backup.VerifyEntries(in, progress)
 		return v, err
 	}
-	return v, v.load(in, f, progress)
+	return v, verifyFull(&v, in, f, progress)
 }
 
 // describeRead tells of a file that was read. Of one that is damaged it tells what can be known.
-func describeRead(name string, in *backup.Reader) backupFile {
+func describeRead(name string, in *backup.Reader) render.BackupFile {
 	h := in.Header()
 	f := backup.File{Name: name, Header: h, Trailer: in.Trailer()}
 	if f.Trailer == nil {
@@ -184,8 +174,8 @@ func describeRead(name string, in *backup.Reader) backupFile {
 	return describeFile(f)
 }
 
-// load verifies a full backup in a store that is thrown away.
-func (v *verified) load(in *backup.Reader, f verifyFlags, progress func(int64) error) (err error) {
+// verifyFull verifies a full backup in a store that is thrown away.
+func verifyFull(v *render.BackupVerification, in *backup.Reader, f verifyFlags, progress func(int64) error) (err error) {
 	dir, err := os.MkdirTemp(f.scratch, "memory-graph-verify-")
 	if err != nil {
 		return fmt.Errorf("folder for the store: %w", err)
@@ -203,23 +193,4 @@ func (v *verified) load(in *backup.Reader, f verifyFlags, progress func(int64) e
 	}, progress)
 	v.Rows = &checked
 	return err
-}
-
-func verifiedText(v verified) string {
-	if v.Problem != "" {
-		return fmt.Sprintf("%s: NOT GOOD: %s", printable(v.File), printable(v.Problem))
-	}
-	text := ""
-	for _, found := range v.Findings {
-		text += printable(fmt.Sprintf("%s: %s: %s: %s", found.Fault, found.Space, found.Key, found.Problem)) + "\n"
-	}
-	word := "good"
-	if !v.Good {
-		word = fmt.Sprintf("NOT GOOD: %d findings", v.Total)
-	}
-	if v.Kind == "increment" {
-		return text + fmt.Sprintf("%s: %s: increment, revisions %d to %d, up to %s, %d commands", printable(v.File), word, v.After+1, v.Revision, v.Instant, v.Commands)
-	}
-	return text + fmt.Sprintf("%s: %s: full backup of revision %d, of %s: %d nodes, %d edges, %d events, %d outcomes",
-		printable(v.File), word, v.Revision, v.Instant, v.Rows.Nodes, v.Rows.Edges, v.Rows.Events, v.Rows.Outcomes)
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
 
@@ -28,9 +29,9 @@ func untilMeasured(enough func(duration string) bool) {
 	}
 }
 
-func parseReport(t *testing.T, text string) benchReport {
+func parseReport(t *testing.T, text string) bench.WorkloadReport {
 	t.Helper()
-	var r benchReport
+	var r bench.WorkloadReport
 	if err := json.Unmarshal([]byte(text), &r); err != nil {
 		t.Fatalf("%v:\n%s", err, text)
 	}
@@ -40,7 +41,7 @@ func parseReport(t *testing.T, text string) benchReport {
 func TestBenchEveryWorkload(t *testing.T) {
 	s := startDev(t, on(t.TempDir())...)
 	for _, w := range load.Workloads() {
-		var r benchReport
+		var r bench.WorkloadReport
 		untilMeasured(func(duration string) bool {
 			r = parseReport(t, s.must(t, benchQuickly(w.Name, "--duration", duration)...))
 			return r.Operations > 0
@@ -108,7 +109,7 @@ func TestBenchWithoutAServer(t *testing.T) {
 func benchStartsAServer(t *testing.T, binary string) {
 	folder := t.TempDir()
 	profile := filepath.Join(folder, "client.prof")
-	var report benchReport
+	var report bench.WorkloadReport
 	untilMeasured(func(duration string) bool {
 		r := runProcess(t, binary, benchQuickly("write", "--duration", duration, "--data-dir", folder, "--cpu-profile", profile, "--", "--trailing-logs", "2048")...)
 		if r.code != exitOK {
@@ -135,17 +136,17 @@ func benchStartsAServer(t *testing.T, binary string) {
 // benchGrows: a large graph, small.
 func benchGrows(t *testing.T, binary string) {
 	folder := t.TempDir()
-	var report growReport
+	var report bench.GrowReport
 	untilMeasured(func(duration string) bool {
 		r := runProcess(t, binary, "bench", "grow", "--small", "1000", "--nodes", "2500", "--warm-up", "10ms", "--duration", duration, "--data-dir", folder, "-o", "json")
 		if r.code != exitOK {
 			t.Fatalf("code %d: %s", r.code, r.err)
 		}
-		report = growReport{}
+		report = bench.GrowReport{}
 		if err := json.Unmarshal([]byte(r.out), &report); err != nil {
 			t.Fatal(err)
 		}
-		return !slices.ContainsFunc(report.Growth.Costs, func(c growCost) bool { return c.Small.P50 <= 0 || c.Large.P50 <= 0 })
+		return !slices.ContainsFunc(report.Growth.Costs, func(c bench.GrowCost) bool { return c.Small.P50 <= 0 || c.Large.P50 <= 0 })
 	})
 	g := report.Growth
 	if report.ReadBack < 2500 || report.ReadBack != report.Acknowledged || g.RSS == 0 || g.Restart <= 0 || g.Killed <= 0 || g.Loaded <= 0 {
@@ -175,7 +176,7 @@ func benchTransfers(t *testing.T, binary string) {
 	if r.code != exitOK {
 		t.Fatalf("code %d: %s", r.code, r.err)
 	}
-	var report transferReport
+	var report bench.TransferReport
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil {
 		t.Fatal(err)
 	}

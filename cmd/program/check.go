@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/inspect"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
@@ -51,14 +53,14 @@ Exit codes: 0 nothing is wrong, 1 something is, 2 nothing was checked: the folde
 				return usagef("--max-findings is %d, at least 0", f.most)
 			}
 			p.started = true
-			return p.check(cmd, f, &output{w: p.stdout, format: format, width: p.terminalWidth()})
+			return p.check(cmd, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
 	}
-	cmd.Flags().StringVar(&f.dataDir, "data-dir", defaultDataDir, "folder to check (DB_PATH)")
+	cmd.Flags().StringVar(&f.dataDir, "data-dir", config.DefaultDataDir, "folder to check (DB_PATH)")
 	cmd.Flags().BoolVar(&f.replay, "replay", false, "apply the log to an empty store too, and compare")
 	cmd.Flags().StringVar(&f.scratch, "scratch", "", "folder for that store, of about the size of the data; a temporary one if empty")
 	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "findings to print; all are counted")
-	cmd.Flags().StringVarP(&f.format, "output", "o", string(formatTable), "table, json or yaml")
+	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("scratch")
 	return cmd
@@ -72,7 +74,7 @@ type checkResult struct {
 	Findings []store.Finding `json:"findings"`
 }
 
-func (p *program) check(cmd *cobra.Command, f checkFlags, out *output) error {
+func (p *program) check(cmd *cobra.Command, f checkFlags, out *render.Printer) error {
 	result := checkResult{Findings: []store.Finding{}}
 	var printing error
 	progress, finish := p.checkProgress(cmd)
@@ -82,12 +84,12 @@ func (p *program) check(cmd *cobra.Command, f checkFlags, out *output) error {
 			if result.Total++; result.Total > f.most {
 				return
 			}
-			if out.format != formatTable {
+			if out.Format != render.FormatTable {
 				result.Findings = append(result.Findings, found)
 				return
 			}
 			line := fmt.Sprintf("%s: %s: %s: %s", found.Fault, found.Space, found.Key, found.Problem)
-			printing = errors.Join(printing, out.text(printable(line)))
+			printing = errors.Join(printing, out.Text(render.Sanitize(line)))
 		},
 	})
 	finish()
@@ -98,7 +100,7 @@ func (p *program) check(cmd *cobra.Command, f checkFlags, out *output) error {
 	case err != nil:
 		return err
 	}
-	if err := errors.Join(printing, out.showValue(result, func() string { return checkText(result, f.most) })); err != nil {
+	if err := errors.Join(printing, out.ShowValue(result, func() string { return checkText(result, f.most) })); err != nil {
 		return err
 	}
 	if result.Total > 0 || result.Rows.Unnamed > 0 {
@@ -161,13 +163,13 @@ func checkText(r checkResult, most int) string {
 	if r.Replayed > 0 {
 		replay += fmt.Sprintf("; at entry %d the digest is %s", r.Replayed, r.ReplayedDigest)
 	}
-	text := facts("folder", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "log", log, "store ends at", applied,
+	text := render.Fields("folder", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "log", log, "store ends at", applied,
 		"files", fmt.Sprintf("%d, %d bytes", r.Files, r.Bytes),
 		"rows", fmt.Sprintf("%d: %d nodes, %d edges, %d sessions, %d events, %d outcomes",
 			r.Rows.Rows, r.Rows.Nodes, r.Rows.Edges, r.Rows.Sessions, r.Rows.Events, r.Rows.Outcomes),
 		"digest", r.Digest, "replay", replay, "findings", findings)
 	for _, l := range r.Leftovers {
-		text += facts("leftover", l)
+		text += render.Fields("leftover", l)
 	}
 	return text
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
@@ -90,7 +91,7 @@ type call struct {
 	registry graphgrpc.RegistryServiceClient
 	archives graphgrpc.ArchiveServiceClient
 	erasures graphgrpc.ErasureServiceClient
-	out      *output
+	out      *render.Printer
 }
 
 // client makes a command of a verb: it reads the flags, connects, runs and closes.
@@ -116,7 +117,7 @@ func (p *program) client(v verb) *cobra.Command {
 		ctx, cancel := c.context(cmd.Context())
 		defer cancel()
 		return v.run(ctx, &call{
-			program: p, connection: c, out: &output{w: p.stdout, format: format, width: cmp.Or(p.terminalWidth(), defaultWidth)},
+			program: p, connection: c, out: &render.Printer{W: p.stdout, Format: format, Width: cmp.Or(p.terminalWidth(), render.DefaultWidth)},
 			graph: graphgrpc.NewMemoryGraphServiceClient(conn), transfer: graphgrpc.NewGraphTransferServiceClient(conn),
 			cluster: graphgrpc.NewClusterServiceClient(conn), backup: graphgrpc.NewBackupServiceClient(conn),
 			plugins: graphgrpc.NewPluginServiceClient(conn), registry: graphgrpc.NewRegistryServiceClient(conn),
@@ -135,7 +136,7 @@ func (c *connection) addFlags(cmd *cobra.Command, k kind) {
 	f.StringVar(&c.address, "address", "", "server address, or several separated by commas (environment "+addressVariable+"; default "+defaultAddress+")")
 	f.DurationVar(&c.timeout, "timeout", timeout, "how long the command may take; 0 is no limit")
 	f.BoolVarP(&c.verbose, "verbose", "v", false, "tell the revision of each answer on standard error")
-	c.output = string(formatTable)
+	c.output = string(render.FormatTable)
 	if k != download {
 		f.StringVarP(&c.output, "output", "o", c.output, "table, json or yaml")
 		_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
@@ -178,7 +179,7 @@ func (p *program) revisionTo(verbose bool) func(metadata.MD) {
 	}
 	return func(md metadata.MD) {
 		for _, r := range md.Get(keyRevision) {
-			fmt.Fprintf(p.stderr, "revision %s\n", printable(r))
+			fmt.Fprintf(p.stderr, "revision %s\n", render.Sanitize(r))
 		}
 	}
 }
@@ -199,7 +200,7 @@ func (p *program) dial(addresses string, verbose bool) (*client.Client, error) {
 	cfg := client.Config{
 		FailFast: true, Timeout: longestCall, Patience: reconnecting, MaxReplyBytes: maxReplyBytes,
 		Watch: client.Watch{Lost: func(_, address string, _ error) {
-			fmt.Fprintf(p.stderr, "%s is gone; going on as soon as a server answers\n", printable(address))
+			fmt.Fprintf(p.stderr, "%s is gone; going on as soon as a server answers\n", render.Sanitize(address))
 		}},
 	}
 	if report := p.revisionTo(verbose); report != nil {
@@ -241,4 +242,12 @@ func parseEnum[E ~int32](what, prefix string, names map[int32]string, s string) 
 		known = append(known, strings.ToLower(short))
 	}
 	return 0, usagef("%s %q is unknown; use one of %s", what, s, strings.Join(known, ", "))
+}
+
+func parseOutput(s string) (render.Format, error) {
+	switch f := render.Format(s); f {
+	case render.FormatTable, render.FormatJSON, render.FormatYAML:
+		return f, nil
+	}
+	return "", usagef("--output %q is unknown; use table, json or yaml", s)
 }

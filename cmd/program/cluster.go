@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -84,7 +86,7 @@ func (p *program) newClusterStatusCommand() *cobra.Command {
 			for _, m := range s.GetMembers() {
 				told.Members = append(told.Members, memberOf(m))
 			}
-			return c.out.showValue(told, func() string { return statusText(s) })
+			return c.out.ShowValue(told, func() string { return statusText(s) })
 		},
 	})
 }
@@ -94,14 +96,14 @@ func statusText(s *pb.ClusterStatusResponse) string {
 	if leader == "" {
 		leader = "nobody that is known to " + s.GetAnsweredBy()
 	}
-	text := facts("cluster", s.GetClusterId(), "leader", leader, "term", whole(s.GetTerm()), "revision", whole(s.GetRevision()),
+	text := render.Fields("cluster", s.GetClusterId(), "leader", leader, "term", whole(s.GetTerm()), "revision", whole(s.GetRevision()),
 		"lineage", s.GetLineage(), "feature level", whole(uint64(s.GetFeatureLevel())), "answered by", s.GetAnsweredBy())
 	rows := make([][]string, 0, len(s.GetMembers()))
 	for _, pm := range s.GetMembers() {
 		m := memberOf(pm)
 		rows = append(rows, []string{m.ID, m.Address, m.Role, m.State, whole(m.Applied), whole(m.Lag), m.Version})
 	}
-	return text + "\n" + grid([]string{"id", "address", "role", "state", "applied", "lag", "version"}, rows)
+	return text + "\n" + render.Table([]string{"id", "address", "role", "state", "applied", "lag", "version"}, rows)
 }
 
 // whole writes a number.
@@ -116,7 +118,7 @@ func (p *program) newClusterMembersCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
+			return c.out.Show(r, func() string {
 				var rows [][]string
 				for _, m := range r.GetMembers() {
 					role := roleWord(m.GetRole())
@@ -133,7 +135,7 @@ func (p *program) newClusterMembersCommand() *cobra.Command {
 					rows = append(rows, []string{m.GetId(), role, stateWord(m.GetState()), m.GetAddress(), m.GetApiAddress(),
 						whole(m.GetLag()), heard, m.GetVersion(), whole(uint64(m.GetMaxFeatureLevel())), m.GetProblem()})
 				}
-				return grid([]string{"id", "role", "state", "peers at", "clients at", "lag", "heard from the leader", "version", "level", "problem"}, rows)
+				return render.Table([]string{"id", "role", "state", "peers at", "clients at", "lag", "heard from the leader", "version", "level", "problem"}, rows)
 			})
 		},
 	})
@@ -148,7 +150,7 @@ func (p *program) newClusterHealthCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = c.out.show(h, func() string { return healthText(h) })
+			err = c.out.Show(h, func() string { return healthText(h) })
 			if err == nil && !h.GetHealthy() {
 				err = errors.New("the cluster is not healthy")
 			}
@@ -172,7 +174,7 @@ func healthText(h *pb.ClusterHealthResponse) string {
 	if h.GetVoters() == 0 { // the node that answers is no member
 		voters = ""
 	}
-	return facts("cluster", health, "leader", h.GetLeader(), "voters", voters, "problems", strings.Join(h.GetProblems(), "\n"))
+	return render.Fields("cluster", health, "leader", h.GetLeader(), "voters", voters, "problems", strings.Join(h.GetProblems(), "\n"))
 }
 
 // A memberChange is a command that changes one member.
@@ -221,7 +223,9 @@ func (p *program) newClusterChangeCommand(m memberChange) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string { return facts("member", args[0], "now", m.done, "log index", whole(r.GetIndex())) })
+			return c.out.Show(r, func() string {
+				return render.Fields("member", args[0], "now", m.done, "log index", whole(r.GetIndex()))
+			})
 		},
 	})
 }
@@ -235,7 +239,7 @@ func (p *program) newTransferLeaderCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string { return facts("leader", r.GetLeader(), "term", whole(r.GetTerm())) })
+			return c.out.Show(r, func() string { return render.Fields("leader", r.GetLeader(), "term", whole(r.GetTerm())) })
 		},
 	})
 }
@@ -249,8 +253,8 @@ func (p *program) newClusterSnapshotCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
-				return facts("member", r.GetNodeId(), "durable up to", whole(r.GetIndex()), "log begins with", whole(r.GetFirstLogIndex()))
+			return c.out.Show(r, func() string {
+				return render.Fields("member", r.GetNodeId(), "durable up to", whole(r.GetIndex()), "log begins with", whole(r.GetFirstLogIndex()))
 			})
 		},
 	})
@@ -267,8 +271,8 @@ release that they came from; afterwards they may not, and an older release canno
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
-				return facts("feature level", whole(uint64(r.GetFeatureLevel())), "before", whole(uint64(r.GetFeatureLevelBefore())))
+			return c.out.Show(r, func() string {
+				return render.Fields("feature level", whole(uint64(r.GetFeatureLevel())), "before", whole(uint64(r.GetFeatureLevelBefore())))
 			})
 		},
 	})
@@ -285,12 +289,12 @@ they have is replicated, so that another leader goes on there, and the event fee
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
+			return c.out.Show(r, func() string {
 				var rows [][]string
 				for _, j := range r.GetJobs() {
 					rows = append(rows, []string{j.GetName(), j.GetNodeId(), stateOfJob(j), whole(j.GetBehind()), j.GetDetail()})
 				}
-				return grid([]string{"job", "runs on", "state", "behind", "detail"}, rows)
+				return render.Table([]string{"job", "runs on", "state", "behind", "detail"}, rows)
 			})
 		},
 	})
@@ -325,8 +329,8 @@ func (p *program) newSetJobCommand(use string, mode pb.ClusterJob_Mode, short st
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
-				return facts("job", args[0], "state", strings.ToLower(strings.TrimPrefix(mode.String(), "MODE_")))
+			return c.out.Show(r, func() string {
+				return render.Fields("job", args[0], "state", strings.ToLower(strings.TrimPrefix(mode.String(), "MODE_")))
 			})
 		},
 	})
@@ -343,7 +347,7 @@ func (p *program) newClusterSecretCommand() *cobra.Command {
 		Example: "  (umask 077; memory-graph cluster secret > cluster.secret)",
 		RunE: func(*cobra.Command, []string) error {
 			p.started = true
-			secret, err := newSecret()
+			secret, err := config.NewSecret()
 			if err != nil {
 				return err
 			}

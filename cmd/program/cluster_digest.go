@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -50,7 +51,7 @@ Members compare their states by themselves, too, every half a minute; one that d
 			if err != nil {
 				return err
 			}
-			return errors.Join(c.out.showValue(result, func() string { return digestText(result) }), result.problem())
+			return errors.Join(c.out.ShowValue(result, func() string { return digestText(result) }), result.problem())
 		},
 	})
 }
@@ -151,5 +152,5 @@ func digestText(r clusterDigest) string {
 	case r.silent():
 		verdict = "not all there"
 	}
-	return facts("digests", verdict) + "\n" + gridOf([]string{"id", "revision", "digest", "problem"}, rows, digestColumns)
+	return render.Fields("digests", verdict) + "\n" + render.TableWithCellWidth([]string{"id", "revision", "digest", "problem"}, rows, digestColumns)
 }

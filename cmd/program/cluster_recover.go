@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
 // recoverFlags are what the command's flags are read into.
@@ -46,25 +48,25 @@ short, recover is run again, and goes on where it was.`,
 				return err
 			}
 			p.started = true
-			return p.recoverCluster(f, &output{w: p.stdout, format: format, width: p.terminalWidth()})
+			return p.recoverCluster(f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
 	}
-	cmd.Flags().StringVar(&f.dataDir, "data-dir", defaultDataDir, "folder of the stopped node (DB_PATH)")
+	cmd.Flags().StringVar(&f.dataDir, "data-dir", config.DefaultDataDir, "folder of the stopped node (DB_PATH)")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only tell what would be done")
-	cmd.Flags().StringVarP(&f.format, "output", "o", string(formatTable), "table, json or yaml")
+	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagDirname("data-dir")
 	return cmd
 }
 
-func (p *program) recoverCluster(f recoverFlags, out *output) error {
+func (p *program) recoverCluster(f recoverFlags, out *render.Printer) error {
 	recovery := cluster.Recovery{Folder: f.dataDir, Version: version, Random: rand.Reader, Clock: p.clock}
 	plan, err := recovery.Plan()
 	if err != nil {
 		return err
 	}
 	if f.dryRun {
-		return out.showValue(plan, func() string { return recoveryText("would be recovered", plan) })
+		return out.ShowValue(plan, func() string { return recoveryText("would be recovered", plan) })
 	}
 	if !f.yes {
 		if err := p.confirmRecovery(plan); err != nil {
@@ -75,7 +77,7 @@ func (p *program) recoverCluster(f recoverFlags, out *output) error {
 	if err != nil {
 		return err
 	}
-	return out.showValue(done, func() string { return recoveryText("recovered", done) + "\n" + afterRecovery(f.dataDir, done) })
+	return out.ShowValue(done, func() string { return recoveryText("recovered", done) + "\n" + afterRecovery(f.dataDir, done) })
 }
 
 // clock is the time, for what writes it down.
@@ -89,7 +91,7 @@ func (p *program) clock() time.Time {
 // confirmRecovery asks for the id of the node. It is in nobody's fingers.
 func (p *program) confirmRecovery(plan cluster.RecoveryRecord) error {
 	fmt.Fprintf(p.stderr, "%s\nCommands that only other members had are lost, and members of cluster %s can never come back with their data.\nType the id of the node to go on: ",
-		recoveryText("to be recovered", plan), printable(plan.FromCluster))
+		recoveryText("to be recovered", plan), render.Sanitize(plan.FromCluster))
 	answer, err := bufio.NewReader(io.LimitReader(p.stdin, 1<<10)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("ask: %w", err)
@@ -105,7 +107,7 @@ func recoveryText(what string, r cluster.RecoveryRecord) string {
 	if r.LastIndex > r.Applied {
 		unsure = fmt.Sprintf("%d, from %d on: they count as agreed upon", r.LastIndex-r.Applied, r.Applied+1)
 	}
-	text := facts(what, r.NodeID, "last term", whole(r.LastTerm), "last log entry", whole(r.LastIndex), "entries not applied", unsure,
+	text := render.Fields(what, r.NodeID, "last term", whole(r.LastTerm), "last log entry", whole(r.LastIndex), "entries not applied", unsure,
 		"old cluster", r.FromCluster, "new cluster", r.ToCluster, "old lineage", fmt.Sprintf("%08x", r.FromLineage), "new lineage", fmt.Sprintf("%08x", r.ToLineage),
 		"last revision", whole(r.Revision), "revisions go on above", whole(r.Above), "the old log stays in", r.RaftLog)
 	for _, m := range r.Members {
@@ -113,7 +115,7 @@ func recoveryText(what string, r cluster.RecoveryRecord) string {
 		if m.Voter {
 			role = "voter"
 		}
-		text += facts("old member", m.NodeID+" at "+m.Address+", "+role)
+		text += render.Fields("old member", m.NodeID+" at "+m.Address+", "+role)
 	}
 	return text
 }
@@ -125,5 +127,5 @@ func afterRecovery(folder string, r cluster.RecoveryRecord) string {
   3. move the data folders of the other members aside and start them, without --bootstrap-expect, with --join and this node's gossip address
   4. see that all have the same:   memory-graph cluster digest
   readers of events begin anew: memory-graph events; ids of lineage %08x are no longer taken
-`, printable(folder), r.FromLineage)
+`, render.Sanitize(folder), r.FromLineage)
 }

@@ -3,7 +3,6 @@ package program
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"path/filepath"
 	"regexp"
@@ -18,8 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
-	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -206,7 +204,7 @@ func TestClusterCommandsReportRefusals(t *testing.T) {
 
 func TestClusterSecret(t *testing.T) {
 	a, b := execute(t, "", "cluster", "secret"), execute(t, "", "cluster", "secret")
-	secrets, err := parseSecrets(a.out)
+	secrets, err := config.ParseSecrets(a.out)
 	if err != nil || len(secrets) != 1 || a.out == b.out || a.code != exitOK {
 		t.Errorf("%v, %+v", err, a)
 	}
@@ -307,102 +305,7 @@ func TestAClusterOfOne(t *testing.T) {
 	}
 }
 
-func TestHealthOfMembers(t *testing.T) {
-	voter := func(id, problem string) *pb.ClusterMember {
-		return &pb.ClusterMember{Id: id, Role: pb.ClusterMember_ROLE_VOTER, Problem: problem}
-	}
-	tests := []struct {
-		leader           string
-		members          []*pb.ClusterMember
-		healthy          bool
-		well, tolerance  int32
-		firstProblemSays string
-	}{
-		{"a", []*pb.ClusterMember{voter("a", ""), voter("b", ""), voter("c", "")}, true, 3, 1, ""},
-		{"a", []*pb.ClusterMember{voter("a", ""), voter("b", ""), voter("c", "gone")}, false, 2, 0, "gone"},
-		{"", []*pb.ClusterMember{voter("a", ""), voter("b", "gone"), voter("c", "gone")}, false, 1, -1, "1 of 3 voters are well, 2 are needed"},
-		{"", []*pb.ClusterMember{voter("a", "")}, false, 1, 0, "nobody leads"},
-		{"a", []*pb.ClusterMember{voter("a", ""), {Id: "r", Role: pb.ClusterMember_ROLE_NON_VOTER, Problem: "gone"}}, false, 1, 0, "gone"},
-	}
-	for i, tt := range tests {
-		h := healthOf(tt.leader, tt.members)
-		first := ""
-		if len(h.Problems) > 0 {
-			first = h.Problems[0]
-		}
-		if h.Healthy != tt.healthy || h.VotersWell != tt.well || h.FailureTolerance != tt.tolerance || !strings.Contains(first, tt.firstProblemSays) {
-			t.Errorf("%d: %v", i, h)
-		}
-	}
-}
-
-// TestHealthTellsHowToReplaceAVoter that does not answer, as long as the others can do without it.
-func TestHealthTellsHowToReplaceAVoter(t *testing.T) {
-	members := []*pb.ClusterMember{
-		{Id: "a", Role: pb.ClusterMember_ROLE_VOTER}, {Id: "b", Role: pb.ClusterMember_ROLE_VOTER},
-		{Id: "c", Role: pb.ClusterMember_ROLE_VOTER, State: pb.ClusterMember_STATE_UNREACHABLE, Problem: "it does not answer"},
-	}
-	tells := func(h *pb.ClusterHealthResponse) bool {
-		return strings.Contains(strings.Join(h.Problems, "\n"), "cluster remove NODE")
-	}
-	if h := healthOf("a", members); !tells(h) {
-		t.Errorf("got %v, want the command", h)
-	}
-	if h := healthOf("", members[1:]); tells(h) {
-		t.Errorf("nobody leads, and it would be refused: got %v", h)
-	}
-}
-
-func TestWhatAPeerTells(t *testing.T) {
-	good := func(change func(*peerpb.StatusReply)) *peerpb.StatusReply {
-		r := &peerpb.StatusReply{State: "Follower", LeaderId: "a", HasRoom: true, LastContact: 1e6, Applied: 5, Version: "v1"}
-		change(r)
-		return r
-	}
-	tests := []struct {
-		reply *peerpb.StatusReply
-		err   error
-		state pb.ClusterMember_State
-		want  string
-	}{
-		{good(func(*peerpb.StatusReply) {}), nil, pb.ClusterMember_STATE_FOLLOWER, ""},
-		{nil, status.Error(codes.Unavailable, "no route"), pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: no route"},
-		{nil, errors.New("plain"), pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: plain"},
-		{good(func(r *peerpb.StatusReply) { r.HasRoom = false }), nil, pb.ClusterMember_STATE_FOLLOWER, "disk is too full"},
-		{good(func(r *peerpb.StatusReply) { r.LastContact = -1 }), nil, pb.ClusterMember_STATE_FOLLOWER, "has not heard from the leader"},
-		{good(func(r *peerpb.StatusReply) { r.LastContact = 6e9 }), nil, pb.ClusterMember_STATE_FOLLOWER, "last heard from the leader 6s ago"},
-		{good(func(r *peerpb.StatusReply) { r.LeaderId = "c" }), nil, pb.ClusterMember_STATE_FOLLOWER, "it follows c"},
-		{good(func(r *peerpb.StatusReply) { r.State = "Candidate" }), nil, pb.ClusterMember_STATE_CANDIDATE, ""},
-		{nil, errors.New(`rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing: dial tcp 10.0.0.1:50052: refused"`),
-			pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: dial tcp 10.0.0.1:50052: refused"},
-		{good(func(r *peerpb.StatusReply) { r.State = "Shutdown" }), nil, pb.ClusterMember_STATE_UNSPECIFIED, ""},
-	}
-	for i, tt := range tests {
-		m := &pb.ClusterMember{Id: "b"}
-		tellPeer(m, tt.reply, tt.err, "a")
-		if m.State != tt.state || (tt.want == "") != (m.Problem == "") || !strings.Contains(m.Problem, tt.want) {
-			t.Errorf("%d: %v", i, m)
-		}
-	}
-	silent := &pb.ClusterMember{Id: "b"}
-	if tellPeer(silent, good(func(r *peerpb.StatusReply) { r.LeaderId, r.LastContact = "", 6e9 }), nil, ""); silent.Problem != "" {
-		t.Errorf("where nobody leads, one that answers could vote: %v", silent)
-	}
-}
-
 func TestErrorsOfMembersSayWhatToDo(t *testing.T) {
-	for _, tt := range []struct {
-		err  error
-		want string
-	}{
-		{memberError("n1", errors.New("no")), "no"},
-		{memberError("n1", &cluster.Error{Kind: cluster.NoLeader, NotProposed: true}), "no leader"},
-		{memberError("n1", context.DeadlineExceeded), "deadline"},
-	} {
-		if !strings.Contains(tt.err.Error(), tt.want) {
-			t.Errorf("%v, want %q", tt.err, tt.want)
-		}
-	}
 	for _, reason := range []string{"QUORUM_AT_RISK", "MEMBER_UNREACHABLE", "UNKNOWN_MEMBER", "MEMBER_STATE", "CHANGE_UNDER_WAY", "NO_LEADER"} {
 		if memberAdvice(reason) == "" {
 			t.Errorf("no advice about %s", reason)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/pflag"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
 // serverRun runs `memory-graph server` to its end, which must come by itself.
@@ -39,7 +41,7 @@ func settled(t *testing.T, env map[string]string, args ...string) (values, from 
 func TestFlagThenEnvironmentThenFileThenDefault(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "node.yaml")
 	writeFile(t, file, "# a node\ngrpc-port: 1\nmetrics-port: 2\nlog-level: debug\nlog-json: true\njoin: [a, b:7]\nmax-log-bytes: 1GiB\nrequest-timeout: 5s\n")
-	env := map[string]string{"METRICS_PORT": "3", "LOG_LEVEL": "warn", configVariable: file, clusterSecret: strings.Repeat("s", 32), "PEER_ADDR": "n1"}
+	env := map[string]string{"METRICS_PORT": "3", "LOG_LEVEL": "warn", config.FileVariable: file, config.ClusterSecretVariable: strings.Repeat("s", 32), "PEER_ADDR": "n1"}
 	values, from := settled(t, env, "--log-level", "error")
 	want := map[string][2]string{
 		"log-level": {"error", "flag --log-level"}, "metrics-port": {"3", "environment METRICS_PORT"}, "grpc-port": {"1", file + ":2"},
@@ -100,7 +102,7 @@ func TestEveryFlagOfAServerIsPrinted(t *testing.T) {
 	values, from := settled(t, nil)
 	var want []string
 	(&program{}).newServerCommand().Flags().VisitAll(func(f *pflag.Flag) {
-		if isSetting(f.Name) {
+		if config.IsSetting(f.Name) {
 			want = append(want, f.Name)
 		}
 	})
@@ -133,7 +135,7 @@ func TestWrongFilesNameLineAndKey(t *testing.T) {
 		{"- a", []string{":1: want lines of the form"}},
 		{"a: b: c", []string{"node.yaml: yaml: "}},
 		{"grpc-port: 1\n---\ngrpc-port: 2", []string{"more than one document"}},
-		{strings.Repeat("#", maxConfigBytes+1), []string{"more than 1048576 bytes"}},
+		{strings.Repeat("#", 1<<20+1), []string{"more than 1048576 bytes"}},
 	}
 	for _, tt := range tests {
 		file := filepath.Join(t.TempDir(), "node.yaml")
@@ -162,5 +164,93 @@ func TestDevReadsTheFileToo(t *testing.T) {
 	r := dev(t, nil, "--config", file, "--print-config")
 	if r.code != exitOK || !strings.Contains(r.out, "in-memory: true") || !strings.Contains(r.out, file+":1") || strings.Contains(r.out, "peer-addr") {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestVariablesOfFeaturesThatAreNotThereRefuse(t *testing.T) {
+	unsupported := []string{"TLS_CERT_PATH", "TLS_KEY_PATH", "TLS_CA_CERT_PATH", "API_KEY_REQUIRED", "API_KEYS"}
+	all := map[string]string{}
+	for _, name := range unsupported {
+		all[name] = "canary"
+		folder := filepath.Join(t.TempDir(), "data")
+		r := dev(t, map[string]string{name: "canary"}, on(folder)...)
+		if r.code != exitUsage || !strings.Contains(r.err, name+" is set") || !strings.Contains(r.err, "unset it") {
+			t.Errorf("%s: %+v", name, r)
+		}
+		if strings.Contains(r.err+r.out, "canary") {
+			t.Errorf("%s: its value, which may be a secret, is printed: %s", name, r.err)
+		}
+		if matches, err := filepath.Glob(folder); err != nil || len(matches) > 0 {
+			t.Errorf("%s: a folder was made: %v, %v", name, matches, err)
+		}
+	}
+	r := dev(t, all, on(t.TempDir())...)
+	for _, name := range unsupported {
+		if !strings.Contains(r.err, name+" is set") {
+			t.Errorf("not every problem at once: %s is missing in\n%s", name, r.err)
+		}
+	}
+	// A path, or a key, of that name is not a switch.
+	if r := dev(t, map[string]string{"TLS_CERT_PATH": "false", "API_KEYS": "0"}, on(t.TempDir())...); r.code != exitUsage {
+		t.Errorf("got %+v", r)
+	}
+}
+
+func TestEveryWrongSettingIsReportedAtOnce(t *testing.T) {
+	env := map[string]string{
+		"API_KEYS": "secret", "GRPC_PORT": "http", "METRICS_PORT": "-1", "REQUEST_TIMEOUT_MS": "soon", "ENABLE_HEALTH": "perhaps",
+	}
+	folder := filepath.Join(t.TempDir(), "data")
+	r := dev(t, env, "--data-dir", folder, "--log-level", "loud", "--grpc-host", "", "--trailing-logs", "5", "--max-connections", "0",
+		"--snapshot-threshold", "0", "--snapshot-interval", "0", "--event-retention-age", "-1h")
+	for _, want := range []string{
+		"API_KEYS is set", `GRPC_PORT: invalid argument "http"`, "--metrics-port: -1 is no port", `REQUEST_TIMEOUT_MS: "soon"`, "ENABLE_HEALTH: ",
+		`--log-level: "loud"`, "--grpc-host is empty", "trailing logs are 5, at least 1024", "max connections is 0", "--snapshot-threshold is 0", "--snapshot-interval is 0",
+		"retention of events is -1h", "see: memory-graph dev --help",
+	} {
+		if !strings.Contains(r.err, want) {
+			t.Errorf("%q is missing in\n%s", want, r.err)
+		}
+	}
+	if r.code != exitUsage || r.out != "" {
+		t.Errorf("exit code %d, output %q", r.code, r.out)
+	}
+	if matches, err := filepath.Glob(folder); err != nil || len(matches) > 0 {
+		t.Errorf("a folder was made: %v, %v", matches, err)
+	}
+}
+
+func TestWrongServerFlags(t *testing.T) {
+	tests := []struct {
+		args []string
+		want string
+	}{
+		{[]string{"--grpc-port", "65536"}, "--grpc-port: 65536 is no port"},
+		{[]string{"--grpc-port", "-1"}, "--grpc-port: -1 is no port"},
+		{[]string{"--grpc-port", "http"}, "--grpc-port"},
+		{[]string{"--metrics-port", "70000"}, "--metrics-port: 70000 is no port"},
+		{[]string{"--metrics-host", ""}, "--metrics-host is empty"},
+		{[]string{"--grpc-port", "7", "--metrics-port", "7"}, "are both 7"},
+		{[]string{"--grpc-port", "7", "--metrics-port", "7", "--grpc-host", "0.0.0.0"}, "are both 7"},
+		{[]string{"--data-dir", ""}, "data folder is empty"},
+		{[]string{"--request-timeout", "0"}, "request timeout is 0s"},
+		{[]string{"--trailing-logs", "0"}, "--trailing-logs is 0"},
+		{[]string{"--log-level", ""}, "no log level"},
+		{[]string{"--disk-reserve", "5%"}, "is no size: use auto"},
+		{[]string{"here"}, "unknown command"},
+	}
+	for _, tt := range tests {
+		if r := dev(t, nil, tt.args...); r.code != exitUsage || !strings.Contains(r.err, tt.want) || r.out != "" {
+			t.Errorf("%q: %+v, want %q", tt.args, r, tt.want)
+		}
+	}
+}
+
+func TestRustLogDirectivesAreRefused(t *testing.T) {
+	for _, v := range []string{"info,hyper=warn", "llm_memory_graph=debug", "verbose", ",", "info/regex", "2"} {
+		r := dev(t, map[string]string{"RUST_LOG": v}, on(t.TempDir())...)
+		if r.code != exitUsage || !strings.Contains(r.err, "RUST_LOG: ") || !strings.Contains(r.err, "is not understood") {
+			t.Errorf("RUST_LOG=%s: %+v", v, r)
+		}
 	}
 }

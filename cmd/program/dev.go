@@ -2,10 +2,12 @@ package program
 
 import (
 	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
 func (p *program) newDevCommand() *cobra.Command {
-	cfg := &serverConfig{autoFinalize: true, peers: peersConfig{nodeID: "dev"}}
+	cfg := &config.Config{Version: version, AutoFinalize: true, Peers: config.Peers{NodeID: "dev"}}
 	cmd := &cobra.Command{
 		Use:     "dev",
 		GroupID: groupServer,
@@ -24,10 +26,10 @@ stops it at once, and what was acknowledged stays.
   memory-graph dev --in-memory`,
 		Args: cobra.NoArgs,
 	}
-	cfg.flags(cmd)
+	cfg.AddFlags(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&cfg.inMemory, "in-memory", false, "keep everything in memory; nothing survives the process")
-	f.BoolVar(&cfg.sample, "sample", false, "load a small sample when the graph is empty, and show it")
+	f.BoolVar(&cfg.InMemory, "in-memory", false, "keep everything in memory; nothing survives the process")
+	f.BoolVar(&cfg.Sample, "sample", false, "load a small sample when the graph is empty, and show it")
 	p.serves(cmd, cfg)
 	return cmd
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -20,14 +21,14 @@ func parseEdgeType(s string) (pb.EdgeType, error) {
 func edgeRows(edges []*pb.Edge) string {
 	rows := make([][]string, 0, len(edges))
 	for _, e := range edges {
-		rows = append(rows, []string{edgeName(e.GetType()), e.GetFromNodeId(), e.GetToNodeId(), pairsText(e.GetProperties()), e.GetId()})
+		rows = append(rows, []string{render.EdgeTypeName(e.GetType()), e.GetFromNodeId(), e.GetToNodeId(), render.KeyValues(e.GetProperties()), e.GetId()})
 	}
-	return grid([]string{"type", "from", "to", "properties", "id"}, rows)
+	return render.Table([]string{"type", "from", "to", "properties", "id"}, rows)
 }
 
 func edgeFacts(e *pb.Edge) string {
-	return facts("id", e.GetId(), "type", edgeName(e.GetType()), "from", e.GetFromNodeId(), "to", e.GetToNodeId(),
-		"created", instant(e.GetCreatedAt()), "properties", pairsText(e.GetProperties()))
+	return render.Fields("id", e.GetId(), "type", render.EdgeTypeName(e.GetType()), "from", e.GetFromNodeId(), "to", e.GetToNodeId(),
+		"created", render.Timestamp(e.GetCreatedAt()), "properties", render.KeyValues(e.GetProperties()))
 }
 
 func (p *program) newEdgeCreateCommand() *cobra.Command {
@@ -58,7 +59,7 @@ func (p *program) newEdgeCreateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(made, func() string { return edgeFacts(made) })
+			return c.out.Show(made, func() string { return edgeFacts(made) })
 		},
 	})
 }
@@ -78,7 +79,7 @@ func (p *program) newEdgeListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			req := &pb.GetEdgesRequest{NodeId: args[0], Direction: &d, PageSize: storyPage}
+			req := &pb.GetEdgesRequest{NodeId: args[0], Direction: &d, PageSize: render.PageSize}
 			if edgeType != "" {
 				t, err := parseEdgeType(edgeType)
 				if err != nil {
@@ -97,7 +98,7 @@ func (p *program) newEdgeListCommand() *cobra.Command {
 					break
 				}
 			}
-			return c.out.show(all, func() string { return edgeRows(all.GetEdges()) })
+			return c.out.Show(all, func() string { return edgeRows(all.GetEdges()) })
 		},
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
@@ -81,7 +82,7 @@ The command waits until every member has dropped the bytes, also one that is dow
 					return fmt.Errorf("receipt: %w; `memory-graph erase show %s` has it", err, e.GetErasureId())
 				}
 			}
-			return c.out.show(e, func() string { return erasureText(e) })
+			return c.out.Show(e, func() string { return erasureText(e) })
 		},
 	})
 }
@@ -101,7 +102,7 @@ func (c *call) awaitErasure(ctx context.Context, id string) (*pb.Erasure, error)
 			now += "; " + e.GetProblem()
 		}
 		if now != told {
-			fmt.Fprintln(c.stderr, printable(now))
+			fmt.Fprintln(c.stderr, render.Sanitize(now))
 			told = now
 		}
 		select {
@@ -117,7 +118,7 @@ func erasureText(e *pb.Erasure) string {
 	for _, m := range e.GetMembers() {
 		members = append(members, m.GetNodeId()+" "+instantText(m.GetPurgedAt()))
 	}
-	return facts("erasure", e.GetErasureId(), "state", e.GetState(), "sessions", whole(uint64(e.GetSessions())), "nodes", whole(uint64(e.GetNodes())), "edges", whole(uint64(e.GetEdges())),
+	return render.Fields("erasure", e.GetErasureId(), "state", e.GetState(), "sessions", whole(uint64(e.GetSessions())), "nodes", whole(uint64(e.GetNodes())), "edges", whole(uint64(e.GetEdges())),
 		"begun", instantText(e.GetStartedAt()), "done", instantText(e.GetFinishedAt()), "dropped by", strings.Join(members, ", "), "problem", e.GetProblem())
 }
 
@@ -129,12 +130,12 @@ func (p *program) newEraseListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
+			return c.out.Show(r, func() string {
 				var rows [][]string
 				for _, e := range r.GetErasures() {
 					rows = append(rows, []string{e.GetErasureId(), e.GetState(), whole(uint64(e.GetSessions())), instantText(e.GetStartedAt()), instantText(e.GetFinishedAt()), e.GetProblem()})
 				}
-				return grid([]string{"erasure", "state", "sessions", "begun", "done", "problem"}, rows)
+				return render.Table([]string{"erasure", "state", "sessions", "begun", "done", "problem"}, rows)
 			})
 		},
 	})
@@ -154,7 +155,7 @@ func (p *program) newEraseShowCommand() *cobra.Command {
 				return err
 			}
 			if !receipt {
-				return c.out.show(e, func() string { return erasureText(e) })
+				return c.out.Show(e, func() string { return erasureText(e) })
 			}
 			if len(e.GetReceipt()) == 0 {
 				return fmt.Errorf("erasure %s is not done, and has no receipt yet", e.GetErasureId())
@@ -196,8 +197,8 @@ func (p *program) newEraseVerifyCommand() *cobra.Command {
 				return err
 			}
 			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)), Nodes: r.Nodes, Edges: r.Edges}
-			return c.out.show(e, func() string {
-				return facts("receipt", "is right", "erasure", r.Erasure, "cluster", r.Cluster, "sessions", whole(uint64(len(r.Sessions))), "done", r.Finished.Format(time.RFC3339),
+			return c.out.Show(e, func() string {
+				return render.Fields("receipt", "is right", "erasure", r.Erasure, "cluster", r.Cluster, "sessions", whole(uint64(len(r.Sessions))), "done", r.Finished.Format(time.RFC3339),
 					"backups that have it", strings.Join(r.Backups, ", "))
 			})
 		},

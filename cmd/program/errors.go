@@ -10,6 +10,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
 // explain says what went wrong and, where there is something to do about it, what to do next.
@@ -19,10 +21,10 @@ func explain(err error) string {
 		return "interrupted"
 	}
 	if !ok {
-		return printable(strings.ReplaceAll(err.Error(), "\n", "; ")) // one line for errors that were joined
+		return render.Sanitize(strings.ReplaceAll(err.Error(), "\n", "; ")) // one line for errors that were joined
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s%s (%s)", printable(attempt), printable(s.Message()), s.Code())
+	fmt.Fprintf(&b, "%s%s (%s)", render.Sanitize(attempt), render.Sanitize(s.Message()), s.Code())
 	for _, d := range s.Details() {
 		b.WriteString(detail(d))
 	}
@@ -52,14 +54,14 @@ func detail(d any) string {
 	switch d := d.(type) {
 	case *errdetails.BadRequest:
 		for _, v := range d.GetFieldViolations() {
-			fmt.Fprintf(&b, "\n  %s: %s", printable(v.GetField()), printable(v.GetDescription()))
+			fmt.Fprintf(&b, "\n  %s: %s", render.Sanitize(v.GetField()), render.Sanitize(v.GetDescription()))
 		}
 	case *errdetails.ErrorInfo:
-		fmt.Fprintf(&b, "\n  reason: %s", printable(d.GetReason()))
+		fmt.Fprintf(&b, "\n  reason: %s", render.Sanitize(d.GetReason()))
 	case *errdetails.RetryInfo:
 		fmt.Fprintf(&b, "\n  retry after: %s", d.GetRetryDelay().AsDuration())
 	case *errdetails.ResourceInfo:
-		fmt.Fprintf(&b, "\n  resource: %s %s", printable(d.GetResourceType()), printable(d.GetResourceName()))
+		fmt.Fprintf(&b, "\n  resource: %s %s", render.Sanitize(d.GetResourceType()), render.Sanitize(d.GetResourceName()))
 	}
 	return b.String()
 }
@@ -166,3 +168,6 @@ func advice(s *status.Status) string {
 		return ""
 	}
 }
+
+// closing runs closeFn in a deferred call and joins its error to the function's result.
+func closing(err *error, closeFn func() error) { *err = errors.Join(*err, closeFn()) }

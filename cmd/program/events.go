@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -176,7 +177,7 @@ func payloadOf(e *pb.Event) eventPayload {
 
 // event prints one event.
 func (c *call) event(e *pb.Event) error {
-	return c.out.item(func() ([]byte, error) { return eventJSON(e) }, func() string {
+	return c.out.Item(func() ([]byte, error) { return render.EventJSON(e) }, func() string {
 		p := payloadOf(e)
 		about := ""
 		switch {
@@ -187,30 +188,8 @@ func (c *call) event(e *pb.Event) error {
 		default:
 			about = p.Reason
 		}
-		line := fmt.Sprintf("%s  %s  %-15s  %s  %s", printable(e.GetId()), instant(e.GetTimestamp()), eventName(e.GetType()),
-			printable(p.SessionID), printable(about))
+		line := fmt.Sprintf("%s  %s  %-15s  %s  %s", render.Sanitize(e.GetId()), render.Timestamp(e.GetTimestamp()), render.EventTypeName(e.GetType()),
+			render.Sanitize(p.SessionID), render.Sanitize(about))
 		return strings.TrimRight(line, " ")
 	})
-}
-
-// eventJSON is an event as one line of JSON, its payload as the object that it is.
-func eventJSON(e *pb.Event) ([]byte, error) {
-	raw, err := marshal(e)
-	if err != nil || !json.Valid([]byte(e.GetPayload())) {
-		return raw, err
-	}
-	type event struct {
-		ID        json.RawMessage `json:"id"`
-		Type      json.RawMessage `json:"type"`
-		Timestamp json.RawMessage `json:"timestamp"`
-		Payload   json.RawMessage `json:"payload"`
-		Revision  json.RawMessage `json:"revision"`
-		Chain     json.RawMessage `json:"chain"`
-	}
-	var v event
-	if err := json.Unmarshal(raw, &v); err != nil {
-		return nil, err
-	}
-	v.Payload = json.RawMessage(e.GetPayload())
-	return marshalValue(v)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
@@ -83,12 +84,12 @@ func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (
 			problems++
 			if ofFile[p.Source]++; c.verbose || told < maxProblems && ofFile[p.Source] <= most {
 				told++
-				fmt.Fprintf(c.stderr, "skipped: %s\n", printable(p.String()))
+				fmt.Fprintf(c.stderr, "skipped: %s\n", render.Sanitize(p.String()))
 			}
 		},
 		Note: func(n importer.Note) {
 			if notes++; notes <= maxProblems {
-				fmt.Fprintf(c.stderr, "left out: %s\n", printable(n.String()))
+				fmt.Fprintf(c.stderr, "left out: %s\n", render.Sanitize(n.String()))
 			}
 		},
 		Item: func(string, importer.Format) { items++ },
@@ -105,7 +106,7 @@ func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (
 	if notes > maxProblems {
 		fmt.Fprintf(c.stderr, "left out: of %d more files\n", notes-maxProblems)
 	}
-	shown := c.out.showValue(summary, func() string { return importText(summary, first, f.dryRun, err == nil) })
+	shown := c.out.ShowValue(summary, func() string { return importText(summary, first, f.dryRun, err == nil) })
 	if err != nil {
 		return errors.Join(err, shown)
 	}
@@ -139,7 +140,7 @@ func importText(s importer.Summary, first string, dryRun, whole bool) string {
 	if s.FailedToolInvocations > 0 {
 		tools += fmt.Sprintf(" (%d failed)", s.FailedToolInvocations)
 	}
-	text := facts("files", number(s.Files), "sessions", number(s.Sessions), "prompts", number(s.Prompts), "responses", number(s.Responses),
+	text := render.Fields("files", number(s.Files), "sessions", number(s.Sessions), "prompts", number(s.Prompts), "responses", number(s.Responses),
 		"tool invocations", tools, "templates", number(s.Templates), "agents", number(s.Agents), "edges", number(s.Edges), "skipped", number(s.Skipped))
 	if dryRun {
 		return text + "nothing was sent (--dry-run)"

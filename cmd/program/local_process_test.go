@@ -9,6 +9,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/localcluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 )
 
 // localCluster is `cluster local` as a process.
@@ -36,7 +39,7 @@ func startLocal(t *testing.T, binary string, more ...string) *localCluster {
 		_ = c.cmd.Process.Signal(syscall.SIGTERM) // it may have gone
 		select {
 		case <-ended:
-		case <-time.After(2 * stopTimeout):
+		case <-time.After(2 * process.StopTimeout):
 			_ = c.cmd.Process.Kill()
 			<-ended
 		}
@@ -48,7 +51,7 @@ func startLocal(t *testing.T, binary string, more ...string) *localCluster {
 			t.Skipf("this machine has only one loopback address: %s", c.out)
 		}
 		t.Fatalf("it has ended: %s\n%s", c.out, c.logs())
-	case <-time.After(2 * localReadyTimeout):
+	case <-time.After(2 * localcluster.ReadyTimeout):
 		t.Fatalf("no cluster: %s\n%s", c.out, c.logs())
 	}
 	c.addresses = strings.Split(readyFields(readyLine(c.out.String()))["grpc"], ",")

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -37,13 +38,13 @@ func (p *program) newNodeCreateCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return c.out.show(made, func() string { return nodeRows(made.GetNodes()) })
+				return c.out.Show(made, func() string { return render.NodeTable(made.GetNodes()) })
 			}
 			n, err := c.graph.CreateNode(ctx, &pb.CreateNodeRequest{Node: nodes[0]})
 			if err != nil {
 				return err
 			}
-			return c.out.show(n, func() string { return nodeFacts(n) })
+			return c.out.Show(n, func() string { return render.NodeFields(n) })
 		},
 	})
 }
@@ -60,17 +61,17 @@ func (p *program) newNodeGetCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return c.out.show(n, func() string { return nodeFacts(n) })
+				return c.out.Show(n, func() string { return render.NodeFields(n) })
 			}
 			found := &pb.BatchGetNodesResponse{}
-			for some := range slices.Chunk(args, storyPage) {
-				nodes, err := batchGet(ctx, c.graph, some)
+			for some := range slices.Chunk(args, render.PageSize) {
+				nodes, err := render.BatchGetNodes(ctx, c.graph, some)
 				if err != nil {
 					return err
 				}
 				found.Nodes = append(found.Nodes, nodes...)
 			}
-			return c.out.show(found, func() string { return nodeRows(found.GetNodes()) })
+			return c.out.Show(found, func() string { return render.NodeTable(found.GetNodes()) })
 		},
 	})
 }
@@ -99,7 +100,7 @@ the change takes place only if the node still has that revision.`,
 			if n, err = c.graph.UpdateNode(ctx, req); err != nil {
 				return err
 			}
-			return c.out.show(n, func() string { return nodeFacts(n) })
+			return c.out.Show(n, func() string { return render.NodeFields(n) })
 		},
 	})
 }
@@ -154,8 +155,8 @@ func (p *program) newAddPromptCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(made, func() string {
-				return nodeFacts(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: made.SessionId, NodeData: &pb.Node_Prompt{Prompt: made}})
+			return c.out.Show(made, func() string {
+				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: made.SessionId, NodeData: &pb.Node_Prompt{Prompt: made}})
 			})
 		},
 	})
@@ -194,8 +195,8 @@ func (p *program) newAddResponseCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(made, func() string {
-				return nodeFacts(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: made}})
+			return c.out.Show(made, func() string {
+				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: made}})
 			})
 		},
 	})
@@ -239,8 +240,8 @@ func (p *program) newAddToolCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(made, func() string {
-				return nodeFacts(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: made}})
+			return c.out.Show(made, func() string {
+				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: made}})
 			})
 		},
 	})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/deploy/npm"
 )
 
@@ -41,12 +42,12 @@ func (p *program) repairNPM(project string) error {
 		return err
 	}
 	if !done.Known {
-		fmt.Fprintf(p.stderr, "%s is %s; the file was made for %s and may not fit\n", npm.Client, printable(done.Version), npm.Version)
+		fmt.Fprintf(p.stderr, "%s is %s; the file was made for %s and may not fit\n", npm.Client, render.Sanitize(done.Version), npm.Version)
 	}
 	what := "repaired"
 	if !done.Changed {
 		what = "was repaired already"
 	}
-	_, err = fmt.Fprintf(p.stdout, "%s: %s\n", what, printable(done.Path))
+	_, err = fmt.Fprintf(p.stdout, "%s: %s\n", what, render.Sanitize(done.Path))
 	return err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 )
 
@@ -73,7 +74,7 @@ func TestAWebhookHearsWhatEventsPrints(t *testing.T) {
 	s := startDev(t, flags...)
 	converse(t, s.api)
 	s.stop(t)
-	env := map[string]string{"OBSERVATORY_URL": w.URL, "OBSERVATORY_FORMAT": "webhook", observatoryKeyVariable: keyForTests}
+	env := map[string]string{"OBSERVATORY_URL": w.URL, "OBSERVATORY_FORMAT": "webhook", config.ObservatoryKeyVariable: keyForTests}
 	s = startDevWith(t, env, flags...)
 	w.hears(t, s.api, s)
 	s.must(t, "session", "create", "--metadata", "odd=<\u202e&\">")
@@ -84,7 +85,7 @@ func TestAWebhookHearsWhatEventsPrints(t *testing.T) {
 			t.Errorf("metrics do not tell %s", want)
 		}
 	}
-	if out := s.must(t, "cluster", "jobs"); !strings.Contains(out, observatoryJob) {
+	if out := s.must(t, "cluster", "jobs"); !strings.Contains(out, "observatory") {
 		t.Errorf("jobs prints %s", out)
 	}
 	if strings.Contains(s.err.String()+s.out.String(), keyForTests) {
@@ -103,7 +104,7 @@ func TestACollectorHearsOfSessions(t *testing.T) {
 		heard <- r.URL.Path + " " + r.Header.Get("Authorization") + " " + string(body)
 	}))
 	t.Cleanup(collector.Close)
-	s := startDevWith(t, map[string]string{observatoryKeyVariable: keyForTests}, on(t.TempDir(), "--observatory-url", collector.URL)...)
+	s := startDevWith(t, map[string]string{config.ObservatoryKeyVariable: keyForTests}, on(t.TempDir(), "--observatory-url", collector.URL)...)
 	id := converse(t, s.api)
 	var all strings.Builder
 	for !strings.Contains(all.String(), id) {
@@ -124,7 +125,7 @@ func TestObservatorySettingsAreChecked(t *testing.T) {
 	}{
 		"no URL":    {[]string{"--observatory-url", "collector"}, nil, "--observatory-url"},
 		"no format": {nil, map[string]string{"OBSERVATORY_FORMAT": "xml"}, "use otlp or webhook"},
-		"key alone": {nil, map[string]string{observatoryKeyVariable: "x"}, "name one with --observatory-url"},
+		"key alone": {nil, map[string]string{config.ObservatoryKeyVariable: "x"}, "name one with --observatory-url"},
 		"no file":   {[]string{"--observatory-url", "http://a", "--observatory-api-key-file", filepath.Join(t.TempDir(), "key")}, nil, "--observatory-api-key-file"},
 	} {
 		if r := serverRun(t, test.env, append(test.args, "--print-config")...); r.code == exitOK || !strings.Contains(r.err, test.want) {

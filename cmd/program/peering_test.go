@@ -6,6 +6,7 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -183,52 +184,27 @@ func TestPortsOfPeersThatAreTaken(t *testing.T) {
 	}
 }
 
-func TestWhereANodeListens(t *testing.T) {
-	for _, tt := range []struct{ reached, listen, want string }{
-		{"10.0.0.1:5", "", "10.0.0.1:5"}, {"[::1]:5", "", "[::1]:5"}, {"n1.example:5", "", ":5"}, {"localhost:5", "", "localhost:5"}, {"n1:5", "0.0.0.0:6", "0.0.0.0:6"},
-	} {
-		if got := listenOn(tt.reached, tt.listen); got != tt.want {
-			t.Errorf("%+v: got %s", tt, got)
-		}
-	}
-	chosen := &net.TCPAddr{IP: net.IPv4zero, Port: 7}
-	for reached, want := range map[string]string{"n1:5": "n1:5", "n1:0": "n1:7"} {
-		if got := advertised(reached, chosen); got != want {
-			t.Errorf("%s: got %s", reached, got)
-		}
-	}
-	c := &serverConfig{grpcHost: "0.0.0.0", grpcPort: 50051, peers: peersConfig{peerAddr: "n1.example:50052"}}
-	if got := c.apiAddress(&ports{}); got != "n1.example:50051" {
-		t.Errorf("clients are told %s", got)
-	}
-	c.grpcHost = "10.0.0.1"
-	if got := c.apiAddress(&ports{}); got != "10.0.0.1:50051" {
-		t.Errorf("clients are told %s", got)
-	}
-}
-
 // TestANodeThatWaitsForOthersSaysSo: to whoever asks how it is, and to callers.
 func TestANodeThatWaitsForOthersSaysSo(t *testing.T) {
-	n, err := placeLocal(0, true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.folder = t.TempDir()
-	secret := filepath.Join(n.folder, "secret")
+	secret := filepath.Join(t.TempDir(), "secret")
 	writeFile(t, secret, goodSecret+"\n")
-	writeFile(t, n.settings(), n.yaml(secret, []string{n.gossip, "127.0.0.1:1"}))
+	// The node prints no ready line, so its ports are chosen here. The last is that of a node that never starts.
+	ports := freePorts(t, 3)
+	api, gossip, absent := "127.0.0.1:"+ports[0], "127.0.0.1:"+ports[1], "127.0.0.1:"+ports[2]
+	args := append([]string{"server"}, nodeFlags(t, "n1", secret, "--grpc-port", ports[0], "--gossip-addr", gossip,
+		"--join", gossip+","+absent, "--bootstrap-expect", "2")...)
 	ctx, stop := context.WithCancel(t.Context())
 	code := make(chan int)
 	go func() {
-		code <- surroundings(nil, newWatchedBuffer(), newWatchedBuffer()).run(ctx, []string{"server", "--config", n.settings()})
+		code <- surroundings(nil, newWatchedBuffer(), newWatchedBuffer()).run(ctx, args)
 	}()
 	eventually(t, "the node says for whom it waits", func() bool {
-		r := execute(t, "", "cluster", "health", "--address", n.grpc)
+		r := execute(t, "", "cluster", "health", "--address", api)
 		return r.code == exitFailed && strings.Contains(r.out, "waiting for 2 nodes to make a cluster, 1 are here")
 	})
 	for _, line := range []string{"session list", "session create", "cluster transfer-leader"} {
 		eventually(t, line+" says that nobody leads", func() bool {
-			r := execute(t, "", append(strings.Fields(line), "--timeout", "3s", "--address", n.grpc)...)
+			r := execute(t, "", append(strings.Fields(line), "--timeout", "3s", "--address", api)...)
 			return r.code == exitFailed && (strings.Contains(r.err, "nobody leads") || strings.Contains(r.err, "no leader"))
 		})
 	}
@@ -236,4 +212,18 @@ func TestANodeThatWaitsForOthersSaysSo(t *testing.T) {
 	if code := <-code; code != exitOK {
 		t.Errorf("exit code %d", code)
 	}
+}
+
+// freePorts returns n distinct loopback ports that were free a moment ago.
+func freePorts(t *testing.T, n int) (ports []string) {
+	t.Helper()
+	for range n {
+		l, err := net.Listen("tcp4", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		ports = append(ports, strconv.Itoa(l.Addr().(*net.TCPAddr).Port))
+	}
+	return ports
 }

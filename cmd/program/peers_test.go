@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
 var goodSecret = strings.Repeat("s", secret.MinBytes)
@@ -30,8 +30,8 @@ func TestPeersThatCannotBe(t *testing.T) {
 		{"no address", nil, []string{"--peer-addr", "", "--bootstrap-expect", "3"}, "--peer-addr (PEER_ADDR) is missing"},
 		{"no secret", nil, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "memory-graph cluster secret > cluster.secret"},
 		{"no secret, the other way", nil, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "openssl rand -base64 48"},
-		{"two secrets", map[string]string{clusterSecret: goodSecret}, []string{"--bootstrap-expect", "3"}, "are both set"},
-		{"short secret", map[string]string{clusterSecret: "canary"}, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "CLUSTER_SECRET: line 1: unfit cluster secret: it has 6 bytes"},
+		{"two secrets", map[string]string{config.ClusterSecretVariable: goodSecret}, []string{"--bootstrap-expect", "3"}, "are both set"},
+		{"short secret", map[string]string{config.ClusterSecretVariable: "canary"}, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "CLUSTER_SECRET: line 1: unfit cluster secret: it has 6 bytes"},
 		{"no file of secrets", nil, []string{"--cluster-secret-file", "none", "--bootstrap-expect", "3"}, "no such file"},
 		{"nothing to begin with", nil, nil, "needs to know how to begin"},
 		{"name", nil, []string{"--node-id", "N 1", "--bootstrap-expect", "3"}, "--node-id \"N 1\" is no name"},
@@ -81,9 +81,6 @@ func TestPeersThatCanBe(t *testing.T) {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
-	if got := raftTiming(timingWAN).timing(); got != cluster.WAN() {
-		t.Errorf("wan is %+v", got)
-	}
 }
 
 // TestANodeWithDataNeedsNoBeginning: it goes on where it was.
@@ -96,27 +93,10 @@ func TestANodeWithDataNeedsNoBeginning(t *testing.T) {
 }
 
 func TestANodeWithoutPeersTakesNoSecret(t *testing.T) {
-	for name, value := range map[string]string{clusterSecret: goodSecret, clusterSecretFile: "canary"} {
+	for name, value := range map[string]string{config.ClusterSecretVariable: goodSecret, config.ClusterSecretFileVariable: "canary"} {
 		r := dev(t, map[string]string{name: value}, on(t.TempDir())...)
 		if r.code != exitUsage || !strings.Contains(r.err, name+" is set, but this node has no peers") || strings.Contains(r.err, value) {
 			t.Errorf("%+v", r)
 		}
-	}
-}
-
-func TestSecrets(t *testing.T) {
-	got, err := parseSecrets("\n " + goodSecret + " \r\n\n" + goodSecret + "2\n")
-	if err != nil || len(got) != 2 {
-		t.Errorf("%d secrets, %v", len(got), err)
-	}
-	for text, want := range map[string]string{"": "there is none", goodSecret + "\ncanary": "line 2: ", "canary": "memory-graph cluster secret"} {
-		if _, err := parseSecrets(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary") {
-			t.Errorf("%.10q: %v, want %q", text, err, want)
-		}
-	}
-	a, err := newSecret()
-	b, other := newSecret()
-	if err != nil || other != nil || a == b || len(a) < secret.MinBytes {
-		t.Errorf("%v, %v, %v", err, other, a == b)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -39,12 +40,12 @@ func (p *program) newPluginListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
+			return c.out.Show(r, func() string {
 				var rows [][]string
 				for _, one := range r.GetPlugins() {
 					rows = append(rows, []string{one.GetName(), one.GetVersion(), enabledWord(one), strconv.Itoa(int(one.GetPriority())), one.GetOnError(), membersText(one), one.GetDescription()})
 				}
-				return grid([]string{"plugin", "version", "state", "priority", "on error", "members", "description"}, rows)
+				return render.Table([]string{"plugin", "version", "state", "priority", "on error", "members", "description"}, rows)
 			})
 		},
 	})
@@ -90,7 +91,7 @@ func (c *call) showPlugin(one *pb.Plugin, err error) error {
 	if err != nil {
 		return err
 	}
-	return c.out.show(one, func() string {
+	return c.out.Show(one, func() string {
 		origin := "compiled in, or in a folder of each member"
 		if one.GetInstalled() {
 			origin = "installed"
@@ -99,10 +100,10 @@ func (c *call) showPlugin(one *pb.Plugin, err error) error {
 		for _, m := range one.GetMembers() {
 			rows = append(rows, []string{m.GetNodeId(), m.GetState(), m.GetDigest(), m.GetProblem()})
 		}
-		return facts("plugin", one.GetName(), "version", one.GetVersion(), "author", one.GetAuthor(), "description", one.GetDescription(), "state", enabledWord(one),
+		return render.Fields("plugin", one.GetName(), "version", one.GetVersion(), "author", one.GetAuthor(), "description", one.GetDescription(), "state", enabledWord(one),
 			"priority", strconv.Itoa(int(one.GetPriority())), "on error", one.GetOnError(), "config", one.GetConfig(), "config schema", one.GetConfigSchema(),
 			"capabilities", strings.Join(one.GetCapabilities(), " "), "hooks", strings.Join(one.GetHooks(), " "), "digest", one.GetDigest(), "origin", origin) +
-			"\n" + gridOf([]string{"member", "state", "digest", "problem"}, rows, maxProblem)
+			"\n" + render.TableWithCellWidth([]string{"member", "state", "digest", "problem"}, rows, maxProblem)
 	})
 }
 
@@ -217,7 +218,7 @@ func (p *program) newPluginRemoveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string { return facts("plugin", args[0], "now", "removed") })
+			return c.out.Show(r, func() string { return render.Fields("plugin", args[0], "now", "removed") })
 		},
 	})
 }
@@ -234,12 +235,12 @@ take up new ones, which all members need to have, enable it again.`,
 				return err
 			}
 			bad := false
-			err = c.out.show(r, func() string {
+			err = c.out.Show(r, func() string {
 				var rows [][]string
 				for _, m := range r.GetMembers() {
 					rows = append(rows, []string{m.GetNodeId(), strconv.Itoa(int(m.GetPlugins())), strings.Join(m.GetProblems(), "; ")})
 				}
-				return gridOf([]string{"member", "plugins", "problems"}, rows, maxProblem)
+				return render.TableWithCellWidth([]string{"member", "plugins", "problems"}, rows, maxProblem)
 			})
 			for _, m := range r.GetMembers() {
 				bad = bad || len(m.GetProblems()) > 0

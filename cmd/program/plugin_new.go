@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -26,6 +27,9 @@ const (
 	sdkModule = "github.com/globalbusinessadvisors/llm-memory-graph"
 	sdkFolder = "rpc/plugin"
 )
+
+// pluginNames matches the valid names of a plugin.
+var pluginNames = regexp.MustCompile(`^[a-z0-9_-]{1,64}$`)
 
 func (p *program) newPluginNewCommand() *cobra.Command {
 	return &cobra.Command{

@@ -59,7 +59,7 @@ func pluginsOfACluster(t *testing.T, binary string) {
 	if err := last.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	modules, err := filepath.Glob(filepath.Join(last.DataDir(), modulesFolder, "*.wasm"))
+	modules, err := filepath.Glob(filepath.Join(last.DataDir(), "plugins", "*.wasm"))
 	if err != nil || len(modules) != 1 {
 		t.Fatalf("modules %v, %v", modules, err)
 	}

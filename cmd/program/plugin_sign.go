@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/x509"
-	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -14,17 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 )
-
-// Kinds of PEM blocks, which openssl and others write, too.
-const (
-	pemPrivate = "PRIVATE KEY"
-	pemPublic  = "PUBLIC KEY"
-)
-
-// publicSuffix is what the file of a public key has behind the name of the private one.
-const publicSuffix = ".pub"
 
 func (p *program) newPluginKeyCommand() *cobra.Command {
 	return &cobra.Command{
@@ -38,7 +30,7 @@ each server. Both are PEM, as openssl writes them.`,
 				return err
 			}
 			_, err := fmt.Fprintf(p.stdout, "%s is written: keep it secret. Servers take %s%s:\n  memory-graph server --plugin-keys %s%s\n",
-				args[0], args[0], publicSuffix, args[0], publicSuffix)
+				args[0], args[0], config.PublicKeySuffix, args[0], config.PublicKeySuffix)
 			return err
 		},
 	}
@@ -58,11 +50,11 @@ func writeKey(file string) error {
 	if err != nil {
 		return err
 	}
-	if err := writeNew(file+publicSuffix, 0o644, pem.EncodeToMemory(&pem.Block{Type: pemPublic, Bytes: open})); err != nil {
+	if err := writeNew(file+config.PublicKeySuffix, 0o644, pem.EncodeToMemory(&pem.Block{Type: config.PEMPublicKey, Bytes: open})); err != nil {
 		return err
 	}
-	if err := writeNew(file, 0o600, pem.EncodeToMemory(&pem.Block{Type: pemPrivate, Bytes: secret})); err != nil {
-		return errors.Join(err, os.Remove(file+publicSuffix)) // of a key that nobody has
+	if err := writeNew(file, 0o600, pem.EncodeToMemory(&pem.Block{Type: config.PEMPrivateKey, Bytes: secret})); err != nil {
+		return errors.Join(err, os.Remove(file+config.PublicKeySuffix)) // of a key that nobody has
 	}
 	return nil
 }
@@ -88,7 +80,7 @@ signature is part of the file, and goes with it to all members.`,
 	cmd.Flags().StringVar(&file, "file", "", "the file to write; NAME.wasm if empty")
 	_ = cmd.MarkFlagRequired("key")
 	_ = cmd.MarkFlagFilename("key")
-	return p.local(cmd, func(_ context.Context, m *module.Module, out *output, _ string) error {
+	return p.local(cmd, func(_ context.Context, m *module.Module, out *render.Printer, _ string) error {
 		private, err := readPrivateKey(key)
 		if err != nil {
 			return fmt.Errorf("--key: %w", err)
@@ -101,23 +93,20 @@ signature is part of the file, and goes with it to all members.`,
 }
 
 // writeModule writes the file of a plugin and tells about it.
-func writeModule(m *module.Module, file string, out *output) error {
+func writeModule(m *module.Module, file string, out *render.Printer) error {
 	told := struct {
 		Plugin   string `json:"plugin"`
 		File     string `json:"file"`
 		Digest   string `json:"digest"`
 		SignedBy string `json:"signed_by,omitempty"`
-	}{m.Manifest().Name, file, m.Digest(), keyText(m.Signer())}
+	}{m.Manifest().Name, file, m.Digest(), config.FormatPublicKey(m.Signer())}
 	if err := os.WriteFile(file, m.Packed(), 0o644); err != nil {
 		return err
 	}
-	return out.showValue(told, func() string {
-		return facts("plugin", told.Plugin, "file", told.File, "digest", told.Digest, "signed by", told.SignedBy)
+	return out.ShowValue(told, func() string {
+		return render.Fields("plugin", told.Plugin, "file", told.File, "digest", told.Digest, "signed by", told.SignedBy)
 	})
 }
-
-// keyText is how a public key is told: as the end of the line that it takes in its file.
-func keyText(key ed25519.PublicKey) string { return base64.StdEncoding.EncodeToString(key) }
 
 func readPrivateKey(file string) (ed25519.PrivateKey, error) {
 	text, err := os.ReadFile(file)
@@ -125,7 +114,7 @@ func readPrivateKey(file string) (ed25519.PrivateKey, error) {
 		return nil, err
 	}
 	block, _ := pem.Decode(text)
-	if block == nil || block.Type != pemPrivate {
+	if block == nil || block.Type != config.PEMPrivateKey {
 		return nil, fmt.Errorf("%s holds no private key in PEM; make one: memory-graph plugin key FILE", file)
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
@@ -133,27 +122,4 @@ func readPrivateKey(file string) (ed25519.PrivateKey, error) {
 		return private, nil
 	}
 	return nil, errors.Join(fmt.Errorf("%s holds no Ed25519 key", file), err)
-}
-
-// readPublicKeys reads all keys of a file.
-func readPublicKeys(file string) (keys []ed25519.PublicKey, err error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != pemPublic {
-			return nil, fmt.Errorf("%s holds a %s: a server needs the public one alone, FILE%s", file, block.Type, publicSuffix)
-		}
-		key, err := x509.ParsePKIXPublicKey(block.Bytes)
-		public, ok := key.(ed25519.PublicKey)
-		if !ok {
-			return nil, errors.Join(fmt.Errorf("%s holds a key that is not of Ed25519", file), err)
-		}
-		keys = append(keys, public)
-	}
-	if keys == nil {
-		return nil, fmt.Errorf("%s holds no public key in PEM; make one: memory-graph plugin key FILE", file)
-	}
-	return keys, nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 )
 
@@ -37,23 +38,23 @@ func TestANodeTakesWhatIsSigned(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, file, refused string
-		config              pluginConfig
+		config              config.Plugins
 	}{
-		{"nobody asks", "next.wasm", "", pluginConfig{}},
-		{"one of two keys", "signed.wasm", "", pluginConfig{keys: []string{"theirs.pub", "ours.pub"}}},
-		{"another key", "signed.wasm", "which is none of --plugin-keys", pluginConfig{keys: []string{"theirs.pub"}}},
-		{"no signature", "next.wasm", "is not signed", pluginConfig{keys: []string{"ours.pub"}}},
-		{"no signature, but a pin", "next.wasm", "", pluginConfig{keys: []string{"ours.pub"}, pins: []string{"next=" + plain.Digest()}}},
+		{"nobody asks", "next.wasm", "", config.Plugins{}},
+		{"one of two keys", "signed.wasm", "", config.Plugins{KeyFiles: []string{"theirs.pub", "ours.pub"}}},
+		{"another key", "signed.wasm", "which is none of --plugin-keys", config.Plugins{KeyFiles: []string{"theirs.pub"}}},
+		{"no signature", "next.wasm", "is not signed", config.Plugins{KeyFiles: []string{"ours.pub"}}},
+		{"no signature, but a pin", "next.wasm", "", config.Plugins{KeyFiles: []string{"ours.pub"}, Pins: []string{"next=" + plain.Digest()}}},
 	} {
-		p := &plugins{pins: c.config.pinned()}
-		if p.signers, err = c.config.signers(); err != nil {
+		trust, err := c.config.Trust()
+		if err != nil {
 			t.Fatal(err)
 		}
 		m, err := module.Read(c.file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := p.trusted(m); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
+		if err := trust.Check(m); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%s: got %v", c.name, err)
 		}
 	}
@@ -75,8 +76,8 @@ func TestKeysOfPlugins(t *testing.T) {
 		t.Fatal(err)
 	}
 	for file, want := range map[string]string{"k": "needs the public one", "empty": "no public key", "none": "none"} {
-		c := pluginConfig{keys: []string{file}}
-		if err := c.validate(); err == nil || !strings.Contains(err.Error(), "--plugin-keys") || !strings.Contains(err.Error(), want) {
+		c := config.Plugins{KeyFiles: []string{file}}
+		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "--plugin-keys") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", file, err)
 		}
 	}

@@ -16,6 +16,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/plugintest"
@@ -34,14 +36,14 @@ func (p *program) readPlugin(path string) (*module.Module, error) {
 	if _, err := exec.LookPath("go"); err != nil || missing != nil {
 		return module.Read(path)
 	}
-	fmt.Fprintf(p.stderr, "building %s\n", printable(path))
+	fmt.Fprintf(p.stderr, "building %s\n", render.Sanitize(path))
 	return plugintest.Build(path)
 }
 
 // local makes a command that works on the file or folder of a plugin, without a server.
-func (p *program) local(cmd *cobra.Command, run func(context.Context, *module.Module, *output, string) error) *cobra.Command {
+func (p *program) local(cmd *cobra.Command, run func(context.Context, *module.Module, *render.Printer, string) error) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
-	format := cmd.Flags().StringP("output", "o", string(formatTable), "table, json or yaml")
+	format := cmd.Flags().StringP("output", "o", string(render.FormatTable), "table, json or yaml")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f, err := parseOutput(*format)
 		if err != nil {
@@ -52,7 +54,7 @@ func (p *program) local(cmd *cobra.Command, run func(context.Context, *module.Mo
 		if err != nil {
 			return err
 		}
-		return run(cmd.Context(), m, &output{w: p.stdout, format: f, width: defaultWidth}, args[0])
+		return run(cmd.Context(), m, &render.Printer{W: p.stdout, Format: f, Width: render.DefaultWidth}, args[0])
 	}
 	return cmd
 }
@@ -74,7 +76,7 @@ func (p *program) newPluginValidateCommand() *cobra.Command {
 		Use: "validate PATH", Short: "Say whether a server would take a plugin, and what it is",
 		Long:    "validate reads the file or folder of a plugin and starts it once. The digest is what --plugin-sha256 of a server takes.",
 		Example: "  memory-graph plugin validate my_guard",
-	}, func(ctx context.Context, m *module.Module, out *output, _ string) error {
+	}, func(ctx context.Context, m *module.Module, out *render.Printer, _ string) error {
 		err := p.trying(ctx, m, func(s plugin.Source) error {
 			if err := plugin.CheckMetadata(s.Metadata()); err != nil {
 				return err
@@ -85,14 +87,14 @@ func (p *program) newPluginValidateCommand() *cobra.Command {
 			return err
 		}
 		about := m.Manifest()
-		return out.showValue(struct {
+		return out.ShowValue(struct {
 			module.Manifest
 			Digest   string `json:"digest"`
 			Bytes    int    `json:"bytes"`
 			SignedBy string `json:"signed_by,omitempty"`
-		}{about, m.Digest(), len(m.Packed()), keyText(m.Signer())}, func() string {
-			return facts("plugin", about.Name, "version", about.Version, "description", about.Description, "hooks", words(about.Hooks), "asks for", words(about.Grants),
-				"digest", m.Digest(), "bytes", whole(uint64(len(m.Packed()))), "signed by", keyText(m.Signer()))
+		}{about, m.Digest(), len(m.Packed()), config.FormatPublicKey(m.Signer())}, func() string {
+			return render.Fields("plugin", about.Name, "version", about.Version, "description", about.Description, "hooks", words(about.Hooks), "asks for", words(about.Grants),
+				"digest", m.Digest(), "bytes", whole(uint64(len(m.Packed()))), "signed by", config.FormatPublicKey(m.Signer()))
 		})
 	})
 }
@@ -106,7 +108,7 @@ it is enabled. A running cluster takes a plugin by: memory-graph plugin install 
 		Example: "  memory-graph plugin build my_guard --file plugins/my_guard.wasm",
 	}
 	cmd.Flags().StringVar(&file, "file", "", "the file to write; NAME.wasm if empty")
-	return p.local(cmd, func(_ context.Context, m *module.Module, out *output, _ string) error {
+	return p.local(cmd, func(_ context.Context, m *module.Module, out *render.Printer, _ string) error {
 		return writeModule(m, cmp.Or(file, m.Manifest().Name+".wasm"), out)
 	})
 }
@@ -154,7 +156,7 @@ func (p *program) newPluginTestCommand() *cobra.Command {
 		Long: `test runs a plugin on the cases in its folder (` + pluginCases + `), then on records that nobody would write, and looks whether its time grows with the length
 of a text. Exit code 0 when all holds, else 1.`,
 		Example: "  memory-graph plugin test my_guard",
-	}, func(ctx context.Context, m *module.Module, out *output, path string) error {
+	}, func(ctx context.Context, m *module.Module, out *render.Printer, path string) error {
 		cases, err := readCases(path)
 		if err != nil {
 			return err
@@ -168,8 +170,8 @@ of a text. Exit code 0 when all holds, else 1.`,
 			Cases  int      `json:"cases"`
 			Failed []string `json:"failed"`
 		}{m.Manifest().Name, len(cases), v.failed}
-		err = out.showValue(told, func() string {
-			return facts("plugin", told.Plugin, "cases", fmt.Sprintf("%d, and odd input", told.Cases), "failed", strings.Join(told.Failed, "\n"))
+		err = out.ShowValue(told, func() string {
+			return render.Fields("plugin", told.Plugin, "cases", fmt.Sprintf("%d, and odd input", told.Cases), "failed", strings.Join(told.Failed, "\n"))
 		})
 		if err == nil && len(v.failed) > 0 {
 			err = errors.New("the plugin does not do what it should")
@@ -205,7 +207,7 @@ func (p *program) newPluginBenchCommand() *cobra.Command {
 	cmd.Flags().IntVar(&calls, "calls", 10_000, "how many calls")
 	cmd.Flags().IntVar(&size, "bytes", 1024, "length of the prompt")
 	cmd.Flags().StringVar(&config, "config", "", configUsage)
-	return p.local(cmd, func(ctx context.Context, m *module.Module, out *output, _ string) error {
+	return p.local(cmd, func(ctx context.Context, m *module.Module, out *render.Printer, _ string) error {
 		if calls < 1 || size < 0 || size > maxInputBytes {
 			return usagef("--calls is %d, at least 1; --bytes is %d, 0 to %d", calls, size, maxInputBytes)
 		}
@@ -235,8 +237,8 @@ func (p *program) newPluginBenchCommand() *cobra.Command {
 			P99    int64  `json:"p99_ns"`
 			Max    int64  `json:"max_ns"`
 		}{m.Manifest().Name, string(hook), calls, int64(at(0.5)), int64(at(0.99)), int64(at(1))}
-		return out.showValue(told, func() string {
-			return facts("plugin", told.Plugin, "hook", told.Hook, "calls", fmt.Sprint(calls), "half of them within", at(0.5).String(), "99 of 100 within", at(0.99).String(),
+		return out.ShowValue(told, func() string {
+			return render.Fields("plugin", told.Plugin, "hook", told.Hook, "calls", fmt.Sprint(calls), "half of them within", at(0.5).String(), "99 of 100 within", at(0.99).String(),
 				"all within", at(1).String())
 		})
 	})

@@ -8,29 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 )
-
-func TestSettingsOfPlugins(t *testing.T) {
-	good := pluginConfig{
-		dirs: []string{t.TempDir()}, pins: []string{"guard=" + strings.Repeat("a", 64)}, grants: []string{"guard=clock"}, timeout: time.Second, memory: 32 * mebibyte,
-	}
-	if err := good.validate(); err != nil {
-		t.Error(err)
-	}
-	if good.pinned()["guard"] != strings.Repeat("a", 64) || !good.allows("guard", module.GrantClock) || good.allows("guard", module.GrantRandom) || good.allows("other", module.GrantClock) {
-		t.Errorf("pins %v, grants %v", good.pinned(), good.grants)
-	}
-	bad := pluginConfig{dirs: []string{"/nowhere/at/all"}, pins: []string{"guard=xyz"}, grants: []string{"clock"}, memory: 1}
-	err := bad.validate()
-	for _, flag := range []string{"--plugin-dirs", "--plugin-sha256", "--plugin-allow", "--plugin-timeout", "--plugin-memory"} {
-		if err == nil || !strings.Contains(err.Error(), flag) {
-			t.Errorf("%s is not named in %v", flag, err)
-		}
-	}
-}
 
 // TestANewPlugin writes one, and does with it what its author would, without a server.
 func TestANewPlugin(t *testing.T) {

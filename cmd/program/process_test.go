@@ -52,7 +52,6 @@ func TestProcess(t *testing.T) {
 		{"exports make the same graph", exportsMakeTheSameGraph},
 		{"backups make a new cluster", backupsMakeANewCluster},
 		{"a leader takes backups", leaderTakesBackups},
-		{"damage is told from trouble", damageIsToldFromTrouble},
 		{"bench starts a server", benchStartsAServer},
 		{"bench grows a server", benchGrows},
 		{"bench transfers a graph", benchTransfers},

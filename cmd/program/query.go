@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -135,8 +136,8 @@ func (c *call) queryPage(ctx context.Context, req *pb.QueryRequest) error {
 	if err != nil {
 		return err
 	}
-	return c.out.show(got, func() string {
-		text := nodeRows(got.GetNodes())
+	return c.out.Show(got, func() string {
+		text := render.NodeTable(got.GetNodes())
 		if !req.GetSkipTotal() || got.GetNextPageToken() != "" {
 			text += "\n" + page(len(got.GetNodes()), got.GetTotalCount(), got.GetTotalIsLowerBound(), got.GetNextPageToken())
 		}
@@ -164,7 +165,7 @@ func (c *call) queryAll(ctx context.Context, req *pb.QueryRequest) error {
 
 // node prints a node of a stream.
 func (c *call) node(n *pb.Node) error {
-	return c.out.item(func() ([]byte, error) { return marshal(n) }, func() string { return nodeLine(n, c.out.width) })
+	return c.out.Item(func() ([]byte, error) { return render.Marshal(n) }, func() string { return render.NodeLine(n, c.out.Width) })
 }
 
 func (c *call) streamQuery(ctx context.Context, req *pb.QueryRequest) error {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
@@ -89,7 +90,7 @@ func converse(t *testing.T, api string) (sessionID string) {
 // TestTheRegistryHearsOfSessionsAndTokens, of those too that were while it or the server was down, and counts nothing twice.
 func TestTheRegistryHearsOfSessionsAndTokens(t *testing.T) {
 	r := newRegistry(t)
-	env := map[string]string{"REGISTRY_URL": r.URL, registryKeyVariable: keyForTests}
+	env := map[string]string{"REGISTRY_URL": r.URL, config.RegistryKeyVariable: keyForTests}
 	flags := []string{"--data-dir", t.TempDir(), "--grpc-port", "0", "--metrics-port", "0"}
 	s := startDevWith(t, env, flags...)
 	first := converse(t, s.api)
@@ -122,7 +123,7 @@ func TestTheRegistryHearsOfSessionsAndTokens(t *testing.T) {
 	if !counted(first)() {
 		t.Errorf("after a restart the first session has %s", s.must(t, "registry", "usage", first))
 	}
-	if out := s.must(t, "cluster", "jobs"); !strings.Contains(out, registryJob) || !strings.Contains(out, "follows events") {
+	if out := s.must(t, "cluster", "jobs"); !strings.Contains(out, "registry") || !strings.Contains(out, "follows events") {
 		t.Errorf("jobs prints %s", out)
 	}
 	_, page := get(t, s.metrics, "/metrics")
@@ -131,7 +132,7 @@ func TestTheRegistryHearsOfSessionsAndTokens(t *testing.T) {
 			t.Errorf("metrics do not tell %s", want)
 		}
 	}
-	s.must(t, "cluster", "jobs", "off", registryJob)
+	s.must(t, "cluster", "jobs", "off", "registry")
 	if _, page := get(t, s.metrics, "/metrics"); strings.Contains(page, "memory_graph_job_behind_events") {
 		t.Error("events still wait for a job that is off")
 	}
@@ -152,7 +153,7 @@ func TestTheRegistryForgetsWhatItHearsLate(t *testing.T) {
 		<-release
 	}
 	r.held.Store(&hold)
-	s := startDevWith(t, map[string]string{"REGISTRY_URL": r.URL, registryKeyVariable: keyForTests}, "--data-dir", t.TempDir(), "--grpc-port", "0", "--metrics-port", "0")
+	s := startDevWith(t, map[string]string{"REGISTRY_URL": r.URL, config.RegistryKeyVariable: keyForTests}, "--data-dir", t.TempDir(), "--grpc-port", "0", "--metrics-port", "0")
 	id := converse(t, s.api)
 	<-arrived
 	var erasure struct {
@@ -188,7 +189,7 @@ func TestRegistrySettingsAreChecked(t *testing.T) {
 		want string
 	}{
 		"no URL":    {[]string{"--registry-url", "registry"}, nil, "--registry-url"},
-		"key alone": {nil, map[string]string{registryKeyVariable: "x"}, "name one with --registry-url"},
+		"key alone": {nil, map[string]string{config.RegistryKeyVariable: "x"}, "name one with --registry-url"},
 		"no file":   {[]string{"--registry-url", "http://a", "--registry-api-key-file", filepath.Join(t.TempDir(), "key")}, nil, "--registry-api-key-file"},
 	} {
 		if r := serverRun(t, test.env, append(test.args, "--print-config")...); r.code == exitOK || !strings.Contains(r.err, test.want) {

@@ -4,12 +4,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registryserver"
 )
 
 func (p *program) newRegistryServerCommand() *cobra.Command {
-	s := &site{addr: "127.0.0.1:8081", dataDir: "./registry-data", keyVariable: registryKeyVariable}
+	s := &config.HTTPServer{Addr: "127.0.0.1:8081", DataDir: "./registry-data", KeyVariable: config.RegistryKeyVariable}
 	cmd := &cobra.Command{
 		Use:     "registry-server",
 		GroupID: groupServer,
@@ -24,9 +26,9 @@ ends TLS before it where others than your own network can reach it.`,
   memory-graph registry-server --addr 0.0.0.0:8081 --data-dir /var/lib/registry --api-key-file registry.key`,
 		Args: cobra.NoArgs,
 	}
-	s.flags(cmd)
+	s.AddFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return p.serveSite(cmd.Context(), s, func(folder string, keys inbound.Keys, logger hclog.Logger) (keeper, error) {
+		return p.serveHTTP(cmd.Context(), s, func(folder string, keys inbound.Keys, logger hclog.Logger) (server.HTTPService, error) {
 			return registryserver.Open(folder, keys, logger.Named("registry"))
 		})
 	}

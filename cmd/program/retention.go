@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -38,7 +39,7 @@ func setHold(ctx context.Context, c *call, id, reason string) error {
 	if err != nil {
 		return err
 	}
-	return c.out.show(a, func() string { return archiveText(a) })
+	return c.out.Show(a, func() string { return archiveText(a) })
 }
 
 func (p *program) newDueCommand() *cobra.Command {
@@ -56,12 +57,12 @@ func (p *program) newDueCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
+			return c.out.Show(r, func() string {
 				var rows [][]string
 				for _, d := range r.GetSessions() {
 					rows = append(rows, []string{d.GetSessionId(), d.GetPolicy(), instantText(d.GetDueAt()), fate(d)})
 				}
-				text := grid([]string{"session", "policy", "due", "what becomes of it"}, rows)
+				text := render.Table([]string{"session", "policy", "due", "what becomes of it"}, rows)
 				if r.GetNextPageToken() != "" {
 					text += "\nmore: --page-token " + r.GetNextPageToken() + "\n"
 				}
@@ -102,14 +103,14 @@ func (p *program) newPolicyListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string {
+			return c.out.Show(r, func() string {
 				var rows [][]string
 				for _, p := range r.GetPolicies() {
 					rows = append(rows, []string{
 						p.GetName(), p.GetLevel(), strconv.Itoa(int(p.GetDays())), yes(p.GetAutoDelete()), yes(p.GetIsDefault()), p.GetUnmet(),
 					})
 				}
-				return grid([]string{"policy", "level", "days", "deletes", "default", "problem"}, rows)
+				return render.Table([]string{"policy", "level", "days", "deletes", "default", "problem"}, rows)
 			})
 		},
 	})
@@ -142,8 +143,8 @@ level gdpr are the most that it may be kept, and count from its creation.`,
 			if err != nil {
 				return err
 			}
-			return c.out.show(set, func() string {
-				return facts("policy", set.GetName(), "level", set.GetLevel(), "days", strconv.Itoa(int(set.GetDays())), "deletes", yes(set.GetAutoDelete()), "default", yes(set.GetIsDefault()))
+			return c.out.Show(set, func() string {
+				return render.Fields("policy", set.GetName(), "level", set.GetLevel(), "days", strconv.Itoa(int(set.GetDays())), "deletes", yes(set.GetAutoDelete()), "default", yes(set.GetIsDefault()))
 			})
 		},
 	})
@@ -158,7 +159,7 @@ func (p *program) newPolicyRemoveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(r, func() string { return facts("removed", args[0]) })
+			return c.out.Show(r, func() string { return render.Fields("removed", args[0]) })
 		},
 	})
 }

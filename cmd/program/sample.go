@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
@@ -50,11 +51,11 @@ func loadSample(ctx context.Context, conn grpc.ClientConnInterface, out io.Write
 	}
 	graph := graphgrpc.NewMemoryGraphServiceClient(conn)
 	for _, id := range sessions {
-		s, err := fetchStory(ctx, graph, id)
+		s, err := render.FetchSessionTree(ctx, graph, id)
 		if err != nil {
 			return sessions, fmt.Errorf("show the sample: %w", err)
 		}
-		if _, err := fmt.Fprintln(out, drawStory(s, treeOptions{width: defaultWidth})); err != nil {
+		if _, err := fmt.Fprintln(out, render.DrawSessionTree(s, render.TreeOptions{Width: render.DefaultWidth})); err != nil {
 			return sessions, err
 		}
 	}

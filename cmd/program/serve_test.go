@@ -4,20 +4,15 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
 func TestDevServes(t *testing.T) {
@@ -30,7 +25,7 @@ func TestDevServes(t *testing.T) {
 		t.Errorf("more than one line without --sample:\n%s", got)
 	}
 	for _, a := range []string{s.api, s.metrics} {
-		if host, _, err := net.SplitHostPort(a); err != nil || host != defaultHost {
+		if host, _, err := net.SplitHostPort(a); err != nil || host != config.DefaultHost {
 			t.Errorf("listens on %s, want loopback", a)
 		}
 	}
@@ -192,7 +187,7 @@ func TestFolderThatCannotBeWritten(t *testing.T) {
 	}
 	for folder, named := range folders {
 		r := dev(t, nil, on(folder)...)
-		if r.code != exitFailed || !strings.Contains(r.err, printable(named)) || r.out != "" {
+		if r.code != exitFailed || !strings.Contains(r.err, render.Sanitize(named)) || r.out != "" {
 			t.Errorf("%q: %+v", folder, r)
 		}
 	}
@@ -249,158 +244,4 @@ func TestLogs(t *testing.T) {
 	if got := s.err.String(); got != "" {
 		t.Errorf("log at level off:\n%s", got)
 	}
-}
-
-var errTest = errors.New("the disk is gone")
-
-func TestSupervise(t *testing.T) {
-	other := errors.New("close node: broken")
-	tests := []struct {
-		name string
-		run  func(ctx context.Context, stop func(), f *failure) error
-		want error
-	}{
-		{"asked to stop", func(ctx context.Context, stop func(), _ *failure) error { stop(); <-ctx.Done(); return nil }, nil},
-		{"did not start", func(context.Context, func(), *failure) error { return other }, other},
-		{"closed badly", func(ctx context.Context, stop func(), _ *failure) error { stop(); <-ctx.Done(); return other }, other},
-		{"failed and closed", func(ctx context.Context, _ func(), f *failure) error { f.report(errTest); <-ctx.Done(); return other }, errTest},
-		{"failed while it stopped", func(ctx context.Context, stop func(), f *failure) error {
-			stop()
-			<-ctx.Done()
-			f.report(errTest)
-			return other
-		}, errTest},
-		{"failed for a reason that sounds like a request", func(ctx context.Context, _ func(), f *failure) error {
-			f.report(errTest)
-			f.report(context.Canceled)
-			<-ctx.Done()
-			return nil
-		}, errTest},
-	}
-	for _, tt := range tests {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
-			err := supervise(ctx, func(ctx context.Context, f *failure) error { return tt.run(ctx, stop, f) })
-			if !errors.Is(err, tt.want) || (tt.want == errTest && errors.Is(err, other)) {
-				t.Errorf("%s: got %v, want %v", tt.name, err, tt.want)
-			}
-		})
-	}
-}
-
-// TestFailedServerThatHangsIsLeftBehind: closing waits for the disk that made the server fail, also after a request to stop.
-func TestFailedServerThatHangsIsLeftBehind(t *testing.T) {
-	for _, asked := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
-			disk := make(chan struct{})
-			start := time.Now()
-			err := supervise(ctx, func(ctx context.Context, f *failure) error {
-				if asked {
-					stop()
-					<-ctx.Done()
-				}
-				f.report(errTest)
-				<-disk
-				return nil
-			})
-			if took := time.Since(start); !errors.Is(err, errTest) || !strings.Contains(err.Error(), "did not close") || took != failedTimeout {
-				t.Errorf("asked before %v: %v after %v", asked, err, took)
-			}
-			close(disk)
-		})
-	}
-}
-
-// slowNode is ready after some time. It does nothing else.
-type slowNode struct {
-	after time.Duration
-	err   error
-	limit error
-	from  time.Time
-	// wrong is why it is in quarantine once it is ready.
-	wrong error
-}
-
-func (n *slowNode) Unfit() error {
-	if time.Since(n.from) < n.after {
-		return nil
-	}
-	return n.wrong
-}
-
-func (n *slowNode) Limit() error { return n.limit }
-
-func (n *slowNode) WaitReady(ctx context.Context) error {
-	select {
-	case <-time.After(time.Until(n.from.Add(n.after))):
-		return n.err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func TestLongLogIsWaitedFor(t *testing.T) {
-	tests := []struct {
-		node        slowNode
-		limit       time.Duration
-		want        error
-		wantReports int
-	}{
-		{slowNode{after: time.Second}, time.Hour, nil, 0},
-		{slowNode{after: 2*time.Minute + time.Second}, time.Hour, nil, 24},
-		{slowNode{after: time.Hour}, 12 * time.Second, context.DeadlineExceeded, 2},
-		{slowNode{after: 7 * time.Second, err: errTest}, time.Hour, errTest, 1},
-		{slowNode{after: 7 * time.Second, limit: errTest}, time.Hour, nil, 1},
-		{slowNode{after: 7 * time.Second, err: errTest, wrong: errTest}, time.Hour, nil, 1},
-	}
-	for _, tt := range tests {
-		synctest.Test(t, func(t *testing.T) {
-			var log bytes.Buffer
-			tt.node.from = time.Now()
-			ctx, cancel := context.WithTimeout(t.Context(), tt.limit)
-			defer cancel()
-			err := awaitReady(ctx, &tt.node, hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Info}), func() string { return "reading the log" })
-			if reports := strings.Count(log.String(), "not ready yet"); !errors.Is(err, tt.want) || reports != tt.wantReports {
-				t.Errorf("ready after %v: %v, want %v; %d reports, want %d", tt.node.after, err, tt.want, reports, tt.wantReports)
-			}
-			if tt.node.limit != nil && (!strings.Contains(log.String(), errTest.Error()) || strings.Contains(log.String(), "reading")) {
-				t.Errorf("reports do not name what the node lacks: %s", &log)
-			}
-		})
-	}
-}
-
-// TestFailureOfANodeEndsTheServer: the node reports to whoever can end the process, and the process says why it ended.
-func TestFailureOfANodeEndsTheServer(t *testing.T) {
-	cfg := &serverConfig{}
-	err := supervise(t.Context(), func(ctx context.Context, f *failure) error {
-		cfg.node(nil, f.report).Fatal(errTest)
-		<-ctx.Done()
-		return nil
-	})
-	if !errors.Is(err, errTest) || !strings.Contains(explain(err), "the node failed: the disk is gone") {
-		t.Errorf("got %v", err)
-	}
-}
-
-func TestEveryReasonOfTheLogHasAKind(t *testing.T) {
-	for k := cluster.NoLeader; k <= cluster.Removed; k++ {
-		var got *rpc.LogError
-		err := logError(&cluster.Error{Kind: k, NotProposed: true, RetryAfter: time.Second, Err: errTest})
-		if !errors.As(err, &got) || got.Kind == 0 || !got.NotProposed || got.RetryAfter != time.Second || !errors.Is(err, errTest) {
-			t.Errorf("%v became %#v", k, err)
-		}
-	}
-	if err := logError(errTest); err != errTest {
-		t.Errorf("another error became %v", err)
-	}
-	defer func() {
-		if recover() == nil {
-			t.Error("an unknown kind was taken for something")
-		}
-	}()
-	logKind(0)
 }

@@ -1,9 +1,13 @@
 package program
 
 import (
+	"context"
 	"errors"
 
 	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
 )
 
 // whereSettingsComeFrom is what the help of every server says of its settings.
@@ -12,7 +16,7 @@ names, else from its default. The file is YAML; its keys are the names of the fl
 effect and where each value comes from, and starts nothing.`
 
 func (p *program) newServerCommand() *cobra.Command {
-	cfg := &serverConfig{}
+	cfg := &config.Config{Version: version}
 	cmd := &cobra.Command{
 		Use:     "server",
 		GroupID: groupServer,
@@ -36,37 +40,41 @@ are accepted, and the file is read again when it changes.
   memory-graph server --config node.yaml --print-config`,
 		Args: cobra.NoArgs,
 	}
-	cfg.flags(cmd)
-	cfg.peers.flags(cmd)
+	cfg.AddFlags(cmd)
+	cfg.Peers.AddFlags(cmd)
 	p.serves(cmd, cfg)
 	return cmd
 }
 
 // serves makes a command one that runs a server with the configuration that its flags fill.
-func (p *program) serves(cmd *cobra.Command, cfg *serverConfig) {
-	f := cmd.Flags()
-	f.String(flagConfig, "", "file with settings, YAML ("+configVariable+")")
-	show := f.Bool(flagPrintConfig, false, "print the effective settings and where each comes from, and stop")
-	_ = cmd.MarkFlagFilename(flagConfig, "yaml", "yml")
+func (p *program) serves(cmd *cobra.Command, cfg *config.Config) {
+	show := config.AddFileFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		from, err := p.settle(cmd)
-		cfg.readKeys(p.getenv)
-		if mayHavePeers(cmd) {
-			cfg.peers.read(p.getenv)
-			cfg.peers.derive(from)
-		}
+		from, err := config.Load(cmd, cfg, p.getenv)
 		if *show {
-			if err := p.printConfig(cmd, cfg, from); err != nil {
+			if err := cfg.Print(p.stdout, cmd, from); err != nil {
 				return err
 			}
 		}
-		if err := errors.Join(err, cfg.validate()); err != nil || *show {
+		if err := errors.Join(err, cfg.Validate()); err != nil || *show {
 			return err
 		}
 		p.started = true
-		return p.serve(cmd.Context(), *cfg)
+		logger := cfg.NewLogger(p.stderr)
+		return server.Run(cmd.Context(), *cfg, server.Options{
+			Logger: logger, Plugins: compiledIn,
+			OnReady: func(ctx context.Context, at server.Endpoints) error {
+				return p.welcome(ctx, *cfg, logger, at.API, at.Metrics, at.PeerFields)
+			},
+		})
 	}
 }
 
-// mayHavePeers says whether a command starts nodes that have peers.
-func mayHavePeers(cmd *cobra.Command) bool { return cmd.Flags().Lookup("peer-addr") != nil }
+// serveHTTP runs a standalone HTTP service (registry-server, vault-server) with the settings of its flags.
+func (p *program) serveHTTP(ctx context.Context, s *config.HTTPServer, open server.OpenHTTPFunc) error {
+	if err := s.Load(p.getenv); err != nil {
+		return err
+	}
+	p.started = true
+	return server.RunHTTP(ctx, s, open, p.stdout, s.NewLogger(p.stderr))
+}

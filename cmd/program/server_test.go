@@ -3,7 +3,6 @@ package program
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -11,12 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
 // devServer is `memory-graph dev` running in this process.
@@ -198,27 +193,4 @@ func writeFile(t *testing.T, path, text string) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// openServer makes a server of a node in memory that listens nowhere.
-func openServer(t *testing.T) *rpc.Server {
-	t.Helper()
-	cfg := &serverConfig{
-		inMemory: true, grpcHost: defaultHost, metricsHost: defaultHost, logLevel: "off", limits: defaultLimits(), peers: peersConfig{nodeID: "dev"},
-		snapshotThreshold: cluster.DefaultSnapshotThreshold, trailingLogs: cluster.DefaultTrailingLogs,
-	}
-	node, err := cluster.Open(cfg.node(hclog.NewNullLogger(), func(err error) { t.Error(err) }))
-	if err != nil {
-		t.Fatal(err)
-	}
-	server, err := rpc.New(cfg.api(hclog.NewNullLogger()), &road{node: node}, node.Machine())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := errors.Join(server.Close(), node.Close()); err != nil {
-			t.Error(err)
-		}
-	})
-	return server
 }

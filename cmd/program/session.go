@@ -2,11 +2,11 @@ package program
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -18,8 +18,8 @@ func (p *program) newSessionCommand() *cobra.Command {
 }
 
 func sessionFacts(s *pb.Session) string {
-	return facts("id", s.GetId(), "state", activity(s), "created", instant(s.GetCreatedAt()), "updated", instant(s.GetUpdatedAt()),
-		"metadata", pairsText(s.GetMetadata()))
+	return render.Fields("id", s.GetId(), "state", render.SessionState(s), "created", render.Timestamp(s.GetCreatedAt()), "updated", render.Timestamp(s.GetUpdatedAt()),
+		"metadata", render.KeyValues(s.GetMetadata()))
 }
 
 func (p *program) newSessionCreateCommand() *cobra.Command {
@@ -39,7 +39,7 @@ func (p *program) newSessionCreateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(s, func() string { return sessionFacts(s) })
+			return c.out.Show(s, func() string { return sessionFacts(s) })
 		},
 	})
 }
@@ -53,7 +53,7 @@ func (p *program) newSessionGetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(s, func() string { return sessionFacts(s) })
+			return c.out.Show(s, func() string { return sessionFacts(s) })
 		},
 	})
 }
@@ -73,7 +73,7 @@ func (p *program) newSessionListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(list, func() string { return sessionRows(list) })
+			return c.out.Show(list, func() string { return sessionRows(list) })
 		},
 	})
 }
@@ -81,9 +81,9 @@ func (p *program) newSessionListCommand() *cobra.Command {
 func sessionRows(list *pb.ListSessionsResponse) string {
 	rows := make([][]string, 0, len(list.GetSessions()))
 	for _, s := range list.GetSessions() {
-		rows = append(rows, []string{s.GetId(), activity(s), instant(s.GetCreatedAt()), instant(s.GetUpdatedAt()), pairsText(s.GetMetadata())})
+		rows = append(rows, []string{s.GetId(), render.SessionState(s), render.Timestamp(s.GetCreatedAt()), render.Timestamp(s.GetUpdatedAt()), render.KeyValues(s.GetMetadata())})
 	}
-	return grid([]string{"id", "state", "created", "updated", "metadata"}, rows) + "\n" +
+	return render.Table([]string{"id", "state", "created", "updated", "metadata"}, rows) + "\n" +
 		page(len(rows), list.GetTotalCount(), false, list.GetNextPageToken())
 }
 
@@ -95,7 +95,7 @@ func page(shown int, total int64, atLeast bool, next string) string {
 	}
 	line := fmt.Sprintf("%d of %s%d", shown, more, total)
 	if next != "" {
-		line += "; continue with --page-token " + printable(next)
+		line += "; continue with --page-token " + render.Sanitize(next)
 	}
 	return line
 }
@@ -109,7 +109,7 @@ func (p *program) newSessionCloseCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(s, func() string { return sessionFacts(s) })
+			return c.out.Show(s, func() string { return sessionFacts(s) })
 		},
 	})
 }
@@ -129,11 +129,11 @@ func (p *program) newSessionDeleteCommand() *cobra.Command {
 
 // deleted confirms a deletion.
 func (c *call) deleted(what, id string) error {
-	return c.out.showValue(map[string]string{"deleted": id}, func() string { return "deleted " + what + " " + printable(id) })
+	return c.out.ShowValue(map[string]string{"deleted": id}, func() string { return "deleted " + what + " " + render.Sanitize(id) })
 }
 
 func (p *program) newSessionShowCommand() *cobra.Command {
-	var draw treeOptions
+	var draw render.TreeOptions
 	return p.client(verb{
 		use: "show ID", short: "Draw a session as a tree", args: cobra.ExactArgs(1),
 		long: `Draw a session as a tree: prompts, the responses to them, the tool calls of those with their status and duration, with
@@ -141,64 +141,26 @@ agents, templates, tokens and times. Long texts are cut to one line; --full show
 		example: `  memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --full | less`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().BoolVar(&draw.full, "full", false, "show texts whole")
-			cmd.Flags().BoolVar(&draw.ids, "ids", false, "show the id of each node")
-			cmd.Flags().IntVar(&draw.width, "width", 0, "columns of a line; 0 is the terminal's width")
+			cmd.Flags().BoolVar(&draw.Full, "full", false, "show texts whole")
+			cmd.Flags().BoolVar(&draw.IDs, "ids", false, "show the id of each node")
+			cmd.Flags().IntVar(&draw.Width, "width", 0, "columns of a line; 0 is the terminal's width")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
-			story, err := fetchStory(ctx, c.graph, args[0])
+			story, err := render.FetchSessionTree(ctx, c.graph, args[0])
 			if err != nil {
 				return err
 			}
-			if draw.width <= 0 {
-				draw.width = c.out.width
+			if draw.Width <= 0 {
+				draw.Width = c.out.Width
 			}
-			if c.out.format == formatTable {
-				return c.out.text(drawStory(story, draw))
+			if c.out.Format == render.FormatTable {
+				return c.out.Text(render.DrawSessionTree(story, draw))
 			}
-			v, err := storyValue(story)
+			v, err := render.NewSessionDocument(story)
 			if err != nil {
 				return err
 			}
-			return c.out.showValue(v, nil)
+			return c.out.ShowValue(v, nil)
 		},
 	})
-}
-
-// storyDocument is a session with its content as one JSON document.
-type storyDocument struct {
-	Session json.RawMessage `json:"session"`
-	// Nodes are prompts, responses and tool invocations, oldest first; Related are the agents and templates.
-	Nodes   json.RawMessage `json:"nodes"`
-	Edges   json.RawMessage `json:"edges"`
-	Related json.RawMessage `json:"related"`
-	Totals  totals          `json:"totals"`
-}
-
-func storyValue(s *story) (storyDocument, error) {
-	d := storyDocument{Totals: s.totals()}
-	var err error
-	if d.Session, err = marshal(s.session); err != nil {
-		return d, err
-	}
-	if d.Nodes, err = marshalList(s.nodes); err != nil {
-		return d, err
-	}
-	var edges []*pb.Edge
-	var related []*pb.Node
-	seen := make(map[string]bool)
-	for _, n := range s.nodes {
-		for _, e := range s.edges[n.GetId()] {
-			edges = append(edges, e)
-			if r := s.related[e.GetToNodeId()]; r != nil && !seen[r.GetId()] {
-				seen[r.GetId()] = true
-				related = append(related, r)
-			}
-		}
-	}
-	if d.Edges, err = marshalList(edges); err != nil {
-		return d, err
-	}
-	d.Related, err = marshalList(related)
-	return d, err
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -78,8 +79,8 @@ func TestSessionShowFitsTheWidth(t *testing.T) {
 	f := startFake(t)
 	tell(f)
 	for _, line := range strings.Split(f.must(t, "session", "show", storySession, "--width", "90"), "\n") {
-		if columns(line) > 90 {
-			t.Errorf("%d columns: %s", columns(line), line)
+		if render.DisplayWidth(line) > 90 {
+			t.Errorf("%d columns: %s", render.DisplayWidth(line), line)
 		}
 	}
 }
@@ -90,12 +91,12 @@ func TestSessionShowJSONHasEverything(t *testing.T) {
 	var got struct {
 		Session               struct{ ID string }
 		Nodes, Edges, Related []struct{ ID string }
-		Totals                totals
+		Totals                render.Totals
 	}
 	if err := json.Unmarshal([]byte(f.must(t, "session", "show", storySession, "-o", "json")), &got); err != nil {
 		t.Fatal(err)
 	}
-	want := totals{Prompts: 2, Responses: 3, ToolInvocations: 3, FailedTools: 1, PromptTokens: 16, CompletionTokens: 25, TotalTokens: 41, DurationMs: 62_000}
+	want := render.Totals{Prompts: 2, Responses: 3, ToolInvocations: 3, FailedTools: 1, PromptTokens: 16, CompletionTokens: 25, TotalTokens: 41, DurationMs: 62_000}
 	if got.Totals != want || len(got.Nodes) != 8 || len(got.Edges) != 4 || len(got.Related) != 2 || got.Nodes[0].ID != "p1" {
 		t.Errorf("got %+v", got)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -22,9 +23,9 @@ func (p *program) newStatsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(m, func() string {
+			return c.out.Show(m, func() string {
 				whole := func(n int64) string { return strconv.FormatInt(n, 10) }
-				return facts("nodes", whole(m.GetTotalNodes()), "edges", whole(m.GetTotalEdges()),
+				return render.Fields("nodes", whole(m.GetTotalNodes()), "edges", whole(m.GetTotalEdges()),
 					"sessions", fmt.Sprintf("%d (%d active)", m.GetTotalSessions(), m.GetActiveSessions()),
 					"average write", fmt.Sprintf("%.2f ms", m.GetAvgWriteLatencyMs()), "average read", fmt.Sprintf("%.2f ms", m.GetAvgReadLatencyMs()),
 					"requests/s", whole(m.GetRequestsPerSecond()))
@@ -44,9 +45,9 @@ func (p *program) newHealthCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = c.out.show(h, func() string {
+			err = c.out.Show(h, func() string {
 				up := time.Duration(h.GetUptimeSeconds()) * time.Second
-				return facts("status", h.GetStatus().String(), "version", h.GetVersion(), "up", up.String())
+				return render.Fields("status", h.GetStatus().String(), "version", h.GetVersion(), "up", up.String())
 			})
 			if err == nil && h.GetStatus() != pb.HealthResponse_SERVING {
 				err = errors.New("the server does not serve; its log says why")

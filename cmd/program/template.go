@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -15,7 +16,7 @@ func (p *program) newTemplateCommand() *cobra.Command {
 }
 
 func templateFacts(t *pb.TemplateNode) string {
-	return facts(append([]string{"id", t.GetId(), "created", instant(t.GetCreatedAt())}, templatePairs(t)...)...)
+	return render.Fields(append([]string{"id", t.GetId(), "created", render.Timestamp(t.GetCreatedAt())}, render.TemplatePairs(t)...)...)
 }
 
 func (p *program) newTemplateCreateCommand() *cobra.Command {
@@ -58,7 +59,7 @@ func (p *program) newTemplateCreateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(made, func() string { return templateFacts(made) })
+			return c.out.Show(made, func() string { return templateFacts(made) })
 		},
 	})
 }
@@ -92,9 +93,9 @@ func (p *program) newTemplateGetCommand() *cobra.Command {
 				return err
 			}
 			if n.GetTemplate() == nil {
-				return usagef("%s is a %s, not a template; see it with: memory-graph node get %s", args[0], typeName(n.GetType()), args[0])
+				return usagef("%s is a %s, not a template; see it with: memory-graph node get %s", args[0], render.NodeTypeName(n.GetType()), args[0])
 			}
-			return c.out.show(n.GetTemplate(), func() string { return templateFacts(n.GetTemplate()) })
+			return c.out.Show(n.GetTemplate(), func() string { return templateFacts(n.GetTemplate()) })
 		},
 	})
 }
@@ -120,8 +121,8 @@ func (p *program) newTemplateInstantiateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.out.show(made, func() string {
-				return nodeFacts(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: made.SessionId, NodeData: &pb.Node_Prompt{Prompt: made}})
+			return c.out.Show(made, func() string {
+				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: made.SessionId, NodeData: &pb.Node_Prompt{Prompt: made}})
 			})
 		},
 	})

@@ -6,14 +6,16 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vaultserver"
 )
 
 func (p *program) newVaultServerCommand() *cobra.Command {
-	s := &site{addr: "127.0.0.1:8082", dataDir: "./vault-data", keyVariable: vaultKeyVariable}
+	s := &config.HTTPServer{Addr: "127.0.0.1:8082", DataDir: "./vault-data", KeyVariable: config.VaultKeyVariable}
 	var lies string
-	most := size(vaultserver.DefaultMaxBodyBytes)
+	most := config.Size(vaultserver.DefaultMaxBodyBytes)
 	cmd := &cobra.Command{
 		Use:     "vault-server",
 		GroupID: groupServer,
@@ -30,7 +32,7 @@ proxy that ends TLS before it where others than your own network can reach it.`,
   memory-graph vault-server --addr 0.0.0.0:8082 --data-dir /var/lib/vault --api-key-file vault.key`,
 		Args: cobra.NoArgs,
 	}
-	s.flags(cmd)
+	s.AddFlags(cmd)
 	cmd.Flags().Var(&most, "max-body", "how large a request may be, as 64GiB")
 	cmd.Flags().StringVar(&lies, "lies", "", "lie, to test clients: corrupt,forget,repeat")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -38,7 +40,7 @@ proxy that ends TLS before it where others than your own network can reach it.`,
 		if err != nil {
 			return fmt.Errorf("--lies: %w", err)
 		}
-		return p.serveSite(cmd.Context(), s, func(folder string, keys inbound.Keys, logger hclog.Logger) (keeper, error) {
+		return p.serveHTTP(cmd.Context(), s, func(folder string, keys inbound.Keys, logger hclog.Logger) (server.HTTPService, error) {
 			if told != (vaultserver.Lies{}) {
 				logger.Warn("this server lies because --lies asks for it", "lies", lies)
 			}

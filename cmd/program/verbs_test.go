@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -163,7 +164,7 @@ func TestNothingHostileReachesTheTerminal(t *testing.T) {
 	} {
 		out := f.must(t, args...)
 		for _, r := range out {
-			if r != '\n' && unsafe(r) {
+			if r != '\n' && render.IsUnsafe(r) {
 				t.Errorf("%q prints %U:\n%s", args, r, out)
 				break
 			}
@@ -186,35 +187,6 @@ func TestHostileTextSurvivesJSONAndYAML(t *testing.T) {
 	got.Prompt.Content = ""
 	if err := yaml.Unmarshal([]byte(f.must(t, "node", "get", "node-2", "-o", "yaml")), &got); err != nil || got.Prompt.Content != hostile {
 		t.Errorf("YAML: %v\n got %q\nwant %q", err, got.Prompt.Content, hostile)
-	}
-}
-
-func TestYAMLKeepsTypesAndOrder(t *testing.T) {
-	got, err := toYAML([]byte(`{"z":"0.10","a":0.10,"t":true,"none":null,"l":[{"x":1},[]],"o":{},"s":"line\nbreak","yes":"no","k\u202e":""}`))
-	want := "z: \"0.10\"\na: 0.10\nt: true\nnone: null\nl:\n  - x: 1\n  - []\no: {}\ns: |-\n  line\n  break\n\"yes\": \"no\"\n\"k\\u202e\": \"\"\n"
-	if err != nil || got != want {
-		t.Errorf("%v: got\n%s\nwant\n%s", err, got, want)
-	}
-	for _, broken := range []string{"", "{", `{"a":`, "[1,"} {
-		if _, err := toYAML([]byte(broken)); err == nil {
-			t.Errorf("%q: accepted", broken)
-		}
-	}
-}
-
-func TestCut(t *testing.T) {
-	tests := []struct {
-		text    string
-		columns int
-		want    string
-	}{
-		{"heron", 5, "heron"}, {"herons", 5, "hero…"}, {"旅游旅游", 8, "旅游旅游"}, {"旅游旅游", 7, "旅游旅…"}, {"旅游旅游", 6, "旅游…"}, {"é", 1, "é"}, {"", 0, ""},
-	}
-	for _, tt := range tests {
-		got := cut(tt.text, tt.columns)
-		if got != tt.want || columns(got) > tt.columns {
-			t.Errorf("cut(%q, %d) = %q, want %q", tt.text, tt.columns, got, tt.want)
-		}
 	}
 }
 

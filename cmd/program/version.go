@@ -7,6 +7,8 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
 // versionInfo is what the version command prints.
@@ -58,12 +60,12 @@ func (p *program) newVersionCommand() *cobra.Command {
 			}
 			p.started = true
 			v := currentVersion()
-			out := &output{w: p.stdout, format: f}
-			return out.showValue(v, func() string {
-				return facts("memory-graph", v.Version, "commit", v.Commit, "go", v.Go, "platform", v.OS+"/"+v.Arch)
+			out := &render.Printer{W: p.stdout, Format: f}
+			return out.ShowValue(v, func() string {
+				return render.Fields("memory-graph", v.Version, "commit", v.Commit, "go", v.Go, "platform", v.OS+"/"+v.Arch)
 			})
 		},
 	}
-	cmd.Flags().StringVarP(&format, "output", "o", string(formatTable), "table, json or yaml")
+	cmd.Flags().StringVarP(&format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	return cmd
 }

@@ -5,17 +5,18 @@ import (
 	"fmt"
 	"net"
 	"strconv"
-	"strings"
-	"unicode"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
 // welcome says that the server serves and, with the sample, what there is to see. Of peers the ready line tells what it is given.
-func (p *program) welcome(ctx context.Context, cfg serverConfig, logger hclog.Logger, api, metrics net.Addr, peers string) error {
-	if cfg.sample {
+func (p *program) welcome(ctx context.Context, cfg config.Config, logger hclog.Logger, api, metrics net.Addr, peers string) error {
+	if cfg.Sample {
 		if err := p.showSample(ctx, reachable(api)); err != nil {
 			return err
 		}
@@ -25,21 +26,13 @@ func (p *program) welcome(ctx context.Context, cfg serverConfig, logger hclog.Lo
 			logger.Warn("others than this machine may connect: no credentials are asked for and nothing is encrypted", "address", a.String())
 		}
 	}
-	text := fmt.Sprintf("ready grpc=%s metrics=%s %sdata=%s\n", api, metrics, peers, quoted(cfg.place()))
-	if cfg.sample {
+	text := fmt.Sprintf("ready grpc=%s metrics=%s %sdata=%s\n", api, metrics, peers, render.QuoteValue(cfg.DataLocation()))
+	if cfg.Sample {
 		text += p.nextSteps(cfg, reachable(api), reachable(metrics))
 	}
 	// In one piece: whoever reads only the first line may then go. Who reads nothing at all still gets a server.
 	_, _ = fmt.Fprint(p.stdout, text)
 	return nil
-}
-
-// quoted is a value of the ready line: as it stands, or quoted as in Go when it would not end where it ends.
-func quoted(s string) string {
-	if s == "" || strings.ContainsFunc(s, func(r rune) bool { return unsafe(r) || unicode.IsSpace(r) || r == '"' }) {
-		return strconv.QuoteToGraphic(s)
-	}
-	return s
 }
 
 // reachable is an address under which this machine reaches a listener: one on every address is on loopback, too.
@@ -70,12 +63,12 @@ func (p *program) showSample(ctx context.Context, address string) error {
 	return err
 }
 
-func (p *program) nextSteps(cfg serverConfig, api, metrics string) string {
-	self, address, end := shellWord(p.self), " --address "+api, "the data stays in "+printable(cfg.dataDir)
+func (p *program) nextSteps(cfg config.Config, api, metrics string) string {
+	self, address, end := render.ShellQuote(p.self), " --address "+api, "the data stays in "+render.Sanitize(cfg.DataDir)
 	if api == defaultAddress && p.getenv(addressVariable) == "" {
 		address = ""
 	}
-	if cfg.inMemory {
+	if cfg.InMemory {
 		end = "the data goes with it"
 	}
 	return fmt.Sprintf(`
@@ -87,15 +80,4 @@ try, in another terminal:
   open http://%[3]s/
 stop with ctrl-c; %[4]s.
 `, self, address, metrics, end)
-}
-
-// shellWord makes one word for a shell of a text.
-func shellWord(s string) string {
-	plain := func(r rune) bool {
-		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("/._-+@%:=,", r)
-	}
-	if s != "" && !strings.ContainsFunc(s, func(r rune) bool { return !plain(r) }) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

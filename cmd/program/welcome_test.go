@@ -2,21 +2,15 @@ package program
 
 import (
 	"bytes"
-	"context"
-	"errors"
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
 func address(t *testing.T, s string) net.Addr {
@@ -41,31 +35,10 @@ func TestReachable(t *testing.T) {
 	}
 }
 
-func TestQuoted(t *testing.T) {
-	for in, want := range map[string]string{
-		"./data": "./data", "/srv/dätå": "/srv/dätå", "": `""`, "my data": `"my data"`, "a\nready grpc=evil": `"a\nready grpc=evil"`,
-		`say "hi"`: `"say \"hi\""`, "a\x1b[2Jb": `"a\x1b[2Jb"`, `C:\data`: `C:\data`,
-	} {
-		if got := quoted(in); got != want {
-			t.Errorf("%q: got %s, want %s", in, got, want)
-		}
-	}
-}
-
-func TestShellWord(t *testing.T) {
-	for in, want := range map[string]string{
-		"bin/memory-graph": "bin/memory-graph", "/opt/my tools/mg": "'/opt/my tools/mg'", "it's": `'it'\''s'`, "": "''", "$(reboot)": "'$(reboot)'",
-	} {
-		if got := shellWord(in); got != want {
-			t.Errorf("%q: got %s, want %s", in, got, want)
-		}
-	}
-}
-
 func TestNextSteps(t *testing.T) {
-	onDisk, inMemory := serverConfig{dataDir: "./data"}, serverConfig{dataDir: "./data", inMemory: true}
+	onDisk, inMemory := config.Config{DataDir: "./data"}, config.Config{DataDir: "./data", InMemory: true}
 	tests := []struct {
-		cfg             serverConfig
+		cfg             config.Config
 		self, env, api  string
 		want, wantNever string
 	}{
@@ -95,7 +68,7 @@ func TestWelcomeWarnsOfOpenAddresses(t *testing.T) {
 	} {
 		var out, log bytes.Buffer
 		p := surroundings(nil, &out, nil)
-		err := p.welcome(t.Context(), serverConfig{dataDir: "my data"}, hclog.New(&hclog.LoggerOptions{Output: &log}), address(t, tt.api), address(t, tt.metrics), "")
+		err := p.welcome(t.Context(), config.Config{DataDir: "my data"}, hclog.New(&hclog.LoggerOptions{Output: &log}), address(t, tt.api), address(t, tt.metrics), "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,7 +83,7 @@ func TestWelcomeWarnsOfOpenAddresses(t *testing.T) {
 
 // TestSampleThatCannotBeLoaded: the server does not claim to be ready with it, and says what it tried.
 func TestSampleThatCannotBeLoaded(t *testing.T) {
-	cfg := serverConfig{sample: true}
+	cfg := config.Config{Sample: true}
 	for method, want := range map[string]string{
 		"GetMetrics": "look whether the graph is empty: broken (Internal)", "Import": "load the sample: import: broken (Internal)", "GetSession": "show the sample: broken (Internal)",
 	} {
@@ -121,69 +94,5 @@ func TestSampleThatCannotBeLoaded(t *testing.T) {
 		if err == nil || !strings.HasPrefix(explain(err), want) || strings.Contains(out.String(), "ready") {
 			t.Errorf("%s: got %v, want %s; output:\n%s", method, err, want, &out)
 		}
-	}
-}
-
-// TestPortThatFailsEndsTheServer: a listener that breaks is a failure, and both goroutines end.
-func TestPortThatFailsEndsTheServer(t *testing.T) {
-	for i := range 2 {
-		listeners := []net.Listener{}
-		for range 2 {
-			l, err := listen("grpc", defaultHost, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			listeners = append(listeners, l)
-		}
-		if err := listeners[i].Close(); err != nil {
-			t.Fatal(err)
-		}
-		s := openServer(t)
-		err := supervise(t.Context(), func(ctx context.Context, failed *failure) error {
-			running := start(s, &ports{api: listeners[0], metrics: listeners[1]}, failed)
-			<-ctx.Done()
-			running.shutDown(hclog.NewNullLogger(), failed)
-			running.wait()
-			return nil
-		})
-		if want := []string{"serve the API: ", "serve metrics: "}[i]; err == nil || !strings.HasPrefix(err.Error(), want) {
-			t.Errorf("got %v, want %s", err, want)
-		}
-	}
-}
-
-// TestWhoMetAFailureHearsOfIt: a server that has failed answers the calls that have begun, and then ends.
-func TestWhoMetAFailureHearsOfIt(t *testing.T) {
-	var listeners [2]net.Listener
-	for i := range listeners {
-		l, err := listen("grpc", defaultHost, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		listeners[i] = l
-	}
-	failed := &failure{}
-	failed.ctx, failed.report = context.WithCancelCause(t.Context())
-	running := start(openServer(t), &ports{api: listeners[0], metrics: listeners[1]}, failed)
-	running.lastWords = time.Minute
-
-	conn := connect(t, listeners[0].Addr().String())
-	late, err := conn.NewStream(metadata.AppendToOutgoingContext(t.Context(), keyMinRevision, "1000000000"), &grpc.StreamDesc{},
-		graphgrpc.MemoryGraphService_GetSession_FullMethodName)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(late.SendMsg(&pb.GetSessionRequest{SessionId: "11111111-2222-4333-8444-555555555555"}), late.CloseSend()); err != nil {
-		t.Fatal(err)
-	}
-	// When the call behind it is answered, the server has begun the one before.
-	if _, err := graphgrpc.NewMemoryGraphServiceClient(conn).GetSession(t.Context(), &pb.GetSessionRequest{}); status.Code(err) != codes.InvalidArgument {
-		t.Fatal(err)
-	}
-	failed.report(errTest)
-	running.shutDown(hclog.NewNullLogger(), failed)
-	running.wait()
-	if err := late.RecvMsg(&pb.Session{}); !strings.Contains(status.Convert(err).Message(), "this node is going down") {
-		t.Errorf("the call was cut off: %v", err)
 	}
 }

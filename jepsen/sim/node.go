@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
 )
 
 // Ports of a node.
@@ -89,7 +90,7 @@ func (m *machine) start() error {
 	}
 	c := rpc.DefaultConfig()
 	c.Version, c.NodeID, c.Logger, c.Reflection = "sim", r.node.Identity().NodeID, logger.Named("api"), false
-	if r.server, err = rpc.New(c, road{r.node}, r.node.Machine()); err != nil {
+	if r.server, err = rpc.New(c, nodeapi.NewLog(r.node), r.node.Machine()); err != nil {
 		return errors.Join(err, r.node.Close())
 	}
 	r.serving.Go(func() {

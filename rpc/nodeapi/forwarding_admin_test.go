@@ -1,4 +1,4 @@
-package program
+package nodeapi
 
 import (
 	"errors"
@@ -7,14 +7,14 @@ import (
 
 // TestALeaderThatIsNotKnownYetIsAskedAgain: a node that joins hears the leader before it knows the members. Its callers have not named that leader.
 func TestALeaderThatIsNotKnownYetIsAskedAgain(t *testing.T) {
-	if err := notYetKnown(unknownMember("n1")); !leaderless(err) {
+	if err := unknownLeaderAsNotLeader(unknownMember("n1")); !isNotLeader(err) {
 		t.Errorf("got %v", err)
 	}
 	other := errors.New("no")
-	if err := notYetKnown(other); !errors.Is(err, other) || leaderless(err) {
+	if err := unknownLeaderAsNotLeader(other); !errors.Is(err, other) || isNotLeader(err) {
 		t.Errorf("got %v", err)
 	}
-	if err := notYetKnown(nil); err != nil {
+	if err := unknownLeaderAsNotLeader(nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,4 +1,4 @@
-package program
+package nodeapi
 
 import (
 	"cmp"
@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	// askTimeout is how long a member may take to say how it is.
-	askTimeout = 2 * time.Second
-	// silence is how long ago a voter that is well has heard from the leader at most, and behind how many log entries it lacks.
-	silence = 5 * time.Second
-	behind  = 20_000
+	// memberStatusTimeout is how long a member may take to say how it is.
+	memberStatusTimeout = 2 * time.Second
+	// maxLeaderSilence is how long ago a voter that is well has heard from the leader at most, and behind how many log entries it lacks.
+	maxLeaderSilence = 5 * time.Second
+	maxLag           = 20_000
 )
 
 // Status tells who leads and who belongs to the cluster, as this node knows it, with or without a leader.
-func (h *here) Status(ctx context.Context) (*pb.ClusterStatusResponse, error) {
+func (h *localAdmin) Status(ctx context.Context) (*pb.ClusterStatusResponse, error) {
 	s, err := h.node.Status()
 	if err != nil {
 		return nil, err
@@ -36,21 +36,21 @@ func (h *here) Status(ctx context.Context) (*pb.ClusterStatusResponse, error) {
 	sys := h.node.Machine().Store().System()
 	return &pb.ClusterStatusResponse{
 		ClusterId: s.ClusterID, Leader: s.Leader.NodeID, Term: s.Term, Revision: uint64(fsm.Revision(sys)),
-		Members: h.look(ctx, s), AnsweredBy: s.NodeID, Lineage: fmt.Sprintf("%08x", sys.Lineage), FeatureLevel: sys.FeatureLevel,
+		Members: h.listMembers(ctx, s), AnsweredBy: s.NodeID, Lineage: fmt.Sprintf("%08x", sys.Lineage), FeatureLevel: sys.FeatureLevel,
 	}, nil
 }
 
 // Members tells all that is known of each member.
-func (h *here) Members(ctx context.Context) (*pb.ClusterMembersResponse, error) {
+func (h *localAdmin) Members(ctx context.Context) (*pb.ClusterMembersResponse, error) {
 	s, err := h.node.Status()
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ClusterMembersResponse{Members: h.look(ctx, s)}, nil
+	return &pb.ClusterMembersResponse{Members: h.listMembers(ctx, s)}, nil
 }
 
 // Health says what is wrong with the cluster.
-func (h *here) Health(ctx context.Context) (*pb.ClusterHealthResponse, error) {
+func (h *localAdmin) Health(ctx context.Context) (*pb.ClusterHealthResponse, error) {
 	s, err := h.node.Status()
 	if err != nil {
 		return nil, err
@@ -60,11 +60,11 @@ func (h *here) Health(ctx context.Context) (*pb.ClusterHealthResponse, error) {
 			return &pb.ClusterHealthResponse{Problems: []string{why}}, nil
 		}
 	}
-	return healthOf(s.Leader.NodeID, h.look(ctx, s)), nil
+	return clusterHealth(s.Leader.NodeID, h.listMembers(ctx, s)), nil
 }
 
-// healthOf judges members.
-func healthOf(leader string, members []*pb.ClusterMember) *pb.ClusterHealthResponse {
+// clusterHealth judges members.
+func clusterHealth(leader string, members []*pb.ClusterMember) *pb.ClusterHealthResponse {
 	r := &pb.ClusterHealthResponse{Leader: leader}
 	for _, m := range members {
 		well := m.Problem == ""
@@ -79,7 +79,7 @@ func healthOf(leader string, members []*pb.ClusterMember) *pb.ClusterHealthRespo
 		}
 	}
 	r.FailureTolerance = r.VotersWell - (r.Voters/2 + 1)
-	if leader != "" && r.FailureTolerance >= 0 && slices.ContainsFunc(members, silentVoter) {
+	if leader != "" && r.FailureTolerance >= 0 && slices.ContainsFunc(members, isUnreachableVoter) {
 		r.Problems = append(r.Problems, "for a voter that does not come back start a new node that joins, or take it out: memory-graph cluster remove NODE")
 	}
 	if leader == "" {
@@ -92,12 +92,12 @@ func healthOf(leader string, members []*pb.ClusterMember) *pb.ClusterHealthRespo
 	return r
 }
 
-func silentVoter(m *pb.ClusterMember) bool {
+func isUnreachableVoter(m *pb.ClusterMember) bool {
 	return m.Role == pb.ClusterMember_ROLE_VOTER && m.State == pb.ClusterMember_STATE_UNREACHABLE
 }
 
-// look asks every member, and every node that is about to become one, how it is.
-func (h *here) look(ctx context.Context, s cluster.Status) []*pb.ClusterMember {
+// listMembers asks every member, and every node that is about to become one, how it is.
+func (h *localAdmin) listMembers(ctx context.Context, s cluster.Status) []*pb.ClusterMember {
 	live := map[string]membership.Server{}
 	if h.members != nil {
 		for _, server := range h.members.Servers() {
@@ -121,13 +121,13 @@ func (h *here) look(ctx context.Context, s cluster.Status) []*pb.ClusterMember {
 		}
 	}
 	slices.SortFunc(members, func(a, b *pb.ClusterMember) int { return cmp.Compare(a.Id, b.Id) })
-	h.ask(ctx, s, members)
+	h.fillStatuses(ctx, s, members)
 	return members
 }
 
-// ask fills in what the members say of themselves.
-func (h *here) ask(ctx context.Context, s cluster.Status, members []*pb.ClusterMember) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// fillStatuses fills in what the members say of themselves.
+func (h *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members []*pb.ClusterMember) {
+	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()
 	replies := make([]*peerpb.StatusReply, len(members))
 	problems := make([]error, len(members))
@@ -144,70 +144,70 @@ func (h *here) ask(ctx context.Context, s cluster.Status, members []*pb.ClusterM
 	}
 	for i, m := range members {
 		if m.Id == s.NodeID {
-			h.tellSelf(s, m, leader)
+			h.fillLocalStatus(s, m, leader)
 		} else {
-			tellPeer(m, replies[i], problems[i], leader)
+			fillPeerStatus(m, replies[i], problems[i], leader)
 		}
 		// Of one that says nothing nobody knows what it has: it may be nothing.
 		m.Lag = committed - min(committed, m.Applied)
-		if m.Problem == "" && m.Lag > behind {
+		if m.Problem == "" && m.Lag > maxLag {
 			m.Problem = fmt.Sprintf("it lags %d log entries behind", m.Lag)
 		}
 	}
 }
 
-// quarantined begins what is said of a member in quarantine.
-const quarantined = "it is in quarantine: "
+// quarantinedPrefix begins what is said of a member in quarantine.
+const quarantinedPrefix = "it is in quarantine: "
 
-// tellSelf is what this node says of itself. leader is whom anybody follows, empty when nobody leads: then hearing from none is
+// fillLocalStatus is what this node says of itself. leader is whom anybody follows, empty when nobody leads: then hearing from none is
 // nobody's own problem, and whoever answers can vote.
-func (h *here) tellSelf(s cluster.Status, m *pb.ClusterMember, leader string) {
-	m.State, m.Applied, m.Version, m.MaxFeatureLevel = stateOf(s.State), s.Applied, version, fsm.FeatureLevel
-	m.LastContact = contact(s.LastContact)
+func (h *localAdmin) fillLocalStatus(s cluster.Status, m *pb.ClusterMember, leader string) {
+	m.State, m.Applied, m.Version, m.MaxFeatureLevel = raftState(s.State), s.Applied, h.version, fsm.FeatureLevel
+	m.LastContact = lastContact(s.LastContact)
 	if h.members == nil {
 		m.Address = "" // Raft's name for a node that nobody dials
 	}
 	switch why := h.node.Unfit(); {
 	case errors.Is(why, cluster.Quarantined):
-		m.Problem = quarantined + errors.Unwrap(why).Error()
+		m.Problem = quarantinedPrefix + errors.Unwrap(why).Error()
 	case why != nil:
 		m.Problem = errors.Unwrap(why).Error()
 	case s.Disk.Refusing:
 		m.Problem = "its disk is too full for writes"
-	case leader != "" && leader != s.NodeID && s.LastContact > silence:
+	case leader != "" && leader != s.NodeID && s.LastContact > maxLeaderSilence:
 		m.Problem = fmt.Sprintf("it last heard from the leader %v ago", s.LastContact.Round(time.Millisecond))
 	}
 }
 
-// tellPeer is what another node says of itself, or that it says nothing.
-func tellPeer(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leader string) {
+// fillPeerStatus is what another node says of itself, or that it says nothing.
+func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leader string) {
 	if err != nil {
-		m.State, m.Problem = pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: "+oneSentence(err)
+		m.State, m.Problem = pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: "+trimGRPCPrefix(err)
 		return
 	}
 	m.Applied, m.Version, m.ReadReplica, m.MaxFeatureLevel = r.GetApplied(), r.GetVersion(), r.GetReadReplica(), r.GetMaxFeatureLevel()
-	m.LastContact = contact(time.Duration(r.GetLastContact()))
+	m.LastContact = lastContact(time.Duration(r.GetLastContact()))
 	if m.State == pb.ClusterMember_STATE_JOINING {
 		return
 	}
-	m.State = stateOf(r.GetState())
+	m.State = raftState(r.GetState())
 	switch last := time.Duration(r.GetLastContact()); {
 	case r.GetQuarantine() != "":
-		m.Problem = quarantined + r.GetQuarantine()
+		m.Problem = quarantinedPrefix + r.GetQuarantine()
 	case !r.GetHasRoom():
 		m.Problem = "its disk is too full for writes"
 	case leader == "":
 	case m.Id != leader && last < 0:
 		m.Problem = "it has not heard from the leader"
-	case m.Id != leader && last > silence:
+	case m.Id != leader && last > maxLeaderSilence:
 		m.Problem = fmt.Sprintf("it last heard from the leader %v ago", last.Round(time.Millisecond))
 	case r.GetLeaderId() != "" && r.GetLeaderId() != leader:
 		m.Problem = "it follows " + r.GetLeaderId()
 	}
 }
 
-// oneSentence is an error without what gRPC puts around it, once or twice.
-func oneSentence(err error) string {
+// trimGRPCPrefix is an error without what gRPC puts around it, once or twice.
+func trimGRPCPrefix(err error) string {
 	text := err.Error()
 	if at := strings.LastIndex(text, "desc = "); at >= 0 {
 		text = strings.Trim(text[at+len("desc = "):], `"`)
@@ -215,14 +215,14 @@ func oneSentence(err error) string {
 	return strings.TrimPrefix(text, "transport: Error while dialing: ")
 }
 
-func contact(since time.Duration) *durationpb.Duration {
+func lastContact(since time.Duration) *durationpb.Duration {
 	if since < 0 {
 		return nil
 	}
 	return durationpb.New(since)
 }
 
-func stateOf(raft string) pb.ClusterMember_State {
+func raftState(raft string) pb.ClusterMember_State {
 	switch raft {
 	case "Leader":
 		return pb.ClusterMember_STATE_LEADER

@@ -1,4 +1,4 @@
-package program
+package bench
 
 import (
 	"bufio"
@@ -14,11 +14,12 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
 
-// A benchServer is what a figure has to say of its server. Empty fields are unknown.
-type benchServer struct {
+// A ServerInfo is what a figure has to say of its server. Empty fields are unknown.
+type ServerInfo struct {
 	Version string `json:"version,omitempty"`
 	Fsync   string `json:"fsync,omitempty"`
 	Log     string `json:"log_store,omitempty"`
@@ -27,7 +28,7 @@ type benchServer struct {
 }
 
 // String is one line.
-func (s benchServer) String() string {
+func (s ServerInfo) String() string {
 	if s.Fsync == "" {
 		return "not started here"
 	}
@@ -38,40 +39,40 @@ func (s benchServer) String() string {
 	return text
 }
 
-// A startedServer is a server in a process of its own.
-type startedServer struct {
-	benchServer
+// A serverProcess is a server in a process of its own.
+type serverProcess struct {
+	ServerInfo
 	address string
 	process load.Process
 	command *exec.Cmd
-	folder  string
+	dir     string
 	// output is closed when the process has closed its own.
 	output chan struct{}
 }
 
 // startServer starts this program as a server in a new folder and waits until it is ready.
-func (p *program) startServer(ctx context.Context, parent string, flags []string) (*startedServer, error) {
+func (b *Runner) startServer(ctx context.Context, parent string, flags []string) (*serverProcess, error) {
 	folder, err := os.MkdirTemp(parent, "memory-graph-bench-")
 	if err != nil {
 		return nil, err
 	}
-	s, err := p.startServerOn(ctx, folder, flags)
+	s, err := b.startServerIn(ctx, folder, flags)
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(folder))
 	}
 	return s, nil
 }
 
-// startServerOn starts this program as a server on a folder and waits until it is ready.
-func (p *program) startServerOn(ctx context.Context, folder string, flags []string) (*startedServer, error) {
+// startServerIn starts this program as a server on a folder and waits until it is ready.
+func (b *Runner) startServerIn(ctx context.Context, folder string, flags []string) (*serverProcess, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	args := append([]string{"dev", "--data-dir", folder, "--grpc-port", "0", "--metrics-port", "0", "--log-level", "error", "--max-connections-per-address", "0"}, flags...)
-	s := &startedServer{folder: folder, command: exec.Command(self, args...), output: make(chan struct{}), benchServer: describeServer(flags)}
-	s.command.Stderr = p.stderr
-	bindServer(s.command)
+	s := &serverProcess{dir: folder, command: exec.Command(self, args...), output: make(chan struct{}), ServerInfo: describeServer(b.Version, flags)}
+	s.command.Stderr = b.Stderr
+	process.KillWithParent(s.command)
 	stdout, err := s.command.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -88,9 +89,9 @@ func (p *program) startServerOn(ctx context.Context, folder string, flags []stri
 }
 
 // describeServer says what the flags make of a server.
-func describeServer(flags []string) benchServer {
+func describeServer(version string, flags []string) ServerInfo {
 	t := cluster.LAN()
-	s := benchServer{
+	s := ServerInfo{
 		Version: version, Fsync: "on", Log: "boltdb", Flags: strings.Join(flags, " "),
 		Timing: fmt.Sprintf("%d/%d ms", t.Heartbeat.Milliseconds(), t.Election.Milliseconds()),
 	}
@@ -101,7 +102,7 @@ func describeServer(flags []string) benchServer {
 }
 
 // awaitReady reads the address from the line that the server prints when it serves.
-func (s *startedServer) awaitReady(ctx context.Context, stdout io.Reader) (string, error) {
+func (s *serverProcess) awaitReady(ctx context.Context, stdout io.Reader) (string, error) {
 	addresses := make(chan string, 1)
 	go func() {
 		defer close(s.output)
@@ -122,16 +123,13 @@ func (s *startedServer) awaitReady(ctx context.Context, stdout io.Reader) (strin
 	}
 }
 
-// stopTimeout is how long a server may take to end before it is killed.
-const stopTimeout = 30 * time.Second
-
 // stop ends the process and removes its folder.
-func (s *startedServer) stop() error { return errors.Join(s.end(), os.RemoveAll(s.folder)) }
+func (s *serverProcess) stop() error { return errors.Join(s.terminate(), os.RemoveAll(s.dir)) }
 
-// end asks the process to stop and waits until it has.
-func (s *startedServer) end() error {
+// terminate asks the process to stop and waits until it has.
+func (s *serverProcess) terminate() error {
 	err := s.command.Process.Signal(syscall.SIGTERM)
-	kill := time.AfterFunc(stopTimeout, func() { _ = s.command.Process.Kill() })
+	kill := time.AfterFunc(process.StopTimeout, func() { _ = s.command.Process.Kill() })
 	<-s.output
 	err = errors.Join(err, s.command.Wait())
 	kill.Stop()
@@ -142,7 +140,7 @@ func (s *startedServer) end() error {
 }
 
 // kill ends the process at once, as a crash does.
-func (s *startedServer) kill() error {
+func (s *serverProcess) kill() error {
 	err := s.command.Process.Kill()
 	<-s.output
 	_ = s.command.Wait() // it was killed

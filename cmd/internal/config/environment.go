@@ -1,4 +1,4 @@
-package program
+package config
 
 import (
 	"errors"
@@ -11,15 +11,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// A setting is an environment variable that stands in for a flag of the server.
-type setting struct {
+// A envBinding is an environment variable that stands in for a flag of the server.
+type envBinding struct {
 	name, flag string
 	// convert turns the variable's value into the flag's; nil takes it as it is.
 	convert func(string) (string, error)
 }
 
-// settings are all of them. Where two name one flag, the later wins.
-var settings = [...]setting{
+// envBindings are all of them. Where two name one flag, the later wins.
+var envBindings = [...]envBinding{
 	{name: "DB_PATH", flag: "data-dir"},
 	{name: "GRPC_HOST", flag: "grpc-host"},
 	{name: "GRPC_PORT", flag: "grpc-port"},
@@ -55,7 +55,7 @@ var settings = [...]setting{
 	{name: "BOOTSTRAP_EXPECT", flag: "bootstrap-expect"},
 	{name: "READ_REPLICA", flag: "read-replica"},
 	{name: "RAFT_TIMING", flag: "raft-timing"},
-	{name: clusterSecretFile, flag: "cluster-secret-file"},
+	{name: ClusterSecretFileVariable, flag: "cluster-secret-file"},
 	{name: "PEER_CERT_PATH", flag: "peer-cert"},
 	{name: "PEER_KEY_PATH", flag: "peer-key"},
 	{name: "PEER_CA_CERT_PATH", flag: "peer-ca"},
@@ -73,9 +73,9 @@ var settings = [...]setting{
 	{name: "OBSERVATORY_FORMAT", flag: "observatory-format"},
 }
 
-// unsupported are variables of features that this version does not have. Starting without what they ask for would be
+// unsupportedVariables are variables of features that this version does not have. Starting without what they ask for would be
 // worse than not starting: a server believed to be protected, or to archive, that does not.
-var unsupported = [...]string{
+var unsupportedVariables = [...]string{
 	"TLS_CERT_PATH", "TLS_KEY_PATH", "TLS_CA_CERT_PATH", apiKeyRequired, "API_KEYS",
 }
 
@@ -84,14 +84,14 @@ const apiKeyRequired = "API_KEY_REQUIRED"
 
 // fromEnvironment fills flags that nobody has filled from variables that are not empty, and reports every problem at once. No
 // value of an unsupported variable is printed: it may be a secret. A command that lacks a flag is not asked for it.
-func (p *program) fromEnvironment(cmd *cobra.Command, from origins) error {
-	problems := p.refusedVariables(cmd)
+func fromEnvironment(cmd *cobra.Command, getenv func(string) string, from Origins) error {
+	problems := refusedVariables(cmd, getenv)
 	given := map[string]bool{}
 	for flag := range from {
 		given[flag] = true
 	}
-	for _, s := range settings {
-		v := p.getenv(s.name)
+	for _, s := range envBindings {
+		v := getenv(s.name)
 		if v == "" || given[s.flag] || cmd.Flags().Lookup(s.flag) == nil {
 			continue
 		}
@@ -104,9 +104,9 @@ func (p *program) fromEnvironment(cmd *cobra.Command, from origins) error {
 }
 
 // refusedVariables are a problem for each variable that asks for protection, or for a feature, that the command does not have.
-func (p *program) refusedVariables(cmd *cobra.Command) (problems []error) {
-	for _, name := range unsupported {
-		v := p.getenv(name)
+func refusedVariables(cmd *cobra.Command, getenv func(string) string) (problems []error) {
+	for _, name := range unsupportedVariables {
+		v := getenv(name)
 		if wanted, err := strconv.ParseBool(v); name == apiKeyRequired && err == nil && !wanted {
 			continue
 		}
@@ -114,15 +114,15 @@ func (p *program) refusedVariables(cmd *cobra.Command) (problems []error) {
 			problems = append(problems, fmt.Errorf("%s is set, but this version has no such feature: unset it to start without", name))
 		}
 	}
-	for _, name := range []string{clusterSecret, clusterSecretFile} {
-		if p.getenv(name) != "" && !mayHavePeers(cmd) {
+	for _, name := range []string{ClusterSecretVariable, ClusterSecretFileVariable} {
+		if getenv(name) != "" && !mayHavePeers(cmd) {
 			problems = append(problems, fmt.Errorf("%s is set, but this node has no peers: unset it, or start a node that has with: memory-graph server", name))
 		}
 	}
 	return problems
 }
 
-func (s setting) set(cmd *cobra.Command, v string) (err error) {
+func (s envBinding) set(cmd *cobra.Command, v string) (err error) {
 	if s.convert != nil {
 		if v, err = s.convert(v); err != nil {
 			return err

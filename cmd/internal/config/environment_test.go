@@ -1,12 +1,24 @@
-package program
+package config
 
 import (
-	"io"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/spf13/cobra"
 )
+
+// serverCommand returns a command that has all flags of a server, bound to c.
+func serverCommand(c *Config) *cobra.Command {
+	cmd := &cobra.Command{Use: "server"}
+	c.AddFlags(cmd)
+	c.Peers.AddFlags(cmd)
+	AddFileFlags(cmd)
+	return cmd
+}
+
+func environment(vars map[string]string) func(string) string {
+	return func(name string) string { return vars[name] }
+}
 
 // TestFlagBeforeEnvironmentBeforeDefault walks every variable that stands in for a flag.
 func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
@@ -63,27 +75,26 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"OTEL_EXPORTER_OTLP_ENDPOINT":      {"http://a:4317", "http://a:4317", "https://b", "https://b"},
 		"OTEL_TRACES_SAMPLER_ARG":          {"0.5", "0.5", "1", "1"},
 	}
-	if len(tests) != len(settings) {
-		t.Errorf("%d variables are tested, there are %d", len(tests), len(settings))
+	if len(tests) != len(envBindings) {
+		t.Errorf("%d variables are tested, there are %d", len(tests), len(envBindings))
 	}
-	for _, s := range settings {
+	for _, s := range envBindings {
 		tt, ok := tests[s.name]
 		if !ok {
 			t.Errorf("%s is not tested", s.name)
 			continue
 		}
 		value := func(v string, args ...string) string {
-			p := surroundings(map[string]string{s.name: v}, io.Discard, io.Discard)
-			cmd := p.newServerCommand()
+			cmd := serverCommand(&Config{})
 			if err := cmd.ParseFlags(args); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := p.settle(cmd); err != nil {
+			if _, err := resolveFlags(cmd, environment(map[string]string{s.name: v})); err != nil {
 				t.Fatal(err)
 			}
 			return cmd.Flags().Lookup(s.flag).Value.String()
 		}
-		preset := (&program{}).newServerCommand().Flags().Lookup(s.flag)
+		preset := serverCommand(&Config{}).Flags().Lookup(s.flag)
 		if got := value(""); got != preset.DefValue {
 			t.Errorf("%s empty: %s is %s, want the default %s", s.name, s.flag, got, preset.DefValue)
 		}
@@ -100,9 +111,8 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 }
 
 func TestLogLevelBeforeItsAlias(t *testing.T) {
-	p := surroundings(map[string]string{"RUST_LOG": "trace", "LOG_LEVEL": "warn"}, io.Discard, io.Discard)
-	cmd := p.newDevCommand()
-	if _, err := p.settle(cmd); err != nil {
+	cmd := serverCommand(&Config{})
+	if _, err := resolveFlags(cmd, environment(map[string]string{"RUST_LOG": "trace", "LOG_LEVEL": "warn"})); err != nil {
 		t.Fatal(err)
 	}
 	if got := cmd.Flags().Lookup("log-level").Value.String(); got != "warn" {
@@ -132,105 +142,6 @@ func TestRustLog(t *testing.T) {
 			t.Errorf("%q: %q, %v", v, got, err)
 		}
 	}
-	for _, v := range []string{"info,hyper=warn", "llm_memory_graph=debug", "verbose", ",", "info/regex", "2"} {
-		r := dev(t, map[string]string{"RUST_LOG": v}, on(t.TempDir())...)
-		if r.code != exitUsage || !strings.Contains(r.err, "RUST_LOG: ") || !strings.Contains(r.err, "is not understood") {
-			t.Errorf("RUST_LOG=%s: %+v", v, r)
-		}
-	}
-}
-
-func TestVariablesOfFeaturesThatAreNotThereRefuse(t *testing.T) {
-	all := map[string]string{}
-	for _, name := range unsupported {
-		all[name] = "canary"
-		folder := filepath.Join(t.TempDir(), "data")
-		r := dev(t, map[string]string{name: "canary"}, on(folder)...)
-		if r.code != exitUsage || !strings.Contains(r.err, name+" is set") || !strings.Contains(r.err, "unset it") {
-			t.Errorf("%s: %+v", name, r)
-		}
-		if strings.Contains(r.err+r.out, "canary") {
-			t.Errorf("%s: its value, which may be a secret, is printed: %s", name, r.err)
-		}
-		if matches, err := filepath.Glob(folder); err != nil || len(matches) > 0 {
-			t.Errorf("%s: a folder was made: %v, %v", name, matches, err)
-		}
-	}
-	r := dev(t, all, on(t.TempDir())...)
-	for _, name := range unsupported {
-		if !strings.Contains(r.err, name+" is set") {
-			t.Errorf("not every problem at once: %s is missing in\n%s", name, r.err)
-		}
-	}
-	for v, want := range map[string]int{"false": 0, "0": 0, "F": 0, "": 0, "true": 1, "1": 1, "no": 1} {
-		p := surroundings(map[string]string{apiKeyRequired: v}, io.Discard, io.Discard)
-		if _, err := p.settle(p.newDevCommand()); (err != nil) != (want == 1) {
-			t.Errorf("%s=%q: %v", apiKeyRequired, v, err)
-		}
-	}
-	// A path, or a key, of that name is not a switch.
-	if r := dev(t, map[string]string{"TLS_CERT_PATH": "false", "API_KEYS": "0"}, on(t.TempDir())...); r.code != exitUsage {
-		t.Errorf("got %+v", r)
-	}
-}
-
-func TestEveryWrongSettingIsReportedAtOnce(t *testing.T) {
-	env := map[string]string{
-		"API_KEYS": "secret", "GRPC_PORT": "http", "METRICS_PORT": "-1", "REQUEST_TIMEOUT_MS": "soon", "ENABLE_HEALTH": "perhaps",
-	}
-	folder := filepath.Join(t.TempDir(), "data")
-	r := dev(t, env, "--data-dir", folder, "--log-level", "loud", "--grpc-host", "", "--trailing-logs", "5", "--max-connections", "0",
-		"--snapshot-threshold", "0", "--snapshot-interval", "0", "--event-retention-age", "-1h")
-	for _, want := range []string{
-		"API_KEYS is set", `GRPC_PORT: invalid argument "http"`, "--metrics-port: -1 is no port", `REQUEST_TIMEOUT_MS: "soon"`, "ENABLE_HEALTH: ",
-		`--log-level: "loud"`, "--grpc-host is empty", "trailing logs are 5, at least 1024", "max connections is 0", "--snapshot-threshold is 0", "--snapshot-interval is 0",
-		"retention of events is -1h", "see: memory-graph dev --help",
-	} {
-		if !strings.Contains(r.err, want) {
-			t.Errorf("%q is missing in\n%s", want, r.err)
-		}
-	}
-	if r.code != exitUsage || r.out != "" {
-		t.Errorf("exit code %d, output %q", r.code, r.out)
-	}
-	if matches, err := filepath.Glob(folder); err != nil || len(matches) > 0 {
-		t.Errorf("a folder was made: %v, %v", matches, err)
-	}
-}
-
-func TestWrongServerFlags(t *testing.T) {
-	tests := []struct {
-		args []string
-		want string
-	}{
-		{[]string{"--grpc-port", "65536"}, "--grpc-port: 65536 is no port"},
-		{[]string{"--grpc-port", "-1"}, "--grpc-port: -1 is no port"},
-		{[]string{"--grpc-port", "http"}, "--grpc-port"},
-		{[]string{"--metrics-port", "70000"}, "--metrics-port: 70000 is no port"},
-		{[]string{"--metrics-host", ""}, "--metrics-host is empty"},
-		{[]string{"--grpc-port", "7", "--metrics-port", "7"}, "are both 7"},
-		{[]string{"--grpc-port", "7", "--metrics-port", "7", "--grpc-host", "0.0.0.0"}, "are both 7"},
-		{[]string{"--data-dir", ""}, "data folder is empty"},
-		{[]string{"--request-timeout", "0"}, "request timeout is 0s"},
-		{[]string{"--trailing-logs", "0"}, "--trailing-logs is 0"},
-		{[]string{"--log-level", ""}, "no log level"},
-		{[]string{"--disk-reserve", "5%"}, "is no size: use auto"},
-		{[]string{"here"}, "unknown command"},
-	}
-	for _, tt := range tests {
-		if r := dev(t, nil, tt.args...); r.code != exitUsage || !strings.Contains(r.err, tt.want) || r.out != "" {
-			t.Errorf("%q: %+v, want %q", tt.args, r, tt.want)
-		}
-	}
-	// Other addresses may have the same port; all that is asked for here is that nothing is said against it.
-	c := &serverConfig{
-		dataDir: "d", grpcHost: "127.0.0.1", metricsHost: "127.0.0.2", grpcPort: 7, metricsPort: 7, logLevel: "off",
-		snapshotThreshold: 1, snapshotInterval: time.Second, trailingLogs: 1024, limits: defaultLimits(), plugins: defaultPlugins(), peers: peersConfig{nodeID: "dev"},
-		archive: archiveConfig{interval: defaultArchiveInterval}, observatory: observatoryConfig{format: "otlp"},
-	}
-	if err := c.validate(); err != nil {
-		t.Error(err)
-	}
 }
 
 func TestMilliseconds(t *testing.T) {
@@ -240,6 +151,14 @@ func TestMilliseconds(t *testing.T) {
 	for _, v := range []string{"0", "-5", "1s", "9223372036855", ""} {
 		if got, err := milliseconds(v); err == nil {
 			t.Errorf("%q became %q", v, got)
+		}
+	}
+}
+
+func TestAPIKeyRequiredMayBeFalse(t *testing.T) {
+	for v, want := range map[string]int{"false": 0, "0": 0, "F": 0, "": 0, "true": 1, "1": 1, "no": 1} {
+		if _, err := resolveFlags(serverCommand(&Config{}), environment(map[string]string{apiKeyRequired: v})); (err != nil) != (want == 1) {
+			t.Errorf("%s=%q: %v", apiKeyRequired, v, err)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package program
+package config
 
 import (
 	"errors"
@@ -18,8 +18,8 @@ type entry struct {
 	key string
 	// values are one, or those of a list.
 	values []string
-	// place is the file and the line.
-	place string
+	// position is the file and the line.
+	position string
 }
 
 // readConfigFile reads the keys of a file, in their order. It returns those that it can read beside every problem.
@@ -49,14 +49,14 @@ func configEntries(path string, settings *yaml.Node) (entries []entry, err error
 	seen := map[string]int{}
 	for i := 0; i < len(settings.Content); i += 2 {
 		key, value := settings.Content[i], settings.Content[i+1]
-		e := entry{key: key.Value, place: fmt.Sprintf("%s:%d", path, key.Line)}
+		e := entry{key: key.Value, position: fmt.Sprintf("%s:%d", path, key.Line)}
 		if line, twice := seen[e.key]; twice {
-			problems = append(problems, fmt.Errorf("%s: %s: is set in line %d, too", e.place, e.key, line))
+			problems = append(problems, fmt.Errorf("%s: %s: is set in line %d, too", e.position, e.key, line))
 			continue
 		}
 		seen[e.key] = key.Line
 		if e.values, err = configValues(value); err != nil {
-			problems = append(problems, fmt.Errorf("%s: %s: %w", e.place, e.key, err))
+			problems = append(problems, fmt.Errorf("%s: %s: %w", e.position, e.key, err))
 			continue
 		}
 		entries = append(entries, e)

@@ -1,13 +1,11 @@
-package program
+package config
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
-	"net/http"
 	"strings"
-	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
@@ -15,34 +13,32 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 )
 
-// site is what an operator may set of a small HTTP server that is no node: the registry.
-type site struct {
-	addr, dataDir, keyFile, faults, logLevel string
-	// keyVariable stands in for the file of keys.
-	keyVariable string
+// HTTPServer is what an operator may set of a small HTTP server that is no node: the registry.
+type HTTPServer struct {
+	Addr, DataDir, keyFile, FaultSpec, logLevel string
+	// KeyVariable stands in for the file of keys.
+	KeyVariable string
+
+	// Load sets the remaining fields.
+	Keys   inbound.Keys
+	Faults inbound.Faults
+	level  hclog.Level
 }
 
-// A keeper is such a server on its folder.
-type keeper interface {
-	http.Handler
-	Serve(ctx context.Context, l net.Listener, h http.Handler) error
-	Close() error
-}
-
-func (s *site) flags(cmd *cobra.Command) {
+func (s *HTTPServer) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&s.addr, "addr", s.addr, "host:port to listen on, port 0 for a free one")
-	f.StringVar(&s.dataDir, "data-dir", s.dataDir, "folder that holds everything")
-	f.StringVar(&s.keyFile, "api-key-file", "", "file with the keys that callers may have, one a line ("+s.keyVariable+" holds a key itself)")
+	f.StringVar(&s.Addr, "addr", s.Addr, "host:port to listen on, port 0 for a free one")
+	f.StringVar(&s.DataDir, "data-dir", s.DataDir, "folder that holds everything")
+	f.StringVar(&s.keyFile, "api-key-file", "", "file with the keys that callers may have, one a line ("+s.KeyVariable+" holds a key itself)")
 	f.StringVar(&s.logLevel, "log-level", "info", strings.Join(logLevels(), ", "))
-	f.StringVar(&s.faults, "faults", "", "misbehave, to test clients: latency=20ms,fail=0.1,lost=0.1,torn=0.1,twice=0.1,seed=7")
+	f.StringVar(&s.FaultSpec, "faults", "", "misbehave, to test clients: latency=20ms,fail=0.1,lost=0.1,torn=0.1,twice=0.1,seed=7")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagFilename("api-key-file")
 }
 
-// keys are those of the file, else of the variable. Without any only this machine may call.
-func (s *site) keys(getenv func(string) string) (inbound.Keys, error) {
-	text, from := getenv(s.keyVariable), s.keyVariable
+// readKeys are those of the file, else of the variable. Without any only this machine may call.
+func (s *HTTPServer) readKeys(getenv func(string) string) (inbound.Keys, error) {
+	text, from := getenv(s.KeyVariable), s.KeyVariable
 	if s.keyFile != "" {
 		from = "--api-key-file"
 		var err error
@@ -51,9 +47,9 @@ func (s *site) keys(getenv func(string) string) (inbound.Keys, error) {
 		}
 	}
 	if text == "" && s.keyFile == "" {
-		host, _, err := net.SplitHostPort(s.addr)
+		host, _, err := net.SplitHostPort(s.Addr)
 		if ip := net.ParseIP(host); err == nil && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			return inbound.Keys{}, fmt.Errorf("others than this machine may connect to --addr %s, and there is no key: name a file of keys with --api-key-file, or set %s", s.addr, s.keyVariable)
+			return inbound.Keys{}, fmt.Errorf("others than this machine may connect to --addr %s, and there is no key: name a file of keys with --api-key-file, or set %s", s.Addr, s.KeyVariable)
 		}
 		return inbound.Keys{}, nil
 	}
@@ -64,35 +60,16 @@ func (s *site) keys(getenv func(string) string) (inbound.Keys, error) {
 	return keys, nil
 }
 
-// serveSite runs such a server until it is asked to stop.
-func (p *program) serveSite(ctx context.Context, s *site, open func(folder string, keys inbound.Keys, logger hclog.Logger) (keeper, error)) (err error) {
-	level, wrongLevel := parseLevel(s.logLevel)
-	faults, wrongFaults := inbound.ParseFaults(s.faults)
-	keys, wrongKeys := s.keys(p.getenv)
-	if err := errors.Join(wrongLevel, wrongFaults, wrongKeys); err != nil {
-		return err
-	}
-	p.started = true
-	restrictFiles()
-	logger := hclog.New(&hclog.LoggerOptions{Name: "memory-graph", Level: level, Output: p.stderr})
-	l, err := net.Listen("tcp", s.addr)
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%w; choose another port with --addr, 0 for a free one", err)
-	}
-	if err != nil {
-		return err
-	}
-	server, err := open(s.dataDir, keys, logger)
-	if err != nil {
-		return errors.Join(err, l.Close())
-	}
-	defer func() { err = errors.Join(err, server.Close()) }()
-	if faults != (inbound.Faults{}) {
-		logger.Warn("this server misbehaves because --faults asks for it", "faults", s.faults)
-	}
-	if keys.IsZero() {
-		logger.Warn("no key is asked for: everybody on this machine may call")
-	}
-	_, _ = fmt.Fprintf(p.stdout, "ready http=%s data=%s\n", l.Addr(), quoted(s.dataDir))
-	return server.Serve(ctx, l, faults.Wrap(server))
+// Load parses the settings and reads the API keys. It reports every problem at once.
+func (s *HTTPServer) Load(getenv func(string) string) error {
+	var levelErr, faultsErr, keysErr error
+	s.level, levelErr = parseLevel(s.logLevel)
+	s.Faults, faultsErr = inbound.ParseFaults(s.FaultSpec)
+	s.Keys, keysErr = s.readKeys(getenv)
+	return errors.Join(levelErr, faultsErr, keysErr)
+}
+
+// NewLogger returns the server's logger, which writes to w. Load must have succeeded.
+func (s *HTTPServer) NewLogger(w io.Writer) hclog.Logger {
+	return hclog.New(&hclog.LoggerOptions{Name: "memory-graph", Level: s.level, Output: w})
 }

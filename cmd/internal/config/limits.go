@@ -1,7 +1,6 @@
-package program
+package config
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,7 +12,7 @@ import (
 // limits are what a server takes on at once and for how long.
 type limits struct {
 	maxConnections, maxPerAddress, maxCalls, maxSnapshots int
-	requestMemory, partialMemory, maxLogBytes             size
+	requestMemory, partialMemory, maxLogBytes             Size
 	requestTimeout, stallTimeout                          time.Duration
 	connectionIdle, connectionAge                         time.Duration
 }
@@ -23,14 +22,14 @@ func defaultLimits() limits {
 	api := rpc.DefaultConfig()
 	return limits{
 		maxConnections: api.MaxConnections, maxPerAddress: api.MaxPerAddress, maxCalls: api.MaxCalls, maxSnapshots: api.MaxSnapshots,
-		requestMemory: size(api.RequestBudget), partialMemory: size(api.PartialBudget), maxLogBytes: cluster.DefaultMaxLogBytes,
+		requestMemory: Size(api.RequestBudget), partialMemory: Size(api.PartialBudget), maxLogBytes: cluster.DefaultMaxLogBytes,
 		requestTimeout: api.RequestTimeout, stallTimeout: api.StallTimeout,
 		connectionIdle: api.ConnectionIdle, connectionAge: api.ConnectionAge,
 	}
 }
 
-// flags offers them, with the values that they have as defaults.
-func (l *limits) flags(cmd *cobra.Command) {
+// addFlags offers them, with the values that they have as defaults.
+func (l *limits) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.IntVar(&l.maxConnections, "max-connections", l.maxConnections, "connections to accept at a time (GRPC_MAX_CONNECTIONS)")
 	f.IntVar(&l.maxPerAddress, "max-connections-per-address", l.maxPerAddress,
@@ -46,25 +45,10 @@ func (l *limits) flags(cmd *cobra.Command) {
 	f.Var(&l.maxLogBytes, "max-log-bytes", "how large the Raft log grows before it is cut, 1024 entries apart (RAFT_MAX_LOG_BYTES)")
 }
 
-// api puts the limits of the service into its configuration.
-func (l *limits) api(c *rpc.Config) {
+// apply puts the limits of the service into its configuration.
+func (l *limits) apply(c *rpc.Config) {
 	c.MaxConnections, c.MaxPerAddress, c.ConnectionIdle, c.ConnectionAge = l.maxConnections, l.maxPerAddress, l.connectionIdle, l.connectionAge
 	c.MaxCalls, c.MaxSnapshots = l.maxCalls, l.maxSnapshots
 	c.RequestTimeout, c.StallTimeout = l.requestTimeout, l.stallTimeout
 	c.RequestBudget, c.PartialBudget = int64(l.requestMemory), int64(l.partialMemory)
-}
-
-// size is a flag of bytes: a whole number with or without a unit.
-type size int64
-
-func (s *size) Type() string   { return "size" }
-func (s *size) String() string { return formatSize(int64(*s)) }
-
-func (s *size) Set(v string) error {
-	n, ok := parseSize(v)
-	if !ok {
-		return fmt.Errorf("%q is no size: use a whole number of bytes, KiB, MiB, GiB or TiB, as in 512MiB", v)
-	}
-	*s = size(n)
-	return nil
 }

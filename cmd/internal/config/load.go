@@ -1,17 +1,12 @@
-package program
+package config
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
 )
 
 // Flags that are about the settings and no settings themselves.
@@ -21,34 +16,55 @@ const (
 	flagHelp        = "help"
 )
 
-// configVariable stands in for --config.
-const configVariable = "MEMORY_GRAPH_CONFIG"
+// FileVariable stands in for --config.
+const FileVariable = "MEMORY_GRAPH_CONFIG"
 
-// isSetting says whether a flag is a setting of the server.
-func isSetting(flag string) bool {
+// IsSetting says whether a flag is a setting of the server.
+func IsSetting(flag string) bool {
 	return flag != flagConfig && flag != flagPrintConfig && flag != flagHelp
 }
 
-// origins say where the value of a flag comes from; defaults are not in it.
-type origins map[string]string
+// Origins say where the value of a flag comes from; defaults are not in it.
+type Origins map[string]string
 
-// settle fills the flags that were not given on the command line from the environment, else from the file, and says where each
+// AddFileFlags adds --config and --print-config to cmd. It returns where the value of --print-config is stored.
+func AddFileFlags(cmd *cobra.Command) (printConfig *bool) {
+	f := cmd.Flags()
+	f.String(flagConfig, "", "YAML configuration file ("+FileVariable+")")
+	_ = cmd.MarkFlagFilename(flagConfig, "yaml", "yml")
+	return f.Bool(flagPrintConfig, false, "print the effective settings and the source of each, then exit")
+}
+
+// Load completes c, whose flags cmd has parsed: it fills the remaining settings from the environment and the
+// configuration file, reads the secrets, and derives the defaults that depend on other settings. It reports every
+// problem at once. The origins are valid even with an error, so that --print-config can show what was understood.
+func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, error) {
+	from, err := resolveFlags(cmd, getenv)
+	c.readKeys(getenv)
+	if mayHavePeers(cmd) {
+		c.Peers.readSecrets(getenv)
+		c.Peers.derive(from)
+	}
+	return from, err
+}
+
+// resolveFlags fills the flags that were not given on the command line from the environment, else from the file, and says where each
 // value comes from. It reports every problem at once.
-func (p *program) settle(cmd *cobra.Command) (origins, error) {
-	from := origins{}
+func resolveFlags(cmd *cobra.Command, getenv func(string) string) (Origins, error) {
+	from := Origins{}
 	cmd.Flags().Visit(func(f *pflag.Flag) { from[f.Name] = "flag --" + f.Name })
-	environment := p.fromEnvironment(cmd, from)
-	return from, errors.Join(environment, p.fromFile(cmd, from))
+	environment := fromEnvironment(cmd, getenv, from)
+	return from, errors.Join(environment, fromFile(cmd, getenv, from))
 }
 
 // fromFile fills flags that nobody has filled from the file that --config names, if one is named.
-func (p *program) fromFile(cmd *cobra.Command, from origins) error {
+func fromFile(cmd *cobra.Command, getenv func(string) string, from Origins) error {
 	path, err := cmd.Flags().GetString(flagConfig)
 	if err != nil {
 		return err
 	}
 	if path == "" {
-		path = p.getenv(configVariable)
+		path = getenv(FileVariable)
 	}
 	if path == "" {
 		return nil
@@ -58,16 +74,16 @@ func (p *program) fromFile(cmd *cobra.Command, from origins) error {
 	for _, e := range entries {
 		flag := cmd.Flags().Lookup(e.key)
 		switch {
-		case flag == nil || !isSetting(e.key):
-			problems = append(problems, fmt.Errorf("%s: %s: unknown key%s", e.place, e.key, hint(cmd, e.key)))
+		case flag == nil || !IsSetting(e.key):
+			problems = append(problems, fmt.Errorf("%s: %s: unknown key%s", e.position, e.key, unknownKeyHint(cmd, e.key)))
 			continue
 		case from[e.key] != "":
 			continue
 		}
 		if err := setAll(flag, e.values); err != nil {
-			problems = append(problems, fmt.Errorf("%s: %s: %w", e.place, e.key, err))
+			problems = append(problems, fmt.Errorf("%s: %s: %w", e.position, e.key, err))
 		}
-		from[e.key] = e.place
+		from[e.key] = e.position
 	}
 	return errors.Join(problems...)
 }
@@ -83,12 +99,12 @@ func setAll(flag *pflag.Flag, values []string) error {
 	return flag.Value.Set(values[0])
 }
 
-// hint is what an unknown key may have been meant to be.
-func hint(cmd *cobra.Command, key string) string {
+// unknownKeyHint is what an unknown key may have been meant to be.
+func unknownKeyHint(cmd *cobra.Command, key string) string {
 	plain := func(s string) string { return strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(s)) }
 	meant := ""
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if isSetting(f.Name) && plain(f.Name) == plain(key) {
+		if IsSetting(f.Name) && plain(f.Name) == plain(key) {
 			meant = "; did you mean " + f.Name + "?"
 		}
 	})
@@ -101,73 +117,5 @@ func hint(cmd *cobra.Command, key string) string {
 	return meant
 }
 
-// printConfig prints the settings in effect as a file that --config would take, with the origin of each.
-func (p *program) printConfig(cmd *cobra.Command, cfg *serverConfig, from origins) error {
-	var b strings.Builder
-	var problem error
-	line := func(text, origin string) { fmt.Fprintf(&b, "%-46s # %s\n", text, printable(origin)) }
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !isSetting(f.Name) {
-			return
-		}
-		text, err := settingLine(f)
-		problem = errors.Join(problem, err)
-		line(text, cmp.Or(from[f.Name], "default"))
-	})
-	if cfg.peers.secretsFromEnv {
-		line("# "+clusterSecret+": [redacted]", "environment "+clusterSecret)
-	}
-	keys := cfg.keys()
-	for _, variable := range slices.Sorted(maps.Keys(keys)) {
-		if *keys[variable] != "" {
-			line("# "+variable+": [redacted]", "environment "+variable)
-		}
-	}
-	if problem != nil {
-		return problem
-	}
-	_, err := fmt.Fprint(p.stdout, b.String())
-	return err
-}
-
-// settingLine writes a flag and its value as YAML, in one line.
-func settingLine(f *pflag.Flag) (string, error) {
-	name := &yaml.Node{Kind: yaml.ScalarNode, Value: f.Name}
-	var value *yaml.Node
-	if list, ok := f.Value.(pflag.SliceValue); ok {
-		value = &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
-		for _, v := range list.GetSlice() {
-			value.Content = append(value.Content, yamlText(withoutPassword(v)))
-		}
-	} else if t := f.Value.Type(); t == "bool" || strings.Contains(t, "int") {
-		value = &yaml.Node{Kind: yaml.ScalarNode, Value: f.Value.String()}
-	} else {
-		value = yamlText(withoutPassword(f.Value.String()))
-	}
-	text, err := yaml.Marshal(&yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{name, value}})
-	if err != nil {
-		return "", fmt.Errorf("setting %s: %w", f.Name, err)
-	}
-	return strings.TrimSuffix(string(escapeUnsafeYAML(text)), "\n"), nil
-}
-
-// withoutPassword is a setting as it may be shown: some are URLs, and people put passwords into those.
-func withoutPassword(s string) string {
-	if !strings.Contains(s, "://") || !strings.Contains(s, "@") {
-		return s
-	}
-	u, err := url.Parse(s)
-	if err != nil {
-		return "[redacted]"
-	}
-	return u.Redacted()
-}
-
-// yamlText is a text in YAML: in quotes unless it is plain.
-func yamlText(s string) *yaml.Node {
-	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
-	if strings.ContainsFunc(s, unsafe) || oldBoolean(s) {
-		n.Style = yaml.DoubleQuotedStyle
-	}
-	return n
-}
+// mayHavePeers says whether a command starts nodes that have peers.
+func mayHavePeers(cmd *cobra.Command) bool { return cmd.Flags().Lookup("peer-addr") != nil }

@@ -1,49 +1,43 @@
-package program
+package config
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/observatory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// observatoryJob is the name of the job that sends events, in the replicated state: never change it.
-const observatoryJob = "observatory"
+// ObservatoryKeyVariable holds the key for the observatory itself.
+const ObservatoryKeyVariable = "OBSERVATORY_API_KEY"
 
-// observatoryKeyVariable holds the key for the observatory itself.
-const observatoryKeyVariable = "OBSERVATORY_API_KEY"
-
-// observatoryConfig says to whom the leader sends events.
-type observatoryConfig struct {
+// Observatory says to whom the leader sends events.
+type Observatory struct {
 	url, format, keyFile string
-	// keyText is that of the variable.
-	keyText string
+	// keyFromEnv is that of the variable.
+	keyFromEnv string
 }
 
-func (c *observatoryConfig) flags(cmd *cobra.Command) {
+func (c *Observatory) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&c.url, "observatory-url", "", "OpenTelemetry collector or webhook that is sent every event, as http://localhost:4318; none if empty (OBSERVATORY_URL)")
 	f.StringVar(&c.format, "observatory-format", string(observatory.OTLP), "how events are sent there: otlp, webhook (OBSERVATORY_FORMAT)")
-	f.StringVar(&c.keyFile, "observatory-api-key-file", "", "file with the key for it, which a webhook is signed with ("+observatoryKeyVariable+" holds the key itself)")
+	f.StringVar(&c.keyFile, "observatory-api-key-file", "", "file with the key for it, which a webhook is signed with ("+ObservatoryKeyVariable+" holds the key itself)")
 	_ = cmd.MarkFlagFilename("observatory-api-key-file")
 	_ = cmd.RegisterFlagCompletionFunc("observatory-format",
 		cobra.FixedCompletions([]string{string(observatory.OTLP), string(observatory.Webhook)}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// sender completes the configuration and makes what sends events, nil for nobody. It calls nobody yet.
-func (c *observatoryConfig) sender(to observatory.Config) (*observatory.Sender, error) {
+// NewSender completes the configuration and makes what sends events, nil for nobody. It calls nobody yet.
+func (c *Observatory) NewSender(to observatory.Config) (*observatory.Sender, error) {
 	format, err := observatory.ParseFormat(c.format)
 	if err != nil {
 		return nil, fmt.Errorf("--observatory-format: %w", err)
 	}
-	text, err := secretOf("observatory-api-key-file", c.keyFile, c.keyText)
+	text, err := readKey("observatory-api-key-file", c.keyFile, c.keyFromEnv)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +50,7 @@ func (c *observatoryConfig) sender(to observatory.Config) (*observatory.Sender, 
 		}
 		return nil, nil
 	}
-	to.Host.URL, to.Format, to.Version, to.JSON = c.url, format, version, eventJSON
+	to.Host.URL, to.Format, to.JSON = c.url, format, render.EventJSON
 	sender, err := observatory.New(to)
 	if err != nil {
 		return nil, fmt.Errorf("--observatory-url: %w", err)
@@ -64,19 +58,7 @@ func (c *observatoryConfig) sender(to observatory.Config) (*observatory.Sender, 
 	return sender, nil
 }
 
-func (c *observatoryConfig) validate() error {
-	_, err := c.sender(observatory.Config{})
+func (c *Observatory) validate() error {
+	_, err := c.NewSender(observatory.Config{})
 	return err
-}
-
-// observatoryJobOf sends the events of a node's cluster as callers see them.
-func observatoryJobOf(node *cluster.Node, sender *observatory.Sender) jobs.Job {
-	sender.Cluster = func() string { return node.Identity().ClusterID }
-	return jobs.Job{Name: observatoryJob, Deliver: func(ctx context.Context, events []jobs.Event) error {
-		told := make([]observatory.Event, len(events))
-		for i, e := range events {
-			told[i] = observatory.Event{Event: rpc.EventOf(e.Lineage, e.Key, e.Stored), Tenant: rpc.TenantName(e.Tenant)}
-		}
-		return sender.Deliver(ctx, told)
-	}}
 }

@@ -1,4 +1,4 @@
-package program
+package config
 
 import (
 	"crypto/rand"
@@ -14,8 +14,8 @@ const newSecretBytes = 48
 // maxSecretsBytes bounds a file of secrets.
 const maxSecretsBytes = 1 << 20
 
-// parseSecrets reads one secret a line, the first being the one to use. Its errors never tell a secret.
-func parseSecrets(text string) ([]secret.Secret, error) {
+// ParseSecrets reads one secret a line, the first being the one to use. Its errors never tell a secret.
+func ParseSecrets(text string) ([]secret.Secret, error) {
 	all, err := secret.Parse([]byte(text))
 	if err != nil {
 		return nil, fmt.Errorf("%w; make one with `memory-graph cluster secret`", err)
@@ -23,24 +23,36 @@ func parseSecrets(text string) ([]secret.Secret, error) {
 	return all, nil
 }
 
-// readSecrets reads a file of secrets.
-func readSecrets(path string) ([]secret.Secret, error) {
+// ReadSecrets reads a file of secrets.
+func ReadSecrets(path string) ([]secret.Secret, error) {
 	text, err := readBounded(path, maxSecretsBytes)
 	if err != nil {
 		return nil, fmt.Errorf("secrets of the cluster: %w", err)
 	}
-	all, err := parseSecrets(text)
+	all, err := ParseSecrets(text)
 	if err != nil {
 		return nil, fmt.Errorf("secrets of the cluster: %s: %w", path, err)
 	}
 	return all, nil
 }
 
-// newSecret makes a secret of a line.
-func newSecret() (string, error) {
+// NewSecret makes a secret of a line.
+func NewSecret() (string, error) {
 	var b [newSecretBytes]byte
 	if _, err := rand.Read(b[:]); err != nil {
 		return "", fmt.Errorf("make a secret: %w", err)
 	}
 	return base64.RawURLEncoding.EncodeToString(b[:]), nil
+}
+
+// secret is what a file or, without one, a variable holds.
+func readKey(flag, file, variable string) (string, error) {
+	if file == "" {
+		return variable, nil
+	}
+	text, err := readBounded(file, maxSecretsBytes)
+	if err != nil {
+		return "", fmt.Errorf("--%s: %w", flag, err)
+	}
+	return text, nil
 }

@@ -1,4 +1,4 @@
-package program
+package config
 
 import (
 	"fmt"
@@ -75,5 +75,21 @@ func (s *reserveSize) Set(v string) error {
 	if n == 0 {
 		*s = reserve.None
 	}
+	return nil
+}
+
+// Size is a flag of bytes: a whole number with or without a unit.
+type Size int64
+
+func (s *Size) Type() string { return "size" }
+
+func (s *Size) String() string { return formatSize(int64(*s)) }
+
+func (s *Size) Set(v string) error {
+	n, ok := parseSize(v)
+	if !ok {
+		return fmt.Errorf("%q is no size: use a whole number of bytes, KiB, MiB, GiB or TiB, as in 512MiB", v)
+	}
+	*s = Size(n)
 	return nil
 }

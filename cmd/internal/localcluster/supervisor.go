@@ -1,4 +1,4 @@
-package program
+package localcluster
 
 import (
 	"bufio"
@@ -13,27 +13,28 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 )
 
-// local is a cluster on this machine at work.
-type local struct {
-	*program
-	flags localFlags
+// supervisor is a cluster on this machine at work.
+type supervisor struct {
+	opts Options
 	// ready gets the name of a node each time that it becomes ready.
 	ready chan string
 	// mu guards printing.
 	mu sync.Mutex
 }
 
-func (l *local) say(text string) {
+func (l *supervisor) print(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, _ = io.WriteString(l.stdout, text) // who does not read still gets a cluster
+	_, _ = io.WriteString(l.opts.Stdout, text) // who does not read still gets a cluster
 }
 
 // awaitAll waits until every node has been ready once.
-func (l *local) awaitAll(ctx context.Context, nodes []*localNode) error {
-	patience := time.NewTimer(localReadyTimeout)
+func (l *supervisor) awaitAll(ctx context.Context, nodes []*node) error {
+	patience := time.NewTimer(ReadyTimeout)
 	defer patience.Stop()
 	waiting := map[string]bool{}
 	for _, n := range nodes {
@@ -46,16 +47,16 @@ func (l *local) awaitAll(ctx context.Context, nodes []*localNode) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-patience.C:
-			return fmt.Errorf("the nodes are no cluster after %v; their logs are in %s", localReadyTimeout, l.flags.dir)
+			return fmt.Errorf("the nodes are no cluster after %v; their logs are in %s", ReadyTimeout, l.opts.Dir)
 		}
 	}
 	return nil
 }
 
-// keep runs a node, again and again, until ctx is done. A node that ends before it was ever ready is a failure.
-func (l *local) keep(ctx context.Context, n *localNode) error {
+// keepRunning runs a node, again and again, until ctx is done. A node that ends before it was ever ready is a failure.
+func (l *supervisor) keepRunning(ctx context.Context, n *node) error {
 	for wasReady := false; ; {
-		became, err := l.run(ctx, n, wasReady)
+		became, err := l.runOnce(ctx, n, wasReady)
 		wasReady = wasReady || became
 		switch {
 		case ctx.Err() != nil:
@@ -63,31 +64,31 @@ func (l *local) keep(ctx context.Context, n *localNode) error {
 		case !wasReady:
 			return fmt.Errorf("it ended before it was ready: %w", errors.Join(err, errors.New("it was not asked to")))
 		}
-		l.say(fmt.Sprintf("%s has ended (%v); it is started again in %v\n", n.name, err, l.flags.restartAfter))
+		l.print(fmt.Sprintf("%s has ended (%v); it is started again in %v\n", n.name, err, l.opts.RestartAfter))
 		select {
-		case <-time.After(l.flags.restartAfter):
+		case <-time.After(l.opts.RestartAfter):
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// run runs a node once. It ends the process when ctx is done, and reports whether the node was ready. The error is how the process
+// runOnce runs a node once. It ends the process when ctx is done, and reports whether the node was ready. The error is how the process
 // ended, nil for as it should.
-func (l *local) run(ctx context.Context, n *localNode, again bool) (ready bool, err error) {
+func (l *supervisor) runOnce(ctx context.Context, n *node, again bool) (ready bool, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return false, err
 	}
-	log, err := os.OpenFile(n.log(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(n.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return false, err
 	}
 	defer log.Close()
-	cmd := exec.Command(self, "server", "--config", n.settings())
+	cmd := exec.Command(self, "server", "--config", n.configPath())
 	cmd.Stderr = log
-	bindServer(cmd)
-	apart(cmd)
+	process.KillWithParent(cmd)
+	process.NewGroup(cmd)
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		return false, err
@@ -96,15 +97,15 @@ func (l *local) run(ctx context.Context, n *localNode, again bool) (ready bool, 
 		return false, err
 	}
 	pid := strconv.Itoa(cmd.Process.Pid)
-	err = os.WriteFile(n.pid(), []byte(pid+"\n"), 0o600)
+	err = os.WriteFile(n.pidPath(), []byte(pid+"\n"), 0o600)
 	ended := make(chan struct{})
-	defer context.AfterFunc(ctx, func() { l.end(cmd, ended) })()
+	defer context.AfterFunc(ctx, func() { l.terminate(cmd, ended) })()
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		fmt.Fprintln(log, lines.Text())
 		if strings.HasPrefix(lines.Text(), "ready ") {
 			ready = true
 			if again {
-				l.say(fmt.Sprintf("%s is back, process %s\n", n.name, pid))
+				l.print(fmt.Sprintf("%s is back, process %s\n", n.name, pid))
 			} else {
 				l.ready <- n.name
 			}
@@ -115,12 +116,12 @@ func (l *local) run(ctx context.Context, n *localNode, again bool) (ready bool, 
 	return ready, err
 }
 
-// end asks a process to stop, and kills it when it does not.
-func (l *local) end(cmd *exec.Cmd, ended <-chan struct{}) {
+// terminate asks a process to stop, and kills it when it does not.
+func (l *supervisor) terminate(cmd *exec.Cmd, ended <-chan struct{}) {
 	_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended by itself
 	select {
 	case <-ended:
-	case <-time.After(stopTimeout):
+	case <-time.After(process.StopTimeout):
 		_ = cmd.Process.Kill()
 	}
 }

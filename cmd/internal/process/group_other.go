@@ -1,8 +1,8 @@
 //go:build !unix
 
-package program
+package process
 
 import "os/exec"
 
-// apart does nothing here.
-func apart(*exec.Cmd) {}
+// NewGroup does nothing here.
+func NewGroup(*exec.Cmd) {}

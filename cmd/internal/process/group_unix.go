@@ -1,14 +1,14 @@
 //go:build unix
 
-package program
+package process
 
 import (
 	"os/exec"
 	"syscall"
 )
 
-// apart keeps what is typed at the terminal from a process: whoever started it stops it.
-func apart(cmd *exec.Cmd) {
+// NewGroup keeps what is typed at the terminal from a process: whoever started it stops it.
+func NewGroup(cmd *exec.Cmd) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}

@@ -1,8 +1,8 @@
 //go:build !linux
 
-package program
+package process
 
 import "os/exec"
 
-// bindServer does nothing here: a server outlives a client that is killed.
-func bindServer(*exec.Cmd) {}
+// KillWithParent does nothing here: a server outlives a client that is killed.
+func KillWithParent(*exec.Cmd) {}

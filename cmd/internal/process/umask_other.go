@@ -1,6 +1,6 @@
 //go:build !unix
 
-package program
+package process
 
-// restrictFiles does nothing here: folders inherit who may read them.
-func restrictFiles() {}
+// RestrictUmask does nothing here: folders inherit who may read them.
+func RestrictUmask() {}

@@ -1,8 +1,8 @@
 //go:build unix
 
-package program
+package process
 
 import "syscall"
 
-// restrictFiles makes what this process creates readable by its user alone, whatever a library asks for.
-func restrictFiles() { syscall.Umask(0o077) }
+// RestrictUmask makes what this process creates readable by its user alone, whatever a library asks for.
+func RestrictUmask() { syscall.Umask(0o077) }

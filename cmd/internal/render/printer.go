@@ -1,4 +1,8 @@
-package program
+// Package render formats results for standard output: tables, session trees, JSON and YAML.
+//
+// Stored text is untrusted, so everything that the package prints is escaped: no stored byte can control the terminal.
+// It knows the protobuf messages of the API, and nothing of flags, commands or the server.
+package render
 
 import (
 	"bytes"
@@ -7,107 +11,99 @@ import (
 	"io"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
-	"github.com/jedib0t/go-pretty/v6/text"
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// outputFormat is how results are printed.
-type outputFormat string
+// Format is how results are printed.
+type Format string
 
 const (
-	formatTable outputFormat = "table"
-	formatJSON  outputFormat = "json"
-	formatYAML  outputFormat = "yaml"
+	FormatTable Format = "table"
+	FormatJSON  Format = "json"
+	FormatYAML  Format = "yaml"
 )
 
-// defaultWidth is how many columns a line has where there is no terminal to ask.
-const defaultWidth = 100
+// DefaultWidth is how many columns a line has where there is no terminal to ask.
+const DefaultWidth = 100
 
-func parseOutput(s string) (outputFormat, error) {
-	switch f := outputFormat(s); f {
-	case formatTable, formatJSON, formatYAML:
-		return f, nil
-	}
-	return "", usagef("--output %q is unknown; use table, json or yaml", s)
+// An Printer prints results in the format asked for. JSON has the names of the contract's fields, defaults included.
+type Printer struct {
+	W      io.Writer
+	Format Format
+	Width  int
 }
 
-// An output prints results in the format asked for. JSON has the names of the contract's fields, defaults included.
-type output struct {
-	w      io.Writer
-	format outputFormat
-	width  int
-}
-
-// show prints one result as one document: as a table, drawn by the function, or as JSON or YAML of the message.
-func (o *output) show(m proto.Message, draw func() string) error {
-	if o.format == formatTable {
-		return o.text(draw())
+// Show prints one result as one document: as a table, drawn by the function, or as JSON or YAML of the message.
+func (o *Printer) Show(m proto.Message, draw func() string) error {
+	if o.Format == FormatTable {
+		return o.Text(draw())
 	}
-	raw, err := marshal(m)
+	raw, err := Marshal(m)
 	if err != nil {
 		return err
 	}
 	return o.document(raw)
 }
 
-// showValue is show for what is no message of the contract.
-func (o *output) showValue(v any, draw func() string) error {
-	if o.format == formatTable {
-		return o.text(draw())
+// ShowValue is show for what is no message of the contract.
+func (o *Printer) ShowValue(v any, draw func() string) error {
+	if o.Format == FormatTable {
+		return o.Text(draw())
 	}
-	raw, err := marshalValue(v)
+	raw, err := MarshalValue(v)
 	if err != nil {
 		return err
 	}
 	return o.document(raw)
 }
 
-// item prints one result of a stream: a line of text, a line of JSON, or a document of YAML.
-func (o *output) item(raw func() ([]byte, error), line func() string) error {
-	if o.format == formatTable {
-		return o.text(line())
+// Item prints one result of a stream: a line of text, a line of JSON, or a document of YAML.
+func (o *Printer) Item(raw func() ([]byte, error), line func() string) error {
+	if o.Format == FormatTable {
+		return o.Text(line())
 	}
 	b, err := raw()
 	if err != nil {
 		return err
 	}
-	if o.format == formatJSON {
-		return o.text(string(b))
+	if o.Format == FormatJSON {
+		return o.Text(string(b))
 	}
-	if err := o.text("---"); err != nil {
+	if err := o.Text("---"); err != nil {
 		return err
 	}
 	return o.document(b)
 }
 
-func (o *output) document(raw []byte) error {
-	if o.format == formatYAML {
+func (o *Printer) document(raw []byte) error {
+	if o.Format == FormatYAML {
 		text, err := toYAML(raw)
 		if err != nil {
 			return err
 		}
-		return o.text(text)
+		return o.Text(text)
 	}
 	var b bytes.Buffer
 	if err := json.Indent(&b, raw, "", "  "); err != nil {
 		return err
 	}
-	return o.text(b.String())
+	return o.Text(b.String())
 }
 
-func (o *output) text(s string) error {
+func (o *Printer) Text(s string) error {
 	if s != "" && !strings.HasSuffix(s, "\n") {
 		s += "\n"
 	}
-	_, err := io.WriteString(o.w, s)
+	_, err := io.WriteString(o.W, s)
 	return err
 }
 
-// marshal returns a message as one line of JSON, always the same for the same message.
-func marshal(m proto.Message) ([]byte, error) {
+// Marshal returns a message as one line of JSON, always the same for the same message.
+func Marshal(m proto.Message) ([]byte, error) {
 	raw, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 	if err != nil {
 		return nil, err
@@ -117,30 +113,30 @@ func marshal(m proto.Message) ([]byte, error) {
 	if err := json.Compact(&b, raw); err != nil {
 		return nil, err
 	}
-	return escapeUnsafe(b.Bytes()), nil
+	return escapeUnsafeJSON(b.Bytes()), nil
 }
 
-func marshalValue(v any) ([]byte, error) {
+func MarshalValue(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(v); err != nil {
 		return nil, err
 	}
-	return escapeUnsafe(bytes.TrimSpace(b.Bytes())), nil
+	return escapeUnsafeJSON(bytes.TrimSpace(b.Bytes())), nil
 }
 
 // marshalList returns messages as an array.
 func marshalList[M proto.Message](list []M) (json.RawMessage, error) {
 	all := make([]json.RawMessage, 0, len(list))
 	for _, m := range list {
-		raw, err := marshal(m)
+		raw, err := Marshal(m)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, raw)
 	}
-	return marshalValue(all)
+	return MarshalValue(all)
 }
 
 // toYAML turns JSON into YAML with the keys in the same order.
@@ -157,7 +153,7 @@ func toYAML(raw []byte) (string, error) {
 	if err := e.Encode(node); err != nil {
 		return "", err
 	}
-	return string(escapeUnsafeYAML(b.Bytes())), e.Close()
+	return string(EscapeUnsafeYAML(b.Bytes())), e.Close()
 }
 
 // yamlNode reads the next JSON value as a YAML node. Unsafe text is quoted, so that escapes inside it mean characters.
@@ -183,7 +179,7 @@ func yamlNode(in *json.Decoder) (*yaml.Node, error) {
 		return n, err
 	case string:
 		n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: v}
-		if strings.ContainsFunc(v, func(r rune) bool { return unsafe(r) && r != '\n' }) || oldBoolean(v) {
+		if strings.ContainsFunc(v, func(r rune) bool { return IsUnsafe(r) && r != '\n' }) || isYAML11Bool(v) {
 			n.Style = yaml.DoubleQuotedStyle
 		}
 		return n, nil
@@ -196,8 +192,8 @@ func yamlNode(in *json.Decoder) (*yaml.Node, error) {
 	}
 }
 
-// oldBoolean says that readers of YAML 1.1 take the word for a truth value unless it is quoted.
-func oldBoolean(s string) bool {
+// isYAML11Bool says that readers of YAML 1.1 take the word for a truth value unless it is quoted.
+func isYAML11Bool(s string) bool {
 	switch strings.ToLower(s) {
 	case "y", "n", "yes", "no", "on", "off":
 		return true
@@ -205,57 +201,33 @@ func oldBoolean(s string) bool {
 	return false
 }
 
-// maxCell is how many columns one cell of a table may take.
-const maxCell = 60
-
-// grid draws a table with a heading. Cells are made printable and cut.
-func grid(heading []string, rows [][]string) string { return gridOf(heading, rows, maxCell) }
-
-// gridOf draws a table whose cells are cut at so many columns.
-func gridOf(heading []string, rows [][]string, most int) string {
-	t := table.NewWriter()
-	style := table.StyleLight
-	style.Options = table.OptionsNoBordersAndSeparators
-	style.Format.Header = text.FormatUpper
-	style.Box.PaddingLeft, style.Box.PaddingRight = "", "  "
-	t.SetStyle(style)
-	t.AppendHeader(tableRow(heading, most))
-	for _, r := range rows {
-		t.AppendRow(tableRow(r, most))
+// EventJSON is an event as one line of JSON, its payload as the object that it is.
+func EventJSON(e *pb.Event) ([]byte, error) {
+	raw, err := Marshal(e)
+	if err != nil || !json.Valid([]byte(e.GetPayload())) {
+		return raw, err
 	}
-	lines := strings.Split(t.Render(), "\n")
-	for i, l := range lines {
-		lines[i] = strings.TrimRight(l, " ")
+	type event struct {
+		ID        json.RawMessage `json:"id"`
+		Type      json.RawMessage `json:"type"`
+		Timestamp json.RawMessage `json:"timestamp"`
+		Payload   json.RawMessage `json:"payload"`
+		Revision  json.RawMessage `json:"revision"`
+		Chain     json.RawMessage `json:"chain"`
 	}
-	return strings.Join(lines, "\n")
+	var v event
+	if err := json.Unmarshal(raw, &v); err != nil {
+		return nil, err
+	}
+	v.Payload = json.RawMessage(e.GetPayload())
+	return MarshalValue(v)
 }
 
-func tableRow(cells []string, most int) table.Row {
-	row := make(table.Row, len(cells))
-	for i, c := range cells {
-		row[i] = cut(oneLine(c), most)
+// YAMLString is a text in YAML: in quotes unless it is plain.
+func YAMLString(s string) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
+	if strings.ContainsFunc(s, IsUnsafe) || isYAML11Bool(s) {
+		n.Style = yaml.DoubleQuotedStyle
 	}
-	return row
-}
-
-// facts draws names and values below each other, values of several lines as such; empty ones are left out.
-func facts(pairs ...string) string {
-	width := 0
-	for i := 0; i < len(pairs); i += 2 {
-		if pairs[i+1] != "" {
-			width = max(width, columns(pairs[i]))
-		}
-	}
-	var b strings.Builder
-	for i := 0; i < len(pairs); i += 2 {
-		if pairs[i+1] == "" {
-			continue
-		}
-		name := pairs[i]
-		for _, line := range printableLines(pairs[i+1]) {
-			b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s  %s", width, name, line), " ") + "\n")
-			name = ""
-		}
-	}
-	return b.String()
+	return n
 }

@@ -1,7 +1,8 @@
-package program
+package render
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -14,20 +15,20 @@ import (
 // zeroWidthJoiner holds emoji together and changes nothing else.
 const zeroWidthJoiner = '\u200d'
 
-// unsafe says that a terminal might obey the character, or show nothing of it.
-func unsafe(r rune) bool {
+// IsUnsafe says that a terminal might obey the character, or show nothing of it.
+func IsUnsafe(r rune) bool {
 	return !unicode.IsPrint(r) && !unicode.Is(unicode.Zs, r) && r != zeroWidthJoiner
 }
 
-// printable escapes what a terminal might obey, line breaks and tabs included.
-func printable(s string) string {
-	if !strings.ContainsFunc(s, unsafe) {
+// Sanitize escapes what a terminal might obey, line breaks and tabs included.
+func Sanitize(s string) string {
+	if !strings.ContainsFunc(s, IsUnsafe) {
 		return s
 	}
 	var b strings.Builder
 	for _, r := range s {
 		switch {
-		case !unsafe(r):
+		case !IsUnsafe(r):
 			b.WriteRune(r)
 		case r == '\n':
 			b.WriteString(`\n`)
@@ -47,20 +48,20 @@ func printable(s string) string {
 }
 
 // oneLine makes one line of a text: runs of white space become one space, what is unsafe is escaped.
-func oneLine(s string) string { return printable(strings.Join(strings.Fields(s), " ")) }
+func oneLine(s string) string { return Sanitize(strings.Join(strings.Fields(s), " ")) }
 
-// printableLines splits a text into lines that are printable, each for itself.
-func printableLines(s string) []string {
+// sanitizeLines splits a text into lines that are printable, each for itself.
+func sanitizeLines(s string) []string {
 	s = strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\t", "    ")
 	lines := strings.Split(strings.TrimRight(s, "\n"), "\n")
 	for i, l := range lines {
-		lines[i] = printable(l)
+		lines[i] = Sanitize(l)
 	}
 	return lines
 }
 
-// cut shortens a printable line to a number of columns; what is missing shows as an ellipsis.
-func cut(s string, columns int) string {
+// Truncate shortens a printable line to a number of columns; what is missing shows as an ellipsis.
+func Truncate(s string, columns int) string {
 	if len(s) <= columns {
 		return s
 	}
@@ -78,25 +79,25 @@ func cut(s string, columns int) string {
 	return s
 }
 
-// columns is how many columns a printable line takes.
-func columns(s string) int { return text.StringWidthWithoutEscSequences(s) }
+// DisplayWidth is how many columns a printable line takes.
+func DisplayWidth(s string) int { return text.StringWidthWithoutEscSequences(s) }
 
-// escapeUnsafe escapes, inside JSON text, what JSON allows and a terminal might obey. The text means the same afterwards.
-func escapeUnsafe(raw []byte) []byte {
+// escapeUnsafeJSON escapes, inside JSON text, what JSON allows and a terminal might obey. The text means the same afterwards.
+func escapeUnsafeJSON(raw []byte) []byte {
 	return escapeHidden(raw, func(r rune) string {
 		r -= 0x10000
 		return fmt.Sprintf(`\u%04x\u%04x`, 0xd800+r>>10, 0xdc00+r&0x3ff)
 	})
 }
 
-// escapeUnsafeYAML is escapeUnsafe for YAML, whose escapes beyond four digits are others.
-func escapeUnsafeYAML(raw []byte) []byte {
+// EscapeUnsafeYAML is escapeUnsafe for YAML, whose escapes beyond four digits are others.
+func EscapeUnsafeYAML(raw []byte) []byte {
 	return escapeHidden(raw, func(r rune) string { return fmt.Sprintf(`\U%08x`, r) })
 }
 
 func escapeHidden(raw []byte, large func(rune) string) []byte {
 	s := string(raw)
-	hidden := func(r rune) bool { return r >= 0x7f && unsafe(r) }
+	hidden := func(r rune) bool { return r >= 0x7f && IsUnsafe(r) }
 	if !strings.ContainsFunc(s, hidden) {
 		return raw
 	}
@@ -112,4 +113,23 @@ func escapeHidden(raw []byte, large func(rune) string) []byte {
 		}
 	}
 	return []byte(b.String())
+}
+
+// QuoteValue is a value of the ready line: as it stands, or quoted as in Go when it would not end where it ends.
+func QuoteValue(s string) string {
+	if s == "" || strings.ContainsFunc(s, func(r rune) bool { return IsUnsafe(r) || unicode.IsSpace(r) || r == '"' }) {
+		return strconv.QuoteToGraphic(s)
+	}
+	return s
+}
+
+// ShellQuote makes one word for a shell of a text.
+func ShellQuote(s string) string {
+	plain := func(r rune) bool {
+		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("/._-+@%:=,", r)
+	}
+	if s != "" && !strings.ContainsFunc(s, func(r rune) bool { return !plain(r) }) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

@@ -1,7 +1,8 @@
-package program
+package render
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -12,15 +13,15 @@ import (
 )
 
 const (
-	// maxStoryNodes bounds what one tree holds in memory.
-	maxStoryNodes = 100_000
-	// storyPage is how many nodes a page asks for, edgeWorkers how many calls run at once.
-	storyPage   = 1000
+	// maxTreeNodes bounds what one tree holds in memory.
+	maxTreeNodes = 100_000
+	// PageSize is how many nodes a page asks for, edgeWorkers how many calls run at once.
+	PageSize    = 1000
 	edgeWorkers = 8
 )
 
-// A story is a session with all that its tree shows.
-type story struct {
+// A SessionTree is a session with all that its tree shows.
+type SessionTree struct {
 	session *pb.Session
 	// nodes are the prompts, responses and tool invocations, oldest first.
 	nodes []*pb.Node
@@ -30,15 +31,15 @@ type story struct {
 	related map[string]*pb.Node
 }
 
-// fetchStory reads a session. Parents stand in the records, so only agents, templates and references need edges: one
+// FetchSessionTree reads a session. Parents stand in the records, so only agents, templates and references need edges: one
 // call for each prompt and response.
-func fetchStory(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id string) (*story, error) {
+func FetchSessionTree(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id string) (*SessionTree, error) {
 	session, err := graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
 	if err != nil {
 		return nil, err
 	}
-	s := &story{session: session, edges: make(map[string][]*pb.Edge), related: make(map[string]*pb.Node)}
-	req := &pb.QueryRequest{SessionId: &id, Limit: storyPage, SkipTotal: true}
+	s := &SessionTree{session: session, edges: make(map[string][]*pb.Edge), related: make(map[string]*pb.Node)}
+	req := &pb.QueryRequest{SessionId: &id, Limit: PageSize, SkipTotal: true}
 	for {
 		page, err := graph.Query(ctx, req)
 		if err != nil {
@@ -49,8 +50,8 @@ func fetchStory(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, i
 				s.nodes = append(s.nodes, n)
 			}
 		}
-		if len(s.nodes) > maxStoryNodes {
-			return nil, fmt.Errorf("session %s has more than %d nodes; read it in parts with: memory-graph query --session %s --stream", id, maxStoryNodes, id)
+		if len(s.nodes) > maxTreeNodes {
+			return nil, fmt.Errorf("session %s has more than %d nodes; read it in parts with: memory-graph query --session %s --stream", id, maxTreeNodes, id)
 		}
 		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
 			break
@@ -64,7 +65,7 @@ func fetchStory(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, i
 }
 
 // fetchEdges asks for the edges of all prompts and responses, a few at a time.
-func (s *story) fetchEdges(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient) error {
+func (s *SessionTree) fetchEdges(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var (
@@ -75,7 +76,7 @@ func (s *story) fetchEdges(ctx context.Context, graph graphgrpc.MemoryGraphServi
 	for range edgeWorkers {
 		workers.Go(func() {
 			for id := range work {
-				edges, err := relations(ctx, graph, id)
+				edges, err := shownEdges(ctx, graph, id)
 				if err != nil {
 					cancel(err)
 					continue
@@ -97,10 +98,10 @@ func (s *story) fetchEdges(ctx context.Context, graph graphgrpc.MemoryGraphServi
 	return context.Cause(ctx)
 }
 
-// relations returns the outgoing edges of a node that its tree shows.
-func relations(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id string) ([]*pb.Edge, error) {
+// shownEdges returns the outgoing edges of a node that its tree shows.
+func shownEdges(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id string) ([]*pb.Edge, error) {
 	var edges []*pb.Edge
-	req := &pb.GetEdgesRequest{NodeId: id, PageSize: storyPage}
+	req := &pb.GetEdgesRequest{NodeId: id, PageSize: PageSize}
 	for {
 		page, err := graph.GetEdges(ctx, req)
 		if err != nil {
@@ -119,7 +120,7 @@ func relations(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id
 	}
 }
 
-func (s *story) fetchRelated(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient) error {
+func (s *SessionTree) fetchRelated(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient) error {
 	var ids []string
 	seen := make(map[string]bool)
 	for _, n := range s.nodes {
@@ -130,8 +131,8 @@ func (s *story) fetchRelated(ctx context.Context, graph graphgrpc.MemoryGraphSer
 			}
 		}
 	}
-	for some := range slices.Chunk(ids, storyPage) {
-		nodes, err := batchGet(ctx, graph, some)
+	for some := range slices.Chunk(ids, PageSize) {
+		nodes, err := BatchGetNodes(ctx, graph, some)
 		if err != nil {
 			return err
 		}
@@ -142,8 +143,8 @@ func (s *story) fetchRelated(ctx context.Context, graph graphgrpc.MemoryGraphSer
 	return nil
 }
 
-// batchGet reads at most 1000 nodes, in as many pages as their size needs. Unknown ids are left out.
-func batchGet(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, ids []string) ([]*pb.Node, error) {
+// BatchGetNodes reads at most 1000 nodes, in as many pages as their size needs. Unknown ids are left out.
+func BatchGetNodes(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, ids []string) ([]*pb.Node, error) {
 	var nodes []*pb.Node
 	req := &pb.BatchGetNodesRequest{NodeIds: ids, PageSize: int32(len(ids))}
 	for {
@@ -158,8 +159,8 @@ func batchGet(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, ids
 	}
 }
 
-// totals sum up a story.
-type totals struct {
+// Totals sum up a story.
+type Totals struct {
 	Prompts          int   `json:"prompts"`
 	Responses        int   `json:"responses"`
 	ToolInvocations  int   `json:"tool_invocations"`
@@ -171,13 +172,13 @@ type totals struct {
 	DurationMs int64 `json:"duration_ms"`
 }
 
-func (s *story) totals() totals {
-	var t totals
+func (s *SessionTree) totals() Totals {
+	var t Totals
 	var first, last time.Time
 	for _, n := range s.nodes {
-		at := when(n).AsTime()
+		at := nodeTime(n).AsTime()
 		end := at.Add(time.Duration(n.GetToolInvocation().GetDurationMs()) * time.Millisecond)
-		if when(n) != nil {
+		if nodeTime(n) != nil {
 			if first.IsZero() || at.Before(first) {
 				first = at
 			}
@@ -205,4 +206,42 @@ func (s *story) totals() totals {
 		t.DurationMs = last.Sub(first).Milliseconds()
 	}
 	return t
+}
+
+// SessionDocument is a session with its content as one JSON document.
+type SessionDocument struct {
+	Session json.RawMessage `json:"session"`
+	// Nodes are prompts, responses and tool invocations, oldest first; Related are the agents and templates.
+	Nodes   json.RawMessage `json:"nodes"`
+	Edges   json.RawMessage `json:"edges"`
+	Related json.RawMessage `json:"related"`
+	Totals  Totals          `json:"totals"`
+}
+
+func NewSessionDocument(s *SessionTree) (SessionDocument, error) {
+	d := SessionDocument{Totals: s.totals()}
+	var err error
+	if d.Session, err = Marshal(s.session); err != nil {
+		return d, err
+	}
+	if d.Nodes, err = marshalList(s.nodes); err != nil {
+		return d, err
+	}
+	var edges []*pb.Edge
+	var related []*pb.Node
+	seen := make(map[string]bool)
+	for _, n := range s.nodes {
+		for _, e := range s.edges[n.GetId()] {
+			edges = append(edges, e)
+			if r := s.related[e.GetToNodeId()]; r != nil && !seen[r.GetId()] {
+				seen[r.GetId()] = true
+				related = append(related, r)
+			}
+		}
+	}
+	if d.Edges, err = marshalList(edges); err != nil {
+		return d, err
+	}
+	d.Related, err = marshalList(related)
+	return d, err
 }

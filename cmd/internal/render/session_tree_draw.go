@@ -1,4 +1,4 @@
-package program
+package render
 
 import (
 	"fmt"
@@ -8,39 +8,39 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// treeOptions say how a story is drawn.
-type treeOptions struct {
-	// full shows texts whole instead of one line.
-	full bool
-	ids  bool
-	// width is the columns of a line.
-	width int
+// TreeOptions say how a story is drawn.
+type TreeOptions struct {
+	// Full shows texts whole instead of one line.
+	Full bool
+	IDs  bool
+	// Width is the columns of a line.
+	Width int
 }
 
-// minText is how many columns a text keeps when prefix and notes leave less.
-const minText = 20
+// minTextWidth is how many columns a text keeps when prefix and notes leave less.
+const minTextWidth = 20
 
-// A leaf is one node of the tree with those below it.
-type leaf struct {
+// A treeNode is one node of the tree with those below it.
+type treeNode struct {
 	node     *pb.Node
-	children []*leaf
+	children []*treeNode
 }
 
 // A treeDrawer collects the lines of a tree.
 type treeDrawer struct {
-	treeOptions
-	story *story
+	TreeOptions
+	tree  *SessionTree
 	lines []string
 }
 
-// drawStory draws a session: a heading, the tree, and totals.
-func drawStory(s *story, o treeOptions) string {
-	d := &treeDrawer{treeOptions: o, story: s}
-	d.lines = append(d.lines, fmt.Sprintf("session %s  %s  %s", printable(s.session.GetId()), activity(s.session), instant(s.session.GetCreatedAt())))
+// DrawSessionTree draws a session: a heading, the tree, and totals.
+func DrawSessionTree(s *SessionTree, o TreeOptions) string {
+	d := &treeDrawer{TreeOptions: o, tree: s}
+	d.lines = append(d.lines, fmt.Sprintf("session %s  %s  %s", Sanitize(s.session.GetId()), SessionState(s.session), Timestamp(s.session.GetCreatedAt())))
 	if m := s.session.GetMetadata(); len(m) > 0 {
-		d.lines = append(d.lines, cut(oneLine(ownFirst(m)), d.width))
+		d.lines = append(d.lines, Truncate(oneLine(metadataLine(m)), d.Width))
 	}
-	roots := grow(s.nodes)
+	roots := buildTree(s.nodes)
 	for i, r := range roots {
 		d.draw(r, "", i == len(roots)-1)
 	}
@@ -51,8 +51,8 @@ func drawStory(s *story, o treeOptions) string {
 	return strings.Join(d.lines, "\n")
 }
 
-// ownFirst writes metadata with what an import added, which says the least, behind the rest.
-func ownFirst(m map[string]string) string {
+// metadataLine writes metadata with what an import added, which says the least, behind the rest.
+func metadataLine(m map[string]string) string {
 	own, added := make(map[string]string), make(map[string]string)
 	for k, v := range m {
 		if strings.HasPrefix(k, "import_") {
@@ -61,16 +61,16 @@ func ownFirst(m map[string]string) string {
 			own[k] = v
 		}
 	}
-	return strings.TrimSpace(pairsText(own) + "  " + pairsText(added))
+	return strings.TrimSpace(KeyValues(own) + "  " + KeyValues(added))
 }
 
 // String is the totals as one line.
-func (t totals) String() string {
-	tools := count(t.ToolInvocations, "tool call")
+func (t Totals) String() string {
+	tools := plural(t.ToolInvocations, "tool call")
 	if t.FailedTools > 0 {
 		tools += fmt.Sprintf(" (%d failed)", t.FailedTools)
 	}
-	line := fmt.Sprintf("%s, %s, %s", count(t.Prompts, "prompt"), count(t.Responses, "response"), tools)
+	line := fmt.Sprintf("%s, %s, %s", plural(t.Prompts, "prompt"), plural(t.Responses, "response"), tools)
 	if used := tokens(&pb.TokenUsage{PromptTokens: t.PromptTokens, CompletionTokens: t.CompletionTokens, TotalTokens: t.TotalTokens}); used != "" {
 		line += ", " + strings.Replace(used, " (", " tokens (", 1)
 	}
@@ -80,21 +80,21 @@ func (t totals) String() string {
 	return line
 }
 
-func count(n int, what string) string {
+func plural(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// grow puts each node under the one that its record names; one whose parent is not there, because it was deleted,
+// buildTree puts each node under the one that its record names; one whose parent is not there, because it was deleted,
 // stands at the root.
-func grow(nodes []*pb.Node) []*leaf {
-	leaves := make(map[string]*leaf, len(nodes))
+func buildTree(nodes []*pb.Node) []*treeNode {
+	leaves := make(map[string]*treeNode, len(nodes))
 	for _, n := range nodes {
-		leaves[n.GetId()] = &leaf{node: n}
+		leaves[n.GetId()] = &treeNode{node: n}
 	}
-	var roots []*leaf
+	var roots []*treeNode
 	for _, n := range nodes {
 		l := leaves[n.GetId()]
 		parent := leaves[n.GetResponse().GetPromptId()+n.GetToolInvocation().GetResponseId()]
@@ -107,7 +107,7 @@ func grow(nodes []*pb.Node) []*leaf {
 	return roots
 }
 
-func (d *treeDrawer) draw(l *leaf, indent string, last bool) {
+func (d *treeDrawer) draw(l *treeNode, indent string, last bool) {
 	branch, below := "├─ ", indent+"│  "
 	if last {
 		branch, below = "└─ ", indent+"   "
@@ -139,8 +139,8 @@ func (d *treeDrawer) message(n *pb.Node, branch, trunk string) {
 		text = noText
 	}
 	notes := d.notes(n)
-	head := branch + name + clock(n) + "  "
-	if !d.full {
+	head := branch + name + timeOfDay(n) + "  "
+	if !d.Full {
 		d.lines = append(d.lines, d.line(head, oneLine(text), notes))
 		return
 	}
@@ -151,7 +151,7 @@ func (d *treeDrawer) message(n *pb.Node, branch, trunk string) {
 // tool draws a tool call: name, parameters, and what came of it.
 func (d *treeDrawer) tool(n *pb.Node, branch, trunk string) {
 	v := n.GetToolInvocation()
-	outcome := printable(v.GetStatus())
+	outcome := Sanitize(v.GetStatus())
 	if v.GetDurationMs() > 0 {
 		outcome += " in " + millis(v.GetDurationMs())
 	}
@@ -160,15 +160,15 @@ func (d *treeDrawer) tool(n *pb.Node, branch, trunk string) {
 	}
 	head := branch + "tool " + oneLine(v.GetToolName()) + "  "
 	id := ""
-	if d.ids {
-		id = "[" + printable(n.GetId()) + "]"
+	if d.IDs {
+		id = "[" + Sanitize(n.GetId()) + "]"
 	}
 	answer := v.GetResult() + v.GetError()
-	if !d.full {
+	if !d.Full {
 		text := oneLine(v.GetParameters())
-		room := max(minText, (d.width-columns(head)-columns(outcome)-columns(id)-6)/2)
+		room := max(minTextWidth, (d.Width-DisplayWidth(head)-DisplayWidth(outcome)-DisplayWidth(id)-6)/2)
 		if text != "" {
-			text = cut(text, room) + "  "
+			text = Truncate(text, room) + "  "
 		}
 		text += "→ " + outcome
 		if answer != "" {
@@ -187,8 +187,8 @@ func (d *treeDrawer) line(head, text, notes string) string {
 	if notes != "" {
 		notes = "  " + notes
 	}
-	room := max(minText, d.width-columns(head)-columns(notes))
-	return head + cut(text, room) + notes
+	room := max(minTextWidth, d.Width-DisplayWidth(head)-DisplayWidth(notes))
+	return head + Truncate(text, room) + notes
 }
 
 // block draws a text whole, each of its lines behind the trunk.
@@ -196,7 +196,7 @@ func (d *treeDrawer) block(trunk, label, text string) {
 	if text == "" {
 		return
 	}
-	for i, l := range printableLines(text) {
+	for i, l := range sanitizeLines(text) {
 		if i > 0 {
 			label = strings.Repeat(" ", len(label))
 		}
@@ -204,11 +204,11 @@ func (d *treeDrawer) block(trunk, label, text string) {
 	}
 }
 
-func clock(n *pb.Node) string {
-	if when(n) == nil {
+func timeOfDay(n *pb.Node) string {
+	if nodeTime(n) == nil {
 		return ""
 	}
-	return "  " + when(n).AsTime().Format(time.TimeOnly)
+	return "  " + nodeTime(n).AsTime().Format(time.TimeOnly)
 }
 
 // notes are what stands in brackets behind a message.
@@ -219,11 +219,11 @@ func (d *treeDrawer) notes(n *pb.Node) string {
 			notes = append(notes, oneLine(s))
 		}
 	}
-	if d.ids {
+	if d.IDs {
 		add(n.GetId())
 	}
 	if r := n.GetResponse(); r != nil {
-		add(known(r.GetMetadata().GetModel()))
+		add(modelName(r.GetMetadata().GetModel()))
 		add(millis(r.GetMetadata().GetLatencyMs()))
 		if used := r.GetTokenUsage(); used.GetTotalTokens() > 0 {
 			add(fmt.Sprintf("%d+%d tokens", used.GetPromptTokens(), used.GetCompletionTokens()))
@@ -232,7 +232,7 @@ func (d *treeDrawer) notes(n *pb.Node) string {
 			add(reason)
 		}
 	}
-	for _, e := range d.story.edges[n.GetId()] {
+	for _, e := range d.tree.edges[n.GetId()] {
 		if !d.inherited(n, e) {
 			add(d.relation(e))
 		}
@@ -246,7 +246,7 @@ func (d *treeDrawer) notes(n *pb.Node) string {
 // inherited says that the agent of a response is the only one of its prompt, where the tree has just named it.
 func (d *treeDrawer) inherited(n *pb.Node, e *pb.Edge) bool {
 	agents, same := 0, false
-	for _, p := range d.story.edges[n.GetResponse().GetPromptId()] {
+	for _, p := range d.tree.edges[n.GetResponse().GetPromptId()] {
 		if p.GetType() == pb.EdgeType_EDGE_TYPE_HANDLED_BY {
 			agents++
 			same = same || p.GetToNodeId() == e.GetToNodeId()
@@ -255,7 +255,7 @@ func (d *treeDrawer) inherited(n *pb.Node, e *pb.Edge) bool {
 	return e.GetType() == pb.EdgeType_EDGE_TYPE_HANDLED_BY && same && agents == 1
 }
 
-func known(model string) string {
+func modelName(model string) string {
 	if model == "unknown" {
 		return ""
 	}
@@ -265,13 +265,13 @@ func known(model string) string {
 // relation says where an edge leads.
 func (d *treeDrawer) relation(e *pb.Edge) string {
 	to := e.GetToNodeId()
-	switch n := d.story.related[to].GetNodeData().(type) {
+	switch n := d.tree.related[to].GetNodeData().(type) {
 	case *pb.Node_Agent:
 		to = n.Agent.GetName()
 	case *pb.Node_Template:
 		to = n.Template.GetName()
 	}
-	to = cut(oneLine(to), maxCell)
+	to = Truncate(oneLine(to), MaxCellWidth)
 	switch e.GetType() {
 	case pb.EdgeType_EDGE_TYPE_HANDLED_BY:
 		return "agent " + to

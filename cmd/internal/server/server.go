@@ -1,83 +1,110 @@
-package program
+// Package server assembles and runs a node: the Raft node, the gRPC service, peers, plugins and the leader's jobs.
+//
+// [Run] opens the parts in dependency order and closes them in reverse. It returns nil after a requested stop, and
+// after a failure returns the cause within a bounded time, even if the disk hangs. The package takes a validated
+// configuration and knows nothing of flags or commands. It never writes to the store except through the log.
+package server
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
+	"net"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
 const (
 	// drainTimeout is how long calls that have begun may go on after a signal to stop.
 	drainTimeout = 10 * time.Second
-	// lastWords is how long a server that has failed may take to answer the calls that have begun: those who met the failure are
+	// failedDrainTimeout is how long a server that has failed may take to answer the calls that have begun: those who met the failure are
 	// to hear of it.
-	lastWords = 500 * time.Millisecond
-	// failedTimeout is how long a server that has failed may take to close. The disk that made it fail may never answer.
-	failedTimeout = 5 * time.Second
-	// patience is how often a server that is not ready yet says so.
-	patience = 5 * time.Second
+	failedDrainTimeout = 500 * time.Millisecond
+	// failedCloseTimeout is how long a server that has failed may take to close. The disk that made it fail may never answer.
+	failedCloseTimeout = 5 * time.Second
+	// notReadyLogInterval is how often a server that is not ready yet says so.
+	notReadyLogInterval = 5 * time.Second
 )
 
-// serve runs a server until ctx is done, which is a clean end, or until it fails.
-func (p *program) serve(ctx context.Context, cfg serverConfig) error {
-	restrictFiles()
-	restrictMemory()
-	return supervise(ctx, func(ctx context.Context, failed *failure) error { return p.runServer(ctx, cfg, failed) })
+// Options are what a server needs besides its settings.
+type Options struct {
+	Logger hclog.Logger
+	// Plugins are the plugins that are compiled into the program.
+	Plugins []func() sdk.Plugin
+	// OnReady is called once, when the node serves reads and writes. An error stops the server. It is not called on a
+	// node that is quarantined or removed.
+	OnReady func(context.Context, Endpoints) error
 }
 
-// runServer opens, serves and closes. What it defers, read from the end, is the shutdown.
-func (p *program) runServer(ctx context.Context, cfg serverConfig, failed *failure) (err error) {
-	logger := p.logger(cfg)
-	raftMetrics, err := measureRaft()
+// Endpoints are the addresses on which a server listens.
+type Endpoints struct {
+	API, Metrics net.Addr
+	// PeerFields is "peer=HOST:PORT gossip=HOST:PORT " for the ready line, or empty on a node without peers.
+	PeerFields string
+}
+
+// Run runs a server until ctx is done, which is a clean stop, or until the server fails. cfg must be valid. Run sets
+// the umask and the garbage collector's limits for the whole process.
+func Run(ctx context.Context, cfg config.Config, opts Options) error {
+	process.RestrictUmask()
+	tuneGC()
+	return supervise(ctx, func(ctx context.Context, failed *failure) error { return run(ctx, &cfg, opts, failed) })
+}
+
+// run opens the parts of a server, serves, and closes them. Its defers, read backwards, are the shutdown sequence.
+func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure) (err error) {
+	logger := opts.Logger
+	raftMetrics, err := newRaftCollector()
 	if err != nil {
 		return err
 	}
 	counts := telemetry.NewNodeEvents()
-	ports := &ports{config: &cfg}
+	ports := &listeners{config: cfg}
 	defer closing(&err, ports.close)
-	plugins := &plugins{config: &cfg, logger: logger.Named("plugins")}
+	plugins := &pluginRuntime{config: cfg, compiledIn: opts.Plugins, logger: logger.Named("plugins")}
 	defer closing(&err, plugins.close)
-	peers, err := cfg.newPeering(logger, ports, counts)
+	peers, err := newPeering(cfg, logger, ports, counts)
 	if err != nil {
 		return err
 	}
-	following := &leaderJobs{config: &cfg, logger: logger.Named("jobs")}
-	if err := following.prepare(); err != nil {
+	jobs := &leaderJobs{config: cfg, logger: logger.Named("jobs")}
+	if err := jobs.prepare(); err != nil {
 		return err
 	}
-	admin := &here{retention: cfg.retention(), jobs: following}
-	config := cfg.node(logger, failed.report)
-	config.Events = eventsOf(counts)
-	node, err := cluster.Open(peers.tell(config, admin, plugins))
+	admin := nodeapi.NewAdmin(cfg.Version, cfg.Retention(), jobs)
+	nodeConfig := cfg.Node(logger, failed.report)
+	nodeConfig.Events = eventCounters(counts)
+	node, err := cluster.Open(peers.configure(nodeConfig, admin, jobs, plugins))
 	if err != nil {
 		return err
 	}
 	defer closing(&err, node.Close)
-	if err := peers.fits(node); err != nil {
+	if err := peers.checkMembership(node); err != nil {
 		return err
 	}
-	admin.node = node
-	following.open(node)
+	admin.SetNode(node)
+	jobs.open(node)
 	if err := plugins.open(node); err != nil {
 		return err
 	}
-	defer plugins.leave()
+	defer plugins.stop()
 
-	api := cfg.apiOf(node, plugins, following, logger)
-	api.Cluster, api.Members, api.Events, api.Awaits = &everywhere{admin}, standingOf(node, peers.expires), counts, peers.awaitsVote
-	if api.Tracing, err = cfg.traces.open(ctx, api.NodeID); err != nil {
+	api := apiConfig(cfg, node, plugins, jobs, logger)
+	api.Cluster, api.Members, api.Events, api.Awaits = admin.Forwarding(), memberMetrics(node, peers.certificateExpiry), counts, peers.awaitsVote
+	if api.Tracing, err = openTracing(ctx, cfg, api.NodeID); err != nil {
 		return err
 	}
-	defer closeTraces(api.Tracing, logger)
-	server, err := rpc.New(api, &road{node: node}, node.Machine())
+	defer closeTracing(api.Tracing, logger)
+	server, err := rpc.New(api, nodeapi.NewLog(node), node.Machine())
 	if err != nil {
 		return err
 	}
@@ -86,9 +113,9 @@ func (p *program) runServer(ctx context.Context, cfg serverConfig, failed *failu
 		return fmt.Errorf("metrics of raft: %w", err)
 	}
 
-	plugins.follow()
-	defer following.leave()
-	if err := following.start(server); err != nil {
+	plugins.start()
+	defer jobs.stop()
+	if err := jobs.start(server); err != nil {
 		return err
 	}
 	if err := ports.open(); err != nil {
@@ -98,14 +125,14 @@ func (p *program) runServer(ctx context.Context, cfg serverConfig, failed *failu
 	if err := peers.start(node); err != nil {
 		return err
 	}
-	running := start(server, ports, failed)
+	running := startAcceptLoops(server, ports, failed)
 	defer running.wait()
 	defer running.shutDown(logger, failed)
-	defer handOver(node, logger, failed)
+	defer transferLeadership(node, logger, failed)
 
-	err = awaitReady(ctx, node, logger, func() string { return waitsFor(node) })
+	err = awaitReady(ctx, node, logger, func() string { return notReadyReason(node) })
 	if err == nil && node.Unfit() == nil {
-		err = p.welcome(ctx, cfg, logger, ports.api.Addr(), ports.metrics.Addr(), peers.describe())
+		err = opts.OnReady(ctx, Endpoints{API: ports.api.Addr(), Metrics: ports.metrics.Addr(), PeerFields: peers.readyFields()})
 	}
 	if err != nil && ctx.Err() == nil {
 		return err
@@ -115,29 +142,29 @@ func (p *program) runServer(ctx context.Context, cfg serverConfig, failed *failu
 	return nil
 }
 
-// apiOf is the configuration of the service, with what it asks its node, the plugins and the jobs for.
-func (c *serverConfig) apiOf(node *cluster.Node, plugins *plugins, following *leaderJobs, logger hclog.Logger) rpc.Config {
-	api := c.api(logger)
-	if !c.inMemory {
-		api.Disk, api.Limit = diskOf(node), node.Limit
+// apiConfig is the configuration of the service, with what it asks its node, the plugins and the jobs for.
+func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, jobs *leaderJobs, logger hclog.Logger) rpc.Config {
+	api := c.API(logger)
+	if !c.InMemory {
+		api.Disk, api.Limit = diskMetrics(node), node.Limit
 	}
 	api.InTouch = node.InTouch
-	api.Fit, api.Unfit = node.Fit, func() error { return logError(node.Unfit()) }
+	api.Fit, api.Unfit = node.Fit, func() error { return nodeapi.LogError(node.Unfit()) }
 	api.NodeID, api.History = node.Identity().NodeID, node
 	api.Plugins, api.Fleet = plugins.host, plugins.fleet
-	api.Registry = following.registryService()
+	api.Registry = jobs.registryService()
 	return api
 }
 
-// handOver gives leadership away, so that writers need not wait for an election. Reads and writes go on meanwhile.
-func handOver(node *cluster.Node, logger hclog.Logger, failed *failure) {
+// transferLeadership gives leadership away, so that writers need not wait for an election. Reads and writes go on meanwhile.
+func transferLeadership(node *cluster.Node, logger hclog.Logger, failed *failure) {
 	if err := node.HandOver(failed.ctx); err != nil {
 		logger.Warn("leadership was not handed over; the others elect", "error", err)
 	}
 }
 
-// waitsFor is what a node that is not ready waits for.
-func waitsFor(node *cluster.Node) string {
+// notReadyReason is what a node that is not ready waits for.
+func notReadyReason(node *cluster.Node) string {
 	s, err := node.Status()
 	switch {
 	case err != nil:
@@ -150,47 +177,11 @@ func waitsFor(node *cluster.Node) string {
 	return "reading the log"
 }
 
-// closing closes something at the end of a function and adds what goes wrong to the function's error.
-func closing(err *error, closeIt func() error) { *err = errors.Join(*err, closeIt()) }
+// closing runs closeFn in a deferred call and joins its error to the function's result.
+func closing(err *error, closeFn func() error) { *err = errors.Join(*err, closeFn()) }
 
-// A failure is that a server cannot go on. The first report counts.
-type failure struct {
-	ctx    context.Context
-	report context.CancelCauseFunc
-}
-
-// cause is what was reported, nil so far.
-func (f *failure) cause() error { return context.Cause(f.ctx) }
-
-// supervise runs a server and says how it did. The context that it hands on ends when the server is asked to stop, and
-// when it has failed. A server that has failed and does not end is left behind: the process is about to.
-func supervise(ctx context.Context, run func(context.Context, *failure) error) error {
-	failed := &failure{}
-	failed.ctx, failed.report = context.WithCancelCause(context.Background())
-	defer failed.report(nil)
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	context.AfterFunc(failed.ctx, stop)
-	ended := make(chan error, 1)
-	go func() { ended <- run(ctx, failed) }()
-	select {
-	case err := <-ended:
-		if cause := failed.cause(); cause != nil {
-			return cause
-		}
-		return err
-	case <-failed.ctx.Done():
-	}
-	select {
-	case <-ended:
-		return failed.cause()
-	case <-time.After(failedTimeout):
-		return fmt.Errorf("%w; it did not close within %v", failed.cause(), failedTimeout)
-	}
-}
-
-// A waiter gets ready.
-type waiter interface {
+// A readinessWaiter gets ready.
+type readinessWaiter interface {
 	WaitReady(context.Context) error
 	// Limit says what the node lacks, nil for nothing.
 	Limit() error
@@ -200,9 +191,9 @@ type waiter interface {
 
 // awaitReady waits until the node reads and writes: somebody leads, and it has applied its log. However long that takes, it is no failure: what has been
 // applied stays applied, and giving up would only begin anew. A node in quarantine, or one that was removed, is not waited for: it says so to whoever asks.
-func awaitReady(ctx context.Context, node waiter, logger hclog.Logger, waitsFor func() string) error {
+func awaitReady(ctx context.Context, node readinessWaiter, logger hclog.Logger, waitsFor func() string) error {
 	for start := time.Now(); ; {
-		wait, cancel := context.WithTimeout(ctx, patience)
+		wait, cancel := context.WithTimeout(ctx, notReadyLogInterval)
 		err := node.WaitReady(wait)
 		late := wait.Err() != nil && ctx.Err() == nil
 		cancel()
@@ -219,53 +210,4 @@ func awaitReady(ctx context.Context, node waiter, logger hclog.Logger, waitsFor 
 			logger.Info("not ready yet: "+waitsFor(), "waited", waited)
 		}
 	}
-}
-
-// serving is the goroutines that answer the two ports.
-type serving struct {
-	server *rpc.Server
-	http   *http.Server
-	done   chan struct{}
-	// lastWords is that, but in tests.
-	lastWords time.Duration
-}
-
-// start begins to answer. The listeners are the server's from then on.
-func start(server *rpc.Server, ports *ports, failed *failure) *serving {
-	api, metrics := ports.take()
-	s := &serving{server: server, http: server.MetricsServer(), done: make(chan struct{}, 2), lastWords: lastWords}
-	run := func(what string, serve func() error) {
-		if err := serve(); err != nil {
-			failed.report(fmt.Errorf("%s: %w", what, err))
-		}
-		s.done <- struct{}{}
-	}
-	go run("serve the API", func() error { return server.Serve(api) })
-	go run("serve metrics", func() error { return rpc.ServeMetrics(s.http, metrics) })
-	return s
-}
-
-func (s *serving) wait() {
-	for range cap(s.done) {
-		<-s.done
-	}
-}
-
-// shutDown lets calls finish and ends streams, then closes the metrics port, which tells meanwhile that this node is not
-// ready. A server that has failed has little to say any more.
-func (s *serving) shutDown(logger hclog.Logger, failed *failure) {
-	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-	defer cancel()
-	defer context.AfterFunc(failed.ctx, func() { time.AfterFunc(s.lastWords, cancel) })()
-	if err := s.server.Shutdown(ctx); err != nil {
-		logger.Warn("calls were cut off", "error", err)
-	}
-	if err := s.http.Shutdown(ctx); err != nil {
-		logger.Debug("scrapes were cut off", "error", err, "close", s.http.Close())
-	}
-}
-
-func (p *program) logger(cfg serverConfig) hclog.Logger {
-	level, _ := parseLevel(cfg.logLevel) // validated
-	return hclog.New(&hclog.LoggerOptions{Name: "memory-graph", Level: level, Output: p.stderr, JSONFormat: cfg.logJSON})
 }

@@ -1,8 +1,8 @@
 //go:build !unix
 
-package program
+package server
 
 import "os"
 
-// onHangup tells of nothing: this system has no such signal.
-func onHangup() (asked <-chan os.Signal, release func()) { return nil, func() {} }
+// notifySIGHUP tells of nothing: this system has no such signal.
+func notifySIGHUP() (asked <-chan os.Signal, release func()) { return nil, func() {} }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package program
+package server
 
 import (
 	"os"
@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// onHangup tells of each request to read files again.
-func onHangup() (asked <-chan os.Signal, release func()) {
+// notifySIGHUP tells of each request to read files again.
+func notifySIGHUP() (asked <-chan os.Signal, release func()) {
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, syscall.SIGHUP)
 	return c, func() { signal.Stop(c) }

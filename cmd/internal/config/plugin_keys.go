@@ -1,0 +1,76 @@
+package config
+
+import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
+)
+
+// Kinds of PEM blocks, which openssl and others write, too.
+const (
+	PEMPrivateKey = "PRIVATE KEY"
+	PEMPublicKey  = "PUBLIC KEY"
+)
+
+// PublicKeySuffix is what the file of a public key has behind the name of the private one.
+const PublicKeySuffix = ".pub"
+
+// FormatPublicKey is how a public key is told: as the end of the line that it takes in its file.
+func FormatPublicKey(key ed25519.PublicKey) string { return base64.StdEncoding.EncodeToString(key) }
+
+// readPublicKeys reads all keys of a file.
+func readPublicKeys(file string) (keys []ed25519.PublicKey, err error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != PEMPublicKey {
+			return nil, fmt.Errorf("%s holds a %s: a server needs the public one alone, FILE%s", file, block.Type, PublicKeySuffix)
+		}
+		key, err := x509.ParsePKIXPublicKey(block.Bytes)
+		public, ok := key.(ed25519.PublicKey)
+		if !ok {
+			return nil, errors.Join(fmt.Errorf("%s holds a key that is not of Ed25519", file), err)
+		}
+		keys = append(keys, public)
+	}
+	if keys == nil {
+		return nil, fmt.Errorf("%s holds no public key in PEM; make one: memory-graph plugin key FILE", file)
+	}
+	return keys, nil
+}
+
+// PluginTrust decides which plugin modules a node accepts.
+type PluginTrust struct {
+	// Pins are the SHA-256 digests of --plugin-sha256, by plugin name.
+	Pins map[string]string
+	// signers are the keys of --plugin-keys. With none, no signature is required.
+	signers []ed25519.PublicKey
+}
+
+// Trust reads the files of --plugin-keys and returns the resulting policy.
+func (c *Plugins) Trust() (PluginTrust, error) {
+	signers, err := c.signers()
+	return PluginTrust{Pins: c.pinned(), signers: signers}, err
+}
+
+// Check refuses a module that nobody has signed whom the operator trusts. Whoever pins the bytes of a plugin needs no signature; whether they are
+// those the fleet sees.
+func (t PluginTrust) Check(m *module.Module) error {
+	name, signer := m.Manifest().Name, m.Signer()
+	switch {
+	case len(t.signers) == 0 || t.Pins[name] != "" || slices.ContainsFunc(t.signers, func(k ed25519.PublicKey) bool { return k.Equal(signer) }):
+		return nil
+	case signer == nil:
+		return fmt.Errorf("plugin %s is not signed, and this node takes signed ones alone (--plugin-keys): see memory-graph plugin sign", name)
+	}
+	return fmt.Errorf("plugin %s is signed by the key %s, which is none of --plugin-keys of this node", name, FormatPublicKey(signer))
+}

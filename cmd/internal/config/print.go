@@ -1,0 +1,80 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+)
+
+// Print prints the settings in effect as a file that --config would take, with the origin of each.
+func (c *Config) Print(w io.Writer, cmd *cobra.Command, from Origins) error {
+	var b strings.Builder
+	var problem error
+	line := func(text, origin string) { fmt.Fprintf(&b, "%-46s # %s\n", text, render.Sanitize(origin)) }
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !IsSetting(f.Name) {
+			return
+		}
+		text, err := settingLine(f)
+		problem = errors.Join(problem, err)
+		line(text, cmp.Or(from[f.Name], "default"))
+	})
+	if c.Peers.secretsFromEnv {
+		line("# "+ClusterSecretVariable+": [redacted]", "environment "+ClusterSecretVariable)
+	}
+	keys := c.keyVariables()
+	for _, variable := range slices.Sorted(maps.Keys(keys)) {
+		if *keys[variable] != "" {
+			line("# "+variable+": [redacted]", "environment "+variable)
+		}
+	}
+	if problem != nil {
+		return problem
+	}
+	_, err := fmt.Fprint(w, b.String())
+	return err
+}
+
+// settingLine writes a flag and its value as YAML, in one line.
+func settingLine(f *pflag.Flag) (string, error) {
+	name := &yaml.Node{Kind: yaml.ScalarNode, Value: f.Name}
+	var value *yaml.Node
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		value = &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
+		for _, v := range list.GetSlice() {
+			value.Content = append(value.Content, render.YAMLString(redactPassword(v)))
+		}
+	} else if t := f.Value.Type(); t == "bool" || strings.Contains(t, "int") {
+		value = &yaml.Node{Kind: yaml.ScalarNode, Value: f.Value.String()}
+	} else {
+		value = render.YAMLString(redactPassword(f.Value.String()))
+	}
+	text, err := yaml.Marshal(&yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{name, value}})
+	if err != nil {
+		return "", fmt.Errorf("setting %s: %w", f.Name, err)
+	}
+	return strings.TrimSuffix(string(render.EscapeUnsafeYAML(text)), "\n"), nil
+}
+
+// redactPassword is a setting as it may be shown: some are URLs, and people put passwords into those.
+func redactPassword(s string) string {
+	if !strings.Contains(s, "://") || !strings.Contains(s, "@") {
+		return s
+	}
+	u, err := url.Parse(s)
+	if err != nil {
+		return "[redacted]"
+	}
+	return u.Redacted()
+}

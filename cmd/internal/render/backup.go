@@ -1,0 +1,59 @@
+package render
+
+import (
+	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+)
+
+// BackupFile is what `backup list -o json` prints of a file.
+type BackupFile struct {
+	File string `json:"file"`
+	Kind string `json:"kind"`
+	// After is the revision that an increment begins after; Revision where a file ends, Instant the moment of that.
+	After     uint64 `json:"after,omitempty"`
+	Revision  uint64 `json:"revision"`
+	Instant   string `json:"instant,omitempty"`
+	ClusterID string `json:"cluster_id,omitempty"`
+	Lineage   string `json:"lineage,omitempty"`
+	Nodes     uint64 `json:"nodes,omitempty"`
+	Edges     uint64 `json:"edges,omitempty"`
+	Commands  uint64 `json:"commands,omitempty"`
+	Created   string `json:"created,omitempty"`
+	// Bytes and State are told of backups that a leader has taken: "verified", "not verified", "not good".
+	Bytes int64  `json:"bytes,omitempty"`
+	State string `json:"state,omitempty"`
+	// Damage is why nothing else is known.
+	Damage string `json:"damage,omitempty"`
+}
+
+// BackupVerification is what the command prints of a file.
+type BackupVerification struct {
+	BackupFile
+	Good    bool   `json:"good"`
+	Problem string `json:"problem,omitempty"`
+	// Damaged: the problem is one of the file, not of reading it.
+	Damaged  bool            `json:"damaged,omitempty"`
+	Rows     *store.Checked  `json:"rows,omitempty"`
+	Total    int             `json:"total_findings"`
+	Findings []store.Finding `json:"findings,omitempty"`
+}
+
+func VerificationText(v BackupVerification) string {
+	if v.Problem != "" {
+		return fmt.Sprintf("%s: NOT GOOD: %s", Sanitize(v.File), Sanitize(v.Problem))
+	}
+	text := ""
+	for _, found := range v.Findings {
+		text += Sanitize(fmt.Sprintf("%s: %s: %s: %s", found.Fault, found.Space, found.Key, found.Problem)) + "\n"
+	}
+	word := "good"
+	if !v.Good {
+		word = fmt.Sprintf("NOT GOOD: %d findings", v.Total)
+	}
+	if v.Kind == "increment" {
+		return text + fmt.Sprintf("%s: %s: increment, revisions %d to %d, up to %s, %d commands", Sanitize(v.File), word, v.After+1, v.Revision, v.Instant, v.Commands)
+	}
+	return text + fmt.Sprintf("%s: %s: full backup of revision %d, of %s: %d nodes, %d edges, %d events, %d outcomes",
+		Sanitize(v.File), word, v.Revision, v.Instant, v.Rows.Nodes, v.Rows.Edges, v.Rows.Events, v.Rows.Outcomes)
+}

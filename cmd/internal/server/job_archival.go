@@ -1,0 +1,70 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
+)
+
+// keepOldArchives is how long a superseded archive is kept: older backups still refer to it.
+const keepOldArchives = 35 * 24 * time.Hour
+
+// newArchiver makes what moves sessions, nil without a vault. A folder for archives on their way is made below that of the data: there is room, and an image
+// has no other.
+func newArchiver(c *config.Archive, server *rpc.Server, dataDir string, mayDelete func() error, logger hclog.Logger) (*archival.Archiver, vault.Vault, error) {
+	spool := ""
+	if dataDir != "" && c.URL != "" {
+		spool = filepath.Join(dataDir, "spool")
+		if err := os.MkdirAll(spool, 0o700); err != nil {
+			return nil, nil, fmt.Errorf("folder for archives on their way: %w", err)
+		}
+	}
+	v, keys, err := c.OpenVault(spool, nil)
+	if err != nil || v == nil {
+		return nil, nil, err
+	}
+	a := archival.New(archival.Config{
+		Graph: server.Archives(), Vault: v, Lasting: c.NeverExpires(), Keys: keys, Keep: c.Keep, RetentionDays: c.RetentionDays, KeepOld: keepOldArchives, Spool: spool,
+		Idle: c.After, Interval: c.Interval, MayDelete: mayDelete, Logger: logger, Done: server.Metrics().VaultAsked,
+		Swept: func(archived int, took time.Duration, err error) {
+			server.Metrics().JobRan("archival", archived, took, err)
+		},
+	})
+	server.SetArchiver(a)
+	return a, v, nil
+}
+
+// runArchival archives idle sessions for as long as this node leads.
+func (j *leaderJobs) runArchival(ctx context.Context) {
+	if a := j.archiver.Load(); a != nil {
+		a.Run(ctx)
+	}
+}
+
+// runRetention deletes sessions that have been kept for long enough, for as long as this node leads.
+func (j *leaderJobs) runRetention(ctx context.Context) {
+	(&archival.Retention{
+		Sessions: j.sessions, Archiver: j.archiver.Load(), Interval: j.config.Archive.Interval, Logger: j.logger.Named("retention"),
+		Swept: func(deleted int, took time.Duration, err error) { j.metrics.JobRan("retention", deleted, took, err) },
+	}).Run(ctx)
+}
+
+// mayDeleteArchives refuses to delete archives while that is paused.
+func (j *leaderJobs) mayDeleteArchives() error {
+	if j.Paused(jobs.ArchiveDeletion) {
+		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonArchivesKept, Message: nodeapi.ArchivesKeptMessage}
+	}
+	return nil
+}

@@ -1,0 +1,58 @@
+package server
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
+)
+
+// newRaftCollector makes Raft and its log report what they measure, and returns it for the metrics of a server. Raft reports to one
+// place in a process, and from its start: this comes before a node is opened.
+func newRaftCollector() (prometheus.Collector, error) {
+	registry := prometheus.NewRegistry()
+	sink, err := telemetry.NewRaftSink(registry)
+	if err != nil {
+		return nil, err
+	}
+	return registry, telemetry.MeasureRaft(sink)
+}
+
+// diskMetrics tells the metrics how full the disk of a node is.
+func diskMetrics(node *cluster.Node) func() telemetry.Disk {
+	return func() telemetry.Disk {
+		d := node.Disk()
+		return telemetry.Disk{Free: d.Free, Reserve: d.Reserve, Ballast: d.Ballast, Refusing: d.Refusing, DamagedStores: node.DamagedStores()}
+	}
+}
+
+// eventCounters counts what a node tells.
+func eventCounters(count *telemetry.NodeEvents) cluster.Events {
+	return cluster.Events{
+		LeaderChanged: func(string) { count.LeaderChanged() },
+		Stood:         count.Elected,
+		ReadIndex:     count.ReadIndex,
+		Clock:         func(ahead time.Duration, _ bool) { count.Clock(ahead) },
+		Compared:      count.Compared,
+		SlowDisk:      func(string, time.Duration) { count.SlowDisk() },
+	}
+}
+
+// memberMetrics tells the metrics where a node stands in its cluster.
+func memberMetrics(node *cluster.Node, expires func() time.Time) func() (telemetry.Members, error) {
+	return func() (telemetry.Members, error) {
+		s, err := node.Status()
+		voters := s.Members.Voters()
+		var others []telemetry.Member
+		for _, p := range node.Progress() {
+			others = append(others, telemetry.Member{ID: p.NodeID, Lag: s.LastLog - min(s.LastLog, p.Match), Silence: p.Silence})
+		}
+		return telemetry.Members{
+			Forwarded: s.CommandsForwarded, ReadIndexes: s.ReadIndexesAnswered, Quarantined: node.Quarantine() != nil, Others: others, CertificateExpires: expires(),
+			Leads: s.Leader.NodeID == s.NodeID, HasLeader: s.Leader.NodeID != "", Term: s.Term, Committed: s.Committed, Applied: s.Applied,
+			Contact: s.LastContact, Voters: voters, NonVoters: len(s.Members.Servers) - voters,
+		}, err
+	}
+}

@@ -1,0 +1,35 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
+)
+
+// tracingFlushTimeout bounds the export of the last spans at shutdown.
+const tracingFlushTimeout = 3 * time.Second
+
+// openTracing starts to send spans of a node; nil when nobody wants them.
+func openTracing(ctx context.Context, cfg *config.Config, node string) (*tracing.Exporter, error) {
+	t := cfg.Tracing
+	if t.Endpoint == "" {
+		return nil, nil
+	}
+	return tracing.Open(ctx, tracing.Config{Endpoint: t.Endpoint, Share: t.Share, Version: cfg.Version, Node: node})
+}
+
+// closeTracing sends what is left. A collector that has gone is no fault of the server.
+func closeTracing(e *tracing.Exporter, logger hclog.Logger) {
+	if e == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), tracingFlushTimeout)
+	defer cancel()
+	if err := e.Close(ctx); err != nil {
+		logger.Warn("the last traces were not sent", "error", err)
+	}
+}

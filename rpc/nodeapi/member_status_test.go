@@ -1,0 +1,96 @@
+package nodeapi
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func TestHealthOfMembers(t *testing.T) {
+	voter := func(id, problem string) *pb.ClusterMember {
+		return &pb.ClusterMember{Id: id, Role: pb.ClusterMember_ROLE_VOTER, Problem: problem}
+	}
+	tests := []struct {
+		leader           string
+		members          []*pb.ClusterMember
+		healthy          bool
+		well, tolerance  int32
+		firstProblemSays string
+	}{
+		{"a", []*pb.ClusterMember{voter("a", ""), voter("b", ""), voter("c", "")}, true, 3, 1, ""},
+		{"a", []*pb.ClusterMember{voter("a", ""), voter("b", ""), voter("c", "gone")}, false, 2, 0, "gone"},
+		{"", []*pb.ClusterMember{voter("a", ""), voter("b", "gone"), voter("c", "gone")}, false, 1, -1, "1 of 3 voters are well, 2 are needed"},
+		{"", []*pb.ClusterMember{voter("a", "")}, false, 1, 0, "nobody leads"},
+		{"a", []*pb.ClusterMember{voter("a", ""), {Id: "r", Role: pb.ClusterMember_ROLE_NON_VOTER, Problem: "gone"}}, false, 1, 0, "gone"},
+	}
+	for i, tt := range tests {
+		h := clusterHealth(tt.leader, tt.members)
+		first := ""
+		if len(h.Problems) > 0 {
+			first = h.Problems[0]
+		}
+		if h.Healthy != tt.healthy || h.VotersWell != tt.well || h.FailureTolerance != tt.tolerance || !strings.Contains(first, tt.firstProblemSays) {
+			t.Errorf("%d: %v", i, h)
+		}
+	}
+}
+
+// TestHealthTellsHowToReplaceAVoter that does not answer, as long as the others can do without it.
+func TestHealthTellsHowToReplaceAVoter(t *testing.T) {
+	members := []*pb.ClusterMember{
+		{Id: "a", Role: pb.ClusterMember_ROLE_VOTER}, {Id: "b", Role: pb.ClusterMember_ROLE_VOTER},
+		{Id: "c", Role: pb.ClusterMember_ROLE_VOTER, State: pb.ClusterMember_STATE_UNREACHABLE, Problem: "it does not answer"},
+	}
+	tells := func(h *pb.ClusterHealthResponse) bool {
+		return strings.Contains(strings.Join(h.Problems, "\n"), "cluster remove NODE")
+	}
+	if h := clusterHealth("a", members); !tells(h) {
+		t.Errorf("got %v, want the command", h)
+	}
+	if h := clusterHealth("", members[1:]); tells(h) {
+		t.Errorf("nobody leads, and it would be refused: got %v", h)
+	}
+}
+
+func TestWhatAPeerTells(t *testing.T) {
+	good := func(change func(*peerpb.StatusReply)) *peerpb.StatusReply {
+		r := &peerpb.StatusReply{State: "Follower", LeaderId: "a", HasRoom: true, LastContact: 1e6, Applied: 5, Version: "v1"}
+		change(r)
+		return r
+	}
+	tests := []struct {
+		reply *peerpb.StatusReply
+		err   error
+		state pb.ClusterMember_State
+		want  string
+	}{
+		{good(func(*peerpb.StatusReply) {}), nil, pb.ClusterMember_STATE_FOLLOWER, ""},
+		{nil, status.Error(codes.Unavailable, "no route"), pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: no route"},
+		{nil, errors.New("plain"), pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: plain"},
+		{good(func(r *peerpb.StatusReply) { r.HasRoom = false }), nil, pb.ClusterMember_STATE_FOLLOWER, "disk is too full"},
+		{good(func(r *peerpb.StatusReply) { r.LastContact = -1 }), nil, pb.ClusterMember_STATE_FOLLOWER, "has not heard from the leader"},
+		{good(func(r *peerpb.StatusReply) { r.LastContact = 6e9 }), nil, pb.ClusterMember_STATE_FOLLOWER, "last heard from the leader 6s ago"},
+		{good(func(r *peerpb.StatusReply) { r.LeaderId = "c" }), nil, pb.ClusterMember_STATE_FOLLOWER, "it follows c"},
+		{good(func(r *peerpb.StatusReply) { r.State = "Candidate" }), nil, pb.ClusterMember_STATE_CANDIDATE, ""},
+		{nil, errors.New(`rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing: dial tcp 10.0.0.1:50052: refused"`),
+			pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: dial tcp 10.0.0.1:50052: refused"},
+		{good(func(r *peerpb.StatusReply) { r.State = "Shutdown" }), nil, pb.ClusterMember_STATE_UNSPECIFIED, ""},
+	}
+	for i, tt := range tests {
+		m := &pb.ClusterMember{Id: "b"}
+		fillPeerStatus(m, tt.reply, tt.err, "a")
+		if m.State != tt.state || (tt.want == "") != (m.Problem == "") || !strings.Contains(m.Problem, tt.want) {
+			t.Errorf("%d: %v", i, m)
+		}
+	}
+	silent := &pb.ClusterMember{Id: "b"}
+	if fillPeerStatus(silent, good(func(r *peerpb.StatusReply) { r.LeaderId, r.LastContact = "", 6e9 }), nil, ""); silent.Problem != "" {
+		t.Errorf("where nobody leads, one that answers could vote: %v", silent)
+	}
+}
