@@ -3,8 +3,7 @@
 # The last released commit, and the build tags that its own Makefile uses.
 RELEASE      := fab1516
 RELEASE_TAGS := hashicorpmetrics
-# The directory name begins with a dot so that `./...` does not match the released packages.
-RELEASE_DIR  := $(BIN)/.release-$(RELEASE)
+RELEASE_DIR  := $(BIN)/release-$(RELEASE)
 RELEASE_BIN  ?= $(RELEASE_DIR)/memory-graph
 
 APICHECK := $(GO) -C $(TOOLS) run ./apicheck -baseline $(CURDIR)/.ci/released-api.txt

@@ -1,0 +1,190 @@
+package compat
+
+import (
+	"archive/zip"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// TestWriteFixtures records a fixture (see stored_test.go) with the released binary.
+func TestWriteFixtures(t *testing.T) {
+	if *writeFixtures == "" {
+		t.Skip("run by make compat-fixtures")
+	}
+	source, err := filepath.Abs(filepath.Join(fixtures, *writeFixtures))
+	must(t, err)
+	p, f := program{path: *released}, fixture{source: source, dir: t.TempDir()}
+	recordNode(t, p, f)
+	recordCluster(t, p, f)
+	recordPlugin(t, p, f)
+
+	var packed bytes.Buffer
+	archive := zip.NewWriter(&packed)
+	must(t, archive.AddFS(os.DirFS(f.dir)))
+	must(t, archive.Close())
+	writeFile(t, filepath.Join(source, "stored.zip"), packed.String())
+}
+
+func recordNode(t *testing.T, p program, f fixture) {
+	writeFile(t, f.dir+"/archive.key", strings.Repeat("0123456789abcdef", 4))
+	must(t, os.Mkdir(f.dir+"/vault", 0o700))
+	node := p.startNode(t, f.dir+"/node", vaultArgs(f.dir)...)
+	client := p.at(node.Address())
+	backup := func() { client.run(t, "backup", "follow", "--once", "--dir", f.dir+"/backup") }
+
+	first := populate(t, node.Address(), "first")
+	populate(t, node.Address(), "erased")
+	client.run(t, "erase", "subject", erasedSubject, "--receipt", f.dir+"/receipt.json")
+	rust := readFile(t, "../../../rpc/plugin/module/testdata/rust/plugin.wasm")
+	client.run(t, "plugin", "install", writePlugin(t, "word-guard", "before_create_node", rust))
+	client.run(t, "plugin", "enable", "word-guard")
+	client.run(t, "cluster", "snapshot")
+	backup()
+
+	// From here on, writes reach the log and the increments, but not the store's files.
+	archived := populate(t, node.Address(), "archived")
+	f.record(t, client, "archived.txt", "export --session "+archived.session)
+	client.run(t, "archive", "now", archived.session)
+	backup()
+	last := populate(t, node.Address(), "last")
+	client.run(t, "archive", "policy", "set", "support", "--days", "36525")
+	client.run(t, "archive", "hold", last.session, "--reason", "case 12")
+	backup()
+
+	client.run(t, "export", "-o", f.dir+"/export.jsonl")
+	f.record(t, client, "node.txt", append(reads(first, last), "archive show "+archived.session+" -o json",
+		"archive list --held -o json", "archive policy list -o json", "erase list -o json")...)
+	must(t, node.Kill())
+	if applied, logged := progress(t, p, node); applied == 0 || applied >= logged {
+		t.Fatalf("the store is at entry %d of %d, want some entries flushed and some not", applied, logged)
+	}
+}
+
+func recordCluster(t *testing.T, p program, f fixture) {
+	c := p.newCluster(t, f.dir+"/cluster", timeless...)
+	must(t, c.Found(bounded(t)))
+	first := populate(t, c.Nodes[0].Address(), "first")
+	must(t, c.AwaitSameDigest(bounded(t)))
+	for _, node := range c.Nodes[:2] {
+		_, err := c.Snapshot(t.Context(), node)
+		must(t, err)
+	}
+	last := populate(t, c.Nodes[1].Address(), "last")
+	f.record(t, p.at(c.Addresses()...), "cluster.txt", reads(first, last)...)
+	must(t, c.Kill())
+	withSnapshot, _ := progress(t, p, c.Nodes[0])
+	if without, _ := progress(t, p, c.Nodes[2]); without >= withSnapshot {
+		t.Fatalf("the store of n3 is at entry %d and that of n1 at %d, want n3 behind", without, withSnapshot)
+	}
+}
+
+// recordPlugin builds and signs the plugin that `plugin new` writes, which vendors the released SDK.
+func recordPlugin(t *testing.T, p program, f fixture) {
+	t.Chdir(t.TempDir())
+	p = p.with(os.Environ()...).with("GOFLAGS=") // it runs the go command
+	must(t, os.Mkdir(f.dir+"/plugins", 0o700))
+	p.run(t, "plugin", "new", "starter")
+	p.run(t, "plugin", "key", "plugin.key")
+	p.run(t, "plugin", "sign", "starter", "--key", "plugin.key", "--file", f.dir+"/plugins/starter.wasm")
+	writeFile(t, f.dir+"/plugin.key.pub", readFile(t, "plugin.key.pub"))
+}
+
+// progress returns the last log entry that a stopped node has flushed to its store, and the last one in its log.
+func progress(t *testing.T, p program, node *cluster.Node) (applied, logged uint64) {
+	var report struct {
+		Applied uint64
+		Log     struct{ Last uint64 }
+	}
+	must(t, json.Unmarshal([]byte(p.run(t, "check", "--data-dir", node.DataDir(), "-o", "json")), &report))
+	t.Logf("%s: flushed %d of %d entries", node.DataDir(), report.Applied, report.Log.Last)
+	return report.Applied, report.Log.Last
+}
+
+// record writes a transcript, one JSON value a line.
+func (f fixture) record(t *testing.T, client program, transcript string, commands ...string) {
+	var b strings.Builder
+	for _, command := range commands {
+		fmt.Fprintln(&b, "$", command)
+		for _, value := range values(t, client.run(t, strings.Fields(command)...)) {
+			must(t, json.NewEncoder(&b).Encode(value))
+		}
+	}
+	writeFile(t, filepath.Join(f.source, transcript), b.String())
+}
+
+// reads are commands that return every record and event, and that go through the secondary indexes.
+func reads(conversations ...conversation) []string {
+	commands := []string{"export", "events -o json", "session list -o json", "template list -o json", "query --type response -o json"}
+	for _, c := range conversations {
+		commands = append(commands, "query --session "+c.session+" -o json", "edge list "+c.prompt+" --direction both -o json")
+	}
+	return commands
+}
+
+type conversation struct{ session, prompt string }
+
+// populate writes one user's session with every type of node, and makes every kind of change to the graph.
+func populate(t *testing.T, address, user string) conversation {
+	call := graphCaller(t, address, user)
+	session := call("CreateSession", `{"metadata": {"user": "%s@example.com"}}`, user)
+	template := call("CreateTemplate", `{"template": {"name": "greet-%s", "template_text": "Hello, {{name}}", "version": "1.0.0",
+		"variables": [{"name": "name", "type_hint": "string", "required": true, "description": "who"}]}}`, user)
+	call("InstantiateTemplate", `{"template_id": %q, "session_id": %q, "variable_values": {"name": "Ada"}}`, template, session)
+	prompt := call("AddPrompt", `{"session_id": %q, "content": "Wie spät ist es in 東京?\n🕰", "metadata": {"model": "m-1",
+		"temperature": 0.25, "max_tokens": 0, "tools_available": ["clock"], "custom": {"team": "a"}}}`, session)
+	response := call("AddResponse", `{"prompt_id": %q, "content": %q, "metadata": {"model": "m-1", "finish_reason": "stop",
+		"latency_ms": 120}, "token_usage": {"prompt_tokens": 7, "completion_tokens": 5, "total_tokens": 12}}`,
+		prompt, strings.Repeat("It is noon. ", 20))
+	const invocation = `"response_id": %q, "tool_name": "clock", "parameters": "{\"city\": \"Tokyo\"}"`
+	tool := call("AddToolInvocation", `{"tool_invocation": {`+invocation+`, "status": "pending"}}`, response)
+	call("UpdateNode", `{"node": {"id": %q, "tool_invocation": {`+invocation+`, "status": "success", "result": "\"12:00\"",
+		"duration_ms": 3, "retry_count": 1}}}`, tool, response)
+	agent := call("CreateNode", `{"node": {"agent": {"name": "planner", "role": "plans", "capabilities": ["plan"]}}}`)
+	const edge = `{"edge": {"from_node_id": %q, "to_node_id": %q, "type": %q, "properties": {"reason": "test"}}}`
+	call("CreateEdge", edge, prompt, agent, "EDGE_TYPE_HANDLED_BY")
+	call("DeleteEdge", `{"edge_id": %q}`, call("CreateEdge", edge, response, agent, "EDGE_TYPE_TRANSFERS_TO"))
+	call("BatchCreateNodes", `{"nodes": [{"prompt": {"session_id": %[1]q, "content": "one"}},
+		{"prompt": {"session_id": %[1]q, "content": "two"}}]}`, session)
+	call("DeleteNode", `{"node_id": %q}`, call("AddPrompt", `{"session_id": %q, "content": "deleted"}`, session))
+	call("CloseSession", `{"session_id": %q}`, call("CreateSession", `{}`))
+	deleted := call("CreateSession", `{}`)
+	call("AddPrompt", `{"session_id": %q, "content": "deleted with its session"}`, deleted)
+	call("DeleteSession", `{"session_id": %q}`, deleted)
+	return conversation{session, prompt}
+}
+
+// graphCaller returns a function that calls MemoryGraphService with a request in JSON and an idempotency key, and
+// returns the id in the reply, if there is one.
+func graphCaller(t *testing.T, address, keyPrefix string) func(method, format string, args ...any) string {
+	conn, err := cluster.Dial(address)
+	must(t, err)
+	t.Cleanup(func() { must(t, conn.Close()) })
+	service := pb.File_llm_memory_graph_v1_memory_graph_proto.Services().ByName("MemoryGraphService")
+	var calls int
+	return func(name, format string, args ...any) string {
+		t.Helper()
+		method := service.Methods().ByName(protoreflect.Name(name))
+		request, reply := dynamicpb.NewMessage(method.Input()), dynamicpb.NewMessage(method.Output())
+		must(t, protojson.Unmarshal(fmt.Appendf(nil, format, args...), request))
+		calls++
+		ctx := metadata.AppendToOutgoingContext(bounded(t), "idempotency-key", fmt.Sprint(keyPrefix, "-", calls))
+		must(t, conn.Invoke(ctx, fmt.Sprintf("/%s/%s", service.FullName(), name), request, reply))
+		if id := method.Output().Fields().ByName("id"); id != nil {
+			return reply.Get(id).String()
+		}
+		return ""
+	}
+}

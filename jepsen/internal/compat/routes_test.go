@@ -1,0 +1,99 @@
+package compat
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// siteKey is the API key of the registry and vault servers.
+const siteKey = "0123456789abcdef0123456789abcdef"
+
+var nodeRoutes = []string{"GET /", "GET /metrics", "GET /health", "GET /ready"}
+
+// sites are the HTTP servers that the program has besides the node, by command.
+var sites = map[string]struct {
+	keyVariable string
+	routes      []string
+}{
+	"registry-server": {"REGISTRY_API_KEY", []string{
+		"GET /health", "GET /metrics",
+		"GET /api/v1/models", "POST /api/v1/models", "GET /api/v1/models/ID", "PUT /api/v1/models/ID",
+		"GET /api/v1/sessions", "POST /api/v1/sessions", "GET /api/v1/sessions/ID", "DELETE /api/v1/sessions/ID",
+		"PUT /api/v1/sessions/ID/status", "GET /api/v1/sessions/ID/usage",
+		"GET /api/v1/usage", "POST /api/v1/usage", "GET /api/v1/usage/ID",
+	}},
+	"vault-server": {"VAULT_API_KEY", []string{
+		"GET /health", "GET /metrics", "POST /api/v1/policies",
+		"GET /api/v1/archive", "POST /api/v1/archive", "POST /api/v1/archive/batch", "GET /api/v1/archive/ID",
+		"DELETE /api/v1/archive/ID", "PUT /api/v1/archive/ID/policy", "PUT /api/v1/archive/ID/manifest",
+	}},
+}
+
+func observeRoutes(t *testing.T, p program) []string {
+	node := p.startNode(t, t.TempDir(), "--in-memory")
+	observed := probeRoutes(t, "dev", "http://"+node.MetricsAddress(), nodeRoutes)
+	for command, s := range sites {
+		observed = append(observed, probeRoutes(t, command, startSite(t, p, command), s.routes)...)
+	}
+	return observed
+}
+
+// probeRoutes lists the status and media type with which each route answers an empty request. The media type
+// distinguishes an unknown ID (404, JSON) from an unknown route (404, plain text).
+func probeRoutes(t *testing.T, server, url string, routes []string) (observed []string) {
+	for _, route := range routes {
+		method, path, _ := strings.Cut(route, " ")
+		status, mediaType, _ := request(t, method, url+path, siteKey)
+		observed = append(observed, strings.TrimSpace(fmt.Sprintf("%s %s: %d %s", server, route, status, mediaType)))
+	}
+	return observed
+}
+
+// startSite starts one of the sites with siteKey in its variable, and returns its URL.
+func startSite(t *testing.T, p program, command string) string {
+	p = p.with(sites[command].keyVariable + "=" + siteKey)
+	cmd := p.command(bounded(t), command, "--addr", "127.0.0.1:0", "--data-dir", t.TempDir())
+	stdout, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
+	var address string
+	if _, err := fmt.Fscanf(bufio.NewReader(stdout), "ready http=%s", &address); err != nil {
+		t.Fatalf("%s printed no ready line: %v", command, err)
+	}
+	return "http://" + address
+}
+
+func request(t *testing.T, method, url, key string) (status int, mediaType, body string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(bounded(t), method, url, nil)
+	must(t, err)
+	if key != "" {
+		req.Header.Set("Authorization", "Bearer "+key)
+	}
+	reply, err := http.DefaultClient.Do(req)
+	must(t, err)
+	defer reply.Body.Close()
+	text, err := io.ReadAll(reply.Body)
+	must(t, err)
+	mediaType, _, _ = strings.Cut(reply.Header.Get("Content-Type"), ";")
+	return reply.StatusCode, mediaType, string(text)
+}
+
+func TestRouteGuardReportsRemovedRoutes(t *testing.T) {
+	empty := httptest.NewServer(http.NewServeMux())
+	defer empty.Close()
+	observed := probeRoutes(t, "dev", empty.URL, nodeRoutes)
+	for command, s := range sites {
+		observed = append(observed, probeRoutes(t, command, empty.URL, s.routes)...)
+	}
+	if want := baseline(t, "routes"); !slices.Equal(missing(want, observed), want) {
+		t.Errorf("a server without routes: got only %q reported, want %q", missing(want, observed), want)
+	}
+}

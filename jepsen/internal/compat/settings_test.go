@@ -1,0 +1,133 @@
+package compat
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// serverVariables holds a value other than the default for each variable of `server` and `dev`. They are only passed to
+// --print-config, which starts nothing. The rows are probed separately, because some variables set the same flag.
+var serverVariables = []string{
+	`DB_PATH=db GRPC_HOST=127.0.0.7 GRPC_PORT=11 METRICS_PORT=12 LOG_LEVEL=debug GRPC_MAX_CONNECTIONS=14
+	GRPC_MAX_CONNECTIONS_PER_ADDRESS=13 GRPC_MAX_CONNECTION_IDLE_MS=15000 GRPC_MAX_CONNECTION_AGE_MS=16000
+	GRPC_MAX_CALLS=17 REQUEST_TIMEOUT_MS=18000 GRPC_STALL_TIMEOUT_MS=19000 GRPC_MAX_SNAPSHOTS=20
+	GRPC_REQUEST_MEMORY=121MiB GRPC_PARTIAL_REQUEST_MEMORY=122MiB RAFT_MAX_LOG_BYTES=123MiB ENABLE_REFLECTION=false
+	ENABLE_HEALTH=false DISK_RESERVE=124MiB PLUGIN_DIRS=a,b PLUGIN_SHA256=a=00 PLUGIN_KEYS=a.pub PLUGIN_ALLOW=a=clock
+	PLUGIN_TIMEOUT_MS=250 PLUGIN_MEMORY=26MiB NODE_ID=n7 PEER_ADDR=127.0.0.7:27 PEER_LISTEN=127.0.0.7:28
+	GOSSIP_ADDR=127.0.0.7:29 GOSSIP_LISTEN=127.0.0.7:30 JOIN=127.0.0.7:31,127.0.0.7:32 BOOTSTRAP_EXPECT=3
+	READ_REPLICA=true RAFT_TIMING=wan CLUSTER_SECRET_FILE=secret PEER_CERT_PATH=cert.pem PEER_KEY_PATH=key.pem
+	PEER_CA_CERT_PATH=ca.pem PEER_ROLE=spiffe://a/ OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.7:33
+	OTEL_TRACES_SAMPLER_ARG=0.34 REGISTRY_URL=http://127.0.0.7:35 VAULT_URL=http://127.0.0.7:36 BACKUP_TO=file:///none
+	BACKUP_INTERVAL=37h BACKUP_KEEP=38 BACKUP_KEEP_AGE=39h BACKUP_SCRATCH=scratch OBSERVATORY_URL=http://127.0.0.7:40
+	OBSERVATORY_FORMAT=webhook`,
+	`RUST_LOG=trace CLUSTER_SECRET=k REGISTRY_API_KEY=k VAULT_API_KEY=k ARCHIVE_KEY=k OBSERVATORY_API_KEY=k`,
+}
+
+// configLine splits a line of --print-config into the setting and the comment that names its origin.
+var configLine = regexp.MustCompile(`(?m)^(?:# )?(\S+: .*?) +# (.*)$`)
+
+// observeSettings lists the environment variables and configuration keys that have an effect on the program.
+func observeSettings(t *testing.T, p program) []string {
+	observed := slices.Concat(observeServerSettings(t, p, "server"), observeServerSettings(t, p, "dev"), observeS3(t, p))
+
+	absent := filepath.Join(t.TempDir(), "absent")
+	for _, command := range []string{"check", "cluster recover --dry-run"} {
+		_, err := p.with("DB_PATH="+absent).try(t, strings.Fields(command)...)
+		if err != nil && strings.Contains(err.Error(), absent) {
+			observed = append(observed, command+" reads DB_PATH")
+		}
+	}
+	node := p.startNode(t, t.TempDir(), "--in-memory")
+	if _, err := p.at(node.Address()).try(t, "health"); err == nil {
+		observed = append(observed, "health reads MEMORY_GRAPH_ADDRESS")
+	}
+	for command, s := range sites {
+		if status, _, _ := request(t, "GET", startSite(t, p, command)+"/metrics", ""); status == http.StatusUnauthorized {
+			observed = append(observed, command+" reads "+s.keyVariable)
+		}
+	}
+	if *writeBaselines { // a new variable needs a probe
+		help, all := p.run(t, "server", "--help"), strings.Join(observed, "\n")
+		for _, name := range regexp.MustCompile(`\b[A-Z]+(_[A-Z0-9]+)+\b`).FindAllString(help, -1) {
+			if !strings.Contains(all, " "+name) {
+				t.Errorf("server --help names %s, which serverVariables lacks", name)
+			}
+		}
+	}
+	return observed
+}
+
+// observeServerSettings ignores the exit status of --print-config, which prints the settings even if they conflict.
+func observeServerSettings(t *testing.T, p program, command string) (observed []string) {
+	for _, row := range serverVariables {
+		variables := strings.Fields(row)
+		config, _ := p.with(variables...).try(t, command, "--print-config")
+		for _, m := range configLine.FindAllStringSubmatch(config, -1) {
+			for _, variable := range variables {
+				if name, _, _ := strings.Cut(variable, "="); slices.Contains(strings.Fields(m[2]), name) {
+					observed = append(observed, fmt.Sprintf("%s reads %s as %s", command, variable, m[1]))
+				}
+			}
+		}
+	}
+	// The printed configuration is itself a configuration file that has every key.
+	file := writeFile(t, filepath.Join(t.TempDir(), "all.yaml"), p.run(t, command, "--print-config"))
+	config, _ := p.with("MEMORY_GRAPH_CONFIG="+file).try(t, command, "--print-config")
+	for _, m := range configLine.FindAllStringSubmatch(config, -1) {
+		if key, _, _ := strings.Cut(m[1], ":"); strings.Contains(m[2], file) {
+			observed = append(observed, command+" reads MEMORY_GRAPH_CONFIG key "+key)
+		}
+	}
+	return observed
+}
+
+// observeS3 looks for the AWS variables in a request to a fake endpoint.
+func observeS3(t *testing.T, p program) (observed []string) {
+	p = p.with("AWS_REGION=test-region", "AWS_ACCESS_KEY_ID=test-id", "AWS_SESSION_TOKEN=test-token", "AWS_SECRET_ACCESS_KEY=k")
+	// A program that ignored the endpoint would contact AWS, so first check offline that it rejects a malformed one.
+	validate := []string{"server", "--print-config", "--backup-to", "s3://bucket/prefix"}
+	p.run(t, validate...)
+	if _, err := p.with("AWS_ENDPOINT_URL=::").try(t, validate...); err == nil {
+		return nil
+	}
+	headers := make(chan string, 1)
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case headers <- fmt.Sprint(r.Header):
+		default:
+		}
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer endpoint.Close()
+	_, err := p.with("AWS_ENDPOINT_URL="+endpoint.URL).try(t, "backup", "list", "s3://bucket/prefix")
+	if len(headers) == 0 {
+		t.Fatalf("the endpoint received no request: %v", err)
+	}
+	sent := <-headers
+	for variable, evidence := range map[string]string{
+		"AWS_ENDPOINT_URL": "", "AWS_REGION": "/test-region/", "AWS_ACCESS_KEY_ID": "test-id/",
+		"AWS_SESSION_TOKEN": "test-token", "AWS_SECRET_ACCESS_KEY": "Signature=",
+	} {
+		if strings.Contains(sent, evidence) {
+			observed = append(observed, "backup list reads "+variable)
+		}
+	}
+	return observed
+}
+
+func TestSettingsGuardReportsIgnoredVariables(t *testing.T) {
+	ignored := []string{"GRPC_MAX_CALLS", "DB_PATH", "AWS_SECRET_ACCESS_KEY", "VAULT_API_KEY", "MEMORY_GRAPH_CONFIG"}
+	p := altered(t, "unset "+strings.Join(ignored, " ")+`; exec "$real" "$@"`)
+	got := strings.Join(missing(baseline(t, "settings"), observeSettings(t, p)), "\n")
+	for _, name := range ignored {
+		if !strings.Contains(got, " reads "+name) {
+			t.Errorf("%s is ignored, but not reported in:\n%s", name, got)
+		}
+	}
+}

@@ -1,0 +1,254 @@
+package compat
+
+import (
+	"archive/zip"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A fixture is a directory under testdata/stored with what one release stored and what it served from that:
+//
+//	stored.zip   node/       a data directory left by kill -9
+//	             cluster/    the directories of three nodes, left by kill -9
+//	             backup/     a full backup of node/ and two increments
+//	             vault/      an encrypted archive, which archive.key opens
+//	             plugins/    a signed Go plugin, which plugin.key.pub verifies
+//	             receipt.json, export.jsonl
+//	*.txt        transcripts: client commands, each followed by the JSON that the release printed
+const fixtures = "testdata/stored"
+
+// erasedSubject is the subject of the receipt.
+const erasedSubject = "user=erased@example.com"
+
+// timeless turns off what depends on the age of the data or on the free disk space.
+var timeless = []string{"--event-retention-age", "0", "--archive-after", "0", "--disk-reserve", "0", "--plugin-timeout", "30s"}
+
+func vaultArgs(dir string) []string {
+	return slices.Concat(timeless, []string{"--vault-url", "file://" + dir + "/vault", "--archive-key-file", dir + "/archive.key"})
+}
+
+// TestStoredDataOpens runs the current binary on the fixture of every release.
+func TestStoredDataOpens(t *testing.T) {
+	releases, err := os.ReadDir(fixtures)
+	if err != nil || len(releases) == 0 {
+		t.Fatalf("no fixtures in %s: %v", fixtures, err)
+	}
+	for _, release := range releases {
+		for name, open := range map[string]func(*testing.T, fixture){
+			"node": openNode, "cluster": openCluster, "backup": openBackup, "export": openExport, "plugin": openPlugin,
+		} {
+			t.Run(release.Name()+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				open(t, unpack(t, filepath.Join(fixtures, release.Name()), name))
+			})
+		}
+	}
+}
+
+// openNode also covers the receipt, the archive and the installed plugin, which belong to that node's graph.
+func openNode(t *testing.T, f fixture) {
+	current.run(t, "check", "--data-dir", f.dir+"/node")
+	node := current.startNode(t, f.dir+"/node", vaultArgs(f.dir)...)
+	client := current.at(node.Address())
+	f.expect(t, client, "node.txt")
+	client.run(t, "erase", "verify", f.dir+"/receipt.json", "--subject", erasedSubject)
+
+	archived := values(t, client.run(t, "archive", "list", "-o", "json"))[0]
+	session := field(archived, "archives").([]any)[0]
+	client.run(t, "archive", "verify", field(session, "session_id").(string))
+	client.run(t, "archive", "restore", field(session, "session_id").(string))
+	f.expect(t, client, "archived.txt")
+
+	expectRefusal(t, client, "a secret", "holds a secret")
+	must(t, node.Stop(t.Context()))
+	current.run(t, "check", "--data-dir", f.dir+"/node")
+}
+
+func openCluster(t *testing.T, f fixture) {
+	c := current.newCluster(t, f.dir+"/cluster", timeless...)
+	must(t, c.StartElsewhere(bounded(t)))
+	must(t, c.AwaitWhole(bounded(t)))
+	// n3 replays entries that n1 and n2 applied with the released binary, so equal digests mean that both apply alike.
+	must(t, c.AwaitSameDigest(bounded(t)))
+	for _, address := range c.Addresses() {
+		f.expect(t, current.at(address), "cluster.txt")
+	}
+	current.at(c.Addresses()...).retry(t, "session", "create")
+}
+
+func openBackup(t *testing.T, f fixture) {
+	current.run(t, "backup", "verify", f.dir+"/backup")
+	current.run(t, "backup", "restore", "--follow", f.dir+"/backup", "--data-dir", f.dir+"/restored")
+	node := current.startNode(t, f.dir+"/restored", vaultArgs(f.dir)...)
+	f.expect(t, current.at(node.Address()), "node.txt", "export", "session", "query", "edge", "template", "archive")
+}
+
+func openExport(t *testing.T, f fixture) {
+	client := current.at(current.startNode(t, t.TempDir(), timeless...).Address())
+	client.run(t, "import", "--strict", f.dir+"/export.jsonl")
+	f.expect(t, client, "node.txt", "export")
+}
+
+func openPlugin(t *testing.T, f fixture) {
+	args := slices.Concat(timeless, []string{"--plugin-dirs", f.dir + "/plugins", "--plugin-keys", f.dir + "/plugin.key.pub"})
+	client := current.at(current.startNode(t, t.TempDir(), args...).Address())
+	client.retry(t, "plugin", "enable", "starter")
+	expectRefusal(t, client, "confidential", "has a word that may not be stored")
+	out, err := addPrompt(t, client, "hello")
+	must(t, err)
+	if got := field(values(t, out)[0], "prompt", "metadata", "custom", "length"); got != "5" {
+		t.Errorf("the plugin set the length to %v, want 5:\n%s", got, out)
+	}
+}
+
+// addPrompt adds a prompt to a new session.
+func addPrompt(t *testing.T, client program, content string) (string, error) {
+	session := field(values(t, client.run(t, "session", "create", "-o", "json"))[0], "id")
+	prompt := fmt.Sprintf(`{"prompt": {"session_id": %q, "content": %q}}`, session, content)
+	return client.try(t, "node", "create", "-o", "json", "-f", writeFile(t, filepath.Join(t.TempDir(), "node.json"), prompt))
+}
+
+// expectRefusal waits until a plugin, which may still be loading, refuses a prompt for the given reason.
+func expectRefusal(t *testing.T, client program, content, reason string) {
+	t.Helper()
+	var err error
+	eventually(t, stepTimeout, func() bool {
+		_, err = addPrompt(t, client, content)
+		return err == nil || strings.Contains(err.Error(), reason)
+	})
+	if err == nil || !strings.Contains(err.Error(), reason) {
+		t.Errorf("prompt %q: got %v, want the plugin's refusal %q", content, err, reason)
+	}
+}
+
+// fixture is an unpacked fixture: source holds the transcripts, dir a private copy of the stored files.
+type fixture struct{ source, dir string }
+
+// unpack skips the large directories node and cluster, except for the one that is named.
+func unpack(t *testing.T, source, name string) fixture {
+	archive, err := zip.OpenReader(filepath.Join(source, "stored.zip"))
+	must(t, err)
+	defer archive.Close()
+	dir := t.TempDir()
+	for _, file := range archive.File {
+		if top, _, _ := strings.Cut(file.Name, "/"); top != name && (top == "node" || top == "cluster") {
+			continue
+		}
+		path := filepath.Join(dir, file.Name)
+		if file.FileInfo().IsDir() {
+			must(t, os.MkdirAll(path, 0o700))
+			continue
+		}
+		data, err := fs.ReadFile(archive, file.Name)
+		must(t, err)
+		// Raft's files are mostly preallocated space. Writing them sparse saves 16 MB of disk writes each.
+		writeFile(t, path, string(bytes.TrimRight(data, "\x00")))
+		must(t, os.Truncate(path, int64(len(data))))
+	}
+	return fixture{source, dir}
+}
+
+// expect repeats the commands of a transcript, or only those that begin with the given words, and compares the output.
+func (f fixture) expect(t *testing.T, client program, transcript string, only ...string) {
+	t.Helper()
+	var compared int
+	for _, entry := range strings.Split("\n"+readFile(t, filepath.Join(f.source, transcript)), "\n$ ")[1:] {
+		command, output, _ := strings.Cut(entry, "\n")
+		args := strings.Fields(command)
+		if len(only) > 0 && !slices.Contains(only, args[0]) {
+			continue
+		}
+		compared++
+		for _, d := range differences("", values(t, output), values(t, client.retry(t, args...))) {
+			t.Errorf("%s: %s: %s", transcript, command, d)
+		}
+	}
+	if compared == 0 {
+		t.Errorf("%s has no command to compare", transcript)
+	}
+}
+
+// values decodes a stream of JSON values. It drops the header of an export, which describes the server and not the data.
+func values(t *testing.T, text string) (all []any) {
+	t.Helper()
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
+	for {
+		var value any
+		err := decoder.Decode(&value)
+		if errors.Is(err, io.EOF) {
+			return all
+		}
+		must(t, err)
+		if field(value, "memory_graph_export") == nil {
+			all = append(all, value)
+		}
+	}
+}
+
+// field follows a path of keys through JSON objects, and returns nil if there is no such field.
+func field(value any, path ...string) any {
+	for _, key := range path {
+		object, _ := value.(map[string]any)
+		value = object[key]
+	}
+	return value
+}
+
+// differences compares decoded JSON. The only difference that it allows is a field that a later release has added.
+func differences(path string, want, got any) (found []string) {
+	switch want := want.(type) {
+	case map[string]any:
+		if got, ok := got.(map[string]any); ok {
+			for key, value := range want {
+				found = append(found, differences(path+"."+key, value, got[key])...)
+			}
+			return found
+		}
+	case []any:
+		if got, ok := got.([]any); ok {
+			if len(got) != len(want) {
+				return []string{fmt.Sprintf("%s has %d records, want %d", path, len(got), len(want))}
+			}
+			for i := range want {
+				found = append(found, differences(fmt.Sprintf("%s[%d]", path, i), want[i], got[i])...)
+			}
+			return found
+		}
+	default:
+		if got == want {
+			return nil
+		}
+	}
+	return []string{fmt.Sprintf("%s is %v, want %v", path, got, want)}
+}
+
+func TestRecordComparisonReportsChanges(t *testing.T) {
+	const served = `{"id": "a", "tags": ["x"], "usage": {"tokens": 9007199254740993}} {"id": "b"}`
+	for _, c := range []struct {
+		name, old, new string
+		reported       bool
+	}{
+		{"added field", `"id": "b"`, `"id": "b", "new": 1`, false},
+		{"lost record", `{"id": "b"}`, ``, true},
+		{"extra record", `{"id": "b"}`, `{"id": "b"} {"id": "c"}`, true},
+		{"lost field", `"tags": ["x"],`, ``, true},
+		{"changed element", `"x"`, `"y"`, true},
+		{"changed type", `"a"`, `["a"]`, true},
+		{"changed number", `993`, `992`, true},
+	} {
+		got := differences("", values(t, served), values(t, strings.Replace(served, c.old, c.new, 1)))
+		if (len(got) > 0) != c.reported {
+			t.Errorf("%s: got %q, want a report: %v", c.name, got, c.reported)
+		}
+	}
+}
