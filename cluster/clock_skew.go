@@ -40,12 +40,12 @@ type voterStatus struct {
 
 // pollVoters asks all other voters where they stand, and returns those that answered in time. Enough, given the answers so far and
 // how many were asked, may end it before the rest: it is called for each answer, and says how long to wait for more.
-func (n *Node) pollVoters(ctx context.Context, enough func(answers []voterStatus, asked int) (time.Duration, bool)) []voterStatus {
+func (n *raftNode) pollVoters(ctx context.Context, enough func(answers []voterStatus, asked int) (time.Duration, bool)) []voterStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var asked []raft.Server
 	for _, s := range n.members().Servers {
-		if s.Suffrage == raft.Voter && string(s.ID) != n.Identity().NodeID {
+		if s.Suffrage == raft.Voter && string(s.ID) != n.nodeID() {
 			asked = append(asked, s)
 		}
 	}
@@ -77,10 +77,10 @@ func (n *Node) pollVoters(ctx context.Context, enough func(answers []voterStatus
 	return all
 }
 
-func (n *Node) pollVoter(ctx context.Context, s raft.Server) *voterStatus {
+func (n *raftNode) pollVoter(ctx context.Context, s raft.Server) *voterStatus {
 	address, _ := n.peers.addresses.find(s.ID)
 	sent, wall := time.Now(), n.config.Clock()
-	reply, err := n.PeerStatus(ctx, string(s.ID), address)
+	reply, err := n.statusOf(ctx, string(s.ID), address)
 	if err != nil {
 		n.logger.Debug("status of a voter", "voter", s.ID, "error", err)
 		return nil
@@ -112,8 +112,8 @@ type clockReading struct{ wall, at time.Time }
 func (r clockReading) projectTo(at time.Time) time.Time { return r.wall.Add(at.Sub(r.at)) }
 
 // readClock reads this node's wall clock.
-func (n *Node) readClock() clockReading {
-	return clockReading{wall: n.config.Clock().Round(0), at: time.Now()}
+func (l *leadership) readClock() clockReading {
+	return clockReading{wall: l.config.Clock().Round(0), at: time.Now()}
 }
 
 // isOff: this clock is wrong, and not another.
@@ -142,40 +142,40 @@ func compareClocks(voters []voterStatus, asked int) clockCheck {
 }
 
 // checkClocks compares now.
-func (n *Node) checkClocks(ctx context.Context) clockCheck {
-	of := n.readClock()
-	c := compareClocks(n.pollVoters(ctx, nil), n.otherVoters())
+func (l *leadership) checkClocks(ctx context.Context) clockCheck {
+	of := l.readClock()
+	c := compareClocks(l.pollVoters(ctx, nil), l.otherVoters())
 	c.local = of
 	return c
 }
 
 // checkClocksWithin compares without making writers wait for the dead, or for longer than some time.
-func (n *Node) checkClocksWithin(ctx context.Context, timeout time.Duration) clockCheck {
+func (l *leadership) checkClocksWithin(ctx context.Context, timeout time.Duration) clockCheck {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	of := n.readClock()
-	voters := n.pollVoters(ctx, n.graceAfter)
-	c := compareClocks(voters, n.otherVoters())
+	of := l.readClock()
+	voters := l.pollVoters(ctx, l.graceAfter)
+	c := compareClocks(voters, l.otherVoters())
 	c.local = of
 	return c
 }
 
 // graceAfter is how long the other voters are waited for once a majority has answered. When all of that majority are near this node's clock, so is the
 // median, whatever the rest says; but a node without room has to hear who has some.
-func (n *Node) graceAfter(answers []voterStatus, asked int) (grace time.Duration, majority bool) {
+func (l *leadership) graceAfter(answers []voterStatus, asked int) (grace time.Duration, majority bool) {
 	grace = inSyncGrace
-	if n.space.Refusal() != nil || slices.ContainsFunc(answers, func(v voterStatus) bool { return v.ahead.Abs() > maxClockSkew }) {
+	if l.health.space.Refusal() != nil || slices.ContainsFunc(answers, func(v voterStatus) bool { return v.ahead.Abs() > maxClockSkew }) {
 		grace = clockGrace
 	}
 	return grace, len(answers)+1 > (asked+1)/2
 }
 
 // checkClocksUntilQuorum compares until a majority has answered, for a second at most: connections may have to be made first.
-func (n *Node) checkClocksUntilQuorum(ctx context.Context) clockCheck {
+func (l *leadership) checkClocksUntilQuorum(ctx context.Context) clockCheck {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	for {
-		c := n.checkClocksWithin(ctx, statusTimeout)
+		c := l.checkClocksWithin(ctx, statusTimeout)
 		if c.majority {
 			return c
 		}
@@ -188,24 +188,24 @@ func (n *Node) checkClocksUntilQuorum(ctx context.Context) clockCheck {
 }
 
 // handleClockSkew tells of a clock that is off, and hands leadership to a voter with a better one. It reports whether somebody else leads now.
-func (n *Node) handleClockSkew(ctx context.Context, c clockCheck) bool {
+func (l *leadership) handleClockSkew(ctx context.Context, c clockCheck) bool {
 	if c.majority {
-		n.clock.confirm(clockReading{wall: c.local.wall.Add(c.quorumOffset), at: c.local.at})
+		l.clock.confirm(clockReading{wall: c.local.wall.Add(c.quorumOffset), at: c.local.at})
 	}
 	if c.skew.Abs() <= maxClockSkew {
 		return false
 	}
 	if !c.isSkewed() {
-		n.logger.Error("clocks differ, and two cannot tell which one is wrong: check the time of both machines", "ahead", c.skew)
-		n.config.Events.clock(c.skew, false)
+		l.logger.Error("clocks differ, and two cannot tell which one is wrong: check the time of both machines", "ahead", c.skew)
+		l.config.Events.clock(c.skew, false)
 		return false
 	}
 	better := mostUpToDate(c.voters, c.isInSync)
 	soon, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	handed := better != nil && n.transfer(soon, string(better.server.ID)) == nil
-	n.logger.Error("the clock of this leader is off: check the time of this machine", "ahead", c.skew, "clocks", c.clocks, "handed_over", handed)
-	n.config.Events.clock(c.skew, handed)
+	handed := better != nil && l.transfer(soon, string(better.server.ID)) == nil
+	l.logger.Error("the clock of this leader is off: check the time of this machine", "ahead", c.skew, "clocks", c.clocks, "handed_over", handed)
+	l.config.Events.clock(c.skew, handed)
 	return handed
 }
 
@@ -221,10 +221,21 @@ func mostUpToDate(voters []voterStatus, eligible func(voterStatus) bool) *voterS
 }
 
 // observeTimestamp notes the instant of the rows, and when that was applied here.
-func (n *Node) observeTimestamp(instant int64) {
-	if h := n.lastApplied.Load(); h == nil || h.wall.UnixNano() < instant {
-		n.lastApplied.Store(&clockReading{wall: time.Unix(0, instant), at: time.Now()})
+func (l *leadership) observeTimestamp(instant int64) {
+	if h := l.lastApplied.Load(); h == nil || h.wall.UnixNano() < instant {
+		l.lastApplied.Store(&clockReading{wall: time.Unix(0, instant), at: time.Now()})
 	}
+}
+
+// enableJumpGuard makes stampClock guard against clock jumps, on a node with peers.
+func (l *leadership) enableJumpGuard() { l.clock = newJumpGuard(l.config.Clock, l.lastApplied.Load) }
+
+// stampClock is what commands are stamped with.
+func (l *leadership) stampClock() func() time.Time {
+	if l.clock == nil {
+		return l.config.Clock
+	}
+	return l.clock.now
 }
 
 // A jumpGuard reads a wall clock, and goes on from the newest instant of the rows where that clock has jumped ahead of it, until a majority

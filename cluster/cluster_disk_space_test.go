@@ -101,8 +101,8 @@ func TestAVoterWithoutRoomThatIsElectedGivesWayAtOnce(t *testing.T) {
 		without, with := c.followers(at)[0], c.followers(at)[1]
 		c.fill(without)
 		before := c.led[without].Load()
-		old.stopping.Store(true) // nobody hands leadership back to one that goes
-		if err := old.transfer(timeout(t), c.nodes[without].Identity().NodeID); err != nil {
+		old.life.stopping.Store(true) // nobody hands leadership back to one that goes
+		if err := old.leadership.transfer(timeout(t), c.nodes[without].Identity().NodeID); err != nil {
 			t.Fatal(err)
 		}
 		c.crash(at)
@@ -167,7 +167,7 @@ func TestATakeoverWithoutRoomWaitsForSlowVoters(t *testing.T) {
 		without, slow := c.followers(at)[0], c.followers(at)[1]
 		c.fill(without)
 		c.slow[slow].Store(true)
-		if heard := c.nodes[without].checkClocksWithin(t.Context(), takeoverClockTimeout).voters; len(heard) != 2 {
+		if heard := c.nodes[without].leadership.checkClocksWithin(t.Context(), takeoverClockTimeout).voters; len(heard) != 2 {
 			t.Errorf("it has heard %d voters, want 2", len(heard))
 		}
 		c.slow[slow].Store(false)

@@ -310,7 +310,7 @@ func TestOnlyTheQuestionCrosses(t *testing.T) {
 		c := newTrio(t, 3, nil)
 		propose(t, c.nodes[0], repeatable(t, 0))
 		leader, at := c.leader()
-		before := leader.peers.readIndexes.Load()
+		before := leader.reads.served.Load()
 		var readers sync.WaitGroup
 		const many, each = 100, 10
 		for _, i := range c.followers(at) {
@@ -325,7 +325,7 @@ func TestOnlyTheQuestionCrosses(t *testing.T) {
 			}
 		}
 		readers.Wait()
-		if asked := leader.peers.readIndexes.Load() - before; asked == 0 || asked > many*each/2 {
+		if asked := leader.reads.served.Load() - before; asked == 0 || asked > many*each/2 {
 			t.Errorf("%d read indexes for %d reads", asked, 2*many*each)
 		}
 	})

@@ -332,19 +332,20 @@ func TestCompareClocks(t *testing.T) {
 func TestATransferThatNeverEndsEndsTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failed := make(chan error, 1)
-		n := &Node{startedAt: time.Now().Add(-time.Hour), logger: testConfig(t).withDefaults().Logger, queue: newQueue(), leaderReady: newLeaderReady(), signalFailure: func() {}, stopProposing: func() {}}
+		n := newNode(testConfig(t).withDefaults())
+		n.life.startedAt, n.writes.stopProposing = time.Now().Add(-time.Hour), func() {}
 		n.config.InMemory, n.config.Fatal = true, func(err error) { failed <- err }
-		n.running.Store(true)
+		n.life.running.Store(true)
 		stuck := definite(NoLeader, raft.ErrLeadershipTransferInProgress)
 		refuse := func(seconds int) {
 			for range seconds {
-				n.detectStuckTransfer(stuck)
+				n.writes.detectStuckTransfer(stuck)
 				time.Sleep(time.Second)
 			}
 		}
 		for range 3 {
 			refuse(9)
-			n.detectStuckTransfer(nil)
+			n.writes.detectStuckTransfer(nil)
 		}
 		refuse(5)
 		time.Sleep(20 * time.Second) // the process was stopped

@@ -289,7 +289,7 @@ func TestTheFirstEntriesAfterASnapshotMayComeTwice(t *testing.T) {
 		propose(t, leader, repeatable(t, sessions))
 		wantSessions(t, away, sessions+1)
 
-		end := away.replica.installed.Load()
+		end := away.raftFSM.installed.Load()
 		first, err := away.logs.FirstIndex()
 		if err != nil || end == 0 || first != end+1 {
 			t.Fatalf("log begins at %d after a snapshot that ends at %d: %v", first, end, err)
@@ -313,7 +313,7 @@ func TestTheFirstEntriesAfterASnapshotMayComeTwice(t *testing.T) {
 			}
 		}
 		late := &snapshotSink{snapshots: away.snapshots, meta: raft.SnapshotMeta{Index: end - 1, Term: last.Term}}
-		if err := (&fsmSnapshot{replica: away.replica}).Persist(late); err == nil {
+		if err := (&fsmSnapshot{raftFSM: away.raftFSM}).Persist(late); err == nil {
 			t.Error("a snapshot from before the one that came in is taken")
 		}
 		c.wantOnce(sessions + 1)
@@ -357,7 +357,7 @@ func TestLeadershipIsNotGivenToWhoNeedsASnapshot(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		wantSessions(t, away, sessions)
-		c.until("the leader to hear that", func() bool { return !leader.isBehind(away.Identity().NodeID) })
+		c.until("the leader to hear that", func() bool { return !leader.leadership.isBehind(away.Identity().NodeID) })
 		if err := leader.TransferLeadership(timeout(t), away.Identity().NodeID); err != nil {
 			t.Errorf("when it has the graph: %v", err)
 		}

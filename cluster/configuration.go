@@ -122,10 +122,10 @@ func (n *Node) RemoveServer(ctx context.Context, nodeID string, prevIndex uint64
 
 // changeConfiguration waits for one change of the configuration, for as long as ctx lets it. When that ends the change may still come.
 func (n *Node) changeConfiguration(ctx context.Context, what string, begin func(timeout time.Duration) raft.IndexFuture) (uint64, error) {
-	if err := n.checkRunning(); err != nil {
+	if err := n.health.checkRunning(); err != nil {
 		return 0, err
 	}
-	if err := n.space.Admit(); err != nil { // Raft would take a change for made that its log has no room for
+	if err := n.health.space.Admit(); err != nil { // Raft would take a change for made that its log has no room for
 		return 0, definite(NoRoom, fmt.Errorf("%s: %w", what, err))
 	}
 	timeout := enqueueTimeout
@@ -166,7 +166,10 @@ func await(ctx context.Context, future raft.Future) error {
 
 // LastContact is when this node last heard from the leader; zero for never. On the leader it means nothing. A figure for people: no
 // read decides by it (DECISIONS.md D12).
-func (n *Node) LastContact() time.Time {
+func (n *Node) LastContact() time.Time { return n.lastContact() }
+
+// lastContact implements [Node.LastContact].
+func (n *raftNode) lastContact() time.Time {
 	last := n.raft.LastContact() // which stands still while Raft is busy
 	if n.peers != nil {
 		if beat := n.peers.transport.LastHeartbeat(); beat.After(last) {

@@ -25,10 +25,20 @@ const (
 	compareTimeout = 10 * time.Second
 )
 
+// consistencyChecker is the part of a Node that compares its state with that of the other members.
+type consistencyChecker struct {
+	*raftNode
+	health          *health
+	leadership      *leadership
+	enterQuarantine func(cause error)
+
+	checkpoints *checkpoints
+}
+
 // MarkState makes a mark, a place in the log where every node takes the digest of its state, and returns this node's. Only the leader can: the
 // error is an [*Error].
 func (n *Node) MarkState(ctx context.Context) (Mark, error) {
-	if err := n.checkRunning(); err != nil {
+	if err := n.health.checkRunning(); err != nil {
 		return Mark{}, err
 	}
 	if term, _ := n.leaderReady.state(); term == 0 {
@@ -38,7 +48,7 @@ func (n *Node) MarkState(ctx context.Context) (Mark, error) {
 	if err != nil {
 		return Mark{}, applyError(err)
 	}
-	return n.checkpoints.wait(ctx, index)
+	return n.consistency.checkpoints.wait(ctx, index)
 }
 
 // MarkAt is the digest of this node's state at a revision where the cluster has a mark, once it has that revision. The error is that of
@@ -48,13 +58,13 @@ func (n *Node) MarkAt(ctx context.Context, revision uint64) (Mark, error) {
 	if revision <= base {
 		return Mark{}, &ErrNoMark{}
 	}
-	return n.checkpoints.wait(ctx, revision-base)
+	return n.consistency.checkpoints.wait(ctx, revision-base)
 }
 
 // Digest is that of this node's state after an entry.
 func (s *peerServer) Digest(ctx context.Context, request *peerpb.DigestRequest) (*peerpb.DigestReply, error) {
 	reply := &peerpb.DigestReply{Format: store.DigestFormat}
-	mark, err := s.node.checkpoints.wait(ctx, request.Index)
+	mark, err := s.node.consistency.checkpoints.wait(ctx, request.Index)
 	var none *ErrNoMark
 	switch {
 	case errors.As(err, &none):
@@ -67,27 +77,27 @@ func (s *peerServer) Digest(ctx context.Context, request *peerpb.DigestRequest) 
 }
 
 // runConsistencyChecks makes marks while this node leads, and compares at each.
-func (n *Node) runConsistencyChecks(ctx context.Context) {
+func (c *consistencyChecker) runConsistencyChecks(ctx context.Context) {
 	due := time.NewTicker(checkpointInterval)
 	defer due.Stop()
 	compared := uint64(0)
 	for {
-		newest, moved := n.checkpoints.newest()
+		newest, moved := c.checkpoints.newest()
 		if newest.Index > compared {
-			if !n.pauseBeforeComparing(ctx) {
+			if !c.pauseBeforeComparing(ctx) {
 				return
 			}
-			newest, _ = n.checkpoints.newest()
-			n.compareAt(ctx, newest)
+			newest, _ = c.checkpoints.newest()
+			c.compareAt(ctx, newest)
 			compared = newest.Index
 			continue
 		}
 		select {
 		case <-moved:
 		case <-due.C:
-			n.checkpointIfChanged(newest)
-		case <-n.quarantine.ctx.Done():
-			n.stepDownQuarantined(ctx)
+			c.checkpointIfChanged(newest)
+		case <-c.health.quarantine.ctx.Done():
+			c.leadership.stepDownQuarantined(ctx)
 			return
 		case <-ctx.Done():
 			return
@@ -95,7 +105,7 @@ func (n *Node) runConsistencyChecks(ctx context.Context) {
 	}
 }
 
-func (n *Node) pauseBeforeComparing(ctx context.Context) bool {
+func (c *consistencyChecker) pauseBeforeComparing(ctx context.Context) bool {
 	select {
 	case <-time.After(comparePause):
 		return true
@@ -105,12 +115,12 @@ func (n *Node) pauseBeforeComparing(ctx context.Context) bool {
 }
 
 // checkpointIfChanged makes a mark when this node leads others and the state has moved since the newest.
-func (n *Node) checkpointIfChanged(newest Mark) {
-	if term, _ := n.leaderReady.state(); term == 0 || n.machine.Applied() == newest.Index || len(n.members().Servers) < 2 {
+func (c *consistencyChecker) checkpointIfChanged(newest Mark) {
+	if term, _ := c.leaderReady.state(); term == 0 || c.machine.Applied() == newest.Index || len(c.members().Servers) < 2 {
 		return
 	}
-	if _, err := n.commitCheckpoint(); err != nil {
-		n.logger.Debug("mark the state", "error", err)
+	if _, err := c.commitCheckpoint(); err != nil {
+		c.logger.Debug("mark the state", "error", err)
 	}
 }
 
@@ -155,29 +165,29 @@ func compareDigests(voters int, digests []memberDigest) comparison {
 }
 
 // compareAt compares the digests of all members at a mark, and acts upon what it finds.
-func (n *Node) compareAt(ctx context.Context, at Mark) {
-	members, self := n.members(), raft.ServerID(n.Identity().NodeID)
+func (c *consistencyChecker) compareAt(ctx context.Context, at Mark) {
+	members, self := c.members(), raft.ServerID(c.nodeID())
 	voters := 0
 	for _, s := range members.Servers {
 		if s.Suffrage == raft.Voter {
 			voters++
 		}
 	}
-	digests := n.fetchDigests(ctx, members, self, at)
+	digests := c.fetchDigests(ctx, members, self, at)
 	if len(digests) < 2 || ctx.Err() != nil {
 		return
 	}
 	result := compareDigests(voters, digests)
-	n.config.Events.compared(len(result.diverged), result.disputed)
+	c.config.Events.compared(len(result.diverged), result.disputed)
 	switch {
 	case slices.Contains(result.diverged, self):
 		cause := fmt.Errorf("its state at revision %d is not that of the majority of the voters", at.Revision)
-		n.saveQuarantine(cause)
-		n.enterQuarantine(cause)
+		c.health.saveQuarantine(cause)
+		c.enterQuarantine(cause)
 	case len(result.diverged) > 0:
-		n.logger.Error("the state of members is not that of the majority: they put themselves into quarantine", "members", idsOf(result.diverged), "revision", at.Revision)
+		c.logger.Error("the state of members is not that of the majority: they put themselves into quarantine", "members", idsOf(result.diverged), "revision", at.Revision)
 	case result.disputed:
-		n.logger.Error("members have different states, and no majority of the voters has the same: nobody can tell which is right until more of them answer",
+		c.logger.Error("members have different states, and no majority of the voters has the same: nobody can tell which is right until more of them answer",
 			"revision", at.Revision, "answered", len(digests), "voters", voters)
 	}
 }
@@ -192,7 +202,7 @@ func idsOf(ids []raft.ServerID) string {
 
 // fetchDigests asks all members for their digests at a mark, and returns what they and this node say. Who has none there is not among them,
 // nor is a release that makes digests in another way.
-func (n *Node) fetchDigests(ctx context.Context, members raft.Configuration, self raft.ServerID, at Mark) []memberDigest {
+func (c *consistencyChecker) fetchDigests(ctx context.Context, members raft.Configuration, self raft.ServerID, at Mark) []memberDigest {
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -207,9 +217,9 @@ func (n *Node) fetchDigests(ctx context.Context, members raft.Configuration, sel
 			continue
 		}
 		wg.Go(func() {
-			digest, err := n.fetchDigest(ctx, s, at.Index)
+			digest, err := c.fetchDigest(ctx, s, at.Index)
 			if err != nil {
-				n.logger.Debug("digest of a member", "member", s.ID, "error", err)
+				c.logger.Debug("digest of a member", "member", s.ID, "error", err)
 				return
 			}
 			mu.Lock()
@@ -221,8 +231,8 @@ func (n *Node) fetchDigests(ctx context.Context, members raft.Configuration, sel
 	return digests
 }
 
-func (n *Node) fetchDigest(ctx context.Context, s raft.Server, index uint64) (digest [32]byte, err error) {
-	conn, err := n.Connect(string(s.ID), string(s.Address))
+func (c *consistencyChecker) fetchDigest(ctx context.Context, s raft.Server, index uint64) (digest [32]byte, err error) {
+	conn, err := c.connect(string(s.ID), string(s.Address))
 	if err != nil {
 		return digest, err
 	}

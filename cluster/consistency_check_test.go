@@ -115,8 +115,8 @@ func TestDigestsAtOneRevisionWhileWritesGoOn(t *testing.T) {
 // corrupt gives a node a session that the others do not have, in place of the next entry of the log.
 func corrupt(t *testing.T, n *Node) {
 	t.Helper()
-	n.replica.mu.Lock() // first: a follower may still be applying
-	defer n.replica.mu.Unlock()
+	n.raftFSM.mu.Lock() // first: a follower may still be applying
+	defer n.raftFSM.mu.Unlock()
 	sys := n.machine.Store().System()
 	data, err := fsm.EncodeEntry([]*logpb.Stamped{{Stamp: sys.Instant + 1, Command: createSession(t, sessionID(1_000_000))}})
 	if err != nil {
@@ -258,7 +258,7 @@ func TestQuarantineOutlivesARestart(t *testing.T) {
 	n := start(t, config)
 	ready(t, n)
 	why := errors.New("for the test")
-	n.saveQuarantine(why)
+	n.health.saveQuarantine(why)
 	n.enterQuarantine(why)
 	stop(t, n)
 	again, err := Open(config)

@@ -25,7 +25,7 @@ func (n *Node) openSpaceGuard() error {
 	if err != nil {
 		return err
 	}
-	n.space = g
+	n.health.space = g
 	return nil
 }
 
@@ -34,25 +34,25 @@ func (n *Node) onSpaceChanged(s reserve.State) {
 	args := []any{"folder", s.Folder, "free_bytes", s.Free, "reserve_bytes", s.Reserve, "resume_bytes", s.Resume}
 	if s.Refusing {
 		n.logger.Error("disk is full: this node refuses writes and goes on reading", args...)
-		n.rejectQueued(&reserve.FullError{State: s})
+		n.writes.rejectQueued(&reserve.FullError{State: s})
 	} else {
 		n.logger.Info("disk has room again: this node takes writes", args...)
 	}
 	n.config.Events.disk(s)
 	select {
-	case n.spaceChanged <- struct{}{}:
+	case n.leadership.spaceChanged <- struct{}{}:
 	default:
 	}
 }
 
-func (n *Node) rejectQueued(cause error) {
+func (w *writePath) rejectQueued(cause error) {
 	for {
-		waiting := n.queue.takeBatch()
+		waiting := w.queue.takeBatch()
 		if len(waiting) == 0 {
 			return
 		}
 		for _, p := range waiting {
-			n.inflight.remove(p) // it may have been sent to a leader before
+			w.inflight.remove(p) // it may have been sent to a leader before
 			p.reject(NoRoom, cause)
 		}
 	}
@@ -61,32 +61,10 @@ func (n *Node) rejectQueued(cause error) {
 // Limit says what this node does not do although it is ready: it wraps a [*reserve.FullError] while writes are refused. Nil
 // is for no limit.
 func (n *Node) Limit() error {
-	if err := n.space.Refusal(); err != nil {
+	if err := n.health.space.Refusal(); err != nil {
 		return definite(NoRoom, err)
 	}
 	return nil
-}
-
-// noLeaderError says that nobody leads, and that a full disk is why when it may be.
-func (n *Node) noLeaderError() error { return definite(NoLeader, n.space.Refusal()) }
-
-// leaderWaitError says the same of a caller that has waited for a leader.
-func (n *Node) leaderWaitError(ended error) error {
-	if full := n.space.Refusal(); full != nil {
-		return fmt.Errorf("nobody leads: %w: %w", full, ended)
-	}
-	return fmt.Errorf("nobody leads: %w", ended)
-}
-
-// isSoleMember reports that this node is the only voter: nobody else can have committed anything. It asks Raft: rows that were not
-// durable before a crash, members among them, come only after the first entry of a term.
-func (n *Node) isSoleMember() bool {
-	members := n.raft.GetConfiguration()
-	if members.Error() != nil {
-		return false
-	}
-	servers := members.Configuration().Servers
-	return len(servers) == 1 && servers[0].ID == raft.ServerID(n.Identity().NodeID)
 }
 
 // isSoleMemberTakeover reports that the only voter has not done the first entries of its term yet. It is asked by Raft's main
@@ -99,15 +77,15 @@ func (n *Node) isSoleMemberTakeover(log *raft.Log) bool {
 	select {
 	case <-n.raftStarted:
 		return n.isSoleMember()
-	case <-n.done:
+	case <-n.life.done:
 		return false
 	}
 }
 
 // readsAlone: a node that gave up its leadership because its log has no room may read without it, when it is the only voter
 // and has led before: what was committed before its first term it has applied then, and since then only it commits.
-func (n *Node) canReadWithoutLeader() bool {
-	return n.space.IsMet() && n.ledSince.Load() != nil && n.isSoleMember()
+func (r *readPath) canReadWithoutLeader() bool {
+	return r.health.space.IsMet() && r.ledSince.Load() != nil && r.isSoleMember()
 }
 
 // spaceCheckedLog lets no entry into Raft that the log has surely no room for.

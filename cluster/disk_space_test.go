@@ -182,8 +182,8 @@ func TestFullNodeReadsAgainAfterARestart(t *testing.T) {
 			d.pages.Store(2)
 			n := start(t, c)
 			wantSessions(t, n, 20)
-			if err := n.Ready(); err != nil || n.space.IsMet() != (free == 0) {
-				t.Errorf("ready: %v; met no room %t", err, n.space.IsMet())
+			if err := n.Ready(); err != nil || n.health.space.IsMet() != (free == 0) {
+				t.Errorf("ready: %v; met no room %t", err, n.health.space.IsMet())
 			}
 			_, err := n.Propose(timeout(t), createSession(t, sessionID(999)))
 			wantNoRoom(t, "propose", err)
@@ -286,7 +286,7 @@ func TestChoresMayUseHalfOfTheReserve(t *testing.T) {
 		fill(t, n, 0, 50)
 		d.free.Store(60 * mib)
 		time.Sleep(2 * reserve.Interval)
-		if due, err := n.proposeGC(t.Context()); !due || err != nil {
+		if due, err := n.maintenance.proposeGC(t.Context()); !due || err != nil {
 			t.Errorf("with more than half of the reserve free: due %t, %v", due, err)
 		}
 		if rows := n.Machine().Store().System().EventRows; rows >= 50 {
@@ -294,7 +294,7 @@ func TestChoresMayUseHalfOfTheReserve(t *testing.T) {
 		}
 		d.free.Store(40 * mib)
 		time.Sleep(2 * reserve.Interval)
-		if n.space.RefusalOfChores() == nil {
+		if n.health.space.RefusalOfChores() == nil {
 			t.Error("chores go on below half of the reserve")
 		}
 		stop(t, n)

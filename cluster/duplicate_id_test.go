@@ -48,7 +48,7 @@ func TestOnlyTheSameNodeIsATwin(t *testing.T) {
 		n := c.nodes[0]
 		for what, at := range map[string]string{"another node": addressOf(1), "nobody": addressOf(8), "where it is": addressOf(0)} {
 			members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.Identity().NodeID), Address: raft.ServerAddress(at)}}}
-			if twin, _ := n.findDuplicate(t.Context(), members); twin != nil {
+			if twin, _ := n.duplicates.findDuplicate(t.Context(), members); twin != nil {
 				t.Errorf("%s, asked at %s, is taken for a twin: %v", what, at, twin)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -22,34 +23,45 @@ const (
 	probePause    = 20 * time.Millisecond
 )
 
+// failover is the part of a Node that detects a dead leader process and starts an early election.
+type failover struct {
+	*raftNode
+	life   *lifecycle
+	health *health
+
+	// deadLeader is the leader whose address currently refuses this node's connections, or nil. Peers see it in the
+	// node's status.
+	deadLeader atomic.Pointer[Leader]
+}
+
 // watchLeaderProcess looks after the leader whenever a stream from another node has broken.
-func (n *Node) watchLeaderProcess(ctx context.Context) {
+func (f *failover) watchLeaderProcess(ctx context.Context) {
 	for {
 		select {
-		case <-n.peers.transport.InboundClosed():
+		case <-f.peers.transport.InboundClosed():
 		case <-ctx.Done():
 			return
 		}
-		n.checkLeader(ctx)
-		n.deadLeader.Store(nil) // what was found is of this moment
+		f.checkLeader(ctx)
+		f.deadLeader.Store(nil) // what was found is of this moment
 	}
 }
 
 // checkLeader looks whether the process of the leader has ended, and sees to another if so.
-func (n *Node) checkLeader(ctx context.Context) {
-	leader, _ := n.knownLeader.get()
+func (f *failover) checkLeader(ctx context.Context) {
+	leader, _ := f.knownLeader.get()
 	for range probeAttempts {
-		if now, _ := n.knownLeader.get(); now != leader || !n.mayCampaign(leader) {
+		if now, _ := f.knownLeader.get(); now != leader || !f.mayCampaign(leader) {
 			return
 		}
-		alive, refused := n.probeLeader(leader)
+		alive, refused := f.probeLeader(leader)
 		if alive {
 			return // its process lives: the stream was another's, or has ended by itself
 		}
 		if !refused {
-			n.deadLeader.Store(nil)
-		} else if preferred, dead := n.confirmLeaderDead(ctx, leader); dead {
-			n.campaign(ctx, leader, preferred)
+			f.deadLeader.Store(nil)
+		} else if preferred, dead := f.confirmLeaderDead(ctx, leader); dead {
+			f.campaign(ctx, leader, preferred)
 			return
 		}
 		select {
@@ -61,12 +73,12 @@ func (n *Node) checkLeader(ctx context.Context) {
 }
 
 // mayCampaign reports whether this node follows a leader, and may lead itself.
-func (n *Node) mayCampaign(leader Leader) bool {
-	self := n.Identity().NodeID
-	if leader.NodeID == "" || leader.NodeID == self || n.raft.State() != raft.Follower || n.Quarantine() != nil || n.failed() != nil {
+func (f *failover) mayCampaign(leader Leader) bool {
+	self := f.nodeID()
+	if leader.NodeID == "" || leader.NodeID == self || f.raft.State() != raft.Follower || f.health.quarantined() != nil || f.life.failed() != nil {
 		return false
 	}
-	for _, s := range n.members().Servers {
+	for _, s := range f.members().Servers {
 		if string(s.ID) == self {
 			return s.Suffrage == raft.Voter
 		}
@@ -76,12 +88,12 @@ func (n *Node) mayCampaign(leader Leader) bool {
 
 // confirmLeaderDead reports whether a majority of the voters, this node being one that does, finds that the process of the leader has ended, and nobody
 // knows better. Before counts those voters that should lead rather than this node.
-func (n *Node) confirmLeaderDead(ctx context.Context, leader Leader) (preferred int, dead bool) {
-	n.deadLeader.Store(&leader)
-	ctx, cancel := context.WithTimeout(ctx, n.config.Timing.Heartbeat)
+func (f *failover) confirmLeaderDead(ctx context.Context, leader Leader) (preferred int, dead bool) {
+	f.deadLeader.Store(&leader)
+	ctx, cancel := context.WithTimeout(ctx, f.config.Timing.Heartbeat)
 	defer cancel()
-	others := n.pollVoters(ctx, nil)
-	index, term := n.lastLog()
+	others := f.pollVoters(ctx, nil)
+	index, term := f.lastLog()
 	found := 1
 	for _, v := range others {
 		r := v.reply
@@ -91,20 +103,20 @@ func (n *Node) confirmLeaderDead(ctx context.Context, leader Leader) (preferred 
 		if r.LeaderRefuses {
 			found++
 		}
-		if cmp.Or(cmp.Compare(r.LastLogTerm, term), cmp.Compare(r.LastLogIndex, index), cmp.Compare(n.Identity().NodeID, r.NodeId)) > 0 {
+		if cmp.Or(cmp.Compare(r.LastLogTerm, term), cmp.Compare(r.LastLogIndex, index), cmp.Compare(f.nodeID(), r.NodeId)) > 0 {
 			preferred++
 		}
 	}
-	return preferred, found > (n.otherVoters()+1)/2
+	return preferred, found > (f.otherVoters()+1)/2
 }
 
 // probeLeader reports whether the leader answers where it was, or nobody listens there. It may be neither: the streams of a process that ends break one after the other.
-func (n *Node) probeLeader(leader Leader) (alive, refused bool) {
-	address, ok := n.peers.addresses.find(raft.ServerID(leader.NodeID))
+func (f *failover) probeLeader(leader Leader) (alive, refused bool) {
+	address, ok := f.peers.addresses.find(raft.ServerID(leader.NodeID))
 	if !ok {
 		return false, false
 	}
-	c, err := n.peers.port.Streams().Dial(PeerAddress(leader.NodeID, address), transport.DialTimeout)
+	c, err := f.peers.port.Streams().Dial(PeerAddress(leader.NodeID, address), transport.DialTimeout)
 	if err == nil {
 		_ = c.Close() // it has greeted: that is all
 	}
@@ -112,19 +124,19 @@ func (n *Node) probeLeader(leader Leader) (alive, refused bool) {
 }
 
 // campaign asks for votes, after those that should lead rather than this node have had their time.
-func (n *Node) campaign(ctx context.Context, dead Leader, preferred int) {
-	turn := time.After(time.Duration(preferred) * n.config.Timing.Heartbeat)
+func (f *failover) campaign(ctx context.Context, dead Leader, preferred int) {
+	turn := time.After(time.Duration(preferred) * f.config.Timing.Heartbeat)
 	for {
-		now, moved := n.knownLeader.get()
+		now, moved := f.knownLeader.get()
 		if now.NodeID != "" && now != dead {
 			return
 		}
 		select {
 		case <-turn:
-			if n.raft.State() == raft.Follower {
-				n.logger.Info("the process of the leader has ended: this node asks for votes", "leader", dead.NodeID)
-				soon, cancel := context.WithTimeout(ctx, n.config.Timing.Heartbeat)
-				n.peers.transport.Campaign(soon)
+			if f.raft.State() == raft.Follower {
+				f.logger.Info("the process of the leader has ended: this node asks for votes", "leader", dead.NodeID)
+				soon, cancel := context.WithTimeout(ctx, f.config.Timing.Heartbeat)
+				f.peers.transport.Campaign(soon)
 				cancel()
 			}
 			return

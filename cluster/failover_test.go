@@ -46,7 +46,7 @@ func TestALeaderThatOthersReachIsNotDeposed(t *testing.T) {
 		for range 20 {
 			c.network.crashLinks(addressOf(at))
 			time.Sleep(100 * time.Millisecond)
-			if _, lost := follower.confirmLeaderDead(t.Context(), known); lost {
+			if _, lost := follower.failover.confirmLeaderDead(t.Context(), known); lost {
 				t.Error("the leader is taken for lost")
 			}
 		}

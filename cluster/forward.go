@@ -63,6 +63,16 @@ type forwarder struct {
 	stream *forwardStream
 }
 
+// enableForwarding creates the forwarder, on a node with peers.
+func (w *writePath) enableForwarding() {
+	w.forwarder = &forwarder{
+		self: w.nodeID(), queue: w.queue, inflight: w.inflight, knownLeader: w.knownLeader, leaderReady: w.leaderReady,
+		connect: w.connectToLeader, logger: w.logger, ctx: w.life.ctx,
+		onCommit: w.peers.transport.NotifyCommit, onLocalApply: w.detectStuckTransfer,
+		window: make(chan struct{}, maxBatchesInFlight),
+	}
+}
+
 // remoteLeader is another node that leads, if one does.
 func (f *forwarder) remoteLeader() (Leader, <-chan struct{}) {
 	if f == nil {
@@ -266,9 +276,9 @@ func (f *forwarder) retryLocalFailure(batch []*proposal, err error) bool {
 }
 
 // retrySkipped sends the commands again whose entries came in a snapshot, without their results.
-func (n *Node) retrySkipped(missed []*proposal) {
-	if n.forwarder != nil {
-		n.forwarder.requeue(missed)
+func (w *writePath) retrySkipped(missed []*proposal) {
+	if w.forwarder != nil {
+		w.forwarder.requeue(missed)
 	}
 }
 

@@ -56,12 +56,12 @@ func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeReque
 		case <-ctx.Done():
 			return nil
 		}
-		s.node.enqueueForwardedBatch(request, func(reply *peerpb.ProposeReply) { replies <- reply })
+		s.node.writes.enqueueForwardedBatch(request, func(reply *peerpb.ProposeReply) { replies <- reply })
 	}
 }
 
 // enqueueForwardedBatch proposes a batch of another node, and answers when every command has its verdict.
-func (n *Node) enqueueForwardedBatch(request *peerpb.ProposeRequest, respond func(*peerpb.ProposeReply)) {
+func (w *writePath) enqueueForwardedBatch(request *peerpb.ProposeRequest, respond func(*peerpb.ProposeReply)) {
 	reply := &peerpb.ProposeReply{Batch: request.Batch, Verdicts: make([]*peerpb.Verdict, len(request.Commands))}
 	var left atomic.Int64
 	left.Store(int64(len(request.Commands)))
@@ -70,38 +70,38 @@ func (n *Node) enqueueForwardedBatch(request *peerpb.ProposeRequest, respond fun
 		p := &proposal{command: command, onResult: func(o proposalResult) {
 			reply.Verdicts[i] = verdictFor(o)
 			if left.Add(-1) == 0 {
-				reply.Term = n.raft.CurrentTerm()
+				reply.Term = w.raft.CurrentTerm()
 				respond(reply)
 			}
 		}}
 		if timeout := request.Patience[i]; timeout > 0 {
 			p.deadline = now.Add(time.Duration(timeout))
 		}
-		n.enqueueForwarded(p)
+		w.enqueueForwarded(p)
 	}
 }
 
-func (n *Node) enqueueForwarded(p *proposal) {
+func (w *writePath) enqueueForwarded(p *proposal) {
 	if err := checkForwarded(p.command); err != nil {
 		p.complete(proposalResult{err: &invalidCommandError{err}})
 		return
 	}
-	if n.failed() != nil || n.raft.State() != raft.Leader {
+	if w.life.failed() != nil || w.raft.State() != raft.Leader {
 		p.reject(NoLeader, errNotLeader)
 		return
 	}
-	if err := n.Quarantine(); err != nil {
+	if err := w.health.quarantined(); err != nil {
 		p.reject(NoLeader, err)
 		return
 	}
-	if err := n.space.Refusal(); err != nil {
+	if err := w.health.space.Refusal(); err != nil {
 		p.reject(NoRoom, err)
 		return
 	}
-	switch err := n.queue.push(p); err {
+	switch err := w.queue.push(p); err {
 	case nil:
 	case errQueueFull:
-		n.config.Events.refused()
+		w.config.Events.refused()
 		p.reject(Overloaded, err)
 	default:
 		p.reject(Stopping, err)
@@ -134,8 +134,8 @@ func checkForwarded(command []byte) error {
 }
 
 // rejectForwarded gives back what other nodes have sent and still waits, for this node no longer leads.
-func (n *Node) rejectForwarded() {
-	for _, p := range n.queue.takeForwarded() {
+func (w *writePath) rejectForwarded() {
+	for _, p := range w.queue.takeForwarded() {
 		p.reject(NoLeader, errNotLeader)
 	}
 }

@@ -43,7 +43,7 @@ func (l *gatheringLogs) gather(t *testing.T, n *Node, many int, begin func()) {
 	l.hold.Store(&hold)
 	begin()
 	ctx := timeout(t)
-	for waiting, _ := n.queue.state(); waiting+int(l.held.Load()) < many && ctx.Err() == nil; waiting, _ = n.queue.state() {
+	for waiting, _ := n.writes.queue.state(); waiting+int(l.held.Load()) < many && ctx.Err() == nil; waiting, _ = n.writes.queue.state() {
 		runtime.Gosched()
 	}
 	l.hold.Store(nil)

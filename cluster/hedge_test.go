@@ -173,7 +173,7 @@ func TestAMissedTransferIsForgotten(t *testing.T) {
 		transferInVain(t, leader)
 		time.Sleep(staleTransferWindow)
 		sent := sendLarge(t, leader, 3)
-		if heir := leader.bestTransferTarget(); leader.isBehind(heir) {
+		if heir := leader.leadership.bestTransferTarget(); leader.leadership.isBehind(heir) {
 			t.Errorf("%s is still waited for", heir)
 		}
 		if err := <-sent; err != nil {

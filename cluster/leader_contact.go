@@ -43,7 +43,7 @@ func (t *leaderContact) observe(hasLeader bool) {
 
 // InTouch is done when this node has known no leader for ten seconds. When that is over there is another one. A node without others is always in touch.
 func (n *Node) InTouch() context.Context {
-	n.contact.mu.Lock()
-	defer n.contact.mu.Unlock()
-	return n.contact.ctx
+	n.health.contact.mu.Lock()
+	defer n.health.contact.mu.Unlock()
+	return n.health.contact.ctx
 }

@@ -11,9 +11,9 @@ import (
 const spaceCheckInterval = 5 * time.Second
 
 // runLeaderLoops does what a leader among others owes them, for as long as this node leads.
-func (n *Node) runLeaderLoops(ctx context.Context) {
+func (l *leadership) runLeaderLoops(ctx context.Context) {
 	for {
-		term, changed := n.leaderReady.state()
+		term, changed := l.leaderReady.state()
 		if term == 0 {
 			select {
 			case <-changed:
@@ -22,7 +22,7 @@ func (n *Node) runLeaderLoops(ctx context.Context) {
 				return
 			}
 		}
-		n.runLeaderTerm(ctx, changed)
+		l.runLeaderTerm(ctx, changed)
 		if ctx.Err() != nil {
 			return
 		}
@@ -30,8 +30,8 @@ func (n *Node) runLeaderLoops(ctx context.Context) {
 }
 
 // runLeaderTerm compares clocks now and then, and gives way when this node has no room, until the gate moves.
-func (n *Node) runLeaderTerm(ctx context.Context, changed <-chan struct{}) {
-	n.background.Go(func() { n.pollVoters(ctx, nil) }) // who has room: the takeover has not waited for all, and a hand-over may come soon
+func (l *leadership) runLeaderTerm(ctx context.Context, changed <-chan struct{}) {
+	l.life.background.Go(func() { l.pollVoters(ctx, nil) }) // who has room: the takeover has not waited for all, and a hand-over may come soon
 	clocks, space := time.NewTicker(clockInterval), time.NewTicker(spaceCheckInterval)
 	defer clocks.Stop()
 	defer space.Stop()
@@ -42,43 +42,43 @@ func (n *Node) runLeaderTerm(ctx context.Context, changed <-chan struct{}) {
 		case <-ctx.Done():
 			return
 		case <-clocks.C:
-			n.handleClockSkew(ctx, n.checkClocks(ctx))
-			n.closeNonMemberConnections()
-		case <-n.clock.jumped:
-			n.handleClockSkew(ctx, n.checkClocks(ctx))
-		case <-n.spaceChanged:
-			n.checkDiskSpace(ctx)
+			l.handleClockSkew(ctx, l.checkClocks(ctx))
+			l.closeNonMemberConnections()
+		case <-l.clock.jumped:
+			l.handleClockSkew(ctx, l.checkClocks(ctx))
+		case <-l.spaceChanged:
+			l.checkDiskSpace(ctx)
 		case <-space.C:
-			n.checkDiskSpace(ctx)
+			l.checkDiskSpace(ctx)
 		}
 	}
 }
 
-func (n *Node) checkDiskSpace(ctx context.Context) {
-	if n.space.Refusal() != nil {
-		n.transferIfDiskFull(ctx, n.checkClocks(ctx))
+func (l *leadership) checkDiskSpace(ctx context.Context) {
+	if l.health.space.Refusal() != nil {
+		l.transferIfDiskFull(ctx, l.checkClocks(ctx))
 	}
 }
 
 // transferIfDiskFull hands leadership to a voter that has room, when this node has none (DECISIONS.md D11): to none that would hand it back for
 // its clock or its state, or the two would pass it to and fro. It reports whether this node no longer leads.
-func (n *Node) transferIfDiskFull(ctx context.Context, c clockCheck) bool {
-	if n.space.Refusal() == nil || n.otherVoters() == 0 {
+func (l *leadership) transferIfDiskFull(ctx context.Context, c clockCheck) bool {
+	if l.health.space.Refusal() == nil || l.otherVoters() == 0 {
 		return false
 	}
 	target := mostUpToDate(c.voters, func(v voterStatus) bool {
-		return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" && n.isNearlyCaughtUp(v.reply.LastLogIndex) && c.isInSync(v)
+		return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" && l.isNearlyCaughtUp(v.reply.LastLogIndex) && c.isInSync(v)
 	})
 	if target == nil {
-		n.logger.Warn("disk is full, and no other voter is known to have room: this node goes on leading, without writes")
+		l.logger.Warn("disk is full, and no other voter is known to have room: this node goes on leading, without writes")
 		return false
 	}
-	err := n.transferWithRetries(ctx, string(target.server.ID))
-	n.logger.Warn("disk is full: leadership goes to a voter with room", "to", target.server.ID, "error", err)
-	return n.raft.State() != raft.Leader
+	err := l.transferWithRetries(ctx, string(target.server.ID))
+	l.logger.Warn("disk is full: leadership goes to a voter with room", "to", target.server.ID, "error", err)
+	return l.raft.State() != raft.Leader
 }
 
-func (n *Node) closeNonMemberConnections() {
+func (n *raftNode) closeNonMemberConnections() {
 	if err := n.peers.closeNonMembers(n.members()); err != nil {
 		n.logger.Debug("connections to nodes that are no members", "error", err)
 	}

@@ -24,13 +24,13 @@ const (
 // longer leads. Commands wait meanwhile. The error is an [*Error] of the kind NoLeader when this node does not lead. A voter that is named and
 // has no room for writes is refused: it would hand leadership back at once; and one that needs a snapshot, as Raft would wait for that without an end.
 func (n *Node) TransferLeadership(ctx context.Context, nodeID string) error {
-	if n.raft.State() == raft.Leader && n.space.Refusal() == nil && n.reportsDiskFull(ctx, nodeID) {
+	if n.raft.State() == raft.Leader && n.health.space.Refusal() == nil && n.leadership.reportsDiskFull(ctx, nodeID) {
 		return fmt.Errorf("transfer leadership: the disk of %s is too full for writes: make room there, or choose another voter", nodeID)
 	}
-	if nodeID != "" && n.raft.State() == raft.Leader && n.isBehind(nodeID) {
+	if nodeID != "" && n.raft.State() == raft.Leader && n.leadership.isBehind(nodeID) {
 		return behindError(nodeID)
 	}
-	return n.transfer(ctx, nodeID)
+	return n.leadership.transfer(ctx, nodeID)
 }
 
 func behindError(nodeID string) error {
@@ -38,12 +38,12 @@ func behindError(nodeID string) error {
 }
 
 // reportsDiskFull reports that a voter says that it has no room.
-func (n *Node) reportsDiskFull(ctx context.Context, nodeID string) bool {
+func (l *leadership) reportsDiskFull(ctx context.Context, nodeID string) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	for _, s := range n.members().Servers {
-		if string(s.ID) == nodeID && s.Suffrage == raft.Voter && nodeID != n.Identity().NodeID {
-			v := n.pollVoter(ctx, s)
+	for _, s := range l.members().Servers {
+		if string(s.ID) == nodeID && s.Suffrage == raft.Voter && nodeID != l.nodeID() {
+			v := l.pollVoter(ctx, s)
 			return v != nil && !v.reply.HasRoom
 		}
 	}
@@ -51,15 +51,15 @@ func (n *Node) reportsDiskFull(ctx context.Context, nodeID string) bool {
 }
 
 // transfer is TransferLeadership to whomever.
-func (n *Node) transfer(ctx context.Context, nodeID string) error {
-	target, err := n.awaitTransferTarget(ctx, nodeID)
+func (l *leadership) transfer(ctx context.Context, nodeID string) error {
+	target, err := l.awaitTransferTarget(ctx, nodeID)
 	if err != nil {
 		return err
 	}
-	term := n.raft.CurrentTerm()
-	if err := await(ctx, n.beginTransfer(target)); err != nil {
-		if n.peers != nil && isMember(n.members(), target) {
-			n.failedTransfers.Store(target, failedTransfer{term: term, last: n.raft.LastIndex(), at: time.Now()})
+	term := l.raft.CurrentTerm()
+	if err := await(ctx, l.beginTransfer(target)); err != nil {
+		if l.peers != nil && isMember(l.members(), target) {
+			l.failedTransfers.Store(target, failedTransfer{term: term, last: l.raft.LastIndex(), at: time.Now()})
 		}
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
@@ -67,18 +67,18 @@ func (n *Node) transfer(ctx context.Context, nodeID string) error {
 }
 
 // awaitTransferTarget waits until a voter is not behind: the one that is named, else the best of the moment.
-func (n *Node) awaitTransferTarget(ctx context.Context, nodeID string) (target string, err error) {
+func (l *leadership) awaitTransferTarget(ctx context.Context, nodeID string) (target string, err error) {
 	for {
-		if err := n.checkRunning(); err != nil {
+		if err := l.health.checkRunning(); err != nil {
 			return "", err
 		}
-		if n.raft.State() != raft.Leader {
+		if l.raft.State() != raft.Leader {
 			return "", definite(NoLeader, errors.New("transfer leadership: this node does not lead"))
 		}
-		if n.peers != nil {
-			n.peers.transport.BeginTransfer()
+		if l.peers != nil {
+			l.peers.transport.BeginTransfer()
 		}
-		if target = cmp.Or(nodeID, n.bestTransferTarget()); !n.isBehind(target) {
+		if target = cmp.Or(nodeID, l.bestTransferTarget()); !l.isBehind(target) {
 			return target, nil
 		}
 		select {
@@ -104,28 +104,28 @@ const (
 )
 
 // wouldStall reports that a voter has missed a transfer, and lacks entries of that time, or more than few bytes while the order may still be there.
-func (n *Node) wouldStall(nodeID string) bool {
-	value, _ := n.failedTransfers.Load(nodeID)
+func (l *leadership) wouldStall(nodeID string) bool {
+	value, _ := l.failedTransfers.Load(nodeID)
 	failed, ok := value.(failedTransfer)
-	if !ok || failed.term != n.raft.CurrentTerm() {
+	if !ok || failed.term != l.raft.CurrentTerm() {
 		return false
 	}
-	a, known := n.peers.transport.LastAck(raft.ServerID(nodeID), failed.term)
+	a, known := l.peers.transport.LastAck(raft.ServerID(nodeID), failed.term)
 	if !known || a.Match < failed.last {
 		return true
 	}
-	entries, _ := n.logs.Newest(maxTransferLagBytes)
-	return time.Since(failed.at) < staleTransferWindow && a.Match+entries < n.raft.LastIndex()
+	entries, _ := l.logs.Newest(maxTransferLagBytes)
+	return time.Since(failed.at) < staleTransferWindow && a.Match+entries < l.raft.LastIndex()
 }
 
-func (n *Node) beginTransfer(nodeID string) raft.Future {
+func (l *leadership) beginTransfer(nodeID string) raft.Future {
 	if nodeID == "" {
-		return n.raft.LeadershipTransfer()
+		return l.raft.LeadershipTransfer()
 	}
-	members := n.members()
+	members := l.members()
 	for _, s := range members.Servers {
 		if string(s.ID) == nodeID && s.Suffrage == raft.Voter {
-			return n.raft.LeadershipTransferToServer(s.ID, s.Address)
+			return l.raft.LeadershipTransferToServer(s.ID, s.Address)
 		}
 	}
 	return failedFuture{fmt.Errorf("%s is no voter: choose one of them", nodeID)}
@@ -155,33 +155,33 @@ func (c candidate) better(o candidate) bool {
 
 // isNearlyCaughtUp reports that a voter whose log ends there lacks so little that it can lead in a moment. Raft waits without an end for one that is being
 // sent a snapshot (hashicorp/raft#696).
-func (n *Node) isNearlyCaughtUp(last uint64) bool {
-	return last+membership.DefaultMaxTrailingLogs >= n.raft.LastIndex()
+func (l *leadership) isNearlyCaughtUp(last uint64) bool {
+	return last+membership.DefaultMaxTrailingLogs >= l.raft.LastIndex()
 }
 
 // isBehind reports that a member is being sent a snapshot, or what comes after it, or that another transfer to it would stall.
-func (n *Node) isBehind(nodeID string) bool {
-	return n.peers != nil && (n.peers.transport.IsCatchingUp(raft.ServerID(nodeID), n.raft.LastIndex()) || n.wouldStall(nodeID))
+func (l *leadership) isBehind(nodeID string) bool {
+	return l.peers != nil && (l.peers.transport.IsCatchingUp(raft.ServerID(nodeID), l.raft.LastIndex()) || l.wouldStall(nodeID))
 }
 
 // bestTransferTarget is the best of the other voters, empty when there is none. Raft itself takes the one that it has sent most to, which may
 // have gone, and would take it again at the next try.
-func (n *Node) bestTransferTarget() string {
-	if n.peers == nil {
+func (l *leadership) bestTransferTarget() string {
+	if l.peers == nil {
 		return ""
 	}
 	var best candidate
-	term := n.raft.CurrentTerm()
-	for _, s := range n.members().Servers {
-		if s.Suffrage != raft.Voter || string(s.ID) == n.Identity().NodeID {
+	term := l.raft.CurrentTerm()
+	for _, s := range l.members().Servers {
+		if s.Suffrage != raft.Voter || string(s.ID) == l.nodeID() {
 			continue
 		}
-		a, known := n.peers.transport.LastAck(s.ID, term)
+		a, known := l.peers.transport.LastAck(s.ID, term)
 		if !known {
 			a = transport.Ack{}
 		}
-		responsive := known && time.Since(a.SentAt) < n.config.Timing.Heartbeat
-		if c := (candidate{string(s.ID), responsive, n.isBehind(string(s.ID)), n.isNearlyCaughtUp(a.Match), !n.peers.isFull(s.ID), a.Match}); best.nodeID == "" || c.better(best) {
+		responsive := known && time.Since(a.SentAt) < l.config.Timing.Heartbeat
+		if c := (candidate{string(s.ID), responsive, l.isBehind(string(s.ID)), l.isNearlyCaughtUp(a.Match), !l.peers.isFull(s.ID), a.Match}); best.nodeID == "" || c.better(best) {
 			best = c
 		}
 	}
@@ -196,15 +196,15 @@ func (f failedFuture) Error() error { return f.err }
 // HandOver is the first step of a node that is to stop: if it leads others that can, it hands leadership over, in up to three tries
 // of two seconds. Everything goes on as before. It returns at once on a node that does not lead, or is the only voter.
 func (n *Node) HandOver(ctx context.Context) error {
-	n.stopping.Store(true)
-	return n.transferWithRetries(ctx, "")
+	n.life.stopping.Store(true)
+	return n.leadership.transferWithRetries(ctx, "")
 }
 
 // transferWithRetries does it to a voter, to the best one when nodeID is empty.
-func (n *Node) transferWithRetries(ctx context.Context, nodeID string) error {
+func (l *leadership) transferWithRetries(ctx context.Context, nodeID string) error {
 	var err error
 	for try := range transferAttempts {
-		if n.raft.State() != raft.Leader || n.checkRunning() != nil || n.otherVoters() == 0 {
+		if l.raft.State() != raft.Leader || l.health.checkRunning() != nil || l.otherVoters() == 0 {
 			return nil
 		}
 		if try > 0 {
@@ -215,25 +215,14 @@ func (n *Node) transferWithRetries(ctx context.Context, nodeID string) error {
 			}
 		}
 		one, cancel := context.WithTimeout(ctx, transferTimeout)
-		err = n.transfer(one, nodeID)
+		err = l.transfer(one, nodeID)
 		cancel()
 		if err == nil {
 			return nil
 		}
-		n.logger.Warn("hand leadership over", "try", try+1, "error", err)
+		l.logger.Warn("hand leadership over", "try", try+1, "error", err)
 	}
 	return err
-}
-
-// otherVoters counts the voters beside this node.
-func (n *Node) otherVoters() int {
-	voters := 0
-	for _, s := range n.members().Servers {
-		if s.Suffrage == raft.Voter && string(s.ID) != n.Identity().NodeID {
-			voters++
-		}
-	}
-	return voters
 }
 
 // stuckTransferTimeout is how long a leader may answer that a transfer is in progress. Raft can forget to end one (hashicorp/raft#696), and such a
@@ -244,20 +233,20 @@ const stuckTransferTimeout = 10 * time.Second
 const maxRefusalGap = 3 * time.Second
 
 // detectStuckTransfer hears what this node's log answers, nil for success, and ends a node that does not come out of a transfer.
-func (n *Node) detectStuckTransfer(err error) {
+func (w *writePath) detectStuckTransfer(err error) {
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		n.transferSince.Store(0)
+		w.transferSince.Store(0)
 		return
 	}
-	now := int64(time.Since(n.startedAt))
-	gap := now - n.transferRefusedAt.Swap(now)
-	if n.transferSince.CompareAndSwap(0, now) {
+	now := int64(time.Since(w.life.startedAt))
+	gap := now - w.transferRefusedAt.Swap(now)
+	if w.transferSince.CompareAndSwap(0, now) {
 		return
 	}
 	if gap > int64(maxRefusalGap) { // which does not count
-		n.transferSince.Add(gap - int64(maxRefusalGap))
+		w.transferSince.Add(gap - int64(maxRefusalGap))
 	}
-	if since := time.Duration(now - n.transferSince.Load()); since > stuckTransferTimeout {
-		n.fatal(fmt.Errorf("leadership transfer has been in progress for %v: this node would neither lead nor follow: %w", since, err))
+	if since := time.Duration(now - w.transferSince.Load()); since > stuckTransferTimeout {
+		w.fatal(fmt.Errorf("leadership transfer has been in progress for %v: this node would neither lead nor follow: %w", since, err))
 	}
 }

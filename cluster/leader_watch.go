@@ -62,7 +62,7 @@ const (
 )
 
 // trackLeader keeps the route.
-func (n *Node) trackLeader(ctx context.Context) {
+func (n *raftNode) trackLeader(ctx context.Context) {
 	changes := make(chan raft.Observation, leaderBuffer)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
 		switch data := o.Data.(type) {

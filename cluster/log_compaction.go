@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -20,31 +21,42 @@ func (c Config) snapshotBytes() uint64 { return min(c.SnapshotBytes, c.MaxLogByt
 
 // runCompaction lets the store rest, and takes a snapshot when the log has grown by enough bytes; Raft itself counts entries. It takes one at the start too
 // if the log is long: the count of bytes begins with the process, and a node that crashes often would never come to the end.
-func (n *Node) runCompaction(ctx context.Context) {
-	tick := time.NewTicker(n.config.TickInterval)
+func (m *maintenance) runCompaction(ctx context.Context) {
+	tick := time.NewTicker(m.config.TickInterval)
 	defer tick.Stop()
 	started := false
-	n.lastDefrag = time.Now().Add(-rand.N(defragInterval))
+	m.lastDefrag = time.Now().Add(-rand.N(defragInterval))
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		n.machine.Store().Rest()
-		n.defragmentLog()
-		due := n.logs.AppendedBytes()-n.replica.snapshotAt.Load() >= n.config.snapshotBytes()
-		if !started && n.Ready() == nil {
+		m.machine.Store().Rest()
+		m.defragmentLog()
+		due := m.logs.AppendedBytes()-m.raftFSM.snapshotAt.Load() >= m.config.snapshotBytes()
+		if !started && m.reads.ready() == nil {
 			started = true
-			due = due || n.logs.RetainedBytes() > n.config.keepBytes()
+			due = due || m.logs.RetainedBytes() > m.config.keepBytes()
 		}
-		if !due || n.failed() != nil {
+		if !due || m.life.failed() != nil {
 			continue
 		}
-		if err := n.snapshot(); err != nil && ctx.Err() == nil {
-			n.logger.Warn("snapshot", "error", err)
+		if err := m.snapshot(); err != nil && ctx.Err() == nil {
+			m.logger.Warn("snapshot", "error", err)
 		}
 	}
+}
+
+func (m *maintenance) snapshot() error {
+	if err := m.health.checkRunning(); err != nil {
+		return err
+	}
+	err := m.raft.Snapshot().Error()
+	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return nil
+	}
+	return err
 }
 
 const (
@@ -55,33 +67,33 @@ const (
 )
 
 // defragmentLog copies the log into a new file when most of the old one is free, as after an import: bbolt writes down what is free with every change.
-func (n *Node) defragmentLog() {
-	if time.Since(n.lastDefrag) < defragInterval || n.space.Refusal() != nil || n.failed() != nil || !n.logs.Bloated(maxDefragBytes, max(maxDefragBytes, 2*n.config.MaxLogBytes)) {
+func (m *maintenance) defragmentLog() {
+	if time.Since(m.lastDefrag) < defragInterval || m.health.space.Refusal() != nil || m.life.failed() != nil || !m.logs.Bloated(maxDefragBytes, max(maxDefragBytes, 2*m.config.MaxLogBytes)) {
 		return
 	}
-	n.lastDefrag = time.Now()
-	if err := n.logs.Rewrite(); err != nil {
-		n.logger.Warn("the file of the log stays as large as it is", "error", err)
+	m.lastDefrag = time.Now()
+	if err := m.logs.Rewrite(); err != nil {
+		m.logger.Warn("the file of the log stays as large as it is", "error", err)
 		return
 	}
-	n.logger.Info("the log has a smaller file", "took", time.Since(n.lastDefrag).Round(time.Millisecond))
+	m.logger.Info("the log has a smaller file", "took", time.Since(m.lastDefrag).Round(time.Millisecond))
 }
 
 // adjustTrailingLogs tells Raft how many entries to keep: as many as configured, or as members need that were sent a snapshot, or as have no more bytes
 // than the log may keep, but always so many that a node that was away for a moment needs no snapshot (DECISIONS.md D20).
-func (n *Node) adjustTrailingLogs(r *raft.Raft) error {
-	trailing, maxBytes := n.config.TrailingLogs, n.config.keepBytes()
+func (m *maintenance) adjustTrailingLogs(r *raft.Raft) error {
+	trailing, maxBytes := m.config.TrailingLogs, m.config.keepBytes()
 	switch {
-	case n.minimalTrailing.Load():
+	case m.minimalTrailing.Load():
 		trailing = minTrailingLogs
-	case n.peers != nil:
-		if needed := n.peers.transport.EntriesToRetain(r.LastIndex()); needed > 0 {
+	case m.peers != nil:
+		if needed := m.peers.transport.EntriesToRetain(r.LastIndex()); needed > 0 {
 			trailing = max(trailing, needed+minTrailingLogs) // more come before Raft looks
-			space := n.space.State()
+			space := m.health.space.State()
 			maxBytes = max(maxBytes, min(maxCatchUpBytes, (space.Free-min(space.Free, space.Resume))/4))
 		}
 	}
-	if entries, all := n.logs.Newest(maxBytes); !all {
+	if entries, all := m.logs.Newest(maxBytes); !all {
 		trailing = max(min(entries, trailing), minTrailingLogs)
 	}
 	config := r.ReloadableConfig()
@@ -92,6 +104,6 @@ func (n *Node) adjustTrailingLogs(r *raft.Raft) error {
 	if err := r.ReloadConfig(config); err != nil {
 		return fmt.Errorf("keep %d log entries: %w", trailing, err)
 	}
-	n.logger.Info("log entries kept after a snapshot", "entries", trailing)
+	m.logger.Info("log entries kept after a snapshot", "entries", trailing)
 	return nil
 }

@@ -178,9 +178,9 @@ func TestLogOnDiskIsCutAndStartsAgain(t *testing.T) {
 func TestRaftThatRefusesItsConfigKeepsTheSnapshotOut(t *testing.T) {
 	n := start(t, testConfig(t))
 	refused := func() error { return io.ErrClosedPipe }
-	n.replica.beforeTruncate.Store(&refused)
-	before := n.replica.snapshotAt.Load()
-	if err := n.Snapshot(); err == nil || !strings.Contains(err.Error(), io.ErrClosedPipe.Error()) || n.replica.snapshotAt.Load() != before {
+	n.raftFSM.beforeTruncate.Store(&refused)
+	before := n.raftFSM.snapshotAt.Load()
+	if err := n.Snapshot(); err == nil || !strings.Contains(err.Error(), io.ErrClosedPipe.Error()) || n.raftFSM.snapshotAt.Load() != before {
 		t.Errorf("got %v", err)
 	}
 }

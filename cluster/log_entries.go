@@ -14,7 +14,7 @@ import (
 // [fsm.ErrCompacted] when the first of them is no longer in the log, or never was: a snapshot brought its effects.
 func (n *Node) Entries(after, last uint64, bytes int) ([]fsm.LogEntry, error) {
 	last = min(last, n.machine.Store().System().Applied) // where the caller has last from; Applied of the machine follows a moment later
-	if after < n.replica.installed.Load() {
+	if after < n.raftFSM.installed.Load() {
 		return nil, fmt.Errorf("entry %d of the log: %w", after+1, fsm.ErrCompacted)
 	}
 	var entries []fsm.LogEntry

@@ -171,7 +171,7 @@ func (n *Node) RaiseFeatureLevel(_ context.Context, level uint32) error {
 	return n.raiseFeatureLevel(level)
 }
 
-func (n *Node) raiseFeatureLevel(level uint32) error {
+func (n *raftNode) raiseFeatureLevel(level uint32) error {
 	if n.machine.Store().System().FeatureLevel >= level {
 		return nil
 	}

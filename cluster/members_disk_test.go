@@ -138,7 +138,7 @@ func foundIn(t *testing.T, c *company, founder *worker, when string) {
 	n := founder.node
 	switch when {
 	case "before its entry":
-		if err := n.replica.saveIndex(keyCurrentTerm, 1); err != nil {
+		if err := n.raftFSM.saveIndex(keyCurrentTerm, 1); err != nil {
 			t.Fatal(err)
 		}
 	case "between entry and cluster id":

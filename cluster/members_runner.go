@@ -288,10 +288,10 @@ const firstEntryTimeout = time.Minute
 // updateRemoved has this node serve nobody while it was removed.
 func (w *memberRunner) updateRemoved(clusterID string) {
 	if w.isRemoved() {
-		if w.node.setRemoved(errors.New(removedMessage)) {
+		if w.node.health.setRemoved(errors.New(removedMessage)) {
 			w.node.logger.Warn(removedMessage, "cluster", clusterID)
 		}
-	} else if w.node.setRemoved(nil) {
+	} else if w.node.health.setRemoved(nil) {
 		w.node.logger.Warn("this node is a member after all, and serves again", "cluster", clusterID)
 	}
 }
@@ -365,7 +365,7 @@ func (w *memberRunner) report() membership.Report {
 		r.Expect = w.config.Expect
 	}
 	w.mu.Unlock()
-	switch err := cmp.Or(n.failed(), n.Quarantine()); {
+	switch err := cmp.Or(n.life.failed(), n.Quarantine()); {
 	case err != nil:
 		r.Problem = err.Error()
 	case !s.HasRoom:

@@ -306,7 +306,7 @@ func TestReadersAreToldThatTheNodeHasFailed(t *testing.T) {
 		ctx := timeout(t)
 		leader, entry := make(chan error, 1), make(chan error, 1)
 		go func() { leader <- n.Barrier(ctx, 0) }()
-		go func() { entry <- n.waitApplied(ctx, n.Machine().Applied()+1, time.Now()) }()
+		go func() { entry <- n.reads.waitApplied(ctx, n.Machine().Applied()+1, time.Now()) }()
 		synctest.Wait()
 		n.fatal(errors.New("a table is damaged"))
 		wantError(t, "wait for a leader", <-leader, Failed, true)

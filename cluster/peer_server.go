@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
@@ -33,52 +31,31 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 		State: n.raft.State().String(), LeaderId: leader.NodeID, Term: n.raft.CurrentTerm(),
 		LastLogIndex: lastIndex, LastLogTerm: lastTerm, Committed: n.raft.CommitIndex(),
 		Applied: n.machine.Applied(), Revision: uint64(fsm.Revision(sys)),
-		LastContact: int64(n.sinceContact()), WallClock: n.config.Clock().UnixNano(), HasRoom: n.space.Refusal() == nil,
+		LastContact: int64(n.sinceContact()), WallClock: n.config.Clock().UnixNano(), HasRoom: n.health.space.Refusal() == nil,
 		FeatureLevel: sys.FeatureLevel, MaxFeatureLevel: fsm.FeatureLevel, Version: n.config.Version,
 		Servers: uint32(len(n.members().Servers)), ReadReplica: n.config.Peers != nil && n.config.Peers.ReadReplica,
-		Ready: n.Ready() == nil, Stopping: n.stopping.Load(), StartId: n.startID[:], RunningFor: int64(time.Since(n.startedAt)),
+		Ready: n.Ready() == nil, Stopping: n.life.stopping.Load(), StartId: n.duplicates.startID[:], RunningFor: int64(time.Since(n.life.startedAt)),
 	}
-	if gone := n.deadLeader.Load(); gone != nil && *gone == leader {
+	if gone := n.failover.deadLeader.Load(); gone != nil && *gone == leader {
 		reply.LeaderRefuses = true
 	}
 	if why := n.Quarantine(); why != nil {
 		reply.Quarantine = errors.Unwrap(why).Error()
 	}
 	if n.peers != nil {
-		reply.CommandsForwarded, reply.ReadIndexesAsked, reply.ReadIndexesAnswered = n.forwarder.forwarded.Load(), n.followerBatcher.requests.Load(), n.peers.readIndexes.Load()
+		reply.CommandsForwarded, reply.ReadIndexesAsked, reply.ReadIndexesAnswered = n.writes.forwarder.forwarded.Load(), n.reads.followerBatcher.requests.Load(), n.reads.served.Load()
 	}
 	return reply
 }
 
-// sinceContact is how long ago this node heard from the leader, 0 on the leader, -1 for never.
-func (n *Node) sinceContact() time.Duration {
-	if n.raft.State() == raft.Leader {
-		return 0
-	}
-	last := n.LastContact()
-	if last.IsZero() {
-		return -1
-	}
-	return time.Since(last)
-}
-
-// lastLog is the newest entry in the log, or the end of the rows where the log has none.
-func (n *Node) lastLog() (index, term uint64) {
-	sys := n.machine.Store().System()
-	index, err := n.logs.LastIndex()
-	if err != nil || index <= sys.Applied {
-		return sys.Applied, sys.Term
-	}
-	var last raft.Log
-	if err := n.logs.GetLog(index, &last); err != nil {
-		return sys.Applied, sys.Term
-	}
-	return index, last.Term
-}
-
 // PeerStatus asks a node where it stands. An empty node id is for whoever is there.
 func (n *Node) PeerStatus(ctx context.Context, nodeID, address string) (*peerpb.StatusReply, error) {
-	conn, err := n.Connect(nodeID, address)
+	return n.statusOf(ctx, nodeID, address)
+}
+
+// statusOf implements [Node.PeerStatus].
+func (n *raftNode) statusOf(ctx context.Context, nodeID, address string) (*peerpb.StatusReply, error) {
+	conn, err := n.connect(nodeID, address)
 	if err != nil {
 		return nil, err
 	}

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
@@ -23,10 +21,6 @@ type peers struct {
 	addresses *addressBook
 	server    *grpc.Server
 	serving   sync.WaitGroup
-	// heartbeatWanted has a token when a read round wants heartbeats at once.
-	heartbeatWanted chan struct{}
-	// readIndexes counts those that were found for other nodes.
-	readIndexes atomic.Uint64
 
 	// mu guards connections, by node id, or by address where that is not known, and full: voters that had no room when they were last asked.
 	mu          sync.Mutex
@@ -49,9 +43,9 @@ func (n *Node) openPeers() error {
 	if err != nil {
 		return fmt.Errorf("peer port: %w", err)
 	}
-	p := &peers{port: port, connections: map[string]connection{}, full: map[raft.ServerID]bool{}, heartbeatWanted: make(chan struct{}, 1)}
+	p := &peers{port: port, connections: map[string]connection{}, full: map[raft.ServerID]bool{}}
 	p.addresses = &addressBook{self: raft.ServerID(n.Identity().NodeID), own: raft.ServerAddress(port.Address()), members: n.members, known: map[raft.ServerID]string{}}
-	n.closers.add(p.close)
+	n.life.closers.add(p.close)
 	if id := n.Identity().ClusterID; id != "" {
 		port.SetCluster(id)
 	}
@@ -59,25 +53,11 @@ func (n *Node) openPeers() error {
 	return nil
 }
 
-// members is Raft's newest configuration; none before Raft is there.
-func (n *Node) members() raft.Configuration {
-	select {
-	case <-n.raftStarted:
-	default:
-		return raft.Configuration{}
-	}
-	future := n.raft.GetConfiguration()
-	if future.Error() != nil {
-		return raft.Configuration{}
-	}
-	return future.Configuration()
-}
-
 // openTransport makes what Raft talks through.
 func (n *Node) openTransport(ctx context.Context) raft.Transport {
 	if n.peers == nil {
 		_, alone := raft.NewInmemTransport(raft.ServerAddress(n.Identity().NodeID))
-		n.closers.add(alone.Close)
+		n.life.closers.add(alone.Close)
 		return alone
 	}
 	t := transport.New(ctx, transport.Config{
@@ -85,7 +65,7 @@ func (n *Node) openTransport(ctx context.Context) raft.Transport {
 		Addresses:        n.peers.addresses,
 		IsMember:         func(id raft.ServerID) bool { return isMember(n.members(), string(id)) },
 		HasState:         n.hasState,
-		CompactedThrough: n.replica.compactedThrough,
+		CompactedThrough: n.raftFSM.compactedThrough,
 		ElectionTimeout:  n.config.Timing.Election,
 		HeartbeatTimeout: n.config.Timing.Heartbeat,
 		SnapshotRate:     cmp.Or(n.config.Peers.SnapshotRate, DefaultSnapshotRate),
@@ -93,7 +73,7 @@ func (n *Node) openTransport(ctx context.Context) raft.Transport {
 		Logger:           n.config.Logger.Named("raft-net"),
 	})
 	n.peers.transport = t
-	n.closers.add(t.Close)
+	n.life.closers.add(t.Close)
 	return t
 }
 
@@ -121,43 +101,22 @@ func (n *Node) servePeers() {
 
 // startPeerLoops starts what a node among others does beside Raft.
 func (n *Node) startPeerLoops(ctx context.Context) {
-	n.background.Go(func() { n.trackLeader(ctx) })
+	n.life.background.Go(func() { n.trackLeader(ctx) })
 	if n.peers == nil {
 		return
 	}
-	n.forwarder = &forwarder{
-		self: n.Identity().NodeID, queue: n.queue, inflight: n.inflight, knownLeader: n.knownLeader, leaderReady: n.leaderReady, connect: n.connectToLeader,
-		logger: n.logger, ctx: n.ctx, onCommit: n.peers.transport.NotifyCommit, onLocalApply: n.detectStuckTransfer, window: make(chan struct{}, maxBatchesInFlight),
-	}
-	n.clock = newJumpGuard(n.config.Clock, n.lastApplied.Load)
-	n.leaderBatcher, n.followerBatcher = newReadIndexBatcher(n.instrument(false, n.confirmLeadership)), newReadIndexBatcher(n.instrument(true, n.requestReadIndex))
-	n.background.Go(func() { n.forwarder.watchLeader(ctx) })
-	n.background.Go(func() { n.triggerHeartbeats(ctx) })
-	n.background.Go(func() { n.leaderBatcher.run(ctx) })
-	n.background.Go(func() { n.followerBatcher.run(ctx) })
-	n.background.Go(func() { n.refreshReadIndex(ctx) })
-	n.background.Go(func() { n.runLeaderLoops(ctx) })
-	n.background.Go(func() { n.runConsistencyChecks(ctx) })
-	n.background.Go(func() { n.watchForDuplicate(ctx) })
-	n.background.Go(func() { n.watchLeaderProcess(ctx) })
-}
-
-// instrument tells of each question for a read index.
-func (n *Node) instrument(ofLeader bool, fetch func(context.Context) (transport.CommitPoint, error)) func(context.Context) (transport.CommitPoint, error) {
-	return func(ctx context.Context) (transport.CommitPoint, error) {
-		start := time.Now()
-		found, err := fetch(ctx)
-		n.config.Events.readIndex(ofLeader, time.Since(start), err)
-		return found, err
-	}
-}
-
-// stampClock is what commands are stamped with.
-func (n *Node) stampClock() func() time.Time {
-	if n.clock == nil {
-		return n.config.Clock
-	}
-	return n.clock.now
+	n.writes.enableForwarding()
+	n.leadership.enableJumpGuard()
+	n.reads.enableBatching()
+	n.life.background.Go(func() { n.writes.forwarder.watchLeader(ctx) })
+	n.life.background.Go(func() { n.reads.triggerHeartbeats(ctx) })
+	n.life.background.Go(func() { n.reads.leaderBatcher.run(ctx) })
+	n.life.background.Go(func() { n.reads.followerBatcher.run(ctx) })
+	n.life.background.Go(func() { n.reads.refreshReadIndex(ctx) })
+	n.life.background.Go(func() { n.leadership.runLeaderLoops(ctx) })
+	n.life.background.Go(func() { n.consistency.runConsistencyChecks(ctx) })
+	n.life.background.Go(func() { n.duplicates.watchForDuplicate(ctx) })
+	n.life.background.Go(func() { n.failover.watchLeaderProcess(ctx) })
 }
 
 // close ends every call from and to other nodes.
@@ -223,7 +182,7 @@ func (p *peers) isFull(id raft.ServerID) bool {
 const maxConnections = 32
 
 // connectToLeader is the connection to a node that leads, where it was last seen.
-func (n *Node) connectToLeader(l Leader) (*grpc.ClientConn, error) {
+func (n *raftNode) connectToLeader(l Leader) (*grpc.ClientConn, error) {
 	address, ok := n.peers.addresses.find(raft.ServerID(l.NodeID))
 	if !ok {
 		address = l.Address
@@ -321,6 +280,11 @@ func (n *Node) NoteAddress(nodeID, address string) {
 // Connect is a connection to the peer service of another node, which the node keeps and closes. Where the node has been seen (NoteAddress)
 // goes before the address: else two callers who know different ones would close each other's.
 func (n *Node) Connect(nodeID, address string) (*grpc.ClientConn, error) {
+	return n.connect(nodeID, address)
+}
+
+// connect implements [Node.Connect].
+func (n *raftNode) connect(nodeID, address string) (*grpc.ClientConn, error) {
 	if n.peers == nil {
 		return nil, errNoPeers
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,6 +19,31 @@ import (
 // enqueueTimeout is how long Raft may take to accept an entry before it is surely not proposed. Its main loop is blocked
 // for so long only when the disk is, and then the watchdog acts.
 const enqueueTimeout = 10 * time.Second
+
+// writePath is the part of a Node that takes a command to the log and returns its result. Commands wait in queue. One
+// goroutine, the proposer, drains it: into the local Raft log on the leader, and through forwarder on a follower.
+type writePath struct {
+	*raftNode
+	life   *lifecycle
+	health *health
+	fatal  func(error)
+
+	queue *queue
+	// inflight holds the commands whose results are picked up when this node applies their entries.
+	inflight *inflightCommands
+	// forwarder is nil on a node without peers.
+	forwarder *forwarder
+	// appended is signalled when the local log has stored entries.
+	appended chan struct{}
+
+	// stopProposing stops the proposer without draining the queue. proposing waits for it.
+	stopProposing context.CancelFunc
+	proposing     sync.WaitGroup
+
+	// transferSince is when Raft began to refuse entries because of a leadership transfer, and transferRefusedAt when it
+	// last did. Both are nanoseconds since the node started; transferSince is 0 outside of a transfer.
+	transferSince, transferRefusedAt atomic.Int64
+}
 
 // Propose puts a command, encoded by [fsm.EncodeCommand] and of at most [MaxCommandBytes], into the log and waits until
 // this node has applied it. A command that breaks a rule is a result with Err, not an error. While nobody leads it waits,
@@ -34,61 +60,84 @@ func (n *Node) Propose(ctx context.Context, command []byte) (fsm.Result, error) 
 	if err := n.Unfit(); err != nil {
 		return fsm.Result{}, err
 	}
-	if err := n.space.Refusal(); err != nil {
+	if err := n.health.space.Refusal(); err != nil {
 		return fsm.Result{}, definite(NoRoom, err)
 	}
-	return n.submit(ctx, command)
+	return n.writes.submit(ctx, command)
 }
 
 // submit puts a command into the queue and waits for its outcome.
-func (n *Node) submit(ctx context.Context, command []byte) (fsm.Result, error) {
-	if err := n.failed(); err != nil {
+func (w *writePath) submit(ctx context.Context, command []byte) (fsm.Result, error) {
+	if err := w.life.failed(); err != nil {
 		return fsm.Result{}, definite(Failed, err)
 	}
 	p := newProposal(command)
 	p.deadline, _ = ctx.Deadline()
-	if err := n.queue.push(p); err == errQueueFull {
-		n.config.Events.refused()
+	if err := w.queue.push(p); err == errQueueFull {
+		w.config.Events.refused()
 		return fsm.Result{}, definite(Overloaded, err)
 	} else if err != nil {
 		return fsm.Result{}, definite(Stopping, err)
 	}
-	serving := n.Fit() // done already, when this node became unfit since it was asked above
+	serving := w.health.servingContext() // done already, when this node became unfit since it was asked above
 	select {
 	case o := <-p.done:
-		return n.resultOf(o)
+		return w.resultOf(o)
 	case <-ctx.Done():
 		cause := ctx.Err()
-		if n.peers != nil && n.knownLeader.none() {
-			cause = n.leaderWaitError(cause)
+		if w.peers != nil && w.knownLeader.none() {
+			cause = w.health.leaderWaitError(cause)
 		}
-		return n.abandon(p, Interrupted, cause)
+		return w.abandon(p, Interrupted, cause)
 	case <-serving.Done():
 		var cause *Error
 		errors.As(context.Cause(serving), &cause)
-		return n.abandon(p, cause.Kind, cause.Err)
-	case <-n.done:
-		return n.abandon(p, Stopping, errClosed)
+		return w.abandon(p, cause.Kind, cause.Err)
+	case <-w.life.done:
+		return w.abandon(p, Stopping, errClosed)
 	}
 }
 
 // resultOf is what a caller hears of an outcome: nothing that comes from wrong rows.
-func (n *Node) resultOf(o proposalResult) (fsm.Result, error) {
+func (w *writePath) resultOf(o proposalResult) (fsm.Result, error) {
 	var cause *Error
-	if errors.As(n.Quarantine(), &cause) && o.err == nil {
+	if errors.As(w.health.quarantined(), &cause) && o.err == nil {
 		return fsm.Result{}, indeterminate(Quarantined, cause.Err)
 	}
 	return o.result, o.err
 }
 
 // abandon ends the wait for a proposal: it is surely not proposed when it still waits and was never on its way.
-func (n *Node) abandon(p *proposal, kind Kind, cause error) (fsm.Result, error) {
-	wasQueued := n.queue.remove(p)
+func (w *writePath) abandon(p *proposal, kind Kind, cause error) (fsm.Result, error) {
+	wasQueued := w.queue.remove(p)
 	if p.completed.Swap(true) {
-		return n.resultOf(<-p.done)
+		return w.resultOf(<-p.done)
 	}
-	n.inflight.remove(p)
+	w.inflight.remove(p)
 	return fsm.Result{}, &Error{Kind: kind, NotProposed: wasQueued && (!p.maybeProposed.Load() || seeded.IndeterminateAsNotProposed), Err: cause}
+}
+
+// startProposer starts the goroutine that drains the queue. Commands are stamped from clock.
+func (w *writePath) startProposer(ctx context.Context, clock func() time.Time) {
+	p := &proposer{
+		queue: w.queue, leaderReady: w.leaderReady, forwarder: w.forwarder,
+		log: spaceCheckedLog{w.raft, w.health.space}, clock: clock, events: w.config.Events,
+		slots: make(chan struct{}, MaxEntriesInFlight), appended: w.appended,
+		appliedTimestamp: func() int64 { return w.machine.Store().System().Instant },
+	}
+	w.proposing.Go(func() { p.run(ctx) })
+}
+
+// drain closes the queue and waits for the proposer. Queued commands get drainTimeout to finish, or no time at all if
+// there is no leader.
+func (w *writePath) drain() {
+	w.queue.close()
+	if leader, _ := w.forwarder.remoteLeader(); !w.leaderReady.isReady() && leader == (Leader{}) {
+		w.stopProposing()
+	}
+	drained := time.AfterFunc(drainTimeout, w.stopProposing)
+	w.proposing.Wait()
+	drained.Stop()
 }
 
 // applyLog is what a proposer needs of Raft.
@@ -237,9 +286,9 @@ func (p *proposer) awaitPreviousAppend(ctx context.Context) bool {
 }
 
 // onLogAppended says that the log has taken entries.
-func (n *Node) onLogAppended() {
+func (w *writePath) onLogAppended() {
 	select {
-	case n.appended <- struct{}{}:
+	case w.appended <- struct{}{}:
 	default:
 	}
 }

@@ -88,16 +88,12 @@ func (l *heldLog) releaseAll() {
 
 // proposing is a node of which only the road to the log is there, and its log. Only inside of a bubble.
 func proposing(t *testing.T, clock func() time.Time, change ...func(*Node, *proposer)) (*Node, *heldLog) {
-	isolation := newQuarantine()
-	n := &Node{quarantine: isolation, serving: newServingState(isolation), queue: newQueue(), leaderReady: newLeaderReady(), inflight: newInflightCommands(), appended: make(chan struct{}, 1)}
-	n.config.Clock = clock
+	n := newNode(Config{Clock: clock}.withDefaults())
 	ctx, cancel := context.WithCancel(t.Context())
-	n.stopProposing = cancel
-	n.ctx, n.cancel = context.WithCancel(t.Context())
-	n.done = n.ctx.Done()
+	n.writes.stopProposing = cancel
 	l := &heldLog{}
 	p := &proposer{
-		queue: n.queue, leaderReady: n.leaderReady, log: l, clock: clock, slots: make(chan struct{}, MaxEntriesInFlight), appended: n.appended,
+		queue: n.writes.queue, leaderReady: n.leaderReady, log: l, clock: clock, slots: make(chan struct{}, MaxEntriesInFlight), appended: n.writes.appended,
 		appliedTimestamp: func() int64 { return 0 },
 	}
 	for _, c := range change {
@@ -109,12 +105,12 @@ func proposing(t *testing.T, clock func() time.Time, change ...func(*Node, *prop
 		p.run(ctx)
 	}()
 	t.Cleanup(func() {
-		n.queue.close()
+		n.writes.queue.close()
 		l.releaseAll()
 		cancel()
 		l.releaseAll()
 		<-done
-		n.cancel()
+		n.life.cancel()
 	})
 	return n, l
 }
@@ -138,12 +134,12 @@ func TestCommandsGatherWhileEntriesAreInFlight(t *testing.T) {
 		for range 2 + 600 {
 			all = append(all, ask(t.Context(), n, []byte("x")))
 		}
-		n.onLogAppended()
+		n.writes.onLogAppended()
 		synctest.Wait()
 		if got, want := l.sizes(), []int{1, MaxEntryCommands}; !slices.Equal(got, want) {
 			t.Fatalf("entries while two are in flight: got %v, want %v", got, want)
 		}
-		n.onLogAppended()
+		n.writes.onLogAppended()
 		l.release(nil, nil)
 		synctest.Wait()
 		l.release(nil, nil)
@@ -165,14 +161,14 @@ func TestCommandsGatherWhileTheLogWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, l := proposing(t, time.Now)
 		n.leaderReady.set(1)
-		n.onLogAppended() // of something else: nothing waits for it
+		n.writes.onLogAppended() // of something else: nothing waits for it
 		for range 4 {
 			ask(t.Context(), n, []byte("x"))
 		}
 		if got, want := l.sizes(), []int{1}; !slices.Equal(got, want) {
 			t.Fatalf("entries while the first is written: got %v, want %v", got, want)
 		}
-		n.onLogAppended()
+		n.writes.onLogAppended()
 		synctest.Wait()
 		if got, want := l.sizes(), []int{1, 3}; !slices.Equal(got, want) {
 			t.Fatalf("entries when it is: got %v, want %v", got, want)
@@ -255,8 +251,8 @@ func TestCallerWhoGivesUp(t *testing.T) {
 		if !errors.Is(err, context.Canceled) || !errors.Is(err, Interrupted) {
 			t.Errorf("while it waits: got %v, want one that wraps canceled", err)
 		}
-		if waiting, _ := n.queue.state(); waiting != 0 || n.queue.bytes != 0 {
-			t.Errorf("queue after that: got %d commands, %d bytes", waiting, n.queue.bytes)
+		if waiting, _ := n.writes.queue.state(); waiting != 0 || n.writes.queue.bytes != 0 {
+			t.Errorf("queue after that: got %d commands, %d bytes", waiting, n.writes.queue.bytes)
 		}
 		n.leaderReady.set(1)
 		ctx, cancel = context.WithCancel(t.Context())
@@ -284,8 +280,8 @@ func TestACommandThatWasOnItsWayForTooLongIsNotTriedAgain(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n, l := proposing(t, time.Now, func(n *Node, p *proposer) {
 					p.forwarder = &forwarder{
-						self: "n1", queue: n.queue, inflight: n.inflight, knownLeader: newLeaderTracker(), leaderReady: n.leaderReady, logger: hclog.NewNullLogger(),
-						ctx: n.ctx, onLocalApply: func(error) {}, window: make(chan struct{}, 1),
+						self: "n1", queue: n.writes.queue, inflight: n.writes.inflight, knownLeader: newLeaderTracker(), leaderReady: n.leaderReady, logger: hclog.NewNullLogger(),
+						ctx: n.life.ctx, onLocalApply: func(error) {}, window: make(chan struct{}, 1),
 					}
 				})
 				n.leaderReady.set(1)
@@ -375,8 +371,8 @@ func TestWhatWaitsWhenTheNodeGoesIsSurelyNotProposed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := proposing(t, time.Now)
 		errs := ask(t.Context(), n, []byte("x"))
-		n.queue.close()
-		n.stopProposing()
+		n.writes.queue.close()
+		n.writes.stopProposing()
 		wantError(t, "waiting", <-errs, Stopping, true)
 		_, err := n.Propose(t.Context(), []byte("x"))
 		wantError(t, "after", err, Stopping, true)
@@ -385,7 +381,7 @@ func TestWhatWaitsWhenTheNodeGoesIsSurelyNotProposed(t *testing.T) {
 		n, _ := proposing(t, time.Now)
 		n.leaderReady.set(1)
 		errs := ask(t.Context(), n, []byte("x"))
-		n.cancel()
+		n.life.cancel()
 		wantError(t, "in flight of a dead node", <-errs, Stopping, false)
 	})
 }

@@ -80,22 +80,25 @@ func (p *purgeState) invalidate() {
 
 // Purge has this node drop what it keeps, besides its state, of what was deleted up to an entry, and says whether it has: old rows, entries of the log, and what
 // it has in memory. It is asked again until it has. The log must have been padded. Rewriting the store takes a while; the error is that of the last try.
-func (n *Node) Purge(index uint64) (done bool, err error) {
-	if err := n.checkRunning(); err != nil {
+func (n *Node) Purge(index uint64) (done bool, err error) { return n.maintenance.purge(index) }
+
+// purge implements [Node.Purge].
+func (m *maintenance) purge(index uint64) (done bool, err error) {
+	if err := m.health.checkRunning(); err != nil {
 		return false, err
 	}
-	p := &n.purgeState
+	p := &m.purgeState
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.done >= index {
-		return !n.snapshots.receiving.Load(), nil // what comes in may have what was purged here
+		return !m.snapshots.receiving.Load(), nil // what comes in may have what was purged here
 	}
-	if p.running != 0 || n.snapshots.receiving.Load() {
+	if p.running != 0 || m.snapshots.receiving.Load() {
 		return false, nil
 	}
 	err, p.failed, p.running, p.invalidated = p.failed, nil, index, false
-	n.background.Go(func() {
-		err := n.runPurge(n.ctx, index)
+	m.life.background.Go(func() {
+		err := m.runPurge(m.life.ctx, index)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.failed, p.running = err, 0
@@ -109,46 +112,46 @@ func (n *Node) Purge(index uint64) (done bool, err error) {
 // purgeWait is how long a purge waits for the entries that it needs.
 const purgeWait = time.Minute
 
-func (n *Node) runPurge(ctx context.Context, index uint64) error {
+func (m *maintenance) runPurge(ctx context.Context, index uint64) error {
 	began := time.Now()
 	waiting, cancel := context.WithTimeout(ctx, purgeWait)
 	defer cancel()
-	if err := n.machine.WaitApplied(waiting, index+minTrailingLogs); err != nil {
+	if err := m.machine.WaitApplied(waiting, index+minTrailingLogs); err != nil {
 		return fmt.Errorf("wait for the log to be padded: %w", err)
 	}
-	if err := n.purgeLog(index); err != nil {
+	if err := m.purgeLog(index); err != nil {
 		return err
 	}
-	if err := n.checkNoOldCopies(); err != nil { // before the store is rewritten in vain, again and again
+	if err := m.checkNoOldCopies(); err != nil { // before the store is rewritten in vain, again and again
 		return err
 	}
-	if err := n.compactStore(ctx, index); err != nil {
+	if err := m.compactStore(ctx, index); err != nil {
 		return err
 	}
-	if err := n.checkNoOldCopies(); err != nil { // that have come meanwhile
+	if err := m.checkNoOldCopies(); err != nil { // that have come meanwhile
 		return err
 	}
-	n.logger.Info("old bytes are dropped", "up to", index, "took", time.Since(began).Round(time.Millisecond))
+	m.logger.Info("old bytes are dropped", "up to", index, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 
 // purgeLog cuts off the log up to an entry and copies the rest into a new file, once: what comes after it may fail many times.
-func (n *Node) purgeLog(index uint64) error {
-	p := &n.purgeState
+func (m *maintenance) purgeLog(index uint64) error {
+	p := &m.purgeState
 	p.mu.Lock()
 	done := p.logPurged >= index
 	p.mu.Unlock()
 	if done {
 		return nil
 	}
-	if err := n.truncateLog(index); err != nil {
+	if err := m.truncateLog(index); err != nil {
 		return err
 	}
 	// Now, while there is little in it but padding.
-	if err := n.logs.Rewrite(); err != nil {
+	if err := m.logs.Rewrite(); err != nil {
 		return err
 	}
-	n.cache.Purge()
+	m.cache.Purge()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.invalidated {
@@ -158,21 +161,21 @@ func (n *Node) purgeLog(index uint64) error {
 }
 
 // truncateLog takes a snapshot and cuts off the log up to an entry. Raft does that, but where a snapshot came in: it leaves what lay under it.
-func (n *Node) truncateLog(index uint64) error {
-	n.minimalTrailing.Store(true)
-	err := n.snapshot()
-	n.minimalTrailing.Store(false)
+func (m *maintenance) truncateLog(index uint64) error {
+	m.minimalTrailing.Store(true)
+	err := m.snapshot()
+	m.minimalTrailing.Store(false)
 	if err != nil {
 		return err
 	}
-	first, err := n.logs.FirstIndex()
+	first, err := m.logs.FirstIndex()
 	if err != nil || first == 0 || first > index {
 		return err
 	}
-	if durable, _ := n.machine.Store().DurableApplied(); durable < index {
+	if durable, _ := m.machine.Store().DurableApplied(); durable < index {
 		return fmt.Errorf("rows are durable up to entry %d, the log is to be cut up to %d", durable, index)
 	}
-	return n.cache.DeleteRange(first, index)
+	return m.cache.DeleteRange(first, index)
 }
 
 // PurgeMember asks a member to purge, and says whether it has.

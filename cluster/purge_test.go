@@ -135,7 +135,7 @@ func TestWhoGetsASnapshotHasNotPurged(t *testing.T) {
 	}
 	_, in, err := n.snapshots.Open(to.ID())
 	if err == nil {
-		err = n.replica.Restore(in)
+		err = n.raftFSM.Restore(in)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -33,11 +33,14 @@ const quarantineRemedy = "stop this node, move its data folder away (keep it for
 
 // Quarantine says why this node is in quarantine, in an [*Error] of the kind Quarantined; nil while it is not. It does not end while
 // the node has this data folder.
-func (n *Node) Quarantine() error {
-	if n.quarantine.ctx.Err() == nil {
+func (n *Node) Quarantine() error { return n.health.quarantined() }
+
+// quarantined implements [Node.Quarantine].
+func (h *health) quarantined() error {
+	if h.quarantine.ctx.Err() == nil {
 		return nil
 	}
-	return context.Cause(n.quarantine.ctx)
+	return context.Cause(h.quarantine.ctx)
 }
 
 // loadQuarantine finds what was noted before the start.
@@ -56,46 +59,46 @@ func (n *Node) loadQuarantine() error {
 // enterQuarantine puts this node into quarantine.
 func (n *Node) enterQuarantine(cause error) {
 	cause = fmt.Errorf("%w: %s", cause, quarantineRemedy)
-	if !n.quarantine.entered.CompareAndSwap(false, true) {
+	if !n.health.quarantine.entered.CompareAndSwap(false, true) {
 		return
 	}
-	n.quarantine.cancel(definite(Quarantined, cause))
+	n.health.quarantine.cancel(definite(Quarantined, cause))
 	n.logger.Error("this node is in quarantine: it serves nothing any more and does not lead", "error", cause)
 	n.leaderReady.set(0)
 	n.config.Events.quarantined(cause)
-	n.failAllQuarantined(cause)
+	n.writes.failAllQuarantined(cause)
 }
 
 // saveQuarantine writes down why, for the next start.
-func (n *Node) saveQuarantine(cause error) {
-	if n.config.InMemory {
+func (h *health) saveQuarantine(cause error) {
+	if h.config.InMemory {
 		return
 	}
-	text := n.config.Clock().UTC().Format(time.RFC3339) + " " + cause.Error()
-	if err := identity.Folder(n.config.Folder).NoteQuarantine(text); err != nil {
-		n.logger.Error("note the quarantine: after a restart this node is to be compared again before it is found out", "error", err)
+	text := h.config.Clock().UTC().Format(time.RFC3339) + " " + cause.Error()
+	if err := identity.Folder(h.config.Folder).NoteQuarantine(text); err != nil {
+		h.logger.Error("note the quarantine: after a restart this node is to be compared again before it is found out", "error", err)
 	}
 }
 
 // failAllQuarantined settles the commands that wait here: their results would come from rows that are wrong.
-func (n *Node) failAllQuarantined(cause error) {
-	for batch := n.queue.takeBatch(); len(batch) > 0; batch = n.queue.takeBatch() {
+func (w *writePath) failAllQuarantined(cause error) {
+	for batch := w.queue.takeBatch(); len(batch) > 0; batch = w.queue.takeBatch() {
 		for _, p := range batch {
-			n.inflight.remove(p)
+			w.inflight.remove(p)
 			p.reject(Quarantined, cause)
 		}
 	}
-	for _, p := range n.inflight.all() {
-		n.inflight.remove(p)
+	for _, p := range w.inflight.all() {
+		w.inflight.remove(p)
 		p.complete(proposalResult{err: indeterminate(Quarantined, cause)})
 	}
 }
 
 // stepDownQuarantined hands leadership over for as long as a node in quarantine has it.
-func (n *Node) stepDownQuarantined(ctx context.Context) {
-	for n.raft.State() == raft.Leader && n.failed() == nil {
-		if err := n.transferWithRetries(ctx, ""); err != nil {
-			n.logger.Warn("this node is in quarantine and leads: nobody takes over", "error", err)
+func (l *leadership) stepDownQuarantined(ctx context.Context) {
+	for l.raft.State() == raft.Leader && l.life.failed() == nil {
+		if err := l.transferWithRetries(ctx, ""); err != nil {
+			l.logger.Warn("this node is in quarantine and leads: nobody takes over", "error", err)
 		}
 		select {
 		case <-time.After(takeoverPause):

@@ -159,7 +159,7 @@ func (r *raftFSM) failLocked(cause any) error {
 
 // Snapshot notes where the log stands. The rows are on disk or on their way there, so there is nothing to copy.
 func (r *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
-	return &fsmSnapshot{replica: r, appended: r.appended()}, nil
+	return &fsmSnapshot{raftFSM: r, appended: r.appended()}, nil
 }
 
 // Restore replaces the rows by a snapshot that came in whole.
@@ -316,7 +316,7 @@ func (r *raftFSM) advanceTo(s *snapshotSink) (err error) {
 
 // fsmSnapshot is a moment in the log.
 type fsmSnapshot struct {
-	replica *raftFSM
+	raftFSM *raftFSM
 	// appended is the count of bytes in the log at the moment.
 	appended uint64
 }
@@ -328,7 +328,7 @@ func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
 		return fmt.Errorf("snapshot into a foreign sink %T", raftSink)
 	}
 	start := time.Now()
-	r := s.replica
+	r := s.raftFSM
 	if err := r.advanceTo(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}

@@ -258,7 +258,7 @@ func TestNothingIsAppliedWhileRaftEnds(t *testing.T) {
 	if err := n.beginRaftShutdown().Error(); err != nil {
 		t.Fatal(err)
 	}
-	answers := n.replica.ApplyBatch([]*raft.Log{{Index: applied + 2, Term: 1, Type: raft.LogNoop}})
+	answers := n.raftFSM.ApplyBatch([]*raft.Log{{Index: applied + 2, Term: 1, Type: raft.LogNoop}})
 	if err, _ := answers[0].(error); err == nil || n.machine.Applied() != applied {
 		t.Errorf("got %v, %d entries applied, want %d", answers[0], n.machine.Applied(), applied)
 	}
@@ -287,7 +287,7 @@ func TestANodeEndsWhoseLogLacksWhatRaftTakesForWritten(t *testing.T) {
 			var ended error
 			logs := &diskFullLogStore{
 				LogStore: disk.under(raft.NewInmemStore()), mustRetry: func(*raft.Log) bool { return false },
-				isLeader: func() bool { return c.leads }, fatal: func(err error) { ended = err }, space: start(t, config).space,
+				isLeader: func() bool { return c.leads }, fatal: func(err error) { ended = err }, space: start(t, config).health.space,
 				baseIndex: func() uint64 { return c.rows },
 			}
 			for i := range uint64(3) {
@@ -316,6 +316,6 @@ func TestNothingIsToldFromWrongRows(t *testing.T) {
 	n := start(t, testConfig(t))
 	ready(t, n)
 	n.enterQuarantine(errors.New("for the test"))
-	_, err := n.resultOf(proposalResult{index: 3})
+	_, err := n.writes.resultOf(proposalResult{index: 3})
 	wantError(t, "a write that was applied", err, Quarantined, false)
 }

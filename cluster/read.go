@@ -5,10 +5,28 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 )
+
+// readPath is the part of a Node that implements linearizable and bounded-staleness reads with Raft's read index
+// protocol: obtain the leader's commit index, confirm that it is still the leader, and wait until the local state
+// machine has applied that index.
+type readPath struct {
+	*raftNode
+	life   *lifecycle
+	health *health
+
+	// leaderBatcher confirms leadership with a quorum; followerBatcher asks the leader. Both are nil without peers.
+	leaderBatcher, followerBatcher *readIndexBatcher
+	// heartbeatWanted is signalled when confirmLeadership wants heartbeats sent at once.
+	heartbeatWanted chan struct{}
+	freshness       readFreshness
+	// served counts the read indexes returned to other nodes.
+	served atomic.Uint64
+}
 
 // readFreshness remembers the newest read index that was applied here, by when it was asked for (DECISIONS.md D12).
 type readFreshness struct {
@@ -41,36 +59,41 @@ func (c *readFreshness) applied(requestedAt time.Time) {
 // as ctx lets it. A read that takes what is there needs no barrier; one that needs a revision calls fsm.Machine's WaitRevision. Every error is
 // an [*Error]; it says which node the wait was for, and how far that one is behind.
 func (n *Node) Barrier(ctx context.Context, staleness time.Duration) error {
+	return n.reads.barrier(ctx, staleness)
+}
+
+// barrier implements [Node.Barrier].
+func (r *readPath) barrier(ctx context.Context, staleness time.Duration) error {
 	var last error
 	for {
-		if err := n.checkServing(); err != nil {
+		if err := r.health.checkServing(); err != nil {
 			return err
 		}
-		if staleness > 0 && n.freshness.within(staleness) {
+		if staleness > 0 && r.freshness.within(staleness) {
 			return nil
 		}
-		_, moved := n.leaderReady.state() // first: a gate that opens after the question is not missed
+		_, moved := r.leaderReady.state() // first: a gate that opens after the question is not missed
 		requestedAt := time.Now()
-		index, ok := n.localReadIndex()
-		if !ok && n.peers != nil {
-			index, ok, last = n.batchedReadIndex(ctx)
+		index, ok := r.localReadIndex()
+		if !ok && r.peers != nil {
+			index, ok, last = r.batchedReadIndex(ctx)
 		}
 		if ok {
-			return n.waitApplied(ctx, index, requestedAt)
+			return r.waitApplied(ctx, index, requestedAt)
 		}
-		if err := n.waitForLeader(ctx, moved, last); err != nil {
+		if err := r.waitForLeader(ctx, moved, last); err != nil {
 			return err
 		}
 	}
 }
 
 // batchedReadIndex asks for a read index, here where this node leads, else the leader. The error says why there is none.
-func (n *Node) batchedReadIndex(ctx context.Context) (index uint64, ok bool, err error) {
-	ctx, cancel := n.whileServing(ctx)
+func (r *readPath) batchedReadIndex(ctx context.Context) (index uint64, ok bool, err error) {
+	ctx, cancel := r.health.whileServing(ctx)
 	defer cancel()
-	batcher := n.followerBatcher
-	if term, _ := n.leaderReady.state(); term != 0 {
-		batcher = n.leaderBatcher
+	batcher := r.followerBatcher
+	if term, _ := r.leaderReady.state(); term != 0 {
+		batcher = r.leaderBatcher
 	}
 	found, err := batcher.join(ctx)
 	return found.Index, err == nil, err
@@ -79,29 +102,29 @@ func (n *Node) batchedReadIndex(ctx context.Context) (index uint64, ok bool, err
 // localReadIndex is the index that a read has to have applied, where that can be said without asking others: on the only voter. The order
 // matters: the commit index first, then that this node still leads in the term whose first entry it has applied, and that there is nobody
 // else.
-func (n *Node) localReadIndex() (index uint64, ok bool) {
-	term, _ := n.leaderReady.state()
-	index = n.raft.CommitIndex()
+func (r *readPath) localReadIndex() (index uint64, ok bool) {
+	term, _ := r.leaderReady.state()
+	index = r.raft.CommitIndex()
 	if term == 0 {
-		return index, n.canReadWithoutLeader()
+		return index, r.canReadWithoutLeader()
 	}
-	return index, n.isLeaderIn(term) && (n.peers == nil || n.isSoleMember() || seeded.LeaderSkipsQuorumCheck)
+	return index, r.isLeaderIn(term) && (r.peers == nil || r.isSoleMember() || seeded.LeaderSkipsQuorumCheck)
 }
 
-func (n *Node) waitApplied(ctx context.Context, index uint64, requestedAt time.Time) error {
-	if n.machine.Applied() >= index || seeded.ReadSkipsApplyWait { // as nearly always
-		n.freshness.applied(requestedAt)
+func (r *readPath) waitApplied(ctx context.Context, index uint64, requestedAt time.Time) error {
+	if r.machine.Applied() >= index || seeded.ReadSkipsApplyWait { // as nearly always
+		r.freshness.applied(requestedAt)
 		return nil
 	}
-	ctx, cancel := n.whileServing(ctx)
+	ctx, cancel := r.health.whileServing(ctx)
 	defer cancel()
-	if err := n.machine.WaitApplied(ctx, index); err != nil {
-		if gone := n.checkServing(); gone != nil {
+	if err := r.machine.WaitApplied(ctx, index); err != nil {
+		if gone := r.health.checkServing(); gone != nil {
 			return gone
 		}
 		return &Error{Kind: Interrupted, NotProposed: true, Err: err}
 	}
-	n.freshness.applied(requestedAt)
+	r.freshness.applied(requestedAt)
 	return nil
 }
 
@@ -110,12 +133,12 @@ const readIndexRetryPause = 20 * time.Millisecond
 
 // waitForLeader waits until the gate moves, for another leader, or just a little where one is known that did not answer; last says why
 // it did not.
-func (n *Node) waitForLeader(ctx context.Context, readyChanged <-chan struct{}, last error) error {
+func (r *readPath) waitForLeader(ctx context.Context, readyChanged <-chan struct{}, last error) error {
 	var leader Leader
 	var moved <-chan struct{}
 	var pause <-chan time.Time
-	if n.peers != nil {
-		leader, moved = n.knownLeader.get()
+	if r.peers != nil {
+		leader, moved = r.knownLeader.get()
 	}
 	if leader.NodeID != "" {
 		pause = time.After(readIndexRetryPause)
@@ -124,47 +147,16 @@ func (n *Node) waitForLeader(ctx context.Context, readyChanged <-chan struct{}, 
 	case <-readyChanged:
 	case <-moved:
 	case <-pause:
-	case <-n.untilFailure.Done():
-	case <-n.Fit().Done():
-	case <-n.done:
+	case <-r.life.untilFailure.Done():
+	case <-r.health.servingContext().Done():
+	case <-r.life.done:
 	case <-ctx.Done():
 		if leader.NodeID == "" {
-			return &Error{Kind: Interrupted, NotProposed: true, Err: n.leaderWaitError(ctx.Err())}
+			return &Error{Kind: Interrupted, NotProposed: true, Err: r.health.leaderWaitError(ctx.Err())}
 		}
 		return &Error{Kind: Interrupted, NotProposed: true, Err: fmt.Errorf("no read index: %w: %w", last, ctx.Err())}
 	}
 	return nil
-}
-
-// whileServing ends a context with the node, when it has failed, and when its rows are no answer any more.
-func (n *Node) whileServing(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	gone, failed, notServing := context.AfterFunc(n.ctx, cancel), context.AfterFunc(n.untilFailure, cancel), context.AfterFunc(n.Fit(), cancel)
-	return ctx, func() {
-		notServing()
-		gone()
-		failed()
-		cancel()
-	}
-}
-
-// checkRunning says why this node will not answer any more, nil while it may.
-func (n *Node) checkRunning() error {
-	if err := n.failed(); err != nil {
-		return definite(Failed, err)
-	}
-	if _, closed := n.queue.state(); closed {
-		return definite(Stopping, errClosed)
-	}
-	return nil
-}
-
-// checkServing says why this node's rows must not be read, nil while they may.
-func (n *Node) checkServing() error {
-	if err := n.checkRunning(); err != nil {
-		return err
-	}
-	return n.Unfit()
 }
 
 // WaitReady waits until Ready is nil.
@@ -172,15 +164,18 @@ func (n *Node) WaitReady(ctx context.Context) error { return n.Barrier(ctx, 0) }
 
 // Ready is nil when this node serves reads, and writes unless Limit says otherwise, else an [*Error] that says why not. A node that
 // follows is ready when it knows who leads and has not long ago applied a read index that it had asked for.
-func (n *Node) Ready() error {
-	if err := n.checkServing(); err != nil {
+func (n *Node) Ready() error { return n.reads.ready() }
+
+// ready implements [Node.Ready].
+func (r *readPath) ready() error {
+	if err := r.health.checkServing(); err != nil {
 		return err
 	}
-	if n.peers != nil {
-		return n.readyInCluster()
+	if r.peers != nil {
+		return r.readyInCluster()
 	}
-	if _, ok := n.localReadIndex(); !ok {
-		return n.noLeaderError()
+	if _, ok := r.localReadIndex(); !ok {
+		return r.health.noLeaderError()
 	}
 	return nil
 }
@@ -192,21 +187,21 @@ const (
 	refreshInterval = time.Second
 )
 
-func (n *Node) readyInCluster() error {
-	if n.Identity().Waits() {
+func (r *readPath) readyInCluster() error {
+	if r.clusterIdentity().Waits() {
 		return definite(NoLeader, errNoCluster)
 	}
-	if term, _ := n.leaderReady.state(); term != 0 && n.isLeaderIn(term) {
+	if term, _ := r.leaderReady.state(); term != 0 && r.isLeaderIn(term) {
 		return nil
 	}
-	leader, _ := n.knownLeader.get()
+	leader, _ := r.knownLeader.get()
 	switch {
-	case n.isSoleMember() && n.canReadWithoutLeader():
+	case r.isSoleMember() && r.canReadWithoutLeader():
 		return nil
-	case leader.NodeID == "" || leader.NodeID == n.Identity().NodeID:
-		return n.noLeaderError()
-	case !n.freshness.within(readyWithin):
-		return definite(NoLeader, fmt.Errorf("%s has applied up to entry %d, and no read index of the leader, %s, in the last %v", n.Identity().NodeID, n.machine.Applied(), leader.NodeID, readyWithin))
+	case leader.NodeID == "" || leader.NodeID == r.nodeID():
+		return r.health.noLeaderError()
+	case !r.freshness.within(readyWithin):
+		return definite(NoLeader, fmt.Errorf("%s has applied up to entry %d, and no read index of the leader, %s, in the last %v", r.nodeID(), r.machine.Applied(), leader.NodeID, readyWithin))
 	}
 	return nil
 }
@@ -214,10 +209,10 @@ func (n *Node) readyInCluster() error {
 var errNoCluster = errors.New("this node waits for a cluster to take it in")
 
 // refreshReadIndex asks for a read index now and then while this node follows, so that Ready says the truth, and notes whether anybody leads.
-func (n *Node) refreshReadIndex(ctx context.Context) {
+func (r *readPath) refreshReadIndex(ctx context.Context) {
 	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
-	_, moved := n.knownLeader.get()
+	_, moved := r.knownLeader.get()
 	for {
 		select {
 		case <-ctx.Done():
@@ -226,14 +221,14 @@ func (n *Node) refreshReadIndex(ctx context.Context) {
 		case <-tick.C:
 		}
 		var leader Leader
-		leader, moved = n.knownLeader.get()
-		n.contact.observe(leader.NodeID != "")
-		if leader.NodeID == "" || leader.NodeID == n.Identity().NodeID || n.freshness.within(refreshAfter) {
+		leader, moved = r.knownLeader.get()
+		r.health.contact.observe(leader.NodeID != "")
+		if leader.NodeID == "" || leader.NodeID == r.nodeID() || r.freshness.within(refreshAfter) {
 			continue
 		}
 		one, cancel := context.WithTimeout(ctx, refreshAfter)
-		if err := n.Barrier(one, 0); err != nil && ctx.Err() == nil {
-			n.logger.Debug("read index", "error", err)
+		if err := r.barrier(one, 0); err != nil && ctx.Err() == nil {
+			r.logger.Debug("read index", "error", err)
 		}
 		cancel()
 	}

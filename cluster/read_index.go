@@ -16,11 +16,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
+// A readIndexFunc obtains a read index: an index at or above every write that was acknowledged before the call.
+type readIndexFunc func(context.Context) (transport.CommitPoint, error)
+
 // readIndexBatcher let any number of readers share the answers to one question: one is asked at a time, and who comes while it is asked waits for
 // the next, because the one under way began before.
 type readIndexBatcher struct {
 	// fetch finds a read index: it is at or past every write that was acknowledged before the call.
-	fetch func(context.Context) (transport.CommitPoint, error)
+	fetch readIndexFunc
 	// wake has a token when somebody waits.
 	wake chan struct{}
 	// requests counts questions, for people.
@@ -39,7 +42,7 @@ type readIndexBatch struct {
 	err   error
 }
 
-func newReadIndexBatcher(fetch func(context.Context) (transport.CommitPoint, error)) *readIndexBatcher {
+func newReadIndexBatcher(fetch readIndexFunc) *readIndexBatcher {
 	return &readIndexBatcher{fetch: fetch, wake: make(chan struct{}, 1)}
 }
 
@@ -112,29 +115,45 @@ var (
 	errNoLeader       = errors.New("nobody is known to lead")
 )
 
+// enableBatching creates the batchers, on a node with peers.
+func (r *readPath) enableBatching() {
+	r.leaderBatcher = newReadIndexBatcher(r.instrument(false, r.confirmLeadership))
+	r.followerBatcher = newReadIndexBatcher(r.instrument(true, r.requestReadIndex))
+}
+
+// instrument tells of each question for a read index.
+func (r *readPath) instrument(ofLeader bool, fetch readIndexFunc) readIndexFunc {
+	return func(ctx context.Context) (transport.CommitPoint, error) {
+		start := time.Now()
+		found, err := fetch(ctx)
+		r.config.Events.readIndex(ofLeader, time.Since(start), err)
+		return found, err
+	}
+}
+
 // confirmLeadership finds a read index on the leader (RAFT.md 4.7): the gate of the term is open, so the commit index is not behind what an earlier
 // leader has committed; a majority of voters has answered in this term something sent after the index was taken, so nobody can have
 // been elected before that; and the term is still the same. No clocks of two machines are compared.
-func (n *Node) confirmLeadership(ctx context.Context) (transport.CommitPoint, error) {
-	term, readyChanged := n.leaderReady.state()
-	index := n.raft.CommitIndex()
-	if term == 0 || !n.isLeaderIn(term) {
+func (r *readPath) confirmLeadership(ctx context.Context) (transport.CommitPoint, error) {
+	term, readyChanged := r.leaderReady.state()
+	index := r.raft.CommitIndex()
+	if term == 0 || !r.isLeaderIn(term) {
 		return transport.CommitPoint{}, errLeaderNotReady
 	}
-	t := n.peers.transport
+	t := r.peers.transport
 	since := t.Sequence()
-	self := raft.ServerID(n.Identity().NodeID)
-	members := n.members()
+	self := raft.ServerID(r.nodeID())
+	members := r.members()
 	for !t.QuorumAcked(since, term, members, self) {
 		select {
-		case n.peers.heartbeatWanted <- struct{}{}:
+		case r.heartbeatWanted <- struct{}{}:
 		default:
 		}
-		if err := n.awaitAcks(ctx, readyChanged, func() bool { return t.QuorumAcked(since, term, members, self) }); err != nil {
+		if err := r.awaitAcks(ctx, readyChanged, func() bool { return t.QuorumAcked(since, term, members, self) }); err != nil {
 			return transport.CommitPoint{}, err
 		}
 	}
-	if !n.isLeaderIn(term) {
+	if !r.isLeaderIn(term) {
 		return transport.CommitPoint{}, errDeposed
 	}
 	return transport.CommitPoint{Term: term, Index: index}, nil
@@ -142,11 +161,11 @@ func (n *Node) confirmLeadership(ctx context.Context) (transport.CommitPoint, er
 
 // triggerHeartbeats makes heartbeats leave at once when a round wants them. The answer proves nothing. A Raft whose disk hangs takes no question, but goes on
 // with its usual heartbeats: so a round does not ask by itself.
-func (n *Node) triggerHeartbeats(ctx context.Context) {
+func (r *readPath) triggerHeartbeats(ctx context.Context) {
 	for {
 		select {
-		case <-n.peers.heartbeatWanted:
-			n.raft.VerifyLeader()
+		case <-r.heartbeatWanted:
+			r.raft.VerifyLeader()
 		case <-ctx.Done():
 			return
 		}
@@ -156,24 +175,24 @@ func (n *Node) triggerHeartbeats(ctx context.Context) {
 // confirmWithRequester finds a read index with nobody but the node that asks for it, where the two are a majority, as among three. Its question says what
 // a heartbeat would have to find out: after the read had begun that node was still in this term, so it had voted for nobody in a later
 // one, and neither has this node until now. So nobody else can have led, and have acknowledged a write, before the question was sent.
-func (n *Node) confirmWithRequester(request *peerpb.ReadIndexRequest) (found transport.CommitPoint, ok bool) {
-	term, _ := n.leaderReady.state()
-	index := n.raft.CommitIndex()
+func (r *readPath) confirmWithRequester(request *peerpb.ReadIndexRequest) (found transport.CommitPoint, ok bool) {
+	term, _ := r.leaderReady.state()
+	index := r.raft.CommitIndex()
 	if term == 0 || request.Term != term {
 		return transport.CommitPoint{}, false
 	}
-	self, other := raft.ServerID(n.Identity().NodeID), raft.ServerID(request.NodeId)
-	quorum := transport.Majority(n.members(), func(id raft.ServerID) bool { return id == self || id == other })
-	return transport.CommitPoint{Term: term, Index: index}, quorum && n.isLeaderIn(term) // last: index and members are of a leader
+	self, other := raft.ServerID(r.nodeID()), raft.ServerID(request.NodeId)
+	quorum := transport.Majority(r.members(), func(id raft.ServerID) bool { return id == self || id == other })
+	return transport.CommitPoint{Term: term, Index: index}, quorum && r.isLeaderIn(term) // last: index and members are of a leader
 }
 
 // awaitAcks waits until enough have answered, or it is time to ask again.
-func (n *Node) awaitAcks(ctx context.Context, readyChanged <-chan struct{}, enough func() bool) error {
+func (r *readPath) awaitAcks(ctx context.Context, readyChanged <-chan struct{}, enough func() bool) error {
 	retry := time.NewTimer(heartbeatRetryInterval)
 	defer retry.Stop()
 	for {
 		select {
-		case <-n.peers.transport.Acked():
+		case <-r.peers.transport.Acked():
 			if enough() {
 				return nil
 			}
@@ -187,30 +206,13 @@ func (n *Node) awaitAcks(ctx context.Context, readyChanged <-chan struct{}, enou
 	}
 }
 
-// isLeaderIn reports that this node leads in a term, as far as it knows.
-func (n *Node) isLeaderIn(term uint64) bool { return n.hasState(raft.Leader, term) }
-
-func (n *Node) hasState(state raft.RaftState, term uint64) bool {
-	return n.raftState() == state && n.raft.CurrentTerm() == term
-}
-
-// raftState is Raft's, raft.Shutdown before that is there.
-func (n *Node) raftState() raft.RaftState {
-	select {
-	case <-n.raftStarted:
-		return n.raft.State()
-	default:
-		return raft.Shutdown
-	}
-}
-
 // requestReadIndex finds a read index elsewhere. It gives up when another node leads.
-func (n *Node) requestReadIndex(ctx context.Context) (transport.CommitPoint, error) {
-	leader, leaderChanged := n.knownLeader.get()
-	if leader.NodeID == "" || leader.NodeID == n.Identity().NodeID {
+func (r *readPath) requestReadIndex(ctx context.Context) (transport.CommitPoint, error) {
+	leader, leaderChanged := r.knownLeader.get()
+	if leader.NodeID == "" || leader.NodeID == r.nodeID() {
 		return transport.CommitPoint{}, errNoLeader
 	}
-	conn, err := n.connectToLeader(leader)
+	conn, err := r.connectToLeader(leader)
 	if err != nil {
 		return transport.CommitPoint{}, err
 	}
@@ -224,7 +226,7 @@ func (n *Node) requestReadIndex(ctx context.Context) (transport.CommitPoint, err
 		}
 	}()
 	reply, err := graphgrpc.NewPeerServiceClient(conn).ReadIndex(ctx, &peerpb.ReadIndexRequest{
-		NodeId: n.Identity().NodeID, Term: n.raft.CurrentTerm(),
+		NodeId: r.nodeID(), Term: r.raft.CurrentTerm(),
 	})
 	if err != nil {
 		return transport.CommitPoint{}, fmt.Errorf("read index of the leader, %s: %w", leader.NodeID, err)
@@ -233,19 +235,19 @@ func (n *Node) requestReadIndex(ctx context.Context) (transport.CommitPoint, err
 		return transport.CommitPoint{}, fmt.Errorf("read index of the leader, %s: %s", leader.NodeID, reply.Reason)
 	}
 	found := transport.CommitPoint{Term: reply.Term, Index: reply.Index}
-	n.peers.transport.NotifyCommit(found)
+	r.peers.transport.NotifyCommit(found)
 	return found, nil
 }
 
 // ReadIndex finds a read index for another node.
 func (s *peerServer) ReadIndex(ctx context.Context, request *peerpb.ReadIndexRequest) (*peerpb.ReadIndexReply, error) {
-	found, ok := s.node.confirmWithRequester(request)
+	found, ok := s.node.reads.confirmWithRequester(request)
 	if !ok {
 		var err error
-		if found, err = s.node.leaderBatcher.join(ctx); err != nil {
+		if found, err = s.node.reads.leaderBatcher.join(ctx); err != nil {
 			return &peerpb.ReadIndexReply{Reason: err.Error()}, nil
 		}
 	}
-	s.node.peers.readIndexes.Add(1)
+	s.node.reads.served.Add(1)
 	return &peerpb.ReadIndexReply{Index: found.Index, Term: found.Term}, nil
 }

@@ -70,11 +70,11 @@ func TestAQuestionAnswersForItsNode(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTrio(t, size, nil)
 			leader, at := c.leader()
-			asked := leader.leaderBatcher.requests.Load()
+			asked := leader.reads.leaderBatcher.requests.Load()
 			if err := c.nodes[c.followers(at)[0]].Barrier(timeout(t), 0); err != nil {
 				t.Fatal(err)
 			}
-			if now := leader.leaderBatcher.requests.Load(); (now == asked) != alone {
+			if now := leader.reads.leaderBatcher.requests.Load(); (now == asked) != alone {
 				t.Errorf("of %d nodes the leader asked the others %d times for one read", size, now-asked)
 			}
 		})
@@ -100,7 +100,7 @@ func TestWhoseQuestionAnswersForAMajority(t *testing.T) {
 			"an older node, says no who": {leader, &peerpb.ReadIndexRequest{}, false},
 			"asked of one that follows":  {follower, &peerpb.ReadIndexRequest{NodeId: id, Term: term}, false},
 		} {
-			if found, ok := ask.of.confirmWithRequester(ask.question); ok != ask.want || ok && (found.Term != term || found.Index < leader.Machine().Applied()) {
+			if found, ok := ask.of.reads.confirmWithRequester(ask.question); ok != ask.want || ok && (found.Term != term || found.Index < leader.Machine().Applied()) {
 				t.Errorf("%s: %v, %v", name, found, ok)
 			}
 		}

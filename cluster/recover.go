@@ -217,7 +217,7 @@ func (r Recovery) with(f identity.Folder, meta identity.Meta, do func(storage) e
 		return fmt.Errorf("store: %w: start the node once, it makes its store again from the log", err)
 	}
 	defer func() { err = errors.Join(err, opened.store.Close()) }()
-	n := &Node{config: Config{Folder: r.Folder}, logger: hclog.NewNullLogger()}
+	n := &Node{raftNode: newRaftNode(Config{Folder: r.Folder, Logger: hclog.NewNullLogger()})}
 	n.meta.Store(&meta)
 	if err := n.checkStorage(opened); err != nil {
 		return err

@@ -239,7 +239,7 @@ func TestRecoveryOfWhatHoldsNothing(t *testing.T) {
 func TestNothingIsRecoveredFromQuarantine(t *testing.T) {
 	config := diskConfig(t)
 	n := start(t, config)
-	n.saveQuarantine(errors.New("for the test"))
+	n.health.saveQuarantine(errors.New("for the test"))
 	stop(t, n)
 	_, err := Recovery{Folder: config.Folder, Version: "v-test", Random: rand.NewChaCha8([32]byte{9}), Store: config.Store}.Run()
 	if err == nil || !strings.Contains(err.Error(), "quarantine") {

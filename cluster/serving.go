@@ -29,11 +29,17 @@ func (s *servingState) current() context.Context {
 }
 
 // Fit is done as soon as Unfit has something to say. When that is over there is another one.
-func (n *Node) Fit() context.Context { return n.serving.current() }
+func (n *Node) Fit() context.Context { return n.health.servingContext() }
+
+// servingContext implements [Node.Fit].
+func (h *health) servingContext() context.Context { return h.serving.current() }
 
 // Unfit says why what this node has is no answer to anybody, in an [*Error] of the kind Quarantined or Removed; nil while it is one.
-func (n *Node) Unfit() error {
-	serving := n.Fit()
+func (n *Node) Unfit() error { return n.health.notServing() }
+
+// notServing implements [Node.Unfit].
+func (h *health) notServing() error {
+	serving := h.servingContext()
 	if serving.Err() == nil {
 		return nil
 	}
@@ -41,8 +47,8 @@ func (n *Node) Unfit() error {
 }
 
 // setRemoved notes whether this node was removed from its cluster, and reports whether that is news.
-func (n *Node) setRemoved(cause error) bool {
-	s := n.serving
+func (h *health) setRemoved(cause error) bool {
+	s := h.serving
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch removed := s.ctx.Err() != nil; {

@@ -14,7 +14,7 @@ func TestANodeThatWasRemovedAnswersNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	fit := n.Fit()
-	if !n.setRemoved(errGone) || n.setRemoved(errGone) {
+	if !n.health.setRemoved(errGone) || n.health.setRemoved(errGone) {
 		t.Error("it is not news once")
 	}
 	<-fit.Done()
@@ -32,7 +32,7 @@ func TestANodeThatWasRemovedAnswersNobody(t *testing.T) {
 	if n.Quarantine() != nil {
 		t.Error("it is in quarantine")
 	}
-	if !n.setRemoved(nil) || n.setRemoved(nil) {
+	if !n.health.setRemoved(nil) || n.health.setRemoved(nil) {
 		t.Error("that it is a member is not news once")
 	}
 	propose(t, n, createSession(t, sessionID(2)))

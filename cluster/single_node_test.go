@@ -133,12 +133,12 @@ func TestBoundedReadsRenewTheReadIndex(t *testing.T) {
 	if err := n.Barrier(timeout(t), time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	asked := n.freshness.requestedAt
-	if err := n.Barrier(timeout(t), time.Hour); err != nil || n.freshness.requestedAt != asked {
-		t.Errorf("within the bound: got %v, asked anew %v", err, n.freshness.requestedAt != asked)
+	asked := n.reads.freshness.requestedAt
+	if err := n.Barrier(timeout(t), time.Hour); err != nil || n.reads.freshness.requestedAt != asked {
+		t.Errorf("within the bound: got %v, asked anew %v", err, n.reads.freshness.requestedAt != asked)
 	}
-	if err := n.Barrier(timeout(t), time.Nanosecond); err != nil || !n.freshness.requestedAt.After(asked) {
-		t.Errorf("past the bound: got %v, asked anew %v", err, n.freshness.requestedAt.After(asked))
+	if err := n.Barrier(timeout(t), time.Nanosecond); err != nil || !n.reads.freshness.requestedAt.After(asked) {
+		t.Errorf("past the bound: got %v, asked anew %v", err, n.reads.freshness.requestedAt.After(asked))
 	}
 }
 
@@ -173,7 +173,7 @@ func TestReaderGivesUpWaitingForTheStateMachine(t *testing.T) {
 	n := start(t, testConfig(t))
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	err := n.waitApplied(ctx, n.Machine().Applied()+1, time.Now())
+	err := n.reads.waitApplied(ctx, n.Machine().Applied()+1, time.Now())
 	wantError(t, "wait", err, Interrupted, true)
 	n.leaderReady.set(n.raft.CurrentTerm() + 1)
 	wantError(t, "wait for the gate", n.Barrier(ctx, 0), Interrupted, true)
@@ -191,12 +191,12 @@ func TestLeadershipComesBack(t *testing.T) {
 	n := start(t, c)
 	first := <-moves
 	propose(t, n, createSession(t, sessionID(0)))
-	n.leaderCh <- false // as Raft says it
+	n.leadership.leaderCh <- false // as Raft says it
 	if lost := <-moves; lost.leading {
 		t.Errorf("lost: got %+v", lost)
 	}
 	wantError(t, "ready", n.Ready(), NoLeader, true)
-	n.leaderCh <- true
+	n.leadership.leaderCh <- true
 	again := <-moves
 	if !first.leading || !again.leading || again.term == 0 {
 		t.Errorf("leaderships: got %+v, then %+v", first, again)
@@ -224,7 +224,7 @@ func TestStoreThatFailsEndsTheNode(t *testing.T) {
 	_, err = n.Propose(timeout(t), createSession(t, sessionID(2)))
 	wantError(t, "propose after that", err, Failed, true)
 	// Nothing is applied any more, and nothing is told twice.
-	if got := n.replica.ApplyBatch([]*raft.Log{{Index: 99}}); got[0].(error) == nil {
+	if got := n.raftFSM.ApplyBatch([]*raft.Log{{Index: 99}}); got[0].(error) == nil {
 		t.Error("apply after that: got no error")
 	}
 	if err := n.Snapshot(); err == nil {
@@ -244,15 +244,15 @@ func TestCloseGivesUpOnANodeThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	ready(t, n)
-	n.closeTimeout = time.Millisecond
-	n.background.Add(1) // one of its goroutines hangs
+	n.life.closeTimeout = time.Millisecond
+	n.life.background.Add(1) // one of its goroutines hangs
 	hangs := errors.New("the disk hangs")
 	n.fatal(hangs)
 	if err := n.Close(); !errors.Is(err, hangs) {
 		t.Errorf("close: got %v, want that the disk hangs", err)
 	}
-	n.background.Done()
-	<-n.done
+	n.life.background.Done()
+	<-n.life.done
 }
 
 // live opens the node's own snapshot.
@@ -386,10 +386,10 @@ func TestStagedSnapshotIsRestoredOnce(t *testing.T) {
 	if err := first.snapshots.drop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := first.replica.Restore(r); err == nil {
+	if err := first.raftFSM.Restore(r); err == nil {
 		t.Error("restore of a dropped snapshot: got no error")
 	}
-	if err := first.replica.Restore(io.NopCloser(bytes.NewReader(stream))); err == nil {
+	if err := first.raftFSM.Restore(io.NopCloser(bytes.NewReader(stream))); err == nil {
 		t.Error("restore of a foreign reader: got no error")
 	}
 	if _, err := first.snapshots.Create(0, 1, 1, raft.Configuration{}, 0, nil); err == nil {
@@ -408,7 +408,7 @@ func TestSnapshotPastTheStateMachineMovesIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	snap, err := n.replica.Snapshot()
+	snap, err := n.raftFSM.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}

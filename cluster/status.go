@@ -1,11 +1,8 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
@@ -54,7 +51,7 @@ func (n *Node) Status() (Status, error) {
 	}
 	sys := n.machine.Store().System()
 	durable, _ := n.machine.Store().DurableApplied()
-	queued, _ := n.queue.state()
+	queued, _ := n.writes.queue.state()
 	leader, _ := n.knownLeader.get()
 	members, err := n.Configuration()
 	if err != nil {
@@ -62,7 +59,7 @@ func (n *Node) Status() (Status, error) {
 	}
 	var forwarded, answered uint64
 	if n.peers != nil {
-		forwarded, answered = n.forwarder.forwarded.Load(), n.peers.readIndexes.Load()
+		forwarded, answered = n.writes.forwarder.forwarded.Load(), n.reads.served.Load()
 	}
 	return Status{
 		CommandsForwarded: forwarded, ReadIndexesAnswered: answered,
@@ -71,31 +68,20 @@ func (n *Node) Status() (Status, error) {
 		State: n.raft.State().String(), Ready: n.Ready() == nil, Term: n.raft.CurrentTerm(),
 		Committed: n.raft.CommitIndex(), Applied: n.machine.Applied(), Durable: durable,
 		FirstLog: first, LastLog: last,
-		LogBytes: n.logs.AppendedBytes() - n.replica.snapshotAt.Load(), Queued: queued, Disk: n.Disk(), DamagedStores: n.DamagedStores(),
+		LogBytes: n.logs.AppendedBytes() - n.raftFSM.snapshotAt.Load(), Queued: queued, Disk: n.Disk(), DamagedStores: n.DamagedStores(),
 	}, nil
 }
 
 // Snapshot makes the rows durable and cuts the log, but for the entries that are to be kept.
 func (n *Node) Snapshot() error {
-	if err := n.snapshot(); err != nil {
+	if err := n.maintenance.snapshot(); err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
 	return nil
 }
 
-func (n *Node) snapshot() error {
-	if err := n.checkRunning(); err != nil {
-		return err
-	}
-	err := n.raft.Snapshot().Error()
-	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return nil
-	}
-	return err
-}
-
 // Disk is how full the disk of the data folder is, as of the last second; zero in memory.
-func (n *Node) Disk() reserve.State { return n.space.State() }
+func (n *Node) Disk() reserve.State { return n.health.space.State() }
 
 // DamagedStores counts the damaged stores that were moved aside and are still in the data folder. That nobody can look is
 // logged.

@@ -55,13 +55,13 @@ func (n *Node) attachStorage(meta identity.Meta, f storage) {
 	}
 	n.snapshots = newSnapshotStore(f.store)
 	n.snapshots.quarantined = n.Quarantine
-	n.checkpoints = &checkpoints{applied: n.machine.Applied()}
-	n.replica = &raftFSM{machine: n.machine, events: n.config.Events, fatal: n.fatal, appended: f.logs.AppendedBytes, inflight: n.inflight, onSkipped: n.retrySkipped, onApplied: n.observeTimestamp, checkpoints: n.checkpoints,
-		onReplaced: n.purgeState.invalidate}
-	n.closers.add(f.stable.Close)
-	n.closers.add(f.logs.Close)
-	n.closers.add(n.machine.Close)
-	n.closers.add(n.snapshots.drop)
+	n.consistency.checkpoints = &checkpoints{applied: n.machine.Applied()}
+	n.raftFSM = &raftFSM{machine: n.machine, events: n.config.Events, fatal: n.fatal, appended: f.logs.AppendedBytes, inflight: n.writes.inflight, onSkipped: n.writes.retrySkipped, onApplied: n.leadership.observeTimestamp, checkpoints: n.consistency.checkpoints,
+		onReplaced: n.maintenance.purgeState.invalidate}
+	n.life.closers.add(f.stable.Close)
+	n.life.closers.add(f.logs.Close)
+	n.life.closers.add(n.machine.Close)
+	n.life.closers.add(n.snapshots.drop)
 }
 
 func (n *Node) newIdentity() (identity.Meta, error) {

@@ -24,7 +24,7 @@ func (n *Node) openDisk() (storage, error) {
 	if err != nil {
 		return storage{}, err
 	}
-	n.closers.add(lock.Release)
+	n.life.closers.add(lock.Release)
 	if err := n.openSpaceGuard(); err != nil {
 		return storage{}, err
 	}
@@ -75,22 +75,22 @@ func (n *Node) initIdentity(dir identity.Folder, st *store.Store) (identity.Meta
 }
 
 // compactStore rewrites the store without what was deleted up to an entry; in memory that is gone. It waits for those who still read a state from before.
-func (n *Node) compactStore(ctx context.Context, index uint64) error {
-	if n.config.InMemory {
+func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
+	if m.config.InMemory {
 		return nil
 	}
-	st := n.machine.Store()
+	st := m.machine.Store()
 	bytes, err := st.Bytes()
 	if err != nil {
 		return err
 	}
-	if disk := n.Disk(); disk.Reserve > 0 && disk.Free < bytes+disk.Resume {
+	if disk := m.health.space.State(); disk.Reserve > 0 && disk.Free < bytes+disk.Resume {
 		return fmt.Errorf("the store is to be written anew and has %d bytes, and %d are to stay free besides: %s has %d free", bytes, disk.Resume, disk.Folder, disk.Free)
 	}
 	if err := pollUntil(ctx, "a backup, an export or a long query to end that still reads what was deleted", func() (bool, error) { return st.OldestRead() >= index, nil }); err != nil {
 		return err
 	}
-	if err := n.replica.exclusive(st.Stir); err != nil {
+	if err := m.raftFSM.exclusive(st.Stir); err != nil {
 		return err
 	}
 	if err := st.CompactAll(ctx); err != nil {
@@ -126,11 +126,11 @@ func pollUntil(ctx context.Context, what string, done func() (bool, error)) erro
 }
 
 // checkNoOldCopies fails while the data folder has other copies of old rows.
-func (n *Node) checkNoOldCopies() error {
-	if n.config.InMemory {
+func (m *maintenance) checkNoOldCopies() error {
+	if m.config.InMemory {
 		return nil
 	}
-	paths, err := identity.Folder(n.config.Folder).Copies()
+	paths, err := identity.Folder(m.config.Folder).Copies()
 	if err == nil && len(paths) > 0 {
 		err = fmt.Errorf("there are older copies of the data: %s; they go by themselves, or delete them", strings.Join(paths, ", "))
 	}
@@ -150,7 +150,7 @@ func (n *Node) storeOptions() store.Options {
 		}
 		err = fmt.Errorf("store: %w", err)
 		if errors.Is(err, store.ErrDamaged) { // a compaction may meet it while the node opens, and not again
-			n.corruption.CompareAndSwap(nil, &err)
+			n.life.corruption.CompareAndSwap(nil, &err)
 		}
 		n.fatal(err)
 	}
@@ -166,8 +166,8 @@ func (n *Node) storeOptions() store.Options {
 // onStoreFull frees the ballast, once: a flush cannot be refused as a command can. Without one the store fails, which ends the
 // node.
 func (n *Node) onStoreFull(path string) bool {
-	n.space.Met()
-	freed := n.space.FreeBallast()
+	n.health.space.Met()
+	freed := n.health.space.FreeBallast()
 	if freed {
 		n.logger.Error("disk is full: the ballast is freed for the store", "file", path)
 	}

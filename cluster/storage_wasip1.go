@@ -9,9 +9,9 @@ import (
 func (*Node) recordCorruption(error) {}
 
 // compactStore has nothing to do: what is deleted in memory is gone.
-func (*Node) compactStore(context.Context, uint64) error { return nil }
+func (*maintenance) compactStore(context.Context, uint64) error { return nil }
 
-func (*Node) checkNoOldCopies() error { return nil }
+func (*maintenance) checkNoOldCopies() error { return nil }
 
 // openDisk refuses: bbolt, Pebble and file locks are not to be had here.
 func (*Node) openDisk() (storage, error) {

@@ -86,7 +86,7 @@ func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*
 	}
 	n.logger.Error("store is damaged: it is moved aside and made again from the log", "error", corruption, "moved_to", aside)
 	n.config.Events.rebuilt(aside, corruption)
-	n.corruption.Store(nil) // it was of the other store
+	n.life.corruption.Store(nil) // it was of the other store
 	return n.openStore(dir)
 }
 

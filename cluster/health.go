@@ -1,0 +1,73 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
+)
+
+// health is the part of a Node that decides whether it may serve. A node serves nothing once it has failed, is
+// shutting down, is quarantined or was removed, and accepts no writes while its disk is full.
+type health struct {
+	*raftNode
+	life *lifecycle
+	// queue is the write path's queue. health only checks whether it is closed, which marks the start of shutdown.
+	queue *queue
+
+	// space watches the free disk space. It is nil in memory; its methods accept a nil receiver.
+	space      *reserve.Guard
+	quarantine *quarantine
+	serving    *servingState
+	contact    *leaderContact
+}
+
+func newHealth(base *raftNode, life *lifecycle, queue *queue) *health {
+	q := newQuarantine()
+	return &health{
+		raftNode: base, life: life, queue: queue,
+		quarantine: q, serving: newServingState(q), contact: newLeaderContact(),
+	}
+}
+
+// checkRunning says why this node will not answer any more, nil while it may.
+func (h *health) checkRunning() error {
+	if err := h.life.failed(); err != nil {
+		return definite(Failed, err)
+	}
+	if _, closed := h.queue.state(); closed {
+		return definite(Stopping, errClosed)
+	}
+	return nil
+}
+
+// checkServing says why this node's rows must not be read, nil while they may.
+func (h *health) checkServing() error {
+	if err := h.checkRunning(); err != nil {
+		return err
+	}
+	return h.notServing()
+}
+
+// whileServing ends a context with the node, when it has failed, and when its rows are no answer any more.
+func (h *health) whileServing(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	gone, failed, notServing := context.AfterFunc(h.life.ctx, cancel), context.AfterFunc(h.life.untilFailure, cancel), context.AfterFunc(h.servingContext(), cancel)
+	return ctx, func() {
+		notServing()
+		gone()
+		failed()
+		cancel()
+	}
+}
+
+// noLeaderError says that nobody leads, and that a full disk is why when it may be.
+func (h *health) noLeaderError() error { return definite(NoLeader, h.space.Refusal()) }
+
+// leaderWaitError says the same of a caller that has waited for a leader.
+func (h *health) leaderWaitError(ended error) error {
+	if full := h.space.Refusal(); full != nil {
+		return fmt.Errorf("nobody leads: %w: %w", full, ended)
+	}
+	return fmt.Errorf("nobody leads: %w", ended)
+}

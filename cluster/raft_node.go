@@ -1,0 +1,164 @@
+package cluster
+
+import (
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/raftlog"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+)
+
+// raftNode is what all parts of a Node share: the Raft instance, the storage and peers under it, and the current view
+// of who leads. Every part embeds it. Its plain fields are set during Open and do not change afterwards.
+type raftNode struct {
+	config Config
+	logger hclog.Logger
+	// meta changes once, under Node.joinMu, when a node without a cluster joins one.
+	meta atomic.Pointer[identity.Meta]
+
+	machine *fsm.Machine
+	raftFSM *raftFSM
+	// logs is the Raft log. Raft uses it through cache, which holds the latest entries.
+	logs      *raftlog.Logs
+	cache     *raftlog.Cache
+	snapshots *snapshotStore
+	// peers is nil on a node without a peer port.
+	peers *peers
+
+	// raftStarted is closed once raft is set. Code that Raft may call during raft.NewRaft must check it.
+	raft        *raft.Raft
+	raftStarted chan struct{}
+
+	knownLeader *leaderTracker
+	leaderReady *leaderReady
+	// ledSince is when this node last became a ready leader; nil if it never has.
+	ledSince atomic.Pointer[time.Time]
+}
+
+func newRaftNode(config Config) *raftNode {
+	return &raftNode{
+		config: config, logger: config.Logger.Named("cluster"),
+		raftStarted: make(chan struct{}), knownLeader: newLeaderTracker(), leaderReady: newLeaderReady(),
+	}
+}
+
+// clusterIdentity implements [Node.Identity].
+func (n *raftNode) clusterIdentity() identity.Meta { return *n.meta.Load() }
+
+func (n *raftNode) nodeID() string { return n.clusterIdentity().NodeID }
+
+// isLeaderIn reports that this node leads in a term, as far as it knows.
+func (n *raftNode) isLeaderIn(term uint64) bool { return n.hasState(raft.Leader, term) }
+
+func (n *raftNode) hasState(state raft.RaftState, term uint64) bool {
+	return n.raftState() == state && n.raft.CurrentTerm() == term
+}
+
+// raftState is Raft's, raft.Shutdown before that is there.
+func (n *raftNode) raftState() raft.RaftState {
+	select {
+	case <-n.raftStarted:
+		return n.raft.State()
+	default:
+		return raft.Shutdown
+	}
+}
+
+// members is Raft's newest configuration; none before Raft is there.
+func (n *raftNode) members() raft.Configuration {
+	select {
+	case <-n.raftStarted:
+	default:
+		return raft.Configuration{}
+	}
+	future := n.raft.GetConfiguration()
+	if future.Error() != nil {
+		return raft.Configuration{}
+	}
+	return future.Configuration()
+}
+
+// isSoleMember reports that this node is the only voter: nobody else can have committed anything. It asks Raft: rows that were not
+// durable before a crash, members among them, come only after the first entry of a term.
+func (n *raftNode) isSoleMember() bool {
+	members := n.raft.GetConfiguration()
+	if members.Error() != nil {
+		return false
+	}
+	servers := members.Configuration().Servers
+	return len(servers) == 1 && servers[0].ID == raft.ServerID(n.nodeID())
+}
+
+// otherVoters counts the voters beside this node.
+func (n *raftNode) otherVoters() int {
+	voters := 0
+	for _, s := range n.members().Servers {
+		if s.Suffrage == raft.Voter && string(s.ID) != n.nodeID() {
+			voters++
+		}
+	}
+	return voters
+}
+
+// lastLog is the newest entry in the log, or the end of the rows where the log has none.
+func (n *raftNode) lastLog() (index, term uint64) {
+	sys := n.machine.Store().System()
+	index, err := n.logs.LastIndex()
+	if err != nil || index <= sys.Applied {
+		return sys.Applied, sys.Term
+	}
+	var last raft.Log
+	if err := n.logs.GetLog(index, &last); err != nil {
+		return sys.Applied, sys.Term
+	}
+	return index, last.Term
+}
+
+// sinceContact is how long ago this node heard from the leader, 0 on the leader, -1 for never.
+func (n *raftNode) sinceContact() time.Duration {
+	if n.raft.State() == raft.Leader {
+		return 0
+	}
+	last := n.lastContact()
+	if last.IsZero() {
+		return -1
+	}
+	return time.Since(last)
+}
+
+// commitDirect puts one entry into the log, past the queue, and waits until it is applied.
+func (n *raftNode) commitDirect(commands []*logpb.Stamped) ([]fsm.Result, error) {
+	data, err := fsm.EncodeEntry(commands)
+	if err != nil {
+		return nil, err
+	}
+	future := n.raft.Apply(data, enqueueTimeout)
+	if err := future.Error(); err != nil {
+		return nil, err
+	}
+	results, err := resultsOf(future.Response())
+	if err == nil && len(results) != len(commands) {
+		err = fmt.Errorf("%d results for %d commands", len(results), len(commands))
+	}
+	return results, err
+}
+
+// commitCheckpoint puts an entry without commands into the log, and returns its index when it is applied.
+func (n *raftNode) commitCheckpoint() (index uint64, err error) {
+	data, err := fsm.EncodeEntry(nil)
+	if err != nil {
+		return 0, err
+	}
+	future := n.raft.Apply(data, enqueueTimeout)
+	if err := future.Error(); err != nil {
+		return 0, err
+	}
+	_, err = resultsOf(future.Response())
+	return future.Index(), err
+}
