@@ -10,16 +10,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/raftlog"
 )
 
-// A node with a port and an empty folder waits: it has a node id, which is written down, and no cluster. Somebody calls Found on
-// one such node, and Adopt on the others. The founder writes the first log entry before its cluster id. If it dies between
-// the two, the next start finishes: nobody can have heard of the cluster before the id.
+// A node with a peer port and an empty data directory stores a node id and then waits for a cluster. Found is called on
+// one such node, and Adopt on the others. The bootstrapping node writes the first log entry before its cluster id. If
+// it crashes in between, the next start completes the bootstrap: no other node can know of a cluster that has no id
+// yet.
 
-// ErrOtherCluster says that a node is a member of another cluster already.
+// ErrOtherCluster means that the node already belongs to another cluster.
 var ErrOtherCluster = errors.New("node is of another cluster")
 
-// Found makes the first configuration of a new cluster, in which this node is a voter at the address of its port. It may be called on
-// one of the members alone, and only when all of them are of no cluster. It returns when the configuration is on disk here; then tell the
-// others, which membership does (see [Node.Adopt]).
+// Found bootstraps a new cluster: it writes the first configuration, which must list this node as a voter at the
+// address of its peer port. Call it on only one member, and only when no member belongs to a cluster. It returns once
+// the configuration is on the local disk. The other members must then be sent the cluster id (see [Node.Adopt]), which
+// package membership does.
 func (n *Node) Found(members []Server) error {
 	n.joinMu.Lock()
 	defer n.joinMu.Unlock()
@@ -39,7 +41,7 @@ func (n *Node) Found(members []Server) error {
 	return n.finishBootstrap()
 }
 
-// initialConfiguration is the first configuration, in the order of node ids.
+// initialConfiguration returns the first Raft configuration, sorted by node id.
 func (n *Node) initialConfiguration(members []Server) (raft.Configuration, error) {
 	var c raft.Configuration
 	self := Server{NodeID: n.Identity().NodeID, Address: n.peers.port.Address(), Voter: true}
@@ -62,7 +64,7 @@ func (n *Node) initialConfiguration(members []Server) (raft.Configuration, error
 	return c, nil
 }
 
-// finishBootstrap gives the cluster, whose first entry is in the log, its id.
+// finishBootstrap assigns an id to the cluster whose first entry is in the log.
 func (n *Node) finishBootstrap() error {
 	meta, err := n.newIdentity()
 	if err != nil {
@@ -71,8 +73,8 @@ func (n *Node) finishBootstrap() error {
 	return n.join(meta.ClusterID, meta.Lineage)
 }
 
-// Adopt makes this node, which is of no cluster, one of a cluster. From then on it takes the traffic of that cluster. It may be done
-// again. The error is of the kind [ErrOtherCluster] for another cluster.
+// Adopt joins this node to a cluster, after which it accepts that cluster's traffic. It is idempotent. The error wraps
+// [ErrOtherCluster] if the node belongs to another cluster.
 func (n *Node) Adopt(clusterID string, lineage uint32) error {
 	n.joinMu.Lock()
 	defer n.joinMu.Unlock()
@@ -91,7 +93,7 @@ func (n *Node) Adopt(clusterID string, lineage uint32) error {
 	return n.join(clusterID, lineage)
 }
 
-// join writes down whose member this node is, and opens the port for that cluster.
+// join persists the cluster id and opens the peer port to that cluster.
 func (n *Node) join(clusterID string, lineage uint32) error {
 	meta := n.Identity()
 	meta.ClusterID, meta.Lineage = clusterID, lineage
@@ -104,7 +106,7 @@ func (n *Node) join(clusterID string, lineage uint32) error {
 	return nil
 }
 
-// resumeBootstrap puts right what a crash in Found left: a term without an entry, or an entry without a cluster id.
+// resumeBootstrap repairs what a crash during Found leaves: a term without an entry, or an entry without a cluster id.
 func (n *Node) resumeBootstrap(logs raft.LogStore, stable raft.StableStore) error {
 	if !n.Identity().Waits() {
 		return nil

@@ -12,34 +12,36 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
-// Instants never go back (DECISIONS.md D7), so a leader whose clock is ahead would spoil them for good. It compares clocks when it gains
-// leadership, before it stamps anything, and every ten seconds, and hands over when it is the one that is off. A jump of its clock
-// is not stamped before the others confirm it.
+// Commit timestamps never decrease (docs/DECISIONS.md, D7), so a leader whose clock runs ahead would push them forward
+// permanently. A leader therefore compares its clock with the voters' before it stamps anything, and every
+// clockInterval after that, and transfers leadership if its own clock is the skewed one. After a clock jump it does not
+// use the new time until a majority confirms it.
 const (
 	maxClockSkew  = 5 * time.Second
 	maxClockJump  = time.Minute
 	clockInterval = 10 * time.Second
-	// The comparison at a takeover may not cost writers much: it ends when all have answered, a moment after the majority has, or
-	// with the last bound.
+	// Writers wait for the clock check of a takeover. It ends when all voters have responded, a grace period after a
+	// majority has, or at takeoverClockTimeout.
 	takeoverClockTimeout = 300 * time.Millisecond
 	clockGrace           = 100 * time.Millisecond
-	// inSyncGrace is that moment when the rest cannot change what this node does: about as long as the first entry of the term takes anyway.
+	// inSyncGrace is the grace period when the remaining voters cannot change the decision. It is about as long as the
+	// first entry of the term takes anyway.
 	inSyncGrace = 5 * time.Millisecond
-	// minClocks is how many clocks it takes to say which one is off: of two nobody can.
+	// minClocks is how many clocks it takes to identify the skewed one.
 	minClocks     = 3
 	statusTimeout = time.Second
 )
 
-// A voterStatus is what another voter said.
+// A voterStatus is another voter's response to a status request.
 type voterStatus struct {
 	server raft.Server
 	reply  *peerpb.StatusReply
-	// ahead is how far its clock is ahead of this node's, give or take half of the time that the question took.
+	// ahead is how far the voter's clock is ahead of the local one, to within half the round trip.
 	ahead time.Duration
 }
 
-// pollVoters asks all other voters where they stand, and returns those that answered in time. Enough, given the answers so far and
-// how many were asked, may end it before the rest: it is called for each answer, and says how long to wait for more.
+// pollVoters requests the status of all other voters and returns the responses that arrive in time. If enough is not
+// nil, it is called after each response and may end the poll early: it returns true and how much longer to wait.
 func (n *raftNode) pollVoters(ctx context.Context, enough func(answers []voterStatus, asked int) (time.Duration, bool)) []voterStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -91,24 +93,25 @@ func (n *raftNode) pollVoter(ctx context.Context, s raft.Server) *voterStatus {
 	return &voterStatus{server: s, reply: reply, ahead: time.Duration(reply.WallClock - here)}
 }
 
-// A clockCheck is a comparison of clocks.
+// A clockCheck is the result of comparing the local clock with the voters'.
 type clockCheck struct {
-	// skew is how far this node's clock is ahead of the median of all that were read, its own among them.
+	// skew is how far the local clock is ahead of the median of all clocks read, including the local one.
 	skew time.Duration
-	// clocks is how many those are, majority whether they are one of the voters.
+	// clocks is how many clocks were read, and majority whether they are a majority of the voters.
 	clocks   int
 	majority bool
-	// quorumOffset is how far ahead of this node's clock a time is that a majority of the voters has reached; only with a majority.
+	// quorumOffset is the latest time that a majority has reached, relative to the local clock. It is valid only if
+	// majority is true.
 	quorumOffset time.Duration
 	voters       []voterStatus
-	// local is the clock that was compared.
+	// local is the reading of the local clock that was compared.
 	local clockReading
 }
 
-// A reading is what a wall clock said, and when by the monotonic clock.
+// A clockReading is a wall clock time and the monotonic time at which it was read.
 type clockReading struct{ wall, at time.Time }
 
-// projectTo is what that clock says at a later moment if nobody sets it.
+// projectTo returns what the wall clock will show at a later time, if it is not adjusted.
 func (r clockReading) projectTo(at time.Time) time.Time { return r.wall.Add(at.Sub(r.at)) }
 
 // readClock reads this node's wall clock.
@@ -116,10 +119,10 @@ func (l *leadership) readClock() clockReading {
 	return clockReading{wall: l.config.Clock().Round(0), at: time.Now()}
 }
 
-// isOff: this clock is wrong, and not another.
+// isSkewed reports whether the local clock is known to be the wrong one.
 func (c clockCheck) isSkewed() bool { return c.clocks >= minClocks && c.skew.Abs() > maxClockSkew }
 
-// isRight: nothing says that the clock of another voter is wrong.
+// isInSync reports whether there is no evidence that a voter's clock is wrong.
 func (c clockCheck) isInSync(v voterStatus) bool {
 	return c.clocks < minClocks || (v.ahead+c.skew).Abs() <= maxClockSkew
 }
@@ -141,7 +144,7 @@ func compareClocks(voters []voterStatus, asked int) clockCheck {
 	return c
 }
 
-// checkClocks compares now.
+// checkClocks compares clocks with all voters that respond within statusTimeout.
 func (l *leadership) checkClocks(ctx context.Context) clockCheck {
 	of := l.readClock()
 	c := compareClocks(l.pollVoters(ctx, nil), l.otherVoters())
@@ -149,7 +152,7 @@ func (l *leadership) checkClocks(ctx context.Context) clockCheck {
 	return c
 }
 
-// checkClocksWithin compares without making writers wait for the dead, or for longer than some time.
+// checkClocksWithin compares clocks within a timeout, and does not wait for dead voters once a majority has responded.
 func (l *leadership) checkClocksWithin(ctx context.Context, timeout time.Duration) clockCheck {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -160,8 +163,9 @@ func (l *leadership) checkClocksWithin(ctx context.Context, timeout time.Duratio
 	return c
 }
 
-// graceAfter is how long the other voters are waited for once a majority has answered. When all of that majority are near this node's clock, so is the
-// median, whatever the rest says; but a node without room has to hear who has some.
+// graceAfter returns how long to wait for the remaining voters once a majority has responded. If that majority agrees
+// with the local clock, so does the median, whatever the others report. But a node with a full disk needs to learn
+// which voters have space.
 func (l *leadership) graceAfter(answers []voterStatus, asked int) (grace time.Duration, majority bool) {
 	grace = inSyncGrace
 	if l.health.space.Refusal() != nil || slices.ContainsFunc(answers, func(v voterStatus) bool { return v.ahead.Abs() > maxClockSkew }) {
@@ -170,7 +174,8 @@ func (l *leadership) graceAfter(answers []voterStatus, asked int) (grace time.Du
 	return grace, len(answers)+1 > (asked+1)/2
 }
 
-// checkClocksUntilQuorum compares until a majority has answered, for a second at most: connections may have to be made first.
+// checkClocksUntilQuorum repeats the comparison until a majority responds, for at most statusTimeout: connections may
+// have to be established first.
 func (l *leadership) checkClocksUntilQuorum(ctx context.Context) clockCheck {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -187,7 +192,8 @@ func (l *leadership) checkClocksUntilQuorum(ctx context.Context) clockCheck {
 	}
 }
 
-// handleClockSkew tells of a clock that is off, and hands leadership to a voter with a better one. It reports whether somebody else leads now.
+// handleClockSkew reports a skewed clock and transfers leadership to a voter whose clock is in sync. It returns true if
+// the transfer succeeded.
 func (l *leadership) handleClockSkew(ctx context.Context, c clockCheck) bool {
 	if c.majority {
 		l.clock.confirm(clockReading{wall: c.local.wall.Add(c.quorumOffset), at: c.local.at})
@@ -209,7 +215,7 @@ func (l *leadership) handleClockSkew(ctx context.Context, c clockCheck) bool {
 	return handed
 }
 
-// mostUpToDate is the voter that has most of the log among those that will do, nil when none does.
+// mostUpToDate returns the eligible voter with the longest log, or nil.
 func mostUpToDate(voters []voterStatus, eligible func(voterStatus) bool) *voterStatus {
 	var best *voterStatus
 	for i, v := range voters {
@@ -220,7 +226,7 @@ func mostUpToDate(voters []voterStatus, eligible func(voterStatus) bool) *voterS
 	return best
 }
 
-// observeTimestamp notes the instant of the rows, and when that was applied here.
+// observeTimestamp records the store's latest commit timestamp and when this node applied it.
 func (l *leadership) observeTimestamp(instant int64) {
 	if h := l.lastApplied.Load(); h == nil || h.wall.UnixNano() < instant {
 		l.lastApplied.Store(&clockReading{wall: time.Unix(0, instant), at: time.Now()})
@@ -230,7 +236,7 @@ func (l *leadership) observeTimestamp(instant int64) {
 // enableJumpGuard makes stampClock guard against clock jumps, on a node with peers.
 func (l *leadership) enableJumpGuard() { l.clock = newJumpGuard(l.config.Clock, l.lastApplied.Load) }
 
-// stampClock is what commands are stamped with.
+// stampClock returns the clock from which commands are stamped.
 func (l *leadership) stampClock() func() time.Time {
 	if l.clock == nil {
 		return l.config.Clock
@@ -238,31 +244,33 @@ func (l *leadership) stampClock() func() time.Time {
 	return l.clock.now
 }
 
-// A jumpGuard reads a wall clock, and goes on from the newest instant of the rows where that clock has jumped ahead of it, until a majority
-// has reached the new time: so neither a clock that is set while this node leads nor one that was wrong before makes instants run ahead, by
-// which request ids are forgotten. Now is for one goroutine.
+// A jumpGuard wraps the wall clock. If that clock is more than maxClockJump ahead of the latest commit timestamp plus
+// the time elapsed since, the guard continues from that timestamp until a majority has reached the new time. So neither
+// a clock that is set during a term nor one that was wrong all along can advance commit timestamps, which would expire
+// idempotency records early. Only one goroutine may call now.
 type jumpGuard struct {
 	clock func() time.Time
-	// lastApplied is the newest instant of the rows; nil before there is one.
+	// lastApplied returns the latest commit timestamp, or nil if there is none yet.
 	lastApplied func() *clockReading
-	// jumped has a token when there was a jump; asked is when that was last put there.
+	// jumped is signalled when a jump is detected. signalledAt is when that last happened.
 	jumped      chan struct{}
 	signalledAt time.Time
-	// confirmed is a time that a majority had reached. It vouches for a clock that has gone on from there, and for no jump after it.
+	// confirmed is a time that a majority had reached. It validates a clock that has run on from there, but not a later
+	// jump.
 	confirmed atomic.Pointer[clockReading]
 
-	// last is what the clock said last.
+	// last is the latest accepted reading of the clock.
 	last clockReading
 }
 
-// jumpCheckInterval is how often the others are asked about a jump.
+// jumpCheckInterval is how often the voters are polled about an unconfirmed jump.
 const jumpCheckInterval = time.Second
 
 func newJumpGuard(clock func() time.Time, heard func() *clockReading) *jumpGuard {
 	return &jumpGuard{clock: clock, lastApplied: heard, jumped: make(chan struct{}, 1), last: clockReading{wall: clock(), at: time.Now()}}
 }
 
-// now is the time to stamp.
+// now returns the time to stamp a command with.
 func (g *jumpGuard) now() time.Time {
 	wall, at := g.clock().Round(0), time.Now()
 	expected := g.last.projectTo(at)
@@ -286,7 +294,8 @@ func (g *jumpGuard) now() time.Time {
 	return expected
 }
 
-// hasUnconfirmedJump says whether now would be another time than the clock's. It may be called from any goroutine; a nil guard doubts nothing.
+// hasUnconfirmedJump reports whether now would differ from the wall clock. It may be called from any goroutine, and on
+// a nil guard.
 func (g *jumpGuard) hasUnconfirmedJump() bool {
 	if g == nil || g.lastApplied() == nil {
 		return false
@@ -296,5 +305,5 @@ func (g *jumpGuard) hasUnconfirmedJump() bool {
 	return wall.Sub(g.lastApplied().projectTo(at)) > maxClockJump && (c == nil || wall.Sub(c.projectTo(at)) > maxClockJump)
 }
 
-// confirm lets the time be what a majority has reached, and go on from there.
+// confirm accepts a time that a majority has reached.
 func (g *jumpGuard) confirm(r clockReading) { g.confirmed.Store(&r) }

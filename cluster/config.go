@@ -15,21 +15,21 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// Bounds of the road of a command (RAFT.md 4.1, DECISIONS.md D13).
+// Limits of the write path (docs/DECISIONS.md, D13).
 const (
-	// MaxQueuedCommands and MaxQueuedBytes bound what waits to be proposed; more is refused at once.
+	// MaxQueuedCommands and MaxQueuedBytes bound the proposal queue. A command beyond them is refused at once.
 	MaxQueuedCommands = 8192
 	MaxQueuedBytes    = 128 << 20
 	// MaxEntryCommands and MaxEntryBytes bound one log entry, unless a single command is larger.
 	MaxEntryCommands = 512
 	MaxEntryBytes    = 256 << 10
-	// MaxEntriesInFlight is how many entries are proposed and not applied: one is being written while one gathers.
+	// MaxEntriesInFlight bounds the entries that are proposed but not applied: one is written while the next fills.
 	MaxEntriesInFlight = 2
-	// MaxCommandBytes bounds one command: a request of the size allowed, and the ids that are minted for it.
+	// MaxCommandBytes bounds one command: a request of the maximum size, plus the ids generated for it.
 	MaxCommandBytes = 2 * graph.MaxRequestBytes
 )
 
-// Values of hashicorp/raft that are not for operators (RAFT.md 7, DECISIONS.md D20).
+// Settings that operators cannot change (docs/DECISIONS.md, D20).
 const (
 	maxAppendEntries = 64
 	minTrailingLogs  = 1024
@@ -50,76 +50,81 @@ const (
 	DefaultTickInterval      = time.Second
 )
 
-// Timing are the timers of Raft.
+// Timing holds Raft's timeouts.
 type Timing struct {
-	// Heartbeat is how long a follower hears nothing before it asks for votes, and a leader before it gives up: sooner, it would do so while nobody has
-	// missed it, whenever the answers of a busy node, or over a slow link, take longer. Election is how long an election may take, at least as long.
+	// Heartbeat is how long a follower waits without contact before it starts an election. It is also the leader's
+	// lease: with a shorter one, a leader would step down over slow responses although no follower had missed it.
+	// Election is the election timeout, and must be at least Heartbeat.
 	Heartbeat, Election time.Duration
-	// Commit is how long a leader waits before it tells an idle follower of new commits.
+	// Commit is how long a leader waits before it sends the commit index to an idle follower.
 	Commit time.Duration
 }
 
-// LAN is the timing for nodes in one place.
+// LAN returns the timing for nodes in one data center.
 func LAN() Timing {
 	return Timing{Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond, Commit: 10 * time.Millisecond}
 }
 
-// WAN is the timing for nodes far apart.
+// WAN returns the timing for nodes that are far apart.
 func WAN() Timing {
 	return Timing{Heartbeat: 2 * time.Second, Election: 2 * time.Second, Commit: 50 * time.Millisecond}
 }
 
-// Config is what a node is told. Zero fields have the defaults that they name.
+// Config configures a Node. A zero field takes its default.
 type Config struct {
-	// Folder is the data folder, made when it is not there. Ignored with InMemory.
+	// Folder is the data directory. It is created if missing, and ignored with InMemory.
 	Folder string
-	// InMemory keeps log, vote and rows in memory: the same road, nothing survives the process.
+	// InMemory keeps the log, the vote and the store in memory. The code paths are the same, but nothing survives the
+	// process.
 	InMemory bool
-	// Disk keeps what a node in memory has written, so that it comes back as after a crash; nil keeps nothing. Only with InMemory.
+	// Disk, if not nil, keeps what an in-memory node has written, so that it can restart as after a crash. It requires
+	// InMemory.
 	Disk Disk
-	// Name is the first part of the node id at the first start: 1 to 63 of a-z, 0-9 and hyphens inside.
+	// Name is the prefix of the node id that the first start generates: 1 to 63 of a-z, 0-9 and inner hyphens.
 	Name string
-	// Version of the program, written down at the first start.
+	// Version is the program's version. The first start records it.
 	Version string
-	// Random is where ids and keys come from; crypto/rand.Reader, but for tests. It must be set.
+	// Random is the source of ids and keys: crypto/rand.Reader, except in tests. It is required.
 	Random io.Reader
 	// Clock stamps commands; time.Now when nil.
 	Clock func() time.Time
-	// Logger hears what Raft and the node do; nothing is logged when nil.
+	// Logger receives the log of Raft and of the node. Nil discards it.
 	Logger hclog.Logger
 	// Timing of Raft, LAN when zero.
 	Timing Timing
-	// SnapshotInterval is how often a snapshot is considered; one is taken after SnapshotThreshold entries, or after
-	// SnapshotBytes of log or a quarter of MaxLogBytes, if that is less. TrailingLogs entries are kept after it, at
-	// least 1024; fewer, but never less than 1024, where they have more than half of MaxLogBytes.
+	// SnapshotInterval is how often a snapshot is considered. One is taken after SnapshotThreshold entries, or after
+	// SnapshotBytes of log or a quarter of MaxLogBytes, whichever is less. TrailingLogs entries (at least 1024) are
+	// kept after it, or fewer, down to 1024, if they exceed half of MaxLogBytes.
 	SnapshotInterval  time.Duration
 	SnapshotThreshold uint64
 	SnapshotBytes     uint64
 	TrailingLogs      uint64
-	// MaxLogBytes bounds the entries in the log, 1 MiB at least. 1024 entries are kept even if they have more.
+	// MaxLogBytes bounds the size of the entries in the log, and is at least 1 MiB. 1024 entries are kept even if they
+	// exceed it.
 	MaxLogBytes uint64
-	// DiskReserve is how many bytes stay free on the disk of the data folder: below that commands are refused. 0 is for the
-	// larger of 1 GiB and 5 % of the disk, [reserve.None] for none.
+	// DiskReserve is how many bytes must stay free on the disk of the data directory. Below that, commands are refused.
+	// 0 means the larger of 1 GiB and 5% of the disk; [reserve.None] means no reserve.
 	DiskReserve int64
-	// Store are the options of the rows on disk. Its OnError is called before the node's own handling.
+	// Store holds the options of the on-disk store. Its OnError is called before the node's own handling.
 	Store store.Options
-	// Peers makes the node one of several. Nil is for a cluster of one, which opens no port; a folder of such a one can have a
-	// port later. An empty folder with Peers waits for [Node.Found] or [Node.Adopt].
+	// Peers gives the node a peer port. Nil means a single-node cluster without a port, whose data directory can be
+	// given one later. With Peers and an empty data directory, the node waits for [Node.Found] or [Node.Adopt].
 	Peers *PeersConfig
-	// Retention of events, for ever when zero.
+	// Retention limits how long events are kept. Zero keeps them forever.
 	Retention fsm.Retention
-	// TickInterval is how often the chores are looked at.
+	// TickInterval is how often the node checks whether garbage collection or a snapshot is due.
 	TickInterval time.Duration
-	// AutoFinalize raises the feature level to this program's when the node leads and has no peers (DECISIONS.md D1). It is for
-	// development: there is no way back to an older release afterwards.
+	// AutoFinalize raises the feature level to this program's when a node without peers becomes leader. It is for
+	// development: afterwards an older release cannot open the data.
 	AutoFinalize bool
-	// Events hear what happens.
+	// Events holds the callbacks for metrics.
 	Events Events
-	// Fatal is called once, when this node cannot go on: its store or log failed, or its disk hangs. It should end the
-	// process, and must not call Close on the calling goroutine; the write that hangs may never come back. The node proposes and applies nothing afterwards.
+	// Fatal is called once if the node fails: its store or log has failed, or its disk hangs. It should exit the
+	// process. It must not call Close on the calling goroutine, because a hung write may never return. The node
+	// proposes and applies nothing afterwards.
 	Fatal func(error)
 
-	// measureSpace and underLogs stand in for the disk in tests: of a node in memory, too.
+	// These hooks replace the disk in tests, also for an in-memory node.
 	measureSpace func(folder string) (reserve.Space, error)
 	wrapLogs     func(raft.LogStore) raft.LogStore
 	wrapStable   func(raft.StableStore) raft.StableStore
@@ -152,7 +157,7 @@ func setDefault[T comparable](field *T, value T) {
 	}
 }
 
-// Validate reports every problem at once, of the configuration with its defaults.
+// Validate applies the defaults and reports every problem at once.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var problems []error

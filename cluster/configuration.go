@@ -13,18 +13,18 @@ import (
 // A Server is one member of the Raft configuration.
 type Server struct {
 	NodeID string
-	// Address of its peer port as the configuration has it.
+	// Address is the peer address in the configuration.
 	Address string
-	// Voter, or one that only follows.
+	// Voter is false for a non-voter.
 	Voter bool
 }
 
-// Configuration is who belongs to the cluster.
+// Configuration is the Raft configuration: the members of the cluster.
 type Configuration struct {
 	Servers []Server
-	// Committed: it is the one that the rows have, as of Index. Else it is newer, and nobody knows yet whether it will be.
+	// Committed is true if this configuration has been applied, at Index. Otherwise it is newer and may never commit.
 	Committed bool
-	// Index of its log entry when it is committed, else 0.
+	// Index is that of the configuration's log entry if it is committed, else 0.
 	Index uint64
 }
 
@@ -38,7 +38,7 @@ func (c Configuration) Find(nodeID string) (Server, bool) {
 	return Server{}, false
 }
 
-// Voters counts those who vote.
+// Voters returns the number of voters.
 func (c Configuration) Voters() int {
 	voters := 0
 	for _, s := range c.Servers {
@@ -49,7 +49,7 @@ func (c Configuration) Voters() int {
 	return voters
 }
 
-// RaftHandle is what raft-autopilot needs of Raft. It is no way to propose anything.
+// RaftHandle is the subset of Raft that raft-autopilot needs. It cannot propose commands.
 type RaftHandle interface {
 	AddNonvoter(id raft.ServerID, address raft.ServerAddress, prevIndex uint64, timeout time.Duration) raft.IndexFuture
 	AddVoter(id raft.ServerID, address raft.ServerAddress, prevIndex uint64, timeout time.Duration) raft.IndexFuture
@@ -64,10 +64,11 @@ type RaftHandle interface {
 	State() raft.RaftState
 }
 
-// Raft is the Raft of this node, for membership.
+// Raft returns this node's Raft instance, for membership changes.
 func (n *Node) Raft() RaftHandle { return n.raft }
 
-// Configuration is the newest configuration that this node knows; it has no servers while the node is of no cluster.
+// Configuration returns the latest configuration that this node knows. It has no servers until the node joins a
+// cluster.
 func (n *Node) Configuration() (Configuration, error) {
 	future := n.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
@@ -75,7 +76,7 @@ func (n *Node) Configuration() (Configuration, error) {
 	}
 	latest := future.Configuration()
 	c := Configuration{Servers: serversOf(latest)}
-	// Raft does not tell the index of its newest configuration; the rows have that of the one applied.
+	// Raft does not expose the index of its latest configuration, but the store has that of the applied one.
 	if sys := n.machine.Store().System(); bytes.Equal(sys.Config, raft.EncodeConfiguration(latest)) {
 		c.Committed, c.Index = true, sys.ConfigIndex
 	}
@@ -90,42 +91,42 @@ func serversOf(c raft.Configuration) []Server {
 	return servers
 }
 
-// AddVoter makes a node a voter, or gives a voter another address. prevIndex is the Index of the configuration that the decision was
-// made on, 0 for whatever it is now: another one is refused. It returns the index of the new configuration once that is
-// committed. Only the leader can; one change at a time. The error is an [*Error] of the kind NoLeader on another node.
+// AddVoter adds or promotes a voter, or changes a voter's address. The change is refused unless prevIndex is 0 or the
+// Index of the current configuration. It returns the index of the new configuration once that is committed. One change
+// runs at a time. On a node that is not the leader, the error is an [*Error] of the kind NoLeader.
 func (n *Node) AddVoter(ctx context.Context, nodeID, address string, prevIndex uint64) (uint64, error) {
 	return n.changeConfiguration(ctx, "add voter "+nodeID, func(timeout time.Duration) raft.IndexFuture {
 		return n.raft.AddVoter(raft.ServerID(nodeID), raft.ServerAddress(address), prevIndex, timeout)
 	})
 }
 
-// AddNonvoter makes a node a member that only follows, or gives such a one another address. Otherwise it is like AddVoter.
+// AddNonvoter adds a non-voter or changes its address. Otherwise it is like [Node.AddVoter].
 func (n *Node) AddNonvoter(ctx context.Context, nodeID, address string, prevIndex uint64) (uint64, error) {
 	return n.changeConfiguration(ctx, "add non-voter "+nodeID, func(timeout time.Duration) raft.IndexFuture {
 		return n.raft.AddNonvoter(raft.ServerID(nodeID), raft.ServerAddress(address), prevIndex, timeout)
 	})
 }
 
-// DemoteVoter makes a voter a member that only follows. Otherwise it is like AddVoter.
+// DemoteVoter turns a voter into a non-voter. Otherwise it is like [Node.AddVoter].
 func (n *Node) DemoteVoter(ctx context.Context, nodeID string, prevIndex uint64) (uint64, error) {
 	return n.changeConfiguration(ctx, "demote "+nodeID, func(timeout time.Duration) raft.IndexFuture {
 		return n.raft.DemoteVoter(raft.ServerID(nodeID), prevIndex, timeout)
 	})
 }
 
-// RemoveServer takes a node out of the cluster. Otherwise it is like AddVoter.
+// RemoveServer removes a member. Otherwise it is like [Node.AddVoter].
 func (n *Node) RemoveServer(ctx context.Context, nodeID string, prevIndex uint64) (uint64, error) {
 	return n.changeConfiguration(ctx, "remove "+nodeID, func(timeout time.Duration) raft.IndexFuture {
 		return n.raft.RemoveServer(raft.ServerID(nodeID), prevIndex, timeout)
 	})
 }
 
-// changeConfiguration waits for one change of the configuration, for as long as ctx lets it. When that ends the change may still come.
+// changeConfiguration makes one configuration change and waits for it. If ctx ends first, the change may still commit.
 func (n *Node) changeConfiguration(ctx context.Context, what string, begin func(timeout time.Duration) raft.IndexFuture) (uint64, error) {
 	if err := n.health.checkRunning(); err != nil {
 		return 0, err
 	}
-	if err := n.health.space.Admit(); err != nil { // Raft would take a change for made that its log has no room for
+	if err := n.health.space.Admit(); err != nil { // Raft would act on a change that its log could not store
 		return 0, definite(NoRoom, fmt.Errorf("%s: %w", what, err))
 	}
 	timeout := enqueueTimeout
@@ -152,7 +153,7 @@ func changeError(err error) error {
 	}
 }
 
-// await waits for a future of Raft, which comes to an end by itself at the latest when Raft does.
+// await waits for a Raft future or for ctx. Its goroutine ends when Raft shuts down, at the latest.
 func await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- future.Error() }()
@@ -164,13 +165,13 @@ func await(ctx context.Context, future raft.Future) error {
 	}
 }
 
-// LastContact is when this node last heard from the leader; zero for never. On the leader it means nothing. A figure for people: no
-// read decides by it (DECISIONS.md D12).
+// LastContact returns when this node last had contact with the leader, or the zero time. It is meaningless on the
+// leader. It is for display only: no read depends on it.
 func (n *Node) LastContact() time.Time { return n.lastContact() }
 
 // lastContact implements [Node.LastContact].
 func (n *raftNode) lastContact() time.Time {
-	last := n.raft.LastContact() // which stands still while Raft is busy
+	last := n.raft.LastContact() // does not advance while Raft's main goroutine is busy
 	if n.peers != nil {
 		if beat := n.peers.transport.LastHeartbeat(); beat.After(last) {
 			return beat
@@ -179,16 +180,17 @@ func (n *raftNode) lastContact() time.Time {
 	return last
 }
 
-// Progress is how far the leader knows another member to be.
+// Progress is a member's replication progress as the leader sees it.
 type Progress struct {
 	NodeID string
-	// Match is the last entry that the member is known to have, 0 when it is not known in this term.
+	// Match is the last index that the member is known to have, or 0 if that is unknown in this term.
 	Match uint64
-	// Silence is how long ago the newest request was sent that the member answered, or this node began to lead when that is nothing.
+	// Silence is the age of the latest request that the member acknowledged. If there is none, it is the time since
+	// this node became leader.
 	Silence time.Duration
 }
 
-// Progress is how far the other members are, as the leader knows it; nothing elsewhere.
+// Progress returns the progress of the other members. It returns nil on a node that is not the leader.
 func (n *Node) Progress() []Progress {
 	term := n.raft.CurrentTerm()
 	if n.peers == nil || n.raft.State() != raft.Leader {

@@ -16,11 +16,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// Members compare the digests of their states at marks (DECISIONS.md D21). A leader makes a mark now and then while the state moves; at each
-// mark every node asks all others, and judges itself: nobody else can put it into quarantine.
+// Members compare digests of their state at consistency checkpoints (docs/DECISIONS.md, D21). The leader appends a
+// checkpoint periodically while the state changes. At each one, every node fetches the digests of all others and checks
+// only itself: no node can quarantine another.
 const (
 	checkpointInterval = 30 * time.Second
-	// comparePause lets the others get to the mark, and one comparison do for several marks that come together.
+	// comparePause lets the other members reach the checkpoint, and lets one comparison cover several close
+	// checkpoints.
 	comparePause   = time.Second
 	compareTimeout = 10 * time.Second
 )
@@ -35,8 +37,8 @@ type consistencyChecker struct {
 	checkpoints *checkpoints
 }
 
-// MarkState makes a mark, a place in the log where every node takes the digest of its state, and returns this node's. Only the leader can: the
-// error is an [*Error].
+// MarkState appends a consistency checkpoint, at which every node records the digest of its state, and returns this
+// node's digest. On a node that is not the leader it fails with an [*Error].
 func (n *Node) MarkState(ctx context.Context) (Mark, error) {
 	if err := n.health.checkRunning(); err != nil {
 		return Mark{}, err
@@ -51,8 +53,8 @@ func (n *Node) MarkState(ctx context.Context) (Mark, error) {
 	return n.consistency.checkpoints.wait(ctx, index)
 }
 
-// MarkAt is the digest of this node's state at a revision where the cluster has a mark, once it has that revision. The error is that of
-// ctx, or an [*ErrNoMark].
+// MarkAt returns this node's consistency checkpoint at a revision, waiting until that revision is applied. The error
+// wraps that of ctx, or is an [*ErrNoMark].
 func (n *Node) MarkAt(ctx context.Context, revision uint64) (Mark, error) {
 	base := n.machine.Store().System().Base
 	if revision <= base {
@@ -61,7 +63,7 @@ func (n *Node) MarkAt(ctx context.Context, revision uint64) (Mark, error) {
 	return n.consistency.checkpoints.wait(ctx, revision-base)
 }
 
-// Digest is that of this node's state after an entry.
+// Digest returns this node's digest at a checkpoint.
 func (s *peerServer) Digest(ctx context.Context, request *peerpb.DigestRequest) (*peerpb.DigestReply, error) {
 	reply := &peerpb.DigestReply{Format: store.DigestFormat}
 	mark, err := s.node.consistency.checkpoints.wait(ctx, request.Index)
@@ -76,7 +78,7 @@ func (s *peerServer) Digest(ctx context.Context, request *peerpb.DigestRequest) 
 	return reply, nil
 }
 
-// runConsistencyChecks makes marks while this node leads, and compares at each.
+// runConsistencyChecks appends checkpoints while this node is the leader, and compares digests at each checkpoint.
 func (c *consistencyChecker) runConsistencyChecks(ctx context.Context) {
 	due := time.NewTicker(checkpointInterval)
 	defer due.Stop()
@@ -114,7 +116,7 @@ func (c *consistencyChecker) pauseBeforeComparing(ctx context.Context) bool {
 	}
 }
 
-// checkpointIfChanged makes a mark when this node leads others and the state has moved since the newest.
+// checkpointIfChanged appends a checkpoint if this node leads other members and has applied entries since the last one.
 func (c *consistencyChecker) checkpointIfChanged(newest Mark) {
 	if term, _ := c.leaderReady.state(); term == 0 || c.machine.Applied() == newest.Index || len(c.members().Servers) < 2 {
 		return
@@ -124,22 +126,22 @@ func (c *consistencyChecker) checkpointIfChanged(newest Mark) {
 	}
 }
 
-// A testimony is the digest of one member.
+// A memberDigest is one member's digest at a checkpoint.
 type memberDigest struct {
 	id     raft.ServerID
 	voter  bool
 	digest [32]byte
 }
 
-// A finding is what a comparison came to.
+// A comparison is the result of comparing the members' digests.
 type comparison struct {
-	// diverged are the members whose state is not that of the majority of all voters, in the order of their ids.
+	// diverged lists, sorted, the members whose digest differs from that of a majority of all voters.
 	diverged []raft.ServerID
-	// disputed: there are several states, and none has that majority.
+	// disputed is true if the digests differ and none has that majority.
 	disputed bool
 }
 
-// compareDigests finds who is wrong: whoever differs from what a majority of all the voters has, of which some may have said nothing.
+// compareDigests finds the members that differ from a majority of all voters. Some voters may not have responded.
 func compareDigests(voters int, digests []memberDigest) comparison {
 	votes := map[[32]byte]int{}
 	for _, t := range digests {
@@ -164,7 +166,7 @@ func compareDigests(voters int, digests []memberDigest) comparison {
 	return result
 }
 
-// compareAt compares the digests of all members at a mark, and acts upon what it finds.
+// compareAt compares the digests of all members at a checkpoint, and quarantines this node if it has diverged.
 func (c *consistencyChecker) compareAt(ctx context.Context, at Mark) {
 	members, self := c.members(), raft.ServerID(c.nodeID())
 	voters := 0
@@ -200,8 +202,8 @@ func idsOf(ids []raft.ServerID) string {
 	return strings.Join(texts, ", ")
 }
 
-// fetchDigests asks all members for their digests at a mark, and returns what they and this node say. Who has none there is not among them,
-// nor is a release that makes digests in another way.
+// fetchDigests returns the digests of the members at a checkpoint, including this node's. It omits members that have no
+// digest there, and releases that use another digest format.
 func (c *consistencyChecker) fetchDigests(ctx context.Context, members raft.Configuration, self raft.ServerID, at Mark) []memberDigest {
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()

@@ -10,18 +10,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// maxCheckpoints is how many marks a node remembers: those of an hour of comparing, and more.
+// maxCheckpoints is how many checkpoints a node keeps: more than an hour's worth.
 const maxCheckpoints = 128
 
-// A Mark is the digest of a node's state right after one entry of the log, at a place where every node takes one: an entry without
-// commands. So states can be compared at one revision while writes go on.
+// A Mark is a consistency checkpoint: the digest of a node's state right after a log entry without commands. Every node
+// records one there, so states can be compared at the same revision while writes continue.
 type Mark struct {
 	Index, Revision uint64
 	Digest          [32]byte
 }
 
-// isCheckpoint reports an entry after which every node takes the digest of its state: one that a leader has put into the log without
-// commands, as each does when it begins.
+// isCheckpoint reports whether an entry is a consistency checkpoint: a command entry without commands. Every leader
+// appends one at the start of its term.
 func isCheckpoint(log *raft.Log) bool {
 	if log.Type != raft.LogCommand || len(log.Data) > maxCheckpointBytes {
 		return false
@@ -30,10 +30,10 @@ func isCheckpoint(log *raft.Log) bool {
 	return err == nil && len(commands) == 0
 }
 
-// maxCheckpointBytes is more than an entry without commands has, and less than one with a command that does something.
+// maxCheckpointBytes is above the size of an empty entry and below that of any entry with a meaningful command.
 const maxCheckpointBytes = 8
 
-// throughCheckpoint is how many of the entries, one at least, go up to the first mark, or all.
+// throughCheckpoint returns the number of entries up to and including the first checkpoint, or len(logs).
 func throughCheckpoint(logs []*raft.Log) int {
 	for i, log := range logs {
 		if isCheckpoint(log) {
@@ -43,18 +43,18 @@ func throughCheckpoint(logs []*raft.Log) int {
 	return len(logs)
 }
 
-// checkpoints are the newest ones of a node.
+// checkpoints holds a node's most recent consistency checkpoints.
 type checkpoints struct {
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu sync.Mutex
-	// all are in the order of their indexes, upTo is the last entry that was applied.
+	// all is sorted by index. applied is the last applied index.
 	all     []Mark
 	applied uint64
-	// changed is closed when upTo moves; nil while nobody waits.
+	// changed is closed when applied advances. It is nil while there is no waiter.
 	changed chan struct{}
 }
 
-// advance notes that entries were applied, up to an index, with a mark there or not.
+// advance records that entries up to an index were applied. mark is the checkpoint at that index, or nil.
 func (m *checkpoints) advance(upTo uint64, mark *Mark) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -71,7 +71,7 @@ func (m *checkpoints) advance(upTo uint64, mark *Mark) {
 	}
 }
 
-// reset is for a state that came with a snapshot, which ends at an index: what was marked before says nothing of it.
+// reset drops all checkpoints after a snapshot was installed: they say nothing about the new state.
 func (m *checkpoints) reset(upTo uint64) {
 	m.mu.Lock()
 	m.all = m.all[:0]
@@ -79,7 +79,8 @@ func (m *checkpoints) reset(upTo uint64) {
 	m.advance(upTo, nil)
 }
 
-// at is the mark after an entry, if it is known; passed says that the entry was applied. Moved is closed when there may be news.
+// at returns the checkpoint at an index, if known. passed reports whether that index is applied, and moved is closed
+// when the answer may have changed.
 func (m *checkpoints) at(index uint64) (mark Mark, known, passed bool, moved <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -94,7 +95,8 @@ func (m *checkpoints) at(index uint64) (mark Mark, known, passed bool, moved <-c
 	return mark, known, m.applied >= index, m.changed
 }
 
-// newest is the newest mark that is known, its index 0 for none. Moved is closed when there may be another.
+// newest returns the latest checkpoint, whose Index is 0 if there is none. moved is closed when there may be a later
+// one.
 func (m *checkpoints) newest() (mark Mark, moved <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -107,15 +109,15 @@ func (m *checkpoints) newest() (mark Mark, moved <-chan struct{}) {
 	return mark, m.changed
 }
 
-// ErrNoMark says that the digest at a revision is not known: no entry without commands is there, or it is too long ago, or came with a
-// snapshot.
+// ErrNoMark means that the node has no consistency checkpoint at a revision: the entry there is not a checkpoint, is
+// too old, or arrived in a snapshot.
 type ErrNoMark struct{ Index uint64 }
 
 func (e *ErrNoMark) Error() string {
 	return fmt.Sprintf("the digest after entry %d is not known here: make another mark", e.Index)
 }
 
-// wait is the mark after an entry, once that is applied. The error is that of ctx, or an [*ErrNoMark].
+// wait returns the checkpoint at an index once that is applied. The error wraps that of ctx, or is an [*ErrNoMark].
 func (m *checkpoints) wait(ctx context.Context, index uint64) (Mark, error) {
 	for {
 		mark, known, passed, moved := m.at(index)

@@ -12,11 +12,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 )
 
-// What a node does without room on its disk (DECISIONS.md D11): it refuses commands before the log, and goes on reading. An
-// entry that the log has no room for fails whole, and Raft gives up its leadership then. The only voter of a cluster tries
-// the first entries of a term until they are in the log: they are small, so that a node on a full disk leads nearly always.
+// When its disk is full, a node refuses commands before they reach the log and keeps serving reads (docs/DECISIONS.md,
+// D11). An append that runs out of space fails atomically, and Raft then steps down. The sole member of a cluster
+// retries the first entries of a term until they are stored. They are small, so it almost always becomes leader even on
+// a full disk.
 
-// openSpaceGuard begins to watch the disk of the data folder.
+// openSpaceGuard creates the guard that watches free space in the data directory.
 func (n *Node) openSpaceGuard() error {
 	g, err := reserve.New(reserve.Options{
 		Folder: n.config.Folder, Bytes: n.config.DiskReserve, Changed: n.onSpaceChanged, Measure: n.config.measureSpace,
@@ -29,7 +30,8 @@ func (n *Node) openSpaceGuard() error {
 	return nil
 }
 
-// onSpaceChanged tells, and refuses what waits to be proposed.
+// onSpaceChanged reports that the disk has become full or has space again. When it is full, queued commands are
+// rejected.
 func (n *Node) onSpaceChanged(s reserve.State) {
 	args := []any{"folder", s.Folder, "free_bytes", s.Free, "reserve_bytes", s.Reserve, "resume_bytes", s.Resume}
 	if s.Refusing {
@@ -52,14 +54,14 @@ func (w *writePath) rejectQueued(cause error) {
 			return
 		}
 		for _, p := range waiting {
-			w.inflight.remove(p) // it may have been sent to a leader before
+			w.inflight.remove(p) // it may have been forwarded before
 			p.reject(NoRoom, cause)
 		}
 	}
 }
 
-// Limit says what this node does not do although it is ready: it wraps a [*reserve.FullError] while writes are refused. Nil
-// is for no limit.
+// Limit returns the restriction on a node that is ready, or nil. While writes are refused, the error wraps a
+// [*reserve.FullError].
 func (n *Node) Limit() error {
 	if err := n.health.space.Refusal(); err != nil {
 		return definite(NoRoom, err)
@@ -67,8 +69,8 @@ func (n *Node) Limit() error {
 	return nil
 }
 
-// isSoleMemberTakeover reports that the only voter has not done the first entries of its term yet. It is asked by Raft's main
-// goroutine, which may be there before NewRaft has returned.
+// isSoleMemberTakeover reports whether an entry is one of the first of the term of a cluster's sole member. Raft's main
+// goroutine calls it, possibly before raft.NewRaft has returned.
 func (n *Node) isSoleMemberTakeover(log *raft.Log) bool {
 	term, _ := n.leaderReady.state()
 	if log.Type != raft.LogNoop && (log.Type != raft.LogCommand || term != 0) {
@@ -82,13 +84,14 @@ func (n *Node) isSoleMemberTakeover(log *raft.Log) bool {
 	}
 }
 
-// readsAlone: a node that gave up its leadership because its log has no room may read without it, when it is the only voter
-// and has led before: what was committed before its first term it has applied then, and since then only it commits.
+// canReadWithoutLeader reports whether a node that stepped down because its disk is full may still serve reads. It may
+// if it is the sole member and has been leader before: it then applied everything committed earlier, and no other node
+// can have committed anything since.
 func (r *readPath) canReadWithoutLeader() bool {
 	return r.health.space.IsMet() && r.ledSince.Load() != nil && r.isSoleMember()
 }
 
-// spaceCheckedLog lets no entry into Raft that the log has surely no room for.
+// spaceCheckedLog rejects an entry before Raft sees it if the disk certainly has no space for it.
 type spaceCheckedLog struct {
 	applyLog
 	space *reserve.Guard
@@ -110,25 +113,28 @@ func (rejectedFuture) Index() uint64  { return 0 }
 
 var errClosedFull = errors.New("closed while the disk was full")
 
-// diskFullLogStore tells the guard of appends that found no room. Those of a takeover it tries again every second until there is
-// some: else a leader that is alone would win and lose elections all the time. It does not wait for the reserve: a full log
-// has free pages nearly always, and a node that does not lead does not read.
+// diskFullLogStore reports appends that ran out of space to the guard. It retries the appends of a takeover every
+// second until they succeed; otherwise a sole member would win and lose elections continuously. It does not wait for
+// the reserve to be free: the log file almost always has free pages, and a node that is not the leader cannot serve
+// reads.
 type diskFullLogStore struct {
 	raft.LogStore
 	space *reserve.Guard
-	// mustRetry says whether the append of an entry is tried again.
+	// mustRetry reports whether a failed append of this entry is retried.
 	mustRetry func(*raft.Log) bool
 	stop      <-chan struct{}
-	// isLeader says whether this node leads, fatal ends it.
+	// isLeader reports whether this node is the leader. fatal fails the node.
 	isLeader func() bool
 	fatal    func(error)
-	// baseIndex is the last entry of the rows that came with the newest snapshot: a log that ends before it is removed whole, and Raft knows.
+	// baseIndex returns the index of the latest installed snapshot. A log that ends at or before it is deleted
+	// entirely, and Raft accounts for that.
 	baseIndex func() uint64
-	// cut: the end of the log was removed for entries of the leader, which are not there yet. It is of Raft's main goroutine.
+	// tailTruncated is true after the end of the log was deleted and before the leader's entries have replaced it. Only
+	// Raft's main goroutine uses it.
 	tailTruncated bool
 }
 
-// DeleteRange removes the entries from low to high, both included.
+// DeleteRange deletes the entries from low to high, inclusive.
 func (l *diskFullLogStore) DeleteRange(low, high uint64) error {
 	first, err := l.FirstIndex()
 	if err != nil {
@@ -141,7 +147,7 @@ func (l *diskFullLogStore) DeleteRange(low, high uint64) error {
 	if err := l.LogStore.DeleteRange(low, high); err != nil {
 		return err
 	}
-	if low > first || high >= last && last > l.baseIndex() { // others cut the beginning
+	if low > first || high >= last && last > l.baseIndex() { // otherwise it is compaction of the head
 		l.tailTruncated = true
 	}
 	return nil
@@ -150,7 +156,8 @@ func (l *diskFullLogStore) DeleteRange(low, high uint64) error {
 // StoreLog stores one entry.
 func (l *diskFullLogStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs stores the entries, or fails whole.
+// StoreLogs stores the entries atomically. A failure is fatal where Raft would carry on as if it had not happened:
+// after a truncated tail, and for a leader's configuration change.
 func (l *diskFullLogStore) StoreLogs(logs []*raft.Log) error {
 	err := l.storeWithRetry(logs)
 	if err == nil {
@@ -163,7 +170,7 @@ func (l *diskFullLogStore) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// storeWithRetry stores the entries, and tries that again where it must work.
+// storeWithRetry stores the entries, and retries on a full disk if mustRetry says so.
 func (l *diskFullLogStore) storeWithRetry(logs []*raft.Log) error {
 	err := l.store(logs)
 	if !errors.Is(err, raftlog.ErrFull) || len(logs) == 0 || !l.mustRetry(logs[0]) {

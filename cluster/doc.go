@@ -1,10 +1,11 @@
-// Package cluster agrees on the order of commands and keeps this node's state machine in step with it.
+// Package cluster replicates commands with Raft and applies them, in log order, to this node's state machine.
 //
-// A [Node] is hashicorp/raft around an [fsm.Machine]: [Node.Propose] puts a command into the log, many to an entry, and
-// returns what became of it once it is on disk and applied; [Node.Barrier] waits until this node has applied all that
-// was acknowledged before. Both work on every node: commands go to the leader, and so does the question how far a read has to be. Nothing
-// else writes to the store. On a leader it also does the chores that keep the state in order. A cluster of one opens no port.
+// A [Node] is hashicorp/raft around an [fsm.Machine]. [Node.Propose] appends a command to the log, batched with others,
+// and returns its result once it is committed and applied. [Node.Barrier] waits until this node has applied every write
+// acknowledged before the call, which makes the read that follows linearizable. Both work on any node: a follower
+// forwards commands and read index requests to the leader. Nothing else writes to the store. The leader also proposes
+// garbage collection. A single-node cluster opens no port.
 //
-// An error of a write says whether the command was surely not proposed. Commands are opaque: the package knows no kinds
-// of nodes and no messages of the API.
+// The error of a write says whether the failure is definite or the command may have been committed. Commands are
+// opaque: the package knows neither the graph's node types nor the API's messages. DESIGN.md has the invariants.
 package cluster

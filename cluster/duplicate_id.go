@@ -13,15 +13,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// Two processes with copies of one data folder are one node that votes twice. So a node that finds itself elsewhere than the configuration has
-// it, or hears that it is, asks there whether it runs already: before it takes part, and every few seconds. The younger one ends, which may be the one that is
-// where the configuration has it.
+// Two processes on copies of one data directory share a node id and could vote twice. So if the configuration or gossip
+// lists this node's id at another address, the node asks there whether it is already running: before it starts Raft,
+// and periodically afterwards. The younger process exits, even if it is the one at the configured address.
 const (
 	duplicateProbeTimeout  = time.Second
 	duplicateCheckInterval = 10 * time.Second
 )
 
-// errDuplicateID says that another process has the id of this node.
+// errDuplicateID means that another process has this node's id.
 var errDuplicateID = errors.New("this node runs twice")
 
 // duplicateDetector is the part of a Node that looks for another process with the same node id.
@@ -34,7 +34,7 @@ type duplicateDetector struct {
 	startID [16]byte
 }
 
-// checkDuplicateAtStart asks at the address that the rows have for this node, before it starts.
+// checkDuplicateAtStart probes this node's address in the stored configuration, before Raft starts.
 func (d *duplicateDetector) checkDuplicateAtStart() error {
 	if d.peers == nil {
 		return nil
@@ -50,7 +50,7 @@ func (d *duplicateDetector) checkDuplicateAtStart() error {
 	return d.duplicateError(duplicate, at)
 }
 
-// watchForDuplicate asks now and then while the node runs.
+// watchForDuplicate probes periodically while the node runs.
 func (d *duplicateDetector) watchForDuplicate(ctx context.Context) {
 	tick := time.NewTicker(duplicateCheckInterval)
 	defer tick.Stop()
@@ -78,8 +78,8 @@ func (d *duplicateDetector) duplicateError(duplicate *peerpb.StatusReply, at str
 		duplicate.NodeId, at, time.Duration(duplicate.RunningFor).Round(time.Second), d.peers.port.Address(), errDuplicateID)
 }
 
-// findDuplicate asks whoever is where a configuration has this node, and where gossip has heard of it, when that is not where it is. Nil is for nobody, or
-// another node.
+// findDuplicate probes the addresses that gossip and the configuration have for this node's id, other than its own. It
+// returns nil unless another process with that id responds.
 func (d *duplicateDetector) findDuplicate(ctx context.Context, configured raft.Configuration) (duplicate *peerpb.StatusReply, at string) {
 	self := raft.ServerID(d.nodeID())
 	gossiped, _ := d.peers.addresses.seen(self)

@@ -12,26 +12,27 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 )
 
-// Kind classes why a call has no result.
+// Kind classifies why a call failed.
 type Kind int
 
 // The kinds.
 const (
-	// NoLeader: nobody leads, or leadership was lost half way. Try again.
+	// NoLeader: there is no leader, or leadership was lost during the call. Retry.
 	NoLeader Kind = iota + 1
-	// Overloaded: the queue is full. Try again, later.
+	// Overloaded: the proposal queue is full. Retry later.
 	Overloaded
-	// Stopping: the node is closed, or closing.
+	// Stopping: the node is closed or shutting down.
 	Stopping
-	// Interrupted: the caller's context ended, or it is too late to ask what came of the command; the error wraps why.
+	// Interrupted: the caller's context ended, or it is too late to retry the command safely. The error wraps the
+	// cause.
 	Interrupted
-	// NoRoom: the disk is too full for writes. Try again when there is room.
+	// NoRoom: the disk is too full for writes. Retry once space has been freed.
 	NoRoom
-	// Failed: this node's log or store failed; the process is about to end.
+	// Failed: this node's log or store has failed, and the process is about to exit.
 	Failed
-	// Quarantined: the state of this node is not that of the others, see [Node.Quarantine]. Ask another node.
+	// Quarantined: this node's state has diverged from the others', see [Node.Quarantine]. Use another node.
 	Quarantined
-	// Removed: this node is no member any more, and hears no news. Ask another node.
+	// Removed: this node is no longer a member and receives no updates. Use another node.
 	Removed
 )
 
@@ -40,13 +41,14 @@ func (k Kind) Error() string {
 	return [...]string{"", "no leader", "overloaded", "stopping", "interrupted", "no room", "node has failed", "node is in quarantine", "node was removed"}[k]
 }
 
-// Error says why a call has no result.
+// Error is the error of a write or read that did not complete.
 type Error struct {
 	Kind Kind
-	// NotProposed: the command is surely not in the log and never will be. Else it may have taken effect, or may yet; the
-	// same request id tells. Reads have nothing to propose: always true.
+	// NotProposed marks a definite failure: the command is not in the log and never will be. Otherwise the failure is
+	// indeterminate: the command may have taken effect or may yet, and a retry with the same request id finds out. It
+	// is always true for reads.
 	NotProposed bool
-	// RetryAfter is when another try makes sense, 0 for what the kind says.
+	// RetryAfter is how long to wait before a retry. 0 leaves that to the Kind.
 	RetryAfter time.Duration
 	Err        error
 }
@@ -70,7 +72,7 @@ func definite(kind Kind, err error) error { return &Error{Kind: kind, NotPropose
 
 func indeterminate(kind Kind, err error) error { return &Error{Kind: kind, Err: err} }
 
-// asIndeterminate takes back that a command was surely not proposed.
+// asIndeterminate turns a definite failure into an indeterminate one.
 func asIndeterminate(err error) error {
 	var e *Error
 	if !errors.As(err, &e) || !e.NotProposed {
@@ -83,8 +85,9 @@ func interrupted(ctx context.Context, notProposed bool) error {
 	return &Error{Kind: Interrupted, NotProposed: notProposed, Err: ctx.Err()}
 }
 
-// applyError classes what raft.Apply answered (RAFT.md 4.6). Whatever is not known to have been turned away at the door
-// may be in the log, an error of the log store above all; but not one that says that the append failed whole.
+// applyError classifies an error of raft.Apply. It is definite only if Raft rejected the entry before appending it, or
+// the append failed atomically for lack of space. After any other error, above all one of the log store, the entry may
+// be in the log.
 func applyError(err error) error {
 	var full *reserve.FullError
 	switch {

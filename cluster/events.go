@@ -6,41 +6,42 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 )
 
-// Events are told what happens. Any may be nil; none may block, for they are called on the road of every command.
+// Events holds callbacks for metrics. Any may be nil. None may block: they are called on the write path.
 type Events struct {
-	// Leader: this node began to lead in a term, ready for commands, or ceased to.
+	// Leader: this node became a ready leader in a term, or stopped being one.
 	Leader func(leading bool, term uint64)
-	// LeaderChanged: another node leads than before, as this one has heard. Stood: this node asks for votes.
+	// LeaderChanged: this node learned of a different leader. Stood: this node became a candidate.
 	LeaderChanged func(nodeID string)
 	Stood         func()
-	// ReadIndex: a question for a read index has come to its end, asked of the leader or, by this node that leads, of a majority.
+	// ReadIndex: a read index request finished. ofLeader is true if a follower asked the leader, and false if the
+	// leader confirmed with a quorum.
 	ReadIndex func(ofLeader bool, took time.Duration, err error)
-	// Entry: a log entry of so many commands and bytes was proposed and applied, or failed, after so long.
+	// Entry: a proposed log entry was applied, or failed.
 	Entry func(commands, bytes int, took time.Duration, err error)
-	// Applied: one store batch took in so many log entries with so many commands.
+	// Applied: one store batch applied this many entries and commands.
 	Applied func(entries, commands int, took time.Duration)
-	// Snapshot: the rows up to an index were made durable, so that the log can be cut.
+	// Snapshot: the store was made durable up to an index, so that the log can be compacted.
 	Snapshot func(index uint64, took time.Duration)
-	// Installed: a snapshot replaced the rows.
+	// Installed: a snapshot from the leader replaced the store.
 	Installed func(index uint64, took time.Duration)
-	// Chore: a command that keeps the state in order was applied, or failed.
+	// Chore: a garbage collection command was applied, or failed.
 	Chore func(err error)
-	// SlowDisk: a write has been running for so long and has not come back.
+	// SlowDisk: a write has been running this long and has not returned.
 	SlowDisk func(operation string, running time.Duration)
-	// Disk: the disk has become too full for writes, or has room again.
+	// Disk: the disk has become too full for writes, or has free space again.
 	Disk func(reserve.State)
-	// Rebuilt: the store was damaged, and is made again from the log. What there was has been moved to a folder; empty when
-	// only the end of it was lost.
+	// Rebuilt: the store was corrupt and is being rebuilt from the log. movedTo is the directory that holds the old
+	// store; it is empty if the store had only lost its most recent writes.
 	Rebuilt func(movedTo string, damage error)
-	// Clock: this node leads, and its clock is so far ahead of the median of the voters (behind, when it is negative). It has handed
-	// leadership to a better one, or could not.
+	// Clock: this node is the leader and its clock is this far ahead of the voters' median (behind, if negative).
+	// handedOver reports whether it transferred leadership.
 	Clock func(ahead time.Duration, handedOver bool)
-	// Compared: this node has compared its state with that of others, of which so many are wrong, it may be itself; disputed when nobody can
-	// tell which.
+	// Compared: a consistency check found this many diverged members, possibly including this node. disputed means that
+	// the states differ and none has a majority.
 	Compared func(wrong int, disputed bool)
-	// Quarantined: the state of this node is wrong, and it serves nothing any more.
+	// Quarantined: this node's state has diverged, and it has stopped serving.
 	Quarantined func(why error)
-	// Refused: a command found the queue full.
+	// Refused: a command was refused because the queue was full.
 	Refused func()
 }
 

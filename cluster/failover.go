@@ -13,12 +13,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/internal/transport"
 )
 
-// A leader whose process has ended leaves connections that break at once and an address that refuses others. Raft only sees that heartbeats do
-// not come, and followers that have not noticed yet keep their votes: together that takes two timeouts. So a follower to which a stream has broken
-// looks: when a majority of the voters finds that the leader's address refuses, the one with most of the log asks for votes as if leadership
-// had been transferred to it. Whoever cannot tell, as when a machine has gone, leaves it to the timers of Raft.
+// Fast failover. When the leader's process exits, its connections break at once and its address refuses new ones. Raft
+// notices only the missing heartbeats, and followers that have not timed out yet deny their votes, so an election takes
+// about two timeouts. Instead, a follower probes the leader whenever an inbound stream closes. If a majority of the
+// voters finds the leader's address refusing connections, the one with the most up-to-date log campaigns as if
+// leadership had been transferred to it. Without that evidence, as when a machine vanishes, Raft's timers apply.
 const (
-	// The streams break a moment before the address refuses, and the others look at the same time.
+	// Streams break shortly before the address refuses connections, and the other followers probe at the same time.
 	probeAttempts = 10
 	probePause    = 20 * time.Millisecond
 )
@@ -34,7 +35,7 @@ type failover struct {
 	deadLeader atomic.Pointer[Leader]
 }
 
-// watchLeaderProcess looks after the leader whenever a stream from another node has broken.
+// watchLeaderProcess checks the leader whenever an inbound stream closes.
 func (f *failover) watchLeaderProcess(ctx context.Context) {
 	for {
 		select {
@@ -43,11 +44,11 @@ func (f *failover) watchLeaderProcess(ctx context.Context) {
 			return
 		}
 		f.checkLeader(ctx)
-		f.deadLeader.Store(nil) // what was found is of this moment
+		f.deadLeader.Store(nil) // the finding is valid only during the check
 	}
 }
 
-// checkLeader looks whether the process of the leader has ended, and sees to another if so.
+// checkLeader probes the leader, and campaigns if its process has exited.
 func (f *failover) checkLeader(ctx context.Context) {
 	leader, _ := f.knownLeader.get()
 	for range probeAttempts {
@@ -56,7 +57,7 @@ func (f *failover) checkLeader(ctx context.Context) {
 		}
 		alive, refused := f.probeLeader(leader)
 		if alive {
-			return // its process lives: the stream was another's, or has ended by itself
+			return // the closed stream was another node's, or closed for another reason
 		}
 		if !refused {
 			f.deadLeader.Store(nil)
@@ -72,7 +73,7 @@ func (f *failover) checkLeader(ctx context.Context) {
 	}
 }
 
-// mayCampaign reports whether this node follows a leader, and may lead itself.
+// mayCampaign reports whether this node follows a leader and is eligible to replace it.
 func (f *failover) mayCampaign(leader Leader) bool {
 	self := f.nodeID()
 	if leader.NodeID == "" || leader.NodeID == self || f.raft.State() != raft.Follower || f.health.quarantined() != nil || f.life.failed() != nil {
@@ -86,8 +87,8 @@ func (f *failover) mayCampaign(leader Leader) bool {
 	return false
 }
 
-// confirmLeaderDead reports whether a majority of the voters, this node being one that does, finds that the process of the leader has ended, and nobody
-// knows better. Before counts those voters that should lead rather than this node.
+// confirmLeaderDead reports whether a majority of the voters, including this node, finds the leader's address refusing
+// connections, and no response contradicts that. preferred counts the voters that are better candidates than this node.
 func (f *failover) confirmLeaderDead(ctx context.Context, leader Leader) (preferred int, dead bool) {
 	f.deadLeader.Store(&leader)
 	ctx, cancel := context.WithTimeout(ctx, f.config.Timing.Heartbeat)
@@ -110,7 +111,8 @@ func (f *failover) confirmLeaderDead(ctx context.Context, leader Leader) (prefer
 	return preferred, found > (f.otherVoters()+1)/2
 }
 
-// probeLeader reports whether the leader answers where it was, or nobody listens there. It may be neither: the streams of a process that ends break one after the other.
+// probeLeader dials the leader and reports whether it accepted or refused the connection. It may be neither, because an
+// exiting process closes its sockets one by one.
 func (f *failover) probeLeader(leader Leader) (alive, refused bool) {
 	address, ok := f.peers.addresses.find(raft.ServerID(leader.NodeID))
 	if !ok {
@@ -118,12 +120,12 @@ func (f *failover) probeLeader(leader Leader) (alive, refused bool) {
 	}
 	c, err := f.peers.port.Streams().Dial(PeerAddress(leader.NodeID, address), transport.DialTimeout)
 	if err == nil {
-		_ = c.Close() // it has greeted: that is all
+		_ = c.Close() // the handshake is all the probe needs
 	}
 	return err == nil, errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// campaign asks for votes, after those that should lead rather than this node have had their time.
+// campaign starts an election, after waiting one heartbeat timeout for each preferred candidate.
 func (f *failover) campaign(ctx context.Context, dead Leader, preferred int) {
 	turn := time.After(time.Duration(preferred) * f.config.Timing.Heartbeat)
 	for {

@@ -18,25 +18,28 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// Bounds of forwarding.
+// Limits of forwarding.
 const (
-	// maxBatchesInFlight is how many batches are with the leader and have no answer.
+	// maxBatchesInFlight bounds the batches that were sent to the leader and are not acknowledged yet.
 	maxBatchesInFlight = 4
-	// retryWindow bounds how long a command is tried again: the row that makes a retry take effect once lives 15 minutes (D4).
+	// retryWindow bounds how long a command is retried. It must stay below the 15 minutes for which the state machine
+	// keeps idempotency records (docs/DECISIONS.md, D4).
 	retryWindow = 5 * time.Minute
-	// The pause after a try that did not work, twice as long each time.
+	// The backoff after a failed attempt doubles from minRetryPause to maxRetryPause.
 	minRetryPause = 5 * time.Millisecond
 	maxRetryPause = 100 * time.Millisecond
 )
 
 var (
 	errNotForwardable = errors.New("forwarded to a node that does not lead")
-	// errRetryUnsafe is no lack of a leader: whoever sends the command anew may do it twice.
+	// errRetryUnsafe is deliberately not of the kind NoLeader, which invites a retry: resending could apply the command
+	// twice.
 	errRetryUnsafe = fmt.Errorf("leader was lost and the command cannot be tried again: %w", context.DeadlineExceeded)
 )
 
-// A forwarder takes commands to the node that leads, and tries them again where that does not work, with the same bytes: the
-// request id in them makes them take effect once. Results come from the entries that this node applies.
+// A forwarder sends commands to the leader and retries them after failures. A retry has the same bytes, so its request
+// id makes it take effect once. Results do not come back over the stream: this node finds them in the entries that it
+// applies (inflight.go).
 type forwarder struct {
 	self        string
 	queue       *queue
@@ -46,16 +49,16 @@ type forwarder struct {
 	connect     func(Leader) (*grpc.ClientConn, error)
 	logger      hclog.Logger
 	ctx         context.Context
-	// onCommit hears of what is committed.
+	// onCommit receives the commit points that the leader's replies reveal.
 	onCommit func(transport.CommitPoint)
-	// onLocalApply hears of the errors of this node's own log, nil for none.
+	// onLocalApply receives the error of each proposal to the local log, or nil for a success.
 	onLocalApply func(error)
 
 	window  chan struct{}
 	readers sync.WaitGroup
-	// forwarded counts commands, for people.
+	// forwarded counts forwarded commands, for Status.
 	forwarded atomic.Uint64
-	// failures in a row.
+	// failures counts consecutive failures, for the backoff.
 	failures atomic.Int64
 
 	// mu guards stream.
@@ -73,7 +76,8 @@ func (w *writePath) enableForwarding() {
 	}
 }
 
-// remoteLeader is another node that leads, if one does.
+// remoteLeader returns the leader if it is another node, else the zero Leader, and a channel that is closed when the
+// leader changes. The receiver may be nil.
 func (f *forwarder) remoteLeader() (Leader, <-chan struct{}) {
 	if f == nil {
 		return Leader{}, nil
@@ -85,7 +89,7 @@ func (f *forwarder) remoteLeader() (Leader, <-chan struct{}) {
 	return leader, leaderChanged
 }
 
-// forwardBatch takes one batch to the leader; false when ctx ends.
+// forwardBatch takes one batch from the queue and sends it to the leader. It returns false when ctx ends.
 func (f *forwarder) forwardBatch(ctx context.Context) bool {
 	if !f.backoff(ctx) {
 		return false
@@ -112,7 +116,7 @@ func (f *forwarder) forwardBatch(ctx context.Context) bool {
 	return true
 }
 
-// backoff waits a little after a failure, or for the leader to change.
+// backoff waits after a failure, or until the leader changes. It returns false when ctx ends.
 func (f *forwarder) backoff(ctx context.Context) bool {
 	failures := f.failures.Load()
 	if failures == 0 {
@@ -132,7 +136,8 @@ func (f *forwarder) backoff(ctx context.Context) bool {
 	return true
 }
 
-// filterForwardable leaves out what must not be sent: what another node has sent here (one hop), and what cannot be tried again.
+// filterForwardable rejects the commands that must not be forwarded: those that another node forwarded here (there is
+// only one hop), and those without a request id, which cannot be retried.
 func (f *forwarder) filterForwardable(taken []*proposal) []*proposal {
 	var batch []*proposal
 	for _, p := range taken {
@@ -149,7 +154,7 @@ func (f *forwarder) filterForwardable(taken []*proposal) []*proposal {
 	return batch
 }
 
-// send puts a batch on the stream to the leader. Where that fails it has put the batch back.
+// send sends a batch on the stream to the leader. If that fails, the batch is requeued.
 func (f *forwarder) send(leader Leader, batch []*proposal) error {
 	now := time.Now()
 	request := &peerpb.ProposeRequest{Commands: make([][]byte, len(batch)), Patience: make([]int64, len(batch))}
@@ -176,7 +181,7 @@ func (f *forwarder) send(leader Leader, batch []*proposal) error {
 	return stream.send(request, &forwardedBatch{proposals: batch, wasMaybeProposed: wasMaybeProposed})
 }
 
-// streamTo is the open stream to the leader, or a new one. It is called by one goroutine.
+// streamTo returns the open stream to the leader, or opens one. Only the proposer's goroutine calls it.
 func (f *forwarder) streamTo(leader Leader) (*forwardStream, error) {
 	f.mu.Lock()
 	stream := f.stream
@@ -190,7 +195,7 @@ func (f *forwarder) streamTo(leader Leader) (*forwardStream, error) {
 	}
 	ctx, cancel := context.WithCancel(f.ctx)
 	stream = &forwardStream{forwarder: f, leader: leader, cancel: cancel, batches: map[uint64]*forwardedBatch{}}
-	f.replaceStream(stream) // first, so that watch can end the wait for the connection
+	f.replaceStream(stream) // first, so that watchLeader can cancel the wait for a connection
 	if stream.client, err = graphgrpc.NewPeerServiceClient(conn).Propose(ctx); err != nil {
 		f.replaceStream(nil)
 		return nil, fmt.Errorf("stream to %s: %w", leader.NodeID, err)
@@ -208,11 +213,11 @@ func (f *forwarder) replaceStream(stream *forwardStream) {
 	f.stream = stream
 }
 
-// watchLeader ends the stream to a node that no longer leads: what is on it is tried elsewhere.
+// watchLeader closes the stream to a node that is no longer the leader, which requeues the batches on it.
 func (f *forwarder) watchLeader(ctx context.Context) {
 	for {
 		leader, leaderChanged := f.knownLeader.get()
-		f.failures.Store(0) // they were another leader's, or of the time without one
+		f.failures.Store(0) // earlier failures say nothing about the new leader
 		f.closeStreamUnless(leader)
 		select {
 		case <-leaderChanged:
@@ -230,7 +235,8 @@ func (f *forwarder) closeStreamUnless(leader Leader) {
 	}
 }
 
-// requeue puts commands back into the queue, to be tried once more, or settles those that cannot be.
+// requeue returns commands to the front of the queue for another attempt. A command that may already be in the log and
+// cannot be retried safely fails instead.
 func (f *forwarder) requeue(batch []*proposal) {
 	f.failures.Add(1)
 	now := time.Now()
@@ -249,8 +255,8 @@ func (f *forwarder) requeue(batch []*proposal) {
 	f.queue.pushFront(retry)
 }
 
-// retryLocalFailure takes over a batch that did not get through this node's own log, when another try is safe. Those that other nodes have sent
-// are left to them.
+// retryLocalFailure handles a batch that the local log refused or lost because leadership changed, and reports whether
+// it did. It requeues this node's own commands. Forwarded ones fail, and their sender retries them.
 func (f *forwarder) retryLocalFailure(batch []*proposal, err error) bool {
 	var failed *Error
 	if f == nil || err == nil || !errors.As(err, &failed) || failed.Kind != NoLeader || f.ctx.Err() != nil {
@@ -275,14 +281,14 @@ func (f *forwarder) retryLocalFailure(batch []*proposal, err error) bool {
 	return true
 }
 
-// retrySkipped sends the commands again whose entries came in a snapshot, without their results.
+// retrySkipped requeues commands whose entries arrived inside a snapshot, and so without results.
 func (w *writePath) retrySkipped(missed []*proposal) {
 	if w.forwarder != nil {
 		w.forwarder.requeue(missed)
 	}
 }
 
-// onLocalSuccess notes that this node's own log took an entry.
+// onLocalSuccess resets the failure state after the local log has committed an entry.
 func (f *forwarder) onLocalSuccess() {
 	if f != nil {
 		f.failures.Store(0)
@@ -290,10 +296,10 @@ func (f *forwarder) onLocalSuccess() {
 	}
 }
 
-// idle reports that no command is on its way.
+// idle reports whether no command is in flight.
 func (f *forwarder) idle() bool { return f.inflight.count.Load() == 0 }
 
-// failInflight lets go of the commands that are on their way.
+// failInflight fails the commands that are still in flight at shutdown.
 func (f *forwarder) failInflight() {
 	if f == nil {
 		return
@@ -304,7 +310,7 @@ func (f *forwarder) failInflight() {
 	}
 }
 
-// close ends the stream and waits for its reader.
+// close closes the stream and waits for its reader.
 func (f *forwarder) close() {
 	f.replaceStream(nil)
 	f.readers.Wait()

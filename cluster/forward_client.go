@@ -11,33 +11,35 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
-// A leaderStream carries batches to one leader and verdicts back.
+// A forwardStream is a follower's stream to one leader. It carries batches of commands out, and back one
+// acknowledgement (a peerpb.Verdict) for each command.
 type forwardStream struct {
 	forwarder *forwarder
 	leader    Leader
 	client    grpc.BidiStreamingClient[peerpb.ProposeRequest, peerpb.ProposeReply]
 	cancel    func()
-	// fullSince is since when the leader refuses for want of room, zero while it does not. It is the reader's.
+	// fullSince is when the leader began to refuse commands for lack of disk space, or zero. Only receiveAcks uses it.
 	fullSince time.Time
 
-	// mu guards what follows, and is held while something is sent, so that batches are in the order of their numbers.
+	// mu guards the fields below. It is held while sending, so that batches go out in the order of their numbers.
 	mu      sync.Mutex
 	last    uint64
 	batches map[uint64]*forwardedBatch
 	ended   bool
 }
 
-// A sentBatch waits for its verdicts.
+// A forwardedBatch is a batch that awaits its acknowledgements.
 type forwardedBatch struct {
 	proposals []*proposal
-	// wasMaybeProposed is what was known of each before it was sent: whether an earlier try may have worked.
+	// wasMaybeProposed holds each proposal's maybeProposed from before this attempt.
 	wasMaybeProposed []bool
 }
 
 const (
-	// leaderFullGrace is how long a leader that has no room is asked again: it hands over to a voter that has some, if there is one.
+	// leaderFullGrace is how long commands are retried on a leader whose disk is full. In that time it transfers
+	// leadership to a voter with space, if there is one.
 	leaderFullGrace = 2 * time.Second
-	// leaderRefusalRetryAfter is when callers may ask again after a refusal of the leader: the next one may lead by then, whatever this one lacks.
+	// leaderRefusalRetryAfter is the RetryAfter of a refusal by the leader. By then another node may be the leader.
 	leaderRefusalRetryAfter = time.Second
 )
 
@@ -49,7 +51,8 @@ func (s *forwardStream) isOpen() bool {
 	return !s.ended
 }
 
-// send sends a batch. One that finds the stream ended is put back; else the reader does that when the stream ends.
+// send sends a batch. If the stream has already ended, it requeues the batch; otherwise receiveAcks does so when the
+// stream ends.
 func (s *forwardStream) send(request *peerpb.ProposeRequest, batch *forwardedBatch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,13 +68,13 @@ func (s *forwardStream) send(request *peerpb.ProposeRequest, batch *forwardedBat
 	request.Batch = s.last
 	s.batches[s.last] = batch
 	if err := s.client.Send(request); err != nil {
-		s.cancel() // the reader sees to the rest
+		s.cancel() // receiveAcks requeues the batch
 		return err
 	}
 	return nil
 }
 
-// receiveAcks takes in verdicts until the stream ends, and puts back what has none.
+// receiveAcks handles replies until the stream ends, then requeues the unacknowledged batches.
 func (s *forwardStream) receiveAcks() {
 	defer s.cancel()
 	for {
@@ -97,7 +100,7 @@ func (s *forwardStream) receiveAcks() {
 	clear(s.batches)
 }
 
-// reportCommit takes from a reply what is committed. One without a term is of a release that does not say.
+// reportCommit passes on the commit point that a reply reveals. Older releases send no term; their replies are skipped.
 func (f *forwarder) reportCommit(reply *peerpb.ProposeReply) {
 	var last uint64
 	for _, v := range reply.Verdicts {
@@ -108,7 +111,7 @@ func (f *forwarder) reportCommit(reply *peerpb.ProposeReply) {
 	}
 }
 
-// takeBatch is the batch that a reply is about, nil when it is about none: then it is no reply of ours.
+// takeBatch removes and returns the batch that a reply acknowledges, or nil if the reply matches none.
 func (s *forwardStream) takeBatch(reply *peerpb.ProposeReply) *forwardedBatch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +123,7 @@ func (s *forwardStream) takeBatch(reply *peerpb.ProposeReply) *forwardedBatch {
 	return batch
 }
 
-// handleAcks does what the verdicts on a batch ask for.
+// handleAcks handles the acknowledgements of one batch and requeues the commands that need another attempt.
 func (s *forwardStream) handleAcks(batch *forwardedBatch, verdicts []*peerpb.Verdict) {
 	f := s.forwarder
 	var retry []*proposal
@@ -136,8 +139,8 @@ func (s *forwardStream) handleAcks(batch *forwardedBatch, verdicts []*peerpb.Ver
 	f.requeue(retry)
 }
 
-// handleAck takes in the verdict on one command. A refusal ends it, unless an earlier try may have worked: only another can tell; or the
-// leader is about to give way.
+// handleAck handles the acknowledgement of one command and reports whether to retry it. A refusal is final, unless an
+// earlier attempt may have succeeded (only a retry can find out), or the leader is about to transfer leadership.
 func (s *forwardStream) handleAck(p *proposal, wasMaybeProposed bool, v *peerpb.Verdict) bool {
 	f := s.forwarder
 	switch v.Kind {
@@ -156,12 +159,12 @@ func (s *forwardStream) handleAck(p *proposal, wasMaybeProposed bool, v *peerpb.
 		cause := errors.New("the leader, " + s.leader.NodeID + ", says: " + v.Reason)
 		p.complete(proposalResult{err: &Error{Kind: kindOf(v.Kind), NotProposed: true, RetryAfter: leaderRefusalRetryAfter, Err: cause}})
 		return false
-	default: // it may be in the log
+	default: // indeterminate: it may be in the log
 		return true
 	}
 }
 
-// withinFullGrace reports that the leader, which has no room, has not had the time yet to hand over.
+// withinFullGrace reports whether a leader with a full disk has not yet had time to transfer leadership.
 func (s *forwardStream) withinFullGrace() bool {
 	if s.fullSince.IsZero() {
 		s.fullSince = time.Now()
@@ -169,7 +172,7 @@ func (s *forwardStream) withinFullGrace() bool {
 	return time.Since(s.fullSince) < leaderFullGrace
 }
 
-// kindOf is what a refusal of the leader is here.
+// kindOf maps a refusal by the leader to an error kind.
 func kindOf(v peerpb.Verdict_Kind) Kind {
 	switch v {
 	case peerpb.Verdict_OVERLOADED:
@@ -183,7 +186,7 @@ func kindOf(v peerpb.Verdict_Kind) Kind {
 	}
 }
 
-// verdictFor is the verdict on a command of another node.
+// verdictFor maps the result of a forwarded command to its acknowledgement.
 func verdictFor(o proposalResult) *peerpb.Verdict {
 	if o.err == nil {
 		return &peerpb.Verdict{Kind: peerpb.Verdict_ACCEPTED, Index: o.index}

@@ -16,12 +16,13 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
-// maxPendingBatches bounds the batches of one stream that wait for their verdicts here. A node of ours has fewer.
+// maxPendingBatches bounds the unacknowledged batches of one stream. A well-behaved follower stays far below it.
 const maxPendingBatches = 64
 
 var errNotLeader = errors.New("this node does not lead")
 
-// Propose puts the commands of another node into the queue of this one, which leads. It is one hop: they are never sent on.
+// Propose is the leader's end of a forwarding stream. It adds the follower's commands to the local queue. They are
+// never forwarded a second time.
 func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeRequest, peerpb.ProposeReply]) error {
 	pending := make(chan struct{}, maxPendingBatches)
 	replies := make(chan *peerpb.ProposeReply, maxPendingBatches)
@@ -46,7 +47,7 @@ func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeReque
 	for {
 		request, err := stream.Recv()
 		if err != nil {
-			return nil // the other node has ended it, or is gone
+			return nil // the follower closed the stream or is gone
 		}
 		if len(request.Commands) == 0 || len(request.Commands) > MaxEntryCommands || len(request.Patience) != len(request.Commands) {
 			return fmt.Errorf("batch of %d commands with %d patiences: want up to %d of each", len(request.Commands), len(request.Patience), MaxEntryCommands)
@@ -60,7 +61,7 @@ func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeReque
 	}
 }
 
-// enqueueForwardedBatch proposes a batch of another node, and answers when every command has its verdict.
+// enqueueForwardedBatch queues a follower's batch, and calls respond once every command has a result.
 func (w *writePath) enqueueForwardedBatch(request *peerpb.ProposeRequest, respond func(*peerpb.ProposeReply)) {
 	reply := &peerpb.ProposeReply{Batch: request.Batch, Verdicts: make([]*peerpb.Verdict, len(request.Commands))}
 	var left atomic.Int64
@@ -108,13 +109,13 @@ func (w *writePath) enqueueForwarded(p *proposal) {
 	}
 }
 
-// invalidCommandError says that another node sent what must not come into the log.
+// invalidCommandError means that another node forwarded a command that must not enter the log.
 type invalidCommandError struct{ err error }
 
 func (b *invalidCommandError) Error() string { return b.err.Error() }
 
-// checkForwarded lets only commands of clients in: what cannot be applied would stop every node, and what keeps the cluster itself is for
-// its leader alone.
+// checkForwarded admits only client commands. An undecodable command would stop every node, and only the leader may
+// propose system commands.
 func checkForwarded(command []byte) error {
 	if len(command) > MaxCommandBytes {
 		return fmt.Errorf("command has %d bytes, at most %d", len(command), MaxCommandBytes)
@@ -133,14 +134,14 @@ func checkForwarded(command []byte) error {
 	return nil
 }
 
-// rejectForwarded gives back what other nodes have sent and still waits, for this node no longer leads.
+// rejectForwarded rejects the forwarded commands in the queue, after this node has lost leadership.
 func (w *writePath) rejectForwarded() {
 	for _, p := range w.queue.takeForwarded() {
 		p.reject(NoLeader, errNotLeader)
 	}
 }
 
-// dropExpired leaves out the commands of other nodes for which nobody waits any more.
+// dropExpired rejects the forwarded commands whose deadline has passed, and returns the rest.
 func dropExpired(batch []*proposal) []*proposal {
 	late := false
 	for _, p := range batch {

@@ -10,11 +10,12 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
-// rejoinInterval is how often members are looked for that gossip does not know.
+// rejoinInterval is how often a node looks for members that are missing from gossip.
 const rejoinInterval = 5 * time.Second
 
-// runGossipRejoin brings together by gossip who belongs to the cluster. Where all seeds are gone for good a node that restarts would hear of nobody, and the leader
-// of no new node that joins another member. Every node does it, and not the leader alone: before there is one, who has moved must be heard of.
+// runGossipRejoin joins the gossip of Raft members that gossip does not list. Without it, once all seed addresses are
+// gone, a restarted node would find no peers, and the leader would not learn of a new node that joins through another
+// member. Every node runs it, because electing a leader may first require finding members that changed address.
 func (w *memberRunner) runGossipRejoin(ctx context.Context) {
 	tick := time.NewTicker(rejoinInterval)
 	defer tick.Stop()
@@ -32,7 +33,7 @@ func (w *memberRunner) runGossipRejoin(ctx context.Context) {
 	}
 }
 
-// missingFromGossip are the members that gossip does not know.
+// missingFromGossip returns the Raft members that gossip does not list.
 func (w *memberRunner) missingFromGossip() []raft.Server {
 	known := map[raft.ServerID]bool{raft.ServerID(w.node.Identity().NodeID): true}
 	for _, m := range w.gossip.Members() {
@@ -47,7 +48,7 @@ func (w *memberRunner) missingFromGossip() []raft.Server {
 	return all
 }
 
-// joinMember asks a member where its gossip is, and joins that.
+// joinMember asks a member for its gossip address and joins that.
 func (w *memberRunner) joinMember(ctx context.Context, s raft.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, membership.DefaultAskTimeout)
 	defer cancel()

@@ -30,7 +30,7 @@ func newHealth(base *raftNode, life *lifecycle, queue *queue) *health {
 	}
 }
 
-// checkRunning says why this node will not answer any more, nil while it may.
+// checkRunning returns an error if the node has failed or is shutting down.
 func (h *health) checkRunning() error {
 	if err := h.life.failed(); err != nil {
 		return definite(Failed, err)
@@ -41,7 +41,7 @@ func (h *health) checkRunning() error {
 	return nil
 }
 
-// checkServing says why this node's rows must not be read, nil while they may.
+// checkServing returns an error if the node is not running, is quarantined or was removed.
 func (h *health) checkServing() error {
 	if err := h.checkRunning(); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (h *health) checkServing() error {
 	return h.notServing()
 }
 
-// whileServing ends a context with the node, when it has failed, and when its rows are no answer any more.
+// whileServing derives a context that is also cancelled when the node closes, fails, is quarantined or is removed.
 func (h *health) whileServing(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	gone, failed, notServing := context.AfterFunc(h.life.ctx, cancel), context.AfterFunc(h.life.untilFailure, cancel), context.AfterFunc(h.servingContext(), cancel)
@@ -61,10 +61,10 @@ func (h *health) whileServing(ctx context.Context) (context.Context, context.Can
 	}
 }
 
-// noLeaderError says that nobody leads, and that a full disk is why when it may be.
+// noLeaderError returns a NoLeader error. If the disk is full it names that as the likely cause.
 func (h *health) noLeaderError() error { return definite(NoLeader, h.space.Refusal()) }
 
-// leaderWaitError says the same of a caller that has waited for a leader.
+// leaderWaitError is the same for a caller whose context ended while it waited for a leader.
 func (h *health) leaderWaitError(ended error) error {
 	if full := h.space.Refusal(); full != nil {
 		return fmt.Errorf("nobody leads: %w: %w", full, ended)

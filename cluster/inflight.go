@@ -10,40 +10,41 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// inflightState is what is kept of a proposal that is on its way through a leader, or was.
+// inflightState is the part of a proposal that tracks its attempts.
 type inflightState struct {
-	// firstSent is when it was first on its way, into this node's log or another's; only the goroutine that has the proposal in its
-	// hands uses it.
+	// firstSent is the time of the first attempt, local or forwarded. Only the goroutine that currently owns the
+	// proposal uses it.
 	firstSent time.Time
-	// hash is that of its command, while registered; both are guarded by sentCommands.mu, accepted too.
+	// hash is the hash of the command while it is registered. inflightCommands.mu guards hash, registered and accepted.
 	hash       uint64
 	registered bool
-	// accepted is the index of the log entry that has it, as a leader says; 0 for none.
+	// accepted is the index at which a leader acknowledged the command, or 0.
 	accepted uint64
 }
 
-// begin notes when a proposal is on its way, if it is for the first time.
+// begin records the time of the first attempt.
 func (s *inflightState) begin(now time.Time) {
 	if s.firstSent.IsZero() {
 		s.firstSent = now
 	}
 }
 
-// tooOld reports that another try might take effect again.
+// tooOld reports whether the idempotency record may have expired, so that a retry could take effect a second time.
 func (s *inflightState) tooOld(now time.Time) bool {
 	return !s.firstSent.IsZero() && elapsed(s.firstSent, now) > retryWindow
 }
 
-// inflightCommands are the commands that this node waits to see in the log: it applies them itself, so no result has to travel. One is
-// known by all its bytes: two calls may share a request id and differ.
+// inflightCommands holds the commands that this node expects to find in the log. The node applies every entry itself,
+// so results need not cross the network. A command is identified by all its bytes, because two different commands may
+// share a request id.
 type inflightCommands struct {
 	seed maphash.Seed
-	// count lets the many entries without one by.
+	// count lets completeApplied skip decoding when no command is in flight.
 	count atomic.Int64
-	// lastSeen is the last entry that was looked at.
+	// lastSeen is the last index that was applied or skipped.
 	lastSeen atomic.Uint64
 
-	// mu guards waiting, by the hash of the command.
+	// mu guards waiting, which is keyed by the hash of the command.
 	mu      sync.Mutex
 	waiting map[uint64][]*proposal
 }
@@ -52,7 +53,7 @@ func newInflightCommands() *inflightCommands {
 	return &inflightCommands{seed: maphash.MakeSeed(), waiting: map[uint64][]*proposal{}}
 }
 
-// add begins to wait for a command.
+// add registers a command.
 func (s *inflightCommands) add(p *proposal) {
 	hash := maphash.Bytes(s.seed, p.command)
 	s.mu.Lock()
@@ -66,7 +67,7 @@ func (s *inflightCommands) add(p *proposal) {
 	s.count.Add(1)
 }
 
-// remove ends the wait.
+// remove unregisters a command.
 func (s *inflightCommands) remove(p *proposal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +94,7 @@ func (s *inflightCommands) removeLocked(p *proposal) {
 	s.waiting[p.inflight.hash] = left
 }
 
-// completeApplied looks for commands that wait among entries that were just applied, and settles them.
+// completeApplied completes the in-flight commands that occur in entries which were just applied.
 func (s *inflightCommands) completeApplied(entries []fsm.LogEntry, results [][]fsm.Result) error {
 	if len(entries) == 0 {
 		return nil
@@ -119,7 +120,7 @@ func (s *inflightCommands) completeApplied(entries []fsm.LogEntry, results [][]f
 	return nil
 }
 
-// take ends the wait for one command with these bytes, the first that came.
+// take unregisters and returns the oldest proposal with these bytes, or nil.
 func (s *inflightCommands) take(command []byte) *proposal {
 	hash := maphash.Bytes(s.seed, command)
 	s.mu.Lock()
@@ -133,8 +134,8 @@ func (s *inflightCommands) take(command []byte) *proposal {
 	return nil
 }
 
-// accept notes the entry that has a command. It reports whether the command was missed: its entry came with a snapshot, and
-// only another try can tell the result.
+// accept records the index at which the leader committed a command. It reports whether this node is past that index
+// without a result: the entry then arrived in a snapshot, and only a retry can obtain the result.
 func (s *inflightCommands) accept(p *proposal, index uint64) (missed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,7 +143,7 @@ func (s *inflightCommands) accept(p *proposal, index uint64) (missed bool) {
 	return p.inflight.registered && s.lastSeen.Load() >= index
 }
 
-// skipTo ends the look at entries up to an index that came with a snapshot, and returns the commands that were in them.
+// skipTo advances past an installed snapshot and returns the commands that the snapshot covered.
 func (s *inflightCommands) skipTo(index uint64) []*proposal {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,7 +159,7 @@ func (s *inflightCommands) skipTo(index uint64) []*proposal {
 	return missed
 }
 
-// all are the commands that wait.
+// all returns the registered proposals.
 func (s *inflightCommands) all() []*proposal {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// leaderContactTimeout is how long a node knows no leader until those who wait for news are told: they may find another node that does.
+// leaderContactTimeout is how long a node may be without a leader before subscribers are sent to another node.
 const leaderContactTimeout = 10 * time.Second
 
-// A touch is whether a node hears of what happens in its cluster.
+// leaderContact tracks whether this node has known a leader recently.
 type leaderContact struct {
 	mu  sync.Mutex
 	ctx context.Context
-	// cancel ends in; looks counts those in a row, one each keepPause, at which the node knew no leader: a process that was stopped has missed nothing.
+	// cancel cancels ctx. leaderlessPolls counts consecutive polls, one per refreshInterval, that found no leader.
+	// Counting polls instead of time keeps a suspended process from timing out when it resumes.
 	cancel          context.CancelFunc
 	leaderlessPolls int
 }
@@ -24,7 +25,7 @@ func newLeaderContact() *leaderContact {
 	return t
 }
 
-// observe takes in whether the node knows who leads.
+// observe records the result of one poll.
 func (t *leaderContact) observe(hasLeader bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,7 +42,8 @@ func (t *leaderContact) observe(hasLeader bool) {
 	}
 }
 
-// InTouch is done when this node has known no leader for ten seconds. When that is over there is another one. A node without others is always in touch.
+// InTouch returns the leader contact context, which is cancelled once this node has known no leader for ten seconds.
+// When a leader is known again, InTouch returns a new context. On a node without peers it is never cancelled.
 func (n *Node) InTouch() context.Context {
 	n.health.contact.mu.Lock()
 	defer n.health.contact.mu.Unlock()

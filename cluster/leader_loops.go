@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// spaceCheckInterval is how often a leader without room looks for a voter that has some.
+// spaceCheckInterval is how often a leader with a full disk looks for a voter that has space.
 const spaceCheckInterval = 5 * time.Second
 
-// runLeaderLoops does what a leader among others owes them, for as long as this node leads.
+// runLeaderLoops runs runLeaderTerm whenever this node is a ready leader.
 func (l *leadership) runLeaderLoops(ctx context.Context) {
 	for {
 		term, changed := l.leaderReady.state()
@@ -29,9 +29,9 @@ func (l *leadership) runLeaderLoops(ctx context.Context) {
 	}
 }
 
-// runLeaderTerm compares clocks now and then, and gives way when this node has no room, until the gate moves.
+// runLeaderTerm checks clocks and disk space periodically, until changed is closed.
 func (l *leadership) runLeaderTerm(ctx context.Context, changed <-chan struct{}) {
-	l.life.background.Go(func() { l.pollVoters(ctx, nil) }) // who has room: the takeover has not waited for all, and a hand-over may come soon
+	l.life.background.Go(func() { l.pollVoters(ctx, nil) }) // learn early which voters have space
 	clocks, space := time.NewTicker(clockInterval), time.NewTicker(spaceCheckInterval)
 	defer clocks.Stop()
 	defer space.Stop()
@@ -60,8 +60,8 @@ func (l *leadership) checkDiskSpace(ctx context.Context) {
 	}
 }
 
-// transferIfDiskFull hands leadership to a voter that has room, when this node has none (DECISIONS.md D11): to none that would hand it back for
-// its clock or its state, or the two would pass it to and fro. It reports whether this node no longer leads.
+// transferIfDiskFull transfers leadership to a voter with free space if the local disk is full. It skips voters that
+// would transfer it back because of their clock or state. It reports whether this node is no longer the leader.
 func (l *leadership) transferIfDiskFull(ctx context.Context, c clockCheck) bool {
 	if l.health.space.Refusal() == nil || l.otherVoters() == 0 {
 		return false

@@ -2,18 +2,19 @@ package cluster
 
 import "sync"
 
-// A gate is open while this node leads and has applied all that was committed before its term.
+// leaderReady is the leadership barrier. A leader is ready once it has applied an entry of its own term, and with it
+// everything committed earlier. Until then it stamps no command and serves no read.
 type leaderReady struct {
 	mu sync.Mutex
-	// term is that of the leadership, 0 while the gate is closed.
+	// term is the term in which this node is a ready leader, or 0.
 	term uint64
-	// changed is closed and replaced whenever term has moved.
+	// changed is closed and replaced whenever term changes.
 	changed chan struct{}
 }
 
 func newLeaderReady() *leaderReady { return &leaderReady{changed: make(chan struct{})} }
 
-// set opens the gate for a term, or closes it with 0. It reports whether that was a change.
+// set marks the leader ready in a term, or not ready with 0. It reports whether that is a change.
 func (g *leaderReady) set(term uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// takeoverPause is how long a leader waits before it tries once more to finish its takeover.
+// takeoverPause is how long a new leader waits before it retries a failed takeover.
 const takeoverPause = 100 * time.Millisecond
 
 // leadership is the part of a Node that handles becoming leader (this file), the leader's periodic checks
@@ -41,8 +41,7 @@ type leadership struct {
 	failedTransfers sync.Map
 }
 
-// watchLeadership follows the leadership of this node and keeps the gate. (A leader's first duty is an entry of its own term: only
-// when that is applied does it know all that was committed before, and may stamp, read and work.)
+// watchLeadership follows Raft's leadership notifications and maintains leaderReady.
 func (l *leadership) watchLeadership(ctx context.Context) {
 	for {
 		select {
@@ -62,7 +61,8 @@ func (l *leadership) watchLeadership(ctx context.Context) {
 	}
 }
 
-// takeOver opens the gate, unless leadership goes before that.
+// takeOver commits the first entry of the term, checks clocks and disk space, and marks the leader ready. It gives up
+// if leadership is lost first.
 func (l *leadership) takeOver(ctx context.Context) {
 	for l.life.failed() == nil {
 		if l.health.quarantined() != nil {
@@ -76,7 +76,7 @@ func (l *leadership) takeOver(ctx context.Context) {
 		}
 		err := l.commitFirstEntries()
 		others := <-clocks
-		if !others.majority && l.clock.hasUnconfirmedJump() { // as after a night in which nobody ran: what is stamped now would be of yesterday, and its request ids soon forgotten
+		if !others.majority && l.clock.hasUnconfirmedJump() { // as after a long shutdown: stale timestamps would expire request ids early
 			others = l.checkClocksUntilQuorum(ctx)
 		}
 		if l.handleClockSkew(ctx, others) || l.transferIfDiskFull(ctx, others) {
@@ -88,7 +88,7 @@ func (l *leadership) takeOver(ctx context.Context) {
 			now := time.Now()
 			l.ledSince.Store(&now)
 			l.leaderReady.set(term)
-			if l.health.quarantined() != nil { // begun meanwhile
+			if l.health.quarantined() != nil { // quarantined in the meantime
 				l.leaderReady.set(0)
 				continue
 			}
@@ -107,7 +107,7 @@ func (l *leadership) takeOver(ctx context.Context) {
 	}
 }
 
-// startClockCheck compares clocks while the first entry of the term is on its way.
+// startClockCheck compares clocks in the background, while the first entry of the term commits.
 func (l *leadership) startClockCheck(ctx context.Context) <-chan clockCheck {
 	result := make(chan clockCheck, 1)
 	if l.peers == nil {
@@ -118,8 +118,8 @@ func (l *leadership) startClockCheck(ctx context.Context) <-chan clockCheck {
 	return result
 }
 
-// commitFirstEntries commits an empty entry in this term and, in a cluster that has none, its identity. (Raft's own barrier would
-// not move the state machine's applied index, and readers wait for that.)
+// commitFirstEntries commits an empty entry in this term and, in a new cluster, the cluster's identity. raft.Barrier
+// would not do: it does not advance the state machine's applied index, which readers wait for.
 func (l *leadership) commitFirstEntries() error {
 	if _, err := l.commitDirect(nil); err != nil {
 		return fmt.Errorf("barrier: %w", err)
@@ -154,7 +154,7 @@ func (l *leadership) commitBootstrap() error {
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	// Exists: an attempt whose outcome was not known had worked.
+	// Exists means that an earlier, indeterminate attempt succeeded.
 	if err := results[0].Err; err != nil && !errors.Is(err, graph.Exists) {
 		return fmt.Errorf("bootstrap: %w", err)
 	}

@@ -13,16 +13,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 )
 
-// A leader that goes hands its leadership over: that costs writers a few milliseconds, an election much more.
+// A leader that steps down transfers leadership. That pauses writes for a few milliseconds; an election takes much
+// longer.
 const (
 	transferAttempts   = 3
 	transferTimeout    = 2 * time.Second
 	transferRetryPause = 50 * time.Millisecond
 )
 
-// TransferLeadership hands leadership to a voter, to the one that is furthest when nodeID is empty, and returns when this node no
-// longer leads. Commands wait meanwhile. The error is an [*Error] of the kind NoLeader when this node does not lead. A voter that is named and
-// has no room for writes is refused: it would hand leadership back at once; and one that needs a snapshot, as Raft would wait for that without an end.
+// TransferLeadership transfers leadership to a voter, or to the best candidate if nodeID is empty, and returns once
+// this node is no longer the leader. Commands wait meanwhile. On a node that is not the leader, the error is an
+// [*Error] of the kind NoLeader. A named voter is refused if its disk is full, because it would transfer leadership
+// straight back, or if it needs a snapshot, because Raft would wait for that without a timeout.
 func (n *Node) TransferLeadership(ctx context.Context, nodeID string) error {
 	if n.raft.State() == raft.Leader && n.health.space.Refusal() == nil && n.leadership.reportsDiskFull(ctx, nodeID) {
 		return fmt.Errorf("transfer leadership: the disk of %s is too full for writes: make room there, or choose another voter", nodeID)
@@ -37,7 +39,7 @@ func behindError(nodeID string) error {
 	return fmt.Errorf("transfer leadership: %s is still being sent what it lacks: wait until it has it, or choose another voter", nodeID)
 }
 
-// reportsDiskFull reports that a voter says that it has no room.
+// reportsDiskFull asks a voter and reports whether its disk is full.
 func (l *leadership) reportsDiskFull(ctx context.Context, nodeID string) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -50,7 +52,7 @@ func (l *leadership) reportsDiskFull(ctx context.Context, nodeID string) bool {
 	return false
 }
 
-// transfer is TransferLeadership to whomever.
+// transfer makes one attempt to transfer leadership, without checking the target's disk.
 func (l *leadership) transfer(ctx context.Context, nodeID string) error {
 	target, err := l.awaitTransferTarget(ctx, nodeID)
 	if err != nil {
@@ -66,7 +68,7 @@ func (l *leadership) transfer(ctx context.Context, nodeID string) error {
 	return nil
 }
 
-// awaitTransferTarget waits until a voter is not behind: the one that is named, else the best of the moment.
+// awaitTransferTarget waits until the target is not behind. The target is the named voter, or else the current best.
 func (l *leadership) awaitTransferTarget(ctx context.Context, nodeID string) (target string, err error) {
 	for {
 		if err := l.health.checkRunning(); err != nil {
@@ -89,21 +91,24 @@ func (l *leadership) awaitTransferTarget(ctx context.Context, nodeID string) (ta
 	}
 }
 
-// A missedTransfer is one that a voter did not take, when the log ended with last. Raft has left an order for the goroutine that sends entries there. The next transfer of the term
-// waits for that goroutine without an end, and no command is taken meanwhile (hashicorp/raft#696).
+// A failedTransfer records a transfer that a voter did not complete, when the log ended at last. Raft has left a
+// request queued for that voter's replication goroutine. The next transfer in the term waits for that goroutine without
+// a timeout, and Raft accepts no commands meanwhile (hashicorp/raft#696).
 type failedTransfer struct {
 	term, last uint64
 	at         time.Time
 }
 
 const (
-	// maxTransferLagBytes of entries cross the slowest link before a transfer counts as stuck.
+	// maxTransferLagBytes is how much the slowest supported link carries within stuckTransferTimeout.
 	maxTransferLagBytes = 512 << 10
-	// staleTransferWindow is how long that goroutine may prefer new entries to the order. It chooses by chance each time that it has sent all.
+	// staleTransferWindow is how long the replication goroutine may prefer new entries to the queued request. It
+	// chooses at random each time it has sent everything.
 	staleTransferWindow = 5 * time.Minute
 )
 
-// wouldStall reports that a voter has missed a transfer, and lacks entries of that time, or more than few bytes while the order may still be there.
+// wouldStall reports whether a voter failed a transfer in this term and either still lacks entries from that time, or
+// lags by more than maxTransferLagBytes while the stale request may still be queued.
 func (l *leadership) wouldStall(nodeID string) bool {
 	value, _ := l.failedTransfers.Load(nodeID)
 	failed, ok := value.(failedTransfer)
@@ -131,14 +136,14 @@ func (l *leadership) beginTransfer(nodeID string) raft.Future {
 	return failedFuture{fmt.Errorf("%s is no voter: choose one of them", nodeID)}
 }
 
-// A candidate is a voter that could lead next.
+// A candidate is a possible transfer target.
 type candidate struct {
 	nodeID                                       string
 	responsive, behind, nearlyCaughtUp, hasSpace bool
 	match                                        uint64
 }
 
-// better orders candidates: one that has just answered, then one that need not be waited for, one that lacks little, then one that can write, then the furthest.
+// better ranks candidates by, in order: responded recently, not behind, nearly caught up, has disk space, longest log.
 func (c candidate) better(o candidate) bool {
 	switch {
 	case c.responsive != o.responsive:
@@ -153,19 +158,19 @@ func (c candidate) better(o candidate) bool {
 	return c.match > o.match
 }
 
-// isNearlyCaughtUp reports that a voter whose log ends there lacks so little that it can lead in a moment. Raft waits without an end for one that is being
-// sent a snapshot (hashicorp/raft#696).
+// isNearlyCaughtUp reports whether a voter whose log ends at last could take over quickly. Raft waits without a timeout
+// for a voter that is receiving a snapshot (hashicorp/raft#696).
 func (l *leadership) isNearlyCaughtUp(last uint64) bool {
 	return last+membership.DefaultMaxTrailingLogs >= l.raft.LastIndex()
 }
 
-// isBehind reports that a member is being sent a snapshot, or what comes after it, or that another transfer to it would stall.
+// isBehind reports whether a member is catching up from a snapshot, or another transfer to it would stall.
 func (l *leadership) isBehind(nodeID string) bool {
 	return l.peers != nil && (l.peers.transport.IsCatchingUp(raft.ServerID(nodeID), l.raft.LastIndex()) || l.wouldStall(nodeID))
 }
 
-// bestTransferTarget is the best of the other voters, empty when there is none. Raft itself takes the one that it has sent most to, which may
-// have gone, and would take it again at the next try.
+// bestTransferTarget returns the best other voter, or "" if there is none. Raft's own choice is the voter with the
+// longest log, which may be down and would be chosen again on every attempt.
 func (l *leadership) bestTransferTarget() string {
 	if l.peers == nil {
 		return ""
@@ -188,19 +193,19 @@ func (l *leadership) bestTransferTarget() string {
 	return best.nodeID
 }
 
-// failedFuture is the future of what was never begun.
+// failedFuture is the future of a transfer that was never started.
 type failedFuture struct{ err error }
 
 func (f failedFuture) Error() error { return f.err }
 
-// HandOver is the first step of a node that is to stop: if it leads others that can, it hands leadership over, in up to three tries
-// of two seconds. Everything goes on as before. It returns at once on a node that does not lead, or is the only voter.
+// HandOver is the first step of a graceful shutdown: a leader transfers leadership, in up to three attempts of two
+// seconds each. The node keeps serving. HandOver returns at once on a node that is not the leader or is the only voter.
 func (n *Node) HandOver(ctx context.Context) error {
 	n.life.stopping.Store(true)
 	return n.leadership.transferWithRetries(ctx, "")
 }
 
-// transferWithRetries does it to a voter, to the best one when nodeID is empty.
+// transferWithRetries transfers leadership to a voter, or to the best one if nodeID is empty.
 func (l *leadership) transferWithRetries(ctx context.Context, nodeID string) error {
 	var err error
 	for try := range transferAttempts {
@@ -225,14 +230,15 @@ func (l *leadership) transferWithRetries(ctx context.Context, nodeID string) err
 	return err
 }
 
-// stuckTransferTimeout is how long a leader may answer that a transfer is in progress. Raft can forget to end one (hashicorp/raft#696), and such a
-// leader takes no command any more, nor gives way.
+// stuckTransferTimeout is how long Raft may report a transfer in progress. Raft can fail to end one
+// (hashicorp/raft#696), and the leader then neither accepts commands nor steps down.
 const stuckTransferTimeout = 10 * time.Second
 
-// maxRefusalGap is the longest time between two refusals of one transfer: who waits tries again sooner, unless this process was stopped.
+// maxRefusalGap is the longest expected gap between two refusals during one transfer. Commands are retried sooner,
+// unless the process was suspended.
 const maxRefusalGap = 3 * time.Second
 
-// detectStuckTransfer hears what this node's log answers, nil for success, and ends a node that does not come out of a transfer.
+// detectStuckTransfer is given the error of each local proposal, or nil. It fails the node if a transfer never ends.
 func (w *writePath) detectStuckTransfer(err error) {
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		w.transferSince.Store(0)
@@ -243,7 +249,7 @@ func (w *writePath) detectStuckTransfer(err error) {
 	if w.transferSince.CompareAndSwap(0, now) {
 		return
 	}
-	if gap > int64(maxRefusalGap) { // which does not count
+	if gap > int64(maxRefusalGap) { // time spent suspended does not count
 		w.transferSince.Add(gap - int64(maxRefusalGap))
 	}
 	if since := time.Duration(now - w.transferSince.Load()); since > stuckTransferTimeout {

@@ -8,18 +8,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A Leader is who leads, as far as a node knows. The zero value is for nobody.
+// A Leader identifies the leader as far as a node knows. The zero value means that there is none.
 type Leader struct {
 	NodeID string
-	// Address of its peer port.
+	// Address is the leader's peer address.
 	Address string
 }
 
-// A route is the way to the leader.
+// A leaderTracker holds the current leader and notifies of changes.
 type leaderTracker struct {
 	mu     sync.Mutex
 	leader Leader
-	// changed is closed and replaced whenever leader has.
+	// changed is closed and replaced whenever leader changes.
 	changed chan struct{}
 }
 
@@ -42,26 +42,26 @@ func (r *leaderTracker) get() (Leader, <-chan struct{}) {
 	return r.leader, r.changed
 }
 
-// none says that nobody is known to lead.
+// none reports whether no leader is known.
 func (r *leaderTracker) none() bool {
 	leader, _ := r.get()
 	return leader.NodeID == ""
 }
 
-// Leader is who leads, as far as this node knows, and a channel that is closed when that has changed.
+// Leader returns the leader as far as this node knows, and a channel that is closed when that changes.
 func (n *Node) Leader() (Leader, <-chan struct{}) { return n.knownLeader.get() }
 
-// LeadingTerm is the term in which this node leads and is ready to propose, 0 when it does not lead, and a channel that is closed when
-// that has changed. What only a leader may do is done while the term stays.
+// LeadingTerm returns the term in which this node is the leader and ready to propose, or 0, and a channel that is
+// closed when that changes. Leader-only work should run only while the term stays the same.
 func (n *Node) LeadingTerm() (term uint64, changed <-chan struct{}) { return n.leaderReady.state() }
 
 const (
-	// leaderBuffer is how many changes of leader may wait; one that finds no room is seen at the next look.
+	// leaderBuffer bounds the queued leader observations. One that is dropped is picked up by the next poll.
 	leaderBuffer = 64
 	leaderPoll   = time.Second
 )
 
-// trackLeader keeps the route.
+// trackLeader keeps knownLeader up to date.
 func (n *raftNode) trackLeader(ctx context.Context) {
 	changes := make(chan raft.Observation, leaderBuffer)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {

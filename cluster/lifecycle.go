@@ -86,7 +86,7 @@ func (l *lifecycle) close(shutdown func() error) error {
 	return l.closeErr
 }
 
-// closers are closed in reverse.
+// closers run in reverse order.
 type closers []func() error
 
 func (c *closers) add(f func() error) { *c = append(*c, f) }

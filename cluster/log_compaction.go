@@ -10,17 +10,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The log has at most half of MaxLogBytes when it was cut, and a snapshot is taken when a quarter was added. The last quarter
-// is for what is added until that snapshot is done.
+// keepBytes bounds the log right after compaction, at half of MaxLogBytes. A snapshot starts once another quarter has
+// been appended, and the last quarter absorbs what is appended until it finishes.
 func (c Config) keepBytes() uint64 { return c.MaxLogBytes / 2 }
 
-// maxCatchUpBytes is how much a log keeps for members that are being sent a snapshot, where the disk has room: a log of a gigabyte is the largest that starts in good time.
+// maxCatchUpBytes bounds the log that is retained, disk space permitting, for members that are receiving a snapshot. A
+// node with more than a gigabyte of log would take too long to start.
 const maxCatchUpBytes = 768 << 20
 
 func (c Config) snapshotBytes() uint64 { return min(c.SnapshotBytes, c.MaxLogBytes/4) }
 
-// runCompaction lets the store rest, and takes a snapshot when the log has grown by enough bytes; Raft itself counts entries. It takes one at the start too
-// if the log is long: the count of bytes begins with the process, and a node that crashes often would never come to the end.
+// runCompaction releases idle read state, and takes a snapshot when the log has grown by enough bytes (Raft itself
+// counts only entries). It also takes one at startup if the log is long: the byte count starts with the process, so a
+// node that crashes often would never reach the threshold.
 func (m *maintenance) runCompaction(ctx context.Context) {
 	tick := time.NewTicker(m.config.TickInterval)
 	defer tick.Stop()
@@ -60,13 +62,15 @@ func (m *maintenance) snapshot() error {
 }
 
 const (
-	// maxDefragBytes is how many bytes of entries are copied at most: the copy takes room, and its syncs compete with those of appends.
+	// maxDefragBytes bounds the entries that are copied: the copy needs disk space, and its syncs compete with appends.
 	maxDefragBytes = 64 << 20
-	// defragInterval is how long it is from one try to the next. The first comes within it, so that two nodes hardly do it at once.
+	// defragInterval is the time between attempts. The first is at a random point within it, so that two nodes rarely
+	// defragment at once.
 	defragInterval = 10 * time.Minute
 )
 
-// defragmentLog copies the log into a new file when most of the old one is free, as after an import: bbolt writes down what is free with every change.
+// defragmentLog copies the log to a new file when most of the old one is free, as after an import: bbolt rewrites its
+// free list with every transaction.
 func (m *maintenance) defragmentLog() {
 	if time.Since(m.lastDefrag) < defragInterval || m.health.space.Refusal() != nil || m.life.failed() != nil || !m.logs.Bloated(maxDefragBytes, max(maxDefragBytes, 2*m.config.MaxLogBytes)) {
 		return
@@ -79,8 +83,9 @@ func (m *maintenance) defragmentLog() {
 	m.logger.Info("the log has a smaller file", "took", time.Since(m.lastDefrag).Round(time.Millisecond))
 }
 
-// adjustTrailingLogs tells Raft how many entries to keep: as many as configured, or as members need that were sent a snapshot, or as have no more bytes
-// than the log may keep, but always so many that a node that was away for a moment needs no snapshot (DECISIONS.md D20).
+// adjustTrailingLogs sets how many entries Raft keeps after a snapshot: the configured number, or more if members are
+// catching up from a snapshot, limited by the log's byte budget. It never goes below minTrailingLogs, so that a brief
+// outage does not require a snapshot.
 func (m *maintenance) adjustTrailingLogs(r *raft.Raft) error {
 	trailing, maxBytes := m.config.TrailingLogs, m.config.keepBytes()
 	switch {
@@ -88,7 +93,7 @@ func (m *maintenance) adjustTrailingLogs(r *raft.Raft) error {
 		trailing = minTrailingLogs
 	case m.peers != nil:
 		if needed := m.peers.transport.EntriesToRetain(r.LastIndex()); needed > 0 {
-			trailing = max(trailing, needed+minTrailingLogs) // more come before Raft looks
+			trailing = max(trailing, needed+minTrailingLogs) // more are appended before Raft compacts
 			space := m.health.space.State()
 			maxBytes = max(maxBytes, min(maxCatchUpBytes, (space.Free-min(space.Free, space.Resume))/4))
 		}

@@ -8,20 +8,20 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// dedupInterval is how often Raft may complain of the same thing about the same member: it does so with every request that fails, five times a
-// second, for as long as one is dead.
+// dedupInterval is how often the same Raft error about the same member is logged. Raft logs every failed request, five
+// times a second for as long as a member is down.
 const dedupInterval = time.Minute
 
-// dedupLogger writes an error again only after repeatEvery, and says how often it came before.
+// dedupLogger logs a repeated error once per dedupInterval, with the number of suppressed repeats.
 type dedupLogger struct {
 	hclog.Logger
 
-	// mu guards told.
+	// mu guards logged.
 	mu     sync.Mutex
 	logged map[string]*loggedError
 }
 
-// A repeat is an error that was written, and how often it has come since.
+// A loggedError records when an error was last logged and how many repeats were suppressed since.
 type loggedError struct {
 	at         time.Time
 	suppressed int
@@ -31,7 +31,8 @@ func newDedupLogger(logger hclog.Logger) *dedupLogger {
 	return &dedupLogger{Logger: logger, logged: map[string]*loggedError{}}
 }
 
-// Error takes a message and its figures as pairs of a name and a value. The first pair says whom it is about.
+// Error takes a message and key-value pairs. The message and the first value, which names the member, identify a
+// repeat.
 func (l *dedupLogger) Error(message string, args ...any) {
 	key := message
 	if len(args) > 1 {

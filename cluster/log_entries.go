@@ -9,11 +9,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// Entries reads entries that this node has applied from its log, in order: those after an index and up to last, until they have so
-// many bytes, and one at least. Entries without commands have no data. None means that there are none. The error wraps
-// [fsm.ErrCompacted] when the first of them is no longer in the log, or never was: a snapshot brought its effects.
+// Entries returns applied entries from this node's log, in order: those above after and up to last, until they reach
+// the given size in bytes, but at least one if there is any. Entries without commands have no data. The error wraps
+// [fsm.ErrCompacted] if the first entry was compacted away or arrived in a snapshot.
 func (n *Node) Entries(after, last uint64, bytes int) ([]fsm.LogEntry, error) {
-	last = min(last, n.machine.Store().System().Applied) // where the caller has last from; Applied of the machine follows a moment later
+	last = min(last, n.machine.Store().System().Applied) // the caller's source; machine.Applied lags it slightly
 	if after < n.raftFSM.installed.Load() {
 		return nil, fmt.Errorf("entry %d of the log: %w", after+1, fsm.ErrCompacted)
 	}
@@ -25,7 +25,7 @@ func (n *Node) Entries(after, last uint64, bytes int) ([]fsm.LogEntry, error) {
 			err = fsm.ErrCompacted
 		}
 		if err != nil && len(entries) > 0 {
-			break // the next call says why
+			break // the next call returns the error
 		}
 		if err != nil {
 			return nil, fmt.Errorf("entry %d of the log: %w", after+1, err)
@@ -40,5 +40,5 @@ func (n *Node) Entries(after, last uint64, bytes int) ([]fsm.LogEntry, error) {
 	return entries, nil
 }
 
-// entryOverhead is what an entry without data counts for, bytes.
+// entryOverhead is the size in bytes that an entry counts for besides its data.
 const entryOverhead = 32

@@ -22,18 +22,18 @@ type maintenance struct {
 	lastDefrag time.Time
 }
 
-// runGC proposes, while this node leads, what keeps the state in order: sweeps of hidden rows, trimming of events.
+// runGC proposes garbage collection while this node is the leader: sweeping tombstoned rows and trimming events.
 func (m *maintenance) runGC(ctx context.Context) {
 	tick := time.NewTicker(m.config.TickInterval)
 	defer tick.Stop()
-	var clean uint64 // nothing was due in the state at this index
+	var clean uint64 // nothing was due at this applied index
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		// Chores give room back in the end: some of them may go on when commands are refused.
+		// Garbage collection frees space in the end, so it may use part of the reserve while commands are refused.
 		for m.leaderReady.isReady() && m.reads.ready() == nil && m.health.space.RefusalOfChores() == nil {
 			at := m.machine.Applied()
 			if at == clean {
@@ -54,7 +54,7 @@ func (m *maintenance) runGC(ctx context.Context) {
 	}
 }
 
-// proposeGC does one of the chores, and reports whether there was one.
+// proposeGC proposes one garbage collection command, and reports whether one was due.
 func (m *maintenance) proposeGC(ctx context.Context) (due bool, err error) {
 	command, err := m.machine.Chore(m.config.Retention)
 	if err != nil || command == nil {

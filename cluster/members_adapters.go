@@ -14,16 +14,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// memberNode is the node as a former has it.
+// memberNode adapts the node for membership.Former, the bootstrapper.
 type memberNode struct{ runner *memberRunner }
 
-// Cluster is what the node belongs to.
+// Cluster returns the cluster that the node belongs to.
 func (m memberNode) Cluster() membership.Cluster {
 	meta := m.runner.node.Identity()
 	return membership.Cluster{ID: meta.ClusterID, Lineage: meta.Lineage}
 }
 
-// Found makes a cluster with these voters.
+// Found bootstraps a cluster with these voters.
 func (m memberNode) Found(_ context.Context, voters []membership.Server) error {
 	n := m.runner.node
 	var servers []Server
@@ -39,17 +39,17 @@ func (m memberNode) Found(_ context.Context, voters []membership.Server) error {
 	return err
 }
 
-// Adopt makes the node one of a cluster.
+// Adopt joins the node to a cluster.
 func (m memberNode) Adopt(c membership.Cluster) error {
 	err := m.runner.node.Adopt(c.ID, c.Lineage)
 	m.runner.publish()
 	return err
 }
 
-// memberGossip is gossip as membership has it.
+// memberGossip adapts gossip for package membership.
 type memberGossip struct{ runner *memberRunner }
 
-// Servers are the live nodes. What this node is it knows better than what it has said of it.
+// Servers returns the live nodes. This node is described by its current state, which may be newer than its gossip.
 func (m memberGossip) Servers() []membership.Server {
 	self := m.runner.report()
 	servers := []membership.Server{serverOf(self)}
@@ -83,7 +83,7 @@ func roleOf(r gossip.Role) membership.Role {
 	return membership.Role(r.String())
 }
 
-// Left are those that have said that they go.
+// Left returns the nodes that left gracefully.
 func (m memberGossip) Left() []membership.NodeID {
 	var left []membership.NodeID
 	for _, d := range m.runner.gossip.Departed() {
@@ -94,28 +94,28 @@ func (m memberGossip) Left() []membership.NodeID {
 	return left
 }
 
-// Unjoined is gossip's.
+// Unjoined implements [Gossip.Unjoined].
 func (m memberGossip) Unjoined() error { return m.runner.gossip.Unjoined() }
 
-// Changed is gossip's.
+// Changed implements [Gossip.Changed].
 func (m memberGossip) Changed() <-chan struct{} { return m.runner.gossip.Changed() }
 
-// memberRaft is the log as a keeper has it.
+// memberRaft adapts Raft for membership.Keeper, the reconciler.
 type memberRaft struct{ runner *memberRunner }
 
-// Leading is whether this node leads and is ready to propose.
+// Leading reports whether this node is a ready leader, and in which term.
 func (m memberRaft) Leading() (term uint64, ok bool) {
 	term, _ = m.runner.node.LeadingTerm()
 	return term, term != 0
 }
 
-// LeadershipChanged is closed when that has changed.
+// LeadershipChanged returns a channel that is closed when the result of Leading changes.
 func (m memberRaft) LeadershipChanged() <-chan struct{} {
 	_, changed := m.runner.node.LeadingTerm()
 	return changed
 }
 
-// Configuration is the newest one that this node knows.
+// Configuration returns the latest configuration that this node knows.
 func (m memberRaft) Configuration() (membership.Configuration, error) {
 	have, err := m.runner.node.Configuration()
 	if err != nil {
@@ -128,7 +128,7 @@ func (m memberRaft) Configuration() (membership.Configuration, error) {
 	return c, nil
 }
 
-// Change makes one change of the configuration.
+// Change makes one configuration change.
 func (m memberRaft) Change(ctx context.Context, c membership.Change) error {
 	n, id := m.runner.node, string(c.ID)
 	var err error
@@ -147,20 +147,21 @@ func (m memberRaft) Change(ctx context.Context, c membership.Change) error {
 	return err
 }
 
-// Report says how this node does.
+// Report returns this node's status.
 func (m memberRaft) Report() membership.Report { return m.runner.report() }
 
-// Level is the feature level of the rows.
+// Level returns the feature level of the replicated state.
 func (m memberRaft) Level() uint32 { return m.runner.node.machine.Store().System().FeatureLevel }
 
-// Raise raises it.
+// Raise raises the feature level.
 func (m memberRaft) Raise(ctx context.Context, level uint32) error {
 	return m.runner.node.RaiseFeatureLevel(ctx, level)
 }
 
-// RaiseFeatureLevel raises the feature level of the replicated state, if it is lower (DECISIONS.md D1). There is no way back to a
-// release that does not know the level. Every member must be able to apply it: on a node with peers membership.Keeper's Finalize sees
-// to that and calls this. Only the leader can: elsewhere the error is of the kind NoLeader.
+// RaiseFeatureLevel raises the feature level of the replicated state if it is lower (docs/DECISIONS.md, D1). Afterwards
+// a release that does not know the level cannot run. Every member must support the level: on a node with peers,
+// membership.Keeper's Finalize checks that and then calls this. On a node that is not the leader, the error is of the
+// kind NoLeader.
 func (n *Node) RaiseFeatureLevel(_ context.Context, level uint32) error {
 	if level > fsm.FeatureLevel {
 		return fmt.Errorf("raise the feature level to %d: this release knows %d at most", level, fsm.FeatureLevel)
@@ -179,7 +180,7 @@ func (n *raftNode) raiseFeatureLevel(level uint32) error {
 	if err != nil {
 		return fmt.Errorf("raise the feature level to %d: %w", level, err)
 	}
-	// It needs no time of its own, and the clock of this node may be wrong.
+	// Reuse the last commit timestamp: the command needs no time of its own, and the local clock may be wrong.
 	results, err := n.commitDirect([]*logpb.Stamped{{Stamp: n.machine.Store().System().Instant, Command: command}})
 	if err != nil {
 		return fmt.Errorf("raise the feature level to %d: %w", level, applyError(err))
@@ -187,7 +188,7 @@ func (n *raftNode) raiseFeatureLevel(level uint32) error {
 	return results[0].Err
 }
 
-// memberPeers asks other nodes over the peer port.
+// memberPeers is the client of the membership service of other nodes.
 type memberPeers struct{ runner *memberRunner }
 
 func (m memberPeers) client(to membership.Server) (graphgrpc.MembershipServiceClient, error) {
@@ -198,7 +199,7 @@ func (m memberPeers) client(to membership.Server) (graphgrpc.MembershipServiceCl
 	return graphgrpc.NewMembershipServiceClient(conn), nil
 }
 
-// Ask asks a node about itself.
+// Ask requests a node's status, and exchanges the lists of removed nodes with it.
 func (m memberPeers) Ask(ctx context.Context, to membership.Server) (membership.Report, error) {
 	client, err := m.client(to)
 	if err != nil {
@@ -220,7 +221,7 @@ func (m memberPeers) Ask(ctx context.Context, to membership.Server) (membership.
 	}, nil
 }
 
-// Welcome tells a node that it belongs to a cluster.
+// Welcome asks a node to join a cluster.
 func (m memberPeers) Welcome(ctx context.Context, to membership.Server, w membership.Welcome) error {
 	client, err := m.client(to)
 	if err != nil {
@@ -230,7 +231,7 @@ func (m memberPeers) Welcome(ctx context.Context, to membership.Server, w member
 	return refusal(reply, err)
 }
 
-// Pledge asks a node for its word.
+// Pledge asks a node for its bootstrap promise.
 func (m memberPeers) Pledge(ctx context.Context, to membership.Server, p membership.Pledge) error {
 	client, err := m.client(to)
 	if err != nil {
@@ -240,7 +241,7 @@ func (m memberPeers) Pledge(ctx context.Context, to membership.Server, p members
 	return refusal(reply, err)
 }
 
-// Tell gives a node another role.
+// Tell assigns a role to a node.
 func (m memberPeers) Tell(ctx context.Context, to membership.Server, r membership.Role) error {
 	if to.ID == membership.NodeID(m.runner.node.Identity().NodeID) {
 		return m.runner.setRole(r)
@@ -263,7 +264,7 @@ func refusal(reply interface{ GetRefusal() string }, err error) error {
 	return nil
 }
 
-// memberServer answers other nodes.
+// memberServer serves the membership service to other nodes.
 type memberServer struct {
 	graphgrpc.UnimplementedMembershipServiceServer
 	members *Members
@@ -277,7 +278,7 @@ func (s *memberServer) runner() (*memberRunner, error) {
 	return w, nil
 }
 
-// Report is what this node says of itself.
+// Report returns this node's status.
 func (s *memberServer) Report(_ context.Context, request *peerpb.ReportRequest) (*peerpb.ReportReply, error) {
 	w, err := s.runner()
 	if err != nil {
@@ -295,7 +296,7 @@ func (s *memberServer) Report(_ context.Context, request *peerpb.ReportRequest) 
 	}, nil
 }
 
-// Pledge gives this node's word, or does not.
+// Pledge gives or refuses this node's bootstrap promise.
 func (s *memberServer) Pledge(_ context.Context, request *peerpb.PledgeRequest) (*peerpb.PledgeReply, error) {
 	w, err := s.runner()
 	if err != nil {
@@ -304,7 +305,7 @@ func (s *memberServer) Pledge(_ context.Context, request *peerpb.PledgeRequest) 
 	return &peerpb.PledgeReply{Refusal: textOf(w.former.Pledge(membership.Pledge{From: membership.NodeID(request.From), Expect: int(request.Expect)}))}, nil
 }
 
-// TakeIn makes this node one of a cluster.
+// TakeIn joins this node to a cluster.
 func (s *memberServer) TakeIn(_ context.Context, request *peerpb.TakeInRequest) (*peerpb.TakeInReply, error) {
 	w, err := s.runner()
 	if err != nil {
@@ -314,7 +315,7 @@ func (s *memberServer) TakeIn(_ context.Context, request *peerpb.TakeInRequest) 
 	return &peerpb.TakeInReply{Refusal: textOf(w.former.Welcome(welcome))}, nil
 }
 
-// SetRole gives this node another role.
+// SetRole assigns a role to this node.
 func (s *memberServer) SetRole(_ context.Context, request *peerpb.SetRoleRequest) (*peerpb.SetRoleReply, error) {
 	w, err := s.runner()
 	if err != nil {

@@ -9,13 +9,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 )
 
-// maxRemovals bounds the ids of removed nodes that are remembered: of those that did not hear of it.
+// maxRemovals bounds the list of removed nodes.
 const maxRemovals = 256
 
-// removals are the nodes that operators have removed and that could not be told. Every node keeps them; a leader tells those that it knows of to
-// whom it asks for a report, and hears of others.
+// removals lists the nodes that an operator removed while they were unreachable. Every node persists the list, and the
+// leader exchanges it with each node whose status it requests.
 type removals struct {
-	// dir is empty in memory.
+	// dir is empty for an in-memory node.
 	dir identity.Folder
 
 	mu  sync.Mutex
@@ -33,7 +33,7 @@ func openRemovals(n *Node) (*removals, error) {
 	return r, err
 }
 
-// Removed are all of them.
+// Removed returns the removed nodes.
 func (r *removals) Removed() []membership.NodeID {
 	var ids []membership.NodeID
 	for _, id := range r.list() {
@@ -42,7 +42,7 @@ func (r *removals) Removed() []membership.NodeID {
 	return ids
 }
 
-// NoteRemoved remembers one more.
+// NoteRemoved adds a node to the list.
 func (r *removals) NoteRemoved(id membership.NodeID) error { return r.add([]string{string(id)}) }
 
 func (r *removals) list() []string {
@@ -51,7 +51,7 @@ func (r *removals) list() []string {
 	return slices.Clone(r.ids)
 }
 
-// mergeRemovals remembers what another node says. What does not work is logged, and heard again with the next report.
+// mergeRemovals adds another node's list. A failure is only logged, because the next status exchange repeats it.
 func (w *memberRunner) mergeRemovals(ids []string) {
 	if err := w.removed.add(ids); err != nil {
 		w.node.logger.Warn("removed nodes", "error", err)
@@ -60,7 +60,7 @@ func (w *memberRunner) mergeRemovals(ids []string) {
 
 var errManyRemovals = fmt.Errorf("%d removed nodes are remembered already", maxRemovals)
 
-// add remembers those that are new, as far as there is room.
+// add adds the new ids, up to maxRemovals, and persists the list.
 func (r *removals) add(ids []string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

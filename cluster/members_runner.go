@@ -19,88 +19,90 @@ import (
 )
 
 const (
-	// MinFeatureLevel is the lowest level of replicated state that this program can work at (DECISIONS.md D1).
+	// MinFeatureLevel is the lowest feature level of the replicated state that this program supports
+	// (docs/DECISIONS.md, D1).
 	MinFeatureLevel = 1
-	// firstFeatureLevel is that of a new cluster: whoever founds it does not know what its members can.
+	// firstFeatureLevel is the level of a new cluster. The bootstrapping node does not know what the others support.
 	firstFeatureLevel = 1
 )
 
-// Gossip is who is there; gossip.Gossip is one.
+// Gossip is the node discovery that Members uses. gossip.Gossip implements it.
 type Gossip interface {
-	// Members are the live nodes, this one included, Departed those that have left or died.
+	// Members returns the live nodes, including this one. Departed returns those that have left or died.
 	Members() []gossip.Member
 	Departed() []gossip.Member
-	// Elsewhere is the peer address of another process that says to be this node, empty for none.
+	// Elsewhere returns the peer address of another process that claims this node's id, or "".
 	Elsewhere() string
-	// Unjoined says why a node could not be reached that should be there, nil when all could.
+	// Unjoined returns why a node that should be joined could not be reached, or nil.
 	Unjoined() error
-	// Address is where others reach the gossip of this node. Join tries that of another one, once.
+	// Address returns this node's gossip address. Join makes one attempt to join another node's.
 	Address() string
 	Join(address string) error
-	// Changed is closed when any of that may have changed since the call.
+	// Changed returns a channel that is closed when any of the above may have changed.
 	Changed() <-chan struct{}
-	// Update changes what this node says of itself.
+	// Update replaces the metadata that this node publishes.
 	Update(gossip.Metadata) error
 }
 
-// MembersConfig is what a node is told about whom it may belong to.
+// MembersConfig configures how a node bootstraps or joins a cluster.
 type MembersConfig struct {
 	Settings membership.Settings
-	// Expect is how many nodes make a new cluster together, 0 when this node makes none with others.
+	// Expect is how many nodes bootstrap a new cluster together, or 0 if this node does not take part in that.
 	Expect int
-	// Joins: the node shall become a member of a cluster that there is, or comes to be. A node that neither joins nor expects
-	// anybody, and has an empty folder, is a cluster of its own at once, which others may join.
+	// Joins makes the node join an existing or future cluster. A node with an empty data directory that neither joins
+	// nor expects others bootstraps a single-node cluster at once, which others may join.
 	Joins bool
-	// ReadReplica: the node never votes. The same as in [PeersConfig].
+	// ReadReplica means that the node never votes. It must match the field of [PeersConfig].
 	ReadReplica bool
-	// APIAddress is where clients reach the node, host:port; it may be empty.
+	// APIAddress is the host:port at which clients reach the node. It may be empty.
 	APIAddress string
-	// Events tell of changes of the configuration.
+	// Events holds callbacks for configuration changes.
 	Events membership.Events
-	// Levels are the feature levels to claim in place of this program's, for tests.
+	// minLevel and maxLevel override the supported feature levels, in tests.
 	minLevel, maxLevel uint32
 }
 
-// Members looks after who belongs to the cluster, on one node. It is made before the node, whose PeersConfig.Register is to call
-// Register; Start begins, when there is gossip. Close comes before the gossip's and the node's.
+// Members runs cluster membership on one node. Create it before the node, and call Register from PeersConfig.Register.
+// Call Start once gossip is open. Close it before gossip and the node.
 type Members struct {
 	config MembersConfig
 	// running is nil before Start.
 	running atomic.Pointer[memberRunner]
 }
 
-// memberRunner is what runs.
+// memberRunner is the state of a started Members.
 type memberRunner struct {
 	config MembersConfig
 	node   *Node
 	gossip Gossip
 	former *membership.Former
 	keeper *membership.Keeper
-	// removed are nodes that are not taken in again.
+	// removed lists the nodes that must not be added again.
 	removed *removals
 
 	stop  context.CancelFunc
 	loops sync.WaitGroup
-	// publishing is held while this node says what it is: the newest is said last.
+	// publishing serializes publish, so that the latest metadata is published last.
 	publishing sync.Mutex
 
-	// published is what this node last said of itself, guarded by publishing.
+	// published is the metadata last published. publishing guards it.
 	published gossip.Metadata
-	// told: tellFate has said something. emptySince is when it found a cluster without an entry; only follow uses that.
+	// warnedEmpty is set once checkMembership has warned that the cluster sends no entries. emptySince is when it first
+	// saw that; only syncWithGossip's goroutine uses it.
 	warnedEmpty atomic.Bool
 	emptySince  time.Time
 
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu sync.Mutex
-	// assignedRole is the role that an operator gave, empty for none.
+	// assignedRole is the role that an operator assigned, or empty.
 	assignedRole membership.Role
-	// joins: the node expects nobody any more.
+	// joins is set once the node has found an existing cluster and no longer expects to bootstrap.
 	joins bool
-	// addresses are the addresses that the node was told of.
+	// addresses holds the peer addresses that were passed to Node.NoteAddress, by node id.
 	addresses map[string]string
 }
 
-// NewMembers makes what Start begins.
+// NewMembers validates the configuration and returns a Members that is not started.
 func NewMembers(config MembersConfig) (*Members, error) {
 	if err := config.Settings.Validate(); err != nil {
 		return nil, err
@@ -111,15 +113,15 @@ func NewMembers(config MembersConfig) (*Members, error) {
 	return &Members{config: config}, nil
 }
 
-// Register adds the calls of other nodes to the peer port.
+// Register adds the membership service to the peer port.
 func (m *Members) Register(_ *Node, to grpc.ServiceRegistrar) {
 	graphgrpc.RegisterMembershipServiceServer(to, &memberServer{members: m})
 }
 
-// errNotStarted is for calls of others that come very early.
+// errNotStarted answers calls that arrive before Start.
 var errNotStarted = errors.New("members are not looked after yet: ask again")
 
-// Metadata is what a node says of itself at first: gossip is opened with it.
+// Metadata returns the node's initial gossip metadata, with which gossip is opened.
 func (m *Members) Metadata(n *Node) (gossip.Metadata, error) {
 	w, err := m.prepare(n, nil)
 	if err != nil {
@@ -145,7 +147,8 @@ func (m *Members) prepare(n *Node, g Gossip) (*memberRunner, error) {
 	return w, err
 }
 
-// Start looks after the members from now on. A node with an empty folder that waits for nobody is a cluster of one when it returns.
+// Start starts the membership loops. A node with an empty data directory that neither joins nor expects others is a
+// single-node cluster when Start returns.
 func (m *Members) Start(n *Node, g Gossip) error {
 	w, err := m.prepare(n, g)
 	if err != nil {
@@ -175,13 +178,13 @@ func (m *Members) Start(n *Node, g Gossip) error {
 	w.loops.Go(func() {
 		if w.former.Run(ctx) == nil {
 			w.publish()
-			_ = w.keeper.Run(ctx) // it only says that ctx has ended
+			_ = w.keeper.Run(ctx) // it returns only the error of ctx
 		}
 	})
 	return nil
 }
 
-// Close ends it, when it was started.
+// Close stops the membership loops, if they were started.
 func (m *Members) Close() {
 	if w := m.running.Load(); w != nil {
 		w.stop()
@@ -189,7 +192,7 @@ func (m *Members) Close() {
 	}
 }
 
-// Keeper does what operators ask for; nil before Start.
+// Keeper returns the membership reconciler, which also carries out operator commands. It is nil before Start.
 func (m *Members) Keeper() *membership.Keeper {
 	if w := m.running.Load(); w != nil {
 		return w.keeper
@@ -197,7 +200,7 @@ func (m *Members) Keeper() *membership.Keeper {
 	return nil
 }
 
-// Outside says why this node is no member of a cluster; empty for a member, and before Start.
+// Outside returns why this node is not a cluster member. It is empty for a member, and before Start.
 func (m *Members) Outside() string {
 	w := m.running.Load()
 	switch {
@@ -217,8 +220,8 @@ func (m *Members) Outside() string {
 
 var errNotVoterYet = errors.New("this node has no vote yet: it gets one when it has been well for a while")
 
-// AwaitsVote is nil unless this node is to vote and does not yet. Such a node serves, so [Node.Ready] is nil, but it is no help to the quorum: whoever
-// stops nodes one after the other has to wait for it.
+// AwaitsVote returns an error if this node is meant to be a voter and has not been promoted yet. Such a node serves, so
+// [Node.Ready] is nil, but it does not count towards the quorum: a rolling restart must wait for it.
 func (m *Members) AwaitsVote() error {
 	w := m.running.Load()
 	if w == nil || w.role() != membership.RoleVoter {
@@ -231,7 +234,7 @@ func (m *Members) AwaitsVote() error {
 	return err
 }
 
-// Servers are the live nodes as gossip tells of them; none before Start.
+// Servers returns the live nodes according to gossip, or nil before Start.
 func (m *Members) Servers() []membership.Server {
 	if w := m.running.Load(); w != nil {
 		return memberGossip{w}.Servers()
@@ -239,7 +242,7 @@ func (m *Members) Servers() []membership.Server {
 	return nil
 }
 
-// syncWithGossip tells the node where the others are, and the others what this node is.
+// syncWithGossip passes peer addresses from gossip to the node, and publishes the node's metadata.
 func (w *memberRunner) syncWithGossip(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -257,10 +260,11 @@ func (w *memberRunner) syncWithGossip(ctx context.Context) {
 	}
 }
 
-// updateAddresses hands on where live nodes are. An address is kept when its node dies, as long as it is a member: it may come back.
+// updateAddresses passes the addresses of live nodes to the node. A dead node's address is kept while it is a member,
+// because it may return.
 func (w *memberRunner) updateAddresses() {
 	if at := w.gossip.Elsewhere(); at != "" {
-		w.node.NoteAddress(w.node.Identity().NodeID, at) // watchTwin asks there
+		w.node.NoteAddress(w.node.Identity().NodeID, at) // the duplicateDetector probes it
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -282,10 +286,10 @@ func (w *memberRunner) updateAddresses() {
 	}
 }
 
-// firstEntryTimeout is how long a node that was taken in waits for the first entry before it tells of it.
+// firstEntryTimeout is how long a node that has joined waits for its first entry before it logs a warning.
 const firstEntryTimeout = time.Minute
 
-// updateRemoved has this node serve nobody while it was removed.
+// updateRemoved stops or resumes serving according to whether this node was removed.
 func (w *memberRunner) updateRemoved(clusterID string) {
 	if w.isRemoved() {
 		if w.node.health.setRemoved(errors.New(removedMessage)) {
@@ -298,7 +302,8 @@ func (w *memberRunner) updateRemoved(clusterID string) {
 
 const removedMessage = "this node was removed from its cluster: stop it; with an empty data folder it may join as a new node"
 
-// removalGrace is how long a node that was told to go waits for the entry that removes it: the leader stops sending as soon as that is committed.
+// removalGrace is how long a node with the removed role waits for the entry that removes it. That entry may never
+// arrive: the leader stops replicating as soon as it is committed.
 const removalGrace = 5 * time.Second
 
 func (w *memberRunner) isRemoved() bool {
@@ -309,7 +314,8 @@ func (w *memberRunner) isRemoved() bool {
 	return !isMember(w.node.members(), w.node.Identity().NodeID) || silent < 0 || silent > removalGrace
 }
 
-// checkMembership says once what only an operator can change: that this node was removed, or that its cluster does not begin.
+// checkMembership logs, once, the conditions that need an operator: this node was removed, or its cluster never
+// started.
 func (w *memberRunner) checkMembership() {
 	meta := w.node.Identity()
 	switch {
@@ -325,7 +331,7 @@ func (w *memberRunner) checkMembership() {
 	}
 }
 
-// publish says what this node is, when that has changed.
+// publish updates this node's gossip metadata if it has changed.
 func (w *memberRunner) publish() {
 	w.publishing.Lock()
 	defer w.publishing.Unlock()
@@ -349,7 +355,7 @@ func (w *memberRunner) metadata() gossip.Metadata {
 	}
 }
 
-// report is what this node says of itself.
+// report returns this node's membership status.
 func (w *memberRunner) report() membership.Report {
 	n := w.node
 	s := n.peerStatus()
@@ -374,7 +380,8 @@ func (w *memberRunner) report() membership.Report {
 	return r
 }
 
-// role is what the node may be: what an operator said goes before how it was started, but for a read replica that shall vote.
+// role returns the node's role. An operator's assignment overrides the startup configuration, except that a read
+// replica never becomes a voter.
 func (w *memberRunner) role() membership.Role {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -389,7 +396,7 @@ func (w *memberRunner) role() membership.Role {
 	return membership.RoleVoter
 }
 
-// setRole gives the node a role for good.
+// setRole assigns and persists a role.
 func (w *memberRunner) setRole(r membership.Role) error {
 	if !r.Known() {
 		return fmt.Errorf("role %q is not known to this release", string(r))
@@ -410,7 +417,7 @@ func (w *memberRunner) setRole(r membership.Role) error {
 	return nil
 }
 
-// stopExpecting is for a node that has met a cluster.
+// stopExpecting is called when the node has found an existing cluster.
 func (w *memberRunner) stopExpecting() {
 	w.mu.Lock()
 	w.joins = true

@@ -58,9 +58,9 @@ func newNode(config Config) *Node {
 	return n
 }
 
-// Open starts a node on its data folder, which becomes that of a new cluster of one when it is empty. It replays from the
-// log what the store lacks, and returns before this node leads: see [Node.WaitReady]. A folder that is damaged, in use or
-// of a later release is refused, and left as it is.
+// Open starts a node on its data directory. Without Config.Peers, an empty directory becomes a new single-node cluster.
+// The node replays the log entries that the store lacks, and Open returns before there is a leader: see
+// [Node.WaitReady]. A directory that is corrupt, in use or written by a later release is refused and left unchanged.
 func Open(config Config) (*Node, error) {
 	if err := config.Validate(); err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
@@ -74,7 +74,7 @@ func Open(config Config) (*Node, error) {
 }
 
 func (n *Node) open() error {
-	// Until the node runs there is nothing to stop: what fails is returned.
+	// Until the node runs, failures are returned and not fatal.
 	proposing, stopProposing := context.WithCancel(context.Background())
 	ctx, stop := context.WithCancel(context.Background())
 	n.writes.stopProposing, n.life.stopLoops = stopProposing, stop
@@ -159,13 +159,13 @@ func (n *Node) startRaft(ctx context.Context, f storage) error {
 	return nil
 }
 
-// onSlowDisk tells of a write that does not come back. If it never does, the node ends.
+// onSlowDisk reports a write that has not returned. If it never does, the watchdog fails the node.
 func (n *Node) onSlowDisk(operation string, running time.Duration) {
 	n.logger.Warn("the disk is slow, and so is every change of the graph while this node leads", "operation", operation, "running", running)
 	n.config.Events.slowDisk(operation, running)
 }
 
-// raftConfig is Raft as it runs here (DECISIONS.md D20, but for the lease: see Timing). No read rests on the lease.
+// raftConfig returns the Raft configuration (docs/DECISIONS.md, D20). Timing explains the lease; no read depends on it.
 func (n *Node) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.Identity().NodeID)
@@ -183,9 +183,9 @@ func (n *Node) raftConfig() *raft.Config {
 	return c
 }
 
-// Close hands leadership over, stops taking commands, finishes those that wait for at most five seconds, and ends when the last goroutine of the
-// node is gone and its files are closed. Of a node that has failed, whose disk may hang, it gives up after five seconds more:
-// the process should end then. It may be called more than once.
+// Close transfers leadership, stops accepting commands and gives queued ones five seconds to finish. It returns once
+// every goroutine of the node has ended and its files are closed. If the node has failed, its disk may hang: Close then
+// gives up after another five seconds, and the process should exit. Close may be called more than once.
 func (n *Node) Close() error { return n.life.close(n.shutdown) }
 
 // shutdown stops the parts, in an order that lets queued commands finish.
@@ -212,7 +212,7 @@ func (n *Node) beginRaftShutdown() raft.Future {
 	return n.raft.Shutdown()
 }
 
-// shutdownRaft ends Raft. Its calls to other nodes, which it waits for, end with the streams that they are on.
+// shutdownRaft stops Raft. Raft waits for its outstanding RPCs, so their streams are closed first.
 func (n *Node) shutdownRaft() error {
 	down := n.beginRaftShutdown()
 	if n.peers == nil {
@@ -223,8 +223,8 @@ func (n *Node) shutdownRaft() error {
 	return errors.Join(down.Error(), err)
 }
 
-// fatal ends the work of this node and tells whoever may end the process. While Open checks the files it does nothing: Open
-// returns what it finds.
+// fatal fails the node and calls Config.Fatal, once. It does nothing while Open checks the storage, because Open
+// returns those errors.
 func (n *Node) fatal(err error) {
 	if !n.life.fail(err) {
 		return
@@ -239,8 +239,8 @@ func (n *Node) fatal(err error) {
 	}
 }
 
-// Machine is the state of this node, for readers. Use [Node.Barrier] before a read that has to be fresh.
+// Machine returns this node's state machine, for reading. Call [Node.Barrier] first for a linearizable read.
 func (n *Node) Machine() *fsm.Machine { return n.machine }
 
-// Identity says who this node is. ClusterID is empty while it is of no cluster.
+// Identity returns this node's identity. ClusterID is empty until it joins a cluster.
 func (n *Node) Identity() identity.Meta { return n.clusterIdentity() }

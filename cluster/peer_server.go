@@ -11,13 +11,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// peerServer answers other nodes. Who they are the port has seen to.
+// peerServer serves the peer service to other nodes. The port has already authenticated them.
 type peerServer struct {
 	graphgrpc.UnimplementedPeerServiceServer
 	node *Node
 }
 
-// Status is where this node stands.
+// Status returns this node's status.
 func (s *peerServer) Status(context.Context, *peerpb.StatusRequest) (*peerpb.StatusReply, error) {
 	return s.node.peerStatus(), nil
 }
@@ -48,7 +48,7 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 	return reply
 }
 
-// PeerStatus asks a node where it stands. An empty node id is for whoever is there.
+// PeerStatus requests another node's status. An empty node id accepts any node at the address.
 func (n *Node) PeerStatus(ctx context.Context, nodeID, address string) (*peerpb.StatusReply, error) {
 	return n.statusOf(ctx, nodeID, address)
 }

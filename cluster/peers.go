@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// peers is what a node has that is not alone: its port, and what it knows of the others.
+// peers holds a node's peer port, its Raft transport and its connections to other nodes.
 type peers struct {
 	port      Port
 	transport *transport.Transport
@@ -22,7 +22,8 @@ type peers struct {
 	server    *grpc.Server
 	serving   sync.WaitGroup
 
-	// mu guards connections, by node id, or by address where that is not known, and full: voters that had no room when they were last asked.
+	// mu guards the fields below. connections is keyed by node id, or by address if the id is unknown. full holds the
+	// voters whose disk was full when they were last polled.
 	mu          sync.Mutex
 	connections map[string]connection
 	full        map[raft.ServerID]bool
@@ -34,7 +35,7 @@ type connection struct {
 	conn    *grpc.ClientConn
 }
 
-// openPeers opens the port, if this node is to have one.
+// openPeers opens the peer port, if one is configured.
 func (n *Node) openPeers() error {
 	if n.config.Peers == nil {
 		return nil
@@ -53,7 +54,7 @@ func (n *Node) openPeers() error {
 	return nil
 }
 
-// openTransport makes what Raft talks through.
+// openTransport creates Raft's transport: an in-memory one on a node without peers.
 func (n *Node) openTransport(ctx context.Context) raft.Transport {
 	if n.peers == nil {
 		_, alone := raft.NewInmemTransport(raft.ServerAddress(n.Identity().NodeID))
@@ -77,10 +78,10 @@ func (n *Node) openTransport(ctx context.Context) raft.Transport {
 	return t
 }
 
-// maxMessageBytes bounds a message to the peer service: the largest is a batch with one command as large as may be.
+// maxMessageBytes bounds a message to the peer service. The largest is a batch with one command of the maximum size.
 const maxMessageBytes = MaxCommandBytes + 1<<20
 
-// servePeers begins to answer the other nodes.
+// servePeers starts the gRPC server of the peer port.
 func (n *Node) servePeers() {
 	p := n.peers
 	if p == nil {
@@ -99,7 +100,7 @@ func (n *Node) servePeers() {
 	})
 }
 
-// startPeerLoops starts what a node among others does beside Raft.
+// startPeerLoops starts tracking the leader and, on a node with peers, the loops that involve other nodes.
 func (n *Node) startPeerLoops(ctx context.Context) {
 	n.life.background.Go(func() { n.trackLeader(ctx) })
 	if n.peers == nil {
@@ -119,7 +120,7 @@ func (n *Node) startPeerLoops(ctx context.Context) {
 	n.life.background.Go(func() { n.failover.watchLeaderProcess(ctx) })
 }
 
-// close ends every call from and to other nodes.
+// close ends all calls from and to other nodes.
 func (p *peers) close() error {
 	if p.server != nil {
 		p.server.Stop()
@@ -136,7 +137,7 @@ func (p *peers) close() error {
 	return errors.Join(errs...)
 }
 
-// connect is the one connection to the peer service of a node, made anew when the node has moved.
+// connect returns the shared connection to a node's peer service, and replaces it if the node's address has changed.
 func (p *peers) connect(nodeID, address string) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -178,10 +179,10 @@ func (p *peers) isFull(id raft.ServerID) bool {
 	return p.full[id]
 }
 
-// maxConnections is how many connections are kept before those to nodes that are not members are closed.
+// maxConnections is the number of connections above which those to non-members are closed.
 const maxConnections = 32
 
-// connectToLeader is the connection to a node that leads, where it was last seen.
+// connectToLeader returns the connection to the leader, at its last known address.
 func (n *raftNode) connectToLeader(l Leader) (*grpc.ClientConn, error) {
 	address, ok := n.peers.addresses.find(raft.ServerID(l.NodeID))
 	if !ok {
@@ -190,7 +191,7 @@ func (n *raftNode) connectToLeader(l Leader) (*grpc.ClientConn, error) {
 	return n.peers.connect(l.NodeID, address)
 }
 
-// closeNonMembers closes the connections to nodes that are not members, if there are many.
+// closeNonMembers closes the connections to non-members if there are more than maxConnections in all.
 func (p *peers) closeNonMembers(members raft.Configuration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -216,7 +217,7 @@ func isMember(members raft.Configuration, nodeID string) bool {
 	return false
 }
 
-// An addressBook says where a node is: as somebody has seen it, else as Raft's configuration has it.
+// An addressBook resolves a node id to the address from Node.NoteAddress, or else to that in Raft's configuration.
 type addressBook struct {
 	self    raft.ServerID
 	own     raft.ServerAddress
@@ -227,7 +228,8 @@ type addressBook struct {
 	known map[raft.ServerID]string
 }
 
-// ServerAddr is where Raft's streams reach a node. This node's own address goes to the others as it is.
+// ServerAddr returns the address that Raft's streams dial. This node's own is returned as plain host:port, because Raft
+// sends it to other nodes.
 func (b *addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	if id == b.self {
 		return b.own, nil
@@ -239,7 +241,7 @@ func (b *addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return PeerAddress(string(id), address), nil
 }
 
-// seen is where somebody has seen a node.
+// seen returns the address that Node.NoteAddress recorded.
 func (b *addressBook) seen(id raft.ServerID) (address string, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -269,16 +271,17 @@ func (b *addressBook) note(id raft.ServerID, address string) {
 	b.known[id] = address
 }
 
-// NoteAddress tells where a node has been seen, which goes before the address in the configuration: so nodes that all come back
-// on other addresses find each other. An empty address forgets it.
+// NoteAddress records the address at which a node was discovered. It overrides the address in the configuration, so
+// that nodes find each other even if all restart on new addresses. An empty address deletes the record.
 func (n *Node) NoteAddress(nodeID, address string) {
 	if n.peers != nil {
 		n.peers.addresses.note(raft.ServerID(nodeID), address)
 	}
 }
 
-// Connect is a connection to the peer service of another node, which the node keeps and closes. Where the node has been seen (NoteAddress)
-// goes before the address: else two callers who know different ones would close each other's.
+// Connect returns a connection to another node's peer service. This node owns and closes it. An address recorded by
+// NoteAddress overrides the argument; otherwise two callers with different addresses would close each other's
+// connection.
 func (n *Node) Connect(nodeID, address string) (*grpc.ClientConn, error) {
 	return n.connect(nodeID, address)
 }

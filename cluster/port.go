@@ -10,44 +10,44 @@ import (
 	"google.golang.org/grpc"
 )
 
-// DefaultSnapshotRate is how many bytes of snapshots a node sends in a second.
+// DefaultSnapshotRate is the default limit on outgoing snapshots, in bytes per second.
 const DefaultSnapshotRate = 64 << 20
 
-// A Port is the one port over which the nodes of a cluster talk (package peer). Whoever comes through it is known to have the
-// secret of the cluster. All of it may be called from any goroutine.
+// A Port is the single port over which the nodes of a cluster communicate (package peer). It authenticates every
+// connection. Its methods may be called from any goroutine.
 type Port interface {
-	// Address is where other nodes reach this port, host:port. It is what goes into Raft's configuration.
+	// Address returns the host:port at which other nodes reach this port. It goes into Raft's configuration.
 	Address() string
-	// Streams carry Raft. Their address is that of the port, Dial takes what [PeerAddress] makes. They take nothing, and dial
-	// nobody, before SetCluster. Their Close ends the listening and leaves the port open.
+	// Streams returns the stream layer for Raft. Its Dial takes a [PeerAddress]. It neither accepts nor dials before
+	// SetCluster. Closing it stops accepting streams and leaves the port open.
 	Streams() raft.StreamLayer
 	// Listener accepts connections for the peer service.
 	Listener() net.Listener
-	// ServerOptions make a gRPC server accept them: credentials, and interceptors that let nodes of no cluster make
-	// the open calls alone, and refuse whoever wants another cluster or another node.
+	// ServerOptions returns the options of the gRPC server on Listener: credentials, and interceptors that restrict
+	// nodes without a cluster to the open calls and refuse calls meant for another cluster or node.
 	ServerOptions() []grpc.ServerOption
-	// Connect makes a connection to the peer service of a node, which dials when it is used. An empty node id is for whoever is
-	// there; that one answers the open calls. The caller closes it.
+	// Connect returns a lazily dialled connection to a node's peer service. An empty node id accepts any node at the
+	// address, and allows only the open calls. The caller closes the connection.
 	Connect(nodeID, address string) (*grpc.ClientConn, error)
-	// SetCluster says which cluster this node is of, once.
+	// SetCluster sets this node's cluster id, once.
 	SetCluster(clusterID string)
-	// Close ends everything that came through the port.
+	// Close closes the port and all of its connections.
 	Close() error
 }
 
-// PeersConfig is what a node of a cluster of several is told.
+// PeersConfig configures a node that has a peer port.
 type PeersConfig struct {
 	// Open opens the port of the node with this id. The node closes it.
 	Open func(nodeID string) (Port, error)
-	// Register adds services to the server of the peer port, before it serves; it may be nil. The node is not running yet.
+	// Register, if not nil, adds services to the peer port's server before it starts. The node is not running yet.
 	Register func(*Node, grpc.ServiceRegistrar)
-	// ReadReplica: this node never votes. It is only told to others: who leads decides by it.
+	// ReadReplica means that this node never votes. The node only advertises it; the leader acts on it.
 	ReadReplica bool
-	// SnapshotRate bounds the bytes of snapshots that this node sends in a second; [DefaultSnapshotRate] when 0.
+	// SnapshotRate limits outgoing snapshots, in bytes per second. 0 means [DefaultSnapshotRate].
 	SnapshotRate int64
 }
 
-// PeerAddress names a node and where it is in one address for Raft's streams: `<node id>@host:port`.
+// PeerAddress combines a node id and an address into the form that Raft's streams dial: `<node id>@host:port`.
 func PeerAddress(nodeID, address string) raft.ServerAddress {
 	return raft.ServerAddress(nodeID + "@" + address)
 }
@@ -61,5 +61,5 @@ func SplitPeerAddress(address raft.ServerAddress) (nodeID, hostPort string, err 
 	return nodeID, hostPort, nil
 }
 
-// errNoPeers is for calls that only a node with a port can do.
+// errNoPeers is returned by calls that need a peer port.
 var errNoPeers = errors.New("this node is a cluster of one and has no peer port: start it with one")

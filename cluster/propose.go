@@ -16,8 +16,8 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// enqueueTimeout is how long Raft may take to accept an entry before it is surely not proposed. Its main loop is blocked
-// for so long only when the disk is, and then the watchdog acts.
+// enqueueTimeout is how long Raft may take to accept an entry before the proposal fails definitely. Raft's main loop
+// blocks that long only on a hung disk, which the watchdog handles.
 const enqueueTimeout = 10 * time.Second
 
 // writePath is the part of a Node that takes a command to the log and returns its result. Commands wait in queue. One
@@ -45,9 +45,10 @@ type writePath struct {
 	transferSince, transferRefusedAt atomic.Int64
 }
 
-// Propose puts a command, encoded by [fsm.EncodeCommand] and of at most [MaxCommandBytes], into the log and waits until
-// this node has applied it. A command that breaks a rule is a result with Err, not an error. While nobody leads it waits,
-// as long as ctx lets it. Every error is an [*Error], but for a *graph.Error when the command is too large.
+// Propose appends a command to the log and waits until this node has applied it. The command is encoded by
+// [fsm.EncodeCommand] and has at most [MaxCommandBytes]. A command that the state machine refuses yields a result with
+// Err set, not an error. Without a leader, Propose waits until ctx ends. Every error is an [*Error], except a
+// *graph.Error for a command that is too large.
 func (n *Node) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
 	if len(command) > MaxCommandBytes {
 		return fsm.Result{}, &graph.Error{
@@ -66,7 +67,7 @@ func (n *Node) Propose(ctx context.Context, command []byte) (fsm.Result, error) 
 	return n.writes.submit(ctx, command)
 }
 
-// submit puts a command into the queue and waits for its outcome.
+// submit queues a command and waits for its result.
 func (w *writePath) submit(ctx context.Context, command []byte) (fsm.Result, error) {
 	if err := w.life.failed(); err != nil {
 		return fsm.Result{}, definite(Failed, err)
@@ -79,7 +80,7 @@ func (w *writePath) submit(ctx context.Context, command []byte) (fsm.Result, err
 	} else if err != nil {
 		return fsm.Result{}, definite(Stopping, err)
 	}
-	serving := w.health.servingContext() // done already, when this node became unfit since it was asked above
+	serving := w.health.servingContext() // already done if the node stopped serving since Propose checked
 	select {
 	case o := <-p.done:
 		return w.resultOf(o)
@@ -98,7 +99,7 @@ func (w *writePath) submit(ctx context.Context, command []byte) (fsm.Result, err
 	}
 }
 
-// resultOf is what a caller hears of an outcome: nothing that comes from wrong rows.
+// resultOf converts a proposal's result for the caller. A quarantined node withholds it, because its state is wrong.
 func (w *writePath) resultOf(o proposalResult) (fsm.Result, error) {
 	var cause *Error
 	if errors.As(w.health.quarantined(), &cause) && o.err == nil {
@@ -107,7 +108,8 @@ func (w *writePath) resultOf(o proposalResult) (fsm.Result, error) {
 	return o.result, o.err
 }
 
-// abandon ends the wait for a proposal: it is surely not proposed when it still waits and was never on its way.
+// abandon stops waiting for a proposal. The failure is definite only if the proposal was still queued and no earlier
+// attempt may have reached the log.
 func (w *writePath) abandon(p *proposal, kind Kind, cause error) (fsm.Result, error) {
 	wasQueued := w.queue.remove(p)
 	if p.completed.Swap(true) {
@@ -140,39 +142,40 @@ func (w *writePath) drain() {
 	drained.Stop()
 }
 
-// applyLog is what a proposer needs of Raft.
+// applyLog is the part of Raft that a proposer uses.
 type applyLog interface {
 	Apply(data []byte, timeout time.Duration) raft.ApplyFuture
 }
 
-// A proposer turns what waits in a queue into log entries. There is one, so that stamps are in the order of the log.
+// A proposer turns queued commands into log entries. A node has only one, so timestamps are in log order.
 //
-// It batches by itself: while all entries that may be in flight are, commands gather; as soon as one is applied, all that
-// gathered goes into the next. An idle node has entries of one command and no delay (RAFT.md 4.1).
+// It implements group commit without a timer. While MaxEntriesInFlight entries are outstanding, commands accumulate in
+// the queue; as soon as one entry is applied, they all go into the next. On an idle node each command gets its own
+// entry, with no delay.
 type proposer struct {
 	queue       *queue
 	leaderReady *leaderReady
 	log         applyLog
 	clock       func() time.Time
 	events      Events
-	// forwarder takes commands to another node that leads; nil on a node without others.
+	// forwarder sends commands to a remote leader. It is nil on a node without peers.
 	forwarder *forwarder
 
 	slots   chan struct{}
 	pending sync.WaitGroup
-	// appended has a token when the log has taken entries; nil where nobody says so.
+	// appended is signalled when the log has stored entries. It may be nil.
 	appended <-chan struct{}
-	// term, last and newest are of the run goroutine: the term that the last stamp was made in, the stamp, and what is closed
-	// when the newest entry has its outcome, nil when the log has taken that entry.
+	// Only run's goroutine uses these. lastStamp is the latest timestamp, issued in term. lastEntryDone is closed when
+	// the latest entry has a result, and is nil once awaitPreviousAppend has seen that entry stored.
 	term          uint64
 	lastStamp     int64
 	lastEntryDone <-chan struct{}
-	// appliedTimestamp reads the last instant of the state machine.
+	// appliedTimestamp returns the state machine's latest commit timestamp.
 	appliedTimestamp func() int64
 }
 
-// run proposes until the queue is closed and empty, or ctx ends. What then still waits is surely not proposed. It returns
-// when every entry in flight has its outcome.
+// run proposes until the queue is closed and empty, or ctx ends, and then rejects what is still queued. It returns once
+// every entry in flight has a result.
 func (p *proposer) run(ctx context.Context) {
 	for p.proposeNext(ctx) {
 	}
@@ -189,9 +192,9 @@ func (p *proposer) run(ctx context.Context) {
 	p.forwarder.failInflight()
 }
 
-// proposeNext proposes one entry; false when there is nothing more to do.
+// proposeNext proposes or forwards one batch. It returns false when the proposer should stop.
 func (p *proposer) proposeNext(ctx context.Context) bool {
-	busy := p.busy() // before the queue is looked at: what is on its way may come back to it
+	busy := p.busy() // before the queue's state: an in-flight command may be requeued
 	waiting, closed := p.queue.state()
 	if waiting == 0 {
 		return p.waitForWork(ctx, closed, busy)
@@ -214,15 +217,15 @@ func (p *proposer) proposeNext(ctx context.Context) bool {
 	}
 	batch := dropExpired(p.queue.takeBatch())
 	if len(batch) == 0 {
-		<-p.slots // all of it was taken back
+		<-p.slots // every command was abandoned or has expired
 		return true
 	}
 	p.proposeBatch(term, batch)
 	return true
 }
 
-// waitForWork waits for something to take. When the queue is closed it waits for what may come back to be tried again; false when that is
-// nothing, or ctx ends.
+// waitForWork waits until the queue may have commands. Once the queue is closed, it waits only while in-flight commands
+// could still be requeued. It returns false when the proposer should stop.
 func (p *proposer) waitForWork(ctx context.Context, closed, busy bool) bool {
 	var poll <-chan time.Time
 	if closed {
@@ -241,15 +244,16 @@ func (p *proposer) waitForWork(ctx context.Context, closed, busy bool) bool {
 	}
 }
 
-// drainPoll is how often a node that stops looks whether its commands are done.
+// drainPoll is how often a node that is shutting down checks whether its in-flight commands are done.
 const drainPoll = 5 * time.Millisecond
 
-// busy reports that there are commands on their way that may have to be tried again.
+// busy reports whether there are commands in flight that may need a retry.
 func (p *proposer) busy() bool {
 	return p.forwarder != nil && (!p.forwarder.idle() || len(p.slots) > 0)
 }
 
-// awaitLeader waits until commands can go somewhere: into the log of this node, in a term, or to another node, which is 0.
+// awaitLeader waits until there is a leader to take commands. It returns the term if this node is the ready leader, and
+// 0 if another node is the leader.
 func (p *proposer) awaitLeader(ctx context.Context) (term uint64, err error) {
 	for {
 		term, changed := p.leaderReady.state()
@@ -269,8 +273,9 @@ func (p *proposer) awaitLeader(ctx context.Context) (term uint64, err error) {
 	}
 }
 
-// awaitPreviousAppend waits until the log has taken the entry before: Raft does not begin another one until then, so what comes meanwhile
-// goes into it. Without that every second entry under load is one of a single command. False when ctx ends.
+// awaitPreviousAppend waits until the log has stored the previous entry. Raft would not start on another one before
+// that, so waiting lets more commands join the batch; without it, every second entry under load has a single command.
+// It returns false when ctx ends.
 func (p *proposer) awaitPreviousAppend(ctx context.Context) bool {
 	if p.appended == nil || p.lastEntryDone == nil {
 		return true
@@ -285,7 +290,7 @@ func (p *proposer) awaitPreviousAppend(ctx context.Context) bool {
 	return true
 }
 
-// onLogAppended says that the log has taken entries.
+// onLogAppended is called by the log store after each append.
 func (w *writePath) onLogAppended() {
 	select {
 	case w.appended <- struct{}{}:
@@ -300,7 +305,7 @@ func (p *proposer) proposeBatch(term uint64, batch []*proposal) {
 		return
 	}
 	select {
-	case <-p.appended: // of an entry before
+	case <-p.appended: // discard a signal from an earlier entry
 	default:
 	}
 	start := time.Now()
@@ -332,7 +337,7 @@ func (p *proposer) proposeBatch(term uint64, batch []*proposal) {
 	})
 }
 
-// stamp gives every command its moment, later than all before it (D7).
+// stamp gives each command a strictly increasing commit timestamp (docs/DECISIONS.md, D7).
 func (p *proposer) stamp(term uint64, batch []*proposal) []*logpb.Stamped {
 	if term != p.term {
 		p.term, p.lastStamp = term, p.appliedTimestamp()
@@ -345,7 +350,7 @@ func (p *proposer) stamp(term uint64, batch []*proposal) []*logpb.Stamped {
 	return out
 }
 
-// completeBatch hands out the results and gives the slot back.
+// completeBatch delivers the results of an entry and releases its slot.
 func (p *proposer) completeBatch(batch []*proposal, results []fsm.Result, index uint64, err error) {
 	if err == nil && len(results) != len(batch) {
 		err = indeterminate(Failed, fmt.Errorf("%d results for %d commands", len(results), len(batch)))
@@ -360,7 +365,7 @@ func (p *proposer) completeBatch(batch []*proposal, results []fsm.Result, index 
 	<-p.slots
 }
 
-// resultsOf reads what the state machine answered for one entry.
+// resultsOf decodes raftFSM.ApplyBatch's response for one entry.
 func resultsOf(response any) ([]fsm.Result, error) {
 	switch r := response.(type) {
 	case []fsm.Result:

@@ -15,19 +15,20 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// What is deleted is gone for all who read, and its bytes stay for a while: in entries of the log, in rows that no compaction has reached, in files
-// that mark them as free. An erasure has every member drop them (DECISIONS.md D10).
+// Deleted data is invisible to readers at once, but its bytes remain for a while: in log entries, in rows that no
+// compaction has reached, and in free pages. An erasure makes every member purge them (docs/DECISIONS.md, D10).
 
-// padding is how many entries are put into the log beyond those that stay after a snapshot.
+// padding is how many entries Pad appends beyond those that a snapshot retains.
 const padding = 16
 
-// maxCopiedBytes is how many bytes the newest entries may have without more padding: they are copied, and writes may have to wait for that.
+// maxCopiedBytes bounds the size of the retained entries, above which Pad appends more. A purge copies them, and writes
+// may have to wait for that.
 const maxCopiedBytes = 32 << 20
 
-// padsInFlight bounds the entries that are put there at once.
+// padsInFlight is how many padding entries are proposed at once.
 const padsInFlight = 64
 
-// Pad puts entries without effect into the log until a snapshot cuts off all up to the given one. Only the leader can.
+// Pad appends no-op entries until a snapshot would compact the log past index. Only the leader can.
 func (n *Node) Pad(ctx context.Context, index uint64) error {
 	command, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_TrimEvents{TrimEvents: &logpb.TrimEvents{}}})
 	if err != nil {
@@ -59,27 +60,28 @@ func (n *Node) Pad(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// A purge is what this node does about one of the orders to drop old bytes.
+// purgeState tracks this node's progress in purging.
 type purgeState struct {
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu sync.Mutex
-	// done is the entry up to which all is dropped, cut that up to which the log is, under is what one that runs is about, 0 for none; failed is why the last one
-	// ended early.
+	// done is the index up to which everything is purged, and logPurged the same for the log alone. running is the
+	// index of the purge in progress, or 0. failed is the error of the last attempt.
 	done, logPurged, running uint64
 	failed                   error
-	// spoilt: the rows were replaced while one ran.
+	// invalidated is set if a snapshot replaced the store during the running purge.
 	invalidated bool
 }
 
-// invalidate has the next order be carried out again, and so the one that is under way.
+// invalidate discards all progress, including that of a running purge.
 func (p *purgeState) invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.done, p.logPurged, p.invalidated = 0, 0, true
 }
 
-// Purge has this node drop what it keeps, besides its state, of what was deleted up to an entry, and says whether it has: old rows, entries of the log, and what
-// it has in memory. It is asked again until it has. The log must have been padded. Rewriting the store takes a while; the error is that of the last try.
+// Purge starts removing the remains of data deleted up to index (old rows, log entries and cached entries), and reports
+// whether that is done. Call it repeatedly until it is. The log must have been padded with [Node.Pad]. Rewriting the
+// store takes a while; the error is that of the previous attempt.
 func (n *Node) Purge(index uint64) (done bool, err error) { return n.maintenance.purge(index) }
 
 // purge implements [Node.Purge].
@@ -91,7 +93,7 @@ func (m *maintenance) purge(index uint64) (done bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.done >= index {
-		return !m.snapshots.receiving.Load(), nil // what comes in may have what was purged here
+		return !m.snapshots.receiving.Load(), nil // an incoming snapshot may contain the purged data
 	}
 	if p.running != 0 || m.snapshots.receiving.Load() {
 		return false, nil
@@ -109,7 +111,7 @@ func (m *maintenance) purge(index uint64) (done bool, err error) {
 	return false, err
 }
 
-// purgeWait is how long a purge waits for the entries that it needs.
+// purgeWait is how long a purge waits for the padding to be applied.
 const purgeWait = time.Minute
 
 func (m *maintenance) runPurge(ctx context.Context, index uint64) error {
@@ -122,20 +124,21 @@ func (m *maintenance) runPurge(ctx context.Context, index uint64) error {
 	if err := m.purgeLog(index); err != nil {
 		return err
 	}
-	if err := m.checkNoOldCopies(); err != nil { // before the store is rewritten in vain, again and again
+	if err := m.checkNoOldCopies(); err != nil { // fail early, or every retry would rewrite the store
 		return err
 	}
 	if err := m.compactStore(ctx, index); err != nil {
 		return err
 	}
-	if err := m.checkNoOldCopies(); err != nil { // that have come meanwhile
+	if err := m.checkNoOldCopies(); err != nil { // copies may have appeared meanwhile
 		return err
 	}
 	m.logger.Info("old bytes are dropped", "up to", index, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 
-// purgeLog cuts off the log up to an entry and copies the rest into a new file, once: what comes after it may fail many times.
+// purgeLog truncates the log up to index and copies the rest to a new file. It does so only once, because the later
+// steps may fail and be retried many times.
 func (m *maintenance) purgeLog(index uint64) error {
 	p := &m.purgeState
 	p.mu.Lock()
@@ -147,7 +150,7 @@ func (m *maintenance) purgeLog(index uint64) error {
 	if err := m.truncateLog(index); err != nil {
 		return err
 	}
-	// Now, while there is little in it but padding.
+	// Copy now, while the log holds little but padding.
 	if err := m.logs.Rewrite(); err != nil {
 		return err
 	}
@@ -160,7 +163,8 @@ func (m *maintenance) purgeLog(index uint64) error {
 	return nil
 }
 
-// truncateLog takes a snapshot and cuts off the log up to an entry. Raft does that, but where a snapshot came in: it leaves what lay under it.
+// truncateLog takes a snapshot and deletes the log up to index. Raft normally does the deletion, but it leaves the
+// entries below an installed snapshot.
 func (m *maintenance) truncateLog(index uint64) error {
 	m.minimalTrailing.Store(true)
 	err := m.snapshot()
@@ -178,7 +182,7 @@ func (m *maintenance) truncateLog(index uint64) error {
 	return m.cache.DeleteRange(first, index)
 }
 
-// PurgeMember asks a member to purge, and says whether it has.
+// PurgeMember calls [Node.Purge] on a member.
 func (n *Node) PurgeMember(ctx context.Context, id, address string, index uint64) (done bool, err error) {
 	if id == n.Identity().NodeID {
 		return n.Purge(index)
@@ -197,7 +201,7 @@ func (n *Node) PurgeMember(ctx context.Context, id, address string, index uint64
 	return reply.Done, err
 }
 
-// Purge is asked for by the leader.
+// Purge serves the leader's purge requests.
 func (s *peerServer) Purge(_ context.Context, request *peerpb.PurgeRequest) (*peerpb.PurgeReply, error) {
 	done, err := s.node.Purge(request.Index)
 	reply := &peerpb.PurgeReply{Done: done}

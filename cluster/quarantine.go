@@ -12,13 +12,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 )
 
-// A node whose state is not that of the others is put into quarantine (DECISIONS.md D21): its rows are no source of anything any more, of no
-// read, no result, no snapshot, and it does not lead. Its log is sound, so it goes on taking entries in, and votes.
+// A node whose state has diverged from the others' is quarantined (docs/DECISIONS.md, D21). It serves no reads, write
+// results or snapshots, and does not stay leader. Its log is intact, so it keeps appending entries and voting.
 type quarantine struct {
-	// ctx ends, and its cause says why.
+	// ctx is cancelled on quarantine, with the reason as its cause.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// entered is set by whoever ends it.
+	// entered is set by the first call of enterQuarantine.
 	entered atomic.Bool
 }
 
@@ -28,11 +28,11 @@ func newQuarantine() *quarantine {
 	return q
 }
 
-// quarantineRemedy ends what is said of a quarantine.
+// quarantineRemedy is appended to the reason for a quarantine.
 const quarantineRemedy = "stop this node, move its data folder away (keep it for a report), and start it again with an empty one: it joins as a new node and replaces this one"
 
-// Quarantine says why this node is in quarantine, in an [*Error] of the kind Quarantined; nil while it is not. It does not end while
-// the node has this data folder.
+// Quarantine returns why this node is quarantined, as an [*Error] of the kind Quarantined, or nil. A quarantine lasts
+// as long as the node keeps its data directory.
 func (n *Node) Quarantine() error { return n.health.quarantined() }
 
 // quarantined implements [Node.Quarantine].
@@ -43,7 +43,7 @@ func (h *health) quarantined() error {
 	return context.Cause(h.quarantine.ctx)
 }
 
-// loadQuarantine finds what was noted before the start.
+// loadQuarantine restores a quarantine from before the restart.
 func (n *Node) loadQuarantine() error {
 	if n.config.InMemory {
 		return nil
@@ -56,7 +56,7 @@ func (n *Node) loadQuarantine() error {
 	return nil
 }
 
-// enterQuarantine puts this node into quarantine.
+// enterQuarantine quarantines this node.
 func (n *Node) enterQuarantine(cause error) {
 	cause = fmt.Errorf("%w: %s", cause, quarantineRemedy)
 	if !n.health.quarantine.entered.CompareAndSwap(false, true) {
@@ -69,7 +69,7 @@ func (n *Node) enterQuarantine(cause error) {
 	n.writes.failAllQuarantined(cause)
 }
 
-// saveQuarantine writes down why, for the next start.
+// saveQuarantine persists the reason for the next start.
 func (h *health) saveQuarantine(cause error) {
 	if h.config.InMemory {
 		return
@@ -80,7 +80,7 @@ func (h *health) saveQuarantine(cause error) {
 	}
 }
 
-// failAllQuarantined settles the commands that wait here: their results would come from rows that are wrong.
+// failAllQuarantined fails all queued and in-flight commands, whose results would come from diverged state.
 func (w *writePath) failAllQuarantined(cause error) {
 	for batch := w.queue.takeBatch(); len(batch) > 0; batch = w.queue.takeBatch() {
 		for _, p := range batch {
@@ -94,7 +94,7 @@ func (w *writePath) failAllQuarantined(cause error) {
 	}
 }
 
-// stepDownQuarantined hands leadership over for as long as a node in quarantine has it.
+// stepDownQuarantined keeps trying to transfer leadership away from a quarantined leader.
 func (l *leadership) stepDownQuarantined(ctx context.Context) {
 	for l.raft.State() == raft.Leader && l.life.failed() == nil {
 		if err := l.transferWithRetries(ctx, ""); err != nil {

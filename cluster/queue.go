@@ -11,30 +11,30 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// A proposal is a command on its way.
+// A proposal is a command that awaits its result.
 type proposal struct {
 	command []byte
-	// done gets the outcome once, and never blocks whoever sends it; nil when tell does.
+	// done receives the result once and never blocks the sender. It is nil if onResult is set.
 	done chan proposalResult
-	// onResult is called with the outcome of a command that another node has sent, instead of done.
+	// onResult receives the result instead, for a command that another node forwarded.
 	onResult func(proposalResult)
-	// deadline is when whoever waits gives up; zero for never.
+	// deadline is when the caller gives up, or zero.
 	deadline time.Time
-	// settled: it has its outcome, or nobody waits for one any more.
+	// completed is set once the proposal has a result or was abandoned.
 	completed atomic.Bool
-	// maybe: a try before may have put it into the log, or may yet.
+	// maybeProposed is set if an attempt may have put the command in the log, or still may.
 	maybeProposed atomic.Bool
-	// element is where it waits; guarded by queue.mu, nil once it is taken.
+	// element is the proposal's position in the queue, or nil if it is not queued. queue.mu guards it.
 	element *list.Element
-	// inflight is what is kept of it while its result is waited for in the entries that are applied here.
+	// inflight tracks the attempts to commit the command.
 	inflight inflightState
 }
 
-// An outcome is what became of a proposal.
+// A proposalResult is the result of a proposal, or its error.
 type proposalResult struct {
 	result fsm.Result
 	err    error
-	// index is that of the log entry, 0 where it is not known.
+	// index is the index of the log entry, or 0 if unknown.
 	index uint64
 }
 
@@ -42,7 +42,7 @@ func newProposal(command []byte) *proposal {
 	return &proposal{command: command, done: make(chan proposalResult, 1)}
 }
 
-// complete hands out the outcome, unless there was one.
+// complete delivers the result, unless the proposal is already completed.
 func (p *proposal) complete(o proposalResult) {
 	if p.completed.Swap(true) {
 		return
@@ -57,7 +57,8 @@ func (p *proposal) complete(o proposalResult) {
 	p.done <- o
 }
 
-// reject settles a proposal that is not going to be proposed now: surely not, unless an earlier try may have worked.
+// reject fails a proposal that will not be proposed now. The failure is definite unless an earlier attempt may have
+// succeeded.
 func (p *proposal) reject(kind Kind, cause error) {
 	p.complete(proposalResult{err: definite(kind, cause)})
 }
@@ -67,9 +68,9 @@ var (
 	errClosed    = errors.New("this node is going down")
 )
 
-// A queue holds proposals in the order in which they came, bounded in number and bytes.
+// A queue is a FIFO of proposals, bounded in count and bytes.
 type queue struct {
-	// wake holds a token when there may be something to take, or the queue was closed.
+	// wake is signalled when the queue may have proposals, or was closed.
 	wake chan struct{}
 
 	mu      sync.Mutex
@@ -98,7 +99,8 @@ func (q *queue) push(p *proposal) error {
 	return nil
 }
 
-// pushFront puts proposals that were taken before all others, but for those that are settled. It never refuses: they were let in before.
+// pushFront returns proposals to the front of the queue, skipping completed ones. It ignores the bounds, because they
+// were admitted before.
 func (q *queue) pushFront(proposals []*proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -112,7 +114,7 @@ func (q *queue) pushFront(proposals []*proposal) {
 	q.signal()
 }
 
-// takeForwarded takes out what other nodes have sent.
+// takeForwarded removes and returns the proposals that other nodes forwarded.
 func (q *queue) takeForwarded() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -128,7 +130,7 @@ func (q *queue) takeForwarded() []*proposal {
 	return taken
 }
 
-// remove takes back a proposal that still waits; false when it was taken.
+// remove removes a proposal and reports whether it was still queued.
 func (q *queue) remove(p *proposal) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -139,7 +141,7 @@ func (q *queue) remove(p *proposal) bool {
 	return true
 }
 
-// takeBatch returns the next proposals, as many as fit into one entry; at least one unless none waits.
+// takeBatch removes and returns as many proposals as fit in one entry, and at least one if any is queued.
 func (q *queue) takeBatch() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -161,14 +163,14 @@ func (q *queue) takeBatch() []*proposal {
 	return taken
 }
 
-// state reports how many wait, and whether the queue is closed.
+// state returns the length of the queue and whether it is closed.
 func (q *queue) state() (waiting int, closed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.waiting.Len(), q.closed
 }
 
-// close refuses everything from now on. What waits stays.
+// close makes push fail from now on. Queued proposals stay.
 func (q *queue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

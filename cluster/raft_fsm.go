@@ -17,49 +17,52 @@ import (
 
 var _ raft.BatchingFSM = (*raftFSM)(nil)
 
-// A replica is the state machine as Raft drives it.
+// raftFSM adapts fsm.Machine to Raft's FSM interface.
 type raftFSM struct {
 	machine *fsm.Machine
 	events  Events
-	// fatal hears of what the node does not survive.
+	// fatal fails the node.
 	fatal func(error)
-	// appended is the count of bytes that went to the log.
+	// appended returns the total number of bytes appended to the log.
 	appended func() uint64
-	// beforeTruncate is called before Raft cuts the log, from one goroutine; nil until Raft is there.
+	// beforeTruncate is called, from one goroutine, before Raft compacts the log. It is nil until Raft exists.
 	beforeTruncate atomic.Pointer[func() error]
-	// saveIndex keeps an index under one of the keys of raftlog, for good.
+	// saveIndex durably stores an index under one of raftlog's keys.
 	saveIndex func(key string, index uint64) error
-	// snapshotAt is the count at the last snapshot.
+	// snapshotAt is the value of appended at the last snapshot.
 	snapshotAt atomic.Uint64
 
-	// logs is the log as Raft has it; set before Raft starts.
+	// logs is the log store that Raft uses. It is set before Raft starts.
 	logs raft.LogStore
-	// inflight are the commands of this node that wait for their entries, skipped is called when a snapshot brought some.
+	// inflight holds this node's commands that await their entries. onSkipped receives those that a snapshot covered.
 	inflight  *inflightCommands
 	onSkipped func([]*proposal)
-	// onApplied is told the instant of the rows when commands were applied.
+	// onApplied receives the store's commit timestamp after each batch and each installed snapshot.
 	onApplied func(instant int64)
-	// onReplaced is called when the rows were replaced by those of another node.
+	// onReplaced is called after a snapshot from another node has replaced the store.
 	onReplaced func()
-	// checkpoints are the digests of the state that others can compare theirs with.
+	// checkpoints receives the digests for consistency checks.
 	checkpoints *checkpoints
 
-	// installed is where the newest snapshot ended that came in since the start: the log may have other entries up to there than were agreed on.
+	// installed is the index of the latest snapshot installed since the start. Up to there, the log may hold entries
+	// that were never committed.
 	installed atomic.Uint64
-	// baseIndex is the last entry of the rows as they were when the node started, or when the newest snapshot came in: the log may begin after it.
+	// baseIndex is the store's applied index at the start or at the latest installed snapshot. The log may begin after
+	// it.
 	baseIndex atomic.Uint64
 
-	// mu lets one goroutine at a time at the parts of machine that are for one.
+	// mu serializes the calls that modify machine.
 	mu sync.Mutex
-	// failed is why nothing is applied any more, guarded by mu.
+	// failed is why entries are no longer applied. mu guards it.
 	failed error
 }
 
-// Apply applies one entry. Raft does not call it, because there is ApplyBatch.
+// Apply applies one entry. Raft calls ApplyBatch instead.
 func (r *raftFSM) Apply(log *raft.Log) any { return r.ApplyBatch([]*raft.Log{log})[0] }
 
-// ApplyBatch applies entries in one store batch, or in several where there are marks. The response to each is its []fsm.Result, or an error
-// when the store has failed: after that nothing is applied any more, because an entry must never be skipped.
+// ApplyBatch applies committed entries in one store batch, split at consistency checkpoints. The response for each
+// entry is its []fsm.Result, or an error if the store has failed. Nothing is applied after a failure, because an entry
+// must never be skipped.
 func (r *raftFSM) ApplyBatch(logs []*raft.Log) []any {
 	if end := throughCheckpoint(logs); end < len(logs) {
 		return append(r.applyBatch(logs[:end]), r.ApplyBatch(logs[end:])...)
@@ -67,7 +70,7 @@ func (r *raftFSM) ApplyBatch(logs []*raft.Log) []any {
 	return r.applyBatch(logs)
 }
 
-// applyBatch applies entries of which none but the last is a mark.
+// applyBatch applies entries of which only the last may be a checkpoint, then completes the in-flight commands in them.
 func (r *raftFSM) applyBatch(logs []*raft.Log) []any {
 	entries := make([]fsm.LogEntry, len(logs))
 	for i, log := range logs {
@@ -102,7 +105,8 @@ func (r *raftFSM) applyBatch(logs []*raft.Log) []any {
 	return responses
 }
 
-// recordCheckpoint notes the digest of the state after entries that end with a mark. The state may have been past it at the start of the node.
+// recordCheckpoint records the digest of the state if the batch ends in a checkpoint, unless the store was already past
+// that entry when the node started.
 func (r *raftFSM) recordCheckpoint(logs []*raft.Log, before uint64) {
 	last := logs[len(logs)-1]
 	if !isCheckpoint(last) || before >= last.Index {
@@ -113,7 +117,7 @@ func (r *raftFSM) recordCheckpoint(logs []*raft.Log, before uint64) {
 	r.checkpoints.advance(last.Index, &Mark{Index: last.Index, Revision: last.Index + sys.Base, Digest: fsm.Digest(sys)})
 }
 
-// apply turns the panic of a machine that cannot go on into the end of this replica.
+// apply calls the state machine and turns its panic into a fatal error.
 func (r *raftFSM) apply(entries []fsm.LogEntry) (results [][]fsm.Result, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -128,7 +132,7 @@ func (r *raftFSM) apply(entries []fsm.LogEntry) (results [][]fsm.Result, err err
 	return r.machine.Apply(entries), nil
 }
 
-// stop lets no more entries in. Raft that shuts down may drop some and hand over those that follow.
+// stop rejects all further entries. While it shuts down, Raft may drop entries and still deliver later ones.
 func (r *raftFSM) stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -137,7 +141,7 @@ func (r *raftFSM) stop() {
 	}
 }
 
-// exclusive does something with the rows while nothing is applied.
+// exclusive runs do while no entry is being applied.
 func (r *raftFSM) exclusive(do func() error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -157,12 +161,12 @@ func (r *raftFSM) failLocked(cause any) error {
 	return r.failed
 }
 
-// Snapshot notes where the log stands. The rows are on disk or on their way there, so there is nothing to copy.
+// Snapshot only records the size of the log. The store is already on disk or being flushed, so nothing is copied.
 func (r *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	return &fsmSnapshot{raftFSM: r, appended: r.appended()}, nil
 }
 
-// Restore replaces the rows by a snapshot that came in whole.
+// Restore replaces the store with a completely received snapshot.
 func (r *raftFSM) Restore(rc io.ReadCloser) error {
 	in, err := unwrapReceived(rc)
 	if err != nil {
@@ -173,9 +177,9 @@ func (r *raftFSM) Restore(rc io.ReadCloser) error {
 	if err := r.install(in); err != nil {
 		return fmt.Errorf("install snapshot at entry %d: %w", in.meta.Index, err)
 	}
-	r.onReplaced() // by files of another node, which may have what was purged here
+	r.onReplaced() // the other node's files may contain data that was purged here
 	if err := r.failIfDiverged(in.meta); err != nil {
-		r.baseIndex.Store(0) // Raft stays where it was, and must not be told that it has what is in the rows
+		r.baseIndex.Store(0) // Raft has not advanced, so the transport must not skip entries for it
 		return err
 	}
 	r.snapshotAt.Store(r.appended())
@@ -188,14 +192,15 @@ func (r *raftFSM) Restore(rc io.ReadCloser) error {
 	return nil
 }
 
-// compactedThrough says up to where the log was cut off, 0 where it has the entry at an index, or would have it if there was one.
+// compactedThrough returns the last index that the store has and the log does not, if index is at or below it.
+// Otherwise it returns 0.
 func (r *raftFSM) compactedThrough(index uint64) uint64 {
 	begun := r.baseIndex.Load()
 	if begun == 0 || index > begun {
 		return 0
 	}
 	first, err := r.logs.FirstIndex()
-	if first == 0 { // an empty log goes on after the rows
+	if first == 0 { // an empty log continues after the store
 		first = begun + 1
 	}
 	if err != nil || index >= first {
@@ -204,9 +209,10 @@ func (r *raftFSM) compactedThrough(index uint64) uint64 {
 	return first - 1
 }
 
-// failIfDiverged ends the node when its log has another entry in the place where the snapshot ended: then all that follows was never committed,
-// but Raft would keep it, find that it does not fit, and have the snapshot sent again, for ever (hashicorp/raft#697). The rows are
-// those of the snapshot now, so the log can go, and the next start goes on from there.
+// failIfDiverged fails the node if its log has an entry of another term at the snapshot's index. Everything after that
+// entry was never committed, but Raft would keep it, find the mismatch and request the snapshot again, forever
+// (hashicorp/raft#697). The store already holds the snapshot, so the log is deleted and the next start continues from
+// there.
 func (r *raftFSM) failIfDiverged(snapshot raft.SnapshotMeta) error {
 	own, err := dropSupersededLog(r.logs, snapshot.Index, snapshot.Term)
 	if err != nil || own == 0 {
@@ -220,8 +226,9 @@ func (r *raftFSM) failIfDiverged(snapshot raft.SnapshotMeta) error {
 
 var errDiverged = errors.New("log had diverged")
 
-// dropSupersededLog removes a log that does not lead to the last entry of the rows, which came with a snapshot: some of it may never have been agreed on, and whoever
-// asked for that would be told it. Where the log has another entry in that place it says of which term, else 0.
+// dropSupersededLog deletes the log if it does not contain the last entry of an installed snapshot. Such a log may hold
+// uncommitted entries, which Node.Entries would return. If the log has an entry of another term at that index, the
+// result is that term, else 0.
 func dropSupersededLog(logs raft.LogStore, applied, term uint64) (own uint64, err error) {
 	last, err := logs.LastIndex()
 	if err != nil {
@@ -241,7 +248,7 @@ func dropSupersededLog(logs raft.LogStore, applied, term uint64) (own uint64, er
 	return there.Term, dropAll(logs)
 }
 
-// dropSupersededLogAtStart does it at the start, for a node that died before.
+// dropSupersededLogAtStart does the same at startup, in case the node crashed right after installing a snapshot.
 func dropSupersededLogAtStart(f storage, logs raft.LogStore) error {
 	installed, err := storedIndex(f.stable, raftlog.KeyInstalled)
 	if sys := f.store.System(); err == nil && installed > 0 && sys.Applied >= installed {
@@ -262,7 +269,8 @@ func dropAll(logs raft.LogStore) error {
 	return logs.DeleteRange(first, last)
 }
 
-// install swaps the rows. The members are those that Raft names: a snapshot of another cluster brings others.
+// install swaps the store for the staged snapshot. It keeps the configuration that Raft names, because a snapshot from
+// another cluster contains a different one.
 func (r *raftFSM) install(in *receivedSnapshot) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -290,8 +298,8 @@ func (r *raftFSM) install(in *receivedSnapshot) (err error) {
 	return nil
 }
 
-// advanceTo takes over what Raft knows of a snapshot and the machine does not: an index past its own, of entries that carry
-// no commands, and the members. So the log can be cut there without a gap.
+// advanceTo moves the state machine to the index and configuration of a snapshot that Raft is taking. Raft's index may
+// be higher, by entries without commands, and compacting the log there must not leave a gap.
 func (r *raftFSM) advanceTo(s *snapshotSink) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -314,14 +322,14 @@ func (r *raftFSM) advanceTo(s *snapshotSink) (err error) {
 	return nil
 }
 
-// fsmSnapshot is a moment in the log.
+// fsmSnapshot is a snapshot in progress.
 type fsmSnapshot struct {
 	raftFSM *raftFSM
-	// appended is the count of bytes in the log at the moment.
+	// appended is the log's byte count when the snapshot began.
 	appended uint64
 }
 
-// Persist makes the rows durable up to the index of the sink. It runs while entries are applied.
+// Persist makes the store durable up to the sink's index. It runs concurrently with ApplyBatch.
 func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
 	sink, ok := raftSink.(*snapshotSink)
 	if !ok {
@@ -335,20 +343,20 @@ func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
 	if err := r.machine.Store().Flush(); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
-	// Raft cuts the log once this returns, so it is worth one look that the rows are really there.
+	// Raft compacts the log once this returns, so verify that the flush covered the index.
 	if durable, _ := r.machine.Store().DurableApplied(); durable < sink.meta.Index {
 		return errors.Join(fmt.Errorf("rows are durable up to entry %d, snapshot is at %d", durable, sink.meta.Index), sink.Cancel())
 	}
 	if err := r.saveIndex(raftlog.KeyDurable, sink.meta.Index); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
-	// Every snapshot comes by here just before Raft looks at how many entries it keeps, its own ones too.
+	// Every snapshot, including those that Raft starts, passes here just before Raft reads TrailingLogs.
 	if trail := r.beforeTruncate.Load(); trail != nil {
 		if err := (*trail)(); err != nil {
 			return errors.Join(err, sink.Cancel())
 		}
 	}
-	if newer := r.baseIndex.Load(); sink.meta.Index < newer { // Raft would take the place of its snapshot back to this one
+	if newer := r.baseIndex.Load(); sink.meta.Index < newer { // Raft would move its snapshot index backwards
 		return errors.Join(fmt.Errorf("a snapshot up to entry %d has come in meanwhile", newer), sink.Cancel())
 	}
 	r.snapshotAt.Store(s.appended)

@@ -14,8 +14,8 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// raftNode is what all parts of a Node share: the Raft instance, the storage and peers under it, and the current view
-// of who leads. Every part embeds it. Its plain fields are set during Open and do not change afterwards.
+// raftNode is what the parts of a Node share, by embedding it: the Raft instance, the storage and peers under it, and
+// the current view of the leader. Its plain fields are set during Open and do not change afterwards.
 type raftNode struct {
 	config Config
 	logger hclog.Logger
@@ -53,14 +53,14 @@ func (n *raftNode) clusterIdentity() identity.Meta { return *n.meta.Load() }
 
 func (n *raftNode) nodeID() string { return n.clusterIdentity().NodeID }
 
-// isLeaderIn reports that this node leads in a term, as far as it knows.
+// isLeaderIn reports whether this node believes that it is the leader of a term.
 func (n *raftNode) isLeaderIn(term uint64) bool { return n.hasState(raft.Leader, term) }
 
 func (n *raftNode) hasState(state raft.RaftState, term uint64) bool {
 	return n.raftState() == state && n.raft.CurrentTerm() == term
 }
 
-// raftState is Raft's, raft.Shutdown before that is there.
+// raftState returns Raft's state, or raft.Shutdown before Raft exists.
 func (n *raftNode) raftState() raft.RaftState {
 	select {
 	case <-n.raftStarted:
@@ -70,7 +70,7 @@ func (n *raftNode) raftState() raft.RaftState {
 	}
 }
 
-// members is Raft's newest configuration; none before Raft is there.
+// members returns Raft's latest configuration, which is empty before Raft exists.
 func (n *raftNode) members() raft.Configuration {
 	select {
 	case <-n.raftStarted:
@@ -84,8 +84,8 @@ func (n *raftNode) members() raft.Configuration {
 	return future.Configuration()
 }
 
-// isSoleMember reports that this node is the only voter: nobody else can have committed anything. It asks Raft: rows that were not
-// durable before a crash, members among them, come only after the first entry of a term.
+// isSoleMember reports whether this node is the only member, so that no other can have committed anything. It asks Raft
+// and not the store: after a crash, the store regains its unflushed configuration only with the first entry of a term.
 func (n *raftNode) isSoleMember() bool {
 	members := n.raft.GetConfiguration()
 	if members.Error() != nil {
@@ -95,7 +95,7 @@ func (n *raftNode) isSoleMember() bool {
 	return len(servers) == 1 && servers[0].ID == raft.ServerID(n.nodeID())
 }
 
-// otherVoters counts the voters beside this node.
+// otherVoters counts the voters other than this node.
 func (n *raftNode) otherVoters() int {
 	voters := 0
 	for _, s := range n.members().Servers {
@@ -106,7 +106,7 @@ func (n *raftNode) otherVoters() int {
 	return voters
 }
 
-// lastLog is the newest entry in the log, or the end of the rows where the log has none.
+// lastLog returns the last entry in the log, or the store's last applied entry if the log has nothing beyond that.
 func (n *raftNode) lastLog() (index, term uint64) {
 	sys := n.machine.Store().System()
 	index, err := n.logs.LastIndex()
@@ -120,7 +120,7 @@ func (n *raftNode) lastLog() (index, term uint64) {
 	return index, last.Term
 }
 
-// sinceContact is how long ago this node heard from the leader, 0 on the leader, -1 for never.
+// sinceContact returns the time since the last contact with the leader: 0 on the leader, and -1 if there was none.
 func (n *raftNode) sinceContact() time.Duration {
 	if n.raft.State() == raft.Leader {
 		return 0
@@ -132,7 +132,7 @@ func (n *raftNode) sinceContact() time.Duration {
 	return time.Since(last)
 }
 
-// commitDirect puts one entry into the log, past the queue, and waits until it is applied.
+// commitDirect appends one entry, bypassing the queue, and waits until it is applied.
 func (n *raftNode) commitDirect(commands []*logpb.Stamped) ([]fsm.Result, error) {
 	data, err := fsm.EncodeEntry(commands)
 	if err != nil {
@@ -149,7 +149,7 @@ func (n *raftNode) commitDirect(commands []*logpb.Stamped) ([]fsm.Result, error)
 	return results, err
 }
 
-// commitCheckpoint puts an entry without commands into the log, and returns its index when it is applied.
+// commitCheckpoint appends a consistency checkpoint and returns its index once it is applied.
 func (n *raftNode) commitCheckpoint() (index uint64, err error) {
 	data, err := fsm.EncodeEntry(nil)
 	if err != nil {

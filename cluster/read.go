@@ -28,20 +28,22 @@ type readPath struct {
 	served atomic.Uint64
 }
 
-// readFreshness remembers the newest read index that was applied here, by when it was asked for (DECISIONS.md D12).
+// readFreshness records when the latest applied read index was requested. Bounded-staleness reads rely on it
+// (docs/DECISIONS.md, D12).
 type readFreshness struct {
 	mu          sync.Mutex
 	requestedAt time.Time
 }
 
-// within reports whether a read index asked for no longer ago than staleness has been applied.
+// within reports whether a read index requested at most staleness ago has been applied.
 func (c *readFreshness) within(staleness time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !c.requestedAt.IsZero() && elapsed(c.requestedAt, time.Now()) <= staleness
 }
 
-// elapsed is how long it is from one moment to a later one: the clock of the process stands still while the machine is suspended, the wall's does not.
+// elapsed returns the longer of the monotonic and the wall clock duration. The monotonic clock stops while the machine
+// is suspended.
 func elapsed(from, to time.Time) time.Duration {
 	return max(to.Sub(from), to.Round(0).Sub(from.Round(0)))
 }
@@ -54,10 +56,10 @@ func (c *readFreshness) applied(requestedAt time.Time) {
 	}
 }
 
-// Barrier waits until the state of this node is fresh: it has every write that was acknowledged before the call, when
-// staleness is 0, else before that long ago. Take the snapshot to read from after it. While nobody leads it waits, as long
-// as ctx lets it. A read that takes what is there needs no barrier; one that needs a revision calls fsm.Machine's WaitRevision. Every error is
-// an [*Error]; it says which node the wait was for, and how far that one is behind.
+// Barrier waits until this node has applied every write acknowledged before the call or, if staleness is positive,
+// before that long ago. Take the snapshot to read from afterwards. Without a leader, Barrier waits until ctx ends. A
+// stale read needs no barrier, and a read at a minimum revision uses fsm.Machine's WaitRevision. Every error is an
+// [*Error], and says which node was waited for and how far it lags.
 func (n *Node) Barrier(ctx context.Context, staleness time.Duration) error {
 	return n.reads.barrier(ctx, staleness)
 }
@@ -72,7 +74,7 @@ func (r *readPath) barrier(ctx context.Context, staleness time.Duration) error {
 		if staleness > 0 && r.freshness.within(staleness) {
 			return nil
 		}
-		_, moved := r.leaderReady.state() // first: a gate that opens after the question is not missed
+		_, moved := r.leaderReady.state() // first, so that a later change is not missed
 		requestedAt := time.Now()
 		index, ok := r.localReadIndex()
 		if !ok && r.peers != nil {
@@ -87,7 +89,7 @@ func (r *readPath) barrier(ctx context.Context, staleness time.Duration) error {
 	}
 }
 
-// batchedReadIndex asks for a read index, here where this node leads, else the leader. The error says why there is none.
+// batchedReadIndex joins the next read index batch: the leader's if this node is a ready leader, else the follower's.
 func (r *readPath) batchedReadIndex(ctx context.Context) (index uint64, ok bool, err error) {
 	ctx, cancel := r.health.whileServing(ctx)
 	defer cancel()
@@ -99,9 +101,9 @@ func (r *readPath) batchedReadIndex(ctx context.Context) (index uint64, ok bool,
 	return found.Index, err == nil, err
 }
 
-// localReadIndex is the index that a read has to have applied, where that can be said without asking others: on the only voter. The order
-// matters: the commit index first, then that this node still leads in the term whose first entry it has applied, and that there is nobody
-// else.
+// localReadIndex returns a read index if that needs no other node, which is the case on the sole member. The order
+// matters: read the commit index first, then check that this node is still the ready leader of the term and still
+// alone.
 func (r *readPath) localReadIndex() (index uint64, ok bool) {
 	term, _ := r.leaderReady.state()
 	index = r.raft.CommitIndex()
@@ -112,7 +114,7 @@ func (r *readPath) localReadIndex() (index uint64, ok bool) {
 }
 
 func (r *readPath) waitApplied(ctx context.Context, index uint64, requestedAt time.Time) error {
-	if r.machine.Applied() >= index || seeded.ReadSkipsApplyWait { // as nearly always
+	if r.machine.Applied() >= index || seeded.ReadSkipsApplyWait { // the usual case
 		r.freshness.applied(requestedAt)
 		return nil
 	}
@@ -128,11 +130,11 @@ func (r *readPath) waitApplied(ctx context.Context, index uint64, requestedAt ti
 	return nil
 }
 
-// readIndexRetryPause is how long a reader waits after a leader gave no read index, unless the leader changes before.
+// readIndexRetryPause is how long a reader waits after a failed read index request, unless the leader changes first.
 const readIndexRetryPause = 20 * time.Millisecond
 
-// waitForLeader waits until the gate moves, for another leader, or just a little where one is known that did not answer; last says why
-// it did not.
+// waitForLeader waits until leadership changes or, if a leader is known, for readIndexRetryPause. last is the error of
+// the previous attempt.
 func (r *readPath) waitForLeader(ctx context.Context, readyChanged <-chan struct{}, last error) error {
 	var leader Leader
 	var moved <-chan struct{}
@@ -159,11 +161,11 @@ func (r *readPath) waitForLeader(ctx context.Context, readyChanged <-chan struct
 	return nil
 }
 
-// WaitReady waits until Ready is nil.
+// WaitReady waits until Ready returns nil.
 func (n *Node) WaitReady(ctx context.Context) error { return n.Barrier(ctx, 0) }
 
-// Ready is nil when this node serves reads, and writes unless Limit says otherwise, else an [*Error] that says why not. A node that
-// follows is ready when it knows who leads and has not long ago applied a read index that it had asked for.
+// Ready returns nil if this node serves reads and, unless Limit says otherwise, writes. Otherwise it returns an
+// [*Error] with the reason. A follower is ready if it knows the leader and has recently applied a read index.
 func (n *Node) Ready() error { return n.reads.ready() }
 
 // ready implements [Node.Ready].
@@ -181,7 +183,8 @@ func (r *readPath) ready() error {
 }
 
 const (
-	// readyWithin is how old the newest read index of a node may be that is ready, keepWithin when one that follows asks for another.
+	// A follower is ready while its latest read index is at most readyWithin old. It requests a new one after
+	// refreshAfter, and checks that every refreshInterval.
 	readyWithin     = 10 * time.Second
 	refreshAfter    = 3 * time.Second
 	refreshInterval = time.Second
@@ -208,7 +211,8 @@ func (r *readPath) readyInCluster() error {
 
 var errNoCluster = errors.New("this node waits for a cluster to take it in")
 
-// refreshReadIndex asks for a read index now and then while this node follows, so that Ready says the truth, and notes whether anybody leads.
+// refreshReadIndex periodically requests a read index on a follower, which keeps Ready accurate. It also updates
+// leaderContact.
 func (r *readPath) refreshReadIndex(ctx context.Context) {
 	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()

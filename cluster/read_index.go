@@ -19,14 +19,14 @@ import (
 // A readIndexFunc obtains a read index: an index at or above every write that was acknowledged before the call.
 type readIndexFunc func(context.Context) (transport.CommitPoint, error)
 
-// readIndexBatcher let any number of readers share the answers to one question: one is asked at a time, and who comes while it is asked waits for
-// the next, because the one under way began before.
+// A readIndexBatcher lets any number of readers share one read index request. One request runs at a time. A reader that
+// arrives meanwhile waits for the next, because the running one started before its read and could be stale.
 type readIndexBatcher struct {
-	// fetch finds a read index: it is at or past every write that was acknowledged before the call.
+	// fetch makes one request.
 	fetch readIndexFunc
-	// wake has a token when somebody waits.
+	// wake is signalled when a reader has joined next.
 	wake chan struct{}
-	// requests counts questions, for people.
+	// requests counts the requests, for the node's status.
 	requests atomic.Uint64
 
 	// mu guards next.
@@ -34,9 +34,9 @@ type readIndexBatcher struct {
 	next *readIndexBatch
 }
 
-// A round is one question.
+// A readIndexBatch is one request and the readers that share it.
 type readIndexBatch struct {
-	// done is closed when found and err are there.
+	// done is closed once found and err are set.
 	done  chan struct{}
 	found transport.CommitPoint
 	err   error
@@ -46,7 +46,7 @@ func newReadIndexBatcher(fetch readIndexFunc) *readIndexBatcher {
 	return &readIndexBatcher{fetch: fetch, wake: make(chan struct{}, 1)}
 }
 
-// join waits for a round that begins after the call.
+// join waits for the result of a request that starts after the call.
 func (r *readIndexBatcher) join(ctx context.Context) (transport.CommitPoint, error) {
 	r.mu.Lock()
 	if r.next == nil {
@@ -66,7 +66,7 @@ func (r *readIndexBatcher) join(ctx context.Context) (transport.CommitPoint, err
 	}
 }
 
-// run asks until ctx ends.
+// run makes one request per batch until ctx ends.
 func (r *readIndexBatcher) run(ctx context.Context) {
 	for {
 		select {
@@ -103,9 +103,9 @@ func (*readIndexBatcher) finish(batch *readIndexBatch, found transport.CommitPoi
 }
 
 const (
-	// heartbeatRetryInterval is how often a leader that waits for the majority asks for heartbeats again.
+	// heartbeatRetryInterval is how often a leader that waits for a quorum triggers heartbeats again.
 	heartbeatRetryInterval = 100 * time.Millisecond
-	// readIndexTimeout bounds one question to the leader.
+	// readIndexTimeout bounds one request to the leader.
 	readIndexTimeout = 2 * time.Second
 )
 
@@ -121,7 +121,7 @@ func (r *readPath) enableBatching() {
 	r.followerBatcher = newReadIndexBatcher(r.instrument(true, r.requestReadIndex))
 }
 
-// instrument tells of each question for a read index.
+// instrument reports each request to Events.ReadIndex.
 func (r *readPath) instrument(ofLeader bool, fetch readIndexFunc) readIndexFunc {
 	return func(ctx context.Context) (transport.CommitPoint, error) {
 		start := time.Now()
@@ -131,9 +131,10 @@ func (r *readPath) instrument(ofLeader bool, fetch readIndexFunc) readIndexFunc 
 	}
 }
 
-// confirmLeadership finds a read index on the leader (RAFT.md 4.7): the gate of the term is open, so the commit index is not behind what an earlier
-// leader has committed; a majority of voters has answered in this term something sent after the index was taken, so nobody can have
-// been elected before that; and the term is still the same. No clocks of two machines are compared.
+// confirmLeadership obtains a read index on the leader. The leader is ready, so its commit index covers everything that
+// earlier leaders committed. A majority of the voters acknowledges, in this term, a request sent after the index was
+// read, so no other leader can have been elected before that. Finally the term is checked again. No clocks are
+// involved.
 func (r *readPath) confirmLeadership(ctx context.Context) (transport.CommitPoint, error) {
 	term, readyChanged := r.leaderReady.state()
 	index := r.raft.CommitIndex()
@@ -159,8 +160,9 @@ func (r *readPath) confirmLeadership(ctx context.Context) (transport.CommitPoint
 	return transport.CommitPoint{Term: term, Index: index}, nil
 }
 
-// triggerHeartbeats makes heartbeats leave at once when a round wants them. The answer proves nothing. A Raft whose disk hangs takes no question, but goes on
-// with its usual heartbeats: so a round does not ask by itself.
+// triggerHeartbeats makes Raft send heartbeats at once when confirmLeadership wants them. The result of VerifyLeader is
+// ignored. This has its own goroutine because VerifyLeader blocks while Raft's disk hangs, whereas the periodic
+// heartbeats continue and still confirm reads.
 func (r *readPath) triggerHeartbeats(ctx context.Context) {
 	for {
 		select {
@@ -172,9 +174,10 @@ func (r *readPath) triggerHeartbeats(ctx context.Context) {
 	}
 }
 
-// confirmWithRequester finds a read index with nobody but the node that asks for it, where the two are a majority, as among three. Its question says what
-// a heartbeat would have to find out: after the read had begun that node was still in this term, so it had voted for nobody in a later
-// one, and neither has this node until now. So nobody else can have led, and have acknowledged a write, before the question was sent.
+// confirmWithRequester obtains a read index without heartbeats if the leader and the requesting voter form a majority,
+// as in a cluster of three. The request proves what a heartbeat would: after the read began, the requester was still in
+// this term, so it had not voted in a later one, and neither has this node. So no other leader can have acknowledged a
+// write before the request was sent.
 func (r *readPath) confirmWithRequester(request *peerpb.ReadIndexRequest) (found transport.CommitPoint, ok bool) {
 	term, _ := r.leaderReady.state()
 	index := r.raft.CommitIndex()
@@ -183,10 +186,10 @@ func (r *readPath) confirmWithRequester(request *peerpb.ReadIndexRequest) (found
 	}
 	self, other := raft.ServerID(r.nodeID()), raft.ServerID(request.NodeId)
 	quorum := transport.Majority(r.members(), func(id raft.ServerID) bool { return id == self || id == other })
-	return transport.CommitPoint{Term: term, Index: index}, quorum && r.isLeaderIn(term) // last: index and members are of a leader
+	return transport.CommitPoint{Term: term, Index: index}, quorum && r.isLeaderIn(term) // checked last
 }
 
-// awaitAcks waits until enough have answered, or it is time to ask again.
+// awaitAcks waits until enough reports true, or it is time to trigger heartbeats again.
 func (r *readPath) awaitAcks(ctx context.Context, readyChanged <-chan struct{}, enough func() bool) error {
 	retry := time.NewTimer(heartbeatRetryInterval)
 	defer retry.Stop()
@@ -206,7 +209,7 @@ func (r *readPath) awaitAcks(ctx context.Context, readyChanged <-chan struct{}, 
 	}
 }
 
-// requestReadIndex finds a read index elsewhere. It gives up when another node leads.
+// requestReadIndex asks the leader for a read index. It gives up when the leader changes.
 func (r *readPath) requestReadIndex(ctx context.Context) (transport.CommitPoint, error) {
 	leader, leaderChanged := r.knownLeader.get()
 	if leader.NodeID == "" || leader.NodeID == r.nodeID() {
@@ -239,7 +242,7 @@ func (r *readPath) requestReadIndex(ctx context.Context) (transport.CommitPoint,
 	return found, nil
 }
 
-// ReadIndex finds a read index for another node.
+// ReadIndex is the leader's end of requestReadIndex.
 func (s *peerServer) ReadIndex(ctx context.Context, request *peerpb.ReadIndexRequest) (*peerpb.ReadIndexReply, error) {
 	found, ok := s.node.reads.confirmWithRequester(request)
 	if !ok {

@@ -20,44 +20,45 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// Recovery makes a cluster of one out of what is left of one that has lost most of its voters for good. It works on the folder of a
-// node that is stopped. What the node has in its log counts as agreed upon; what the others had beyond it is lost.
+// Recovery turns a surviving node of a cluster that has permanently lost its quorum into a single-node cluster. It
+// works on the data directory of a stopped node. Everything in that node's log counts as committed; entries that only
+// other nodes had are lost.
 //
-// The cluster that comes of it has another id and lineage, and its revisions begin above all of the old one: should a node of the
-// old one come back, it and this one refuse each other. Such nodes join with empty folders.
+// The new cluster has a new id and epoch (Lineage), and its revisions start above all of the old one's. If a node of
+// the old cluster returns, the two refuse each other. Such nodes must rejoin with empty data directories.
 type Recovery struct {
-	// Folder is the data folder.
+	// Folder is the data directory.
 	Folder string
-	// Version of the program, written down.
+	// Version is the program's version, for the record.
 	Version string
-	// Random is where ids come from; Clock says when, time.Now when nil.
+	// Random is the source of ids. Clock is time.Now if nil.
 	Random io.Reader
 	Clock  func() time.Time
-	// Store are the options of the rows.
+	// Store holds the options of the store.
 	Store store.Options
 	// interrupt is called between two steps, in tests; its error ends the recovery there, as a crash would.
 	interrupt func(step string) error
 }
 
-// A RecoveryRecord is what a recovery does, and in the end what it did. It stays in the folder.
+// A RecoveryRecord describes a planned or finished recovery. It is kept in the data directory.
 type RecoveryRecord struct {
 	Begun time.Time `json:"begun"`
-	// Finished is zero while it is not.
+	// Finished is zero until the recovery has finished.
 	Finished time.Time `json:"finished,omitzero"`
 	By       string    `json:"by,omitempty"`
 	NodeID   string    `json:"node_id"`
-	// The cluster that was, and the one that is made of it.
+	// The old cluster and the new one.
 	FromCluster string `json:"from_cluster_id"`
 	FromLineage uint32 `json:"from_lineage"`
 	ToCluster   string `json:"to_cluster_id"`
 	ToLineage   uint32 `json:"to_lineage"`
-	// LastTerm and LastIndex are of the newest log entry. Of several nodes the one with the highest term, and among those with the
-	// highest index, has the most.
+	// LastTerm and LastIndex identify the last log entry. The most up-to-date node is the one with the highest term
+	// and, among those, the highest index.
 	LastTerm  uint64 `json:"last_term"`
 	LastIndex uint64 `json:"last_index"`
-	// Applied is where the rows ended: entries behind that were in the log alone, and may not have been agreed upon.
+	// Applied is the store's applied index. Later entries were only in the log and may not have been committed.
 	Applied uint64 `json:"applied"`
-	// Revision is the last one of the old cluster here, Above where those of the new one begin.
+	// Revision is this node's last revision of the old cluster. Those of the new cluster start above Above.
 	Revision uint64 `json:"revision"`
 	Above    uint64 `json:"revisions_above"`
 	// Members are those of the old cluster.
@@ -66,14 +67,14 @@ type RecoveryRecord struct {
 	RaftLog string `json:"old_raft_log"`
 }
 
-// RecoveredMember is a member of the cluster that was.
+// RecoveredMember is a member of the old cluster.
 type RecoveredMember struct {
 	NodeID  string `json:"node_id"`
 	Address string `json:"address"`
 	Voter   bool   `json:"voter"`
 }
 
-// Plan looks at the folder and says what Run would do, which it does not.
+// Plan inspects the data directory and returns what Run would do, without changing anything.
 func (r Recovery) Plan() (RecoveryRecord, error) {
 	var record RecoveryRecord
 	err := r.locked(func(f identity.Folder) (err error) {
@@ -83,7 +84,8 @@ func (r Recovery) Plan() (RecoveryRecord, error) {
 	return record, err
 }
 
-// Run recovers. Cut short it is to be run again, and goes on where it was; no node starts in the folder before.
+// Run performs the recovery. If it is interrupted, run it again: it resumes, and no node starts in the directory until
+// then.
 func (r Recovery) Run() (RecoveryRecord, error) {
 	var record RecoveryRecord
 	err := r.locked(func(f identity.Folder) (err error) {

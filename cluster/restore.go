@@ -20,38 +20,40 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// RevisionLeap is how far the revisions of a restored graph begin above the highest that anybody knows of its source (DECISIONS.md
-// D5). The source may have gone on after its backup: at 100,000 entries a second it needs 127 days to come so far.
+// RevisionLeap is how far above the source's highest known revision those of a restored graph start (docs/DECISIONS.md,
+// D5). The source may have kept running after the backup: at 100,000 entries a second it needs 127 days to get that
+// far.
 const RevisionLeap = fsm.RevisionLeap
 
-// Restore is what a data folder is made with from a backup.
+// Restore creates a data directory from a backup.
 type Restore struct {
-	// Folder is empty or not there.
+	// Folder is the data directory. It must be empty or absent.
 	Folder string
 	// Name is the first part of the node id, as in Config.
 	Name string
-	// Version of the program, written down in the folder.
+	// Version is the program's version, which is recorded in the directory.
 	Version string
-	// Random is where ids come from; Clock says when, time.Now when nil.
+	// Random is the source of ids. Clock is time.Now if nil.
 	Random io.Reader
 	Clock  func() time.Time
-	// Store are the options of the rows.
+	// Store holds the options of the store.
 	Store store.Options
-	// Fill fills an empty store with the state, still that of its source, and returns the highest revision that the source is known
-	// to have given.
+	// Fill loads the source's state into an empty store, and returns the highest revision that the source is known to
+	// have issued.
 	Fill func(*store.Store) (issued graph.Revision, err error)
 }
 
-// Restored is what became of a restore.
+// Restored is the result of a restore.
 type Restored struct {
 	Identity identity.Meta
-	// Source is the state as it was filled in, with cluster id, lineage and revision of its source; System what it is now.
+	// Source is the state as loaded, with the source's cluster id, epoch and revision. System is the state after the
+	// restore.
 	Source, System store.System
 }
 
-// Run makes the folder that of the only voter of a new cluster: the graph is that of the source, with its keys, under another cluster id and
-// lineage, and its revisions begin above all of the source. Until it is whole no node starts in the folder; when something goes
-// wrong the folder is left empty.
+// Run creates the data directory of the only voter of a new cluster. The graph and its keys are the source's, the
+// cluster id and epoch (Lineage) are new, and revisions start above all of the source's. No node starts in the
+// directory until it is complete, and a failure leaves it empty.
 func (r Restore) Run() (done Restored, err error) {
 	folder := identity.Folder(r.Folder)
 	if err := errors.Join(identity.CheckEmpty(folder), os.MkdirAll(r.Folder, 0o700)); err != nil {

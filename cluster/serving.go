@@ -5,13 +5,13 @@ import (
 	"sync"
 )
 
-// A standing is whether what a node has is an answer to anybody: not in quarantine, for good, and not while it was removed from its cluster as
-// far as it can know. That may be wrong, when a removal was begun and came to nothing, so it can end.
+// servingState tracks whether a node may serve. Quarantine ends that permanently. Removal from the cluster ends it
+// reversibly, because a removal can be started and never committed.
 type servingState struct {
 	quarantine *quarantine
 
 	mu sync.Mutex
-	// ctx is done while the node was removed, and with the quarantine.
+	// ctx is cancelled while the node is removed or quarantined.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 }
@@ -28,13 +28,14 @@ func (s *servingState) current() context.Context {
 	return s.ctx
 }
 
-// Fit is done as soon as Unfit has something to say. When that is over there is another one.
+// Fit returns the serving context, which is cancelled when the node is quarantined or removed. If a removal is
+// reverted, Fit returns a new context.
 func (n *Node) Fit() context.Context { return n.health.servingContext() }
 
 // servingContext implements [Node.Fit].
 func (h *health) servingContext() context.Context { return h.serving.current() }
 
-// Unfit says why what this node has is no answer to anybody, in an [*Error] of the kind Quarantined or Removed; nil while it is one.
+// Unfit returns why this node is not serving, as an [*Error] of the kind Quarantined or Removed, or nil if it is.
 func (n *Node) Unfit() error { return n.health.notServing() }
 
 // notServing implements [Node.Unfit].
@@ -46,7 +47,7 @@ func (h *health) notServing() error {
 	return context.Cause(serving)
 }
 
-// setRemoved notes whether this node was removed from its cluster, and reports whether that is news.
+// setRemoved marks the node as removed, or as a member if cause is nil. It reports whether that is a change.
 func (h *health) setRemoved(cause error) bool {
 	s := h.serving
 	s.mu.Lock()

@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// liveID names the one snapshot there always is: the store itself.
+// liveID is the id of the snapshot that always exists: the store itself.
 const liveID = "live"
 
 var (
@@ -22,16 +22,16 @@ var (
 	errCancelled = errors.New("snapshot was cancelled")
 )
 
-// snapshotStore serves Raft's snapshots from the live store (RAFT.md 4.3): taking one is a flush, a copy is made only when
-// somebody has to be sent one. A snapshot that comes in is staged beside the store until it is restored.
+// snapshotStore serves Raft's snapshots from the live store. Taking a snapshot is a flush; a copy is made only to send
+// one to another node. A received snapshot is staged beside the store until it is restored.
 type snapshotStore struct {
 	store *store.Store
-	// quarantined says why the store must not be sent to anybody, nil for no reason.
+	// quarantined returns an error if the store must not be sent to other nodes.
 	quarantined func() error
-	// underway: one comes in, until it is restored or given up.
+	// receiving is true from the first byte of an incoming snapshot until it is restored or cancelled.
 	receiving atomic.Bool
 
-	// mu guards incoming and last.
+	// mu guards received and last.
 	mu       sync.Mutex
 	received map[string]*receivedSnapshot
 	last     int
@@ -41,7 +41,7 @@ func newSnapshotStore(s *store.Store) *snapshotStore {
 	return &snapshotStore{store: s, received: map[string]*receivedSnapshot{}}
 }
 
-// List gives the live store as of what a crash would leave, or nothing.
+// List returns the live store at its durable index, or nothing if it is empty.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	index, term := s.store.DurableApplied()
 	if index == 0 {
@@ -51,13 +51,13 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	if err != nil {
 		return nil, err
 	}
-	// While the node runs the members may be newer than the rows on disk; Raft looks at them at the start only.
+	// On a running node the configuration may be newer than the durable index. Raft reads it only at startup.
 	meta.Index, meta.Term = index, term
 	return []*raft.SnapshotMeta{meta}, nil
 }
 
-// Open freezes the live store and streams it, with the index that the stream itself has, which may be past the one that
-// List said; or opens what came in.
+// Open opens a received snapshot, or streams a checkpoint of the live store. The checkpoint's index may be higher than
+// the one that List returned.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if id != liveID {
 		s.mu.Lock()
@@ -85,7 +85,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return meta, c, nil
 }
 
-// metaOf reads what Raft wants to know from the rows.
+// metaOf builds Raft's snapshot metadata from the store.
 func metaOf(sys store.System) (meta *raft.SnapshotMeta, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -102,7 +102,8 @@ func metaOf(sys store.System) (meta *raft.SnapshotMeta, err error) {
 	return meta, nil
 }
 
-// Create begins a snapshot: of the live store, when nothing is written to the sink, else one that comes in.
+// Create starts a snapshot. It stands for the live store unless data is written to the sink, which makes it a received
+// one.
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("snapshot version %d, want %d", version, raft.SnapshotVersionMax)
@@ -111,7 +112,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	return &snapshotSink{snapshots: s, meta: meta}, nil
 }
 
-// keep holds a staged snapshot until it is restored; an earlier one that nobody restored goes.
+// keep holds a staged snapshot until it is restored, and drops any earlier one.
 func (s *snapshotStore) keep(meta raft.SnapshotMeta, staged *store.Staged) error {
 	err := s.drop()
 	s.mu.Lock()
@@ -139,12 +140,12 @@ func (s *snapshotStore) nextID() string {
 	return fmt.Sprintf("incoming-%d", s.last)
 }
 
-// A sink is one snapshot that is being made. Raft uses it from one goroutine.
+// A snapshotSink is a snapshot being created. Raft uses it from one goroutine.
 type snapshotSink struct {
 	snapshots *snapshotStore
 	meta      raft.SnapshotMeta
 
-	// pipe leads to the goroutine that stages, nil until something is written.
+	// pipe feeds the staging goroutine. It is nil until the first Write.
 	pipe   *io.PipeWriter
 	staged chan stagedOrErr
 	done   bool
@@ -155,10 +156,10 @@ type stagedOrErr struct {
 	err    error
 }
 
-// ID is that of the live store unless something was written.
+// ID returns liveID unless data was written.
 func (k *snapshotSink) ID() string { return k.meta.ID }
 
-// Write takes in a part of the stream. A stream that is damaged is an error as soon as that shows.
+// Write stages a part of the stream. It fails as soon as the stream turns out to be corrupt.
 func (k *snapshotSink) Write(p []byte) (int, error) {
 	if k.pipe == nil {
 		k.meta.ID = k.snapshots.nextID()
@@ -176,7 +177,7 @@ func (k *snapshotSink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close ends the stream and waits until it is staged whole.
+// Close ends the stream and waits until it is completely staged.
 func (k *snapshotSink) Close() error {
 	if k.done || k.pipe == nil {
 		return nil
@@ -191,7 +192,7 @@ func (k *snapshotSink) Close() error {
 	return k.snapshots.keep(k.meta, got.staged)
 }
 
-// Cancel gives up the stream and removes what was staged.
+// Cancel aborts the stream and removes what was staged.
 func (k *snapshotSink) Cancel() error {
 	if k.done || k.pipe == nil {
 		return nil
@@ -205,7 +206,7 @@ func (k *snapshotSink) Cancel() error {
 	return nil
 }
 
-// receivedSnapshot is a snapshot that came in whole. It was read when it was staged, so there is nothing to read.
+// A receivedSnapshot is a completely staged snapshot. Staging consumed the data, so Read returns none.
 type receivedSnapshot struct {
 	snapshots *snapshotStore
 	meta      raft.SnapshotMeta
@@ -216,7 +217,7 @@ func (*receivedSnapshot) Read([]byte) (int, error) { return 0, io.EOF }
 
 func (*receivedSnapshot) Close() error { return nil }
 
-// take hands over the staged rows, once.
+// take transfers ownership of the staged store, once.
 func (in *receivedSnapshot) take() (*store.Staged, error) {
 	in.snapshots.mu.Lock()
 	defer in.snapshots.mu.Unlock()
@@ -227,7 +228,7 @@ func (in *receivedSnapshot) take() (*store.Staged, error) {
 	return in.staged, nil
 }
 
-// unwrapReceived finds the snapshot inside of what Raft wraps around it.
+// unwrapReceived returns the receivedSnapshot inside Raft's wrappers.
 func unwrapReceived(rc io.ReadCloser) (*receivedSnapshot, error) {
 	for {
 		switch r := rc.(type) {

@@ -8,7 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 )
 
-// Status is where a node stands.
+// Status describes the state of a node.
 type Status struct {
 	NodeID, ClusterID string
 	Lineage           uint32
@@ -17,29 +17,30 @@ type Status struct {
 	// Ready: the node serves reads, see [Node.Ready].
 	Ready bool
 	Term  uint64
-	// Leader is who leads as far as this node knows; the zero value for nobody.
+	// Leader is the leader as far as this node knows, or the zero value.
 	Leader Leader
-	// Members is the newest configuration that this node knows.
+	// Members is the latest configuration that this node knows.
 	Members Configuration
-	// LastContact is since this node heard from the leader, 0 on the leader, -1 for never.
+	// LastContact is the time since the last contact with the leader: 0 on the leader, and -1 if there was none.
 	LastContact time.Duration
-	// Committed, Applied and Durable are indexes of log entries: agreed upon, in the rows, in the rows after a crash.
+	// Committed, Applied and Durable are log indexes: committed, applied to the store, and flushed in the store.
 	Committed, Applied, Durable uint64
-	// FirstLog and LastLog are the oldest and the newest entry in the log, 0 for none.
+	// FirstLog and LastLog are the first and last index in the log, or 0 if it is empty.
 	FirstLog, LastLog uint64
-	// LogBytes is what was appended to the log since the last snapshot, or the start.
+	// LogBytes is how much was appended to the log since the last snapshot or the start.
 	LogBytes uint64
-	// Disk is how full the disk is; zero in memory.
+	// Disk is the disk usage. It is zero for an in-memory node.
 	Disk reserve.State
-	// DamagedStores is how many damaged stores were moved aside and are still in the data folder.
+	// DamagedStores counts the corrupt stores that were moved aside and are still in the data directory.
 	DamagedStores int
-	// CommandsForwarded counts what this node took to the leader, ReadIndexesAnswered what it found for others while it led.
+	// CommandsForwarded counts the commands sent to a leader, and ReadIndexesAnswered the read indexes served to other
+	// nodes.
 	CommandsForwarded, ReadIndexesAnswered uint64
-	// Queued is how many commands wait to be proposed.
+	// Queued is the length of the proposal queue.
 	Queued int
 }
 
-// Status says where this node stands. The figures are read one after the other, not at one moment.
+// Status returns this node's status. The fields are not read atomically.
 func (n *Node) Status() (Status, error) {
 	first, err := n.logs.FirstIndex()
 	if err != nil {
@@ -72,7 +73,7 @@ func (n *Node) Status() (Status, error) {
 	}, nil
 }
 
-// Snapshot makes the rows durable and cuts the log, but for the entries that are to be kept.
+// Snapshot flushes the store and compacts the log down to the trailing entries.
 func (n *Node) Snapshot() error {
 	if err := n.maintenance.snapshot(); err != nil {
 		return fmt.Errorf("snapshot: %w", err)
@@ -80,11 +81,11 @@ func (n *Node) Snapshot() error {
 	return nil
 }
 
-// Disk is how full the disk of the data folder is, as of the last second; zero in memory.
+// Disk returns the disk usage of the data directory, at most a second old. It is zero for an in-memory node.
 func (n *Node) Disk() reserve.State { return n.health.space.State() }
 
-// DamagedStores counts the damaged stores that were moved aside and are still in the data folder. That nobody can look is
-// logged.
+// DamagedStores counts the corrupt stores that were moved aside and are still in the data directory. A failure to list
+// them is logged.
 func (n *Node) DamagedStores() int {
 	if n.config.InMemory {
 		return 0

@@ -12,17 +12,17 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// storage are what a node keeps, on disk or in memory.
+// storage is a node's persistent state, on disk or in memory.
 type storage struct {
 	logs   *raftlog.Logs
 	stable *raftlog.Stable
 	store  *store.Store
 }
 
-// Keys that hashicorp/raft keeps in the stable store.
+// keyCurrentTerm is hashicorp/raft's key for the term in the stable store.
 const keyCurrentTerm = "CurrentTerm"
 
-// openStorage opens or makes what the node keeps.
+// openStorage opens or creates the node's storage.
 func (n *Node) openStorage() (storage, error) {
 	if !n.config.InMemory {
 		return n.openDisk()
@@ -45,7 +45,7 @@ func (n *Node) openStorage() (storage, error) {
 	return f, nil
 }
 
-// attachStorage hangs the files on the node, which closes them from now on.
+// attachStorage connects the storage to the node, which owns and closes it from then on.
 func (n *Node) attachStorage(meta identity.Meta, f storage) {
 	n.meta.Store(&meta)
 	n.logs = f.logs
@@ -72,7 +72,8 @@ func (n *Node) newIdentity() (identity.Meta, error) {
 	return identity.New{Name: name, Random: n.config.Random, Created: n.config.Clock(), CreatedBy: n.config.Version}.Make()
 }
 
-// firstIdentity is that of an empty folder: of a cluster of its own, or, with a port, of none yet.
+// firstIdentity returns the identity for an empty data directory: with a new cluster id, or with none if the node has a
+// peer port.
 func (n *Node) firstIdentity() (identity.Meta, error) {
 	meta, err := n.newIdentity()
 	if n.config.Peers != nil {
@@ -81,8 +82,8 @@ func (n *Node) firstIdentity() (identity.Meta, error) {
 	return meta, err
 }
 
-// checkStorage sees that log and rows are whole and belong together. Damage of either is not repaired by starting over:
-// what was promised to clients, and later to other nodes, would be taken back (DECISIONS.md D21).
+// checkStorage verifies that the log and the store are intact and belong together. It never repairs corruption by
+// starting over, which would take back what was acknowledged to clients and other nodes (docs/DECISIONS.md, D21).
 func (n *Node) checkStorage(f storage) error {
 	sys := f.store.System()
 	if sys.ClusterID != "" && sys.ClusterID != n.Identity().ClusterID {
@@ -118,12 +119,12 @@ func (n *Node) checkStorage(f storage) error {
 	return nil
 }
 
-// corruptionRemedy is what to do about a folder whose damage cannot be made good from what is in it.
+// corruptionRemedy is the advice for a data directory that cannot be repaired from its own contents.
 const corruptionRemedy = "start with an empty folder and --join if others have the data, else restore a backup"
 
-// checkLastIndexes compares where log and rows end with what is remembered: rot at the end of either would look as if it had never
-// been longer. Rows that went back are made good by the log. A log that is shorter than the rows was synced once, and is
-// damaged, unless a snapshot that came in went past it.
+// checkLastIndexes compares the ends of the log and the store with the indexes in the stable store, because corruption
+// at the end of either looks like a shorter file. A store that went back is repaired by replaying the log. A log that
+// ends before the store has lost synced entries, unless an installed snapshot superseded it.
 func (n *Node) checkLastIndexes(f storage, applied, durable uint64) error {
 	last, err := f.logs.LastIndex()
 	if err != nil {
@@ -146,8 +147,8 @@ func (n *Node) checkLastIndexes(f storage, applied, durable uint64) error {
 	return nil
 }
 
-// checkLogCoversDurable sees that the log goes as far as rows were durable, which were made of it: what is gone of it was synced. A snapshot
-// that came in leaves no entries up to its end.
+// checkLogCoversDurable verifies that the log reaches the store's durable index: those entries were synced before they
+// were applied. The exception is an installed snapshot, which leaves no entries up to its index.
 func checkLogCoversDurable(f storage, last, durable, installed uint64) error {
 	if last < durable && installed <= last {
 		return fmt.Errorf("%s ends at entry %d, but the store was durable up to entry %d, which was in it before: "+corruptionRemedy+": %w", f.logs.File(), last, durable, raftlog.ErrDamaged)
@@ -155,7 +156,7 @@ func checkLogCoversDurable(f storage, last, durable, installed uint64) error {
 	return nil
 }
 
-// storedIndex reads an index that a replica remembered, 0 for none.
+// storedIndex reads an index that raftFSM.saveIndex wrote, or returns 0.
 func storedIndex(stable *raftlog.Stable, key string) (uint64, error) {
 	index, err := stable.GetUint64([]byte(key))
 	if errors.Is(err, raftlog.ErrKeyNotFound) {
@@ -164,8 +165,8 @@ func storedIndex(stable *raftlog.Stable, key string) (uint64, error) {
 	return index, err
 }
 
-// initLog makes the first entry of a new cluster, of which this node is the only voter; a node with a port waits for Found or Adopt
-// instead. It does nothing when the log has an entry, and can be done again when a first start was cut short.
+// initLog writes the first entry of a new single-node cluster. A node with a peer port waits for Found or Adopt
+// instead. It does nothing if the log has an entry, so it can be repeated after an interrupted first start.
 func (n *Node) initLog(logs raft.LogStore, stable raft.StableStore) error {
 	if n.peers != nil {
 		return n.resumeBootstrap(logs, stable)

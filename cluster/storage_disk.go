@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// openDisk opens the data folder, or makes it that of a new node.
+// openDisk opens the data directory, or initializes it for a new node.
 func (n *Node) openDisk() (storage, error) {
 	dir := identity.Folder(n.config.Folder)
 	if err := dir.Make(); err != nil {
@@ -62,7 +62,8 @@ func (n *Node) openLogs(dir identity.Folder, fresh bool) (f storage, err error) 
 	return f, err
 }
 
-// initIdentity gives an empty folder its identity. That comes last: a first start that is cut short is simply done again.
+// initIdentity writes the identity of an empty data directory. That is the last step, so an interrupted first start is
+// simply repeated.
 func (n *Node) initIdentity(dir identity.Folder, st *store.Store) (identity.Meta, error) {
 	if at := st.System().Applied; at > 0 {
 		return identity.Meta{}, fmt.Errorf("%s is missing, but the store ends at entry %d: restore the file from a copy", dir.Meta(), at)
@@ -74,7 +75,8 @@ func (n *Node) initIdentity(dir identity.Folder, st *store.Store) (identity.Meta
 	return meta, identity.Save(dir, meta)
 }
 
-// compactStore rewrites the store without what was deleted up to an entry; in memory that is gone. It waits for those who still read a state from before.
+// compactStore rewrites the on-disk store without the data deleted up to index. It first waits for readers of older
+// snapshots to finish.
 func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 	if m.config.InMemory {
 		return nil
@@ -102,10 +104,10 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 	})
 }
 
-// purgeStepTimeout is how long a purge waits for others before it says so; it is tried again.
+// purgeStepTimeout is how long a purge waits for readers or file deletion before it fails. It is then retried.
 const purgeStepTimeout = time.Minute
 
-// pollUntil waits for something that others do.
+// pollUntil polls until done reports true, for at most purgeStepTimeout.
 func pollUntil(ctx context.Context, what string, done func() (bool, error)) error {
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
@@ -125,7 +127,7 @@ func pollUntil(ctx context.Context, what string, done func() (bool, error)) erro
 	}
 }
 
-// checkNoOldCopies fails while the data folder has other copies of old rows.
+// checkNoOldCopies fails while the data directory holds other copies of old data.
 func (m *maintenance) checkNoOldCopies() error {
 	if m.config.InMemory {
 		return nil
@@ -137,10 +139,10 @@ func (m *maintenance) checkNoOldCopies() error {
 	return err
 }
 
-// storePause is how long the store waits between two tries of a write that fails.
+// storePause is how long the store waits before it retries a failed write.
 const storePause = 500 * time.Millisecond
 
-// storeOptions let the node hear of a store that fails behind its back.
+// storeOptions returns the store's options, with hooks that report its background failures to the node.
 func (n *Node) storeOptions() store.Options {
 	o := n.config.Store
 	theirs := o.OnError
@@ -149,7 +151,7 @@ func (n *Node) storeOptions() store.Options {
 			theirs(err)
 		}
 		err = fmt.Errorf("store: %w", err)
-		if errors.Is(err, store.ErrDamaged) { // a compaction may meet it while the node opens, and not again
+		if errors.Is(err, store.ErrDamaged) { // a compaction may hit it during Open, and never again
 			n.life.corruption.CompareAndSwap(nil, &err)
 		}
 		n.fatal(err)
@@ -163,8 +165,8 @@ func (n *Node) storeOptions() store.Options {
 	return o
 }
 
-// onStoreFull frees the ballast, once: a flush cannot be refused as a command can. Without one the store fails, which ends the
-// node.
+// onStoreFull frees the ballast, once: unlike a command, a flush cannot be refused. Without ballast the store fails,
+// and the node with it.
 func (n *Node) onStoreFull(path string) bool {
 	n.health.space.Met()
 	freed := n.health.space.FreeBallast()

@@ -11,21 +11,22 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// A Disk stands in for the data folder of a node in memory, which can so lose power and come back. It is for simulations (DECISIONS.md
-// D25): neither bbolt nor Pebble is under it. One node at a time uses it.
+// A Disk replaces the data directory of an in-memory node, so that a simulation can cut its power and restart it
+// (docs/DECISIONS.md, D25). It uses neither bbolt nor Pebble. One node uses it at a time.
 type Disk interface {
-	// Identity is what SaveIdentity wrote last, [identity.ErrNone] on a new disk.
+	// Identity returns what SaveIdentity last wrote, or [identity.ErrNone] on a new disk.
 	Identity() (identity.Meta, error)
-	// SaveIdentity writes it for good.
+	// SaveIdentity writes the identity durably.
 	SaveIdentity(identity.Meta) error
-	// Logs and Stable hold log and vote. What was written outlives every crash from when the write has returned.
+	// Logs and Stable hold the log and the vote. A write that has returned survives any crash.
 	Logs() raft.LogStore
 	Stable() raft.StableStore
-	// Rows opens the store, or makes it; the node closes it.
+	// Rows opens or creates the store. The node closes it.
 	Rows() (*store.Store, error)
 }
 
-// openSimulated opens what the disk has, or makes it that of a new node. The identity comes last, as in a folder.
+// openSimulated opens the simulated disk, or initializes it for a new node. As on a real disk, the identity is written
+// last.
 func (n *Node) openSimulated(d Disk) (storage, error) {
 	o := raftlog.Options{File: raftlog.MemoryFile, OnFault: n.fatal}
 	f := storage{logs: raftlog.NewLogs(d.Logs(), o), stable: raftlog.NewStable(d.Stable(), o)}
@@ -49,7 +50,7 @@ func (n *Node) openSimulated(d Disk) (storage, error) {
 	return f, nil
 }
 
-// saveIdentity writes down who this node is, where it keeps anything.
+// saveIdentity persists the identity, if the node has persistent storage.
 func (n *Node) saveIdentity(m identity.Meta) error {
 	switch {
 	case !n.config.InMemory:

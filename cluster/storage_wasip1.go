@@ -5,15 +5,15 @@ import (
 	"errors"
 )
 
-// recordCorruption has nowhere to write.
+// recordCorruption does nothing: there is no data directory.
 func (*Node) recordCorruption(error) {}
 
-// compactStore has nothing to do: what is deleted in memory is gone.
+// compactStore does nothing: data deleted in memory is gone.
 func (*maintenance) compactStore(context.Context, uint64) error { return nil }
 
 func (*maintenance) checkNoOldCopies() error { return nil }
 
-// openDisk refuses: bbolt, Pebble and file locks are not to be had here.
+// openDisk fails: bbolt, Pebble and file locks are not available on this platform.
 func (*Node) openDisk() (storage, error) {
 	return storage{}, errors.New("this platform cannot keep a data folder: run in memory")
 }

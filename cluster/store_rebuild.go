@@ -12,11 +12,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// A store that is damaged is made again from the log, when the log begins with the first entry: under the same id, for the
-// log has all that was promised (DECISIONS.md D21). The damaged one is moved aside and kept. Where the log begins later,
-// the node is refused, and its folder left as it is. Log and vote are never made again.
+// A corrupt store is rebuilt from the log if the log still starts at index 1. The node keeps its id, because the log
+// holds everything it acknowledged (docs/DECISIONS.md, D21). The corrupt store is moved aside and kept. If the log
+// starts later, the node refuses to start and leaves the data directory unchanged. The log and the vote are never
+// rebuilt.
 
-// openOrRebuildStore opens the rows, or makes them again.
+// openOrRebuildStore opens the store, and rebuilds it if it is corrupt.
 func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, fresh bool) (*store.Store, error) {
 	noted, err := dir.Damage()
 	if err != nil {
@@ -61,7 +62,7 @@ func verifyStore(st *store.Store) error {
 	return nil
 }
 
-// rebuildStore moves a damaged store aside and begins an empty one, which Raft fills from the log.
+// rebuildStore moves a corrupt store aside and creates an empty one, which Raft fills from the log.
 func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*store.Store, error) {
 	first, err := f.logs.FirstIndex()
 	if err != nil {
@@ -80,18 +81,18 @@ func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*
 	if err != nil {
 		return nil, errors.Join(corruption, err)
 	}
-	// Only now: a start that was cut short before has still to find that the log reaches so far.
+	// Reset this only now: a start interrupted earlier must still check that the log reaches that index.
 	if err := f.stable.SetUint64([]byte(raftlog.KeyDurable), 0); err != nil {
 		return nil, errors.Join(corruption, err)
 	}
 	n.logger.Error("store is damaged: it is moved aside and made again from the log", "error", corruption, "moved_to", aside)
 	n.config.Events.rebuilt(aside, corruption)
-	n.life.corruption.Store(nil) // it was of the other store
+	n.life.corruption.Store(nil) // it concerned the old store
 	return n.openStore(dir)
 }
 
-// checkLogComplete sees that the log reaches to all that the store is known to have had: nothing else would notice that its end is
-// gone.
+// checkLogComplete verifies that the log covers everything the store is known to have had. Nothing else would notice
+// that its end is missing.
 func checkLogComplete(f storage) error {
 	last, err := f.logs.LastIndex()
 	if err != nil {
@@ -111,8 +112,8 @@ func checkLogComplete(f storage) error {
 	return checkLogCoversDurable(f, last, durable, installed)
 }
 
-// recordCorruption writes down that the store was found damaged while the node ran, for the next start: the damage may lie where
-// opening a store does not look.
+// recordCorruption leaves a marker for the next start when the running node finds the store corrupt. Merely opening the
+// store may not reveal the corruption.
 func (n *Node) recordCorruption(err error) {
 	if n.config.InMemory || !errors.Is(err, store.ErrDamaged) {
 		return
