@@ -16,7 +16,7 @@ import (
 )
 
 func (p *program) newArchiveCommand() *cobra.Command {
-	return p.group("archive", "Move sessions into a vault, and back",
+	return p.group("archive", "Archive sessions to a vault, and restore them",
 		`  memory-graph archive now 0190f3c2-7e1a-7c3b-9d4e-5f6071829304
   memory-graph archive list
   memory-graph archive restore 0190f3c2-7e1a-7c3b-9d4e-5f6071829304`,
@@ -26,9 +26,10 @@ func (p *program) newArchiveCommand() *cobra.Command {
 
 func (p *program) newArchiveNowCommand() *cobra.Command {
 	return p.client(verb{
-		use: "now SESSION...", short: "Archive sessions at once", args: cobra.MinimumNArgs(1), kind: plain,
-		long: `now exports each session, encrypts it, stores it in the vault, reads it back and compares it. Only then it leaves the graph, where a stub says where it is. A
-session that somebody writes to meanwhile stays.`,
+		use: "now SESSION...", short: "Archive sessions immediately", args: cobra.MinimumNArgs(1), kind: plain,
+		long: `now exports each session, encrypts it, stores it in the vault, then reads it back and compares it. Only then
+is the session evicted from the graph, leaving a stub that points to the archive. A session that is written to
+in the meantime is not evicted.`,
 		example: "  memory-graph archive now 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --timeout 5m",
 		run: eachSession(func(ctx context.Context, c *call, id string) error {
 			a, err := c.archives.Archive(ctx, &pb.ArchiveSessionRequest{SessionId: id})
@@ -55,11 +56,12 @@ func eachSession(do func(ctx context.Context, c *call, id string) error) func(co
 func (p *program) newArchiveRunCommand() *cobra.Command {
 	idle := time.Duration(0)
 	return p.client(verb{
-		use: "run", short: "Archive all sessions that nobody has written to for a time", args: cobra.NoArgs, kind: streaming,
-		long:    `run does at once what the leader does once a day, the oldest sessions first. Those that cannot be archived stay, and ` + "`archive list`" + ` says why.`,
+		use: "run", short: "Archive all idle sessions", args: cobra.NoArgs, kind: streaming,
+		long: `run starts the leader's daily archival now, oldest sessions first. Sessions that cannot be archived
+stay in the graph, and ` + "`archive list`" + ` shows why.`,
 		example: "  memory-graph archive run --idle 720h",
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().DurationVar(&idle, "idle", config.DefaultArchiveAfter, "for how long nobody has written to them")
+			cmd.Flags().DurationVar(&idle, "idle", config.DefaultArchiveAfter, "archive sessions that have had no write for this long")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
 			stream, err := c.archives.ArchiveIdle(ctx, &pb.ArchiveIdleRequest{IdleSeconds: int64(idle / time.Second)})
@@ -81,7 +83,7 @@ func (c *call) untilDone(stream grpc.ServerStreamingClient[pb.ArchiveProgress], 
 				return render.Fields(done, whole(uint64(last.GetArchived())), "not "+done, whole(uint64(last.GetFailed())))
 			})
 			if n := last.GetFailed(); n > 0 && err == nil {
-				err = fmt.Errorf("%d were not %s: see above, and `memory-graph archive list`", n, done)
+				err = fmt.Errorf("%d were not %s: see the errors above, and `memory-graph archive list`", n, done)
 			}
 			return err
 		}
@@ -89,7 +91,7 @@ func (c *call) untilDone(stream grpc.ServerStreamingClient[pb.ArchiveProgress], 
 			return err
 		}
 		if p.GetProblem() != "" {
-			fmt.Fprintf(c.stderr, "session %s is not %s: %s\n", render.Sanitize(p.GetSessionId()), done, render.Sanitize(p.GetProblem()))
+			fmt.Fprintf(c.stderr, "session %s was not %s: %s\n", render.Sanitize(p.GetSessionId()), done, render.Sanitize(p.GetProblem()))
 		}
 		if last = p; p.GetArchived() > 0 {
 			fmt.Fprintf(c.stderr, "%s %s\n", whole(uint64(p.GetArchived())), done)
@@ -99,9 +101,9 @@ func (c *call) untilDone(stream grpc.ServerStreamingClient[pb.ArchiveProgress], 
 
 func (p *program) newArchiveRekeyCommand() *cobra.Command {
 	return p.client(verb{
-		use: "rekey", short: "Have all archives be opened by the newest key, so that older ones may go", args: cobra.NoArgs, kind: streaming,
-		long: `rekey wraps the key of each archive anew, by the first key of --archive-key-file. Archives are not written again. When none has failed, the keys
-behind the first may go from the file, unless backups name archives from before.`,
+		use: "rekey", short: "Re-wrap all archive keys with the newest key, so that older keys can be retired", args: cobra.NoArgs, kind: streaming,
+		long: `rekey wraps the data key of each archive with the first key in --archive-key-file. The archives are not
+rewritten. If none fails, you can remove the other keys from the file, unless older backups still need them.`,
 		example: "  memory-graph archive rekey",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			stream, err := c.archives.Rekey(ctx, &pb.RekeyArchivesRequest{})
@@ -115,7 +117,7 @@ behind the first may go from the file, unless backups name archives from before.
 
 func (p *program) newArchiveVerifyCommand() *cobra.Command {
 	return p.client(verb{
-		use: "verify SESSION...", short: "Read archives, and say whether they are whole and what was archived", args: cobra.MinimumNArgs(1), kind: plain,
+		use: "verify SESSION...", short: "Verify that archives are intact and match what was archived", args: cobra.MinimumNArgs(1), kind: plain,
 		example: "  memory-graph archive verify 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run: eachSession(func(ctx context.Context, c *call, id string) error {
 			a, err := c.archives.Verify(ctx, &pb.VerifyArchiveRequest{SessionId: id})
@@ -123,7 +125,7 @@ func (p *program) newArchiveVerifyCommand() *cobra.Command {
 				return err
 			}
 			return c.out.Show(a, func() string {
-				return render.Fields("archive", a.GetArchiveId(), "is", "whole", "sha256", a.GetSha256())
+				return render.Fields("archive", a.GetArchiveId(), "status", "intact", "sha256", a.GetSha256())
 			})
 		}),
 	})
@@ -135,8 +137,8 @@ func (p *program) newArchiveListCommand() *cobra.Command {
 		use: "list", short: "List archives", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph archive list --limit 1000 -o json",
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().Int32Var(&limit, "limit", 100, "how many, at most 1000")
-			cmd.Flags().StringVar(&token, "page-token", "", "go on behind an earlier list, which has told it")
+			cmd.Flags().Int32Var(&limit, "limit", 100, "maximum number of archives to list, up to 1000")
+			cmd.Flags().StringVar(&token, "page-token", "", "continue from the token that the previous page returned")
 			cmd.Flags().BoolVar(&held, "held", false, "only sessions under a legal hold, archived or not")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
@@ -161,7 +163,7 @@ func (p *program) newArchiveListCommand() *cobra.Command {
 
 func (p *program) newArchiveShowCommand() *cobra.Command {
 	return p.client(verb{
-		use: "show SESSION", short: "Tell of the archive of a session", args: cobra.ExactArgs(1), kind: plain,
+		use: "show SESSION", short: "Show the archive state of a session", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph archive show 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run: func(ctx context.Context, c *call, args []string) error {
 			a, err := c.archives.Show(ctx, &pb.ShowArchiveRequest{SessionId: args[0]})
@@ -180,8 +182,9 @@ func archiveText(a *pb.SessionArchive) string {
 
 func (p *program) newArchiveRestoreCommand() *cobra.Command {
 	return p.client(verb{
-		use: "restore SESSION...", short: "Bring sessions back as they were", args: cobra.MinimumNArgs(1), kind: plain,
-		long:    `restore brings each session back with its ids, times, bytes and edges. Nobody sees it before it is whole. The archive stays.`,
+		use: "restore SESSION...", short: "Restore sessions from their archives", args: cobra.MinimumNArgs(1), kind: plain,
+		long: `restore brings each session back with its original ids, timestamps, content and edges. A session becomes
+visible only when it is completely restored. The archive is kept.`,
 		example: "  memory-graph archive restore 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --timeout 5m",
 		run: eachSession(func(ctx context.Context, c *call, id string) error {
 			r, err := c.archives.Restore(ctx, &pb.RestoreSessionRequest{SessionId: id})
@@ -191,7 +194,7 @@ func (p *program) newArchiveRestoreCommand() *cobra.Command {
 			return c.out.Show(r, func() string {
 				text := archiveText(r.GetArchive())
 				if n := r.GetEdgesLeftOut(); n > 0 {
-					text += fmt.Sprintf("left out: %d edges to what is gone or archived: restore it again when that is back\n", n)
+					text += fmt.Sprintf("omitted: %d edges to deleted or archived nodes; restore this session again after restoring those\n", n)
 				}
 				return text
 			})
@@ -201,7 +204,7 @@ func (p *program) newArchiveRestoreCommand() *cobra.Command {
 
 func (p *program) newArchiveDeleteCommand() *cobra.Command {
 	return p.client(verb{
-		use: "delete SESSION...", short: "Delete archives; a session that is only there is gone for good", args: cobra.MinimumNArgs(1), kind: plain,
+		use: "delete SESSION...", short: "Delete archives; a session that exists only in its archive is lost permanently", args: cobra.MinimumNArgs(1), kind: plain,
 		example: "  memory-graph archive delete 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run: eachSession(func(ctx context.Context, c *call, id string) error {
 			r, err := c.archives.Delete(ctx, &pb.DeleteArchiveRequest{SessionId: id})

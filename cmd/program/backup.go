@@ -20,18 +20,18 @@ import (
 )
 
 func (p *program) newBackupCommand() *cobra.Command {
-	cmd := p.group("backup", "Back a running cluster up, and make a new one of a backup",
+	cmd := p.group("backup", "Back up a running cluster, and restore a backup as a new cluster",
 		`  memory-graph backup create -o monday.mgb
   memory-graph backup verify monday.mgb
   memory-graph backup restore monday.mgb --data-dir ./restored
   memory-graph backup follow --dir ./backups
   memory-graph backup restore --follow ./backups --until 2026-03-01T09:00:00Z --data-dir ./restored`,
 		p.newBackupCreateCommand(), p.newBackupVerifyCommand(), p.newBackupRestoreCommand(), p.newBackupFollowCommand(), p.newBackupListCommand())
-	cmd.Long = `backup copies the graph out of a running cluster, from any node, while it is written to, and makes the data folder of a new cluster of
-that. create takes all of it as of one revision; follow keeps a folder up to date with all that comes after, so that restore can
-go back to any moment or revision.
+	cmd.Long = `backup copies the graph from any node of a running cluster, while writes continue, and restores it as the data
+directory of a new cluster. create takes a full backup at one revision. follow continuously adds incremental
+backups to a directory, so that restore can recover to any point in time or revision.
 
-A backup holds what everybody ever said, and the secret key of the cluster: keep it as you keep the data.`
+A backup contains all recorded content and the cluster's secret key: protect it like the data itself.`
 	return cmd
 }
 
@@ -39,10 +39,12 @@ func (p *program) newBackupCreateCommand() *cobra.Command {
 	var file string
 	return p.client(verb{
 		use: "create", short: "Write a full backup", args: cobra.NoArgs, kind: download,
-		long: `Write all of the graph as of one revision, whatever is written meanwhile: sessions, nodes, edges, events, templates, counts, what is
-remembered of requests. It is compressed, and each block has a checksum. A file appears under its name when it is whole and on
-the disk. What is written to standard output is as long as it is only when the command succeeds; a reader that stops for a minute is
-cut off. With --consistency local, any node answers from what it has, also one that is cut off from the others.`,
+		long: `Write a consistent backup of the whole graph at one revision: sessions, nodes, edges, events, templates,
+counters and idempotency records. The backup is compressed, and each block has a checksum.
+
+A file gets its final name only when it is complete and synced. A backup on standard output is complete only
+if the command succeeds, and a reader that stalls for a minute is disconnected. With --consistency local, a
+node backs up its own state, even if it is partitioned from the others.`,
 		example: `  memory-graph backup create -o monday.mgb
   memory-graph backup create --address n2:50051 | ssh vault 'cat >monday.mgb'
   memory-graph backup create --consistency local -o what-n3-has.mgb --address n3:50051`,
@@ -61,7 +63,7 @@ func (c *call) backupCreate(ctx context.Context, file string) error {
 	var err error
 	if file == "-" || file == "" {
 		if c.terminalWidth() > 0 {
-			return usagef("a backup is nothing for a terminal: name a file with -o FILE, or send it into a pipe")
+			return usagef("refusing to write a backup to a terminal: use -o FILE or a pipe")
 		}
 		file = "backup"
 		done, err = backups.Create(ctx, c.backup, c.stdout, bar)
@@ -94,7 +96,7 @@ func contents(f backup.File) string {
 		return fmt.Sprintf("revisions %d to %d, up to %s: %d entries, %d commands",
 			f.Header.GetRevision()+1, t.GetRevision(), instantText(t.GetInstant()), t.GetEntries(), t.GetCommands())
 	}
-	return fmt.Sprintf("revision %d, of %s: %d nodes, %d of them sessions, %d edges, %d events",
+	return fmt.Sprintf("revision %d at %s: %d nodes (%d sessions), %d edges, %d events",
 		t.GetRevision(), instantText(t.GetInstant()), t.GetNodes(), t.GetSessions(), t.GetEdges(), t.GetEvents())
 }
 
@@ -128,10 +130,10 @@ type backupList struct {
 func (p *program) newBackupListCommand() *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
-		Use: "list DIR|URL", Short: "Tell what backups a folder or a bucket has", Args: cobra.ExactArgs(1),
-		Long: `Tell what each file of a folder says of itself, by its beginning and its end; verify reads all of it. A gap between the last full
-backup and what follows it is told. Of backups that a leader has taken (--backup-to) it is told whether they were verified; those in a bucket
-are listed by their names.`,
+		Use: "list DIR|URL", Short: "List the backups in a directory or a bucket", Args: cobra.ExactArgs(1),
+		Long: `List the backup files in a directory. Only their headers and trailers are read; verify reads everything. A gap
+between the last full backup and its increments is reported. For scheduled backups (--backup-to), the list
+shows whether they were verified. Backups in a bucket are listed from their names alone.`,
 		Example: "  memory-graph backup list ./backups\n  memory-graph backup list s3://bucket/prefix -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := parseOutput(format)
@@ -202,7 +204,7 @@ func listText(list backupList) string {
 		}
 		rows = append(rows, []string{f.File, f.Kind, revisions, f.Instant, what})
 	}
-	text := render.TableWithCellWidth([]string{"file", "kind", "revision", "moment", "holds"}, rows, render.MaxCellWidth) + "\n"
+	text := render.TableWithCellWidth([]string{"file", "kind", "revision", "time", "contents"}, rows, render.MaxCellWidth) + "\n"
 	if list.Gap != "" {
 		text += "gap: " + render.Sanitize(list.Gap) + "\n"
 	}
@@ -210,4 +212,4 @@ func listText(list backupList) string {
 }
 
 // errDamagedBackup ends commands that have told what is wrong.
-var errDamagedBackup = errors.New("something is wrong with the backups; what is named above was not read or is not whole")
+var errDamagedBackup = errors.New("verification failed: the backups named above are unreadable, corrupt or incomplete")

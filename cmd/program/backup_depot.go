@@ -160,11 +160,11 @@ func newestGood(where string, all []depot.Backup) (string, error) {
 	names := slices.Sorted(maps.Values(newest))
 	switch len(names) {
 	case 0:
-		return "", fmt.Errorf("%s has %d backups, and none that was verified: name one of them", where, len(all))
+		return "", fmt.Errorf("%s has %d backups, but none is verified: name the one to restore", where, len(all))
 	case 1:
 		return names[0], nil
 	}
-	return "", fmt.Errorf("%s has backups of %d graphs: name the one to restore. The newest of each:\n  %s/%s", where, len(names), strings.TrimSuffix(where, "/"),
+	return "", fmt.Errorf("%s has backups of %d different cluster histories (lineages): name the one to restore. The newest of each:\n  %s/%s", where, len(names), strings.TrimSuffix(where, "/"),
 		strings.Join(names, "\n  "+strings.TrimSuffix(where, "/")+"/"))
 }
 

@@ -26,7 +26,7 @@ func TestAPersonChoosesAmongGraphs(t *testing.T) {
 	if got, err := newestGood("s3://b", ours); got != "2.mgb" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if _, err := newestGood("s3://b", ours[2:]); err == nil || !strings.Contains(err.Error(), "none that was verified") {
+	if _, err := newestGood("s3://b", ours[2:]); err == nil || !strings.Contains(err.Error(), "none is verified") {
 		t.Errorf("got %v", err)
 	}
 	_, err := newestGood("s3://b/", append(ours, good("4.mgb", "b")))

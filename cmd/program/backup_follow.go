@@ -26,23 +26,25 @@ type followFlags struct {
 func (p *program) newBackupFollowCommand() *cobra.Command {
 	f := followFlags{bytes: backups.DefaultBytes}
 	return p.client(verb{
-		use: "follow", short: "Keep a folder up to date with full backups and increments", args: cobra.NoArgs, kind: download,
-		long: `Take a full backup into the folder, unless one is there that the log leads on from, and then write what the cluster commits into
-increments, a file at a time, until it is stopped. Each file appears when it is whole; what has come by then is written when it is
-stopped by a signal. Killed, it goes on where the folder ends. It tries the addresses again when no server answers.
+		use: "follow", short: "Continuously write full and incremental backups to a directory", args: cobra.NoArgs, kind: download,
+		long: `Take a full backup into the directory, unless it has one that the log continues from. Then write the committed
+log entries to incremental files until stopped. Each file appears only when it is complete. On a signal, the
+entries received so far are written; after a kill, the next run resumes from the last file. If no server
+answers, the addresses are retried.
 
-When the log no longer leads on from where the folder ends, it says so and takes a full backup. A folder belongs to one cluster: after
-a restore, follow into another one. Nothing is ever deleted: older files may be removed from the oldest on, up to a full backup.`,
+If the log has been compacted past the last file, the command reports that and takes a new full backup. A
+directory belongs to one cluster: after a restore, use a new one. Nothing is deleted automatically; you can
+remove files from the oldest up to any full backup.`,
 		example: `  memory-graph backup follow --dir ./backups --address n1:50051,n2:50051,n3:50051
   memory-graph backup follow --dir ./backups --full-every 24h
   memory-graph backup follow --dir ./backups --once   # up to now, for cron`,
 		flags: func(cmd *cobra.Command) {
 			fl := cmd.Flags()
-			fl.StringVar(&f.dir, "dir", "", "folder of the backups, made when it is not there; required")
-			fl.DurationVar(&f.every, "every", backups.DefaultEvery, "how long an increment gathers: what the loss of the whole cluster may cost")
-			fl.Var(&f.bytes, "bytes", "how large an increment grows before that")
-			fl.DurationVar(&f.fullEvery, "full-every", 0, "take another full backup when the last one is that old; 0 for never")
-			fl.BoolVar(&f.once, "once", false, "end when all is there that was acknowledged before")
+			fl.StringVar(&f.dir, "dir", "", "backup directory, created if missing; required")
+			fl.DurationVar(&f.every, "every", backups.DefaultEvery, "interval between increments; bounds the data lost if the whole cluster is lost")
+			fl.Var(&f.bytes, "bytes", "write an increment early when it reaches this size")
+			fl.DurationVar(&f.fullEvery, "full-every", 0, "take a new full backup when the last one is this old; 0 means never")
+			fl.BoolVar(&f.once, "once", false, "exit once all writes acknowledged before the start are backed up")
 			_ = cmd.MarkFlagRequired("dir")
 			_ = cmd.MarkFlagDirname("dir")
 		},
@@ -52,7 +54,7 @@ a restore, follow into another one. Nothing is ever deleted: older files may be 
 
 func (c *call) backupFollow(ctx context.Context, f followFlags) error {
 	if f.every < time.Millisecond || f.fullEvery < 0 || f.bytes < 1 {
-		return usagef("--every is at least 1ms, --bytes at least 1, --full-every at least 0")
+		return usagef("--every must be at least 1ms, --bytes at least 1, and --full-every at least 0")
 	}
 	process.RestrictUmask()
 	follower := &backups.Follower{

@@ -34,17 +34,20 @@ func (p *program) newBackupRestoreCommand() *cobra.Command {
 	var f restoreFlags
 	cmd := &cobra.Command{
 		Use:   "restore [FILE|URL]",
-		Short: "Make the data folder of a new cluster of a backup",
-		Long: `Make an empty folder the data folder of a new cluster with the graph of a full backup, and with --follow also what the increments of a
-folder have; the last full backup of that folder that fits is taken when no FILE is named. --until ends at a revision, or with the
-last command at or before a moment. No server runs meanwhile; then start one in the folder, and others may join it.
+		Short: "Restore a backup into the data directory of a new cluster",
+		Long: `Restore a full backup into an empty directory, which becomes the data directory of a new cluster. With
+--follow, also replay the increments in that backup directory; without FILE, its latest suitable full backup
+is used. --until stops at a revision, or at the last command at or before a time. The command works offline:
+afterwards, start a server on the directory and let other nodes join it.
 
-Of s3://bucket/prefix and file:///folder, where a leader takes backups to, the newest that was verified is taken; s3://bucket/prefix/FILE is one of
-them. One in a bucket is fetched into the new folder first, which needs room for it, too.
+For s3://bucket/prefix or file:///path, the destinations of scheduled backups, the newest verified backup is
+used; s3://bucket/prefix/FILE names a specific one. A backup in a bucket is first downloaded into the new
+directory, which needs space for it.
 
-Records, ids, times, counts and what is remembered of requests are those of the backup. The cluster id and the lineage are new, and
-revisions begin above all that the source has given: page tokens and event ids from before are answered with LINEAGE_CHANGED. A
-backup that is not whole is refused; no server starts in a folder that was not finished, and the command begins it anew.`,
+Records, ids, timestamps, counters and idempotency records are those of the backup. The cluster id and the
+lineage (the cluster epoch) are new, and revisions start above all revisions of the source, so old page tokens
+and event ids fail with LINEAGE_CHANGED. A corrupt or incomplete backup is refused. If a restore is
+interrupted, no server starts on the directory, and running the command again starts over.`,
 		Example: `  memory-graph backup restore monday.mgb --data-dir ./restored
   memory-graph backup restore s3://bucket/prefix --data-dir ./restored
   memory-graph backup restore --follow ./backups --data-dir ./restored
@@ -62,7 +65,7 @@ backup that is not whole is refused; no server starts in a folder that was not f
 			}
 			r := backups.Restore{Folder: backups.Folder(f.follow), Until: until}
 			if len(args) == 0 && r.Folder == "" {
-				return usagef("name the FILE of a full backup, or a folder with --follow")
+				return usagef("name the FILE of a full backup, or a backup directory with --follow")
 			}
 			p.started = true
 			process.RestrictUmask()
@@ -82,10 +85,10 @@ backup that is not whole is refused; no server starts in a folder that was not f
 			return p.restore(cmd.Context(), r, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
 	}
-	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "folder to make, empty or not there; required")
-	cmd.Flags().StringVar(&f.follow, "follow", "", "folder that backup follow has kept")
-	cmd.Flags().StringVar(&f.until, "until", "", "end at a revision, or at a moment: RFC 3339, a date, or a duration ago such as 90m")
-	cmd.Flags().StringVar(&f.node, "node-id", "", "what the id of the node begins with: 1 to 63 of a-z, 0-9 and hyphens (default node)")
+	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory to create; must be empty or missing; required")
+	cmd.Flags().StringVar(&f.follow, "follow", "", "backup directory written by backup follow")
+	cmd.Flags().StringVar(&f.until, "until", "", "stop at a revision or a time: RFC 3339, a date, or a duration ago such as 90m")
+	cmd.Flags().StringVar(&f.node, "node-id", "", "prefix of the node id: 1 to 63 of a-z, 0-9 and hyphens (default node)")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagRequired("data-dir")
 	_ = cmd.MarkFlagDirname("data-dir")
@@ -172,10 +175,10 @@ func resultOf(done backups.Restored) restoreResult {
 func restoredText(r restoreResult) string {
 	next, erasures := "memory-graph dev --data-dir "+render.QuoteValue(r.Folder), ""
 	if r.BackupTo != "" {
-		next, erasures = next+" --backup-to "+render.QuoteValue(r.BackupTo), "that are newer are made again, as long as --backup-to is set"
+		next, erasures = next+" --backup-to "+render.QuoteValue(r.BackupTo), "newer than the backup are applied again, provided that --backup-to is set"
 	}
-	return render.Fields("folder", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "begins at", "revision "+strconv.FormatUint(r.Revision, 10),
-		"restored", fmt.Sprintf("revision %d, of %s", r.Source.Revision, r.Source.Instant), "of cluster", r.Source.ClusterID, "digest", r.Source.Digest,
+	return render.Fields("directory", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "starts at", "revision "+strconv.FormatUint(r.Revision, 10),
+		"restored", fmt.Sprintf("revision %d at %s", r.Source.Revision, r.Source.Instant), "source cluster", r.Source.ClusterID, "digest", r.Source.Digest,
 		"from", fmt.Sprintf("%s and %d increments", filepath.Base(r.Full), len(r.Increments)),
-		"archives", "stay in the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures, "next", next)
+		"archives", "are not deleted from the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures, "next", next)
 }

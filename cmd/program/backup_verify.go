@@ -28,14 +28,17 @@ func (p *program) newBackupVerifyCommand() *cobra.Command {
 	var f verifyFlags
 	cmd := &cobra.Command{
 		Use:   "verify FILE|DIR|URL…",
-		Short: "Read backups to the end and check everything in them",
-		Long: `Read every block of each file and compare its checksum; of a full backup load every record into an empty store, compute the digest anew,
-and hold all of it against each other as check does; of an increment see that every entry could be applied. Of a folder verify
-all files, and that they lead from the last full backup to the end. Damage is told with the block and where it lies. - is standard input;
-s3://bucket/prefix is all that a leader has put there, s3://bucket/prefix/FILE one of them.
+		Short: "Verify the checksums and contents of backups",
+		Long: `Verify the checksum of every block in each file. A full backup is also loaded into a temporary store, where
+its digest is recomputed and its records are cross-checked (see check). For an increment, every entry must be
+valid to apply. For a directory, all files are verified, and the increments must continue from the last full
+backup without a gap. Corruption is reported with its block and offset.
 
-It needs room of about the size of the data, in --scratch or the system's temporary folder. Exit codes: 0 all is well, 1 something
-is not.`,
+- is standard input. s3://bucket/prefix means all scheduled backups there, and s3://bucket/prefix/FILE one of
+them.
+
+Verification needs about as much free space as the data, in --scratch or the system's temporary directory.
+Exit codes: 0 all backups are valid, 1 otherwise.`,
 		Example: `  memory-graph backup verify monday.mgb
   memory-graph backup verify ./backups -o json
   memory-graph backup verify monday.mgb --scratch /mnt/large
@@ -47,15 +50,15 @@ is not.`,
 				return err
 			}
 			if f.most < 0 {
-				return usagef("--max-findings is %d, at least 0", f.most)
+				return usagef("--max-findings is %d, must be at least 0", f.most)
 			}
 			p.started = true
 			process.RestrictUmask()
 			return p.verify(cmd.Context(), args, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
 	}
-	cmd.Flags().StringVar(&f.scratch, "scratch", "", "folder for the store that a full backup is loaded into; a temporary one if empty")
-	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "findings to print of each file; all are counted")
+	cmd.Flags().StringVar(&f.scratch, "scratch", "", "directory for the temporary store (default: the system's temporary directory)")
+	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "maximum number of findings to print per file; all are counted")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagDirname("scratch")
 	return cmd
@@ -178,12 +181,12 @@ func describeRead(name string, in *backup.Reader) render.BackupFile {
 func verifyFull(v *render.BackupVerification, in *backup.Reader, f verifyFlags, progress func(int64) error) (err error) {
 	dir, err := os.MkdirTemp(f.scratch, "memory-graph-verify-")
 	if err != nil {
-		return fmt.Errorf("folder for the store: %w", err)
+		return fmt.Errorf("create the scratch directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	rows, err := store.OpenPebble(filepath.Join(dir, "store"), store.Options{CacheBytes: 64 << 20})
 	if err != nil {
-		return fmt.Errorf("store for the backup: %w", err)
+		return fmt.Errorf("open the scratch store: %w", err)
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
 	checked, err := backup.Verify(in, rows, func(found store.Finding) {

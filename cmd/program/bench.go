@@ -29,18 +29,19 @@ func (p *program) newBenchCommand() *cobra.Command {
 		fmt.Fprintf(&etcd, "  %-10s %s\n", w.Name, w.Short)
 	}
 	cmd := &cobra.Command{
-		Use: "bench WORKLOAD [-- SERVER FLAGS]", GroupID: groupClient, Short: "Load a server and measure it",
-		Long: `bench puts a server under load and tells how fast it answers. Without --address it starts a server of its own, in a process
-of its own and a folder that it removes afterwards; flags behind -- are given to that server.
+		Use: "bench WORKLOAD [-- SERVER FLAGS]", GroupID: groupClient, Short: "Benchmark a server",
+		Long: `bench puts a server under load and reports throughput and latency. Without --address it starts its own server,
+in a separate process and a temporary directory; flags after -- are passed to that server.
 
-Each client makes one call at a time; with --rate calls begin at that rate, whether or not earlier ones have ended, and their
-latency is measured from when they were meant to begin. Several addresses are nodes of one cluster: connections are spread over
-them, and the workload events subscribes to each. What happens in the warm-up does not count. Every write that was
-acknowledged is read back and compared at the end: if one is not there, there is no figure.
+Each client makes one call at a time. With --rate, calls start at that rate whether or not earlier ones have
+finished, and latency is measured from each call's scheduled start. Several addresses are nodes of one
+cluster: connections are spread over them, and the events workload subscribes to each. The warm-up is not
+measured. At the end every acknowledged write is read back and compared; if one is missing, no result is
+printed.
 
 Workloads:
 ` + table.String() + `
-Those of an etcd that runs, to compare with, by the same client:
+Workloads for a running etcd, for comparison with the same client:
 ` + etcd.String(),
 		Example: `  memory-graph bench write
   memory-graph bench write --clients 1024 --duration 30s -o json
@@ -59,22 +60,22 @@ Those of an etcd that runs, to compare with, by the same client:
 
 func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions, output *string) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.Address, "address", "", "host:port of a server that runs, or of several nodes, separated by commas; none: start one")
-	flags.IntSliceVar(&f.PIDs, "pid", nil, "processes of that server on this machine, whose CPU and memory are to be told")
-	flags.BoolVar(&f.Local, "local", false, "let GetNode read what its node has, without asking the leader")
-	flags.StringVar(&f.DataDir, "data-dir", "", "folder in which the server that is started gets its own; none: that for temporary files")
-	flags.StringSliceVar(&f.Plugins, "plugins", nil, "plugins to enable on the server that is started, which finds modules by --plugin-dirs behind --")
-	flags.IntVar(&f.Clients, "clients", 0, "calls under way at once (default: the workload's)")
-	flags.IntVar(&f.Connections, "connections", 0, "connections that carry them (default: one for 100 clients)")
+	flags.StringVar(&f.Address, "address", "", "host:port of a running server, or of several nodes separated by commas (default: start a server)")
+	flags.IntSliceVar(&f.PIDs, "pid", nil, "process ids of that server on this machine, to report their CPU and memory use")
+	flags.BoolVar(&f.Local, "local", false, "use local reads for GetNode instead of linearizable ones")
+	flags.StringVar(&f.DataDir, "data-dir", "", "parent directory for the started server's data (default: the temporary directory)")
+	flags.StringSliceVar(&f.Plugins, "plugins", nil, "plugins to enable on the started server; pass --plugin-dirs after -- for WebAssembly modules")
+	flags.IntVar(&f.Clients, "clients", 0, "number of concurrent calls (default: set by the workload)")
+	flags.IntVar(&f.Connections, "connections", 0, "number of connections (default: one per 100 clients)")
 	flags.DurationVar(&f.WarmUp, "warm-up", load.DefaultWarmUp, "how long to run before measuring")
 	flags.DurationVar(&f.Duration, "duration", load.DefaultDuration, "how long to measure")
-	flags.Float64Var(&f.Rate, "rate", 0, "calls to begin a second; 0: each client as soon as it is answered")
-	flags.IntVar(&f.Size, "size", load.DefaultSize, "bytes of content of each prompt")
-	flags.IntVar(&f.Batch, "batch", 0, "nodes that a call creates, for workloads that create many (default: the workload's)")
-	flags.IntVar(&f.Sessions, "sessions", 0, "sessions to write to and read from (default: the workload's)")
-	flags.IntVar(&f.Preload, "preload", load.DefaultPreload, "prompts that are there before the clock starts, for workloads that read")
+	flags.Float64Var(&f.Rate, "rate", 0, "calls to start per second; 0 means each client calls again as soon as it has a reply")
+	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
+	flags.IntVar(&f.Batch, "batch", 0, "nodes per call, for batch workloads (default: set by the workload)")
+	flags.IntVar(&f.Sessions, "sessions", 0, "number of sessions to use (default: set by the workload)")
+	flags.IntVar(&f.Preload, "preload", load.DefaultPreload, "prompts to load before measuring, for read workloads")
 	flags.StringVarP(output, "output", "o", string(render.FormatTable), "table, json or yaml")
-	flags.StringVar(&f.CPUProfile, "cpu-profile", "", "file that gets a CPU profile of this client")
+	flags.StringVar(&f.CPUProfile, "cpu-profile", "", "write a CPU profile of this client to this file")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
 }
@@ -83,21 +84,22 @@ func (p *program) newBenchGrowCommand() *cobra.Command {
 	var f bench.GrowOptions
 	var output string
 	cmd := &cobra.Command{
-		Use: "grow [-- SERVER FLAGS]", Short: "Fill a server and compare what calls cost before and after",
-		Long: `grow starts a server of its own, fills it with a few prompts, measures what calls cost one client, fills it with many, and
-measures again. Then it kills the server, starts it, stops it and starts it again, reads everything back, and compacts
-what the stopped server has left, to see what each part takes on disk. The folder is removed at the end.`,
+		Use: "grow [-- SERVER FLAGS]", Short: "Compare the cost of calls on a small and a large graph",
+		Long: `grow starts a server, loads a small number of prompts and measures the latency of each call with one client.
+It then loads many prompts and measures again. Finally it restarts the server after a kill and after a clean
+stop, reads everything back, and compacts the store to report the disk use of each keyspace. The data
+directory is removed at the end.`,
 		Example: `  memory-graph bench grow --nodes 200000
   memory-graph bench grow --nodes 10000000 --data-dir /var/tmp -o json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return p.benchGrow(cmd.Context(), f, output, args) },
 	}
 	flags := cmd.Flags()
-	flags.Int64Var(&f.Small, "small", 10_000, "prompts at first; whole sessions of 1000")
-	flags.Int64Var(&f.Nodes, "nodes", 10_000_000, "prompts at last")
-	flags.StringVar(&f.DataDir, "data-dir", "", "folder in which the server gets its own; none: that for temporary files")
-	flags.DurationVar(&f.WarmUp, "warm-up", load.DefaultWarmUp, "how long each call is made before it is measured")
-	flags.DurationVar(&f.Duration, "duration", load.DefaultDuration, "how long each call is measured")
-	flags.IntVar(&f.Size, "size", load.DefaultSize, "bytes of content of each prompt")
+	flags.Int64Var(&f.Small, "small", 10_000, "prompts in the small graph, in complete sessions of 1000")
+	flags.Int64Var(&f.Nodes, "nodes", 10_000_000, "prompts in the large graph")
+	flags.StringVar(&f.DataDir, "data-dir", "", "parent directory for the server's data (default: the temporary directory)")
+	flags.DurationVar(&f.WarmUp, "warm-up", load.DefaultWarmUp, "how long to run each call before measuring it")
+	flags.DurationVar(&f.Duration, "duration", load.DefaultDuration, "how long to measure each call")
+	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
 	flags.StringVarP(&output, "output", "o", string(render.FormatTable), "table, json or yaml")
 	return cmd
 }
@@ -106,17 +108,18 @@ func (p *program) newBenchTransferCommand() *cobra.Command {
 	var f bench.TransferOptions
 	var output string
 	cmd := &cobra.Command{
-		Use: "transfer [-- SERVER FLAGS]", Short: "Measure export to a file, and import from it",
-		Long: `transfer fills a server of its own, runs memory-graph export against it and memory-graph import of that file against another
-server of its own, as processes, and takes their time. Then it reads everything back from the second server.`,
+		Use: "transfer [-- SERVER FLAGS]", Short: "Benchmark export to a file and import from it",
+		Long: `transfer starts and fills a server, then times memory-graph export from it and memory-graph import of that
+file into a second server, each as a separate process. Finally it reads everything back from the second
+server.`,
 		Example: `  memory-graph bench transfer
   memory-graph bench transfer --nodes 1000000 -o json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return p.benchTransfer(cmd.Context(), f, output, args) },
 	}
 	flags := cmd.Flags()
 	flags.Int64Var(&f.Nodes, "nodes", 100_000, "prompts to export and import")
-	flags.StringVar(&f.DataDir, "data-dir", "", "folder in which servers and the file get theirs; none: that for temporary files")
-	flags.IntVar(&f.Size, "size", load.DefaultSize, "bytes of content of each prompt")
+	flags.StringVar(&f.DataDir, "data-dir", "", "parent directory for the servers' data and the file (default: the temporary directory)")
+	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
 	flags.StringVarP(&output, "output", "o", string(render.FormatTable), "table, json or yaml")
 	return cmd
 }
@@ -131,16 +134,16 @@ func (p *program) bench(ctx context.Context, f bench.WorkloadOptions, output str
 		return usageError{err}
 	}
 	if len(args) > 1 && f.Address != "" {
-		return usagef("flags behind -- are for a server that is started here, not for the one at --address")
+		return usagef("flags after -- are for a server that bench starts, and cannot be used with --address")
 	}
 	if strings.HasPrefix(f.Workload, "etcd-") && f.Address == "" {
-		return usagef("%s is for an etcd that runs: say where by --address", f.Workload)
+		return usagef("%s needs the --address of a running etcd", f.Workload)
 	}
 	if len(f.PIDs) > 0 && f.Address == "" {
-		return usagef("--pid is for a server that runs at --address, not for one that is started here")
+		return usagef("--pid requires --address")
 	}
 	if len(f.Plugins) > 0 && f.Address != "" {
-		return usagef("--plugins is for a server that is started here, not for the one at --address")
+		return usagef("--plugins is for a server that bench starts, and cannot be used with --address")
 	}
 	p.started = true
 	report, err := p.benchRunner().Workload(ctx, f, args[1:])
@@ -156,7 +159,7 @@ func (p *program) benchGrow(ctx context.Context, f bench.GrowOptions, output str
 		return err
 	}
 	if f.Small < 1 || f.Nodes <= f.Small || f.Duration <= 0 || f.Size < 1 || f.Size > load.MaxSize {
-		return usagef("want 1 or more prompts at first, more at last, of 1 to %d bytes, and a duration", load.MaxSize)
+		return usagef("--small must be at least 1, --nodes larger than --small, --size 1 to %d, and --duration positive", load.MaxSize)
 	}
 	p.started = true
 	report, err := p.benchRunner().Grow(ctx, f, args)
@@ -172,7 +175,7 @@ func (p *program) benchTransfer(ctx context.Context, f bench.TransferOptions, ou
 		return err
 	}
 	if f.Nodes < 1 || f.Size < 1 || f.Size > load.MaxSize {
-		return usagef("want 1 or more nodes of 1 to %d bytes", load.MaxSize)
+		return usagef("--nodes must be at least 1, and --size 1 to %d", load.MaxSize)
 	}
 	p.started = true
 	report, err := p.benchRunner().Transfer(ctx, f, args)

@@ -29,15 +29,16 @@ func (p *program) newCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "check",
 		GroupID: groupServer,
-		Short:   "Verify the data folder of a stopped server",
-		Long: `check reads everything in a data folder and holds it against each other: meta.json, every page and entry of the Raft log,
-every block of every file of the store, every record, index entry, edge, counter and event. It changes nothing. The server
-must not run.
+		Short:   "Verify the data directory of a stopped server",
+		Long: `check reads and cross-checks everything in a data directory: meta.json, every page and entry of the Raft log,
+every block of the store's files, and every record, index entry, edge, counter and event. It changes nothing.
+The server must be stopped.
 
-With --replay it also applies the log to an empty store, compares the digest of that state with the one in the folder, and
-checks the state in which the server would start. That works while the log still begins with its first entry.
+With --replay it also applies the log to an empty store, compares the resulting digest with the stored one,
+and checks the state that the server would start with. This requires a log that has not been compacted yet.
 
-Exit codes: 0 nothing is wrong, 1 something is, 2 nothing was checked: the folder is in use or is none.`,
+Exit codes: 0 no findings, 1 findings, 2 nothing was checked (the directory is in use or is not a data
+directory).`,
 		Example: `  memory-graph check --data-dir ./data
   memory-graph check --data-dir ./data --replay -o json`,
 		Args: cobra.NoArgs,
@@ -50,16 +51,16 @@ Exit codes: 0 nothing is wrong, 1 something is, 2 nothing was checked: the folde
 				return err
 			}
 			if f.most < 0 {
-				return usagef("--max-findings is %d, at least 0", f.most)
+				return usagef("--max-findings is %d, must be at least 0", f.most)
 			}
 			p.started = true
 			return p.check(cmd, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
 	}
-	cmd.Flags().StringVar(&f.dataDir, "data-dir", config.DefaultDataDir, "folder to check (DB_PATH)")
-	cmd.Flags().BoolVar(&f.replay, "replay", false, "apply the log to an empty store too, and compare")
-	cmd.Flags().StringVar(&f.scratch, "scratch", "", "folder for that store, of about the size of the data; a temporary one if empty")
-	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "findings to print; all are counted")
+	cmd.Flags().StringVar(&f.dataDir, "data-dir", config.DefaultDataDir, "data directory to check (DB_PATH)")
+	cmd.Flags().BoolVar(&f.replay, "replay", false, "also apply the log to an empty store, and compare the result")
+	cmd.Flags().StringVar(&f.scratch, "scratch", "", "directory for the --replay store, which is about as large as the data (default: the temporary directory)")
+	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "maximum number of findings to print; all are counted")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("scratch")
@@ -104,7 +105,7 @@ func (p *program) check(cmd *cobra.Command, f checkFlags, out *render.Printer) e
 		return err
 	}
 	if result.Total > 0 || result.Rows.Unnamed > 0 {
-		return fmt.Errorf("%s: %d findings: something in the folder is wrong; docs/CHECK.md says what each means and what to do", f.dataDir, result.Total)
+		return fmt.Errorf("%s: %d findings: the data directory is corrupt or inconsistent; docs/CHECK.md explains each finding and what to do", f.dataDir, result.Total)
 	}
 	return nil
 }
@@ -146,10 +147,10 @@ func checkText(r checkResult, most int) string {
 		findings += fmt.Sprintf(" (%d printed)", most)
 	}
 	if r.Rows.Unnamed > 0 {
-		findings += fmt.Sprintf(", and %d groups of rows that differ and were not looked at", r.Rows.Unnamed)
+		findings += fmt.Sprintf(", and %d more groups of mismatched rows that were not examined", r.Rows.Unnamed)
 	}
 	if !r.Rows.Whole {
-		findings += "; rows that follow from each other were not compared, because not all can be read"
+		findings += "; derived rows were not cross-checked, because some rows are unreadable"
 	}
 	log := "empty"
 	if r.Log.First > 0 {
@@ -157,15 +158,15 @@ func checkText(r checkResult, most int) string {
 	}
 	applied := "entry " + whole(r.Applied)
 	if r.Log.Last > r.Applied {
-		applied += fmt.Sprintf(", %d more are applied at the start", r.Log.Last-r.Applied)
+		applied += fmt.Sprintf(", %d more will be applied at startup", r.Log.Last-r.Applied)
 	}
 	replay := string(r.Replay)
 	if r.Replayed > 0 {
 		replay += fmt.Sprintf("; at entry %d the digest is %s", r.Replayed, r.ReplayedDigest)
 	}
-	text := render.Fields("folder", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "log", log, "store ends at", applied,
+	text := render.Fields("directory", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "log", log, "last applied", applied,
 		"files", fmt.Sprintf("%d, %d bytes", r.Files, r.Bytes),
-		"rows", fmt.Sprintf("%d: %d nodes, %d edges, %d sessions, %d events, %d outcomes",
+		"rows", fmt.Sprintf("%d: %d nodes, %d edges, %d sessions, %d events, %d idempotency records",
 			r.Rows.Rows, r.Rows.Nodes, r.Rows.Edges, r.Rows.Sessions, r.Rows.Events, r.Rows.Outcomes),
 		"digest", r.Digest, "replay", replay, "findings", findings)
 	for _, l := range r.Leftovers {

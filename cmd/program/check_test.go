@@ -25,7 +25,7 @@ func sampleFolder(t *testing.T) string {
 func TestCheckOfAFolderThatIsWhole(t *testing.T) {
 	folder := sampleFolder(t)
 	r := execute(t, "", "check", "--data-dir", folder, "--replay", "--scratch", t.TempDir())
-	for _, want := range []string{"findings       0", "the same state", "nodes", folder} {
+	for _, want := range []string{"findings      0", "the same state", "nodes", folder} {
 		if r.code != exitOK || !strings.Contains(r.out, want) {
 			t.Fatalf("want %q in %+v", want, r)
 		}
@@ -81,7 +81,7 @@ func TestCheckOfADamagedFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := execute(t, "", "check", "--data-dir", folder, "--max-findings", "2")
-	if r.code != exitFailed || !strings.Contains(r.out, "findings       6 (2 printed)") || strings.Count(r.out, "\noutcome: ") != 1 ||
+	if r.code != exitFailed || !strings.Contains(r.out, "findings      6 (2 printed)") || strings.Count(r.out, "\noutcome: ") != 1 ||
 		!strings.Contains(r.err, "6 findings") || strings.Contains(r.out, "\x1b") {
 		t.Errorf("%+v", r)
 	}

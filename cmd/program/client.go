@@ -134,8 +134,8 @@ func (c *connection) addFlags(cmd *cobra.Command, k kind) {
 		timeout = 0
 	}
 	f.StringVar(&c.address, "address", "", "server address, or several separated by commas (environment "+addressVariable+"; default "+defaultAddress+")")
-	f.DurationVar(&c.timeout, "timeout", timeout, "how long the command may take; 0 is no limit")
-	f.BoolVarP(&c.verbose, "verbose", "v", false, "tell the revision of each answer on standard error")
+	f.DurationVar(&c.timeout, "timeout", timeout, "time limit for the command; 0 means no limit")
+	f.BoolVarP(&c.verbose, "verbose", "v", false, "print the revision of each reply to standard error")
 	c.output = string(render.FormatTable)
 	if k != download {
 		f.StringVarP(&c.output, "output", "o", c.output, "table, json or yaml")
@@ -143,10 +143,10 @@ func (c *connection) addFlags(cmd *cobra.Command, k kind) {
 	}
 	switch k {
 	case read, streaming, download:
-		f.StringVar(&c.consistency, "consistency", "", "linearizable (the server's default), bounded or local")
-		f.Uint64Var(&c.minRevision, "min-revision", 0, "wait until the answer is at least as new as this revision")
+		f.StringVar(&c.consistency, "consistency", "", "read consistency: linearizable (the server's default), bounded or local")
+		f.Uint64Var(&c.minRevision, "min-revision", 0, "wait until the node has applied at least this revision")
 	case write:
-		f.StringVar(&c.idempotencyKey, "idempotency-key", "", "repeating the command with the same key takes effect once")
+		f.StringVar(&c.idempotencyKey, "idempotency-key", "", "key that makes the command safe to repeat: it takes effect only once")
 	case upload, plain:
 	}
 }
@@ -200,7 +200,7 @@ func (p *program) dial(addresses string, verbose bool) (*client.Client, error) {
 	cfg := client.Config{
 		FailFast: true, Timeout: longestCall, Patience: reconnecting, MaxReplyBytes: maxReplyBytes,
 		Watch: client.Watch{Lost: func(_, address string, _ error) {
-			fmt.Fprintf(p.stderr, "%s is gone; going on as soon as a server answers\n", render.Sanitize(address))
+			fmt.Fprintf(p.stderr, "lost the connection to %s; resuming as soon as a server answers\n", render.Sanitize(address))
 		}},
 	}
 	if report := p.revisionTo(verbose); report != nil {

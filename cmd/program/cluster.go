@@ -15,7 +15,7 @@ import (
 )
 
 func (p *program) newClusterCommand() *cobra.Command {
-	cmd := p.group("cluster", "See how a cluster is, and change who belongs to it",
+	cmd := p.group("cluster", "Inspect a cluster and manage its members",
 		`  memory-graph cluster status
   memory-graph cluster members --address 10.0.0.1,10.0.0.2
   memory-graph cluster transfer-leader n2-1f0c9a7b`,
@@ -23,9 +23,10 @@ func (p *program) newClusterCommand() *cobra.Command {
 		p.newClusterChangeCommand(removal()), p.newClusterChangeCommand(promotion()), p.newClusterChangeCommand(demotion()),
 		p.newTransferLeaderCommand(), p.newClusterSnapshotCommand(), p.newClusterDigestCommand(), p.newClusterFinalizeCommand(),
 		p.newClusterJobsCommand(), p.newClusterRecoverCommand(), p.newClusterLocalCommand(), p.newClusterSecretCommand())
-	cmd.Long = `cluster looks after a cluster. Any member answers: what only the leader or another member can do is passed on.
+	cmd.Long = `cluster inspects and manages a cluster. You can send any command to any member; it forwards the request to the
+leader or to another member if necessary.
 
-A member is named by its id, NAME-8HEX, which status prints.`
+Members are named by their id, NAME-8HEX, which status prints.`
 	return cmd
 }
 
@@ -75,7 +76,7 @@ func stateWord(s pb.ClusterMember_State) string {
 
 func (p *program) newClusterStatusCommand() *cobra.Command {
 	return p.client(verb{
-		use: "status", short: "Tell who leads and who belongs to the cluster", args: cobra.NoArgs, kind: plain,
+		use: "status", short: "Show the leader and the members", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph cluster status\n  memory-graph cluster status -o json",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			s, err := c.cluster.Status(ctx, &pb.ClusterStatusRequest{})
@@ -94,7 +95,7 @@ func (p *program) newClusterStatusCommand() *cobra.Command {
 func statusText(s *pb.ClusterStatusResponse) string {
 	leader := s.GetLeader()
 	if leader == "" {
-		leader = "nobody that is known to " + s.GetAnsweredBy()
+		leader = "none known to " + s.GetAnsweredBy()
 	}
 	text := render.Fields("cluster", s.GetClusterId(), "leader", leader, "term", whole(s.GetTerm()), "revision", whole(s.GetRevision()),
 		"lineage", s.GetLineage(), "feature level", whole(uint64(s.GetFeatureLevel())), "answered by", s.GetAnsweredBy())
@@ -111,7 +112,7 @@ func whole(n uint64) string { return strconv.FormatUint(n, 10) }
 
 func (p *program) newClusterMembersCommand() *cobra.Command {
 	return p.client(verb{
-		use: "members", short: "Tell all that is known of each member", args: cobra.NoArgs, kind: plain,
+		use: "members", short: "Show the details of each member", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph cluster members -o json",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			r, err := c.cluster.Members(ctx, &pb.ClusterMembersRequest{})
@@ -135,7 +136,7 @@ func (p *program) newClusterMembersCommand() *cobra.Command {
 					rows = append(rows, []string{m.GetId(), role, stateWord(m.GetState()), m.GetAddress(), m.GetApiAddress(),
 						whole(m.GetLag()), heard, m.GetVersion(), whole(uint64(m.GetMaxFeatureLevel())), m.GetProblem()})
 				}
-				return render.Table([]string{"id", "role", "state", "peers at", "clients at", "lag", "heard from the leader", "version", "level", "problem"}, rows)
+				return render.Table([]string{"id", "role", "state", "peer address", "client address", "lag", "last contact", "version", "level", "problem"}, rows)
 			})
 		},
 	})
@@ -143,7 +144,7 @@ func (p *program) newClusterMembersCommand() *cobra.Command {
 
 func (p *program) newClusterHealthCommand() *cobra.Command {
 	return p.client(verb{
-		use: "health", short: "Say what is wrong with the cluster: exit code 0 when nothing is, else 1", args: cobra.NoArgs, kind: plain,
+		use: "health", short: "Check the cluster's health; exit code 0 if healthy, else 1", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph cluster health",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			h, err := c.cluster.Health(ctx, &pb.ClusterHealthRequest{})
@@ -160,17 +161,17 @@ func (p *program) newClusterHealthCommand() *cobra.Command {
 }
 
 func healthText(h *pb.ClusterHealthResponse) string {
-	tolerance := fmt.Sprintf("%d more may fail", h.GetFailureTolerance())
+	tolerance := fmt.Sprintf("failure tolerance %d", h.GetFailureTolerance())
 	if h.GetFailureTolerance() == 0 {
-		tolerance = "none may fail"
+		tolerance = "failure tolerance 0"
 	} else if h.GetFailureTolerance() < 0 {
-		tolerance = fmt.Sprintf("%d must come back before anything is written; if they are lost for good: memory-graph cluster recover --help", -h.GetFailureTolerance())
+		tolerance = fmt.Sprintf("no quorum: %d must return before writes resume; if they are permanently lost, see: memory-graph cluster recover --help", -h.GetFailureTolerance())
 	}
 	health := "healthy"
 	if !h.GetHealthy() {
 		health = "not healthy"
 	}
-	voters := fmt.Sprintf("%d of %d are well, %s", h.GetVotersWell(), h.GetVoters(), tolerance)
+	voters := fmt.Sprintf("%d of %d healthy, %s", h.GetVotersWell(), h.GetVoters(), tolerance)
 	if h.GetVoters() == 0 { // the node that answers is no member
 		voters = ""
 	}
@@ -185,9 +186,10 @@ type memberChange struct {
 
 func removal() memberChange {
 	return memberChange{
-		use: "remove", short: "Take a member out of the cluster", done: "removed",
-		long: `remove takes a member out of the cluster, for good: stop it and delete its data folder afterwards; on an empty folder it comes
-back as a new member. It is refused when too few voters that are well would be left.`,
+		use: "remove", short: "Remove a member from the cluster", done: "removed",
+		long: `remove permanently removes a member from the cluster. Afterwards, stop it and delete its data directory; with
+an empty directory it can join again as a new member. The command is refused if too few healthy voters would
+remain.`,
 		ask: func(ctx context.Context, c *call, id string) (*pb.ClusterChangeResponse, error) {
 			return c.cluster.Remove(ctx, &pb.ClusterRemoveRequest{NodeId: id})
 		},
@@ -196,8 +198,9 @@ back as a new member. It is refused when too few voters that are well would be l
 
 func promotion() memberChange {
 	return memberChange{
-		use: "promote", short: "Make a member a voter", done: "votes",
-		long: "promote makes a member a voter now, instead of when it has been well for a while. It is refused for a read replica, and for one that lags.",
+		use: "promote", short: "Promote a member to voter", done: "voter",
+		long: `promote makes a member a voter immediately, without waiting for the stabilization period. The command is
+refused for a read replica and for a member that lags behind.`,
 		ask: func(ctx context.Context, c *call, id string) (*pb.ClusterChangeResponse, error) {
 			return c.cluster.Promote(ctx, &pb.ClusterPromoteRequest{NodeId: id})
 		},
@@ -206,8 +209,9 @@ func promotion() memberChange {
 
 func demotion() memberChange {
 	return memberChange{
-		use: "demote", short: "Take a member's vote", done: "does not vote",
-		long: "demote takes a member's vote: it keeps all data and serves reads. It is refused when too few voters that are well would be left.",
+		use: "demote", short: "Demote a voter to non-voter", done: "non-voter",
+		long: `demote makes a voter a non-voter. It keeps replicating all data and serving reads. The command is refused if
+too few healthy voters would remain.`,
 		ask: func(ctx context.Context, c *call, id string) (*pb.ClusterChangeResponse, error) {
 			return c.cluster.Demote(ctx, &pb.ClusterDemoteRequest{NodeId: id})
 		},
@@ -232,7 +236,7 @@ func (p *program) newClusterChangeCommand(m memberChange) *cobra.Command {
 
 func (p *program) newTransferLeaderCommand() *cobra.Command {
 	return p.client(verb{
-		use: "transfer-leader [NODE]", short: "Hand leadership to another voter", args: cobra.MaximumNArgs(1), kind: plain,
+		use: "transfer-leader [NODE]", short: "Transfer leadership to another voter", args: cobra.MaximumNArgs(1), kind: plain,
 		example: "  memory-graph cluster transfer-leader\n  memory-graph cluster transfer-leader n2-1f0c9a7b",
 		run: func(ctx context.Context, c *call, args []string) error {
 			r, err := c.cluster.TransferLeader(ctx, &pb.ClusterTransferLeaderRequest{NodeId: strings.Join(args, "")})
@@ -246,7 +250,7 @@ func (p *program) newTransferLeaderCommand() *cobra.Command {
 
 func (p *program) newClusterSnapshotCommand() *cobra.Command {
 	return p.client(verb{
-		use: "snapshot [NODE]", short: "Make the rows of a member durable and cut its log", args: cobra.MaximumNArgs(1), kind: plain,
+		use: "snapshot [NODE]", short: "Take a snapshot on a member and compact its log", args: cobra.MaximumNArgs(1), kind: plain,
 		example: "  memory-graph cluster snapshot\n  memory-graph cluster snapshot n2-1f0c9a7b",
 		run: func(ctx context.Context, c *call, args []string) error {
 			r, err := c.cluster.Snapshot(ctx, &pb.ClusterSnapshotRequest{NodeId: strings.Join(args, "")})
@@ -254,7 +258,7 @@ func (p *program) newClusterSnapshotCommand() *cobra.Command {
 				return err
 			}
 			return c.out.Show(r, func() string {
-				return render.Fields("member", r.GetNodeId(), "durable up to", whole(r.GetIndex()), "log begins with", whole(r.GetFirstLogIndex()))
+				return render.Fields("member", r.GetNodeId(), "snapshot index", whole(r.GetIndex()), "first log index", whole(r.GetFirstLogIndex()))
 			})
 		},
 	})
@@ -262,9 +266,9 @@ func (p *program) newClusterSnapshotCommand() *cobra.Command {
 
 func (p *program) newClusterFinalizeCommand() *cobra.Command {
 	return p.client(verb{
-		use: "finalize", short: "End an upgrade: use what every member can do", args: cobra.NoArgs, kind: plain,
-		long: `finalize raises the feature level of the cluster to the highest that every member can do. Until then members may go back to the
-release that they came from; afterwards they may not, and an older release cannot join.`,
+		use: "finalize", short: "Finalize an upgrade by raising the feature level", args: cobra.NoArgs, kind: plain,
+		long: `finalize raises the cluster's feature level to the highest that every member supports. Until then, members can
+be rolled back to their previous release. Afterwards they cannot, and an older release cannot join.`,
 		example: "  memory-graph cluster finalize",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			r, err := c.cluster.Finalize(ctx, &pb.ClusterFinalizeRequest{})
@@ -280,9 +284,10 @@ release that they came from; afterwards they may not, and an older release canno
 
 func (p *program) newClusterJobsCommand() *cobra.Command {
 	cmd := p.client(verb{
-		use: "jobs", short: "Tell what the leader does by itself, and pause or resume it", args: cobra.NoArgs, kind: plain,
-		long: `jobs lists what the leader does beside all requests. Those that follow events see every event at least once; the place up to which
-they have is replicated, so that another leader goes on there, and the event feed keeps what they have still to see. The others can be paused, too, but for the chores.`,
+		use: "jobs", short: "List, pause and resume the leader's background jobs", args: cobra.NoArgs, kind: plain,
+		long: `jobs lists the leader's background jobs. A job that consumes events receives each event at least once: its
+cursor is replicated, so a new leader resumes from it, and the event feed retains the events that it has not
+processed. The other jobs can be paused too, except for garbage collection (chores).`,
 		example: "  memory-graph cluster jobs -o yaml",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			r, err := c.cluster.Jobs(ctx, &pb.ClusterJobsRequest{})
@@ -299,9 +304,9 @@ they have is replicated, so that another leader goes on there, and the event fee
 		},
 	})
 	cmd.AddCommand(
-		p.newSetJobCommand("pause", pb.ClusterJob_MODE_PAUSED, "Have a job stand still, and keep the events that it has not seen"),
-		p.newSetJobCommand("resume", pb.ClusterJob_MODE_RUNNING, "Have a job go on where it was"),
-		p.newSetJobCommand("off", pb.ClusterJob_MODE_OFF, "Have a job stand still, and keep no events for it"))
+		p.newSetJobCommand("pause", pb.ClusterJob_MODE_PAUSED, "Pause a job, and retain the events that it has not processed"),
+		p.newSetJobCommand("resume", pb.ClusterJob_MODE_RUNNING, "Resume a job from its cursor"),
+		p.newSetJobCommand("off", pb.ClusterJob_MODE_OFF, "Turn a job off, and stop retaining events for it"))
 	return cmd
 }
 
@@ -312,9 +317,9 @@ func stateOfJob(j *pb.ClusterJob) string {
 	case j.GetMode() == pb.ClusterJob_MODE_OFF:
 		return "off"
 	case j.GetFailure() != "":
-		return "fails"
+		return "failing"
 	case j.GetDue():
-		return "at work"
+		return "working"
 	}
 	return "idle"
 }
@@ -335,15 +340,16 @@ func (p *program) newSetJobCommand(use string, mode pb.ClusterJob_Mode, short st
 		},
 	})
 	if mode == pb.ClusterJob_MODE_RUNNING {
-		cmd.Flags().BoolVar(&again, "from-oldest-event", false, "have it see the events again from the oldest one that there is, which others may then get twice")
+		cmd.Flags().BoolVar(&again, "from-oldest-event", false, "restart from the oldest retained event; external systems may receive events twice")
 	}
 	return cmd
 }
 
 func (p *program) newClusterSecretCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "secret", Short: "Make a secret for the nodes of a cluster", Args: cobra.NoArgs,
-		Long:    "secret prints a new random secret, for --cluster-secret-file of every node. Whoever has it may read, write and join.",
+		Use: "secret", Short: "Generate a cluster secret", Args: cobra.NoArgs,
+		Long: `secret prints a new random secret for the --cluster-secret-file of every node. Anyone who has the secret can
+read and write all data and join the cluster.`,
 		Example: "  (umask 077; memory-graph cluster secret > cluster.secret)",
 		RunE: func(*cobra.Command, []string) error {
 			p.started = true

@@ -38,9 +38,12 @@ type memberDigest struct {
 
 func (p *program) newClusterDigestCommand() *cobra.Command {
 	return p.client(verb{
-		use: "digest", short: "Compare the state of all members: exit code 0 when it is the same, else 1", args: cobra.NoArgs, kind: plain,
-		long: `digest has the leader make a revision at which every member takes the digest of its state, and compares these. Writes go on meanwhile.
-Members compare their states by themselves, too, every half a minute; one that differs from the majority serves nothing any more: docs/CHECK.md.`,
+		use: "digest", short: "Compare the state of all members; exit code 0 if equal, else 1", args: cobra.NoArgs, kind: plain,
+		long: `digest asks the leader to commit a consistency checkpoint, at which every member computes a digest of its
+state, and compares the digests. Writes continue meanwhile.
+
+Members also compare digests automatically every 30 seconds. A member that differs from the majority is
+quarantined and stops serving; see docs/CHECK.md.`,
 		example: "  memory-graph cluster digest\n  memory-graph cluster digest -o json",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			members, err := c.cluster.Members(ctx, &pb.ClusterMembersRequest{})
@@ -131,11 +134,11 @@ func (r *clusterDigest) problem() error {
 	case r.Equal:
 		return nil
 	case r.Revision == 0:
-		return fmt.Errorf("in %d tries not all members knew their digest at one revision: a snapshot comes in, or one has an older release; try again", digestTries)
+		return fmt.Errorf("no revision with a digest from every member after %d attempts: a member is installing a snapshot or runs an older release; try again", digestTries)
 	case r.silent():
-		return errors.New("not every member has told its digest")
+		return errors.New("not every member returned its digest")
 	}
-	return fmt.Errorf("members have different states at revision %d: one that differs from the majority puts itself into quarantine; see docs/CHECK.md", r.Revision)
+	return fmt.Errorf("members have different states at revision %d: a member that differs from the majority quarantines itself; see docs/CHECK.md", r.Revision)
 }
 
 func digestText(r clusterDigest) string {
@@ -150,7 +153,7 @@ func digestText(r clusterDigest) string {
 	case r.Revision == 0:
 		verdict = "not comparable"
 	case r.silent():
-		verdict = "not all there"
+		verdict = "incomplete"
 	}
 	return render.Fields("digests", verdict) + "\n" + render.TableWithCellWidth([]string{"id", "revision", "digest", "problem"}, rows, digestColumns)
 }

@@ -10,13 +10,13 @@ func (p *program) newClusterLocalCommand() *cobra.Command {
 	var f localcluster.Options
 	cmd := &cobra.Command{
 		Use: "local", Args: cobra.NoArgs,
-		Short: "Run a cluster on this machine, to try it out",
-		Long: `local starts three nodes, each in a process of its own, on 127.0.0.1, 127.0.0.2 and 127.0.0.3, and says what to try with
-them. A node that ends, because you have killed it, is started again after a while. An interrupt stops all of them; their data
-stays, and the next start goes on with it.
+		Short: "Run a trial cluster on this machine",
+		Long: `local starts three nodes as separate processes on 127.0.0.1, 127.0.0.2 and 127.0.0.3, and prints commands to
+try. A node that exits, for example because you killed it, is restarted after a delay. An interrupt stops all
+nodes; their data is kept for the next start.
 
-Each node has a folder with its settings, its data, its log and the id of its process. macOS has only 127.0.0.1 unless told
-otherwise: sudo ifconfig lo0 alias 127.0.0.2, and so on.`,
+Each node has a directory with its configuration, data, log and process id. On macOS, add the loopback
+addresses first: sudo ifconfig lo0 alias 127.0.0.2, and so on.`,
 		Example: `  memory-graph cluster local --dir bin/cluster
   memory-graph cluster local --dir /tmp/five --nodes 5 --any-port`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -31,10 +31,10 @@ otherwise: sudo ifconfig lo0 alias 127.0.0.2, and so on.`,
 			return localcluster.Run(cmd.Context(), f)
 		},
 	}
-	cmd.Flags().StringVar(&f.Dir, "dir", "./cluster", "folder that holds everything")
-	cmd.Flags().IntVar(&f.Nodes, "nodes", localcluster.DefaultNodes, "how many nodes")
-	cmd.Flags().BoolVar(&f.AnyPort, "any-port", false, "take ports that are free instead of 50051 to 50053 and 9090")
-	cmd.Flags().DurationVar(&f.RestartAfter, "restart-after", localcluster.DefaultRestartDelay, "how long a node that has ended stays away")
+	cmd.Flags().StringVar(&f.Dir, "dir", "./cluster", "directory for the files of all nodes")
+	cmd.Flags().IntVar(&f.Nodes, "nodes", localcluster.DefaultNodes, "number of nodes")
+	cmd.Flags().BoolVar(&f.AnyPort, "any-port", false, "use free ports instead of 50051 to 50053 and 9090")
+	cmd.Flags().DurationVar(&f.RestartAfter, "restart-after", localcluster.DefaultRestartDelay, "delay before a node that has exited is restarted")
 	_ = cmd.MarkFlagDirname("dir")
 	return cmd
 }

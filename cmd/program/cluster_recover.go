@@ -26,17 +26,18 @@ func (p *program) newClusterRecoverCommand() *cobra.Command {
 	var f recoverFlags
 	cmd := &cobra.Command{
 		Use: "recover", Args: cobra.NoArgs,
-		Short: "Make a cluster of one out of a member of a cluster that has lost most of its voters",
-		Long: `recover is for a cluster that has lost most of its voters for good: it makes a new cluster of one out of the data folder of a
-member that is stopped. What that member has in its log counts as agreed upon; what only the lost ones had is lost.
+		Short: "Recover from a permanent loss of quorum",
+		Long: `recover is for a cluster that has permanently lost a majority of its voters. It turns the data directory of
+one stopped member into a new single-node cluster. All entries in that member's log are treated as committed;
+writes that only the lost members had are lost.
 
-Stop every member that is left, and copy all data folders first. Of those that are left choose the one with the highest last
-term and, among those, the highest last log entry: --dry-run prints both. Run recover there and start it. The others join it with
-empty folders.
+First stop all surviving members and copy their data directories. Choose the member with the highest last term
+and, among those, the highest last log entry; --dry-run prints both. Run recover on that member and start it.
+The others then join it with empty data directories.
 
-The new cluster has an id and a lineage of its own: members of the old one are refused, and event ids and page tokens that were
-told before are no longer taken. What was done is written down in the folder, and the old log stays beside the new one. Cut
-short, recover is run again, and goes on where it was.`,
+The new cluster has a new id and a new lineage (cluster epoch), so it rejects members of the old cluster, and
+old event ids and page tokens. The recovery is recorded in the data directory, and the old log is kept next to
+the new one. If recover is interrupted, run it again to resume.`,
 		Example: `  memory-graph cluster recover --data-dir /var/lib/memory-graph --dry-run
   memory-graph cluster recover --data-dir /var/lib/memory-graph --yes`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -51,9 +52,9 @@ short, recover is run again, and goes on where it was.`,
 			return p.recoverCluster(f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
 	}
-	cmd.Flags().StringVar(&f.dataDir, "data-dir", config.DefaultDataDir, "folder of the stopped node (DB_PATH)")
-	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask")
-	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only tell what would be done")
+	cmd.Flags().StringVar(&f.dataDir, "data-dir", config.DefaultDataDir, "data directory of the stopped node (DB_PATH)")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print what would be done")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagDirname("data-dir")
 	return cmd
@@ -90,14 +91,14 @@ func (p *program) clock() time.Time {
 
 // confirmRecovery asks for the id of the node. It is in nobody's fingers.
 func (p *program) confirmRecovery(plan cluster.RecoveryRecord) error {
-	fmt.Fprintf(p.stderr, "%s\nCommands that only other members had are lost, and members of cluster %s can never come back with their data.\nType the id of the node to go on: ",
+	fmt.Fprintf(p.stderr, "%s\nWrites that only other members had will be lost, and members of cluster %s can never rejoin with their data.\nType the node id to continue: ",
 		recoveryText("to be recovered", plan), render.Sanitize(plan.FromCluster))
 	answer, err := bufio.NewReader(io.LimitReader(p.stdin, 1<<10)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("ask: %w", err)
+		return fmt.Errorf("read the confirmation: %w", err)
 	}
 	if strings.TrimSpace(answer) != plan.NodeID {
-		return errors.New("nothing was done: the answer is not the id of the node; --yes does not ask")
+		return errors.New("nothing was changed: the answer is not the node id; --yes skips the confirmation")
 	}
 	return nil
 }
@@ -105,11 +106,11 @@ func (p *program) confirmRecovery(plan cluster.RecoveryRecord) error {
 func recoveryText(what string, r cluster.RecoveryRecord) string {
 	unsure := "none"
 	if r.LastIndex > r.Applied {
-		unsure = fmt.Sprintf("%d, from %d on: they count as agreed upon", r.LastIndex-r.Applied, r.Applied+1)
+		unsure = fmt.Sprintf("%d, starting at %d: treated as committed", r.LastIndex-r.Applied, r.Applied+1)
 	}
 	text := render.Fields(what, r.NodeID, "last term", whole(r.LastTerm), "last log entry", whole(r.LastIndex), "entries not applied", unsure,
 		"old cluster", r.FromCluster, "new cluster", r.ToCluster, "old lineage", fmt.Sprintf("%08x", r.FromLineage), "new lineage", fmt.Sprintf("%08x", r.ToLineage),
-		"last revision", whole(r.Revision), "revisions go on above", whole(r.Above), "the old log stays in", r.RaftLog)
+		"last revision", whole(r.Revision), "new revisions start above", whole(r.Above), "old log kept in", r.RaftLog)
 	for _, m := range r.Members {
 		role := "non-voter"
 		if m.Voter {
@@ -121,11 +122,11 @@ func recoveryText(what string, r cluster.RecoveryRecord) string {
 }
 
 func afterRecovery(folder string, r cluster.RecoveryRecord) string {
-	return fmt.Sprintf(`what to do next:
-  1. start this node with the settings that it had, but without --bootstrap-expect; its folder is %s
-  2. see that it is well:          memory-graph cluster status
-  3. move the data folders of the other members aside and start them, without --bootstrap-expect, with --join and this node's gossip address
-  4. see that all have the same:   memory-graph cluster digest
-  readers of events begin anew: memory-graph events; ids of lineage %08x are no longer taken
+	return fmt.Sprintf(`next steps:
+  1. start this node with its previous settings, but without --bootstrap-expect; its data directory is %s
+  2. check that it is healthy:     memory-graph cluster status
+  3. move the other members' data directories aside, and start them without --bootstrap-expect and with --join set to this node's gossip address
+  4. check that all states match:  memory-graph cluster digest
+  event consumers must start over (memory-graph events): event ids of lineage %08x are no longer accepted
 `, render.Sanitize(folder), r.FromLineage)
 }

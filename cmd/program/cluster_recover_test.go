@@ -41,12 +41,12 @@ func TestRecoverIsExplicit(t *testing.T) {
 		t.Fatalf("%v, %+v", err, r)
 	}
 	for _, answer := range []string{"", "yes\n", "dev\n"} {
-		if r := recovering(t, answer, "--data-dir", folder); r.code != exitFailed || !strings.Contains(r.err, "nothing was done") || r.out != "" {
+		if r := recovering(t, answer, "--data-dir", folder); r.code != exitFailed || !strings.Contains(r.err, "nothing was changed") || r.out != "" {
 			t.Errorf("answer %q: %+v", answer, r)
 		}
 	}
 	r = recovering(t, plan.NodeID+"\n", "--data-dir", folder)
-	for _, want := range []string{"recovered", "old cluster            " + before.ClusterID, "what to do next", "--join", "old member"} {
+	for _, want := range []string{"recovered", "old cluster                " + before.ClusterID, "next steps", "--join", "old member"} {
 		if r.code != exitOK || !strings.Contains(r.out, want) {
 			t.Errorf("%q is missing in %+v", want, r)
 		}

@@ -173,11 +173,11 @@ func TestClusterHealthFailsWhenSomethingIsWrong(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	f.health = &pb.ClusterHealthResponse{Healthy: true, Voters: 3, VotersWell: 3, FailureTolerance: 1}
-	if r := execute(t, "", "cluster", "health"); r.code != exitOK || !strings.Contains(r.out, "1 more may fail") {
+	if r := execute(t, "", "cluster", "health"); r.code != exitOK || !strings.Contains(r.out, "failure tolerance 1") {
 		t.Errorf("%+v", r)
 	}
 	f.health = &pb.ClusterHealthResponse{Voters: 3, VotersWell: 1, FailureTolerance: -1}
-	if r := execute(t, "", "cluster", "health"); r.code != exitFailed || !strings.Contains(r.out, "1 must come back") {
+	if r := execute(t, "", "cluster", "health"); r.code != exitFailed || !strings.Contains(r.out, "1 must return") {
 		t.Errorf("%+v", r)
 	}
 	f.health = &pb.ClusterHealthResponse{Problems: []string{"2 are here"}}
@@ -258,7 +258,7 @@ func TestClusterDigest(t *testing.T) {
 	}
 	f.digests = tests[0].digests
 	f.status.Members[2].State = pb.ClusterMember_STATE_UNREACHABLE
-	if r := execute(t, "", "cluster", "digest"); r.code != exitFailed || !strings.Contains(r.out, "not all there") || !strings.Contains(r.out, `answer\x1b`) || f.tries["n3-00000003"] > len(tests)*digestTries {
+	if r := execute(t, "", "cluster", "digest"); r.code != exitFailed || !strings.Contains(r.out, "incomplete") || !strings.Contains(r.out, `answer\x1b`) || f.tries["n3-00000003"] > len(tests)*digestTries {
 		t.Errorf("%+v", r)
 	}
 	f.status.Members[2].State = pb.ClusterMember_STATE_FOLLOWER
@@ -286,7 +286,7 @@ func TestAClusterOfOne(t *testing.T) {
 		}
 	}
 	for line, want := range map[string]string{
-		"health": "none may fail", "members": told.Leader, "snapshot": "durable up to", "snapshot " + told.Leader: "durable up to",
+		"health": "failure tolerance 0", "members": told.Leader, "snapshot": "snapshot index", "snapshot " + told.Leader: "snapshot index",
 		"digest": "digests  equal", "jobs": "nothing to sweep", "finalize": "feature level",
 	} {
 		if out := s.must(t, append([]string{"cluster"}, strings.Fields(line)...)...); !strings.Contains(out, want) {

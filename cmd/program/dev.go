@@ -12,12 +12,13 @@ func (p *program) newDevCommand() *cobra.Command {
 		Use:     "dev",
 		GroupID: groupServer,
 		Short:   "Start a single-node server",
-		Long: `dev starts a durable server of one node. It takes the same road as a cluster: every write is in the Raft log, synced,
-before it is acknowledged. Its folder can become the first node of a cluster: see memory-graph server.
+		Long: `dev starts a durable single-node server. It uses the same write path as a cluster: every write is synced to
+the Raft log before it is acknowledged. Its data directory can later become the first node of a cluster; see
+memory-graph server.
 
-It listens on loopback, asks for no credentials and encrypts nothing. Once it serves it prints a line that begins with
-"ready" and names its addresses. It stops cleanly on an interrupt: calls that have begun finish first; a second interrupt
-stops it at once, and what was acknowledged stays.
+It listens on loopback, without authentication or encryption. Once it is serving, it prints a line that starts
+with "ready" and lists its addresses. An interrupt stops it gracefully, after calls in progress have finished.
+A second interrupt stops it immediately; acknowledged writes are not lost.
 
 ` + whereSettingsComeFrom,
 		Example: `  memory-graph dev
@@ -28,8 +29,8 @@ stops it at once, and what was acknowledged stays.
 	}
 	cfg.AddFlags(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&cfg.InMemory, "in-memory", false, "keep everything in memory; nothing survives the process")
-	f.BoolVar(&cfg.Sample, "sample", false, "load a small sample when the graph is empty, and show it")
+	f.BoolVar(&cfg.InMemory, "in-memory", false, "keep all data in memory; it is lost when the process exits")
+	f.BoolVar(&cfg.Sample, "sample", false, "load and print sample data if the graph is empty")
 	p.serves(cmd, cfg)
 	return cmd
 }

@@ -20,14 +20,14 @@ import (
 )
 
 func (p *program) newEraseCommand() *cobra.Command {
-	return p.group("erase", "Have sessions be forgotten, on the disks of all members too",
+	return p.group("erase", "Permanently erase sessions, including from the disks of all members",
 		`  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json
   memory-graph erase subject user=ada@example.com --receipt receipt.json
   memory-graph erase verify receipt.json`,
 		p.newEraseOneCommand("session SESSION", "Erase one session",
 			"  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json",
 			func(what string) (*pb.EraseRequest, error) { return &pb.EraseRequest{SessionId: what}, nil }),
-		p.newEraseOneCommand("subject KEY=VALUE", "Erase all sessions whose metadata say so",
+		p.newEraseOneCommand("subject KEY=VALUE", "Erase all sessions with a metadata value",
 			"  memory-graph erase subject user=ada@example.com --receipt receipt.json", subjectRequest),
 		p.newEraseListCommand(), p.newEraseShowCommand(), p.newEraseVerifyCommand())
 }
@@ -47,13 +47,15 @@ func (p *program) newEraseOneCommand(use, short, example string, request func(st
 	receipt, wait, deleted := "", true, false
 	return p.client(verb{
 		use: use, short: short, args: cobra.ExactArgs(1), kind: streaming, example: example,
-		long: short + `: from the graph, its indexes, the event feed, what is remembered of requests, the archives, and the disks of all members. It cannot be taken back.
+		long: short + `.
 
-The command waits until every member has dropped the bytes, also one that is down now; the cluster goes on without it.`,
+The data is removed from the graph, its indexes, the event feed, the idempotency records, the archives and the
+disks of all members. This cannot be undone. The command waits until every member has purged the data,
+including members that are down now. If you interrupt it, the erasure continues in the cluster.`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&receipt, "receipt", "", "file for the signed receipt")
-			cmd.Flags().BoolVar(&wait, "wait", true, "wait until it is done")
-			cmd.Flags().BoolVar(&deleted, "deleted", false, "also when there is no such session: what was deleted before leaves the disks too")
+			cmd.Flags().StringVar(&receipt, "receipt", "", "write the signed receipt to this file")
+			cmd.Flags().BoolVar(&wait, "wait", true, "wait until the erasure is complete")
+			cmd.Flags().BoolVar(&deleted, "deleted", false, "also purge previously deleted data from the disks, even if no session matches")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			req, err := request(args[0])
@@ -61,25 +63,25 @@ The command waits until every member has dropped the bytes, also one that is dow
 				return err
 			}
 			if receipt != "" && !wait {
-				return usagef("--receipt needs --wait: `memory-graph erase show` tells it later")
+				return usagef("--receipt requires --wait; without it, get the receipt later with `memory-graph erase show`")
 			}
 			req.DeletedBefore = deleted
 			e, err := c.erasures.Erase(ctx, req)
 			if status.Code(err) == codes.NotFound {
-				return fmt.Errorf("%w; what was deleted before leaves the disks with --deleted", err)
+				return fmt.Errorf("%w; use --deleted to purge previously deleted data from the disks", err)
 			}
 			if err != nil {
 				return err
 			}
 			if wait {
-				fmt.Fprintf(c.stderr, "erasure %s of %d sessions goes on, with this command or without it\n", e.GetErasureId(), e.GetSessions())
+				fmt.Fprintf(c.stderr, "erasure %s of %d sessions has started; it continues even if this command is interrupted\n", e.GetErasureId(), e.GetSessions())
 				if e, err = c.awaitErasure(ctx, e.GetErasureId()); err != nil {
 					return err
 				}
 			}
 			if receipt != "" {
 				if err := os.WriteFile(receipt, append(e.GetReceipt(), '\n'), 0o600); err != nil {
-					return fmt.Errorf("receipt: %w; `memory-graph erase show %s` has it", err, e.GetErasureId())
+					return fmt.Errorf("write the receipt: %w; get it with `memory-graph erase show %s`", err, e.GetErasureId())
 				}
 			}
 			return c.out.Show(e, func() string { return erasureText(e) })
@@ -97,7 +99,7 @@ func (c *call) awaitErasure(ctx context.Context, id string) (*pb.Erasure, error)
 		if err != nil || e.GetState() == "done" {
 			return e, err
 		}
-		now := fmt.Sprintf("%s, %d members have dropped the bytes", e.GetState(), len(e.GetMembers()))
+		now := fmt.Sprintf("%s, purged on %d nodes", e.GetState(), len(e.GetMembers()))
 		if e.GetProblem() != "" {
 			now += "; " + e.GetProblem()
 		}
@@ -108,7 +110,7 @@ func (c *call) awaitErasure(ctx context.Context, id string) (*pb.Erasure, error)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return e, fmt.Errorf("erasure %s goes on: %w", id, ctx.Err())
+			return e, fmt.Errorf("erasure %s continues in the cluster: %w", id, ctx.Err())
 		}
 	}
 }
@@ -119,7 +121,7 @@ func erasureText(e *pb.Erasure) string {
 		members = append(members, m.GetNodeId()+" "+instantText(m.GetPurgedAt()))
 	}
 	return render.Fields("erasure", e.GetErasureId(), "state", e.GetState(), "sessions", whole(uint64(e.GetSessions())), "nodes", whole(uint64(e.GetNodes())), "edges", whole(uint64(e.GetEdges())),
-		"begun", instantText(e.GetStartedAt()), "done", instantText(e.GetFinishedAt()), "dropped by", strings.Join(members, ", "), "problem", e.GetProblem())
+		"started", instantText(e.GetStartedAt()), "finished", instantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem())
 }
 
 func (p *program) newEraseListCommand() *cobra.Command {
@@ -135,7 +137,7 @@ func (p *program) newEraseListCommand() *cobra.Command {
 				for _, e := range r.GetErasures() {
 					rows = append(rows, []string{e.GetErasureId(), e.GetState(), whole(uint64(e.GetSessions())), instantText(e.GetStartedAt()), instantText(e.GetFinishedAt()), e.GetProblem()})
 				}
-				return render.Table([]string{"erasure", "state", "sessions", "begun", "done", "problem"}, rows)
+				return render.Table([]string{"erasure", "state", "sessions", "started", "finished", "problem"}, rows)
 			})
 		},
 	})
@@ -144,10 +146,10 @@ func (p *program) newEraseListCommand() *cobra.Command {
 func (p *program) newEraseShowCommand() *cobra.Command {
 	receipt := false
 	return p.client(verb{
-		use: "show ERASURE", short: "Tell how far an erasure is", args: cobra.ExactArgs(1), kind: plain,
+		use: "show ERASURE", short: "Show the progress of an erasure", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph erase show 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt > receipt.json",
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().BoolVar(&receipt, "receipt", false, "print the signed receipt alone")
+			cmd.Flags().BoolVar(&receipt, "receipt", false, "print only the signed receipt")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			e, err := c.erasures.Show(ctx, &pb.ShowErasureRequest{ErasureId: args[0]})
@@ -158,7 +160,7 @@ func (p *program) newEraseShowCommand() *cobra.Command {
 				return c.out.Show(e, func() string { return erasureText(e) })
 			}
 			if len(e.GetReceipt()) == 0 {
-				return fmt.Errorf("erasure %s is not done, and has no receipt yet", e.GetErasureId())
+				return fmt.Errorf("erasure %s is not complete and has no receipt yet", e.GetErasureId())
 			}
 			_, err = fmt.Fprintf(c.stdout, "%s\n", e.GetReceipt())
 			return err
@@ -170,10 +172,11 @@ func (p *program) newEraseVerifyCommand() *cobra.Command {
 	subject := ""
 	return p.client(verb{
 		use: "verify FILE", short: "Verify a receipt", args: cobra.ExactArgs(1), kind: plain,
-		long:    `verify holds a receipt against its signature, against the key of the cluster, and against the graph: none of its sessions may be there.`,
+		long: `verify checks a receipt's signature, that it was signed with this cluster's key, and that none of its sessions
+exists in the graph.`,
 		example: `  memory-graph erase verify receipt.json --subject user=ada@example.com`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&subject, "subject", "", "also verify that it is of this subject, KEY=VALUE, or of this session")
+			cmd.Flags().StringVar(&subject, "subject", "", "also verify that the receipt is for this subject (KEY=VALUE) or session id")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			text, err := os.ReadFile(args[0])
@@ -185,21 +188,21 @@ func (p *program) newEraseVerifyCommand() *cobra.Command {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
 			if r.Finished.IsZero() {
-				return fmt.Errorf("%s is the order for an erasure and no receipt: it was not done then", args[0])
+				return fmt.Errorf("%s is an erasure request, not a receipt: the erasure was not complete when it was written", args[0])
 			}
 			if err := c.verifyErasure(ctx, r, signed); err != nil {
 				return err
 			}
 			if subject != "" && !isSubject(r, subject) {
-				return fmt.Errorf("%s is a receipt, but not of %s", args[0], subject)
+				return fmt.Errorf("%s is a valid receipt, but not for %s", args[0], subject)
 			}
 			if err := c.verifySubject(ctx, r, subject); err != nil {
 				return err
 			}
 			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)), Nodes: r.Nodes, Edges: r.Edges}
 			return c.out.Show(e, func() string {
-				return render.Fields("receipt", "is right", "erasure", r.Erasure, "cluster", r.Cluster, "sessions", whole(uint64(len(r.Sessions))), "done", r.Finished.Format(time.RFC3339),
-					"backups that have it", strings.Join(r.Backups, ", "))
+				return render.Fields("receipt", "valid", "erasure", r.Erasure, "cluster", r.Cluster, "sessions", whole(uint64(len(r.Sessions))), "finished", r.Finished.Format(time.RFC3339),
+					"backups with the data", strings.Join(r.Backups, ", "))
 			})
 		},
 	})
@@ -215,7 +218,7 @@ func (c *call) verifySubject(ctx context.Context, r erasure.Receipt, subject str
 		}
 		for _, s := range page.GetSessions() {
 			if had, is := s.GetMetadata()[key]; is && had == value && s.GetCreatedAt().AsTime().Before(r.Started) {
-				return fmt.Errorf("session %s is of %s, older than the erasure, and there: was a backup restored since? Erase it again", s.GetId(), subject)
+				return fmt.Errorf("session %s matches %s and predates the erasure, but still exists; if a backup was restored since, erase it again", s.GetId(), subject)
 			}
 		}
 		token = page.GetNextPageToken()
@@ -238,12 +241,12 @@ func (c *call) verifyErasure(ctx context.Context, r erasure.Receipt, signed eras
 		return err
 	}
 	if !bytes.Equal(key.GetEd25519PublicKey(), signed.PublicKey) {
-		return errors.New("the receipt is signed by another cluster than the one that answers")
+		return errors.New("the receipt was signed by a different cluster")
 	}
 	for _, id := range r.Sessions {
 		_, err := c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
 		if err == nil {
-			return fmt.Errorf("session %s was erased and is there: was a backup restored since? Erase it again", id)
+			return fmt.Errorf("session %s was erased but exists; if a backup was restored since, erase it again", id)
 		}
 		if status.Code(err) != codes.NotFound {
 			return err

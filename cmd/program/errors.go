@@ -88,15 +88,15 @@ func isAbout(s *status.Status, resourceType string) bool {
 func exhausted(reason string) string {
 	switch reason {
 	case "READ_TOO_SLOWLY":
-		return "what reads it is slower than the server waits; write to a file (of export: -o FILE), or ask for parts: --session, --since, --limit"
+		return "the output was read too slowly; write to a file (export: -o FILE), or request less with --session, --since or --limit"
 	case "DISK_RESERVE":
-		return "make room on the server's disk, or start it with a smaller --disk-reserve; until then it only reads"
+		return "free disk space on the server, or start it with a smaller --disk-reserve; until then it is read-only"
 	case "OVERLOADED":
-		return "the server has too much to do; try again a little later"
+		return "the server is overloaded; try again later"
 	case "REQUEST_TOO_LARGE":
-		return "send less at a time"
+		return "send a smaller request"
 	default:
-		return "ask for less (--limit), or try again a little later"
+		return "request less (--limit), or try again later"
 	}
 }
 
@@ -104,29 +104,29 @@ func exhausted(reason string) string {
 func memberAdvice(reason string) string {
 	switch reason {
 	case "QUORUM_AT_RISK", "MEMBER_UNREACHABLE":
-		return "see what is wrong with: memory-graph cluster health"
+		return "check the cluster with: memory-graph cluster health"
 	case "UNKNOWN_MEMBER", "MEMBER_STATE":
-		return "see who belongs to the cluster, and how, with: memory-graph cluster members"
+		return "list the members and their states with: memory-graph cluster members"
 	case "CHANGE_UNDER_WAY":
-		return "one change at a time: try again a little later"
+		return "another membership change is in progress; try again later"
 	case "NODE_QUARANTINED":
-		return "this node must be made anew (docs/CHECK.md); name another one with --address"
+		return "this node must be rebuilt (docs/CHECK.md); use another node with --address"
 	case "NODE_REMOVED":
-		return "name another node with --address; this one can be stopped"
+		return "use another node with --address; this one can be stopped"
 	case "PLUGIN_MISSING", "PLUGIN_NOT_STARTED":
-		return "see how each member fares with: memory-graph plugin list; --force enables it nevertheless"
+		return "see its state on each member with: memory-graph plugin list; --force enables it anyway"
 	case "PLUGIN_ABSENT":
-		return "see which node lacks it with: memory-graph plugin list; another node may take the call: --address"
+		return "see which node lacks it with: memory-graph plugin list; or use another node with --address"
 	case "PLUGIN_ENABLED":
 		return "disable it first, with: memory-graph plugin disable PLUGIN"
 	case "PLUGIN_CHANGED":
-		return "somebody else has changed it; look at it with: memory-graph plugin show PLUGIN"
+		return "it was changed concurrently; see its current state with: memory-graph plugin show PLUGIN"
 	case "UNKNOWN_JOB":
-		return "see which there are with: memory-graph cluster jobs; one without a mode cannot be paused"
+		return "list the jobs with: memory-graph cluster jobs; a job without a mode cannot be paused"
 	case "JOB_CHANGED":
-		return "somebody else has changed it; look at it with: memory-graph cluster jobs"
+		return "it was changed concurrently; see its current state with: memory-graph cluster jobs"
 	case "NO_LEADER":
-		return "see who can lead with: memory-graph cluster health"
+		return "check the voters with: memory-graph cluster health"
 	}
 	return ""
 }
@@ -140,30 +140,30 @@ func advice(s *status.Status) string {
 	case codes.Unavailable:
 		return "is the server running? start one with: memory-graph dev, or name another with --address"
 	case codes.DeadlineExceeded:
-		return "the answer took too long; allow more with --timeout, or see how the server is with: memory-graph health"
+		return "the call timed out; raise --timeout, or check the server with: memory-graph health"
 	case codes.NotFound:
 		if isAbout(s, "plugin") {
-			return "see which there are with: memory-graph plugin list"
+			return "list the plugins with: memory-graph plugin list"
 		}
-		return "see what there is with: memory-graph session list, or: memory-graph query"
+		return "list what exists with: memory-graph session list, or: memory-graph query"
 	case codes.AlreadyExists:
-		return "the stored record differs, and nothing is ever overwritten; look at it with: memory-graph node get ID"
+		return "a different record has this id and is never overwritten; see it with: memory-graph node get ID"
 	case codes.Aborted:
-		return "it has changed meanwhile; read it again with: memory-graph node get ID, and repeat the change"
+		return "it was changed concurrently; read it again with: memory-graph node get ID, then repeat the change"
 	case codes.ResourceExhausted:
 		return exhausted(reasonOf(s))
 	case codes.FailedPrecondition:
-		return "the state does not allow it; see: memory-graph session get ID, or: memory-graph node get ID"
+		return "the current state does not allow this; see: memory-graph session get ID, or: memory-graph node get ID"
 	case codes.Unauthenticated, codes.PermissionDenied:
-		return "the server wants other credentials for this"
+		return "the server requires different credentials for this call"
 	case codes.OutOfRange:
-		return "these events are gone; start with what is there: memory-graph events"
+		return "these events are no longer retained; start from the oldest retained event with: memory-graph events"
 	case codes.Unimplemented:
-		return "the server does not know this call; compare versions with: memory-graph version, and: memory-graph health"
+		return "the server does not implement this call; compare versions with: memory-graph version, and: memory-graph health"
 	case codes.DataLoss:
-		return "the server ends now and says which file; start it again: it makes its store again where the log has all of it (docs/DISK.md)"
+		return "the server is exiting and logs the corrupt file; restart it, and it rebuilds its store if the log is complete (docs/DISK.md)"
 	case codes.Internal, codes.Unknown:
-		return "this should not happen; the server's log says more"
+		return "unexpected server error; see the server's log"
 	default:
 		return ""
 	}

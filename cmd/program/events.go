@@ -27,16 +27,17 @@ type eventFlags struct {
 func (p *program) newEventsCommand() *cobra.Command {
 	var f eventFlags
 	cmd := p.client(verb{
-		use: "events", short: "Print what happened, or follow what happens", args: cobra.NoArgs, kind: streaming,
-		long: `Print what happened, in order, up to now. With --follow, print what happens from now on until interrupted; a server that goes
-away is waited for, and nothing is missed or printed twice meanwhile. --after continues behind an event that is still retained.`,
+		use: "events", short: "Print past events, or follow new ones", args: cobra.NoArgs, kind: streaming,
+		long: `Print all retained events in order, up to now. With --follow, print new events until interrupted; if the
+server becomes unavailable, the command reconnects without missing or repeating an event. --after starts after
+an event that is still retained.`,
 		example: `  memory-graph events --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph events --follow --type node-created -o json`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().BoolVar(&f.follow, "follow", false, "go on with what happens from now on")
-			cmd.Flags().BoolVar(&f.fromBeginning, "from-beginning", false, "with --follow: begin with the oldest event that is retained")
+			cmd.Flags().BoolVar(&f.follow, "follow", false, "print new events as they occur")
+			cmd.Flags().BoolVar(&f.fromBeginning, "from-beginning", false, "with --follow, start from the oldest retained event")
 			cmd.Flags().StringVar(&f.session, "session", "", "only events of this session")
-			cmd.Flags().StringVar(&f.after, "after", "", "only events behind the one with this id")
+			cmd.Flags().StringVar(&f.after, "after", "", "only events after the one with this id")
 			cmd.Flags().StringArrayVar(&f.types, "type", nil, "only events of this type, such as node-created; may be repeated")
 			cmd.MarkFlagsMutuallyExclusive("from-beginning", "after")
 		},
@@ -99,7 +100,7 @@ func (c *call) pastEvents(ctx context.Context, req *pb.StreamEventsRequest) erro
 		if _, err := stream.Recv(); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		return errors.New("the server does not say where its events end; use --follow")
+		return errors.New("the server did not report its latest event; use --follow")
 	}
 	// Ids of one history sort as text.
 	for at := req.GetAfterEventId(); at < last; {

@@ -54,7 +54,7 @@ func TestPastEventsNeedTheirEnd(t *testing.T) {
 	f.silent, f.drop = true, 1
 	history(f)
 	r := execute(t, "", "events", "--address", f.address)
-	if r.code != exitFailed || !strings.Contains(r.err, "does not say where its events end") {
+	if r.code != exitFailed || !strings.Contains(r.err, "did not report its latest event") {
 		t.Errorf("got %+v", r)
 	}
 	f.silent = false
@@ -146,7 +146,7 @@ func TestFollowSurvivesServers(t *testing.T) {
 	if got := strings.Count(out.String(), "\n"); got != 11 {
 		t.Errorf("%d events, want 11:\n%s", got, out.String())
 	}
-	if !strings.Contains(errs.String(), "going on as soon as a server answers") {
+	if !strings.Contains(errs.String(), "resuming as soon as a server answers") {
 		t.Errorf("does not say that it waits: %q", errs.String())
 	}
 }

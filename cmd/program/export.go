@@ -28,19 +28,22 @@ type exportFlags struct {
 func (p *program) newExportCommand() *cobra.Command {
 	var f exportFlags
 	cmd := p.client(verb{
-		use: "export", short: "Write the graph as JSON Lines", args: cobra.NoArgs, kind: download,
-		long: `Write sessions, nodes and edges, with their ids, times and counts, as one JSON value a line: a header, agents and templates,
-session by session, and at the end how many there were. memory-graph import makes the same graph of it. All of it is the state at
-one moment, whatever is written meanwhile. A file whose name ends in .gz is gzipped; it appears when it is complete. What goes to a
-pipe or a terminal is kept in a temporary file first (in TMPDIR, with room for all of it), so that the reader may be as slow as it is.`,
+		use: "export", short: "Export the graph as JSON Lines", args: cobra.NoArgs, kind: download,
+		long: `Export sessions, nodes and edges with their ids, timestamps and counters, one JSON value per line: a header,
+agents and templates, each session, and a trailer with totals. memory-graph import recreates the same graph
+from it. The export is a consistent snapshot, even while writes continue.
+
+A file whose name ends in .gz is compressed. A file appears only when it is complete. Output to a pipe or a
+terminal is first buffered in a temporary file, so a slow reader cannot time out; TMPDIR needs space for the
+whole export.`,
 		example: `  memory-graph export -o graph.jsonl.gz
   memory-graph export --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph export --subject user=ada@example.com -o ada.jsonl
   memory-graph export --since 24h | ssh backup 'cat >today.jsonl'`,
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringSliceVar(&f.sessions, "session", nil, "only this session, with the agents and templates that it uses; repeat for several")
-			cmd.Flags().StringVar(&f.since, "since", "", "only sessions written to since then: RFC 3339, a date, or a duration such as 24h")
-			cmd.Flags().StringVar(&f.subject, "subject", "", "only sessions whose metadata have this `KEY=VALUE`: all that there is about a person, say")
+			cmd.Flags().StringVar(&f.since, "since", "", "only sessions written to since this time: RFC 3339, a date, or a duration ago such as 24h")
+			cmd.Flags().StringVar(&f.subject, "subject", "", "only sessions whose metadata contain `KEY=VALUE`, for example all data about one person")
 			cmd.Flags().StringVarP(&f.file, "output", "o", "", "write to this file (default: standard output)")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error { return c.export(ctx, f) },
@@ -87,7 +90,7 @@ func (c *call) exportToStdout(ctx context.Context, req *pb.ExportRequest) (err e
 	}
 	spool, remove, err := temporaryFile("memory-graph-export-*")
 	if err != nil {
-		return fmt.Errorf("keep the export until it is read (-o FILE needs no room for that): %w", err)
+		return fmt.Errorf("buffer the export in a temporary file (-o FILE avoids this): %w", err)
 	}
 	defer func() { err = errors.Join(err, remove()) }()
 	if _, err := c.exportTo(ctx, req, spool); err != nil {
@@ -152,10 +155,10 @@ func (c *call) exportTo(ctx context.Context, req *pb.ExportRequest, w io.Writer)
 			return done, fmt.Errorf("write the export: %w", err)
 		}
 		if m.EdgesLeftOut > 0 {
-			fmt.Fprintf(c.stderr, "left out: %d edges to what is not exported\n", m.EdgesLeftOut)
+			fmt.Fprintf(c.stderr, "omitted: %d edges to nodes outside the export\n", m.EdgesLeftOut)
 		}
 		if m.SessionsArchived > 0 {
-			fmt.Fprintf(c.stderr, "left out: what belongs to %d archived sessions; `memory-graph archive restore SESSION` brings one back\n", m.SessionsArchived)
+			fmt.Fprintf(c.stderr, "omitted: the contents of %d archived sessions; restore one with `memory-graph archive restore SESSION`\n", m.SessionsArchived)
 		}
 	}
 	if _, err := out.Write(jsonl.AppendTrailer(line[:0], done)); err != nil {

@@ -34,12 +34,15 @@ func (p *program) newImportCommand() *cobra.Command {
 		names = append(names, string(n))
 	}
 	cmd := p.client(verb{
-		use: "import PATH…", short: "Load an export, or what other programs have logged", args: cobra.MinimumNArgs(1), kind: upload,
-		long: `Load what memory-graph export wrote, chat files, session logs, trajectories, traces and prompt collections. The format of each file, and of
-each item in it, is recognised by its content. A folder gives its .json, .jsonl, .ndjson, .traj, .csv and .yaml files and those below
-it, gzipped ones too; - is standard input. Importing the same file again changes nothing, and completes an import that was cut off.
-What cannot be read, or is refused because a different record is stored, is told and skipped, and so is a whole file that cannot be read. Links
-to files are read; links to folders inside a folder are told and skipped. With --verbose every problem is told, not only the first.`,
+		use: "import PATH…", short: "Import an export, or logs written by other programs", args: cobra.MinimumNArgs(1), kind: upload,
+		long: `Import files written by memory-graph export, chat files, session logs, trajectories, traces and prompt
+collections. The format of each file and item is detected from its content. A directory is searched
+recursively for .json, .jsonl, .ndjson, .traj, .csv and .yaml files, including gzipped ones; - is standard
+input. Importing the same file again changes nothing, and completes an interrupted import.
+
+Unreadable files and records, and records that conflict with a stored one, are reported and skipped. Symbolic
+links to files are followed; links to directories inside a directory are reported and skipped. --verbose
+reports every problem instead of only the first few.`,
 		example: `  memory-graph import chats.jsonl
   memory-graph import --without-plugins graph.jsonl.gz
   memory-graph import runs/ more.json.gz -o json
@@ -47,9 +50,9 @@ to files are read; links to folders inside a folder are told and skipped. With -
   memory-graph import --dry-run runs/`,
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&f.format, "format", names[0], "one of "+strings.Join(names, ", "))
-			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "read and count, and send nothing")
-			cmd.Flags().BoolVar(&f.strict, "strict", false, "stop at the first record that cannot be read or is refused, and fail")
-			cmd.Flags().BoolVar(&f.withoutPlugins, "without-plugins", false, "do not show the records to the plugins of the server: for exports, which have passed them once")
+			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "parse and count the records without sending them")
+			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused")
+			cmd.Flags().BoolVar(&f.withoutPlugins, "without-plugins", false, "bypass the server's plugins; meant for exports, whose records have already passed them")
 			_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 		},
 		run: func(ctx context.Context, c *call, args []string) error { return c.importPaths(ctx, f, args) },
@@ -69,7 +72,7 @@ func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (
 		return err
 	}
 	if len(sources) == 0 { // those that cannot be read are among them
-		return fmt.Errorf("%s: no .json, .jsonl, .ndjson, .traj, .csv or .yaml file in it", strings.Join(paths, ", "))
+		return fmt.Errorf("%s: contains no .json, .jsonl, .ndjson, .traj, .csv or .yaml file", strings.Join(paths, ", "))
 	}
 	var first string
 	problems, notes, items := 0, 0, 0
@@ -89,7 +92,7 @@ func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (
 		},
 		Note: func(n importer.Note) {
 			if notes++; notes <= maxProblems {
-				fmt.Fprintf(c.stderr, "left out: %s\n", render.Sanitize(n.String()))
+				fmt.Fprintf(c.stderr, "omitted: %s\n", render.Sanitize(n.String()))
 			}
 		},
 		Item: func(string, importer.Format) { items++ },
@@ -101,10 +104,10 @@ func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (
 	})
 	finish()
 	if problems > told {
-		fmt.Fprintf(c.stderr, "skipped: %d more; --verbose tells all\n", problems-told)
+		fmt.Fprintf(c.stderr, "skipped: %d more; --verbose lists all\n", problems-told)
 	}
 	if notes > maxProblems {
-		fmt.Fprintf(c.stderr, "left out: of %d more files\n", notes-maxProblems)
+		fmt.Fprintf(c.stderr, "omitted: parts of %d more files\n", notes-maxProblems)
 	}
 	shown := c.out.ShowValue(summary, func() string { return importText(summary, first, f.dryRun, err == nil) })
 	if err != nil {
@@ -145,12 +148,12 @@ func importText(s importer.Summary, first string, dryRun, whole bool) string {
 	if dryRun {
 		return text + "nothing was sent (--dry-run)"
 	}
-	text += fmt.Sprintf("%d records created, %d were there already", s.Created, s.Unchanged)
+	text += fmt.Sprintf("%d records created, %d already existed", s.Created, s.Unchanged)
 	if !whole {
-		return text + ", as far as the server has said; import again to complete it"
+		return text + ", as far as the server confirmed; run the import again to complete it"
 	}
 	if first != "" {
-		text += "\nsee one: memory-graph session show " + first
+		text += "\nview a session: memory-graph session show " + first
 	}
 	return text
 }

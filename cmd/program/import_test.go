@@ -43,7 +43,7 @@ func TestImportCounts(t *testing.T) {
 		}
 	}
 	r := execute(t, chat, "import", "-")
-	if r.code != exitOK || !strings.Contains(r.out, "0 records created, 14 were there already\nsee one: memory-graph session show ") {
+	if r.code != exitOK || !strings.Contains(r.out, "0 records created, 14 already existed\nview a session: memory-graph session show ") {
 		t.Errorf("standard input: %+v", r)
 	}
 	if !strings.Contains(r.err, `skipped: -: conversation 1, message 5: role "wizard" is unknown`) {
@@ -82,7 +82,7 @@ func TestOneUnreadableFileOfAFolder(t *testing.T) {
 		}
 	}
 	r := execute(t, "", "import", dir, "--address", f.address)
-	if r.code != exitOK || !strings.Contains(r.err, "skipped: "+filepath.Join(dir, "b.json.gz")+": ") || !strings.Contains(r.out, "6 records created, 0 were there already\n") {
+	if r.code != exitOK || !strings.Contains(r.err, "skipped: "+filepath.Join(dir, "b.json.gz")+": ") || !strings.Contains(r.out, "6 records created, 0 already existed\n") {
 		t.Errorf("%+v", r)
 	}
 	r = execute(t, "", "import", dir, "--strict", "-o", "json", "--address", f.address)
@@ -91,7 +91,7 @@ func TestOneUnreadableFileOfAFolder(t *testing.T) {
 		t.Errorf("strict: %v: %+v", err, r)
 	}
 	r = execute(t, "", "import", filepath.Join(dir, "b.json.gz"), "--address", f.address)
-	if r.code != exitFailed || !strings.Contains(r.err, "b.json.gz: ") || !strings.Contains(r.out, "as far as the server has said") {
+	if r.code != exitFailed || !strings.Contains(r.err, "b.json.gz: ") || !strings.Contains(r.out, "as far as the server confirmed") {
 		t.Errorf("alone: %+v", r)
 	}
 }
@@ -112,7 +112,7 @@ func TestLogsOfClaudeCodePassStrict(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := execute(t, "", "import", "--strict", path, "--address", f.address)
-		if r.code != tt.code || !strings.Contains(r.err, `left out: `+path+`: 1 lines of type "system" hold no message`) {
+		if r.code != tt.code || !strings.Contains(r.err, `omitted: `+path+`: 1 lines of type "system" hold no message`) {
 			t.Errorf("%q: %+v", tt.more, r)
 		}
 	}

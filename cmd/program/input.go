@@ -97,7 +97,7 @@ func readOne[M proto.Message](p *program, file string, fresh func() M) (M, error
 
 // addFileFlag adds --file.
 func addFileFlag(cmd *cobra.Command, file *string, what string) {
-	cmd.Flags().StringVarP(file, "file", "f", standardInput, "JSON of "+what+"; - is standard input")
+	cmd.Flags().StringVarP(file, "file", "f", standardInput, "JSON file with "+what+"; - is standard input")
 }
 
 // require marks flags that a command cannot do without.

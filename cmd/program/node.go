@@ -12,7 +12,7 @@ import (
 )
 
 func (p *program) newNodeCommand() *cobra.Command {
-	return p.group("node", "Create, read, change and delete nodes", `  memory-graph node get 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
+	return p.group("node", "Create, read, update and delete nodes", `  memory-graph node get 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph node add-prompt --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --content "What is a heron?"`,
 		p.newNodeCreateCommand(), p.newNodeGetCommand(), p.newNodeUpdateCommand(), p.newNodeDeleteCommand(),
 		p.newAddPromptCommand(), p.newAddResponseCommand(), p.newAddToolCommand())
@@ -23,7 +23,7 @@ func newNode() *pb.Node { return &pb.Node{} }
 func (p *program) newNodeCreateCommand() *cobra.Command {
 	var file string
 	return p.client(verb{
-		use: "create", short: "Create nodes from JSON: one object, or an array that is created as a whole or not at all",
+		use: "create", short: "Create nodes from JSON: one object, or an array that is created atomically",
 		args: cobra.NoArgs, kind: write,
 		example: `  echo '{"agent": {"name": "planner", "role": "plans"}}' | memory-graph node create
   memory-graph node create --file nodes.json`,
@@ -52,7 +52,8 @@ func (p *program) newNodeCreateCommand() *cobra.Command {
 func (p *program) newNodeGetCommand() *cobra.Command {
 	return p.client(verb{
 		use: "get ID…", short: "Show nodes of any type", args: cobra.MinimumNArgs(1),
-		long: "Show nodes of any type. One id shows everything and fails when it is unknown; several give a list without the unknown ones.",
+		long: `Show nodes of any type. With one id, show all fields, and fail if the node does not exist. With several ids,
+list the nodes that exist.`,
 		example: `  memory-graph node get 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph node get one two three -o json`,
 		run: func(ctx context.Context, c *call, args []string) error {
@@ -81,12 +82,12 @@ func (p *program) newNodeUpdateCommand() *cobra.Command {
 	var expected uint64
 	return p.client(verb{
 		use: "update", short: "Replace the data of a node from JSON", args: cobra.NoArgs, kind: write,
-		long: `Replace the data of a node from JSON with its id. Type, parents and times stay as they are. With --expected-revision
-the change takes place only if the node still has that revision.`,
+		long: `Replace the data of the node whose id is in the JSON input. Its type, parents and timestamps do not change.
+With --expected-revision, the update succeeds only if the node is still at that revision (compare-and-set).`,
 		example: `  memory-graph node get planner -o json | sed 's/idle/busy/' | memory-graph node update`,
 		flags: func(cmd *cobra.Command) {
 			addFileFlag(cmd, &file, "the node")
-			cmd.Flags().Uint64Var(&expected, "expected-revision", 0, "the revision that the node must still have; 0 is any")
+			cmd.Flags().Uint64Var(&expected, "expected-revision", 0, "update only if the node is at this revision; 0 means any")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
 			n, err := readOne(p, file, newNode)
@@ -111,7 +112,7 @@ func (p *program) newNodeDeleteCommand() *cobra.Command {
 		use: "delete ID", short: "Delete a node with its edges", args: cobra.ExactArgs(1), kind: write,
 		example: "  memory-graph node delete 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --cascade",
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().BoolVar(&cascade, "cascade", false, "delete the responses and tool calls below it, too")
+			cmd.Flags().BoolVar(&cascade, "cascade", false, "also delete its responses and tool calls")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			if cascade {
@@ -137,8 +138,8 @@ func (p *program) newAddPromptCommand() *cobra.Command {
 			f := cmd.Flags()
 			f.StringVar(&req.SessionId, "session", "", "id of the session")
 			f.StringVar(&req.Content, "content", "", "the text; - reads standard input")
-			f.StringVar(&meta.Model, "model", "", "model that is asked")
-			f.Float64Var(&meta.Temperature, "temperature", 0.7, "temperature that is asked for")
+			f.StringVar(&meta.Model, "model", "", "name of the model")
+			f.Float64Var(&meta.Temperature, "temperature", 0.7, "sampling temperature")
 			f.StringArrayVar(&tools, "tool", nil, "name of a tool that the model may call, may be repeated")
 			f.StringArrayVar(&custom, "custom", nil, "key=value, may be repeated")
 			require(cmd, "session", "content")
@@ -167,19 +168,19 @@ func (p *program) newAddResponseCommand() *cobra.Command {
 	meta := &pb.ResponseMetadata{}
 	var custom []string
 	return p.client(verb{
-		use: "add-response", short: "Add the answer to a prompt", args: cobra.NoArgs, kind: write,
+		use: "add-response", short: "Add a response to a prompt", args: cobra.NoArgs, kind: write,
 		example: `  memory-graph node add-response --prompt 0196fd1e-8c30-7b11-8a44-2f1d9b7c0a52 --content "A wading bird." \
     --model gpt-4 --prompt-tokens 12 --completion-tokens 5 --latency-ms 640`,
 		flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.StringVar(&req.PromptId, "prompt", "", "id of the prompt")
 			f.StringVar(&req.Content, "content", "", "the text, may be empty; - reads standard input")
-			f.Int64Var(&req.TokenUsage.PromptTokens, "prompt-tokens", 0, "tokens of the prompt")
-			f.Int64Var(&req.TokenUsage.CompletionTokens, "completion-tokens", 0, "tokens of the answer")
-			f.Int64Var(&req.TokenUsage.TotalTokens, "total-tokens", 0, "0 is the sum")
-			f.StringVar(&meta.Model, "model", "", "model that answered")
-			f.StringVar(&meta.FinishReason, "finish-reason", "", "why the answer ended")
-			f.Int64Var(&meta.LatencyMs, "latency-ms", 0, "how long the answer took, in milliseconds")
+			f.Int64Var(&req.TokenUsage.PromptTokens, "prompt-tokens", 0, "number of prompt tokens")
+			f.Int64Var(&req.TokenUsage.CompletionTokens, "completion-tokens", 0, "number of completion tokens")
+			f.Int64Var(&req.TokenUsage.TotalTokens, "total-tokens", 0, "total number of tokens (default: the sum)")
+			f.StringVar(&meta.Model, "model", "", "name of the model")
+			f.StringVar(&meta.FinishReason, "finish-reason", "", "why the model stopped")
+			f.Int64Var(&meta.LatencyMs, "latency-ms", 0, "response latency, in milliseconds")
 			f.StringArrayVar(&custom, "custom", nil, "key=value, may be repeated")
 			require(cmd, "prompt")
 		},
@@ -207,19 +208,19 @@ func (p *program) newAddToolCommand() *cobra.Command {
 	var result, failure string
 	var custom []string
 	return p.client(verb{
-		use: "add-tool", short: "Add a tool call of a response", args: cobra.NoArgs, kind: write,
+		use: "add-tool", short: "Add a tool call to a response", args: cobra.NoArgs, kind: write,
 		example: `  memory-graph node add-tool --response 0196fd1e-8c31-7c05-9d10-6b3e2a1f4c77 --name search \
     --parameters '{"query":"heron"}' --status success --result '["Ardea cinerea"]' --duration-ms 120`,
 		flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.StringVar(&tool.ResponseId, "response", "", "id of the response")
 			f.StringVar(&tool.ToolName, "name", "", "name of the tool")
-			f.StringVar(&tool.Parameters, "parameters", "", "what the tool was called with, JSON by convention; - reads standard input")
+			f.StringVar(&tool.Parameters, "parameters", "", "arguments of the call, JSON by convention; - reads standard input")
 			f.StringVar(&tool.Status, "status", "", "pending, running, success or failed")
 			f.StringVar(&result, "result", "", "what the tool returned")
 			f.StringVar(&failure, "error", "", "why the tool failed")
-			f.Int64Var(&tool.DurationMs, "duration-ms", 0, "how long the call took, in milliseconds")
-			f.Int32Var(&tool.RetryCount, "retries", 0, "how often the call was repeated")
+			f.Int64Var(&tool.DurationMs, "duration-ms", 0, "duration of the call, in milliseconds")
+			f.Int32Var(&tool.RetryCount, "retries", 0, "number of retries")
 			f.StringArrayVar(&custom, "metadata", nil, "key=value, may be repeated")
 			require(cmd, "response", "name")
 		},

@@ -14,11 +14,11 @@ func (p *program) newNPMRepairCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "npm-repair [PROJECT]",
 		GroupID: groupClient,
-		Short:   "Make the published npm client work",
-		Long: `npm-repair puts the contract in place that ` + npm.Client + ` ` + npm.Version + ` opens and does not bring along: the
-file node_modules/@llm-dev-ops/proto/memory_graph.proto of the project, the working folder unless named. It is the contract of this
-server, the same on the wire, with the names of fields that the client uses. npm removes it with node_modules: name the command as
-postinstall script of the project. See docs/NPM.md.`,
+		Short:   "Install the proto file that the published npm client lacks",
+		Long: `npm-repair installs the proto file that ` + npm.Client + ` ` + npm.Version + ` loads but does not ship:
+node_modules/@llm-dev-ops/proto/memory_graph.proto in PROJECT (default: the current directory). The file is
+wire-compatible with this server and uses the field names that the client expects. It is deleted along with
+node_modules, so run this command as the project's postinstall script. See docs/NPM.md.`,
 		Example: `  npm install ` + npm.Client + `@` + npm.Version + ` && memory-graph npm-repair
   memory-graph npm-repair services/web
   memory-graph npm-repair --print > memory_graph.proto`,
@@ -32,7 +32,7 @@ postinstall script of the project. See docs/NPM.md.`,
 			return p.repairNPM(append(args, ".")[0])
 		},
 	}
-	cmd.Flags().BoolVar(&show, "print", false, "print the file instead")
+	cmd.Flags().BoolVar(&show, "print", false, "print the file instead of installing it")
 	return cmd
 }
 
@@ -42,11 +42,11 @@ func (p *program) repairNPM(project string) error {
 		return err
 	}
 	if !done.Known {
-		fmt.Fprintf(p.stderr, "%s is %s; the file was made for %s and may not fit\n", npm.Client, render.Sanitize(done.Version), npm.Version)
+		fmt.Fprintf(p.stderr, "%s is version %s; the file was made for %s and may not match\n", npm.Client, render.Sanitize(done.Version), npm.Version)
 	}
 	what := "repaired"
 	if !done.Changed {
-		what = "was repaired already"
+		what = "already repaired"
 	}
 	_, err = fmt.Fprintf(p.stdout, "%s: %s\n", what, render.Sanitize(done.Path))
 	return err

@@ -20,8 +20,8 @@ func TestNPMRepair(t *testing.T) {
 	}
 	for _, c := range []struct{ version, out, err string }{
 		{"0.1.0", "repaired: ", ""},
-		{"0.1.0", "was repaired already: ", ""},
-		{"0.2.0", "was repaired already: ", "made for 0.1.0"},
+		{"0.1.0", "already repaired: ", ""},
+		{"0.2.0", "already repaired: ", "made for 0.1.0"},
 	} {
 		if err := os.WriteFile(filepath.Join(client, "package.json"), []byte(`{"version":"`+c.version+`"}`), 0o644); err != nil {
 			t.Fatal(err)

@@ -17,17 +17,18 @@ import (
 )
 
 func (p *program) newPluginCommand() *cobra.Command {
-	cmd := p.group("plugin", "See, change, write and try what checks the graph's input",
+	cmd := p.group("plugin", "Manage, develop and test plugins",
 		`  memory-graph plugin list
   memory-graph plugin enable secret_guard
   memory-graph plugin new my_guard && memory-graph plugin test my_guard && memory-graph plugin install my_guard`,
 		p.newPluginListCommand(), p.newPluginShowCommand(), p.newPluginEnableCommand(), p.newPluginConfigureCommand(), p.newPluginDisableCommand(),
 		p.newPluginInstallCommand(), p.newPluginRemoveCommand(), p.newPluginReloadCommand(),
 		p.newPluginNewCommand(), p.newPluginBuildCommand(), p.newPluginKeyCommand(), p.newPluginSignCommand(), p.newPluginValidateCommand(), p.newPluginTestCommand(), p.newPluginBenchCommand())
-	cmd.Long = `plugin looks after plugins, which check, change and watch what enters the graph. All members of a cluster run the same ones with the same
-settings; any member takes a change, and all take it up at once.
+	cmd.Long = `plugin manages plugins, which validate, modify and observe what is written to the graph. All members of a
+cluster run the same plugins with the same settings. Any member accepts a change, and it takes effect on all
+of them.
 
-new, build, key, sign, validate, test and bench need no server: they work on the folder or the file of a plugin.`
+new, build, key, sign, validate, test and bench need no server: they work on a plugin's directory or file.`
 	return cmd
 }
 
@@ -78,7 +79,7 @@ func membersText(one *pb.Plugin) string {
 
 func (p *program) newPluginShowCommand() *cobra.Command {
 	return p.client(verb{
-		use: "show PLUGIN", short: "Show all that is known of a plugin", args: cobra.ExactArgs(1), kind: plain,
+		use: "show PLUGIN", short: "Show the details of a plugin", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph plugin show secret_guard",
 		run: func(ctx context.Context, c *call, args []string) error {
 			return c.showPlugin(c.plugins.Show(ctx, &pb.ShowPluginRequest{Name: args[0]}))
@@ -92,7 +93,7 @@ func (c *call) showPlugin(one *pb.Plugin, err error) error {
 		return err
 	}
 	return c.out.Show(one, func() string {
-		origin := "compiled in, or in a folder of each member"
+		origin := "compiled in, or from each member's plugin directory"
 		if one.GetInstalled() {
 			origin = "installed"
 		}
@@ -121,14 +122,14 @@ type pluginSettings struct {
 func (s *pluginSettings) flags(cmd *cobra.Command) {
 	s.cmd = cmd
 	f := cmd.Flags()
-	f.Int32Var(&s.priority, "priority", 0, "place in the order of plugins, lowest first")
-	f.StringVar(&s.onError, "on-error", "", "what becomes of a call when the plugin fails: refuse or allow")
+	f.Int32Var(&s.priority, "priority", 0, "execution order among plugins, lowest first")
+	f.StringVar(&s.onError, "on-error", "", "what happens to a call when the plugin fails: refuse or allow")
 	f.StringVar(&s.config, "config", "", configUsage)
 	_ = cmd.MarkFlagFilename("config", "json")
 	_ = cmd.RegisterFlagCompletionFunc("on-error", cobra.FixedCompletions([]string{"refuse", "allow"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-const configUsage = "the configuration, a JSON object, or a file with it; - is standard input"
+const configUsage = "configuration, as a JSON object or the name of a file; - is standard input"
 
 // readConfig reads a configuration. What begins as an object does is one: no file should be looked for under a name that may hold a secret.
 func (p *program) readConfig(given string) ([]byte, error) {
@@ -162,14 +163,15 @@ func (p *program) newPluginEnableCommand() *cobra.Command {
 	var settings pluginSettings
 	var force bool
 	return p.client(verb{
-		use: "enable PLUGIN", short: "Have all members run a plugin", args: cobra.ExactArgs(1), kind: plain,
-		long: `enable has all members run a plugin: the one that their folders or the server bring along or, where one was installed, that. Each member tries it
-first. What is not given stays as it is, at first as the plugin says.`,
+		use: "enable PLUGIN", short: "Enable a plugin on all members", args: cobra.ExactArgs(1), kind: plain,
+		long: `enable turns a plugin on for all members. It uses the installed plugin of that name if there is one, and
+otherwise the one that is compiled in or in the members' plugin directories. Each member first checks that the
+plugin starts. Settings that you omit keep their current values, initially the plugin's defaults.`,
 		example: `  memory-graph plugin enable secret_guard
   echo '{"preset": "strict"}' | memory-graph plugin enable content_validator --config - --priority -5`,
 		flags: func(cmd *cobra.Command) {
 			settings.flags(cmd)
-			cmd.Flags().BoolVar(&force, "force", false, "enable it although a member lacks it or it does not start there; that member refuses what needs it")
+			cmd.Flags().BoolVar(&force, "force", false, "enable it even if a member lacks it or cannot start it; that member then refuses calls that need it")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			given, err := settings.given(p)
@@ -184,8 +186,8 @@ first. What is not given stays as it is, at first as the plugin says.`,
 func (p *program) newPluginConfigureCommand() *cobra.Command {
 	var settings pluginSettings
 	return p.client(verb{
-		use: "configure PLUGIN", short: "Change settings of a plugin", args: cobra.ExactArgs(1), kind: plain,
-		long:    "configure changes settings. A plugin that runs goes on with them at once, and no call is lost.",
+		use: "configure PLUGIN", short: "Change the settings of a plugin", args: cobra.ExactArgs(1), kind: plain,
+		long:    `configure changes a plugin's settings. An enabled plugin uses them immediately, and no call is dropped.`,
 		example: "  memory-graph plugin configure secret_guard --config guard.json\n  memory-graph plugin configure usage_tagger --on-error allow",
 		flags:   settings.flags,
 		run: func(ctx context.Context, c *call, args []string) error {
@@ -200,7 +202,7 @@ func (p *program) newPluginConfigureCommand() *cobra.Command {
 
 func (p *program) newPluginDisableCommand() *cobra.Command {
 	return p.client(verb{
-		use: "disable PLUGIN", short: "Have no member run a plugin any more", args: cobra.ExactArgs(1), kind: plain,
+		use: "disable PLUGIN", short: "Disable a plugin on all members", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph plugin disable secret_guard",
 		run: func(ctx context.Context, c *call, args []string) error {
 			return c.showPlugin(c.plugins.Disable(ctx, &pb.DisablePluginRequest{Name: args[0]}))
@@ -210,8 +212,9 @@ func (p *program) newPluginDisableCommand() *cobra.Command {
 
 func (p *program) newPluginRemoveCommand() *cobra.Command {
 	return p.client(verb{
-		use: "remove PLUGIN", short: "Forget a plugin that was installed, and the settings of any", args: cobra.ExactArgs(1), kind: plain,
-		long:    "remove forgets the settings of a plugin that is disabled. Members delete its module when it was installed; what came otherwise stays.",
+		use: "remove PLUGIN", short: "Remove a plugin's settings, and its module if it was installed", args: cobra.ExactArgs(1), kind: plain,
+		long: `remove deletes the settings of a disabled plugin. If the plugin was installed with plugin install, the members
+also delete its module. Compiled-in plugins and files in plugin directories are not touched.`,
 		example: "  memory-graph plugin disable my_guard && memory-graph plugin remove my_guard",
 		run: func(ctx context.Context, c *call, args []string) error {
 			r, err := c.plugins.Remove(ctx, &pb.RemovePluginRequest{Name: args[0]})
@@ -225,9 +228,9 @@ func (p *program) newPluginRemoveCommand() *cobra.Command {
 
 func (p *program) newPluginReloadCommand() *cobra.Command {
 	return p.client(verb{
-		use: "reload", short: "Have all members read their folders of plugins again", args: cobra.NoArgs, kind: plain,
-		long: `reload has all members read the folders that --plugin-dirs names. A plugin that is enabled goes on with the bytes that were enabled; to
-take up new ones, which all members need to have, enable it again.`,
+		use: "reload", short: "Rescan the plugin directories on all members", args: cobra.NoArgs, kind: plain,
+		long: `reload makes all members rescan their --plugin-dirs. An enabled plugin keeps running the module that was
+enabled. To switch to a new module, put it on all members and enable the plugin again.`,
 		example: "  memory-graph plugin reload && memory-graph plugin enable my_guard",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			r, err := c.plugins.Reload(ctx, &pb.ReloadPluginsRequest{})
@@ -258,9 +261,10 @@ const modulePart = 1 << 20
 
 func (p *program) newPluginInstallCommand() *cobra.Command {
 	return p.client(verb{
-		use: "install PATH", short: "Send a plugin to all members", args: cobra.ExactArgs(1), kind: upload,
-		long: `install sends a plugin to all members: a file, or a folder as new makes it. It is there when every voter has it. One of that name that is
-enabled goes on as the new one, and no call is lost; a new one is not enabled.`,
+		use: "install PATH", short: "Install a plugin on all members", args: cobra.ExactArgs(1), kind: upload,
+		long: `install sends a plugin to all members. PATH is a plugin file, or a directory as created by plugin new. The
+installation is complete when every voter has the module. If a plugin of that name is enabled, it is replaced
+without dropping a call; a new plugin starts out disabled.`,
 		example: "  memory-graph plugin install my_guard && memory-graph plugin enable my_guard",
 		run: func(ctx context.Context, c *call, args []string) error {
 			m, err := p.readPlugin(args[0])

@@ -39,7 +39,7 @@ func pluginInTenMinutes(t *testing.T, binary string) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, want := range []string{"3, and odd input", `"polite": "yes"`, "no need to shout", "as it should be", `{"marks": 9}`, "disabled"} {
+	for _, want := range []string{"3, plus unusual input", `"polite": "yes"`, "no need to shout", "as it should be", `{"marks": 9}`, "disabled"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("the commands do not print %q but\n%s", want, out)
 		}

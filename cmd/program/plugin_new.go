@@ -33,19 +33,19 @@ var pluginNames = regexp.MustCompile(`^[a-z0-9_-]{1,64}$`)
 
 func (p *program) newPluginNewCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "new NAME", Short: "Write the folder of a plugin that builds", Args: cobra.ExactArgs(1),
-		Long: `new writes the folder NAME with a plugin in Go, its plugin.json, cases to try it on, and all that it needs to be built: Go 1.24 or later
-is enough, without a network.`,
+		Use: "new NAME", Short: "Create a plugin project", Args: cobra.ExactArgs(1),
+		Long: `new creates the directory NAME with a plugin in Go, its plugin.json, test cases and a vendored SDK. Building
+it needs only Go 1.24 or later, and no network access.`,
 		Example: "  memory-graph plugin new my_guard && memory-graph plugin test my_guard",
 		RunE: func(_ *cobra.Command, args []string) error {
 			if !pluginNames.MatchString(args[0]) {
-				return usagef("%q is no name for a plugin: want 1 to 64 of a-z, 0-9, - and _", args[0])
+				return usagef("%q is not a valid plugin name: want 1 to 64 of a-z, 0-9, - and _", args[0])
 			}
 			p.started = true
 			if err := writeStarter(args[0], args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(p.stdout, "%s is written. Change %s/main.go, then:\n  memory-graph plugin test %s\n  memory-graph plugin install %s && memory-graph plugin enable %s\n",
+			_, err := fmt.Fprintf(p.stdout, "created %s. Edit %s/main.go, then run:\n  memory-graph plugin test %s\n  memory-graph plugin install %s && memory-graph plugin enable %s\n",
 				args[0], args[0], args[0], args[0], args[0])
 			return err
 		},

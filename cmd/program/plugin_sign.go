@@ -20,16 +20,16 @@ import (
 
 func (p *program) newPluginKeyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "key FILE", Short: "Make a key to sign plugins with", Args: cobra.ExactArgs(1),
-		Long: `key writes an Ed25519 key to FILE, which is for who signs plugins alone, and its public half to FILE.pub, which is for --plugin-keys of
-each server. Both are PEM, as openssl writes them.`,
+		Use: "key FILE", Short: "Generate a key for signing plugins", Args: cobra.ExactArgs(1),
+		Long: `key writes an Ed25519 private key to FILE, and the public key to FILE.pub. Keep the private key secret, and
+pass the public key to each server with --plugin-keys. Both files are PEM, compatible with openssl.`,
 		Example: "  memory-graph plugin key plugins.key",
 		RunE: func(_ *cobra.Command, args []string) error {
 			p.started = true
 			if err := writeKey(args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(p.stdout, "%s is written: keep it secret. Servers take %s%s:\n  memory-graph server --plugin-keys %s%s\n",
+			_, err := fmt.Fprintf(p.stdout, "wrote %s: keep it secret. Give servers the public key %s%s:\n  memory-graph server --plugin-keys %s%s\n",
 				args[0], args[0], config.PublicKeySuffix, args[0], config.PublicKeySuffix)
 			return err
 		},
@@ -71,13 +71,13 @@ func writeNew(file string, mode os.FileMode, content []byte) error {
 func (p *program) newPluginSignCommand() *cobra.Command {
 	var key, file string
 	cmd := &cobra.Command{
-		Use: "sign PATH", Short: "Make one file of a plugin, with a signature",
-		Long: `sign is build, and adds a signature by a key that plugin key has made. Servers with --plugin-keys take no plugins but signed ones; the
-signature is part of the file, and goes with it to all members.`,
+		Use: "sign PATH", Short: "Build a plugin into a signed file",
+		Long: `sign works like build, and adds a signature made with a key from plugin key. Servers with --plugin-keys accept
+only signed plugins. The signature is part of the file, so every member receives it.`,
 		Example: "  memory-graph plugin sign my_guard --key plugins.key && memory-graph plugin install my_guard.wasm",
 	}
-	cmd.Flags().StringVar(&key, "key", "", "the file of the private key")
-	cmd.Flags().StringVar(&file, "file", "", "the file to write; NAME.wasm if empty")
+	cmd.Flags().StringVar(&key, "key", "", "private key file")
+	cmd.Flags().StringVar(&file, "file", "", "output file (default: NAME.wasm)")
 	_ = cmd.MarkFlagRequired("key")
 	_ = cmd.MarkFlagFilename("key")
 	return p.local(cmd, func(_ context.Context, m *module.Module, out *render.Printer, _ string) error {
@@ -115,11 +115,11 @@ func readPrivateKey(file string) (ed25519.PrivateKey, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != config.PEMPrivateKey {
-		return nil, fmt.Errorf("%s holds no private key in PEM; make one: memory-graph plugin key FILE", file)
+		return nil, fmt.Errorf("%s contains no PEM private key; generate one with: memory-graph plugin key FILE", file)
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if private, ok := key.(ed25519.PrivateKey); ok {
 		return private, nil
 	}
-	return nil, errors.Join(fmt.Errorf("%s holds no Ed25519 key", file), err)
+	return nil, errors.Join(fmt.Errorf("%s contains no Ed25519 key", file), err)
 }

@@ -73,8 +73,9 @@ func (p *program) trying(ctx context.Context, m *module.Module, do func(plugin.S
 
 func (p *program) newPluginValidateCommand() *cobra.Command {
 	return p.local(&cobra.Command{
-		Use: "validate PATH", Short: "Say whether a server would take a plugin, and what it is",
-		Long:    "validate reads the file or folder of a plugin and starts it once. The digest is what --plugin-sha256 of a server takes.",
+		Use: "validate PATH", Short: "Check that a server would accept a plugin, and show its manifest",
+		Long: `validate reads a plugin's file or directory and starts the plugin once. The digest that it prints is the value
+for a server's --plugin-sha256.`,
 		Example: "  memory-graph plugin validate my_guard",
 	}, func(ctx context.Context, m *module.Module, out *render.Printer, _ string) error {
 		err := p.trying(ctx, m, func(s plugin.Source) error {
@@ -93,7 +94,7 @@ func (p *program) newPluginValidateCommand() *cobra.Command {
 			Bytes    int    `json:"bytes"`
 			SignedBy string `json:"signed_by,omitempty"`
 		}{about, m.Digest(), len(m.Packed()), config.FormatPublicKey(m.Signer())}, func() string {
-			return render.Fields("plugin", about.Name, "version", about.Version, "description", about.Description, "hooks", words(about.Hooks), "asks for", words(about.Grants),
+			return render.Fields("plugin", about.Name, "version", about.Version, "description", about.Description, "hooks", words(about.Hooks), "requests", words(about.Grants),
 				"digest", m.Digest(), "bytes", whole(uint64(len(m.Packed()))), "signed by", config.FormatPublicKey(m.Signer()))
 		})
 	})
@@ -102,12 +103,13 @@ func (p *program) newPluginValidateCommand() *cobra.Command {
 func (p *program) newPluginBuildCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
-		Use: "build PATH", Short: "Make one file of a plugin, for --plugin-dirs of a server",
-		Long: `build puts the module of a plugin and its plugin.json into one file; a program in Go is compiled first. A server runs what lies in its --plugin-dirs, once
-it is enabled. A running cluster takes a plugin by: memory-graph plugin install PATH`,
+		Use: "build PATH", Short: "Build a plugin into a single file for --plugin-dirs",
+		Long: `build packs a plugin's module and its plugin.json into one file; Go source is compiled first. A server runs a
+file in its --plugin-dirs once the plugin is enabled. To add a plugin to a running cluster, use: memory-graph
+plugin install PATH`,
 		Example: "  memory-graph plugin build my_guard --file plugins/my_guard.wasm",
 	}
-	cmd.Flags().StringVar(&file, "file", "", "the file to write; NAME.wasm if empty")
+	cmd.Flags().StringVar(&file, "file", "", "output file (default: NAME.wasm)")
 	return p.local(cmd, func(_ context.Context, m *module.Module, out *render.Printer, _ string) error {
 		return writeModule(m, cmp.Or(file, m.Manifest().Name+".wasm"), out)
 	})
@@ -152,9 +154,9 @@ func (v *verdicts) Errorf(format string, args ...any) {
 
 func (p *program) newPluginTestCommand() *cobra.Command {
 	return p.local(&cobra.Command{
-		Use: "test PATH", Short: "Try a plugin on its cases, and on odd input",
-		Long: `test runs a plugin on the cases in its folder (` + pluginCases + `), then on records that nobody would write, and looks whether its time grows with the length
-of a text. Exit code 0 when all holds, else 1.`,
+		Use: "test PATH", Short: "Run a plugin on its test cases and on unusual input",
+		Long: `test runs a plugin on the test cases in its directory (` + pluginCases + `), then on unusual records, and checks how
+its running time grows with the length of a text. Exit codes: 0 all checks pass, 1 otherwise.`,
 		Example: "  memory-graph plugin test my_guard",
 	}, func(ctx context.Context, m *module.Module, out *render.Printer, path string) error {
 		cases, err := readCases(path)
@@ -171,10 +173,10 @@ of a text. Exit code 0 when all holds, else 1.`,
 			Failed []string `json:"failed"`
 		}{m.Manifest().Name, len(cases), v.failed}
 		err = out.ShowValue(told, func() string {
-			return render.Fields("plugin", told.Plugin, "cases", fmt.Sprintf("%d, and odd input", told.Cases), "failed", strings.Join(told.Failed, "\n"))
+			return render.Fields("plugin", told.Plugin, "cases", fmt.Sprintf("%d, plus unusual input", told.Cases), "failed", strings.Join(told.Failed, "\n"))
 		})
 		if err == nil && len(v.failed) > 0 {
-			err = errors.New("the plugin does not do what it should")
+			err = errors.New("the plugin failed its tests")
 		}
 		return err
 	})
@@ -200,16 +202,17 @@ func (p *program) newPluginBenchCommand() *cobra.Command {
 	var calls, size int
 	var config string
 	cmd := &cobra.Command{
-		Use: "bench PATH", Short: "Measure what a plugin costs a call",
-		Long:    "bench calls a plugin with a prompt, one call after the other, and tells how long they took. It runs before every write: keep it below a millisecond.",
+		Use: "bench PATH", Short: "Measure a plugin's latency per call",
+		Long: `bench calls a plugin repeatedly with a prompt and reports the latency. A plugin runs before every write, so
+keep it below a millisecond.`,
 		Example: "  memory-graph plugin bench my_guard --bytes 10000",
 	}
-	cmd.Flags().IntVar(&calls, "calls", 10_000, "how many calls")
-	cmd.Flags().IntVar(&size, "bytes", 1024, "length of the prompt")
+	cmd.Flags().IntVar(&calls, "calls", 10_000, "number of calls")
+	cmd.Flags().IntVar(&size, "bytes", 1024, "size of the prompt, in bytes")
 	cmd.Flags().StringVar(&config, "config", "", configUsage)
 	return p.local(cmd, func(ctx context.Context, m *module.Module, out *render.Printer, _ string) error {
 		if calls < 1 || size < 0 || size > maxInputBytes {
-			return usagef("--calls is %d, at least 1; --bytes is %d, 0 to %d", calls, size, maxInputBytes)
+			return usagef("--calls is %d, must be at least 1; --bytes is %d, must be 0 to %d", calls, size, maxInputBytes)
 		}
 		settings := []byte("{}")
 		if config != "" {
@@ -238,8 +241,8 @@ func (p *program) newPluginBenchCommand() *cobra.Command {
 			Max    int64  `json:"max_ns"`
 		}{m.Manifest().Name, string(hook), calls, int64(at(0.5)), int64(at(0.99)), int64(at(1))}
 		return out.ShowValue(told, func() string {
-			return render.Fields("plugin", told.Plugin, "hook", told.Hook, "calls", fmt.Sprint(calls), "half of them within", at(0.5).String(), "99 of 100 within", at(0.99).String(),
-				"all within", at(1).String())
+			return render.Fields("plugin", told.Plugin, "hook", told.Hook, "calls", fmt.Sprint(calls), "p50", at(0.5).String(), "p99", at(0.99).String(),
+				"max", at(1).String())
 		})
 	})
 }

@@ -16,7 +16,7 @@ func TestANewPlugin(t *testing.T) {
 	if r := execute(t, "", "plugin", "new", "My Guard"); r.code != exitUsage {
 		t.Errorf("a name with a blank: %+v", r)
 	}
-	if r := execute(t, "", "plugin", "new", "my_guard"); r.code != exitOK || !strings.Contains(r.out, "my_guard is written") {
+	if r := execute(t, "", "plugin", "new", "my_guard"); r.code != exitOK || !strings.Contains(r.out, "created my_guard") {
 		t.Fatalf("%+v", r)
 	}
 	if r := execute(t, "", "plugin", "new", "my_guard"); r.code != exitFailed {

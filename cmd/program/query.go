@@ -27,9 +27,15 @@ func (p *program) newQueryCommand() *cobra.Command {
 	var q queryFlags
 	cmd := p.client(verb{
 		use: "query", short: "Find nodes, newest first", args: cobra.NoArgs, kind: streaming,
-		long: `Find nodes, newest first. Everything given must hold. Filters: model, finish_reason, tool_name, status, role, name, version
-(equal), content (contains), metadata.<key>, custom.<key> (equal), latency_ms, duration_ms, total_tokens (equal, or with > or <
-behind the name). A time is RFC 3339, a date, or how long ago it was (90m).`,
+		long: `Find nodes, newest first. A node must match all conditions.
+
+Filter keys:
+  model, finish_reason, tool_name, status, role, name, version   equal
+  metadata.<key>, custom.<key>                                   equal
+  content                                                        contains
+  latency_ms, duration_ms, total_tokens                          key=N, key>N or key<N
+
+A time is RFC 3339, a date, or a duration ago such as 90m.`,
 		example: `  memory-graph query --type tool --filter status=failed
   memory-graph query --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --all -o json
   memory-graph query --type response --after 24h --filter 'total_tokens>1000' --stream`,
@@ -41,7 +47,7 @@ behind the name). A time is RFC 3339, a date, or how long ago it was (90m).`,
 			}
 			switch {
 			case q.stream && q.all:
-				return usagef("--stream and --all exclude each other: both give everything")
+				return usagef("--stream and --all are mutually exclusive: each prints all matches")
 			case q.stream:
 				return c.streamQuery(ctx, req)
 			case q.all:
@@ -57,17 +63,17 @@ behind the name). A time is RFC 3339, a date, or how long ago it was (90m).`,
 
 func (q *queryFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&q.session, "session", "", "only what belongs to this session")
+	f.StringVar(&q.session, "session", "", "only nodes of this session")
 	f.StringVar(&q.nodeType, "type", "", "session, prompt, response, tool, agent or template")
-	f.StringVar(&q.after, "after", "", "not older than this")
-	f.StringVar(&q.before, "before", "", "not newer than this")
-	f.Int32Var(&q.limit, "limit", 0, "at most so many, up to 10000; 0 is the server's default")
-	f.Int32Var(&q.offset, "offset", 0, "nodes to leave out; --page-token is faster")
-	f.StringVar(&q.pageToken, "page-token", "", "continue where the page before ended")
+	f.StringVar(&q.after, "after", "", "only nodes at or after this time")
+	f.StringVar(&q.before, "before", "", "only nodes at or before this time")
+	f.Int32Var(&q.limit, "limit", 0, "maximum number of nodes, up to 10000; 0 means the server's default")
+	f.Int32Var(&q.offset, "offset", 0, "number of nodes to skip; --page-token is faster")
+	f.StringVar(&q.pageToken, "page-token", "", "continue from the token that the previous page returned")
 	f.StringArrayVar(&q.filters, "filter", nil, "key=value, may be repeated")
 	f.BoolVar(&q.skipTotal, "skip-total", false, "do not count all matches")
-	f.BoolVar(&q.stream, "stream", false, "print all matches as they come, as of one moment")
-	f.BoolVar(&q.all, "all", false, "print all pages as they come")
+	f.BoolVar(&q.stream, "stream", false, "stream all matches from one consistent snapshot")
+	f.BoolVar(&q.all, "all", false, "fetch and print all pages")
 	types := cobra.FixedCompletions([]string{"session", "prompt", "response", "tool", "agent", "template"}, cobra.ShellCompDirectiveNoFileComp)
 	_ = cmd.RegisterFlagCompletionFunc("type", types)
 }
@@ -107,7 +113,7 @@ func parseFilters(filters []string) (map[string]string, error) {
 		if f[i] != '=' {
 			key = f[:i+1]
 			if strings.HasPrefix(value, "=") {
-				return nil, usagef("--filter %q: there is no %c=, only %c", f, f[i], f[i])
+				return nil, usagef("--filter %q: %c= is not supported, only %c", f, f[i], f[i])
 			}
 		}
 		m[key] = value

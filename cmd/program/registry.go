@@ -11,7 +11,7 @@ import (
 )
 
 func (p *program) newRegistryCommand() *cobra.Command {
-	return p.group("registry", "Ask the model registry that the cluster tells of its sessions",
+	return p.group("registry", "Query the model registry that the cluster reports its sessions to",
 		`  memory-graph registry status
   memory-graph registry model gpt-4`,
 		p.newRegistryStatusCommand(), p.newRegistryModelCommand(), p.newRegistryUsageCommand())
@@ -19,7 +19,7 @@ func (p *program) newRegistryCommand() *cobra.Command {
 
 func (p *program) newRegistryStatusCommand() *cobra.Command {
 	return p.client(verb{
-		use: "status", short: "Tell whether the registry is well, and what it has still to be told", args: cobra.NoArgs, kind: plain,
+		use: "status", short: "Show the registry's health and the backlog of events to send to it", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph registry status",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			r, err := c.registry.Status(ctx, &pb.RegistryStatusRequest{})
@@ -27,7 +27,7 @@ func (p *program) newRegistryStatusCommand() *cobra.Command {
 				return err
 			}
 			return c.out.Show(r, func() string {
-				well := "is well"
+				well := "healthy"
 				if !r.GetHealthy() {
 					well = r.GetProblem()
 				}
@@ -39,7 +39,7 @@ func (p *program) newRegistryStatusCommand() *cobra.Command {
 
 func (p *program) newRegistryModelCommand() *cobra.Command {
 	return p.client(verb{
-		use: "model MODEL", short: "Tell what the registry knows of a model", args: cobra.ExactArgs(1), kind: plain,
+		use: "model MODEL", short: "Show a model's registry entry", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph registry model gpt-4 -o json",
 		run: func(ctx context.Context, c *call, args []string) error {
 			m, err := c.registry.Model(ctx, &pb.RegistryModelRequest{ModelId: args[0]})
@@ -49,11 +49,11 @@ func (p *program) newRegistryModelCommand() *cobra.Command {
 			return c.out.Show(m, func() string {
 				asked := instantText(m.GetAskedAt())
 				if m.GetStale() {
-					asked += ", and the registry does not answer now"
+					asked += " (cached; the registry is not responding)"
 				}
 				return render.Fields("model", m.GetModelId(), "version", m.GetVersion(), "provider", m.GetProvider(), "temperature", decimal(m.Temperature),
 					"max tokens", integer(m.MaxTokens), "top p", decimal(m.TopP), "frequency penalty", decimal(m.FrequencyPenalty),
-					"presence penalty", decimal(m.PresencePenalty), "asked", asked)
+					"presence penalty", decimal(m.PresencePenalty), "fetched", asked)
 			})
 		},
 	})
@@ -61,7 +61,7 @@ func (p *program) newRegistryModelCommand() *cobra.Command {
 
 func (p *program) newRegistryUsageCommand() *cobra.Command {
 	return p.client(verb{
-		use: "usage SESSION", short: "Tell how many tokens a session has used, as the registry counts them", args: cobra.ExactArgs(1), kind: plain,
+		use: "usage SESSION", short: "Show a session's token usage as recorded by the registry", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph registry usage 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run: func(ctx context.Context, c *call, args []string) error {
 			u, err := c.registry.Usage(ctx, &pb.RegistryUsageRequest{SessionId: args[0]})

@@ -101,7 +101,7 @@ func TestTheRegistryHearsOfSessionsAndTokens(t *testing.T) {
 		}
 	}
 	eventually(t, "the registry counts the first session", counted(first), s)
-	if out := s.must(t, "registry", "status"); !strings.Contains(out, "is well") {
+	if out := s.must(t, "registry", "status"); !strings.Contains(out, "registry  healthy") {
 		t.Errorf("status prints %s", out)
 	}
 
@@ -109,7 +109,7 @@ func TestTheRegistryHearsOfSessionsAndTokens(t *testing.T) {
 	second := converse(t, s.api)
 	asked := r.asked.Load()
 	eventually(t, "the registry that is down is asked", func() bool { return r.asked.Load() > asked }, s)
-	if out := s.must(t, "registry", "status"); strings.Contains(out, "is well") || !strings.Contains(out, "behind") {
+	if out := s.must(t, "registry", "status"); strings.Contains(out, "registry  healthy") || !strings.Contains(out, "behind") {
 		t.Errorf("status of a registry that is down prints %s", out)
 	}
 	if e := execute(t, "", "registry", "model", "gpt-4", "--address", s.api); e.code != exitFailed || !strings.Contains(e.err, "REGISTRY_UNAVAILABLE") {

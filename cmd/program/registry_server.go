@@ -16,11 +16,12 @@ func (p *program) newRegistryServerCommand() *cobra.Command {
 		Use:     "registry-server",
 		GroupID: groupServer,
 		Short:   "Start a small model registry",
-		Long: `registry-server keeps models, sessions and the tokens that they have used, for those who have no model registry yet. It
-speaks HTTP and JSON: docs/REGISTRY.md has its routes and how to fill it. What it has acknowledged survives a crash.
+		Long: `registry-server is a minimal model registry, for deployments that have none. It stores models, sessions and
+token usage, and serves them as JSON over HTTP; docs/REGISTRY.md lists the routes. Acknowledged writes survive
+a crash.
 
-Callers need a key: Authorization: Bearer KEY. Without any it only listens on this machine. It does not encrypt: put a proxy that
-ends TLS before it where others than your own network can reach it.`,
+Clients authenticate with Authorization: Bearer KEY. Without a key, the server listens only on loopback. It
+does not support TLS: put a TLS-terminating proxy in front of it if it is reachable from outside your network.`,
 		Example: `  memory-graph registry-server
   openssl rand -hex 32 > registry.key
   memory-graph registry-server --addr 0.0.0.0:8081 --data-dir /var/lib/registry --api-key-file registry.key`,

@@ -13,13 +13,14 @@ import (
 func (p *program) newHoldCommand() *cobra.Command {
 	reason := ""
 	return p.client(verb{
-		use: "hold SESSION", short: "Put a session under a legal hold", args: cobra.ExactArgs(1), kind: plain,
-		long: `hold keeps a session, in the graph or archived, from being changed, deleted or archived, by people, policies and jobs alike. What is new it still takes.
-Agents and templates that it refers to are not deleted either, unless they have thousands of edges.`,
+		use: "hold SESSION", short: "Place a legal hold on a session", args: cobra.ExactArgs(1), kind: plain,
+		long: `hold prevents a session, live or archived, from being modified, deleted or archived, whether by clients,
+policies or jobs. New records can still be added to it. Agents and templates that it refers to cannot be
+deleted either, unless they have thousands of edges.`,
 		example: `  memory-graph archive hold 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --reason "case 12"
   memory-graph archive list --held`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&reason, "reason", "", "why, for people (required)")
+			cmd.Flags().StringVar(&reason, "reason", "", "reason for the hold, as free text (required)")
 			_ = cmd.MarkFlagRequired("reason")
 		},
 		run: func(ctx context.Context, c *call, args []string) error { return setHold(ctx, c, args[0], reason) },
@@ -28,7 +29,7 @@ Agents and templates that it refers to are not deleted either, unless they have 
 
 func (p *program) newReleaseCommand() *cobra.Command {
 	return p.client(verb{
-		use: "release SESSION", short: "Take the legal hold off a session", args: cobra.ExactArgs(1), kind: plain,
+		use: "release SESSION", short: "Release the legal hold on a session", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph archive release 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run:     func(ctx context.Context, c *call, args []string) error { return setHold(ctx, c, args[0], "") },
 	})
@@ -45,12 +46,12 @@ func setHold(ctx context.Context, c *call, id, reason string) error {
 func (p *program) newDueCommand() *cobra.Command {
 	days, token := int32(0), ""
 	return p.client(verb{
-		use: "due", short: "List sessions that have been kept for as long as their policies say", args: cobra.NoArgs, kind: plain,
-		long:    `due deletes nothing. Once a day the leader deletes those whose policy says so.`,
+		use: "due", short: "List sessions whose retention period has expired", args: cobra.NoArgs, kind: plain,
+		long:    `due only lists sessions. Once a day, the leader deletes those whose policy has automatic deletion.`,
 		example: "  memory-graph archive due --days-ahead 30",
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().Int32Var(&days, "days-ahead", 0, "also those that are due so many days from now")
-			cmd.Flags().StringVar(&token, "page-token", "", "go on behind an earlier list, which has told it")
+			cmd.Flags().Int32Var(&days, "days-ahead", 0, "also list sessions that expire within this many days")
+			cmd.Flags().StringVar(&token, "page-token", "", "continue from the token that the previous page returned")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
 			r, err := c.archives.ListDue(ctx, &pb.ListDueSessionsRequest{DaysAhead: days, PageToken: token})
@@ -62,7 +63,7 @@ func (p *program) newDueCommand() *cobra.Command {
 				for _, d := range r.GetSessions() {
 					rows = append(rows, []string{d.GetSessionId(), d.GetPolicy(), instantText(d.GetDueAt()), fate(d)})
 				}
-				text := render.Table([]string{"session", "policy", "due", "what becomes of it"}, rows)
+				text := render.Table([]string{"session", "policy", "due", "action"}, rows)
 				if r.GetNextPageToken() != "" {
 					text += "\nmore: --page-token " + r.GetNextPageToken() + "\n"
 				}
@@ -76,18 +77,18 @@ func (p *program) newDueCommand() *cobra.Command {
 func fate(d *pb.DueSession) string {
 	switch {
 	case d.GetHold() != "":
-		return "stays: " + d.GetHold()
+		return "keep, legal hold: " + d.GetHold()
 	case !d.GetAutoDelete():
-		return "stays: its policy deletes nothing"
+		return "keep: the policy has no automatic deletion"
 	case d.GetArchived():
-		return "is deleted from the vault"
+		return "delete from the vault"
 	default:
-		return "is deleted"
+		return "delete"
 	}
 }
 
 func (p *program) newPolicyCommand() *cobra.Command {
-	return p.group("policy", "Say for how long sessions are kept",
+	return p.group("policy", "Manage retention policies",
 		`  memory-graph archive policy set support --days 90 --delete
   memory-graph archive policy set everyone --level gdpr --default
   memory-graph archive policy list`,
@@ -126,16 +127,17 @@ func yes(b bool) string {
 func (p *program) newPolicySetCommand() *cobra.Command {
 	policy := &pb.RetentionPolicy{}
 	return p.client(verb{
-		use: "set NAME", short: "Make a retention policy, or change it", args: cobra.ExactArgs(1), kind: plain,
-		long: `set says for how long sessions are kept that name the policy in their metadata, as retention_policy. The days count from when a session was last written to; those of the
-level gdpr are the most that it may be kept, and count from its creation.`,
+		use: "set NAME", short: "Create or update a retention policy", args: cobra.ExactArgs(1), kind: plain,
+		long: `set defines the retention period of the sessions that name this policy in their metadata, as retention_policy.
+The period starts at a session's last write. For the level gdpr it is a maximum, and starts at the session's
+creation.`,
 		example: "  memory-graph archive policy set support --days 90 --delete",
 		flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			f.Int32Var(&policy.Days, "days", 0, "how long to keep a session, 1 to 36525 (default as the level commonly has it: 365, 2555, 2555, 1095)")
+			f.Int32Var(&policy.Days, "days", 0, "retention period in days, 1 to 36525 (default by level: standard 365, hipaa 2555, gdpr 2555, pci 1095)")
 			f.StringVar(&policy.Level, "level", "standard", "standard, hipaa, gdpr or pci")
-			f.BoolVar(&policy.AutoDelete, "delete", false, "delete sessions when their days are over, from the graph and from the vault")
-			f.BoolVar(&policy.IsDefault, "default", false, "have it for sessions that name no policy")
+			f.BoolVar(&policy.AutoDelete, "delete", false, "delete expired sessions from the graph and the vault")
+			f.BoolVar(&policy.IsDefault, "default", false, "apply this policy to sessions that name none")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			policy.Name = args[0]
@@ -152,7 +154,7 @@ level gdpr are the most that it may be kept, and count from its creation.`,
 
 func (p *program) newPolicyRemoveCommand() *cobra.Command {
 	return p.client(verb{
-		use: "remove NAME", short: "Remove a retention policy; its sessions are then under the default", args: cobra.ExactArgs(1), kind: plain,
+		use: "remove NAME", short: "Remove a retention policy; its sessions fall back to the default policy", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph archive policy remove support",
 		run: func(ctx context.Context, c *call, args []string) error {
 			r, err := c.archives.RemovePolicy(ctx, &pb.RemoveRetentionPolicyRequest{Name: args[0]})

@@ -71,10 +71,12 @@ func (p *program) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "memory-graph",
 		Short: "A durable graph of what LLM applications said, saw and did",
-		Long: `memory-graph records sessions, prompts, responses, tool calls, agents and templates, and the edges between them.
+		Long: `memory-graph records sessions, prompts, responses, tool calls, agents and templates, and the edges between
+them.
 
-The same program is the server and its client. Client commands take --address, else MEMORY_GRAPH_ADDRESS, else ` + defaultAddress + `.
-Exit codes: 0 done, 1 failed, 2 wrong usage.`,
+The same program is both server and client. Client commands connect to --address, or MEMORY_GRAPH_ADDRESS, or
+by default to ` + defaultAddress + `.
+Exit codes: 0 success, 1 failure, 2 usage error.`,
 		Example: `  memory-graph dev
   memory-graph import chats/*.jsonl
   memory-graph session list

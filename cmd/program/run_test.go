@@ -139,8 +139,8 @@ func TestWrongUsage(t *testing.T) {
 		{"after", "", []string{"query", "--after", "yesterday"}, "RFC 3339"},
 		{"before", "", []string{"query", "--before", "-5m"}, "RFC 3339"},
 		{"filter", "", []string{"query", "--filter", "model"}, "key=value"},
-		{"filter operator", "", []string{"query", "--filter", "latency_ms>=5"}, "there is no >="},
-		{"stream and all", "", []string{"query", "--stream", "--all"}, "exclude"},
+		{"filter operator", "", []string{"query", "--filter", "latency_ms>=5"}, ">= is not supported"},
+		{"stream and all", "", []string{"query", "--stream", "--all"}, "mutually exclusive"},
 		{"no JSON", "{", []string{"node", "create"}, "-:"},
 		{"broken array", "[{", []string{"node", "create"}, "-:"},
 		{"unknown field", `[{"prompt":{"colour":1}}]`, []string{"node", "create"}, "element 1"},
@@ -310,8 +310,8 @@ func TestExplainOrdinaryErrors(t *testing.T) {
 // TestAdviceFitsTheReason: what is used up decides what to do.
 func TestAdviceFitsTheReason(t *testing.T) {
 	for reason, want := range map[string]string{
-		"READ_TOO_SLOWLY": "write to a file", "DISK_RESERVE": "make room on the server's disk", "OVERLOADED": "a little later", "": "--limit",
-		"REQUEST_TOO_LARGE": "send less", "REPLY_TOO_LARGE": "--limit",
+		"READ_TOO_SLOWLY": "write to a file", "DISK_RESERVE": "free disk space on the server", "OVERLOADED": "try again later", "": "--limit",
+		"REQUEST_TOO_LARGE": "smaller request", "REPLY_TOO_LARGE": "--limit",
 	} {
 		s, err := status.New(codes.ResourceExhausted, "no more").WithDetails(&errdetails.ErrorInfo{Reason: reason})
 		if err != nil {

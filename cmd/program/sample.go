@@ -25,7 +25,7 @@ var sampleFiles embed.FS
 func isEmpty(ctx context.Context, conn grpc.ClientConnInterface) (bool, error) {
 	m, err := graphgrpc.NewMemoryGraphServiceClient(conn).GetMetrics(ctx, &emptypb.Empty{})
 	if err != nil {
-		return false, fmt.Errorf("look whether the graph is empty: %w", err)
+		return false, fmt.Errorf("check whether the graph is empty: %w", err)
 	}
 	return m.GetTotalNodes() == 0, nil
 }

@@ -51,7 +51,7 @@ func TestDevServes(t *testing.T) {
 	if r := execute(t, "", "health", "--address", s.api, "--timeout", "5s"); r.code != exitFailed {
 		t.Errorf("health of a server that has gone: %+v", r)
 	}
-	if got := s.err.String(); !strings.Contains(got, "stopping") || strings.Contains(got, "others than this machine") {
+	if got := s.err.String(); !strings.Contains(got, "stopping") || strings.Contains(got, "non-loopback address") {
 		t.Errorf("log:\n%s", got)
 	}
 }
@@ -87,7 +87,7 @@ func TestSampleIsLoadedIntoAnEmptyGraphOnly(t *testing.T) {
 	}
 	for _, want := range []string{
 		"\n  bin/memory-graph session list --address " + s.api + "\n", "events --follow --address", "import PATH --address", "http://" + s.metrics + "/",
-		"the data stays in " + folder + ".",
+		"the data is kept in " + folder + ".",
 	} {
 		if !strings.Contains(after, want) {
 			t.Errorf("%q is missing in\n%s", want, after)
@@ -234,7 +234,7 @@ func TestLogs(t *testing.T) {
 		if err := json.Unmarshal([]byte(line), &entry); err != nil {
 			t.Errorf("%v: %s", err, line)
 		}
-		warned = warned || entry.Level == "warn" && strings.Contains(entry.Message, "no credentials") && entry.Address == s.api
+		warned = warned || entry.Level == "warn" && strings.Contains(entry.Message, "without authentication") && entry.Address == s.api
 	}
 	if !warned {
 		t.Errorf("nobody was warned of the open address:\n%s", s.err)

@@ -11,27 +11,29 @@ import (
 )
 
 // whereSettingsComeFrom is what the help of every server says of its settings.
-const whereSettingsComeFrom = `Each setting is taken from its flag, else from the environment variable named with it, else from the file that --config
-names, else from its default. The file is YAML; its keys are the names of the flags. --print-config shows what is in
-effect and where each value comes from, and starts nothing.`
+const whereSettingsComeFrom = `Each setting comes from its flag, then the environment variable shown with the flag, then the --config file,
+then its default. The file is YAML, with flag names as keys. --print-config prints the effective settings and
+their sources, and exits.`
 
 func (p *program) newServerCommand() *cobra.Command {
 	cfg := &config.Config{Version: version}
 	cmd := &cobra.Command{
 		Use:     "server",
 		GroupID: groupServer,
-		Short:   "Start a node of a cluster, or a server of one node",
-		Long: `server starts a node. With --peer-addr it has peers: nodes that find each other become one cluster, any of them answers
-any call, and a majority of them is enough to go on. Without one it is a durable server of one node, as dev is, and opens no
-port for peers.
+		Short:   "Start a cluster node or a single-node server",
+		Long: `server starts a node. With --peer-addr it is part of a cluster: any node answers any call, and the cluster
+stays available while a majority of the voters is up. Without --peer-addr it is a durable single-node server,
+like dev, and opens no peer port.
 
-Three nodes that are all told --bootstrap-expect 3 and --join one another form a cluster once, in whatever order they start.
-A node that is only told whom to join becomes a member of the cluster that it finds. A node with data goes on where it was.
-What a server of one node has stored becomes the first node of a cluster: start server on its folder with --peer-addr.
+Three nodes started with --bootstrap-expect 3 and each other's addresses in --join bootstrap one cluster, in
+any start order. A node started with only --join joins the cluster that it finds. A node that has data resumes
+its membership. To turn a single-node server into the first node of a cluster, start server on its data
+directory with --peer-addr.
 
-Peers are one another's by a secret that all share. Make one with: memory-graph cluster secret > cluster.secret
-It is read from the file that --cluster-secret-file names, or from CLUSTER_SECRET. One secret a line: the first is used, all
-are accepted, and the file is read again when it changes.
+Peers authenticate each other with a shared secret. Generate one with:
+  memory-graph cluster secret > cluster.secret
+It is read from --cluster-secret-file or CLUSTER_SECRET. The file has one secret per line: the first is used,
+all are accepted, and the file is reloaded when it changes.
 
 ` + whereSettingsComeFrom,
 		Example: `  memory-graph server --data-dir /var/lib/memory-graph

@@ -25,7 +25,7 @@ func sessionFacts(s *pb.Session) string {
 func (p *program) newSessionCreateCommand() *cobra.Command {
 	var metadata []string
 	return p.client(verb{
-		use: "create", short: "Open a session", args: cobra.NoArgs, kind: write,
+		use: "create", short: "Create a session", args: cobra.NoArgs, kind: write,
 		example: "  memory-graph session create --metadata user=ada --metadata app=support",
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringArrayVar(&metadata, "metadata", nil, "key=value, may be repeated")
@@ -46,7 +46,7 @@ func (p *program) newSessionCreateCommand() *cobra.Command {
 
 func (p *program) newSessionGetCommand() *cobra.Command {
 	return p.client(verb{
-		use: "get ID", short: "Show what a session is, without its content", args: cobra.ExactArgs(1),
+		use: "get ID", short: "Show a session's state and metadata, without its content", args: cobra.ExactArgs(1),
 		example: "  memory-graph session get 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 -o json",
 		run: func(ctx context.Context, c *call, args []string) error {
 			s, err := c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: args[0]})
@@ -64,9 +64,9 @@ func (p *program) newSessionListCommand() *cobra.Command {
 		use: "list", short: "List sessions, newest first", args: cobra.NoArgs,
 		example: "  memory-graph session list --limit 20",
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().Int32Var(&req.Limit, "limit", 0, "sessions on a page, at most 10000; 0 is the server's default of 100")
-			cmd.Flags().Int32Var(&req.Offset, "offset", 0, "sessions to leave out; --page-token is faster")
-			cmd.Flags().StringVar(&req.PageToken, "page-token", "", "continue where the page before ended")
+			cmd.Flags().Int32Var(&req.Limit, "limit", 0, "sessions per page, up to 10000; 0 means the server's default of 100")
+			cmd.Flags().Int32Var(&req.Offset, "offset", 0, "number of sessions to skip; --page-token is faster")
+			cmd.Flags().StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
 			list, err := c.graph.ListSessions(ctx, req)
@@ -102,7 +102,7 @@ func page(shown int, total int64, atLeast bool, next string) string {
 
 func (p *program) newSessionCloseCommand() *cobra.Command {
 	return p.client(verb{
-		use: "close ID", short: "End a session: it takes no more prompts", args: cobra.ExactArgs(1), kind: write,
+		use: "close ID", short: "Close a session, so that it accepts no more prompts", args: cobra.ExactArgs(1), kind: write,
 		example: "  memory-graph session close 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11",
 		run: func(ctx context.Context, c *call, args []string) error {
 			s, err := c.graph.CloseSession(ctx, &pb.CloseSessionRequest{SessionId: args[0]})
@@ -135,15 +135,15 @@ func (c *call) deleted(what, id string) error {
 func (p *program) newSessionShowCommand() *cobra.Command {
 	var draw render.TreeOptions
 	return p.client(verb{
-		use: "show ID", short: "Draw a session as a tree", args: cobra.ExactArgs(1),
-		long: `Draw a session as a tree: prompts, the responses to them, the tool calls of those with their status and duration, with
-agents, templates, tokens and times. Long texts are cut to one line; --full shows them whole.`,
+		use: "show ID", short: "Show a session as a tree", args: cobra.ExactArgs(1),
+		long: `Show a session as a tree of prompts, responses and tool calls, with status, duration, agents, templates, token
+counts and timestamps. Long texts are truncated to one line unless --full is set.`,
 		example: `  memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --full | less`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().BoolVar(&draw.Full, "full", false, "show texts whole")
+			cmd.Flags().BoolVar(&draw.Full, "full", false, "do not truncate texts")
 			cmd.Flags().BoolVar(&draw.IDs, "ids", false, "show the id of each node")
-			cmd.Flags().IntVar(&draw.Width, "width", 0, "columns of a line; 0 is the terminal's width")
+			cmd.Flags().IntVar(&draw.Width, "width", 0, "line width in columns; 0 means the terminal's width")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			story, err := render.FetchSessionTree(ctx, c.graph, args[0])

@@ -16,7 +16,7 @@ import (
 
 func (p *program) newStatsCommand() *cobra.Command {
 	cmd := p.client(verb{
-		use: "stats", short: "Count what the graph holds", args: cobra.NoArgs,
+		use: "stats", short: "Show graph size and request statistics", args: cobra.NoArgs,
 		example: "  memory-graph stats -o json",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			m, err := c.graph.GetMetrics(ctx, &emptypb.Empty{})
@@ -38,7 +38,7 @@ func (p *program) newStatsCommand() *cobra.Command {
 
 func (p *program) newHealthCommand() *cobra.Command {
 	cmd := p.client(verb{
-		use: "health", short: "Ask whether the server serves: exit code 0 when it does, else 1", args: cobra.NoArgs,
+		use: "health", short: "Check the server's health; exit code 0 if it is serving, else 1", args: cobra.NoArgs,
 		example: "  memory-graph health --address 127.0.0.1:50051 --timeout 2s",
 		run: func(ctx context.Context, c *call, _ []string) error {
 			h, err := c.graph.Health(ctx, &emptypb.Empty{})
@@ -47,10 +47,10 @@ func (p *program) newHealthCommand() *cobra.Command {
 			}
 			err = c.out.Show(h, func() string {
 				up := time.Duration(h.GetUptimeSeconds()) * time.Second
-				return render.Fields("status", h.GetStatus().String(), "version", h.GetVersion(), "up", up.String())
+				return render.Fields("status", h.GetStatus().String(), "version", h.GetVersion(), "uptime", up.String())
 			})
 			if err == nil && h.GetStatus() != pb.HealthResponse_SERVING {
-				err = errors.New("the server does not serve; its log says why")
+				err = errors.New("the server is not serving; see its log for the reason")
 			}
 			return err
 		},

@@ -25,13 +25,13 @@ func (p *program) newTemplateCreateCommand() *cobra.Command {
 	var variables []string
 	return p.client(verb{
 		use: "create", short: "Create a template, from flags or from JSON", args: cobra.NoArgs, kind: write,
-		long: `Create a template, from flags or from JSON. Variables stand in the text as {{name}}. A variable that is named by
---variable is required and may be any text; defaults, patterns and types need JSON.`,
+		long: `Create a template, from flags or from JSON. Write variables in the text as {{name}}. A variable declared with
+--variable is required and accepts any text; use JSON for defaults, patterns and types.`,
 		example: `  memory-graph template create --name greeting --text "Hey {{name}}, how are you?" --variable name
   memory-graph template create --file greeting.json`,
 		flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			f.StringVarP(&file, "file", "f", "", "JSON of the template; - is standard input; excludes the other flags")
+			f.StringVarP(&file, "file", "f", "", "JSON file with the template; - is standard input; cannot be combined with the other flags")
 			f.StringVar(&t.Name, "name", "", "name of the template")
 			f.StringVar(&t.TemplateText, "text", "", "the text; - reads standard input")
 			f.StringVar(&t.Version, "template-version", "", "MAJOR.MINOR.PATCH; the server's default is 1.0.0")
@@ -70,8 +70,8 @@ func (p *program) newTemplateListCommand() *cobra.Command {
 		use: "list", short: "List templates, newest first", args: cobra.NoArgs,
 		example: "  memory-graph template list --limit 20",
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().Int32Var(&q.limit, "limit", 0, "at most so many, up to 10000; 0 is the server's default")
-			cmd.Flags().StringVar(&q.pageToken, "page-token", "", "continue where the page before ended")
+			cmd.Flags().Int32Var(&q.limit, "limit", 0, "maximum number of templates, up to 10000; 0 means the server's default")
+			cmd.Flags().StringVar(&q.pageToken, "page-token", "", "continue from the token that the previous page returned")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
 			req, err := q.request(p.now())
@@ -104,11 +104,11 @@ func (p *program) newTemplateInstantiateCommand() *cobra.Command {
 	req := &pb.InstantiateTemplateRequest{}
 	var values []string
 	return p.client(verb{
-		use: "instantiate ID", short: "Make a prompt of a template", args: cobra.ExactArgs(1), kind: write,
+		use: "instantiate ID", short: "Create a prompt from a template", args: cobra.ExactArgs(1), kind: write,
 		example: `  memory-graph template instantiate 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e \
     --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --var name=Alice`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&req.SessionId, "session", "", "id of the session that the prompt goes to")
+			cmd.Flags().StringVar(&req.SessionId, "session", "", "id of the session to add the prompt to")
 			cmd.Flags().StringArrayVar(&values, "var", nil, "name=value, may be repeated")
 			require(cmd, "session")
 		},

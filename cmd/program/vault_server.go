@@ -20,21 +20,21 @@ func (p *program) newVaultServerCommand() *cobra.Command {
 		Use:     "vault-server",
 		GroupID: groupServer,
 		Short:   "Start a small vault for archives",
-		Long: `vault-server keeps archives of sessions in a folder, for those who have no vault yet. It speaks HTTP and JSON: docs/VAULT.md
-has its routes. What it has acknowledged survives a crash. It deletes what is due under a policy, and nothing that is under a legal hold.
+		Long: `vault-server is a minimal vault, for deployments that have none. It stores session archives in a directory and
+serves them as JSON over HTTP; docs/VAULT.md lists the routes. Acknowledged writes survive a crash. It deletes
+archives whose retention policy has expired, unless they are under a legal hold. Archives arrive encrypted,
+and the vault has no key to decrypt them.
 
-Archives are encrypted before they come: the server has no key to open them, and needs none.
-
-Callers need a key: Authorization: Bearer KEY. Without any it only listens on this machine. It does not encrypt the connection: put a
-proxy that ends TLS before it where others than your own network can reach it.`,
+Clients authenticate with Authorization: Bearer KEY. Without a key, the server listens only on loopback. It
+does not support TLS: put a TLS-terminating proxy in front of it if it is reachable from outside your network.`,
 		Example: `  memory-graph vault-server
   openssl rand -hex 32 > vault.key
   memory-graph vault-server --addr 0.0.0.0:8082 --data-dir /var/lib/vault --api-key-file vault.key`,
 		Args: cobra.NoArgs,
 	}
 	s.AddFlags(cmd)
-	cmd.Flags().Var(&most, "max-body", "how large a request may be, as 64GiB")
-	cmd.Flags().StringVar(&lies, "lies", "", "lie, to test clients: corrupt,forget,repeat")
+	cmd.Flags().Var(&most, "max-body", "maximum request size, such as 64GiB")
+	cmd.Flags().StringVar(&lies, "lies", "", "return wrong answers on purpose, to test clients: corrupt,forget,repeat")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		told, err := vaultserver.ParseLies(lies)
 		if err != nil {
@@ -42,7 +42,7 @@ proxy that ends TLS before it where others than your own network can reach it.`,
 		}
 		return p.serveHTTP(cmd.Context(), s, func(folder string, keys inbound.Keys, logger hclog.Logger) (server.HTTPService, error) {
 			if told != (vaultserver.Lies{}) {
-				logger.Warn("this server lies because --lies asks for it", "lies", lies)
+				logger.Warn("this server returns wrong answers on purpose, because --lies is set", "lies", lies)
 			}
 			return vaultserver.New(vaultserver.Config{
 				Folder: folder, Keys: keys, MaxBodyBytes: int64(most), Lies: told, Logger: logger.Named("vault"),

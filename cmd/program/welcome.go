@@ -23,7 +23,7 @@ func (p *program) welcome(ctx context.Context, cfg config.Config, logger hclog.L
 	}
 	for _, a := range []net.Addr{api, metrics} {
 		if tcp, ok := a.(*net.TCPAddr); !ok || !tcp.IP.IsLoopback() {
-			logger.Warn("others than this machine may connect: no credentials are asked for and nothing is encrypted", "address", a.String())
+			logger.Warn("listening on a non-loopback address without authentication or encryption", "address", a.String())
 		}
 	}
 	text := fmt.Sprintf("ready grpc=%s metrics=%s %sdata=%s\n", api, metrics, peers, render.QuoteValue(cfg.DataLocation()))
@@ -64,12 +64,12 @@ func (p *program) showSample(ctx context.Context, address string) error {
 }
 
 func (p *program) nextSteps(cfg config.Config, api, metrics string) string {
-	self, address, end := render.ShellQuote(p.self), " --address "+api, "the data stays in "+render.Sanitize(cfg.DataDir)
+	self, address, end := render.ShellQuote(p.self), " --address "+api, "the data is kept in "+render.Sanitize(cfg.DataDir)
 	if api == defaultAddress && p.getenv(addressVariable) == "" {
 		address = ""
 	}
 	if cfg.InMemory {
-		end = "the data goes with it"
+		end = "the in-memory data is then lost"
 	}
 	return fmt.Sprintf(`
 try, in another terminal:

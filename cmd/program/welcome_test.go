@@ -47,8 +47,8 @@ func TestNextSteps(t *testing.T) {
 		// The commands that follow would go to where the variable points.
 		{onDisk, "memory-graph", "elsewhere:1", defaultAddress, "session list --address " + defaultAddress + "\n", "elsewhere"},
 		{onDisk, "my tools/mg", "", defaultAddress, "\n  'my tools/mg' session list\n", "memory-graph"},
-		{onDisk, "mg", "", defaultAddress, "the data stays in ./data.\n", "goes with it"},
-		{inMemory, "mg", "", defaultAddress, "the data goes with it.\n", "stays"},
+		{onDisk, "mg", "", defaultAddress, "the data is kept in ./data.\n", "is then lost"},
+		{inMemory, "mg", "", defaultAddress, "the in-memory data is then lost.\n", "is kept"},
 	}
 	for _, tt := range tests {
 		p := surroundings(map[string]string{addressVariable: tt.env}, nil, nil)
@@ -72,7 +72,7 @@ func TestWelcomeWarnsOfOpenAddresses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Count(log.String(), "nothing is encrypted"); got != tt.want {
+		if got := strings.Count(log.String(), "without authentication or encryption"); got != tt.want {
 			t.Errorf("%+v: %d warnings\n%s", tt, got, &log)
 		}
 		if want := "ready grpc=" + tt.api + " metrics=" + tt.metrics + " data=\"my data\"\n"; out.String() != want {
@@ -85,7 +85,7 @@ func TestWelcomeWarnsOfOpenAddresses(t *testing.T) {
 func TestSampleThatCannotBeLoaded(t *testing.T) {
 	cfg := config.Config{Sample: true}
 	for method, want := range map[string]string{
-		"GetMetrics": "look whether the graph is empty: broken (Internal)", "Import": "load the sample: import: broken (Internal)", "GetSession": "show the sample: broken (Internal)",
+		"GetMetrics": "check whether the graph is empty: broken (Internal)", "Import": "load the sample: import: broken (Internal)", "GetSession": "show the sample: broken (Internal)",
 	} {
 		f := startFake(t)
 		f.refusing(method, status.Error(codes.Internal, "broken"))

@@ -91,11 +91,11 @@ func TestComplianceWorkflow(t *testing.T) {
 	s.run("archive", "release", own[1])
 	receipt := s.path("receipt.json")
 	s.run("erase", "subject", "user=ada@example.com", "--receipt", receipt)
-	if said := string(s.run("erase", "verify", receipt, "--subject", "user=ada@example.com")); !strings.Contains(said, "is right") {
+	if said := string(s.run("erase", "verify", receipt, "--subject", "user=ada@example.com")); !strings.Contains(said, "valid") {
 		t.Errorf("the receipt: %s", said)
 	}
 	s.bringBack("ada@example.com")
-	if _, err := s.cluster.Command(t.Context(), s.cluster.Nodes[0], "erase", "verify", receipt, "--subject", "user=ada@example.com"); err == nil || !strings.Contains(err.Error(), "Erase it again") {
+	if _, err := s.cluster.Command(t.Context(), s.cluster.Nodes[0], "erase", "verify", receipt, "--subject", "user=ada@example.com"); err == nil || !strings.Contains(err.Error(), "erase it again") {
 		t.Errorf("a session that is older than the erasure is there: %v", err)
 	}
 	s.run("erase", "subject", "user=ada@example.com")
