@@ -123,7 +123,7 @@ func Workloads() []Workload {
 		{Name: "query", Short: "first page (100) of a session's prompts", clients: 16, run: (*bench).query},
 		{Name: "query-all", Short: "first page (100) of all prompts", clients: 16, run: (*bench).queryAll},
 		{Name: "stream", Short: "StreamQuery of a session's prompts", clients: 1, sessions: 1, run: (*bench).stream},
-		{Name: "events", Short: "AddPrompt (with --batch: BatchCreateNodes) while one subscriber hears all events", clients: 64, run: (*bench).events},
+		{Name: "events", Short: "AddPrompt (with --batch: BatchCreateNodes) while one subscriber receives all events", clients: 64, run: (*bench).events},
 		{Name: "feed", Short: "StreamEvents from the beginning", clients: 1, run: (*bench).feed},
 		{Name: "fill", Short: "Import of --preload prompts into an empty server, in sessions of a thousand", clients: growthStreams, apart: true, run: (*bench).fill},
 		{Name: "import", Short: "GraphTransferService.Import of prompts with their edges", clients: 2, batch: 333, run: (*bench).imports},
