@@ -220,7 +220,7 @@ func TestFolderThatIsNotWholeIsRefused(t *testing.T) {
 		"log rotten":    {func(f identity.Folder) error { return rot(f.Raft() + "/" + raftlog.FirstLog) }, raftlog.ErrDamaged, raftlog.FirstLog},
 		"log gone":      {func(f identity.Folder) error { return os.Remove(f.Raft() + "/" + raftlog.FirstLog) }, fs.ErrNotExist, raftlog.FirstLog},
 		"vote gone":     {func(f identity.Folder) error { return os.Remove(f.Raft() + "/" + raftlog.StableFile) }, fs.ErrNotExist, raftlog.StableFile},
-		"identity gone": {func(f identity.Folder) error { return os.Remove(f.Meta()) }, fs.ErrExist, "in use already"},
+		"identity gone": {func(f identity.Folder) error { return os.Remove(f.Meta()) }, fs.ErrExist, "already in use"},
 		"only the store": {func(f identity.Folder) error {
 			return errors.Join(os.Remove(f.Meta()), os.Remove(f.Raft()+"/"+raftlog.FirstLog), os.Remove(f.Raft()+"/"+raftlog.StableFile))
 		}, nil, "store ends at entry"},

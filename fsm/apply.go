@@ -166,7 +166,7 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 	case *logpb.Command_RemovePolicy:
 		return Result{}, a.removePolicy(op.RemovePolicy)
 	default:
-		return Result{}, fmt.Errorf("command %T is unknown to this program", op)
+		return Result{}, fmt.Errorf("command %T is not supported by this release", op)
 	}
 }
 

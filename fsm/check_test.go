@@ -184,15 +184,15 @@ func TestEveryBrokenRuleIsFound(t *testing.T) {
 		"a prompt without content": {replace("p1", func(n *pb.Node) { n.GetPrompt().Content = "" }), []string{"record: tenant 1, node at position 2 prompt.content"}},
 		"a negative use":           {replace("m1", func(n *pb.Node) { n.GetTemplate().UsageCount = -1 }), []string{"record: tenant 1, node at position 14 template.usage_count", "uses: tenant 1, node at position 14"}},
 		"a prompt that names another session": {replace("p2", func(n *pb.Node) { n.SessionId, n.GetPrompt().SessionId = uuidOf("s9"), uuidOf("s9") }), []string{
-			`member: tenant 1, node at position 1 is session "00000000-0000-4000-8000-000000000001" and has 6 members by its index; nodes that name it so: 5`,
-			`member: tenant 1, node at position 1 is session "00000000-0000-4000-8000-000000000009" and has 0 members by its index; nodes that name it so: 1`}},
+			`member: tenant 1, node at position 1 is session "00000000-0000-4000-8000-000000000001" and has 6 members in its index, but 5 nodes refer to it`,
+			`member: tenant 1, node at position 1 is session "00000000-0000-4000-8000-000000000009" and has 0 members in its index, but 1 nodes refer to it`}},
 		"a prompt of no session": {again(func(r *graph.NodeRecord, n *pb.Node) { r.Session = 0 }), []string{
 			"event: feed, event", "member: tenant 1, node at position", "revision: tenant 1, node at position"}},
 		"a prompt of an agent": {again(func(r *graph.NodeRecord, n *pb.Node) { r.Session = 13 }), []string{
-			"event: feed, event", "member: tenant 1, node at position 13 is NODE_TYPE_AGENT, no session, but has 1 members", "member: tenant 1, node at position 13 is session",
+			"event: feed, event", "member: tenant 1, node at position 13 is NODE_TYPE_AGENT, not a session, but has 1 members", "member: tenant 1, node at position 13 is session",
 			"revision: tenant 1, node at position"}},
 		"a prompt of nothing": {again(func(r *graph.NodeRecord, n *pb.Node) { r.Session = 3 }), []string{
-			"event: feed, event", "member: tenant 1, node at position 3 is not there, but has 1 members", "member: tenant 1, node at position 3 is session",
+			"event: feed, event", "member: tenant 1, node at position 3 does not exist, but has 1 members", "member: tenant 1, node at position 3 is session",
 			"revision: tenant 1, node at position"}},
 		"an agent in a session": {again(func(r *graph.NodeRecord, n *pb.Node) {
 			*n = *anAgent("q")
@@ -211,36 +211,36 @@ func TestEveryBrokenRuleIsFound(t *testing.T) {
 		"a node of tomorrow": {func(_ *store.Batch, x *store.Tx) {
 			rec, n := node(x, "p2")
 			x.ReplaceNode(rec, 1000, n)
-		}, []string{"revision: tenant 1, node at position 4 was made in revision 3 and changed in 1000"}},
+		}, []string{"revision: tenant 1, node at position 4 was created at revision 3 and modified at 1000"}},
 		"an edge of tomorrow": {reEdge("p2", follows, func(r *graph.EdgeRecord, _ *pb.Edge) { r.Created, r.Modified = 9, 8 }), []string{"revision: tenant 1, edge at position 6"}},
 
 		"an edge without time": {reEdge("p2", follows, func(_ *graph.EdgeRecord, e *pb.Edge) { e.CreatedAt = nil }), []string{"record: tenant 1, edge at position 6 created_at"}},
 		"an automatic reference": {reEdge("p1", references, func(r *graph.EdgeRecord, _ *pb.Edge) { r.Automatic = true }), []string{
 			"record: tenant 1, edge at position 15 edge: is automatic, but no call makes EDGE_TYPE_REFERENCES"}},
 		"an edge that names another end": {reEdge("p2", follows, func(_ *graph.EdgeRecord, e *pb.Edge) { e.ToNodeId = "p7" }), []string{
-			`ends: tenant 1, node at position 2 is "p1" of session 1`, `ends: tenant 1, node at position 2 is "p7" of session 1 and has 0 ends of edges; edges that name it so: 1`}},
+			`ends: tenant 1, node at position 2 is "p1" of session 1`, `ends: tenant 1, node at position 2 is "p7" of session 1 and has 0 adjacency entries, but 1 edges refer to it`}},
 		"an edge of another session": {reEdge("p1", references, func(r *graph.EdgeRecord, _ *pb.Edge) { r.FromSession = 0 }), []string{
 			`ends: tenant 1, node at position 2 is "p1" of session 0`, `ends: tenant 1, node at position 2 is "p1" of session 1`}},
 		"an edge to nothing": {reEdge("p1", references, func(r *graph.EdgeRecord, _ *pb.Edge) { r.To = 3 }), []string{
-			`ends: tenant 1, node at position 3 is "a1"`, "ends: tenant 1, node at position 3 is not there, but has 1 edges"}},
+			"ends: tenant 1, node at position 3 does not exist, but has 1 edges", `ends: tenant 1, node at position 3 is "a1"`}},
 		"an edge that may not be": {reEdge("p1", references, func(r *graph.EdgeRecord, e *pb.Edge) { e.Type = invokes }), []string{
 			"ends: tenant 1, node at position 13 is NODE_TYPE_AGENT, but EDGE_TYPE_INVOKES ends there", "ends: tenant 1, node at position 2 is NODE_TYPE_PROMPT, but EDGE_TYPE_INVOKES starts there"}},
 
-		"a state that is none": {func(_ *store.Batch, x *store.Tx) { x.PutSession(graph.SessionRecord{Position: 1, State: 7}) }, []string{"session: tenant 1, state of session 1 has the state 7"}},
+		"a state that is none": {func(_ *store.Batch, x *store.Tx) { x.PutSession(graph.SessionRecord{Position: 1, State: 7}) }, []string{"session: tenant 1, state of session 1 has unknown state 7"}},
 		"a tail that is gone": {func(_ *store.Batch, x *store.Tx) {
 			x.PutSession(graph.SessionRecord{Position: 1, State: 1, Tail: 3})
-		}, []string{"session: tenant 1, state of session 1 has its last prompt at position 3, where none is"}},
+		}, []string{"session: tenant 1, state of session 1 has its last prompt at position 3, which does not exist"}},
 		"a tail that is a response": {func(_ *store.Batch, x *store.Tx) {
 			x.PutSession(graph.SessionRecord{Position: 1, State: 1, Tail: 7})
-		}, []string{"session: tenant 1, state of session 1 has its last prompt at position 7, where NODE_TYPE_RESPONSE of session 1 is"}},
+		}, []string{"session: tenant 1, state of session 1 has its last prompt at position 7, which is NODE_TYPE_RESPONSE of session 1"}},
 
 		"a template that was never used": {replace("m1", func(n *pb.Node) { n.GetTemplate().UsageCount = 0 }), []string{
-			"uses: tenant 1, node at position 14 is a template that was used 0 times, but 1 prompts were made from it"}},
+			"uses: tenant 1, node at position 14 is a template with usage count 0, but 1 prompts were instantiated from it"}},
 		"a tool call too many": {func(_ *store.Batch, x *store.Tx) { x.SetInvocations(7, 0) }, []string{
-			"uses: tenant 1, invocations of response 7 gives 0 to the next tool call, but one has 0"}},
+			"uses: tenant 1, invocations of response 7 has next invocation order 0, but a tool invocation has 0"}},
 
-		"doomed nothing":    {doomed(graph.Doomed{Position: 3}), []string{"doomed: tenant 1, node at position 3 is to be swept and is not there"}},
-		"doomed as another": {doomed(graph.Doomed{Position: 13, Session: true}), []string{"doomed: tenant 1, node at position 13 is NODE_TYPE_AGENT and is to be swept"}},
+		"doomed nothing":    {doomed(graph.Doomed{Position: 3}), []string{"doomed: tenant 1, node at position 3 has a tombstone but does not exist"}},
+		"doomed as another": {doomed(graph.Doomed{Position: 13, Session: true}), []string{"doomed: tenant 1, node at position 13 is NODE_TYPE_AGENT, but has a tombstone"}},
 		"a session half swept": {doomed(graph.Doomed{Position: 1, Session: true, Phase: 1}), []string{
 			"doomed: tenant 1, node at position 1 is swept up to {0 0} in phase 1, but NODE_TYPE_TOOL_INVOCATION at position 10"}},
 		"a session swept further": {doomed(graph.Doomed{Position: 1, Session: true, Reached: graph.Place{Time: epoch * 2, Position: 99}}), []string{
@@ -249,34 +249,34 @@ func TestEveryBrokenRuleIsFound(t *testing.T) {
 		"a node swept further": {doomed(graph.Doomed{Position: 13, Phase: 1, Reached: graph.Place{Position: 15}}), []string{
 			"doomed: tenant 1, node at position 13 is swept up to edge 15 in phase 1, but the edge at position 15"}},
 
-		"an event that says something else": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.EdgeId = "e" }), []string{"event: feed, event 3/1 is not as it was"}},
+		"an event that says something else": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.EdgeId = "e" }), []string{"event: feed, event 3/1 does not match its digest"}},
 		"an event with a digest of its own": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.Digest = make([]byte, 32) }), []string{
-			"chain: feed, event 3/1 does not follow", "event: feed, event 3/1 is not as it was"}},
+			"chain: feed, event 3/1 breaks the hash chain", "event: feed, event 3/1 does not match its digest"}},
 		"an event without digest": {reEvent(store.EventKey{Revision: 3, Ordinal: 0}, func(e *logpb.StoredEvent) { e.Detail, e.Digest = nil, nil }), []string{
-			"chain: feed, event 3/0 does not follow", "event: feed, event 3/0 is not as it was", `event: feed, event 3/0 should tell of the creation of "p1", with its detail`}},
+			"chain: feed, event 3/0 breaks the hash chain", "event: feed, event 3/0 does not match its digest", `event: feed, event 3/0 should be the creation event of "p1", with its detail`}},
 		"a chain that is cut": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.Chain = make([]byte, 32) }), []string{
-			"chain: feed, event 3/1 does not follow", "chain: feed, event 3/2 does not follow from the event before it, {3 1}"}},
+			"chain: feed, event 3/1 breaks the hash chain", "chain: feed, event 3/2 breaks the hash chain from the previous event, {3 1}"}},
 		"an event of the future": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.Instant = epoch * 2 }), []string{
-			"event: feed, event 3/1 is of the instant", "event: feed, event 3/2 is of the instant"}},
-		"an event of another tenant": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.Tenant = 2 }), []string{"event: feed, event 3/1 is of tenant 2, its row says 1"}},
+			"event: feed, event 3/1 has commit timestamp", "event: feed, event 3/2 has commit timestamp"}},
+		"an event of another tenant": {reEvent(store.EventKey{Revision: 3, Ordinal: 1}, func(e *logpb.StoredEvent) { e.Tenant = 2 }), []string{"event: feed, event 3/1 belongs to tenant 2, but its row says 1"}},
 		"an event that is no message": {func(b *store.Batch, _ *store.Tx) { b.SetEvent(store.EventKey{Revision: 3, Ordinal: 1}, []byte{0xff}) }, []string{
-			"chain: feed, event 3/2 does not follow", "event: feed, event 3/1"}},
+			"chain: feed, event 3/2 breaks the hash chain", "event: feed, event 3/1"}},
 		"an event in other words": {func(b *store.Batch, _ *store.Tx) {
 			k := store.EventKey{Revision: 3, Ordinal: 1}
 			body, _, _ := b.Event(k)
 			b.SetEvent(k, append(slices.Clone(body), 0x98, 0x06, 0x01))
-		}, []string{"event: feed, event 3/1 is not written as this program writes it"}},
+		}, []string{"event: feed, event 3/1 is not canonically encoded"}},
 		"detail of what is gone": {func(b *store.Batch, x *store.Tx) {
 			rec, _ := node(x, uuidOf("s2"))
 			x.RemoveNode(rec)
 			x.RemoveSession(rec.Position)
-		}, []string{`event: feed, event 8/0 tells the detail of "00000000-0000-4000-8000-000000000002", which is not there`}},
+		}, []string{`event: feed, event 8/0 holds the detail of "00000000-0000-4000-8000-000000000002", which does not exist`}},
 		"an agent whose event is of another": {reEvent(store.EventKey{Revision: 4, Ordinal: 0}, func(e *logpb.StoredEvent) { e.NodeId = "a2" }), []string{
-			"event: feed, event 4/0 is not as it was", "event: tenant 1, node at position 13 was made with event {4 0}, which does not tell of it"}},
+			"event: feed, event 4/0 does not match its digest", "event: tenant 1, node at position 13 has creation event {4 0}, which does not refer to it"}},
 		"an event of tomorrow": {func(b *store.Batch, _ *store.Tx) {
 			e := &logpb.StoredEvent{Type: pb.EventType_EVENT_TYPE_EDGE_DELETED, Tenant: 1, Instant: b.System().Instant}
 			b.PutEvent(store.EventKey{Revision: 1000}, 1, 0, e.Type, graph.Encode(e))
-		}, []string{"chain: feed, event 1000/0 does not follow", "chain: system", "revision: feed, event 1000/0 is of revision 1000"}},
+		}, []string{"chain: feed, event 1000/0 breaks the hash chain", "chain: system", "revision: feed, event 1000/0 has revision 1000"}},
 		"an entry of another type": {func(b *store.Batch, _ *store.Tx) {
 			e := told(t, b, b.System().LastEvent)
 			k := b.System().LastEvent
@@ -296,12 +296,12 @@ func TestEveryBrokenRuleIsFound(t *testing.T) {
 			b.System().Events--
 			b.System().EventRows--
 		}, []string{"event: tenant 1, feed, event"}},
-		"another end of the chain": {system(func(s *store.System) { s.Chain[3]++ }), []string{"chain: system keeps another end of the chain"}},
+		"another end of the chain": {system(func(s *store.System) { s.Chain[3]++ }), []string{"chain: system has a chain hash that differs"}},
 		"another key":              {system(func(s *store.System) { s.Key[3]++ }), slices.Repeat([]string{"event: feed, event"}, 20)},
 
 		"an outcome that expires twice": {outcome(func(o *logpb.Outcome) { o.Expires++ }), []string{"outcome: tenant 1, outcome 01000000000000000000000000000000 expires at"}},
-		"an outcome of the future":      {outcome(func(o *logpb.Outcome) { o.Position = 1000 }), []string{"outcome: tenant 1, outcome 01000000000000000000000000000000 was made at position 1000"}},
-		"an outcome of no kind":         {outcome(func(o *logpb.Outcome) { o.Kind = 99 }), []string{"outcome: tenant 1, outcome 01000000000000000000000000000000 is a refusal of the kind 99"}},
+		"an outcome of the future":      {outcome(func(o *logpb.Outcome) { o.Position = 1000 }), []string{"outcome: tenant 1, outcome 01000000000000000000000000000000 was created at position 1000"}},
+		"an outcome of no kind":         {outcome(func(o *logpb.Outcome) { o.Kind = 99 }), []string{"outcome: tenant 1, outcome 01000000000000000000000000000000 is a refusal of unknown kind 99"}},
 		"an outcome that is no message": {func(b *store.Batch, _ *store.Tx) { b.PutOutcome(tenant, [16]byte{1}, epoch, []byte{0xff}) }, []string{"outcome: tenant 1, outcome 01"}},
 		"an outcome in other words":     {func(b *store.Batch, _ *store.Tx) { b.PutOutcome(tenant, [16]byte{1}, epoch, []byte{0x98, 0x06, 0x01}) }, []string{"outcome: tenant 1, outcome 01"}},
 		"a plugin that nobody may set":  {func(b *store.Batch, _ *store.Tx) { b.PutPlugin(&logpb.PluginSetting{Name: "a", Change: 1}) }, []string{`plugin: plugin "a" digest`}},
@@ -315,7 +315,7 @@ func TestEveryBrokenRuleIsFound(t *testing.T) {
 			p := aPlugin("a")
 			p.Change = 1000
 			b.PutPlugin(p)
-		}, []string{`plugin: plugin "a" was made by command 1000`}},
+		}, []string{`plugin: plugin "a" was created by command 1000`}},
 		"an outcome that lives too long": {func(b *store.Batch, _ *store.Tx) {
 			b.PutOutcome(tenant, [16]byte{1}, epoch*2, graph.Encode(&logpb.Outcome{Expires: epoch * 2}))
 		}, []string{"outcome: tenant 1, outcome 01000000000000000000000000000000 expires at 3400000000000000000, later than"}},

@@ -29,10 +29,10 @@ func DecodeEntry(data []byte) ([]*logpb.Stamped, error) {
 		return nil, fmt.Errorf("log entry of %d bytes is too short", len(data))
 	}
 	if data[0] != entryVersion {
-		return nil, fmt.Errorf("log entry version %d is newer than this program, which knows %d", data[0], entryVersion)
+		return nil, fmt.Errorf("log entry version %d is newer than this release, which supports %d", data[0], entryVersion)
 	}
 	if data[1] != codecPlain {
-		return nil, fmt.Errorf("log entry codec %d is unknown to this program", data[1])
+		return nil, fmt.Errorf("log entry codec %d is not supported by this release", data[1])
 	}
 	var e logpb.Entry
 	if err := proto.Unmarshal(data[entryEnvelope:], &e); err != nil {
@@ -68,11 +68,11 @@ func checkCommand(c *logpb.Command) error {
 		return fmt.Errorf("command: request id of %d bytes, want %d", n, RequestIDBytes)
 	}
 	if c.Operation == nil && !isProbe(c) {
-		return errors.New("command: no operation known to this program")
+		return errors.New("command: no operation that this release supports")
 	}
 	level := max(c.GetRaiseFeatureLevel().GetLevel(), c.GetBootstrap().GetFeatureLevel())
 	if level > FeatureLevel {
-		return fmt.Errorf("command: feature level %d is newer than this program, which knows %d", level, FeatureLevel)
+		return fmt.Errorf("command: feature level %d is newer than this release, which supports %d", level, FeatureLevel)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ const expiredPerCommand = 2
 
 func (a *applier) expireIdempotencyRecords(now int64) {
 	if _, err := a.batch.ExpireOutcomes(now, expiredPerCommand); err != nil {
-		panic(fmt.Errorf("expire outcomes: %w", err))
+		panic(fmt.Errorf("expire idempotency records: %w", err))
 	}
 }
 
@@ -54,7 +54,7 @@ func (a *applier) checkKeyLimit(c *logpb.Command) (Result, bool) {
 	}
 	n, err := a.batch.CountOutcomes(tenantOf(c))
 	if err != nil {
-		panic(fmt.Errorf("count outcomes: %w", err))
+		panic(fmt.Errorf("count idempotency records: %w", err))
 	}
 	return Result{Revision: a.revision, Err: &graph.Error{
 		Kind: graph.Exhausted, Field: "idempotency-key", Reason: "IDEMPOTENCY_KEYS",
@@ -69,14 +69,14 @@ func (a *applier) findDuplicate(c *logpb.Command) (Result, bool) {
 	}
 	row, ok, err := a.batch.Outcome(tenantOf(c), [RequestIDBytes]byte(c.RequestId))
 	if err != nil {
-		panic(fmt.Errorf("outcome: %w", err))
+		panic(fmt.Errorf("read idempotency record: %w", err))
 	}
 	if !ok {
 		return Result{}, false
 	}
 	result, ok, err := replayResult(a.batch.Tx(tenantOf(c)), row, c.Fingerprint, a.batch.System().Instant)
 	if err != nil {
-		panic(fmt.Errorf("outcome: %w", err))
+		panic(fmt.Errorf("read idempotency record: %w", err))
 	}
 	result.Revision = a.revision
 	return result, ok
@@ -87,7 +87,7 @@ func (a *applier) findDuplicate(c *logpb.Command) (Result, bool) {
 // does not advance while there are no writes.
 func (m *Machine) Recall(t graph.Tenant, requestID, fingerprint []byte, now int64) (result Result, ok bool, err error) {
 	if len(requestID) != RequestIDBytes {
-		return Result{}, false, fmt.Errorf("recall: request id of %d bytes, want %d", len(requestID), RequestIDBytes)
+		return Result{}, false, fmt.Errorf("look up idempotency record: request id of %d bytes, want %d", len(requestID), RequestIDBytes)
 	}
 	snap := m.store.Snapshot()
 	defer snap.Close()

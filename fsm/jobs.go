@@ -28,7 +28,7 @@ func (a *applier) setJob(j *logpb.JobState) error {
 	}
 	all, err := a.batch.Jobs()
 	if err != nil {
-		return fmt.Errorf("states of jobs: %w", err)
+		return fmt.Errorf("read job states: %w", err)
 	}
 	found, err := known(all, j, "job", reasonJobChanged)
 	switch {
@@ -47,7 +47,7 @@ func (a *applier) setJob(j *logpb.JobState) error {
 func (a *applier) trim(t *logpb.TrimEvents) error {
 	jobs, err := a.batch.Jobs()
 	if err != nil {
-		return fmt.Errorf("states of jobs: %w", err)
+		return fmt.Errorf("read job states: %w", err)
 	}
 	_, err = a.batch.TrimEvents(min(graph.Revision(t.BelowRevision), firstUnconsumed(jobs)), int(t.Limit))
 	return err

@@ -28,7 +28,7 @@ func TestDecodeEntryRefuses(t *testing.T) {
 		{"nothing", nil, "too short"},
 		{"one byte", []byte{1}, "too short"},
 		{"a later version", append([]byte{2}, good[1:]...), "version 2 is newer"},
-		{"a later codec", append([]byte{1, 1}, good[2:]...), "codec 1 is unknown"},
+		{"a later codec", append([]byte{1, 1}, good[2:]...), "codec 1 is not supported"},
 		{"cut off", good[:len(good)-1], "log entry"},
 	} {
 		if _, err := fsm.DecodeEntry(c.data); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -93,7 +93,7 @@ func (a *applier) removePlugin(r *logpb.RemovePlugin) error {
 func (a *applier) plugins() []*logpb.PluginSetting {
 	all, err := a.batch.Plugins()
 	if err != nil {
-		panic(fmt.Errorf("settings of plugins: %w", err))
+		panic(fmt.Errorf("read plugin settings: %w", err))
 	}
 	return all
 }

@@ -17,7 +17,7 @@ import (
 
 // TestLimitIsToldByANodeThatServes: on a full disk reads go on, so the node stays in the balancer, and says what it refuses.
 func TestLimitIsToldByANodeThatServes(t *testing.T) {
-	full := errors.New("disk of data folder d is full: 3 bytes are free, 9 are needed")
+	full := errors.New("disk of data directory d is full: 3 bytes are free, 9 are needed")
 	r := start(t, func(c *Config) {
 		c.Limit = func() error { return full }
 		c.Disk = func() telemetry.Disk {

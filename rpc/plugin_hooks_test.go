@@ -402,7 +402,7 @@ func (c slowWatcher) try(t *testing.T) error {
 		t.Errorf("the server stopped after %v: %v", time.Since(began), err)
 	}
 	if late := r.metric("memory_graph_plugin_errors_total", "plugin", "slow", "error_type", "timeout"); late != nodes {
-		t.Errorf("%v hooks ran out of time", late)
+		t.Errorf("%v hooks timed out", late)
 	}
 	return nil
 }
@@ -500,7 +500,7 @@ func TestANodeWithoutAWantedPlugin(t *testing.T) {
 	r := start(t, with(host))
 	host.Follow([]plugin.Setting{{Name: "guard", Digest: "abc", Enabled: true, Hooks: []sdk.Hook{sdk.BeforeCreateSession}}})
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
-	refusedWith(t, err, codes.Unavailable, "plugin guard does not run on this node: it is not installed as abc: install it here, or ask another node", "")
+	refusedWith(t, err, codes.Unavailable, "plugin guard does not run on this node: it is not installed as abc: install it on this node, or use another node", "")
 	if i := infoOf(err); i.Reason != "PLUGIN_ABSENT" || i.Metadata["not_proposed"] != "true" || retryOf(err) == 0 {
 		t.Errorf("got %v", i)
 	}

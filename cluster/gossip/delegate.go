@@ -47,7 +47,7 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 		delete(d.members, n.Name)
 		d.gossip().tellLocked()
 	}
-	return d.refuse(n.Name, "it is of cluster "+a.ClusterID+" and not of "+d.saying.ClusterID)
+	return d.refuse(n.Name, "it belongs to cluster "+a.ClusterID+", not "+d.saying.ClusterID)
 }
 
 // NotifyMerge ends a join between two clusters, before either hears of the other's members.
@@ -59,7 +59,7 @@ func (d *delegate) NotifyMerge(others []*memberlist.Node) error {
 			continue
 		}
 		if a, err := decode(n.Meta); err == nil && !d.gossip().oursLocked(a.Metadata) {
-			return d.refuse(n.Name, "it is of cluster "+a.ClusterID+" and not of "+d.saying.ClusterID)
+			return d.refuse(n.Name, "it belongs to cluster "+a.ClusterID+", not "+d.saying.ClusterID)
 		}
 	}
 	return nil
@@ -82,7 +82,7 @@ func (d *delegate) NotifyConflict(have, other *memberlist.Node) {
 		return
 	}
 	d.claims[have.Name] = at
-	d.config.Logger.Info("a node is said to be at two addresses: it has moved, or its data folder was copied", "node", have.Name,
+	d.config.Logger.Info("a node is advertised at two addresses: it has moved, or its data directory was copied", "node", have.Name,
 		"address", have.Address(), "other", at)
 }
 

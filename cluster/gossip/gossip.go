@@ -270,7 +270,7 @@ func (g *Gossip) Update(m Metadata) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if was := g.saying.ClusterID; was != "" && was != m.ClusterID {
-		return fmt.Errorf("gossip: this node is of cluster %s and cannot become one of %q", was, m.ClusterID)
+		return fmt.Errorf("gossip: this node belongs to cluster %s and cannot join %q", was, m.ClusterID)
 	}
 	next := announcement{Metadata: m, leaving: g.saying.leaving}
 	said, err := next.encode()
@@ -300,7 +300,7 @@ func (g *Gossip) Join(address string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.joins) == MaxJoins {
-		return fmt.Errorf("gossip: join %s: %d others wait for that already", at, MaxJoins)
+		return fmt.Errorf("gossip: join %s: %d joins are already pending", at, MaxJoins)
 	}
 	g.joins = append(g.joins, at)
 	wake(g.wish)
@@ -330,7 +330,7 @@ func (g *Gossip) publishNews() {
 		g.publishing <- struct{}{}
 		if !g.left {
 			if err := g.list.UpdateNode(publishTimeout); err != nil {
-				g.config.Logger.Debug("others hear later of what has changed here", "error", err)
+				g.config.Logger.Debug("could not broadcast this node's metadata; other nodes will receive it later", "error", err)
 			}
 		}
 		<-g.publishing
@@ -354,7 +354,7 @@ func (g *Gossip) Leave() error {
 	}
 	g.left = true
 	if err := g.list.UpdateNode(publishTimeout); err != nil {
-		g.config.Logger.Debug("not every node hears that this one leaves", "error", err)
+		g.config.Logger.Debug("could not notify every node that this one is leaving", "error", err)
 	}
 	heard := make(chan error, 1)
 	go func() { heard <- g.list.Leave(leaveTimeout - publishTimeout) }()

@@ -203,7 +203,7 @@ func TestWithoutTheSecretNobodyIsSeen(t *testing.T) {
 		n1, n2, n3 := n.open(t, 1, c1), n.open(t, 2, c2), n.open(t, 3, stranger)
 		untilSees(t, "n1 n2", n1, n2)
 		time.Sleep(time.Minute)
-		if err := n3.Unjoined(); err == nil || !strings.Contains(err.Error(), "have both nodes the same secret?") {
+		if err := n3.Unjoined(); err == nil || !strings.Contains(err.Error(), "do both nodes have the same secret?") {
 			t.Errorf("the stranger says %v", err)
 		}
 		for g, want := range map[*Gossip]string{n1: "n1 n2", n2: "n1 n2", n3: "n3"} {
@@ -408,7 +408,7 @@ func TestClustersAreKeptApart(t *testing.T) {
 		}
 		n1, n2, n3 := n.open(t, 1, configs[1]), n.open(t, 2, configs[2]), n.open(t, 3, configs[3])
 		time.Sleep(time.Minute)
-		if err := n3.Unjoined(); err == nil || !strings.Contains(err.Error(), "it is of cluster "+ourCluster) {
+		if err := n3.Unjoined(); err == nil || !strings.Contains(err.Error(), "it belongs to cluster "+ourCluster) {
 			t.Errorf("the stranger says %v", err)
 		}
 		for g, want := range map[*Gossip]string{n1: "n1 n2", n2: "n1 n2", n3: "n3"} {

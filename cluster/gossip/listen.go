@@ -72,13 +72,13 @@ func resolve(ctx context.Context, address string, port uint16, lookUp func(conte
 	return all, nil
 }
 
-var errNoAddress = errors.New("this machine has no address that others could reach: advertise one")
+var errNoAddress = errors.New("this machine has no address that other nodes can reach: set an advertise address")
 
 // advertised is the address that others are told: the configured one, else the listener's, else one of this machine's.
 func advertised(ctx context.Context, c *Config) (netip.AddrPort, error) {
 	listening, err := netip.ParseAddrPort(c.Streams.Addr().String())
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("address of gossip's listener: %w", err)
+		return netip.AddrPort{}, fmt.Errorf("gossip listener address: %w", err)
 	}
 	if c.Advertise != "" {
 		found, err := resolve(ctx, c.Advertise, listening.Port(), c.LookUp)
@@ -88,7 +88,7 @@ func advertised(ctx context.Context, c *Config) (netip.AddrPort, error) {
 		if !listening.Addr().IsUnspecified() {
 			return netip.AddrPort{}, err
 		}
-		c.Logger.Warn("the name that gossip should advertise is not known yet, an address of this machine is", "name", c.Advertise, "error", err)
+		c.Logger.Warn("cannot resolve the gossip advertise address yet; advertising a local address instead", "name", c.Advertise, "error", err)
 	}
 	if !listening.Addr().IsUnspecified() {
 		return netip.AddrPortFrom(listening.Addr().Unmap(), listening.Port()), nil

@@ -125,7 +125,7 @@ func TestWhatIsAdvertised(t *testing.T) {
 func TestOpenSaysWhatIsMissing(t *testing.T) {
 	for want, change := range map[string]func(*Config){
 		"node id":             func(c *Config) { c.NodeID = "" },
-		"there is none":       func(c *Config) { c.Secrets = nil },
+		"none given":       func(c *Config) { c.Secrets = nil },
 		"seeds, at most":      func(c *Config) { c.Seeds = make([]string, MaxSeeds+1) },
 		"at most 512":         func(c *Config) { c.Metadata.PeerAddr = strings.Repeat("x", 600) },
 		"no such host":        func(c *Config) { c.Advertise = "nowhere.example:1" },
@@ -225,7 +225,7 @@ func TestRotationIsNoRace(t *testing.T) {
 func TestWhatAnOperatorReads(t *testing.T) {
 	n1 := openLoopback(t, "n1", func(*Config) {})
 	for want, change := range map[string]func(*Config){
-		"have both nodes the same secret?": func(c *Config) { c.Secrets, c.Seeds = secrets(t, "z"), []string{n1.Address()} },
+		"do both nodes have the same secret?": func(c *Config) { c.Secrets, c.Seeds = secrets(t, "z"), []string{n1.Address()} },
 		"resolve nowhere.example: no such": func(c *Config) {
 			c.Seeds, c.LookUp = []string{"nowhere.example"}, func(context.Context, string) ([]netip.Addr, error) { return nil, errors.New("no such host") }
 		},

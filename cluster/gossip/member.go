@@ -110,7 +110,7 @@ type announcement struct {
 	leaving bool
 }
 
-var errMetadata = errors.New("metadata of a node")
+var errMetadata = errors.New("node metadata")
 
 func (a announcement) encode() ([]byte, error) {
 	out := []byte{metadataVersion}
@@ -149,7 +149,7 @@ func decode(data []byte) (announcement, error) {
 		return a, fmt.Errorf("%w: it has %d bytes, want 1 to %d", errMetadata, len(data), MaxMetadataBytes)
 	}
 	if data[0] != metadataVersion {
-		return a, fmt.Errorf("%w: it is of version %d, this node knows %d", errMetadata, data[0], metadataVersion)
+		return a, fmt.Errorf("%w: it has version %d, this node supports %d", errMetadata, data[0], metadataVersion)
 	}
 	for data = data[1:]; len(data) > 0; {
 		field, kind, n := protowire.ConsumeTag(data)
@@ -164,7 +164,7 @@ func decode(data []byte) (announcement, error) {
 	}
 	for _, s := range []string{a.ClusterID, a.PeerAddr, a.APIAddr, a.Version} {
 		if !utf8.ValidString(s) {
-			return a, fmt.Errorf("%w: %q is no text", errMetadata, s)
+			return a, fmt.Errorf("%w: %q is not valid text", errMetadata, s)
 		}
 	}
 	return a, nil

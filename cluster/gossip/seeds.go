@@ -20,7 +20,7 @@ func (g *Gossip) keepJoining() {
 			return
 		}
 		if g.noteUnjoined(err) {
-			g.config.Logger.Info("a node could not be joined by gossip, it is tried again", "error", err)
+			g.config.Logger.Info("could not join a node by gossip; retrying", "error", err)
 		}
 		pause := RejoinInterval
 		if g.alone() {
@@ -44,7 +44,7 @@ func (g *Gossip) noteUnjoined(err error) (news bool) {
 	return news
 }
 
-var errUntried = errors.New("nobody has been tried yet")
+var errUntried = errors.New("no seed has been tried yet")
 
 // Unjoined says why the last of those could not be reached who should be there; nil when all could.
 func (g *Gossip) Unjoined() error {
@@ -128,7 +128,7 @@ func unwrapped(err error) error {
 		err = list.WrappedErrors()[0]
 	}
 	if strings.Contains(err.Error(), "no installed keys") {
-		return fmt.Errorf("%w (have both nodes the same secret?)", err)
+		return fmt.Errorf("%w (do both nodes have the same secret?)", err)
 	}
 	if strings.Contains(err.Error(), "connection refused") {
 		return refusedError{err}

@@ -146,7 +146,7 @@ type stream struct {
 	left      int
 }
 
-var errTooLong = fmt.Errorf("gossip: the other end sends more than %d bytes", maxStreamBytes)
+var errTooLong = fmt.Errorf("gossip: the peer sent more than %d bytes", maxStreamBytes)
 
 func (s *stream) Read(p []byte) (int, error) {
 	if s.left == 0 {

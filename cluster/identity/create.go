@@ -35,11 +35,11 @@ func (n New) Make() (Meta, error) {
 	}
 	id, err := uuid.NewRandomFromReader(n.Random)
 	if err != nil {
-		return Meta{}, fmt.Errorf("make a cluster id: %w", err)
+		return Meta{}, fmt.Errorf("generate cluster id: %w", err)
 	}
 	var b [4]byte
 	if _, err := io.ReadFull(n.Random, b[:]); err != nil {
-		return Meta{}, fmt.Errorf("make a node id: %w", err)
+		return Meta{}, fmt.Errorf("generate node id: %w", err)
 	}
 	if seeded.WipedNodeKeepsID {
 		clear(b[:])
@@ -60,11 +60,11 @@ func NewLineage(random io.Reader) (uint32, error) {
 	for range 8 {
 		var b [4]byte
 		if _, err := io.ReadFull(random, b[:]); err != nil {
-			return 0, fmt.Errorf("make a lineage: %w", err)
+			return 0, fmt.Errorf("generate lineage: %w", err)
 		}
 		if l := binary.BigEndian.Uint32(b[:]); l != 0 {
 			return l, nil
 		}
 	}
-	return 0, fmt.Errorf("make a lineage: the source of randomness gives only zeros")
+	return 0, fmt.Errorf("generate lineage: the random source returns only zeros")
 }

@@ -26,7 +26,7 @@ func (f Folder) NoteDamage(text string) error {
 	}
 	text = strings.ToValidUTF8(text[:min(len(text), maxNoteBytes)], "")
 	if err := writeSynced(f.note(), []byte(text+"\n")); err != nil {
-		return fmt.Errorf("note damage: %w", err)
+		return fmt.Errorf("write corruption marker: %w", err)
 	}
 	return syncFolder(string(f))
 }
@@ -38,11 +38,11 @@ func (f Folder) Damage() (string, error) {
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("note of damage: %w", err)
+		return "", fmt.Errorf("corruption marker: %w", err)
 	}
 	noted := strings.TrimSpace(string(text))
 	if noted == "" {
-		noted = "it is not known how" // a crash cut the note short
+		noted = "cause unknown" // a crash cut the note short
 	}
 	return noted, nil
 }
@@ -50,7 +50,7 @@ func (f Folder) Damage() (string, error) {
 // ClearDamage removes the note.
 func (f Folder) ClearDamage() error {
 	if err := os.Remove(f.note()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("note of damage: %w", err)
+		return fmt.Errorf("corruption marker: %w", err)
 	}
 	return syncFolder(string(f))
 }
@@ -62,7 +62,7 @@ func (f Folder) note() string { return filepath.Join(string(f), damageName) }
 func (f Folder) MoveStoreAside(now time.Time) (string, error) {
 	aside := filepath.Join(string(f), asidePrefix+now.UTC().Format(asideLayout))
 	if _, err := os.Lstat(aside); err == nil {
-		return "", fmt.Errorf("move the store aside: %s is there already", aside)
+		return "", fmt.Errorf("move the store aside: %s already exists", aside)
 	}
 	if err := os.Rename(f.Store(), aside); err != nil {
 		return "", fmt.Errorf("move the store aside: %w", err)
@@ -98,7 +98,7 @@ func (f Folder) Copies() ([]string, error) {
 func (f Folder) MovedAside() ([]string, error) {
 	entries, err := os.ReadDir(string(f))
 	if err != nil {
-		return nil, fmt.Errorf("damaged stores: %w", err)
+		return nil, fmt.Errorf("corrupt stores: %w", err)
 	}
 	var paths []string
 	for _, e := range entries {

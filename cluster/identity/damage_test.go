@@ -37,7 +37,7 @@ func TestNoteOfDamage(t *testing.T) {
 	if err := os.WriteFile(f.note(), nil, fileMode); err != nil {
 		t.Fatal(err)
 	}
-	want("it is not known how")
+	want("cause unknown")
 }
 
 func TestStoreIsMovedAside(t *testing.T) {

@@ -55,7 +55,7 @@ func (f Folder) Meta() string { return filepath.Join(string(f), metaName) }
 func (f Folder) Make() error {
 	for _, dir := range []string{string(f), f.Raft(), f.Store()} {
 		if err := os.MkdirAll(dir, folderMode); err != nil {
-			return fmt.Errorf("data folder: %w", err)
+			return fmt.Errorf("data directory: %w", err)
 		}
 	}
 	return syncFolder(string(f))
@@ -64,11 +64,11 @@ func (f Folder) Make() error {
 func syncFolder(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	defer d.Close()
 	if err := d.Sync(); err != nil {
-		return fmt.Errorf("sync folder %s: %w", path, err)
+		return fmt.Errorf("sync directory %s: %w", path, err)
 	}
 	return nil
 }

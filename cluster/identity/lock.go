@@ -14,7 +14,7 @@ import (
 )
 
 // ErrLocked says that another process, or another part of this one, uses the folder.
-var ErrLocked = errors.New("data folder is in use")
+var ErrLocked = errors.New("data directory is in use")
 
 // Lock is the right to use a data folder. It ends with the process, however that ends.
 type Lock struct{ file *os.File }
@@ -25,18 +25,18 @@ func Acquire(f Folder) (*Lock, error) {
 	path := filepath.Join(string(f), LockName)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, fileMode)
 	if err != nil {
-		return nil, fmt.Errorf("lock data folder: %w", err)
+		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
 	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		holder := holder(file)
-		return nil, errors.Join(fmt.Errorf("%s%s: stop it or choose another folder: %w", f, holder, ErrLocked), file.Close())
+		return nil, errors.Join(fmt.Errorf("%s%s: stop it or choose another directory: %w", f, holder, ErrLocked), file.Close())
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("lock data folder %s: %w", f, err), file.Close())
+		return nil, errors.Join(fmt.Errorf("lock data directory %s: %w", f, err), file.Close())
 	}
 	if err := errors.Join(file.Truncate(0), writePID(file)); err != nil {
-		return nil, errors.Join(fmt.Errorf("lock data folder %s: %w", f, err), file.Close())
+		return nil, errors.Join(fmt.Errorf("lock data directory %s: %w", f, err), file.Close())
 	}
 	return &Lock{file: file}, nil
 }
@@ -44,7 +44,7 @@ func Acquire(f Folder) (*Lock, error) {
 // Release gives the folder back. The file stays: removing it would let two processes hold two files of that name.
 func (l *Lock) Release() error {
 	if err := l.file.Close(); err != nil {
-		return fmt.Errorf("unlock data folder: %w", err)
+		return fmt.Errorf("unlock data directory: %w", err)
 	}
 	return nil
 }

@@ -5,7 +5,7 @@ package identity
 import "errors"
 
 // ErrLocked says that another process, or another part of this one, uses the folder.
-var ErrLocked = errors.New("data folder is in use")
+var ErrLocked = errors.New("data directory is in use")
 
 // Lock is the right to use a data folder.
 type Lock struct{}

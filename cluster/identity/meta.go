@@ -20,9 +20,9 @@ const maxMetaBytes = 1 << 20
 
 var (
 	// ErrNone says that the folder has no meta.json: nobody has used it yet.
-	ErrNone = errors.New("data folder has no identity")
+	ErrNone = errors.New("data directory has no identity")
 	// ErrDamaged says that meta.json is not what was written.
-	ErrDamaged = errors.New("damaged")
+	ErrDamaged = errors.New("corrupt")
 	// ErrFormat says that a later release wrote the folder.
 	ErrFormat = errors.New("written by a later release")
 )
@@ -124,7 +124,7 @@ func (m Meta) check() error {
 	case m.NodeID == "":
 		return errors.New("node id is empty")
 	case (m.ClusterID == "") != (m.Lineage == 0):
-		return fmt.Errorf("cluster id is %q, lineage %d: one without the other", m.ClusterID, m.Lineage)
+		return fmt.Errorf("cluster id is %q and lineage is %d: both or neither must be set", m.ClusterID, m.Lineage)
 	case strings.ContainsAny(m.NodeID, "/\\ \n"):
 		return fmt.Errorf("node id %q", m.NodeID)
 	}

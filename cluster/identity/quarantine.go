@@ -19,7 +19,7 @@ func (f Folder) NoteQuarantine(text string) error {
 	}
 	text = strings.ToValidUTF8(text[:min(len(text), maxNoteBytes)], "")
 	if err := writeSynced(f.quarantine(), []byte(text+"\n")); err != nil {
-		return fmt.Errorf("note of quarantine: %w", err)
+		return fmt.Errorf("quarantine marker: %w", err)
 	}
 	return syncFolder(string(f))
 }
@@ -31,11 +31,11 @@ func (f Folder) Quarantine() (string, error) {
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("note of quarantine: %w", err)
+		return "", fmt.Errorf("quarantine marker: %w", err)
 	}
 	noted := strings.TrimSpace(string(text))
 	if noted == "" {
-		noted = "it is not known why" // a crash cut the note short
+		noted = "reason unknown" // a crash cut the note short
 	}
 	return noted, nil
 }

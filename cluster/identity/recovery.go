@@ -26,7 +26,7 @@ func RecoveryName(now time.Time) string {
 func (f Folder) Recoveries() ([]string, error) {
 	entries, err := os.ReadDir(string(f))
 	if err != nil {
-		return nil, fmt.Errorf("records of recoveries: %w", err)
+		return nil, fmt.Errorf("recovery records: %w", err)
 	}
 	var names []string
 	for _, e := range entries {
@@ -42,7 +42,7 @@ func (f Folder) Recoveries() ([]string, error) {
 func (f Folder) ReadRecovery(name string) ([]byte, error) {
 	text, err := os.ReadFile(filepath.Join(string(f), name))
 	if err != nil {
-		return nil, fmt.Errorf("record of a recovery: %w", err)
+		return nil, fmt.Errorf("recovery record: %w", err)
 	}
 	return text, nil
 }
@@ -51,10 +51,10 @@ func (f Folder) ReadRecovery(name string) ([]byte, error) {
 func (f Folder) SaveRecovery(name string, text []byte) error {
 	path := filepath.Join(string(f), name)
 	if err := writeSynced(path+".tmp", text); err != nil {
-		return fmt.Errorf("record of a recovery: %w", err)
+		return fmt.Errorf("recovery record: %w", err)
 	}
 	if err := os.Rename(path+".tmp", path); err != nil {
-		return fmt.Errorf("record of a recovery: %w", err)
+		return fmt.Errorf("recovery record: %w", err)
 	}
 	return syncFolder(string(f))
 }

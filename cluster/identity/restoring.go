@@ -12,16 +12,16 @@ import (
 const restoringName = "restoring"
 
 // ErrRestoring says that a folder was being made of a backup, and that this did not come to its end.
-var ErrRestoring = errors.New("the restore of a backup into it was not finished: restore it again")
+var ErrRestoring = errors.New("a restore into this directory did not finish: run the restore again")
 
 // CheckEmpty refuses a folder that holds anything but what a restore that was cut short has left. One that is not there is empty.
 func CheckEmpty(f Folder) error {
 	entries, err := os.ReadDir(string(f))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("data folder: %w", err)
+		return fmt.Errorf("data directory: %w", err)
 	}
 	if _, err := os.Stat(f.Meta()); err == nil {
-		return fmt.Errorf("%s is the data folder of a node: choose an empty one", f)
+		return fmt.Errorf("%s is the data directory of a node: choose an empty one", f)
 	}
 	begun, err := restoring(f)
 	if err != nil {
@@ -29,7 +29,7 @@ func CheckEmpty(f Folder) error {
 	}
 	for _, e := range entries {
 		if name := e.Name(); name != LockName && name != "lost+found" && !begun {
-			return fmt.Errorf("%s is not empty, %s is in it: choose an empty folder", f, name)
+			return fmt.Errorf("%s is not empty (it contains %s): choose an empty directory", f, name)
 		}
 	}
 	return nil
@@ -45,7 +45,7 @@ func BeginRestore(f Folder) error {
 		return err
 	}
 	if err := writeSynced(filepath.Join(string(f), restoringName), []byte("a backup is being restored into this folder\n")); err != nil {
-		return fmt.Errorf("data folder: %w", err)
+		return fmt.Errorf("data directory: %w", err)
 	}
 	return syncFolder(string(f))
 }
@@ -53,7 +53,7 @@ func BeginRestore(f Folder) error {
 // EndRestore says that the folder is whole: it has its meta.json.
 func EndRestore(f Folder) error {
 	if err := os.Remove(filepath.Join(string(f), restoringName)); err != nil {
-		return fmt.Errorf("data folder: %w", err)
+		return fmt.Errorf("data directory: %w", err)
 	}
 	return syncFolder(string(f))
 }
@@ -70,7 +70,7 @@ func AbandonRestore(f Folder) error {
 func removeRestored(f Folder) error {
 	for _, part := range []string{f.Meta(), f.Raft(), f.Store(), f.Fetched(), f.Meta() + ".tmp"} {
 		if err := os.RemoveAll(part); err != nil {
-			return fmt.Errorf("data folder: %w", err)
+			return fmt.Errorf("data directory: %w", err)
 		}
 	}
 	return nil
@@ -95,7 +95,7 @@ func restoring(f Folder) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("data folder: %w", err)
+		return false, fmt.Errorf("data directory: %w", err)
 	}
 	return true, nil
 }

@@ -26,7 +26,7 @@ func (f Folder) Role() (string, error) {
 	}
 	role, whole := strings.CutSuffix(string(text), "\n")
 	if !whole || !namePattern.MatchString(role) {
-		return "", fmt.Errorf("%s: %q is no role: remove the file, and give the node its role again: %w", f.role(), text[:min(len(text), maxRoleBytes)], ErrDamaged)
+		return "", fmt.Errorf("%s: %q is not a role: remove the file and set the node's role again: %w", f.role(), text[:min(len(text), maxRoleBytes)], ErrDamaged)
 	}
 	return role, nil
 }

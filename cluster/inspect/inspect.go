@@ -124,17 +124,17 @@ func Folder(path string, o Options) (Report, error) {
 func isNode(folder identity.Folder) error {
 	info, err := os.Stat(string(folder))
 	if err != nil {
-		return fmt.Errorf("data folder: %w", err)
+		return fmt.Errorf("data directory: %w", err)
 	}
 	if !info.IsDir() {
-		return fmt.Errorf("%s is no folder", folder)
+		return fmt.Errorf("%s is not a directory", folder)
 	}
 	for _, part := range []string{folder.Meta(), folder.Raft(), folder.Store()} {
 		if _, err := os.Stat(part); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return fmt.Errorf("%s is the data folder of no node: neither meta.json nor raft nor store is in it", folder)
+	return fmt.Errorf("%s is not a data directory: it contains none of meta.json, raft and store", folder)
 }
 
 // inspection is one under way.
@@ -250,17 +250,17 @@ func (i *inspection) rows(rows *store.Store) error {
 func (i *inspection) joins(sys store.System) {
 	key := i.folder.Store()
 	if sys.ClusterID != "" && i.meta.ClusterID != "" && sys.ClusterID != i.meta.ClusterID {
-		i.fault(FaultIdentity, "store", key, "is of cluster %s, meta.json of %s: the folders of two nodes were mixed", sys.ClusterID, i.meta.ClusterID)
+		i.fault(FaultIdentity, "store", key, "belongs to cluster %s, but meta.json to %s: the directories of two nodes were mixed", sys.ClusterID, i.meta.ClusterID)
 	}
 	if sys.FeatureLevel > fsm.FeatureLevel {
-		i.fault(FaultIdentity, "store", key, "has feature level %d, this release knows %d", sys.FeatureLevel, fsm.FeatureLevel)
+		i.fault(FaultIdentity, "store", key, "has feature level %d, this release supports %d", sys.FeatureLevel, fsm.FeatureLevel)
 	}
 	members, err := decodeMembers(sys.Config)
 	if err != nil {
 		i.fault(store.FaultValue, "store", key, "members as of entry %d: %v", sys.ConfigIndex, err)
 	}
 	if sys.ConfigIndex > sys.Applied {
-		i.fault(FaultLog, "store", key, "has members as of entry %d, but ends at entry %d", sys.ConfigIndex, sys.Applied)
+		i.fault(FaultLog, "store", key, "has the membership of entry %d, but ends at entry %d", sys.ConfigIndex, sys.Applied)
 	}
 	if i.logs == nil {
 		return
@@ -276,7 +276,7 @@ func (i *inspection) joins(sys store.System) {
 	case log.First <= sys.Applied && sys.Applied <= log.Last && sys.Applied > 0:
 		var entry raft.Log
 		if err := i.logs.GetLog(sys.Applied, &entry); err == nil && entry.Term != sys.Term {
-			i.fault(FaultLog, "store", key, "has entry %d of term %d, in the log it is of term %d", sys.Applied, sys.Term, entry.Term)
+			i.fault(FaultLog, "store", key, "has entry %d with term %d, but the log has term %d", sys.Applied, sys.Term, entry.Term)
 		}
 	}
 }

@@ -261,7 +261,7 @@ func TestEveryDamageOfAFolderIsFound(t *testing.T) {
 			if err := errors.Join(err, identity.Save(identity.Folder(folder), meta)); err != nil {
 				t.Fatal(err)
 			}
-		}, inspect.ReplayEqual, []string{"identity: store: store is of cluster"}},
+		}, inspect.ReplayEqual, []string{"identity: store: store belongs to cluster"}},
 		"log is gone":           {remove("raft", "log-1.db"), inspect.ReplayBroken, []string{"file: raft file: raft raft file: stat"}},
 		"vote is gone":          {remove("raft", "stable.db"), inspect.ReplayBroken, []string{"file: raft file: raft raft file: stat"}},
 		"a page of the log":     {flip(8, "raft", "log-1.db"), inspect.ReplayBroken, []string{"file: raft file: raft"}},
@@ -273,18 +273,18 @@ func TestEveryDamageOfAFolderIsFound(t *testing.T) {
 		}), inspect.ReplayBroken, []string{"log: raft log: raft/log-1.db, entry 4"}},
 		"an entry of no type": {logs(func(l *raftlog.Logs, _ *raftlog.Stable) error {
 			return l.StoreLog(&raft.Log{Index: 4, Term: 2, Type: 77})
-		}), inspect.ReplayBroken, []string{"log: raft log: raft/log-1.db, entry 4 type 77"}},
+		}), inspect.ReplayBroken, []string{"log: raft log: raft/log-1.db, entry 4 has type 77"}},
 		"an entry with other members": {logs(func(l *raftlog.Logs, _ *raftlog.Stable) error {
 			return l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: []byte("no members")})
 		}), inspect.ReplayBroken, []string{"log: raft log: raft/log-1.db, entry 1"}},
 		"an entry of a term before": {logs(func(l *raftlog.Logs, _ *raftlog.Stable) error {
 			return l.StoreLog(&raft.Log{Index: last + 1, Term: 1, Type: raft.LogNoop})
-		}), inspect.ReplayBroken, []string{fmt.Sprintf("log: raft log: raft/log-1.db, entry %d is of term 1, the one before it of term 2", last+1)}},
+		}), inspect.ReplayBroken, []string{fmt.Sprintf("log: raft log: raft/log-1.db, entry %d has term 1, but the previous entry has term 2", last+1)}},
 		"an entry of a term to come": {logs(func(l *raftlog.Logs, _ *raftlog.Stable) error {
 			return l.StoreLog(&raft.Log{Index: last + 1, Term: 9, Type: raft.LogNoop})
 		}), inspect.ReplayEqual, []string{"log: raft vote: raft/stable.db is at term 2, the log at term 9"}},
 		"an entry is lacking": {logs(func(l *raftlog.Logs, _ *raftlog.Stable) error { return l.DeleteRange(5, 5) }), inspect.ReplayBroken, []string{
-			"log-gap: raft log: raft/log-1.db, entry 5 is not there"}},
+			"log-gap: raft log: raft/log-1.db, entry 5 is missing"}},
 		"the end of the log is lacking": {logs(func(l *raftlog.Logs, _ *raftlog.Stable) error { return l.DeleteRange(last, last) }), inspect.ReplayDiffers, []string{
 			fmt.Sprintf("log-gap: store: store ends at entry %d, the log at entry %d", last, last-1), "replay: store: store has the digest"}},
 		"a vote of a term to come": {logs(func(_ *raftlog.Logs, s *raftlog.Stable) error {
@@ -300,9 +300,9 @@ func TestEveryDamageOfAFolderIsFound(t *testing.T) {
 		"a store without its last entries": {rows(func(b *store.Batch) { b.System().Applied-- }), inspect.ReplayDiffers, []string{
 			"replay: store: store has the digest", "revision: edge", "revision: edge", "revision: feed", "revision: feed", "revision: feed", "revision: node"}},
 		"a store of another term": {rows(func(b *store.Batch) { b.System().Term = 7 }), inspect.ReplayEqual, []string{
-			fmt.Sprintf("log: store: store has entry %d of term 7, in the log it is of term 2", last)}},
+			fmt.Sprintf("log: store: store has entry %d with term 7, but the log has term 2", last)}},
 		"members that do not decode": {rows(func(b *store.Batch) { b.System().Config = []byte("no members") }), inspect.ReplayEqual, []string{"value: store: store members as of entry"}},
-		"members of tomorrow":        {rows(func(b *store.Batch) { b.System().ConfigIndex = 1000 }), inspect.ReplayEqual, []string{"log: store: store has members as of entry 1000"}},
+		"members of tomorrow":        {rows(func(b *store.Batch) { b.System().ConfigIndex = 1000 }), inspect.ReplayEqual, []string{"log: store: store has the membership of entry 1000"}},
 		"a row that no command made": {rows(func(b *store.Batch) { b.Tx(1).SetInvocations(99, 1) }), inspect.ReplayDiffers, []string{
 			"position: invocations", "replay: store: store has the digest", "stray: invocations"}},
 	} {

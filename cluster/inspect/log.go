@@ -71,13 +71,13 @@ func (i *inspection) entry(index uint64) {
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
 		i.broken = true
-		i.fault(FaultGap, "raft log", raftlog.LogPath(i.folder.Raft())+", "+name, "is not there, the log runs from %d to %d", i.report.Log.First, i.report.Log.Last)
+		i.fault(FaultGap, "raft log", raftlog.LogPath(i.folder.Raft())+", "+name, "is missing; the log runs from %d to %d", i.report.Log.First, i.report.Log.Last)
 		return
 	case err != nil:
 		i.damaged(name, "%v", err)
 		return
 	case e.Term < i.report.Log.Term:
-		i.damaged(name, "is of term %d, the one before it of term %d", e.Term, i.report.Log.Term)
+		i.damaged(name, "has term %d, but the previous entry has term %d", e.Term, i.report.Log.Term)
 	}
 	i.report.Log.Entries++
 	i.report.Log.Bytes += uint64(len(e.Data) + len(e.Extensions))
@@ -89,7 +89,7 @@ func (i *inspection) entry(index uint64) {
 		_, err = decodeMembers(e.Data)
 	case raft.LogNoop, raft.LogBarrier:
 	default:
-		err = fmt.Errorf("type %d is none that this release writes", e.Type)
+		err = fmt.Errorf("has type %d, which this release does not write", e.Type)
 	}
 	if err != nil {
 		i.damaged(name, "%v", err)

@@ -33,7 +33,7 @@ func (i *inspection) replay(sys store.System) (err error) {
 	}
 	dir, err := os.MkdirTemp(i.o.Scratch, "memory-graph-replay-")
 	if err != nil {
-		return fmt.Errorf("folder for the replay: %w", err)
+		return fmt.Errorf("directory for the replay: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	rows, err := store.OpenPebble(filepath.Join(dir, "store"), store.Options{CacheBytes: cacheBytes})

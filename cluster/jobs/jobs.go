@@ -96,11 +96,11 @@ func (r *Runner) Settle(name string) {
 func (r *Runner) warn() {
 	all, err := r.Status()
 	if err != nil {
-		r.config.Logger.Warn("states of jobs cannot be read", "error", err)
+		r.config.Logger.Warn("cannot read job states", "error", err)
 	}
 	for _, s := range all {
 		if !s.Configured && s.Mode != logpb.JobMode_JOB_MODE_OFF {
-			r.config.Logger.Warn("a job is not configured here, and all events are kept for it: configure it on every node, or give it up with `memory-graph cluster jobs off "+s.Name+"`",
+			r.config.Logger.Warn("a job is not configured on this node, and all events are retained for it: configure it on every node, or disable it with `memory-graph cluster jobs off "+s.Name+"`",
 				"job", s.Name, "events", s.Behind)
 		}
 	}

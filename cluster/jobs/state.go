@@ -44,7 +44,7 @@ func (r *Runner) Status() ([]Status, error) {
 	defer snap.Close()
 	states, err := snap.Jobs()
 	if err != nil {
-		return nil, fmt.Errorf("states of jobs: %w", err)
+		return nil, fmt.Errorf("read job states: %w", err)
 	}
 	term, _ := r.config.LeadingTerm()
 	all := make([]Status, 0, len(states))
@@ -90,7 +90,7 @@ func (r *Runner) SetMode(ctx context.Context, name string, mode logpb.JobMode, a
 			return err
 		}
 	}
-	return &graph.Error{Kind: graph.Stale, Message: fmt.Sprintf("job %s moves all the time; try again", name), ResourceType: "job", ResourceName: name}
+	return &graph.Error{Kind: graph.Stale, Message: fmt.Sprintf("job %s keeps changing concurrently; try again", name), ResourceType: "job", ResourceName: name}
 }
 
 func (r *Runner) setMode(ctx context.Context, name string, mode logpb.JobMode, again bool) error {
@@ -103,7 +103,7 @@ func (r *Runner) setMode(ctx context.Context, name string, mode logpb.JobMode, a
 	duty := r.isDuty(name)
 	switch {
 	case duty && again:
-		return graph.Invalidf("from_oldest_event", "must not be set: %s follows no events", name)
+		return graph.Invalidf("from_oldest_event", "must not be set: %s does not consume events", name)
 	case duty && state == nil:
 		return propose(ctx, r.config.Log, DutyState(name, mode))
 	case state == nil:
@@ -128,7 +128,7 @@ func (r *Runner) setMode(ctx context.Context, name string, mode logpb.JobMode, a
 func stateOf(snap *store.Snapshot, name string) (*logpb.JobState, error) {
 	all, err := snap.Jobs()
 	if err != nil {
-		return nil, fmt.Errorf("states of jobs: %w", err)
+		return nil, fmt.Errorf("read job states: %w", err)
 	}
 	at := slices.IndexFunc(all, func(s *logpb.JobState) bool { return s.Name == name })
 	if at < 0 {

@@ -97,7 +97,7 @@ func (w *worker) fail(err error) time.Duration {
 	pause := min(firstPause<<min(tries-1, 16), lastPause)
 	pause = pause/2 + rand.N(pause/2)
 	if tries == 1 || pause > lastPause/2 {
-		w.logger.Warn("failed, and is tried again", "tries", tries, "in", pause, "error", err)
+		w.logger.Warn("job failed; retrying", "tries", tries, "in", pause, "error", err)
 	}
 	return pause
 }
@@ -161,7 +161,7 @@ func (w *worker) move(to place, waits int64) {
 func (w *worker) passOver(sys store.System) {
 	if first := oldest(sys); w.at.after.Less(first.after) {
 		if lost := first.events - min(w.at.events, first.events); lost > 0 {
-			w.logger.Warn("events were dropped from the feed before this job has seen them", "events", lost)
+			w.logger.Warn("events were trimmed from the feed before this job consumed them", "events", lost)
 		}
 		w.move(first, 0)
 	}

@@ -12,11 +12,11 @@ import (
 
 var (
 	// ErrTaken says that a node has a cluster, or data, and takes no other.
-	ErrTaken = errors.New("node belongs to a cluster already")
+	ErrTaken = errors.New("node already belongs to a cluster")
 	// ErrPledged says that a node has given its word to another one.
-	ErrPledged = errors.New("node has given its word to another one")
+	ErrPledged = errors.New("node has promised to bootstrap with another node")
 	// ErrNotYours says that a node gives its word to nobody like the one that asks.
-	ErrNotYours = errors.New("node makes no cluster with this one")
+	ErrNotYours = errors.New("node refuses to bootstrap with this one")
 )
 
 // Self is this node, which may have no cluster yet. What it does is durable when it returns.
@@ -131,8 +131,8 @@ func (f *Former) lonely() error {
 	if f.config.Expect == 0 {
 		return errors.New("waiting for a member of a cluster to appear")
 	}
-	return errors.New("waiting for a member of a cluster to appear: there was one since this node started, so it makes none of its own. " +
-		"If that cluster is gone for good, restart each node that says this, and they make a new one")
+	return errors.New("waiting for a member of a cluster to appear: this node has seen one since it started, so it will not bootstrap a new cluster. " +
+		"If that cluster is permanently gone, restart every node that reports this, and they will bootstrap a new one")
 }
 
 // cluster finds a live server that has one.
@@ -154,7 +154,7 @@ func (f *Former) join(other Server) error {
 	if first && f.config.Joins != nil {
 		f.config.Joins()
 	}
-	return fmt.Errorf("waiting to be taken into cluster %s, which %s belongs to", other.ClusterID, other.ID)
+	return fmt.Errorf("waiting to be added to cluster %s, which %s belongs to", other.ClusterID, other.ID)
 }
 
 func (f *Former) joining() bool {
@@ -176,10 +176,10 @@ func (f *Former) candidates(live []Server) ([]Server, error) {
 		}
 	}
 	if len(mine) < f.config.Expect {
-		return nil, fmt.Errorf("waiting for %d nodes to make a cluster, %d are here", f.config.Expect, len(mine))
+		return nil, fmt.Errorf("waiting for %d nodes to bootstrap a cluster, %d found", f.config.Expect, len(mine))
 	}
 	if mine[0].ID != f.config.Self {
-		return nil, fmt.Errorf("waiting for %s to make the cluster", mine[0].ID)
+		return nil, fmt.Errorf("waiting for %s to bootstrap the cluster", mine[0].ID)
 	}
 	return mine[:f.config.Expect], nil
 }
@@ -210,7 +210,7 @@ func (f *Former) unheard() error {
 		}
 		limit = " until " + over.UTC().Format(time.TimeOnly)
 	}
-	return fmt.Errorf("waiting%s for all that --join names, for they may have a cluster already: %w. If nobody will ever answer there, "+
+	return fmt.Errorf("waiting%s for every address in --join, because one may already have a cluster: %w. If an address will never answer, "+
 		"restart this node without that address in --join", limit, err)
 }
 
@@ -235,7 +235,7 @@ func (f *Former) form(ctx context.Context, voters []Server) (done bool, err erro
 		err := f.config.Peers.Pledge(ask, s, Pledge{From: f.config.Self, Expect: f.config.Expect})
 		cancel()
 		if err != nil {
-			return false, fmt.Errorf("waiting for the pledge of %s: %w", s.ID, err)
+			return false, fmt.Errorf("waiting for the bootstrap promise of %s: %w", s.ID, err)
 		}
 	}
 	if err := f.found(ctx, voters, begun); err != nil {
@@ -253,12 +253,12 @@ func (f *Former) found(ctx context.Context, voters []Server, begun time.Time) er
 		return nil
 	}
 	if f.config.Clock().Sub(begun) > f.config.Settings.PledgeFor/2 {
-		return errors.New("pledges have become too old: asking again")
+		return errors.New("bootstrap promises have expired: asking again")
 	}
 	if err := f.config.Node.Found(ctx, voters); err != nil {
-		return fmt.Errorf("found a cluster: %w", err)
+		return fmt.Errorf("bootstrap a cluster: %w", err)
 	}
-	f.config.Logger.Info("founded a cluster", "cluster", f.config.Node.Cluster().ID, "voters", len(voters))
+	f.config.Logger.Info("bootstrapped a cluster", "cluster", f.config.Node.Cluster().ID, "voters", len(voters))
 	return nil
 }
 
@@ -268,7 +268,7 @@ func (f *Former) welcome(ctx context.Context, others []Server) {
 	for _, s := range others {
 		ask, cancel := context.WithTimeout(ctx, f.config.Settings.AskTimeout)
 		if err := f.config.Peers.Welcome(ask, s, Welcome{From: f.config.Self, Cluster: cluster}); err != nil {
-			f.config.Logger.Info("a voter is not told of the cluster yet", "node", s.ID, "error", err)
+			f.config.Logger.Info("could not yet notify a voter of the new cluster", "node", s.ID, "error", err)
 		}
 		cancel()
 	}
@@ -279,7 +279,7 @@ func (f *Former) pledge(to NodeID, now time.Time) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pledged != "" && f.pledged != to && now.Before(f.until) {
-		return fmt.Errorf("%s has it: %w", f.pledged, ErrPledged)
+		return fmt.Errorf("promised to %s: %w", f.pledged, ErrPledged)
 	}
 	f.pledged, f.until = to, now.Add(f.config.Settings.PledgeFor)
 	return nil
@@ -299,7 +299,7 @@ func (f *Former) Pledge(p Pledge) error {
 	case f.config.Node.Cluster().ID != "":
 		return ErrTaken
 	case f.config.Expect == 0 || f.joining():
-		return fmt.Errorf("it joins a cluster that there is: %w", ErrNotYours)
+		return fmt.Errorf("it is joining an existing cluster: %w", ErrNotYours)
 	case p.Expect != f.config.Expect:
 		return fmt.Errorf("it expects %d nodes, not %d: %w", f.config.Expect, p.Expect, ErrNotYours)
 	case p.From >= f.config.Self:
@@ -307,7 +307,7 @@ func (f *Former) Pledge(p Pledge) error {
 	}
 	for _, s := range f.config.Gossip.Servers() {
 		if s.ID < p.From && s.Expect == f.config.Expect && s.Role == RoleVoter {
-			return fmt.Errorf("%s is there, whose id is smaller: %w", s.ID, ErrNotYours)
+			return fmt.Errorf("%s has a smaller id: %w", s.ID, ErrNotYours)
 		}
 	}
 	return f.pledge(p.From, f.config.Clock())
@@ -322,7 +322,7 @@ func (f *Former) Welcome(w Welcome) error {
 	case have.ID == w.Cluster.ID && have.ID != "":
 		return nil
 	case have.ID != "":
-		return fmt.Errorf("it is of cluster %s: %w", have.ID, ErrTaken)
+		return fmt.Errorf("it belongs to cluster %s: %w", have.ID, ErrTaken)
 	}
 	if err := f.pledge(w.From, f.config.Clock()); err != nil {
 		return err
@@ -330,7 +330,7 @@ func (f *Former) Welcome(w Welcome) error {
 	if err := f.config.Node.Adopt(w.Cluster); err != nil {
 		return fmt.Errorf("adopt cluster %s: %w", w.Cluster.ID, err)
 	}
-	f.config.Logger.Info("taken into a cluster", "cluster", w.Cluster.ID, "by", w.From)
+	f.config.Logger.Info("joined a cluster", "cluster", w.Cluster.ID, "by", w.From)
 	return nil
 }
 

@@ -535,7 +535,7 @@ func TestWhoHasSeenAClusterTellsHowToMakeAnother(t *testing.T) {
 	}
 	rounds(fresh)
 	for _, h := range fresh {
-		if _, err := h.run.Round(t.Context()); err == nil || !strings.Contains(err.Error(), "restart each node") {
+		if _, err := h.run.Round(t.Context()); err == nil || !strings.Contains(err.Error(), "restart every node") {
 			t.Errorf("%s: got %v, want what to do", h.disk.id, err)
 		}
 	}

@@ -181,7 +181,7 @@ func (k *Keeper) take(ctx context.Context, v View, step Step) error {
 	if err != nil {
 		return fmt.Errorf("%v %s: %w", c.Kind, c.ID, err)
 	}
-	k.config.Logger.Info("members changed", "change", c.Kind.String(), "node", c.ID, "address", c.Address, "why", step.Why)
+	k.config.Logger.Info("membership changed", "change", c.Kind.String(), "node", c.ID, "address", c.Address, "why", step.Why)
 	return nil
 }
 
@@ -198,7 +198,7 @@ func (k *Keeper) remember(id NodeID) {
 		return
 	}
 	if err := k.config.Removals.NoteRemoved(id); err != nil {
-		k.config.Logger.Warn("a removed node may come back: it was not told, and is not remembered", "node", id, "error", err)
+		k.config.Logger.Warn("a removed node may rejoin: it could not be notified, and its removal was not recorded", "node", id, "error", err)
 	}
 }
 
@@ -226,7 +226,7 @@ func (k *Keeper) tellRemoved(ctx context.Context, v View) {
 			continue
 		}
 		if err := k.tell(ctx, v, live.ID, RoleRemoved); err != nil {
-			k.config.Logger.Warn("a node that was removed has come back and was not told", "node", live.ID, "error", err)
+			k.config.Logger.Warn("a removed node has reappeared and could not be notified", "node", live.ID, "error", err)
 		}
 	}
 }
@@ -249,7 +249,7 @@ func (k *Keeper) tellObstacles(v View) {
 		}
 		told[live.ID] = why
 		if k.told[live.ID] != why {
-			k.config.Logger.Info("a node is not taken in", "node", live.ID, "address", live.Address, "why", why)
+			k.config.Logger.Info("a node was not admitted to the cluster", "node", live.ID, "address", live.Address, "why", why)
 		}
 	}
 	k.told = told

@@ -8,17 +8,17 @@ import (
 
 var (
 	// ErrNotLeader says that only the leader can do it: ask the leader.
-	ErrNotLeader = errors.New("this node does not lead")
+	ErrNotLeader = errors.New("this node is not the leader")
 	// ErrSelf says that the leader cannot do it to itself: hand leadership over and ask the new leader.
-	ErrSelf = errors.New("the leader cannot take its own vote")
+	ErrSelf = errors.New("the leader cannot demote or remove itself")
 	// ErrUnknown says that there is no such member.
 	ErrUnknown = errors.New("no such member")
 	// ErrQuorum says that too few healthy voters would remain.
 	ErrQuorum = errors.New("too few healthy voters would remain")
 	// ErrChanging says that another change is not committed yet: try again.
-	ErrChanging = errors.New("another change of the members is not committed yet")
+	ErrChanging = errors.New("another membership change is not committed yet")
 	// ErrUnfit says that a member cannot become what it was to become.
-	ErrUnfit = errors.New("member is not fit for it")
+	ErrUnfit = errors.New("member is not eligible")
 )
 
 // Remove takes a member out for good: it is told to stay away, and its folder does not come back. One that does not answer is taken out as
@@ -35,7 +35,7 @@ func (k *Keeper) Remove(ctx context.Context, id NodeID) error {
 		if told {
 			if err := k.tell(ctx, v, id, RoleRemoved); err != nil {
 				told = false
-				k.config.Logger.Warn("a member that is removed was not told", "node", id, "error", err)
+				k.config.Logger.Warn("could not notify a removed member", "node", id, "error", err)
 			}
 		}
 		return Step{Change: Change{Kind: Remove, ID: id}, Untold: !told}, nil
@@ -71,9 +71,9 @@ func (k *Keeper) Promote(ctx context.Context, id NodeID) error {
 		case !h.Healthy:
 			return Step{}, fmt.Errorf("%s: %w", h.Why, ErrUnfit)
 		case !ok:
-			return Step{}, fmt.Errorf("gossip does not know it: %w", ErrUnfit)
+			return Step{}, fmt.Errorf("it is unknown to gossip: %w", ErrUnfit)
 		case !fits(live, v.Level):
-			return Step{}, fmt.Errorf("it cannot work at feature level %d: %w", v.Level, ErrUnfit)
+			return Step{}, fmt.Errorf("it does not support feature level %d: %w", v.Level, ErrUnfit)
 		}
 		if err := k.tell(ctx, v, id, RoleVoter); err != nil {
 			return Step{}, fmt.Errorf("%w: %w", err, ErrUnfit)
@@ -128,7 +128,7 @@ func (k *Keeper) operate(ctx context.Context, id NodeID, decide func(View, Membe
 	if step.Change.Kind == 0 {
 		return nil
 	}
-	step.Why = "an operator asked for it"
+	step.Why = "requested by an operator"
 	return k.take(ctx, v, step)
 }
 
@@ -148,7 +148,7 @@ func (k *Keeper) leaderView(ctx context.Context) (View, error) {
 func spare(v View, id NodeID) error {
 	voters, healthy := count(v, id)
 	if voters == 1 || healthy < quorum(voters-1) {
-		return fmt.Errorf("%d of the %d other voters are healthy, %d have to be: %w", healthy, voters-1, quorum(max(1, voters-1)), ErrQuorum)
+		return fmt.Errorf("%d of the %d other voters are healthy, %d are required: %w", healthy, voters-1, quorum(max(1, voters-1)), ErrQuorum)
 	}
 	if id == v.Self {
 		return ErrSelf
@@ -165,7 +165,7 @@ func (k *Keeper) tell(ctx context.Context, v View, id NodeID, r Role) error {
 	ctx, cancel := context.WithTimeout(ctx, k.config.Settings.AskTimeout)
 	defer cancel()
 	if err := k.config.Peers.Tell(ctx, server, r); err != nil {
-		return fmt.Errorf("tell it to be a %s: %w", r, err)
+		return fmt.Errorf("set its role to %s: %w", r, err)
 	}
 	return nil
 }

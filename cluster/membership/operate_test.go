@@ -198,7 +198,7 @@ func TestReplacedNode(t *testing.T) {
 
 // TestWhoTookThePlaceOfAMember: an address that was cleared for another node does not tell which one that was.
 func TestWhoTookThePlaceOfAMember(t *testing.T) {
-	for address, want := range map[string]string{"b:1": "c has taken its place", "a" + nowhere: "another node has taken its place"} {
+	for address, want := range map[string]string{"b:1": "c has replaced it", "a" + nowhere: "another node has replaced it"} {
 		v := View{
 			Self: "d", Cluster: Cluster{ID: "x"}, Health: map[NodeID]Health{"a": {GoneFor: time.Second}},
 			Live:          []Server{{ID: "b", ClusterID: "x", Address: "a:1"}, {ID: "c", ClusterID: "x", Address: "b:1"}},

@@ -138,9 +138,9 @@ func (s Settings) planRemoval(v View) Step {
 		if m.ID == v.Self || h.GoneFor == 0 {
 			continue
 		}
-		why := fmt.Sprintf("it has been gone for %v", h.GoneFor.Round(time.Second))
+		why := fmt.Sprintf("it has been down for %v", h.GoneFor.Round(time.Second))
 		if other := successor(v, m); other != "" {
-			why = other + " has taken its place"
+			why = other + " has replaced it"
 		} else if h.GoneFor < s.Grace || m.Voter && v.Configuration.Voters() <= h.LeftOf {
 			continue
 		}
@@ -207,7 +207,7 @@ func (s Settings) planAddition(v View) Step {
 			}
 			return step
 		}
-		return Step{Change: Change{Kind: Add, ID: live.ID, Address: live.Address}, Welcome: live.ClusterID == "", Server: live, Why: "it has come"}
+		return Step{Change: Change{Kind: Add, ID: live.ID, Address: live.Address}, Welcome: live.ClusterID == "", Server: live, Why: "it has joined"}
 	}
 	return Step{}
 }
@@ -221,17 +221,17 @@ func Obstacle(v View, live Server) string {
 	case live.ClusterID != "" && live.ClusterID != v.Cluster.ID:
 		return "it belongs to cluster " + live.ClusterID
 	case v.role(live) == RoleRemoved:
-		return "it was removed: start it with an empty data folder"
+		return "it was removed: start it with an empty data directory"
 	case !live.Role.Known():
 		return fmt.Sprintf("its role %q is not known to this release", string(live.Role))
 	case live.Address == "":
-		return "it tells no address for peers"
+		return "it advertises no peer address"
 	case live.ClusterID == "" && live.Founded:
-		return "it has data of no known cluster"
+		return "it has data from an unknown cluster"
 	case live.ClusterID == "" && live.Expect > 0:
-		return "it waits to make a cluster of its own"
+		return "it is waiting to bootstrap its own cluster"
 	case !fits(live, v.Level):
-		return fmt.Sprintf("the feature level is %d, it can work at %d to %d: start another release", v.Level, live.MinLevel, live.MaxLevel)
+		return fmt.Sprintf("the feature level is %d, but it supports %d to %d: run another release", v.Level, live.MinLevel, live.MaxLevel)
 	}
 	return ""
 }

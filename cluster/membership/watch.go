@@ -106,7 +106,7 @@ func askAll(ctx context.Context, peers Peers, timeout time.Duration, self NodeID
 			defer cancel()
 			r, err := peers.Ask(ask, s)
 			if err == nil && r.ID != s.ID {
-				err = fmt.Errorf("%s answers there", r.ID)
+				err = fmt.Errorf("%s answers at its address", r.ID)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -174,17 +174,17 @@ func (k *Keeper) illness(cluster Cluster, leader Report, member bool, a answer) 
 	case !member:
 		return ""
 	case r.Cluster.ID == "":
-		return "it has not been told of its cluster yet"
+		return "it has not received its cluster id yet"
 	case r.Cluster.ID != cluster.ID:
 		return "it belongs to cluster " + r.Cluster.ID
 	case r.LastContact < 0:
-		return "it has not heard from the leader"
+		return "it has had no contact with the leader"
 	case r.LastContact > s.LastContactThreshold:
-		return fmt.Sprintf("it last heard from the leader %v ago", r.LastContact.Round(time.Millisecond))
+		return fmt.Sprintf("its last contact with the leader was %v ago", r.LastContact.Round(time.Millisecond))
 	case r.Term != leader.Term:
 		return fmt.Sprintf("it is in term %d, the leader in %d", r.Term, leader.Term)
 	case r.LastIndex+s.MaxTrailingLogs < leader.LastIndex:
-		return fmt.Sprintf("it lacks %d log entries", leader.LastIndex-r.LastIndex)
+		return fmt.Sprintf("it is %d log entries behind", leader.LastIndex-r.LastIndex)
 	}
 	return ""
 }
@@ -207,7 +207,7 @@ func (k *Keeper) target(v View) (uint32, error) {
 		}
 	}
 	if len(silent) > 0 {
-		return 0, fmt.Errorf("%s: no report of what it can apply has come since this node leads: start it, or remove it", idList(silent))
+		return 0, fmt.Errorf("%s: has not reported its supported feature levels to this leader: start it, or remove it", idList(silent))
 	}
 	return target, nil
 }

@@ -85,11 +85,11 @@ func newAuthority(s secret.Secret) (authority, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return authority{}, fmt.Errorf("make authority: %w", err)
+		return authority{}, fmt.Errorf("create certificate authority: %w", err)
 	}
 	certificate, err := x509.ParseCertificate(der)
 	if err != nil {
-		return authority{}, fmt.Errorf("make authority: %w", err)
+		return authority{}, fmt.Errorf("create certificate authority: %w", err)
 	}
 	return authority{key, certificate}, nil
 }
@@ -98,11 +98,11 @@ func newAuthority(s secret.Secret) (authority, error) {
 func (a authority) sign(nodeID string) (tls.Certificate, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make key: %w", err)
+		return tls.Certificate{}, fmt.Errorf("generate key: %w", err)
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), serialBits))
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make serial number: %w", err)
+		return tls.Certificate{}, fmt.Errorf("generate serial number: %w", err)
 	}
 	uri, err := url.Parse(NodeRole + url.PathEscape(nodeID))
 	if err != nil {
@@ -115,7 +115,7 @@ func (a authority) sign(nodeID string) (tls.Certificate, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, public, a.key)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make certificate: %w", err)
+		return tls.Certificate{}, fmt.Errorf("create certificate: %w", err)
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, nil
 }

@@ -52,7 +52,7 @@ func newConnections() *connections { return &connections{open: map[*connection]s
 
 var (
 	errClosed    = errors.New("the peer port is closed")
-	errWithdrawn = errors.New("the credentials were withdrawn during the handshake")
+	errWithdrawn = errors.New("the credentials were revoked during the handshake")
 )
 
 // add takes in a connection that was authenticated with m. It is looked at again with what is valid now, which may have
@@ -172,7 +172,7 @@ func newIncoming(life context.Context, address net.Addr) *incoming {
 	return in
 }
 
-var errNobody = errors.New("nobody takes connections of this kind now")
+var errNobody = errors.New("no listener for this kind of connection")
 
 // offer waits until somebody accepts the connection.
 func (in *incoming) offer(ctx context.Context, c *connection) error {

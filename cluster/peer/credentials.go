@@ -24,7 +24,7 @@ const (
 )
 
 // ErrNotANode is what the errors about certificates without the role of a node are.
-var ErrNotANode = errors.New("the certificate is not one of a node")
+var ErrNotANode = errors.New("not a node certificate")
 
 // Credentials are what a node shows to others, and by what it knows them: made from secrets or from files. All of it may be
 // called from any goroutine.
@@ -60,7 +60,7 @@ func FromSecrets(nodeID string, secrets []secret.Secret) (*Credentials, error) {
 
 func (c *Credentials) setSecrets(secrets []secret.Secret) error {
 	if c.files != nil {
-		return errors.New("peer credentials: they are from files and not from secrets: replace the files")
+		return errors.New("peer credentials: loaded from files, not derived from secrets: replace the files")
 	}
 	m, err := fromSecrets(c.nodeID, secrets)
 	if err != nil {
@@ -112,7 +112,7 @@ func (m *material) dialling(protocol string) *tls.Config {
 
 func (m *material) verifyState(s tls.ConnectionState, use x509.ExtKeyUsage) error {
 	if s.NegotiatedProtocol != raftProtocol && s.NegotiatedProtocol != grpcProtocol {
-		return fmt.Errorf("protocol %q is not spoken here", s.NegotiatedProtocol)
+		return fmt.Errorf("unsupported protocol %q", s.NegotiatedProtocol)
 	}
 	return m.verify(s.PeerCertificates, use)
 }
@@ -120,7 +120,7 @@ func (m *material) verifyState(s tls.ConnectionState, use x509.ExtKeyUsage) erro
 // verify tells whether a chain is of an authority that is accepted now, and its first certificate one of a node.
 func (m *material) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error {
 	if len(chain) == 0 {
-		return errors.New("it shows no certificate")
+		return errors.New("the peer presented no certificate")
 	}
 	between := x509.NewCertPool()
 	for _, c := range chain[1:] {
@@ -128,7 +128,7 @@ func (m *material) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error
 	}
 	_, err := chain[0].Verify(x509.VerifyOptions{Roots: m.authorities, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{use}})
 	if err != nil {
-		return fmt.Errorf("%w (have both nodes the same secret, or certificates of one authority?)", err)
+		return fmt.Errorf("%w (do both nodes have the same secret, or certificates from the same authority?)", err)
 	}
 	if !slices.ContainsFunc(chain[0].URIs, func(u *url.URL) bool { return hasRole(u.String(), m.role) }) {
 		return fmt.Errorf("%w: it has no URI %s", ErrNotANode, m.role)

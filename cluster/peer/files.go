@@ -83,7 +83,7 @@ func fromPEM(certificate, key, authorities []byte, role string) (*material, erro
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(authorities) {
-		return nil, errors.New("the file of authorities has no certificate")
+		return nil, errors.New("the CA file contains no certificate")
 	}
 	return newMaterial(leaf, pool, role)
 }

@@ -60,7 +60,7 @@ func (l *sparingLogger) expiry(at time.Time) {
 	}
 	l.reminded = now
 	if left <= 0 {
-		l.logger.Error("the certificate of this node has expired: no other node talks to it", "expired", at)
+		l.logger.Error("the certificate of this node has expired: other nodes will reject it", "expired", at)
 		return
 	}
 	l.logger.Warn("the certificate of this node expires soon: replace its files", "expires", at)

@@ -191,7 +191,7 @@ func (p *Port) accept() {
 			}
 			return
 		case errors.Is(err, net.ErrClosed):
-			p.logger.error("the peer port has been closed under this node", "error", err)
+			p.logger.error("the peer listener was closed unexpectedly", "error", err)
 			return
 		case err != nil:
 			pause = min(max(2*pause, 5*time.Millisecond), maxAcceptPause)
@@ -262,7 +262,7 @@ func (p *Port) turnedAway(raw net.Conn, err error) {
 		return
 	}
 	err = fmt.Errorf("peer %s: %w", raw.RemoteAddr(), err)
-	p.logger.refused("turned away", err)
+	p.logger.refused("rejected a peer connection", err)
 	if p.config.Events.Refused != nil {
 		p.config.Events.Refused(err)
 	}
@@ -287,10 +287,10 @@ func (p *Port) watchFiles() {
 		failed = ""
 		if err != nil {
 			failed = err.Error()
-			p.logger.error("certificates are not read again, the old ones go on", "error", err)
+			p.logger.error("could not reload certificates; keeping the old ones", "error", err)
 		}
 		if changed {
-			p.logger.info("certificates read again")
+			p.logger.info("certificates reloaded")
 			p.sweep()
 		}
 		if (changed || err != nil) && p.config.Events.Reloaded != nil {
@@ -305,7 +305,7 @@ func (p *Port) watchSilence() {
 	for wait(p.life, silenceInterval) {
 		for _, c := range p.connections.list() {
 			if unanswered(c.NetConn()) {
-				p.logger.logger.Debug("closed a connection: the machine at its other end does not answer", "peer", c.RemoteAddr())
+				p.logger.logger.Debug("closed a connection: the remote host does not respond", "peer", c.RemoteAddr())
 				c.kill()
 			}
 		}

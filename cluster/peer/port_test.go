@@ -61,9 +61,9 @@ func TestWhoIsNotWantedHearsWhy(t *testing.T) {
 		reason           Reason
 		dialled, refused string // texts of the errors at both ends
 	}{
-		{"another cluster", ourCluster, otherCluster, "n2", OtherCluster, "n2 is of cluster " + otherCluster, "n1 of cluster \"" + ourCluster},
-		{"an empty disk on the same address", ourCluster, ourCluster, "n2-old", OtherNode, "there is n2 and not n2-old", "n2-old"},
-		{"no cluster yet", ourCluster, "", "n2", NoCluster, "n2 is of no cluster yet", "no cluster"},
+		{"another cluster", ourCluster, otherCluster, "n2", OtherCluster, "n2 belongs to cluster " + otherCluster, "n1 of cluster \"" + ourCluster},
+		{"an empty disk on the same address", ourCluster, ourCluster, "n2-old", OtherNode, "reached n2 instead of n2-old", "n2-old"},
+		{"no cluster yet", ourCluster, "", "n2", NoCluster, "n2 has not joined a cluster yet", "has not joined a cluster"},
 		{"another cluster and node", ourCluster, otherCluster, "n9", OtherCluster, otherCluster, otherCluster},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestRaftThatHasEndedGreetsNobody(t *testing.T) {
 func TestANodeOfNoClusterDialsNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1 := openPort(t, memnet.New(), "n1", newCredentials(t, "n1", "a"))
-		if _, err := n1.Streams().Dial("n2@n2:50052", time.Second); err == nil || !strings.Contains(err.Error(), "of no cluster") {
+		if _, err := n1.Streams().Dial("n2@n2:50052", time.Second); err == nil || !strings.Contains(err.Error(), "has not joined a cluster") {
 			t.Errorf("dial: %v", err)
 		}
 		n1.SetCluster(ourCluster)

@@ -57,11 +57,11 @@ type RefusedError struct {
 func (e *RefusedError) Error() string {
 	switch e.Reason {
 	case OtherCluster:
-		return fmt.Sprintf("refused: %s is of cluster %s", e.NodeID, e.ClusterID)
+		return fmt.Sprintf("refused: %s belongs to cluster %s", e.NodeID, e.ClusterID)
 	case OtherNode:
-		return fmt.Sprintf("refused: there is %s and not %s, whose disk was replaced or whose address has changed", e.NodeID, e.Wanted)
+		return fmt.Sprintf("refused: reached %s instead of %s, whose disk was replaced or whose address has changed", e.NodeID, e.Wanted)
 	case NoCluster:
-		return fmt.Sprintf("refused: %s is of no cluster yet", e.NodeID)
+		return fmt.Sprintf("refused: %s has not joined a cluster yet", e.NodeID)
 	default:
 		return fmt.Sprintf("refused by %s: %v", e.NodeID, e.Reason)
 	}
@@ -111,7 +111,7 @@ func decodeAnswer(body []byte) (answer, error) {
 	return a, err
 }
 
-var errShort = errors.New("the frame ends too early")
+var errShort = errors.New("the frame is truncated")
 
 func encodeFrame(head []byte, fields ...string) ([]byte, error) {
 	frame := append([]byte{0, 0, prefaceVersion}, head...)
@@ -151,7 +151,7 @@ func readFrame(r io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	if frame[0] != prefaceVersion {
-		return nil, fmt.Errorf("the frame is of version %d, this node knows %d", frame[0], prefaceVersion)
+		return nil, fmt.Errorf("the frame has version %d, this node supports %d", frame[0], prefaceVersion)
 	}
 	return frame[1:], nil
 }

@@ -81,7 +81,7 @@ func TestStrangersCanDoNothing(t *testing.T) {
 func TestOnlyTheNewestTLS(t *testing.T) {
 	for want, change := range map[string]func(*tls.Config){
 		"unsupported versions":      func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 },
-		`protocol "" is not spoken`: func(c *tls.Config) { c.NextProtos = nil },
+		`unsupported protocol ""`: func(c *tls.Config) { c.NextProtos = nil },
 		"unsupported application":   func(c *tls.Config) { c.NextProtos = []string{"mg-raft/2"} },
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -134,7 +134,7 @@ func TestDiallersTrustNoStranger(t *testing.T) {
 		stranger := openPort(t, n, "n2", newCredentials(t, "n2", "z"))
 		stranger.SetCluster(ourCluster)
 		_, err := n1.Streams().Dial("n2@n2:50052", time.Second)
-		if err == nil || !strings.Contains(err.Error(), "have both nodes the same secret") {
+		if err == nil || !strings.Contains(err.Error(), "do both nodes have the same secret") {
 			t.Errorf("dial: %v", err)
 		}
 		if _, err := call(t.Context(), connect(t, n1, "", "n2:50052"), "Status", "hello"); err == nil || !strings.Contains(err.Error(), "same secret") {

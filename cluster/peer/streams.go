@@ -25,7 +25,7 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	}
 	clusterID := s.port.clusterID()
 	if clusterID == "" {
-		return nil, fmt.Errorf("dial %s: this node is of no cluster yet", address)
+		return nil, fmt.Errorf("dial %s: this node has not joined a cluster yet", address)
 	}
 	ctx, cancel := context.WithTimeout(s.life, min(timeout, HandshakeTimeout))
 	defer cancel()

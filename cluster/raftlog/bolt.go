@@ -35,7 +35,7 @@ const (
 // short, are used.
 func CreateBolt(folder string, onFault func(error)) (*Logs, *Stable, error) {
 	if number, _, err := newestLog(folder); err != nil || number != 1 {
-		return nil, nil, errors.Join(err, fmt.Errorf("raft file %s is in use already: %w", logFile(folder, number), fs.ErrExist))
+		return nil, nil, errors.Join(err, fmt.Errorf("raft file %s is already in use: %w", logFile(folder, number), fs.ErrExist))
 	}
 	for _, name := range []string{StableFile, FirstLog} {
 		if err := refuseUsed(filepath.Join(folder, name)); err != nil {
@@ -75,7 +75,7 @@ func OpenBolt(folder string, onFault func(error)) (*Logs, *Stable, error) {
 	}
 	for _, path := range append(replaced, logFile(folder, number+1)+draftSuffix) {
 		if err := removeDraft(path); err != nil {
-			return nil, nil, errors.Join(fmt.Errorf("remove what a rewrite of the log has left: %w", err), logs.Close(), stable.Close())
+			return nil, nil, errors.Join(fmt.Errorf("remove leftovers of a log rewrite: %w", err), logs.Close(), stable.Close())
 		}
 	}
 	return logs, stable, nil
@@ -161,7 +161,7 @@ func refuseUsed(path string) error {
 		return fmt.Errorf("%s: last index: %w", path, err)
 	}
 	if _, err := store.Get([]byte("CurrentTerm")); last > 0 || !errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return fmt.Errorf("raft file %s is in use already: %w", path, fs.ErrExist)
+		return fmt.Errorf("raft file %s is already in use: %w", path, fs.ErrExist)
 	}
 	return nil
 }
@@ -169,11 +169,11 @@ func refuseUsed(path string) error {
 func syncFolder(folder string) error {
 	f, err := os.Open(folder)
 	if err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	defer f.Close()
 	if err := f.Sync(); err != nil {
-		return fmt.Errorf("sync folder %s: %w", folder, err)
+		return fmt.Errorf("sync directory %s: %w", folder, err)
 	}
 	return nil
 }

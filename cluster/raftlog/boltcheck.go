@@ -88,7 +88,7 @@ func (c *boltChecker) check() error {
 	err := c.tree(c.meta.root, nil, nil, func(flags uint32, key, value []byte) error {
 		names = append(names, string(key))
 		if flags != boltBucketLeaf {
-			return fmt.Errorf("%q is no bucket: %w", key, ErrDamaged)
+			return fmt.Errorf("%q is not a bucket: %w", key, ErrDamaged)
 		}
 		return c.bucket(string(key), value)
 	})
@@ -273,7 +273,7 @@ func (c *boltChecker) freelist() error {
 	for i := range count {
 		id := binary.NativeEndian.Uint64(ids[i*8:])
 		if id <= last || id < boltFirstPage || id >= c.meta.highWater || c.seen[id] {
-			return c.bad(p.id, "freelist names page %d, which is in use, not there, or out of order", id)
+			return c.bad(p.id, "freelist names page %d, which is in use, missing, or out of order", id)
 		}
 		c.seen[id], last = true, id
 	}
@@ -283,7 +283,7 @@ func (c *boltChecker) freelist() error {
 // page reads a page and those that it overflows into, once.
 func (c *boltChecker) page(id uint64) (boltPage, error) {
 	if id < boltFirstPage || id >= c.meta.highWater {
-		return boltPage{}, c.bad(id, "is not there")
+		return boltPage{}, c.bad(id, "is missing")
 	}
 	size := uint64(c.meta.pageSize)
 	var header [boltPageHeader]byte
@@ -292,7 +292,7 @@ func (c *boltChecker) page(id uint64) (boltPage, error) {
 	}
 	pages := uint64(binary.NativeEndian.Uint32(header[12:])) + 1
 	if got := binary.NativeEndian.Uint64(header[:]); got != id || pages > c.meta.highWater-id {
-		return boltPage{}, c.bad(id, "says that it is page %d and %d more", got, pages-1)
+		return boltPage{}, c.bad(id, "has header of page %d with %d overflow pages", got, pages-1)
 	}
 	for i := id; i < id+pages; i++ {
 		if c.seen[i] {

@@ -47,7 +47,7 @@ func readMetas(f io.ReaderAt, size int64) (boltMeta, error) {
 		newer, older = older, newer
 	}
 	if newer.transaction != older.transaction+1 {
-		return boltMeta{}, fmt.Errorf("meta pages are of transactions %d and %d: %w", older.transaction, newer.transaction, ErrDamaged)
+		return boltMeta{}, fmt.Errorf("meta pages belong to transactions %d and %d: %w", older.transaction, newer.transaction, ErrDamaged)
 	}
 	if pages := uint64(size) / uint64(newer.pageSize); newer.highWater > pages {
 		return boltMeta{}, fmt.Errorf("file of %d bytes has %d pages, it should have %d: %w", size, pages, newer.highWater, ErrDamaged)
@@ -74,7 +74,7 @@ func readMeta(f io.ReaderAt, page uint64, at int64) (boltMeta, error) {
 	case e.Uint32(m) != boltMagic, e.Uint64(m[boltSumAt:]) != h.Sum64():
 		return meta, fmt.Errorf("meta page %d at offset %d: checksum does not match: %w", page, at, ErrDamaged)
 	case e.Uint64(b[:]) != page, e.Uint16(b[8:])&boltMetaFlag == 0, meta.transaction%2 != page:
-		return meta, fmt.Errorf("meta page %d at offset %d: header is of another page: %w", page, at, ErrDamaged)
+		return meta, fmt.Errorf("meta page %d at offset %d: header belongs to another page: %w", page, at, ErrDamaged)
 	case meta.pageSize < boltMinPageSize, meta.pageSize > boltMaxPageSize:
 		return meta, fmt.Errorf("meta page %d at offset %d: page size %d: %w", page, at, meta.pageSize, ErrDamaged)
 	}

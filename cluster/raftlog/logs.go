@@ -108,7 +108,7 @@ func (l *Logs) GetLog(index uint64, log *raft.Log) error {
 		// The inner store found bytes at the index and could not make an entry of them.
 		return l.report(fmt.Errorf("%s: %s: %v: %w", l.options.File, what, err, ErrDamaged))
 	case stored.Index != index:
-		return l.report(fmt.Errorf("%s: %s: the entry says that it is %d: %w", l.options.File, what, stored.Index, ErrDamaged))
+		return l.report(fmt.Errorf("%s: %s: the entry has index %d: %w", l.options.File, what, stored.Index, ErrDamaged))
 	}
 	opened, err := open(&stored)
 	if err != nil {
@@ -144,7 +144,7 @@ func (l *Logs) storeLogs(logs []*raft.Log) error {
 	for i, log := range logs {
 		s, err := seal(log)
 		if err != nil {
-			return fmt.Errorf("%s: seal log entry %d: %w", l.options.File, log.Index, err)
+			return fmt.Errorf("%s: encode log entry %d: %w", l.options.File, log.Index, err)
 		}
 		sealed[i], lowest = s, min(lowest, log.Index)
 		bytes += storedBytes(log)

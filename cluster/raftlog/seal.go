@@ -30,7 +30,7 @@ const (
 )
 
 // ErrDamaged is the kind of every error that says that stored bytes are not what was written.
-var ErrDamaged = errors.New("damaged")
+var ErrDamaged = errors.New("corrupt")
 
 // ErrUnsupported is the kind of an intact value that this release cannot read: a later version, a key or a codec that
 // it does not have.
@@ -66,15 +66,15 @@ func Seal(h Header, at Place, body []byte) ([]byte, error) {
 // not what was sealed for the place, [ErrUnsupported] when it is but this release cannot read it.
 func Open(at Place, sealed []byte) ([]byte, error) {
 	if len(sealed) < SealOverheadBytes {
-		return nil, fmt.Errorf("%d bytes are too few for a sealed value: %w", len(sealed), ErrDamaged)
+		return nil, fmt.Errorf("%d bytes are too few for a checksummed value: %w", len(sealed), ErrDamaged)
 	}
 	end := len(sealed) - sumBytes
 	// The version decides what the sum covers, so an unknown one cannot be told from damage.
 	if v := sealed[0]; v != sealVersion {
-		return nil, fmt.Errorf("seal version %d, want %d: %w", v, sealVersion, ErrDamaged)
+		return nil, fmt.Errorf("frame version %d, want %d: %w", v, sealVersion, ErrDamaged)
 	}
 	if got, want := sum(at, sealed[:end]), binary.BigEndian.Uint32(sealed[end:]); got != want {
-		return nil, fmt.Errorf("checksum is %08x, the value says %08x: %w", got, want, ErrDamaged)
+		return nil, fmt.Errorf("checksum is %08x, want %08x: %w", got, want, ErrDamaged)
 	}
 	h := Header{KeyID: binary.BigEndian.Uint32(sealed[1:5]), Codec: sealed[5]}
 	if err := h.check(); err != nil {

@@ -43,7 +43,7 @@ func NewStable(inner raft.StableStore, o Options) *Stable {
 func (s *Stable) Set(key, value []byte) error {
 	sealed, err := Seal(Header{}, keyPlace(key), value)
 	if err != nil {
-		return fmt.Errorf("%s: seal key %q: %w", s.options.File, key, err)
+		return fmt.Errorf("%s: encode key %q: %w", s.options.File, key, err)
 	}
 	what := fmt.Sprintf("set key %q", key)
 	err = s.guard.write(what, func() error { return s.inner.Set(key, sealed) })
@@ -89,7 +89,7 @@ func (s *Stable) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, s.report(fmt.Errorf("%s: key %q: %d bytes are no number: %w", s.options.File, key, len(value), ErrDamaged))
+		return 0, s.report(fmt.Errorf("%s: key %q: %d bytes are not a number: %w", s.options.File, key, len(value), ErrDamaged))
 	}
 	return binary.BigEndian.Uint64(value), nil
 }

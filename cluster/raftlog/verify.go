@@ -65,7 +65,7 @@ func (l *Logs) verify(from, to, snapshotIndex uint64) (v verified) {
 			if index <= snapshotIndex {
 				continue
 			}
-			err = l.report(fmt.Errorf("%s: log entry %d is not there, though there are earlier and later ones: %w", l.options.File, index, ErrDamaged))
+			err = l.report(fmt.Errorf("%s: log entry %d is missing, though earlier and later ones exist: %w", l.options.File, index, ErrDamaged))
 		}
 		if err != nil {
 			v.err = err

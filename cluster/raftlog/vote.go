@@ -68,7 +68,7 @@ func (v *Votes) vote() (term uint64, candidate []byte, err error) {
 		return 0, nil, err
 	}
 	if len(row) < 8 {
-		return 0, nil, fmt.Errorf("key %q: %d bytes are no vote: %w", keyVote, len(row), ErrDamaged)
+		return 0, nil, fmt.Errorf("key %q: %d bytes are not a vote: %w", keyVote, len(row), ErrDamaged)
 	}
 	return binary.BigEndian.Uint64(row), row[8:], nil
 }

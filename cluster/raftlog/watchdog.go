@@ -76,7 +76,7 @@ func (r *watched) tick() {
 		}
 	case HungAfter:
 		if r.dog.Hung != nil {
-			r.dog.Hung(fmt.Errorf("%s did not come back for %v: the disk hangs", r.operation, HungAfter))
+			r.dog.Hung(fmt.Errorf("%s did not return for %v: the disk hangs", r.operation, HungAfter))
 		}
 	}
 }

@@ -65,7 +65,7 @@ type FullError struct{ State State }
 
 // Error names the folder, what is free and what is needed.
 func (e *FullError) Error() string {
-	return fmt.Sprintf("disk of data folder %s is full: %d bytes are free, %d are needed before this node takes writes again: make room, or grow the disk",
+	return fmt.Sprintf("disk of data directory %s is full: %d bytes are free, %d are needed before this node accepts writes again: free some space, or grow the disk",
 		e.State.Folder, e.State.Free, e.State.Resume)
 }
 
@@ -94,7 +94,7 @@ func New(o Options) (*Guard, error) {
 	g := &Guard{o: o, ballast: ballast{folder: o.Folder}}
 	space, err := o.Measure(o.Folder)
 	if err != nil {
-		return nil, fmt.Errorf("room of %s: %w", o.Folder, err)
+		return nil, fmt.Errorf("free space of %s: %w", o.Folder, err)
 	}
 	g.state = State{Folder: o.Folder, Reserve: reserveOf(o.Bytes, space.Total), Ballast: g.ballast.held()}
 	g.judge(space)
@@ -132,7 +132,7 @@ func (g *Guard) Look() State {
 	defer g.looking.Unlock()
 	space, err := g.o.Measure(g.o.Folder)
 	if err != nil {
-		g.warn(fmt.Errorf("room of %s: %w", g.o.Folder, err))
+		g.warn(fmt.Errorf("free space of %s: %w", g.o.Folder, err))
 		return g.State()
 	}
 	return g.judge(space)

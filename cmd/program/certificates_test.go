@@ -74,7 +74,7 @@ func TestOwnCertificates(t *testing.T) {
 		t.Errorf("members: %+v", statusOf(t, n2))
 	}
 	r := serverRun(t, nil, nodeFlags(t, "n3", secret, append(flags[2], "--join", n1.gossip)...)...)
-	if r.code != exitUsage || !strings.Contains(r.err, "not one of a node") {
+	if r.code != exitUsage || !strings.Contains(r.err, "not a node certificate") {
 		t.Errorf("a client's certificate: exit code %d\n%s", r.code, r.err)
 	}
 }

@@ -52,7 +52,7 @@ func TestCheckOfAFolderInUse(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "data")
 	startDev(t, on(folder)...)
 	r := execute(t, "", "check", "--data-dir", folder)
-	if r.code != exitUsage || !strings.Contains(r.err, "data folder is in use") || !strings.Contains(r.err, "nothing was checked") {
+	if r.code != exitUsage || !strings.Contains(r.err, "data directory is in use") || !strings.Contains(r.err, "nothing was checked") {
 		t.Errorf("%+v", r)
 	}
 	for _, args := range [][]string{{"--data-dir", t.TempDir()}, {"--data-dir", folder + "/none"}, {"-o", "tree"}, {"--max-findings", "-1"}, {"more"}} {

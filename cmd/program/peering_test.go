@@ -200,7 +200,7 @@ func TestANodeThatWaitsForOthersSaysSo(t *testing.T) {
 	}()
 	eventually(t, "the node says for whom it waits", func() bool {
 		r := execute(t, "", "cluster", "health", "--address", api)
-		return r.code == exitFailed && strings.Contains(r.out, "waiting for 2 nodes to make a cluster, 1 are here")
+		return r.code == exitFailed && strings.Contains(r.out, "waiting for 2 nodes to bootstrap a cluster, 1 found")
 	})
 	for _, line := range []string{"session list", "session create", "cluster transfer-leader"} {
 		eventually(t, line+" says that nobody leads", func() bool {

@@ -31,7 +31,7 @@ func TestPeersThatCannotBe(t *testing.T) {
 		{"no secret", nil, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "memory-graph cluster secret > cluster.secret"},
 		{"no secret, the other way", nil, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "openssl rand -base64 48"},
 		{"two secrets", map[string]string{config.ClusterSecretVariable: goodSecret}, []string{"--bootstrap-expect", "3"}, "are both set"},
-		{"short secret", map[string]string{config.ClusterSecretVariable: "canary"}, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "CLUSTER_SECRET: line 1: unfit cluster secret: it has 6 bytes"},
+		{"short secret", map[string]string{config.ClusterSecretVariable: "canary"}, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "CLUSTER_SECRET: line 1: invalid cluster secret: it has 6 bytes"},
 		{"no file of secrets", nil, []string{"--cluster-secret-file", "none", "--bootstrap-expect", "3"}, "no such file"},
 		{"nothing to begin with", nil, nil, "needs to know how to begin"},
 		{"name", nil, []string{"--node-id", "N 1", "--bootstrap-expect", "3"}, "--node-id \"N 1\" is no name"},

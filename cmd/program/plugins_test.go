@@ -63,7 +63,7 @@ func TestAPluginThatDoesNotStartIsNotValid(t *testing.T) {
 	if err := errors.Join(os.WriteFile(filepath.Join(folder, "plugin.json"), []byte(manifest), 0o600), os.WriteFile(filepath.Join(folder, "plugin.wasm"), []byte(nextABI), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if r := execute(t, "", "plugin", "validate", folder); r.code != exitFailed || !strings.Contains(r.err, "speaks version 2 of the ABI") {
+	if r := execute(t, "", "plugin", "validate", folder); r.code != exitFailed || !strings.Contains(r.err, "uses ABI version 2") {
 		t.Errorf("got %+v", r)
 	}
 }

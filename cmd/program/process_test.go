@@ -252,7 +252,7 @@ func twoServers(t *testing.T, binary string) {
 		t.Fatal(err)
 	}
 	r := runProcess(t, binary, append([]string{"dev"}, on(folder)...)...)
-	if r.code != exitFailed || !strings.Contains(r.err, "(process "+strings.TrimSpace(string(pid))+"): stop it or choose another folder") {
+	if r.code != exitFailed || !strings.Contains(r.err, "(process "+strings.TrimSpace(string(pid))+"): stop it or choose another directory") {
 		t.Errorf("a second server on the same folder: %+v", r)
 	}
 	meta := filepath.Join(second.DataDir(), "meta.json")

@@ -203,7 +203,7 @@ func TestDamagedIdentity(t *testing.T) {
 	}
 	for _, text := range []string{"", "{", strings.Replace(string(whole), "dev-", "def-", 1), string(whole) + " "} {
 		writeFile(t, meta, text)
-		if r := dev(t, nil, on(folder)...); r.code != exitFailed || !strings.Contains(r.err, meta) || !strings.Contains(r.err, "damaged") {
+		if r := dev(t, nil, on(folder)...); r.code != exitFailed || !strings.Contains(r.err, meta) || !strings.Contains(r.err, "corrupt") {
 			t.Errorf("meta.json is %q: %+v", text, r)
 		}
 	}

@@ -173,7 +173,7 @@ func vaultPage(t *testing.T, binary string) {
 		t.Fatalf("%v\n%s%s\n%s", err, &out, &errs, v.out)
 	}
 	answer := regexp.MustCompile("(?s)```json\n(.*?)\n```").FindSubmatch(page)
-	if answer == nil || !strings.HasSuffix(out.String(), string(answer[1])) || !strings.Contains(out.String(), "a legal hold is on it") {
+	if answer == nil || !strings.HasSuffix(out.String(), string(answer[1])) || !strings.Contains(out.String(), "it is under a legal hold") {
 		t.Errorf("the page promises other answers than\n%s", &out)
 	}
 }

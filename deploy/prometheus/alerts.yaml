@@ -128,7 +128,7 @@ groups:
         annotations:
           summary: There is no verified backup that is younger than twice the interval.
           description: >-
-            The newest is {{ $value | humanizeDuration }} old. The log of the leader says why ("the graph is not backed up"), and
+            The newest is {{ $value | humanizeDuration }} old. The log of the leader says why ("scheduled backup failed"), and
             `memory-graph backup list` what is there. See docs/BACKUP.md.
       - alert: MemoryGraphVaultFails
         expr: sum by (job, namespace) (rate(memory_graph_vault_errors_total[15m])) > 0

@@ -142,11 +142,11 @@ func TestChoose(t *testing.T) {
 		{"the revision of a full backup", all, nil, backup.Until{Revision: 30}, "f30"},
 		{"a moment", all, nil, backup.Until{Instant: 29_000}, "f10 l10 l20"},
 		{"a moment after all", all, nil, backup.Until{Instant: 99_000}, "f30 l20 l35"},
-		{"before all", all, nil, backup.Until{Revision: 9}, "no full backup fits: the first is of revision 10, of 1970-"},
+		{"before all", all, nil, backup.Until{Revision: 9}, "no suitable full backup: the earliest is at revision 10 (1970-"},
 		{"a revision that is not there yet", all, nil, backup.Until{Revision: 41}, "ends at revision 40"},
 		{"a gap", append([]backup.File{l50}, all...), nil, backup.Until{}, "after revision 40"},
 		{"a gap behind the end", append([]backup.File{l50}, all...), nil, backup.Until{Revision: 38}, "f30 l20 l35"},
-		{"a moment in a gap", []backup.File{f10, f30}, nil, backup.Until{Instant: 20_000}, "f30 has more, up to revision 30: take what there is with --until 10,"},
+		{"a moment in a gap", []backup.File{f10, f30}, nil, backup.Until{Instant: 20_000}, "f30 continues up to revision 30: restore what is available with --until 10,"},
 		{"what there is before a gap", []backup.File{f10, f30}, nil, backup.Until{Revision: 10}, "f10"},
 		{"the moment at which a gap begins", []backup.File{f10, f30}, nil, backup.Until{Instant: 10_000}, "f10"},
 		{"a moment in a gap behind increments", []backup.File{f10, l10, f30}, nil, backup.Until{Instant: 25_000}, "--until 20,"},
@@ -155,8 +155,8 @@ func TestChoose(t *testing.T) {
 		{"a gap behind a full backup that is named", []backup.File{f10, f30}, &f10, backup.Until{}, "--until 10,"},
 		{"a moment at which all was quiet", []backup.File{f10, quiet}, &f10, backup.Until{Instant: 99_000}, "f10"},
 		{"a full backup alone", []backup.File{f10}, nil, backup.Until{}, "f10"},
-		{"nothing", nil, nil, backup.Until{}, "no full backup fits: there is none"},
-		{"an increment is named", all, &l10, backup.Until{}, "no full backup"},
+		{"nothing", nil, nil, backup.Until{}, "no suitable full backup: none found"},
+		{"an increment is named", all, &l10, backup.Until{}, "not a full backup"},
 	} {
 		c, err := backup.Choose(tt.files, tt.from, tt.until)
 		got := c.Full.Name

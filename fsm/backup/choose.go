@@ -27,7 +27,7 @@ func (f File) fits(until Until) bool {
 }
 
 // ErrNoFull is wrapped by the error of [Choose] when there is no full backup to begin with.
-var ErrNoFull = errors.New("no full backup fits")
+var ErrNoFull = errors.New("no suitable full backup")
 
 // A Choice is what a restore reads.
 type Choice struct {
@@ -45,7 +45,7 @@ func Choose(files []File, from *File, until Until) (Choice, error) {
 	if from != nil {
 		c.Full = *from
 		if !from.fits(until) {
-			return c, fmt.Errorf("%s is no full backup of a state before that end: %w", from.Name, ErrNoFull)
+			return c, fmt.Errorf("%s is not a full backup from before the restore target: %w", from.Name, ErrNoFull)
 		}
 	}
 	found := from != nil
@@ -61,7 +61,7 @@ func Choose(files []File, from *File, until Until) (Choice, error) {
 	var increments []File
 	for _, f := range files {
 		if f.Header.ClusterId != c.Full.Header.ClusterId || f.Header.Lineage != c.Full.Header.Lineage {
-			return c, fmt.Errorf("%s is of cluster %s and lineage %s, %s of %s and %s: keep them in folders of their own",
+			return c, fmt.Errorf("%s belongs to cluster %s and lineage %s, but %s to %s and %s: keep them in separate directories",
 				f.Name, f.Header.ClusterId, f.Header.Lineage, c.Full.Name, c.Full.Header.ClusterId, c.Full.Header.Lineage)
 		}
 		c.Issued = max(c.Issued, graph.Revision(f.Header.Revision), graph.Revision(f.Trailer.GetRevision()))
@@ -81,7 +81,7 @@ func Choose(files []File, from *File, until Until) (Choice, error) {
 func gap(files []File, last uint64, instant int64) error {
 	for _, f := range files {
 		if f.full() && f.Header.Revision > last && nanos(f.Header.Instant) > instant {
-			return fmt.Errorf("entries after revision %d, of %s, are missing, and %s has more, up to revision %d: take what there is with --until %d, or begin with a later full backup",
+			return fmt.Errorf("entries after revision %d (%s) are missing, and %s continues up to revision %d: restore what is available with --until %d, or start from a later full backup",
 				last, moment(instant), f.Name, f.Header.Revision, last)
 		}
 	}
@@ -97,9 +97,9 @@ func tooEarly(files []File) error {
 		}
 	}
 	if first == nil {
-		return fmt.Errorf("%w: there is none", ErrNoFull)
+		return fmt.Errorf("%w: none found", ErrNoFull)
 	}
-	return fmt.Errorf("%w: the first is of revision %d, of %s", ErrNoFull, first.Revision, first.Instant.AsTime().Format(time.RFC3339Nano))
+	return fmt.Errorf("%w: the earliest is at revision %d (%s)", ErrNoFull, first.Revision, first.Instant.AsTime().Format(time.RFC3339Nano))
 }
 
 // follow chains increments to the full backup, and says how far they lead.

@@ -25,14 +25,14 @@ func Ends(r io.ReaderAt, size int64) (*pb.BackupHeader, *pb.BackupTrailer, error
 func (b *Reader) jump(r io.ReaderAt, size int64) (*pb.BackupTrailer, error) {
 	footer := make([]byte, footerBytes)
 	if size < int64(footerBytes) {
-		return nil, fmt.Errorf("the file is cut off: %w", ErrDamaged)
+		return nil, fmt.Errorf("the file is truncated: %w", ErrDamaged)
 	}
 	if _, err := r.ReadAt(footer, size-int64(footerBytes)); err != nil {
 		return nil, err
 	}
 	at, number := binary.BigEndian.Uint64(footer), binary.BigEndian.Uint64(footer[8:])
 	if string(footer[16:]) != endMagic || at > uint64(size) {
-		return nil, fmt.Errorf("the file does not end as it should, it is cut off: %w", ErrDamaged)
+		return nil, fmt.Errorf("the file has no valid trailer and is probably truncated: %w", ErrDamaged)
 	}
 	b.r, b.offset, b.next = io.NewSectionReader(r, int64(at), size-int64(at)), int64(at), number
 	typ, err := b.block()
@@ -41,7 +41,7 @@ func (b *Reader) jump(r io.ReaderAt, size int64) (*pb.BackupTrailer, error) {
 	}
 	trailer := &pb.BackupTrailer{}
 	if typ != blockTrailer {
-		return nil, b.fault("block of type %d, the trailer comes last", typ)
+		return nil, b.fault("block of type %d, want the trailer", typ)
 	}
 	if err := proto.Unmarshal(b.raw, trailer); err != nil {
 		return nil, b.fault("trailer: %v", err)

@@ -55,7 +55,7 @@ const (
 
 var (
 	// ErrDamaged is wrapped by errors that mean that a file is not what was written.
-	ErrDamaged = errors.New("the backup is damaged")
+	ErrDamaged = errors.New("the backup is corrupt")
 	// ErrVersion is wrapped by errors about a file that a later release wrote.
 	ErrVersion = errors.New("written by a later release")
 )

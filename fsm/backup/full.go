@@ -74,7 +74,7 @@ func sameCounts(a, b *pb.BackupTrailer) bool {
 func Load(b *Reader, s *store.Store, progress func(bytes int64) error) (store.System, error) {
 	h := b.Header()
 	if h.FeatureLevel > fsm.FeatureLevel {
-		return store.System{}, fmt.Errorf("backup has feature level %d, this release knows %d: %w", h.FeatureLevel, fsm.FeatureLevel, ErrVersion)
+		return store.System{}, fmt.Errorf("backup has feature level %d, this release supports %d: %w", h.FeatureLevel, fsm.FeatureLevel, ErrVersion)
 	}
 	l, err := s.Load()
 	if err != nil {
@@ -93,10 +93,10 @@ func Load(b *Reader, s *store.Store, progress func(bytes int64) error) (store.Sy
 		return store.System{}, err
 	}
 	if err := l.Check(); err != nil {
-		return store.System{}, fmt.Errorf("the backup file as a whole: %v: %w", err, ErrDamaged)
+		return store.System{}, fmt.Errorf("backup contents: %v: %w", err, ErrDamaged)
 	}
 	if err := agree(h, trailer, l); err != nil {
-		return store.System{}, fmt.Errorf("the backup file as a whole: %v: %w", err, ErrDamaged)
+		return store.System{}, fmt.Errorf("backup contents: %v: %w", err, ErrDamaged)
 	}
 	if err := l.Commit(); err != nil {
 		return store.System{}, err
@@ -108,7 +108,7 @@ func Load(b *Reader, s *store.Store, progress func(bytes int64) error) (store.Sy
 func agree(h *pb.BackupHeader, t *pb.BackupTrailer, l *store.Load) error {
 	sys := l.System()
 	if sys.FeatureLevel != h.FeatureLevel || sys.ClusterID != h.ClusterId || formatLineage(sys.Lineage) != h.Lineage || uint64(fsm.Revision(sys)) != h.Revision {
-		return errors.New("its header names another state than its records")
+		return errors.New("its header does not match its records")
 	}
 	if digest := fsm.Digest(sys); l.Compares() && (!bytes.Equal(h.Digest, digest[:]) || !bytes.Equal(t.Digest, digest[:])) {
 		return fmt.Errorf("its records have the digest %x, its header says %x and its trailer %x", digest, h.Digest, t.Digest)

@@ -66,16 +66,16 @@ func (b *Reader) Offset() int64 { return b.offset }
 func (b *Reader) preamble() error {
 	begin, err := b.take(preambleBytes)
 	if err != nil {
-		return fmt.Errorf("beginning of the file: %w", err)
+		return fmt.Errorf("file header: %w", err)
 	}
 	if string(begin[:len(magic)]) != magic {
-		return fmt.Errorf("beginning of the file: this is no backup: %w", ErrDamaged)
+		return fmt.Errorf("file header: not a backup file: %w", ErrDamaged)
 	}
 	switch v := binary.BigEndian.Uint32(begin[len(magic):]); {
 	case v > Version:
-		return fmt.Errorf("file of version %d, this release reads up to %d: take the release that wrote it, or a later one: %w", v, Version, ErrVersion)
+		return fmt.Errorf("file has version %d, this release reads up to %d: use the release that wrote it, or a later one: %w", v, Version, ErrVersion)
 	case v != Version:
-		return fmt.Errorf("beginning of the file: version %d: %w", v, ErrDamaged)
+		return fmt.Errorf("file header: version %d: %w", v, ErrDamaged)
 	}
 	typ, err := b.block()
 	if err != nil {
@@ -83,7 +83,7 @@ func (b *Reader) preamble() error {
 	}
 	b.header = &pb.BackupHeader{}
 	if typ != blockHeader {
-		return b.fault("block of type %d, the header comes first", typ)
+		return b.fault("block of type %d, want the header", typ)
 	}
 	if err := proto.Unmarshal(b.raw, b.header); err != nil {
 		return b.fault("header: %v", err)
@@ -135,7 +135,7 @@ func (b *Reader) Entries(fn func(*pb.BackupEntry) error) (*pb.BackupTrailer, err
 // Skim reads to the end of the file and checks that it is what was written, block by block; not what the blocks say.
 func (b *Reader) Skim() (*pb.BackupTrailer, error) {
 	if b.trailer != nil {
-		return nil, errors.New("the file was read before")
+		return nil, errors.New("the file has already been read")
 	}
 	for {
 		sum := b.all.Sum(nil)
@@ -159,7 +159,7 @@ func (b *Reader) Skim() (*pb.BackupTrailer, error) {
 
 func (b *Reader) items(content byte, item func([]byte) error) (*pb.BackupTrailer, error) {
 	if content != b.content || b.trailer != nil {
-		return nil, fmt.Errorf("the file is a %s, and is read once", kindName(b.header.Kind))
+		return nil, fmt.Errorf("the file is a %s, and can be read only once", kindName(b.header.Kind))
 	}
 	for {
 		sum := b.all.Sum(nil) // of what comes before the block
@@ -179,7 +179,7 @@ func (b *Reader) items(content byte, item func([]byte) error) (*pb.BackupTrailer
 		for rest := b.raw; len(rest) > 0; {
 			n, width := binary.Uvarint(rest)
 			if width <= 0 || n > maxItem || n > uint64(len(rest)-width) {
-				return nil, b.fault("an item of it is cut off")
+				return nil, b.fault("an item is truncated")
 			}
 			text := rest[width : width+int(n)]
 			rest = rest[width+int(n):]
@@ -198,12 +198,12 @@ func (b *Reader) end(sum []byte) error {
 	}
 	switch {
 	case !bytes.Equal(said.Sha256, sum):
-		return b.fault("trailer: SHA-256 of the file is %x, it says %x", sum, said.Sha256)
+		return b.fault("trailer: SHA-256 of the file is %x, want %x", sum, said.Sha256)
 	case b.skims: // nothing was counted
 	case !sameCounts(said, &b.count):
-		return b.fault("trailer: it counts %v, what was read is %v", said, &b.count)
+		return b.fault("trailer: counts are %v, but %v were read", said, &b.count)
 	case said.Revision != b.count.Revision:
-		return b.fault("trailer: the last revision is %d, it says %d", b.count.Revision, said.Revision)
+		return b.fault("trailer: the last revision is %d, want %d", b.count.Revision, said.Revision)
 	}
 	at, number := b.begin, b.number
 	footer, err := b.take(footerBytes)
@@ -211,10 +211,10 @@ func (b *Reader) end(sum []byte) error {
 		return fmt.Errorf("end of the file at offset %d: %w", b.offset, err)
 	}
 	if binary.BigEndian.Uint64(footer) != uint64(at) || binary.BigEndian.Uint64(footer[8:]) != number || string(footer[16:]) != endMagic {
-		return fmt.Errorf("end of the file at offset %d: it is not what was written: %w", b.offset-int64(footerBytes), ErrDamaged)
+		return fmt.Errorf("end of the file at offset %d: invalid end marker: %w", b.offset-int64(footerBytes), ErrDamaged)
 	}
 	if n, err := io.CopyN(io.Discard, b.r, 1); n != 0 || !errors.Is(err, io.EOF) {
-		return errors.Join(fmt.Errorf("the file goes on after its end at offset %d: %w", b.offset, ErrDamaged), notEOF(err))
+		return errors.Join(fmt.Errorf("trailing data after the end of the backup at offset %d: %w", b.offset, ErrDamaged), notEOF(err))
 	}
 	b.trailer = said
 	return nil
@@ -256,7 +256,7 @@ func (b *Reader) read() (head, error) {
 	}
 	raw, stored := binary.BigEndian.Uint32(text[2:]), binary.BigEndian.Uint32(text[6:])
 	if raw > maxBlock || stored > raw {
-		return head{}, b.fault("%d bytes in %d, at most %d: its head is damaged", raw, stored, maxBlock)
+		return head{}, b.fault("%d bytes in %d, at most %d: the block header is corrupt", raw, stored, maxBlock)
 	}
 	if b.stored, err = b.grow(b.stored[:0], int(stored)); err != nil {
 		return head{}, b.placed(err)
@@ -300,7 +300,7 @@ func (b *Reader) grow(to []byte, n int) ([]byte, error) {
 
 func cutOff(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("the file is cut off: %w", ErrDamaged)
+		return fmt.Errorf("the file is truncated: %w", ErrDamaged)
 	}
 	return err
 }

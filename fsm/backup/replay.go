@@ -71,9 +71,9 @@ func NewReplay(m *fsm.Machine, until Until) (*Replay, error) {
 	r := &Replay{machine: m, until: until, last: fsm.Revision(sys), instant: sys.Instant}
 	switch {
 	case until.Revision != 0 && until.Revision < r.last:
-		return nil, fmt.Errorf("the backup is of revision %d, after %d: take an earlier full backup", r.last, until.Revision)
+		return nil, fmt.Errorf("the backup is at revision %d, after %d: use an earlier full backup", r.last, until.Revision)
 	case until.Instant != 0 && until.Instant < r.instant:
-		return nil, fmt.Errorf("the backup is of %s, after %s: take an earlier full backup", moment(r.instant), moment(until.Instant))
+		return nil, fmt.Errorf("the backup was taken at %s, after %s: use an earlier full backup", moment(r.instant), moment(until.Instant))
 	}
 	r.done = until.Revision == r.last
 	return r, nil
@@ -87,7 +87,7 @@ func moment(ns int64) string {
 func (r *Replay) Done() bool { return r.done }
 
 // errDone ends the reading of a file whose rest is not wanted.
-var errDone = errors.New("the end was reached")
+var errDone = errors.New("restore target reached")
 
 // File applies an increment, which must begin where the last one ended or before.
 func (r *Replay) File(b *Reader) error {
@@ -97,9 +97,9 @@ func (r *Replay) File(b *Reader) error {
 	h, sys := b.Header(), r.machine.Store().System()
 	switch {
 	case h.ClusterId != sys.ClusterID || h.Lineage != formatLineage(sys.Lineage):
-		return fmt.Errorf("the increment is of cluster %s and lineage %s, the backup of %s and %s", h.ClusterId, h.Lineage, sys.ClusterID, formatLineage(sys.Lineage))
+		return fmt.Errorf("the increment belongs to cluster %s and lineage %s, but the backup to %s and %s", h.ClusterId, h.Lineage, sys.ClusterID, formatLineage(sys.Lineage))
 	case h.Revision > uint64(r.last):
-		return fmt.Errorf("the increment begins after revision %d, and what is before it ends at %d: entries are missing", h.Revision, r.last)
+		return fmt.Errorf("the increment begins after revision %d, but the preceding file ends at %d: entries are missing", h.Revision, r.last)
 	}
 	_, err := b.Entries(r.entry)
 	if errors.Is(err, errDone) {

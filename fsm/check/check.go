@@ -169,7 +169,7 @@ func (r *rules) setting(fault store.Fault, key []byte, wrong error, change uint6
 		r.fault(fault, key, "%v", wrong)
 	}
 	if change == 0 || change > r.sys.Commands {
-		r.fault(fault, key, "was made by command %d, %d were applied", change, r.sys.Commands)
+		r.fault(fault, key, "was created by command %d, but only %d were applied", change, r.sys.Commands)
 	}
 }
 
@@ -194,16 +194,16 @@ func (r *rules) differs(key []byte, n ledger.Entry) {
 	at := graph.Position(a)
 	switch key[0] {
 	case claimSession:
-		r.tell(store.NewFinding(FaultMember, store.NodeKey(t, at), "is session %q and has %d members by its index; nodes that name it so: %d", id, n.Stored, n.Due))
+		r.tell(store.NewFinding(FaultMember, store.NodeKey(t, at), "is session %q and has %d members in its index, but %d nodes refer to it", id, n.Stored, n.Due))
 	case claimEnd:
-		r.tell(store.NewFinding(FaultEnds, store.NodeKey(t, at), "is %q of session %d and has %d ends of edges; edges that name it so: %d", id, b, n.Stored, n.Due))
+		r.tell(store.NewFinding(FaultEnds, store.NodeKey(t, at), "is %q of session %d and has %d adjacency entries, but %d edges refer to it", id, b, n.Stored, n.Due))
 	case claimDetail:
 		k := store.EventKey{Revision: graph.Revision(a), Ordinal: uint32(b)}
 		if n.Stored > n.Due {
-			r.tell(store.NewFinding(FaultEvent, store.FeedKey(k), "tells the detail of %q, which is not there", id))
+			r.tell(store.NewFinding(FaultEvent, store.FeedKey(k), "holds the detail of %q, which does not exist", id))
 			return
 		}
-		r.tell(store.NewFinding(FaultEvent, store.FeedKey(k), "should tell of the creation of %q, with its detail", id))
+		r.tell(store.NewFinding(FaultEvent, store.FeedKey(k), "should be the creation event of %q, with its detail", id))
 	}
 }
 
@@ -231,7 +231,7 @@ func (r *rules) node(row store.NodeRow) {
 
 func (r *rules) revisions(key []byte, created, modified graph.Revision) {
 	if now := fsm.Revision(r.sys); created == 0 || created > modified || modified > now {
-		r.fault(FaultRevision, key, "was made in revision %d and changed in %d, the state is at %d", created, modified, now)
+		r.fault(FaultRevision, key, "was created at revision %d and modified at %d, but the state is at %d", created, modified, now)
 	}
 }
 
@@ -241,7 +241,7 @@ func (r *rules) inOrder(t graph.Tenant, key []byte, born store.EventKey) {
 		return
 	}
 	if t == r.tenant && !r.newest.Less(born) {
-		r.fault(FaultRevision, key, "has the creation event %v, the node before it %v", born, r.newest)
+		r.fault(FaultRevision, key, "has the creation event %v, but the previous node has %v", born, r.newest)
 	}
 	r.tenant, r.newest = t, born
 }
@@ -256,7 +256,7 @@ func (r *rules) belongs(key []byte, row store.NodeRow) {
 		}
 	case pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE:
 		if rec.Session != 0 || n.SessionId != "" {
-			r.fault(FaultMember, key, "is %v, which belongs to no session, and belongs to %q at position %d", n.Type, n.SessionId, rec.Session)
+			r.fault(FaultMember, key, "is %v, which cannot belong to a session, but belongs to %q at position %d", n.Type, n.SessionId, rec.Session)
 		}
 	default:
 		if rec.Session == 0 {

@@ -39,15 +39,15 @@ func (r *rules) event(row store.TellingRow) {
 	f := &r.feed
 	switch now := fsm.Revision(r.sys); {
 	case !bytes.Equal(graph.Encode(e), row.Body):
-		r.fault(FaultEvent, key, "is not written as this program writes it")
+		r.fault(FaultEvent, key, "is not canonically encoded")
 	case graph.Tenant(e.Tenant) != row.Tenant:
-		r.fault(FaultEvent, key, "is of tenant %d, its row says %d", e.Tenant, row.Tenant)
+		r.fault(FaultEvent, key, "belongs to tenant %d, but its row says %d", e.Tenant, row.Tenant)
 	case row.Key.Revision > now:
-		r.fault(FaultRevision, key, "is of revision %d, the state is at %d", row.Key.Revision, now)
+		r.fault(FaultRevision, key, "has revision %d, but the state is at %d", row.Key.Revision, now)
 	case e.Instant < f.instant || e.Instant > r.sys.Instant:
-		r.fault(FaultEvent, key, "is of the instant %d, the event before it of %d, the state of %d", e.Instant, f.instant, r.sys.Instant)
+		r.fault(FaultEvent, key, "has commit timestamp %d; the previous event has %d and the state %d", e.Instant, f.instant, r.sys.Instant)
 	case !r.sealed(e):
-		r.fault(FaultEvent, key, "is not as it was when it was made: its digest is of something else")
+		r.fault(FaultEvent, key, "does not match its digest")
 	}
 	r.chained(key, e)
 	f.any, f.last, f.instant, f.chain = true, row.Key, e.Instant, e.Chain
@@ -86,13 +86,13 @@ func (r *rules) chained(key []byte, e *logpb.StoredEvent) {
 	}
 	want := sha256.Sum256(append(bytes.Clone(before), e.Digest...))
 	if !bytes.Equal(e.Chain, want[:]) {
-		r.fault(FaultChain, key, "does not follow from the event before it, %v", r.feed.last)
+		r.fault(FaultChain, key, "breaks the hash chain from the previous event, %v", r.feed.last)
 	}
 }
 
 func (r *rules) endOfFeed() {
 	if r.feed.any && !bytes.Equal(r.feed.chain, r.sys.Chain[:]) {
-		r.fault(FaultChain, store.SystemKey(), "keeps another end of the chain than the last event, %v", r.feed.last)
+		r.fault(FaultChain, store.SystemKey(), "has a chain hash that differs from that of the last event, %v", r.feed.last)
 	}
 }
 
@@ -105,7 +105,7 @@ func (r *rules) told(key []byte, row store.NodeRow, born store.EventKey) {
 	e := &logpb.StoredEvent{}
 	if !ok || proto.Unmarshal(event.Body, e) != nil || event.Tenant != row.Tenant ||
 		e.Type != pb.EventType_EVENT_TYPE_NODE_CREATED || e.NodeId != row.Node.Id {
-		r.fault(FaultEvent, key, "was made with event %v, which does not tell of it", born)
+		r.fault(FaultEvent, key, "has creation event %v, which does not refer to it", born)
 	}
 }
 
@@ -153,10 +153,10 @@ func (r *rules) indexed(row store.IndexedRow) {
 		r.fault(FaultEvent, key, "says %v, the event is %v", row.Event.Type, e.Type)
 	case fsm.IsHusk(e):
 	case (session == 0) != (e.SessionId == ""):
-		r.fault(FaultEvent, key, "is of the session at position %d, the event of %q", session, e.SessionId)
+		r.fault(FaultEvent, key, "belongs to the session at position %d, but the event to %q", session, e.SessionId)
 	case session != 0:
 		if id, there := r.sessionAt(row.Tenant, session); there && id != e.SessionId {
-			r.fault(FaultEvent, key, "is of the session %q at position %d, the event of %q", id, session, e.SessionId)
+			r.fault(FaultEvent, key, "belongs to session %q at position %d, but the event to %q", id, session, e.SessionId)
 		}
 	}
 }
@@ -194,14 +194,14 @@ func (r *rules) outcome(row store.OutcomeRow) {
 	case err != nil:
 		r.fault(FaultOutcome, key, "%v", err)
 	case !bytes.Equal(graph.Encode(o), row.Body):
-		r.fault(FaultOutcome, key, "is not written as this program writes it")
+		r.fault(FaultOutcome, key, "is not canonically encoded")
 	case o.Expires != row.Expires:
 		r.fault(FaultOutcome, key, "expires at %d, its row says %d", o.Expires, row.Expires)
 	case o.Expires > r.sys.Instant+fsm.LongestMemory:
-		r.fault(FaultOutcome, key, "expires at %d, later than anything of the instant %d may", o.Expires, r.sys.Instant)
+		r.fault(FaultOutcome, key, "expires at %d, later than is possible at commit timestamp %d", o.Expires, r.sys.Instant)
 	case o.Position > r.sys.Position:
-		r.fault(FaultOutcome, key, "was made at position %d, %d were handed out", o.Position, r.sys.Position)
+		r.fault(FaultOutcome, key, "was created at position %d, but only %d were allocated", o.Position, r.sys.Position)
 	case o.Kind > uint32(graph.OutOfRange):
-		r.fault(FaultOutcome, key, "is a refusal of the kind %d, which is none", o.Kind)
+		r.fault(FaultOutcome, key, "is a refusal of unknown kind %d", o.Kind)
 	}
 }

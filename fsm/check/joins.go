@@ -81,7 +81,7 @@ func (r *rules) endOfEdges() {
 	case err != nil:
 		return // told where the row is read
 	case !ok:
-		r.fault(FaultEnds, key, "is not there, but has %d edges", b.edges)
+		r.fault(FaultEnds, key, "does not exist, but has %d edges", b.edges)
 		return
 	}
 	r.books.Stored(claim(claimEnd, b.tenant, uint64(b.node), uint64(rec.Session), n.Id), b.edges)
@@ -98,12 +98,12 @@ func (r *rules) endOfEdges() {
 		}
 	}
 	if used := n.GetTemplate().GetUsageCount(); n.GetTemplate() != nil && used < b.uses {
-		r.fault(FaultUses, key, "is a template that was used %d times, but %d prompts were made from it", used, b.uses)
+		r.fault(FaultUses, key, "is a template with usage count %d, but %d prompts were instantiated from it", used, b.uses)
 	}
 	if b.orders > 0 {
 		next, err := r.sn.Invocations(b.tenant, b.node)
 		if err == nil && next < b.orders {
-			r.fault(FaultUses, store.InvocationsKey(b.tenant, b.node), "gives %d to the next tool call, but one has %d", next, b.orders-1)
+			r.fault(FaultUses, store.InvocationsKey(b.tenant, b.node), "has next invocation order %d, but a tool invocation has %d", next, b.orders-1)
 		}
 	}
 }
@@ -141,9 +141,9 @@ func (r *rules) endOfMembers() {
 	switch {
 	case err != nil:
 	case !ok:
-		r.fault(FaultMember, key, "is not there, but has %d members", f.members)
+		r.fault(FaultMember, key, "does not exist, but has %d members", f.members)
 	case n.Type != pb.NodeType_NODE_TYPE_SESSION:
-		r.fault(FaultMember, key, "is %v, no session, but has %d members", n.Type, f.members)
+		r.fault(FaultMember, key, "is %v, not a session, but has %d members", n.Type, f.members)
 	default:
 		r.books.Stored(claim(claimSession, f.tenant, uint64(f.session), 0, n.Id), f.members)
 	}
@@ -157,11 +157,11 @@ func (r *rules) session(row store.SessionRow) {
 	}
 	key := store.SessionKey(t, s.Position)
 	if s.State < graph.SessionActive || s.State > graph.SessionArchived {
-		r.fault(FaultSession, key, "has the state %d, which is none", s.State)
+		r.fault(FaultSession, key, "has unknown state %d", s.State)
 	}
 	if s.State == graph.SessionArchived {
 		if a, err := r.sn.Whole(t).Archive(s.Position); err == nil && a == nil {
-			r.fault(FaultArchive, key, "is archived, and nothing says where")
+			r.fault(FaultArchive, key, "is archived, but has no archival state")
 		}
 	}
 	// The sweep of a session takes its prompts and leaves the state to the end.
@@ -176,9 +176,9 @@ func (r *rules) session(row store.SessionRow) {
 	switch {
 	case err != nil:
 	case !ok:
-		r.fault(FaultSession, key, "has its last prompt at position %d, where none is", s.Tail)
+		r.fault(FaultSession, key, "has its last prompt at position %d, which does not exist", s.Tail)
 	case n.Type != pb.NodeType_NODE_TYPE_PROMPT || rec.Session != s.Position:
-		r.fault(FaultSession, key, "has its last prompt at position %d, where %v of session %d is", s.Tail, n.Type, rec.Session)
+		r.fault(FaultSession, key, "has its last prompt at position %d, which is %v of session %d", s.Tail, n.Type, rec.Session)
 	}
 }
 
@@ -192,7 +192,7 @@ func (r *rules) archive(row store.ArchiveRow) {
 		r.fault(FaultArchive, key, "%v", err)
 	}
 	if a.Changed <= 0 || a.Changed > r.sys.Instant {
-		r.fault(FaultArchive, key, "is of the instant %d, the state of %d", a.Changed, r.sys.Instant)
+		r.fault(FaultArchive, key, "has commit timestamp %d, but the state is at %d", a.Changed, r.sys.Instant)
 	}
 	rec, ok, err := v.NodeAt(row.Session)
 	var n *pb.Node
@@ -207,7 +207,7 @@ func (r *rules) archive(row store.ArchiveRow) {
 		return // the session is gone, and the vault has still to hear of it
 	}
 	if n.GetSession() == nil || n.Id != a.SessionId {
-		r.fault(FaultArchive, key, "is of %q, which is not there", a.SessionId)
+		r.fault(FaultArchive, key, "belongs to %q, which does not exist", a.SessionId)
 		return
 	}
 	state, ok, err := v.Session(row.Session)
@@ -235,10 +235,10 @@ func (r *rules) doom(row store.DoomedRow) {
 	case err != nil:
 		return
 	case !ok:
-		r.fault(FaultDoomed, key, "is to be swept and is not there")
+		r.fault(FaultDoomed, key, "has a tombstone but does not exist")
 		return
 	case d.Session != (n.Type == pb.NodeType_NODE_TYPE_SESSION):
-		r.fault(FaultDoomed, key, "is %v and is to be swept as if it were not", n.Type)
+		r.fault(FaultDoomed, key, "is %v, but has a tombstone of the wrong kind", n.Type)
 		return
 	case d.Session:
 		err = r.sweptSession(key, v, d)
@@ -274,7 +274,7 @@ func (r *rules) left(key []byte, v graph.View, w graph.Walk, d graph.Doomed) err
 		if w.OldestFirst && (e.Time > reached.Time || e.Time == reached.Time && e.Position > reached.Position) {
 			return nil
 		}
-		r.fault(FaultDoomed, key, "is swept up to %v in phase %d, but %v at position %d is still there", reached, d.Phase, e.Type, e.Position)
+		r.fault(FaultDoomed, key, "is swept up to %v in phase %d, but %v at position %d still exists", reached, d.Phase, e.Type, e.Position)
 		return nil
 	}
 	return nil
@@ -291,7 +291,7 @@ func (r *rules) sweptNode(key []byte, v graph.View, d graph.Doomed) error {
 				return err
 			}
 			if uint8(phase) < d.Phase || e.Position <= d.Reached.Position {
-				r.fault(FaultDoomed, key, "is swept up to edge %d in phase %d, but the edge at position %d is still there", d.Reached.Position, d.Phase, e.Position)
+				r.fault(FaultDoomed, key, "is swept up to edge %d in phase %d, but the edge at position %d still exists", d.Reached.Position, d.Phase, e.Position)
 			}
 			break
 		}

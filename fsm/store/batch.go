@@ -84,7 +84,7 @@ func (b *Batch) Revert() {
 func (b *Batch) Commit() error {
 	defer b.Discard()
 	if b.gen == nil {
-		return errors.New("commit: the batch is over")
+		return errors.New("commit: the batch is closed")
 	}
 	b.flushEvents()
 	digest := b.system.Digest
@@ -151,7 +151,7 @@ func (b *Batch) Discard() {
 		return
 	}
 	if err := b.live.close(); err != nil {
-		b.store.o.report(fmt.Errorf("close of a batch: %w", err))
+		b.store.o.report(fmt.Errorf("close batch: %w", err))
 	}
 	if !b.committed {
 		clear(b.deleted)
@@ -278,7 +278,7 @@ func (b *Batch) ExpireOutcomes(now int64, limit int) (removed int, err error) {
 	}
 	c, err := b.rows.open(all, false)
 	if err != nil {
-		return 0, fmt.Errorf("expiry of outcomes: %w", err)
+		return 0, fmt.Errorf("expire idempotency records: %w", err)
 	}
 	defer c.close()
 	due := make([][]byte, 0, limit+1)
@@ -289,7 +289,7 @@ func (b *Batch) ExpireOutcomes(now int64, limit int) (removed int, err error) {
 		}
 	}
 	if err := c.err(); err != nil {
-		return 0, fmt.Errorf("expiry of outcomes: %w", err)
+		return 0, fmt.Errorf("expire idempotency records: %w", err)
 	}
 	for _, key := range due {
 		b.expiry = key

@@ -252,11 +252,11 @@ func (c *check) differs(e []byte, sides ledger.Entry) {
 	key, value := e[:len(e)-1-n], e[len(e)-1-n:len(e)-1]
 	switch {
 	case isCounter(key):
-		c.o.Report(NewFinding(FaultCount, key, "is %d, counting gives %d", sides.Stored, sides.Due))
+		c.o.Report(NewFinding(FaultCount, key, "is %d, but a recount gives %d", sides.Stored, sides.Due))
 	case sides.Stored > sides.Due:
-		c.o.Report(NewFinding(FaultStray, key, "is there%s, but no record says so", target(key, value)))
+		c.o.Report(NewFinding(FaultStray, key, "exists%s, but no record implies it", target(key, value)))
 	default:
-		c.o.Report(NewFinding(FaultMissing, key, "is not there%s, but a record says so", target(key, value)))
+		c.o.Report(NewFinding(FaultMissing, key, "is missing%s, but a record implies it", target(key, value)))
 	}
 }
 
@@ -276,7 +276,7 @@ func target(key, value []byte) string {
 	case key[0] == spaceTenantFeed:
 		return fmt.Sprintf(" with %d events", n)
 	default:
-		return fmt.Sprintf(" leading to position %d", n)
+		return fmt.Sprintf(", pointing to position %d", n)
 	}
 }
 
@@ -284,21 +284,21 @@ func target(key, value []byte) string {
 func (c *check) system() {
 	sys, read := c.sn.System(), c.done
 	if read.Digest != sys.Digest {
-		c.fault(FaultDigest, systemKey, "keeps the digest %x, that of the rows is %x", sys.Digest, read.Digest)
+		c.fault(FaultDigest, systemKey, "has the digest %x, but the rows give %x", sys.Digest, read.Digest)
 	}
 	if read.Events != sys.EventRows {
-		c.fault(FaultFeed, systemKey, "says that %d events are kept, there are %d", sys.EventRows, read.Events)
+		c.fault(FaultFeed, systemKey, "says that %d events are retained, but there are %d", sys.EventRows, read.Events)
 	}
 	if sys.Events < sys.EventRows {
-		c.fault(FaultFeed, systemKey, "says that %d events were ever told and %d of them are kept", sys.Events, sys.EventRows)
+		c.fault(FaultFeed, systemKey, "says that %d events were emitted and %d of them are retained", sys.Events, sys.EventRows)
 	}
 	switch {
 	case read.Events > 0 && c.last != sys.LastEvent:
 		c.fault(FaultFeed, systemKey, "says that the last event is %v, it is %v", sys.LastEvent, c.last)
 	case read.Events == 0 && sys.Trimmed != sys.LastEvent:
-		c.fault(FaultFeed, systemKey, "says that the last event is %v and %v the last that was trimmed, but none is there", sys.LastEvent, sys.Trimmed)
+		c.fault(FaultFeed, systemKey, "says that the last event is %v and the last trimmed one %v, but the feed is empty", sys.LastEvent, sys.Trimmed)
 	}
 	if row, ok, err := c.sn.reader().get(systemKey); err == nil && ok && !bytes.Equal(row, sys.encode()) {
-		c.fault(FaultForm, systemKey, "is not written as this program writes it")
+		c.fault(FaultForm, systemKey, "is not canonically encoded")
 	}
 }

@@ -131,7 +131,7 @@ func (c *check) row(key, value []byte) {
 	case spaceTenant:
 		c.ofTenant(key, value)
 	default:
-		c.fault(FaultKey, key, "is no key of this store")
+		c.fault(FaultKey, key, "is not a valid key")
 	}
 }
 
@@ -155,7 +155,7 @@ func (c *check) ofSystem(key, value []byte) {
 			c.show(PolicyRow{p})
 		}
 	case !bytes.Equal(key, systemKey):
-		c.fault(FaultKey, key, "is no key of this store")
+		c.fault(FaultKey, key, "is not a valid key")
 	}
 }
 
@@ -167,9 +167,9 @@ func checkSetting[M any, P named[M]](c *check, key, value []byte, keyOf func(nam
 		c.fault(FaultValue, key, "%v", err)
 		return nil
 	case !bytes.Equal(keyOf(m.GetName()), key):
-		c.fault(FaultValue, key, "is that of %q", m.GetName())
+		c.fault(FaultValue, key, "holds the entry named %q", m.GetName())
 	case !bytes.Equal(encodeSetting(m), value):
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	return m
 }
@@ -177,19 +177,19 @@ func checkSetting[M any, P named[M]](c *check, key, value []byte, keyOf func(nam
 // ofTenant takes a row of a tenant's data apart.
 func (c *check) ofTenant(key, value []byte) {
 	if len(key) < tenantPrefixBytes {
-		c.fault(FaultKey, key, "is no key of this store")
+		c.fault(FaultKey, key, "is not a valid key")
 		return
 	}
 	t := graph.Tenant(binary.BigEndian.Uint32(key[1:]))
 	switch kind := key[tenantPrefixBytes-1]; kind {
 	case kindNode, kindEdge, kindState, kindInvocations, kindArchive:
 		if len(key) != positionKeyBytes {
-			c.fault(FaultKey, key, "is no key of this store")
+			c.fault(FaultKey, key, "is not a valid key")
 			return
 		}
 		at := graph.Position(binary.BigEndian.Uint64(key[tenantPrefixBytes:]))
 		if uint64(at) > c.sn.System().Position || at == 0 {
-			c.fault(FaultPosition, key, "is at a position that was not handed out: %d were", c.sn.System().Position)
+			c.fault(FaultPosition, key, "is at a position that was never allocated: the highest is %d", c.sn.System().Position)
 		}
 		c.atPosition(t, kind, at, key, value)
 	case kindNodeID, kindEdgeID:
@@ -213,7 +213,7 @@ func (c *check) ofTenant(key, value []byte) {
 	case kindCounter:
 		c.counter(key, value)
 	default:
-		c.fault(FaultKey, key, "is no key of this store")
+		c.fault(FaultKey, key, "is not a valid key")
 	}
 }
 
@@ -239,7 +239,7 @@ func (c *check) archive(t graph.Tenant, at graph.Position, key, value []byte) {
 		c.fault(FaultValue, key, "%v", err)
 		return
 	case !bytes.Equal(encodeSetting(a), value):
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	c.show(ArchiveRow{t, at, a})
 }
@@ -259,9 +259,9 @@ func (c *check) counter(key, value []byte) {
 		c.fault(FaultValue, key, "%v", err)
 		return
 	case !bytes.Equal(encodeNumber(n), value):
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	case n == 0:
-		c.fault(FaultForm, key, "is 0, such a counter has no row")
+		c.fault(FaultForm, key, "is 0, but a zero counter must have no row")
 	}
 	c.count(key, n)
 }
@@ -281,7 +281,7 @@ func (c *check) node(t graph.Tenant, at graph.Position, key, value []byte) {
 	case n.Type != typ:
 		c.fault(FaultValue, key, "is %v, its row says %v", n.Type, typ)
 	case n.Revision != 0 || !bytes.Equal(graph.Encode(n), r.Wire) || !bytes.Equal(encodeNode(r, typ), value):
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	if !c.later {
 		c.done.Nodes++
@@ -315,7 +315,7 @@ func (c *check) edge(t graph.Tenant, at graph.Position, key, value []byte) {
 	case e.Type != r.Type:
 		c.fault(FaultValue, key, "is %v, its row says %v", e.Type, r.Type)
 	case e.Revision != 0 || !bytes.Equal(graph.Encode(e), r.Wire) || !bytes.Equal(encodeEdge(r), value):
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	if !c.later {
 		c.done.Edges++
@@ -343,7 +343,7 @@ func (c *check) state(t graph.Tenant, at graph.Position, key, value []byte) {
 		return
 	}
 	if !bytes.Equal(encodeState(r), value) {
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	if !c.later {
 		c.done.Sessions++
@@ -363,7 +363,7 @@ func (c *check) invocations(t graph.Tenant, at graph.Position, key, value []byte
 		c.fault(FaultValue, key, "%v", err)
 		return
 	case !bytes.Equal(encodeNumber(n), value) || n > 1<<32-1:
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	if c.later {
 		return
@@ -374,13 +374,13 @@ func (c *check) invocations(t graph.Tenant, at graph.Position, key, value []byte
 		return
 	}
 	if _, typ, err := decodeNode(row, at); !ok || err != nil || typ != pb.NodeType_NODE_TYPE_RESPONSE {
-		c.fault(FaultStray, key, "is there, but no response is")
+		c.fault(FaultStray, key, "exists, but its response does not")
 	}
 }
 
 func (c *check) doom(key, value []byte) {
 	if len(key) != doomedBytes {
-		c.fault(FaultKey, key, "is no key of this store")
+		c.fault(FaultKey, key, "is not a valid key")
 		return
 	}
 	d, err := decodeDoomed(value)
@@ -389,12 +389,12 @@ func (c *check) doom(key, value []byte) {
 		return
 	}
 	if !bytes.Equal(encodeDoomed(d), value) {
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	t := graph.Tenant(binary.BigEndian.Uint32(key[1:]))
 	mark := doomedMark{t, d.Position, d.Session}
 	if c.doomed[mark] {
-		c.fault(FaultStray, key, "is a second mark for position %d", d.Position)
+		c.fault(FaultStray, key, "is a second tombstone for position %d", d.Position)
 	}
 	c.doomed[mark] = true
 	c.show(DoomedRow{t, d})
@@ -402,14 +402,14 @@ func (c *check) doom(key, value []byte) {
 
 func (c *check) event(key, value []byte) {
 	if len(key) != feedKeyBytes {
-		c.fault(FaultKey, key, "is no key of this store")
+		c.fault(FaultKey, key, "is not a valid key")
 		return
 	}
 	k, sys := parseEventKey(key), c.sn.System()
 	first := c.last == EventKey{}
 	switch {
 	case !sys.Trimmed.Less(k):
-		c.fault(FaultFeed, key, "is there, but events up to %v were trimmed", sys.Trimmed)
+		c.fault(FaultFeed, key, "exists, but events up to %v were trimmed", sys.Trimmed)
 	case first && sys.Trimmed.Revision == k.Revision && k.Ordinal != sys.Trimmed.Ordinal+1,
 		first && sys.Trimmed.Revision != k.Revision && k.Ordinal != 0,
 		!first && c.last.Revision == k.Revision && k.Ordinal != c.last.Ordinal+1,
@@ -426,7 +426,7 @@ func (c *check) event(key, value []byte) {
 		return
 	}
 	if !bytes.Equal(encodeEvents(t, bodies...), value) || len(bodies) > maxRowEvents {
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	c.due(tenantFeedKey(t, k), encodeNumber(uint64(len(bodies))))
 	for n, body := range bodies {
@@ -436,7 +436,7 @@ func (c *check) event(key, value []byte) {
 
 func (c *check) eventIndex(key, value []byte) {
 	if len(key) != tenantFeedKeyBytes {
-		c.fault(FaultKey, key, "is no key of this store")
+		c.fault(FaultKey, key, "is not a valid key")
 		return
 	}
 	events, err := decodeEventIndex(parseEventKey(key), value, nil)
@@ -446,7 +446,7 @@ func (c *check) eventIndex(key, value []byte) {
 		c.fault(FaultValue, key, "%v", err)
 		return
 	case !bytes.Equal(encodeEventIndex(events...), value):
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	for _, e := range events {
 		c.show(IndexedRow{graph.Tenant(binary.BigEndian.Uint32(key[1:])), e})
@@ -455,7 +455,7 @@ func (c *check) eventIndex(key, value []byte) {
 
 func (c *check) outcome(key, value []byte) {
 	if len(key) != outcomeKeyBytes {
-		c.fault(FaultKey, key, "is no key of this store")
+		c.fault(FaultKey, key, "is not a valid key")
 		return
 	}
 	t, id := graph.Tenant(binary.BigEndian.Uint32(key[1:])), [16]byte(key[5:])
@@ -469,7 +469,7 @@ func (c *check) outcome(key, value []byte) {
 		return
 	}
 	if !bytes.Equal(encodeOutcome(expires, body), value) {
-		c.fault(FaultForm, key, "is not written as this program writes it")
+		c.fault(FaultForm, key, "is not canonically encoded")
 	}
 	c.due(expiryKey(expires, t, id), nil)
 	c.show(OutcomeRow{t, id, expires, body})

@@ -107,7 +107,7 @@ func TestEveryDamagedRowIsFound(t *testing.T) {
 		key, value []byte // a nil value removes
 		want       []string
 	}{
-		"unknown keyspace":    {[]byte{0x44, 1}, []byte{1}, []string{"key: unknown: unknown key 4401 is no key"}},
+		"unknown keyspace":    {[]byte{0x44, 1}, []byte{1}, []string{"key: unknown: unknown key 4401 is not a valid key"}},
 		"unknown system key":  {[]byte{spaceSystem, 0x7f}, []byte{1}, []string{"key: system"}},
 		"unknown tenant kind": {tenantKey(1, 0x7f, 0), []byte{1}, []string{"key: unknown"}},
 		"short tenant key":    {[]byte{spaceTenant, 0, 0}, []byte{1}, []string{"key: unknown"}},
@@ -115,16 +115,16 @@ func TestEveryDamagedRowIsFound(t *testing.T) {
 		"key past 0xff":       {[]byte{0xff, 0xff}, nil2(), []string{"key: unknown"}},
 
 		"node does not parse": {NodeKey(1, 3), []byte{1, 1}, []string{
-			"count: counter: tenant 1, count in session 1 of NODE_TYPE_PROMPT is 1, counting gives 0",
-			"count: counter: tenant 1, count of NODE_TYPE_PROMPT is 1, counting gives 0", digest,
-			"stray: attribute index: tenant 1, index of attribute 7 \"gpt\"", `stray: node id: tenant 1, node id "p3" is there leading to position 3`,
+			"count: counter: tenant 1, count in session 1 of NODE_TYPE_PROMPT is 1, but a recount gives 0",
+			"count: counter: tenant 1, count of NODE_TYPE_PROMPT is 1, but a recount gives 0", digest,
+			"stray: attribute index: tenant 1, index of attribute 7 \"gpt\"", `stray: node id: tenant 1, node id "p3" exists, pointing to position 3`,
 			"stray: session index: tenant 1, index of session 1, NODE_TYPE_PROMPT", "stray: time index: tenant 1, time index, NODE_TYPE_PROMPT at time 3, position 3",
 			"value: node: tenant 1, node at position 3"}},
 		"node of a later format": {NodeKey(1, 5), []byte{2, 1}, []string{"count: counter", digest, "stray", "stray", "stray", "value: node: tenant 1, node at position 5 format 2"}},
 		"node's message is broken": {NodeKey(1, 5), append(encodeNode(graph.NodeRecord{Created: 9, Modified: 9}, 5), 0xff), []string{
 			"count: counter", digest, "stray", "stray", "stray", "value: node: tenant 1, node at position 5"}},
 		"node with an unknown field": {NodeKey(1, 3), protowire.AppendVarint(protowire.AppendTag(prompt(func(*graph.NodeRecord, *pb.Node) {}), 999, 0), 1), []string{
-			digest, "form: node: tenant 1, node at position 3 is not written"}},
+			digest, "form: node: tenant 1, node at position 3 is not canonically encoded"}},
 		"node with a revision": {NodeKey(1, 3), prompt(func(_ *graph.NodeRecord, n *pb.Node) { n.Revision = 7 }), []string{digest, "form: node"}},
 		"node with a number that is too long": {NodeKey(1, 3), append([]byte{1, 0x89, 0}, prompt(func(*graph.NodeRecord, *pb.Node) {})[2:]...), []string{
 			"form: node"}},
@@ -132,25 +132,25 @@ func TestEveryDamagedRowIsFound(t *testing.T) {
 			digest, "missing: attribute index", "missing: session index: tenant 1, index of session 1, NODE_TYPE_RESPONSE", "missing: time index", "stray: attribute index",
 			"stray: session index", "stray: time index", "value: node: tenant 1, node at position 3 is NODE_TYPE_RESPONSE, its row says NODE_TYPE_PROMPT"}},
 		"node in another session": {NodeKey(1, 3), prompt(func(r *graph.NodeRecord, _ *pb.Node) { r.Session = 2 }), []string{
-			"count: counter: tenant 1, count in session 1 of NODE_TYPE_PROMPT is 1, counting gives 0",
-			"count: counter: tenant 1, count in session 2 of NODE_TYPE_PROMPT is 0, counting gives 1", digest, "missing: session index: tenant 1, index of session 2",
+			"count: counter: tenant 1, count in session 1 of NODE_TYPE_PROMPT is 1, but a recount gives 0",
+			"count: counter: tenant 1, count in session 2 of NODE_TYPE_PROMPT is 0, but a recount gives 1", digest, "missing: session index: tenant 1, index of session 2",
 			"stray: session index: tenant 1, index of session 1"}},
 		"node with another id": {NodeKey(1, 3), prompt(func(_ *graph.NodeRecord, n *pb.Node) { n.Id = "p4" }), []string{
-			digest, `missing: node id: tenant 1, node id "p4" is not there leading to position 3`, `stray: node id: tenant 1, node id "p3"`}},
+			digest, `missing: node id: tenant 1, node id "p4" is missing, pointing to position 3`, `stray: node id: tenant 1, node id "p3"`}},
 		"node with another time": {NodeKey(1, 3), prompt(func(_ *graph.NodeRecord, n *pb.Node) { n.GetPrompt().Timestamp = graph.Timestamp(4) }), []string{
 			digest, "missing: attribute index", "missing: session index", "missing: time index", "stray: attribute index", "stray: session index", "stray: time index"}},
 		"node with other content": {NodeKey(1, 3), prompt(func(_ *graph.NodeRecord, n *pb.Node) { n.GetPrompt().Content = "u" }), []string{digest}},
 		"node is gone": {NodeKey(1, 5), nil, []string{
-			"count: counter: tenant 1, count of NODE_TYPE_AGENT is 1, counting gives 0", digest, "stray: attribute index", `stray: node id: tenant 1, node id "a"`, "stray: time index"}},
+			"count: counter: tenant 1, count of NODE_TYPE_AGENT is 1, but a recount gives 0", digest, "stray: attribute index", `stray: node id: tenant 1, node id "a"`, "stray: time index"}},
 		"node at no position": {NodeKey(1, 999), encodeNode(graph.NodeRecord{Wire: graph.Encode(&pb.Node{Id: "z", Type: 5})}, 5), []string{
-			"count: counter", digest, "missing: node id", "missing: time index", "position: node: tenant 1, node at position 999 is at a position that was not handed out: 8 were"}},
+			"count: counter", digest, "missing: node id", "missing: time index", "position: node: tenant 1, node at position 999 is at a position that was never allocated: the highest is 8"}},
 
-		"node id is gone":              {idKey(1, kindNodeID, "p3"), nil, []string{`missing: node id: tenant 1, node id "p3" is not there leading to position 3, but`}},
-		"node id leads astray":         {idKey(1, kindNodeID, "p3"), encodeNumber(4), []string{`missing: node id`, `stray: node id: tenant 1, node id "p3" is there leading to position 4, but`}},
-		"node id of nothing":           {idKey(1, kindNodeID, "q"), []byte{1}, []string{`stray: node id: tenant 1, node id "q" is there with the value 01`}},
+		"node id is gone":              {idKey(1, kindNodeID, "p3"), nil, []string{`missing: node id: tenant 1, node id "p3" is missing, pointing to position 3, but`}},
+		"node id leads astray":         {idKey(1, kindNodeID, "p3"), encodeNumber(4), []string{`missing: node id`, `stray: node id: tenant 1, node id "p3" exists, pointing to position 4, but`}},
+		"node id of nothing":           {idKey(1, kindNodeID, "q"), []byte{1}, []string{`stray: node id: tenant 1, node id "q" exists with the value 01`}},
 		"edge id is gone":              {idKey(1, kindEdgeID, "e7"), nil, []string{`missing: edge id`}},
-		"edge id leads astray":         {idKey(1, kindEdgeID, "e7"), encodeNumber(6), []string{`missing: edge id`, `stray: edge id: tenant 1, edge id "e7" is there leading to position 6`}},
-		"time entry is gone":           {join(timePrefix(1), entry(2, 3, 3)), nil, []string{"missing: time index: tenant 1, time index, NODE_TYPE_PROMPT at time 3, position 3 is not there"}},
+		"edge id leads astray":         {idKey(1, kindEdgeID, "e7"), encodeNumber(6), []string{`missing: edge id`, `stray: edge id: tenant 1, edge id "e7" exists, pointing to position 6`}},
+		"time entry is gone":           {join(timePrefix(1), entry(2, 3, 3)), nil, []string{"missing: time index: tenant 1, time index, NODE_TYPE_PROMPT at time 3, position 3 is missing"}},
 		"time entry of nothing":        {join(timePrefix(1), entry(2, 3, 7)), []byte{}, []string{"stray: time index"}},
 		"time entry of another tenant": {join(timePrefix(2), entry(2, 3, 3)), []byte{}, []string{"stray: time index: tenant 2, time index"}},
 		"time entry with value":        {join(timePrefix(1), entry(2, 3, 3)), []byte{1}, []string{"form: time index"}},
@@ -161,8 +161,8 @@ func TestEveryDamagedRowIsFound(t *testing.T) {
 		"attribute of nothing":         {join(attributePrefix(1, 7, "gp"), entry(2, 3, 3)), []byte{}, []string{"stray: attribute index"}},
 
 		"edge does not parse": {EdgeKey(1, 7), []byte{1}, []string{
-			"count: counter: tenant 1, count of edges between sessions 1 and 2 is 1, counting gives 0", "count: counter: tenant 1, count of edges is 3, counting gives 2",
-			"count: counter: tenant 1, count of edges of session 1 is 3, counting gives 2", "count: counter: tenant 1, count of edges of session 2 is 1, counting gives 0",
+			"count: counter: tenant 1, count of edges between sessions 1 and 2 is 1, but a recount gives 0", "count: counter: tenant 1, count of edges is 3, but a recount gives 2",
+			"count: counter: tenant 1, count of edges of session 1 is 3, but a recount gives 2", "count: counter: tenant 1, count of edges of session 2 is 1, but a recount gives 0",
 			digest, "stray: edge id", "stray: edges in: tenant 1, edge into node 2", "stray: edges out: tenant 1, edge out of node 3", "value: edge: tenant 1, edge at position 7"}},
 		"edge's message is broken": {EdgeKey(1, 8), append(encodeEdge(graph.EdgeRecord{Type: 5}), 0xff), []string{
 			"count", "count", digest, "stray: edge id", "stray: edges in", "stray: edges out", "value: edge: tenant 1, edge at position 8"}},
@@ -183,44 +183,44 @@ func TestEveryDamagedRowIsFound(t *testing.T) {
 		"edge in of nobody":  {adjacencyKey(1, kindIn, 2, 9, 8), []byte{}, []string{"stray: edges in"}},
 		"bad adjacency":      {append(adjacencyKey(1, kindIn, 2, 9, 8), 1), []byte{}, []string{"stray: edges in"}},
 
-		"state does not parse": {SessionKey(1, 1), []byte{1}, []string{"count: counter: tenant 1, count of active sessions is 2, counting gives 1", digest, "missing: session: tenant 1, state of session 1", "value: session"}},
-		"state is gone":        {SessionKey(1, 1), nil, []string{"count: counter", digest, "missing: session: tenant 1, state of session 1 is not there"}},
-		"state of no session":  {SessionKey(1, 3), encodeState(graph.SessionRecord{State: 2}), []string{digest, "stray: session: tenant 1, state of session 3 is there"}},
-		"state that is active": {SessionKey(1, 1), encodeState(graph.SessionRecord{State: 2, Updated: 5}), []string{"count: counter: tenant 1, count of active sessions is 2, counting gives 1", digest}},
+		"state does not parse": {SessionKey(1, 1), []byte{1}, []string{"count: counter: tenant 1, count of active sessions is 2, but a recount gives 1", digest, "missing: session: tenant 1, state of session 1", "value: session"}},
+		"state is gone":        {SessionKey(1, 1), nil, []string{"count: counter", digest, "missing: session: tenant 1, state of session 1 is missing"}},
+		"state of no session":  {SessionKey(1, 3), encodeState(graph.SessionRecord{State: 2}), []string{digest, "stray: session: tenant 1, state of session 3 exists"}},
+		"state that is active": {SessionKey(1, 1), encodeState(graph.SessionRecord{State: 2, Updated: 5}), []string{"count: counter: tenant 1, count of active sessions is 2, but a recount gives 1", digest}},
 		"state in other words": {SessionKey(1, 1), []byte{1, 1, 0x8a, 0, 0}, []string{digest, "form: session"}},
 
-		"counter does not parse": {nodesKey(1, 2), []byte{1}, []string{"count: counter: tenant 1, count of NODE_TYPE_PROMPT is 0, counting gives 1", digest, "value: counter"}},
-		"counter of nodes":       {nodesKey(1, 2), encodeNumber(5), []string{"count: counter: tenant 1, count of NODE_TYPE_PROMPT is 5, counting gives 1", digest}},
-		"counter that is gone":   {membersKey(1, 1, 2), nil, []string{"count: counter: tenant 1, count in session 1 of NODE_TYPE_PROMPT is 0, counting gives 1", digest}},
-		"counter of edges":       {counterKey(1, countEdges, 0), encodeNumber(2), []string{"count: counter: tenant 1, count of edges is 2, counting gives 3", digest}},
-		"counter of touching":    {touchingKey(1, 1), encodeNumber(1 << 40), []string{"count: counter: tenant 1, count of edges of session 1 is 1099511627776, counting gives 3", digest}},
+		"counter does not parse": {nodesKey(1, 2), []byte{1}, []string{"count: counter: tenant 1, count of NODE_TYPE_PROMPT is 0, but a recount gives 1", digest, "value: counter"}},
+		"counter of nodes":       {nodesKey(1, 2), encodeNumber(5), []string{"count: counter: tenant 1, count of NODE_TYPE_PROMPT is 5, but a recount gives 1", digest}},
+		"counter that is gone":   {membersKey(1, 1, 2), nil, []string{"count: counter: tenant 1, count in session 1 of NODE_TYPE_PROMPT is 0, but a recount gives 1", digest}},
+		"counter of edges":       {counterKey(1, countEdges, 0), encodeNumber(2), []string{"count: counter: tenant 1, count of edges is 2, but a recount gives 3", digest}},
+		"counter of touching":    {touchingKey(1, 1), encodeNumber(1 << 40), []string{"count: counter: tenant 1, count of edges of session 1 is 1099511627776, but a recount gives 3", digest}},
 		"counter of between":     {betweenKey(1, 1, 2), encodeNumber(2), []string{"count: counter: tenant 1, count of edges between sessions 1 and 2 is 2", digest}},
-		"counter of active":      {counterKey(1, countActive, 0), encodeNumber(1), []string{"count: counter: tenant 1, count of active sessions is 1, counting gives 2", digest}},
-		"counter of outcomes":    {counterKey(1, countOutcomes, 0), encodeNumber(7), []string{"count: counter: tenant 1, count of outcomes is 7, counting gives 1", digest}},
-		"counter of a stranger":  {nodesKey(3, 2), encodeNumber(1), []string{"count: counter: tenant 3, count of NODE_TYPE_PROMPT is 1, counting gives 0", digest}},
+		"counter of active":      {counterKey(1, countActive, 0), encodeNumber(1), []string{"count: counter: tenant 1, count of active sessions is 1, but a recount gives 2", digest}},
+		"counter of outcomes":    {counterKey(1, countOutcomes, 0), encodeNumber(7), []string{"count: counter: tenant 1, count of outcomes is 7, but a recount gives 1", digest}},
+		"counter of a stranger":  {nodesKey(3, 2), encodeNumber(1), []string{"count: counter: tenant 3, count of NODE_TYPE_PROMPT is 1, but a recount gives 0", digest}},
 		"counter of 0":           {nodesKey(3, 2), encodeNumber(0), []string{digest, "form: counter: tenant 3, count of NODE_TYPE_PROMPT is 0"}},
 		"counter in other words": {nodesKey(1, 2), []byte{1, 0x81, 0}, []string{digest, "form: counter"}},
 		"unknown counter":        {counterKey(1, 0x55, 0), encodeNumber(1), []string{"count: counter: unknown key", digest}},
 
-		"invocations of nothing":   {InvocationsKey(1, 3), encodeNumber(1), []string{digest, "stray: invocations: tenant 1, invocations of response 3 is there, but no response is"}},
+		"invocations of nothing":   {InvocationsKey(1, 3), encodeNumber(1), []string{digest, "stray: invocations: tenant 1, invocations of response 3 exists, but its response does not"}},
 		"invocations do not parse": {InvocationsKey(1, 4), []byte{1}, []string{digest, "value: invocations"}},
 		"too many invocations":     {InvocationsKey(1, 4), encodeNumber(1 << 32), []string{digest, "form: invocations"}},
 
 		"doomed does not parse": {doomedKey(1, 1), []byte{1}, []string{digest, "value: doomed"}},
-		"doomed twice":          {doomedKey(1, 2), encodeDoomed(graph.Doomed{Position: 2, Session: true}), []string{digest, "stray: doomed: tenant 1, doomed 2 is a second mark for position 2"}},
+		"doomed twice":          {doomedKey(1, 2), encodeDoomed(graph.Doomed{Position: 2, Session: true}), []string{digest, "stray: doomed: tenant 1, doomed 2 is a second tombstone for position 2"}},
 		"doomed in other words": {doomedKey(1, 1), []byte{1, 1, 0x82, 0, 0, 0, 0}, []string{digest, "form: doomed"}},
 		"bad doomed key":        {append(doomedKey(1, 1), 1), []byte{1}, []string{digest, "key: doomed"}},
 
-		"event does not parse":      {feedKey(EventKey{9, 1}), []byte{1}, []string{"stray: tenant feed: tenant 1, feed, event 9/1 is there", "value: feed: feed, event 9/1"}},
+		"event does not parse":      {feedKey(EventKey{9, 1}), []byte{1}, []string{"stray: tenant feed: tenant 1, feed, event 9/1 exists", "value: feed: feed, event 9/1"}},
 		"event in other words":      {feedKey(EventKey{9, 1}), []byte{1, 0x81, 0, 1, 'e'}, []string{"form: feed"}},
 		"event of another":          {feedKey(EventKey{9, 1}), encodeEvents(2, []byte("event")), []string{"missing: tenant feed: tenant 2, feed, event 9/1", "stray: tenant feed: tenant 1, feed, event 9/1"}},
-		"event is gone":             {feedKey(EventKey{9, 1}), nil, []string{"feed: feed: feed, event 9/2 comes after a gap", "feed: system: system says that 4 events are kept, there are 3", "stray: tenant feed"}},
+		"event is gone":             {feedKey(EventKey{9, 1}), nil, []string{"feed: feed: feed, event 9/2 comes after a gap", "feed: system: system says that 4 events are retained, but there are 3", "stray: tenant feed"}},
 		"first event is gone":       {feedKey(EventKey{9, 0}), nil, []string{"feed: feed: feed, event 9/1 comes after a gap", "feed: system", "stray: tenant feed"}},
-		"last event is gone":        {feedKey(EventKey{10, 0}), nil, []string{"feed: system: system says that 4 events are kept", "feed: system: system says that the last event is {10 0}, it is {9 2}", "stray: tenant feed"}},
+		"last event is gone":        {feedKey(EventKey{10, 0}), nil, []string{"feed: system: system says that 4 events are retained", "feed: system: system says that the last event is {10 0}, it is {9 2}", "stray: tenant feed"}},
 		"event of nobody":           {feedKey(EventKey{9, 3}), encodeEvents(1, nil), []string{"feed: system", "missing: tenant feed"}},
 		"revision without first":    {feedKey(EventKey{8, 1}), encodeEvents(1, nil), []string{"feed: feed: feed, event 8/1 comes after a gap", "feed: system", "missing: tenant feed"}},
 		"bad feed key":              {[]byte{spaceFeed, 1}, []byte{1}, []string{"key: feed"}},
-		"feed entry is gone":        {tenantFeedKey(1, EventKey{9, 1}), nil, []string{"missing: tenant feed: tenant 1, feed, event 9/1 is not there"}},
+		"feed entry is gone":        {tenantFeedKey(1, EventKey{9, 1}), nil, []string{"missing: tenant feed: tenant 1, feed, event 9/1 is missing"}},
 		"feed entry of nothing":     {tenantFeedKey(2, EventKey{9, 1}), encodeEventIndex(EventRow{Type: 1, Session: 1}), []string{"stray: tenant feed"}},
 		"feed entry is broken":      {tenantFeedKey(1, EventKey{9, 1}), []byte{1}, []string{"value: tenant feed"}},
 		"feed entry in other words": {tenantFeedKey(1, EventKey{9, 1}), []byte{1, 0x81, 0, 1}, []string{"form: tenant feed"}},
@@ -228,8 +228,8 @@ func TestEveryDamagedRowIsFound(t *testing.T) {
 		"outcome does not parse": {outcomeKey(1, [16]byte{1}), []byte{1}, []string{digest, "stray: outcome expiry: outcome expiry 6000, tenant 1", "value: outcome"}},
 		"outcome in other words": {outcomeKey(1, [16]byte{1}), []byte{1, 0xe0, 0xdd, 0x80, 0, 0x6f}, []string{digest, "form: outcome"}},
 		"outcome expires later":  {outcomeKey(1, [16]byte{1}), encodeOutcome(7000, []byte("outcome")), []string{digest, "missing: outcome expiry: outcome expiry 7000", "stray: outcome expiry: outcome expiry 6000"}},
-		"outcome is gone":        {outcomeKey(1, [16]byte{1}), nil, []string{"count: counter: tenant 1, count of outcomes is 1, counting gives 0", digest, "stray: outcome expiry"}},
-		"outcome of nobody":      {outcomeKey(1, [16]byte{3}), encodeOutcome(6000, nil), []string{"count: counter: tenant 1, count of outcomes is 1, counting gives 2", digest, "missing: outcome expiry"}},
+		"outcome is gone":        {outcomeKey(1, [16]byte{1}), nil, []string{"count: counter: tenant 1, count of outcomes is 1, but a recount gives 0", digest, "stray: outcome expiry"}},
+		"outcome of nobody":      {outcomeKey(1, [16]byte{3}), encodeOutcome(6000, nil), []string{"count: counter: tenant 1, count of outcomes is 1, but a recount gives 2", digest, "missing: outcome expiry"}},
 		"bad outcome key":        {[]byte{spaceOutcome, 1}, []byte{1}, []string{digest, "key: outcome"}},
 		"expiry is gone":         {expiryKey(6000, 1, [16]byte{1}), nil, []string{"missing: outcome expiry"}},
 		"expiry of nothing":      {expiryKey(6000, 1, [16]byte{3}), []byte{}, []string{"stray: outcome expiry"}},
@@ -281,12 +281,12 @@ func TestADamagedSystemIsFound(t *testing.T) {
 		change func(s *System)
 		want   []string
 	}{
-		"digest":     {func(s *System) { s.Digest[2]++ }, []string{"digest: system: system keeps the digest"}},
-		"event rows": {func(s *System) { s.EventRows-- }, []string{"feed: system: system says that 3 events are kept, there are 4"}},
-		"events":     {func(s *System) { s.Events-- }, []string{"feed: system: system says that 3 events were ever told and 4 of them are kept"}},
+		"digest":     {func(s *System) { s.Digest[2]++ }, []string{"digest: system: system has the digest"}},
+		"event rows": {func(s *System) { s.EventRows-- }, []string{"feed: system: system says that 3 events are retained, but there are 4"}},
+		"events":     {func(s *System) { s.Events-- }, []string{"feed: system: system says that 3 events were emitted and 4 of them are retained"}},
 		"last event": {func(s *System) { s.LastEvent.Ordinal++ }, []string{"feed: system: system says that the last event is {10 1}, it is {10 0}"}},
 		"trimmed": {func(s *System) { s.Trimmed = EventKey{9, 0} }, []string{
-			"feed: feed: feed, event 9/0 comes after a gap", "feed: feed: feed, event 9/0 is there, but events up to {9 0} were trimmed"}},
+			"feed: feed: feed, event 9/0 comes after a gap", "feed: feed: feed, event 9/0 exists, but events up to {9 0} were trimmed"}},
 		"position": {func(s *System) { s.Position = 7 }, []string{"position: edge: tenant 1, edge at position 8"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -304,7 +304,7 @@ func TestADamagedSystemIsFound(t *testing.T) {
 	}
 	s := closing(t, OpenMemory())
 	commit(t, s, func(b *Batch) { b.System().LastEvent = EventKey{3, 1} })
-	wantFindings(t, findings(t, s, CheckOptions{}), []string{"feed: system: system says that the last event is {3 1} and {0 0} the last"})
+	wantFindings(t, findings(t, s, CheckOptions{}), []string{"feed: system: system says that the last event is {3 1} and the last trimmed one {0 0}"})
 	sys := s.System()
 	row := sys.encode()
 	write1(t, s, systemKey, slices.Concat(row[:1], []byte{0x80, 0}, row[2:]))

@@ -239,7 +239,7 @@ func (c *Checkpoint) Close() error {
 	err = errors.Join(err, c.frozen.close())
 	c.frozen, c.now, c.pieces = nil, nil, nil
 	if err != nil {
-		return fmt.Errorf("close of a checkpoint: %w", err)
+		return fmt.Errorf("close checkpoint: %w", err)
 	}
 	return nil
 }

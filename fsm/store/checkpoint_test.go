@@ -201,7 +201,7 @@ func TestForgedCheckpointsAreRefused(t *testing.T) {
 		want   error
 		says   string
 	}{
-		"later version":  {seal(version(checkpointVersion + 1)), ErrVersion, "version 2, at most 1 is known"},
+		"later version":  {seal(version(checkpointVersion + 1)), ErrVersion, "version 2, this release supports up to 1"},
 		"version 0":      {seal(version(0)), ErrDamaged, "version 0"},
 		"no checkpoint":  {seal([]byte("something else altogether")), ErrDamaged, "not a checkpoint"},
 		"another engine": {header(9, 0, 0), nil, "kind 9"},
@@ -214,15 +214,15 @@ func TestForgedCheckpointsAreRefused(t *testing.T) {
 		"a file more than declared": {header(kindMemoryEngine, 1, 2, testFile("rows", "xyz")), ErrDamaged, "2 are left"},
 		"a name twice":              {header(kindMemoryEngine, 2, 0, testFile("rows", ""), testFile("rows", "")), ErrDamaged, `"rows"`},
 		"a long name":               {header(kindMemoryEngine, 1, 0, testFile(long, "")), ErrDamaged, "256 bytes"},
-		"a path":                    {header(kindMemoryEngine, 1, 0, testFile("../rows", "")), ErrDamaged, "no such file is known"},
+		"a path":                    {header(kindMemoryEngine, 1, 0, testFile("../rows", "")), ErrDamaged, "unexpected file"},
 		"rows out of order": {
 			header(kindMemoryEngine, 1, 8, testFile("rows", row("b", "")+row("b", "x")[:3]+"\x01")), ErrDamaged, "out of order",
 		},
-		"a row cut off": {header(kindMemoryEngine, 1, 3, testFile("rows", "\x05ab")), ErrDamaged, "cut off"},
-		"no value":      {header(kindMemoryEngine, 1, 2, testFile("rows", "\x01a")), ErrDamaged, "cut off"},
+		"a row cut off": {header(kindMemoryEngine, 1, 3, testFile("rows", "\x05ab")), ErrDamaged, "truncated"},
+		"no value":      {header(kindMemoryEngine, 1, 2, testFile("rows", "\x01a")), ErrDamaged, "truncated"},
 		"a huge key":    {header(kindMemoryEngine, 1, 4, testFile("rows", "\xff\xff\xff\x7f")), ErrDamaged, "at most"},
 		"rows of another state": {
-			seal(checkpointHeader{kindMemoryEngine, 0, 0, (&System{Applied: 4}).encode()}.encode()), ErrDamaged, "not of the state",
+			seal(checkpointHeader{kindMemoryEngine, 0, 0, (&System{Applied: 4}).encode()}.encode()), ErrDamaged, "do not match its header",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -244,7 +244,7 @@ func TestNoPathOfACheckpointIsTrusted(t *testing.T) {
 		"", ".", "000001.sst\x00", "000001.sst\n", "MANIFEST-000001.tmp",
 	} {
 		stream := seal(testHeader(kindPebbleEngine, 1, 3), testFile(name, "abc"))
-		if _, err := s.Stage(bytes.NewReader(stream)); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "no such file") {
+		if _, err := s.Stage(bytes.NewReader(stream)); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "unexpected file") {
 			t.Errorf("name %q: %v", name, err)
 		}
 	}

@@ -140,7 +140,7 @@ func (b *Batch) TrimEvents(below graph.Revision, limit int) (removed int, err er
 	}
 	c, err := b.rows.open(r, false)
 	if err != nil {
-		return 0, fmt.Errorf("trim of events: %w", err)
+		return 0, fmt.Errorf("trim events: %w", err)
 	}
 	defer c.close()
 	for ok := removed < limit && c.first(); ok; ok = removed < limit && c.next() {
@@ -188,7 +188,7 @@ func (b *Batch) tenantFeedRow(row feedRow, key []byte) ([]EventRow, error) {
 	}
 	events, err := decodeEventIndex(row.first, value, nil)
 	if !ok || err == nil && len(events) != len(row.bodies) {
-		return nil, corruptRow(key, fmt.Sprintf("tells of %d events, the feed of all of %d", len(events), len(row.bodies)))
+		return nil, corruptRow(key, fmt.Sprintf("lists %d events, but the global feed has %d", len(events), len(row.bodies)))
 	}
 	return events, withKey(key, err)
 }

@@ -180,7 +180,7 @@ func TestFeedsDisagree(t *testing.T) {
 		})
 		write1(t, s, tenantFeedKey(1, EventKey{1, 0}), index)
 		wantFindings(t, findings(t, s, CheckOptions{}), []string{
-			"missing: tenant feed: tenant 1, feed, event 1/0 is not there with 2 events", "stray: tenant feed: tenant 1, feed, event 1/0 is there with",
+			"missing: tenant feed: tenant 1, feed, event 1/0 is missing with 2 events", "stray: tenant feed: tenant 1, feed, event 1/0 exists with",
 		})
 		b := s.Begin()
 		if _, err := b.TrimEvents(2, 1); !errors.Is(err, ErrDamaged) {

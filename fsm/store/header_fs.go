@@ -70,15 +70,15 @@ func newHeader() ([]byte, error) {
 func checkHeader(h []byte) error {
 	n := len(fileMagic)
 	if int64(len(h)) < fileHeader || !bytes.Equal(h[:n], []byte(fileMagic)) {
-		return fmt.Errorf("no file of a store: %w", ErrDamaged)
+		return fmt.Errorf("not a store file: %w", ErrDamaged)
 	}
 	if v := binary.BigEndian.Uint32(h[n:]); v > fileVersion {
-		return fmt.Errorf("version %d, at most %d is known: %w", v, fileVersion, ErrVersion)
+		return fmt.Errorf("version %d, this release supports up to %d: %w", v, fileVersion, ErrVersion)
 	} else if v != fileVersion {
 		return fmt.Errorf("version %d: %w", v, ErrDamaged)
 	}
 	if id := binary.BigEndian.Uint32(h[n+4:]); id != plainKey {
-		return fmt.Errorf("sealed with unknown key %d: %w", id, ErrVersion)
+		return fmt.Errorf("encrypted with unknown key %d: %w", id, ErrVersion)
 	}
 	return nil
 }

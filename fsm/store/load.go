@@ -65,7 +65,7 @@ func isEmpty(e engine) (err error) {
 	}
 	defer c.close()
 	if c.first() {
-		return fmt.Errorf("%s is there: the store is not empty", Describe(c.key()))
+		return fmt.Errorf("%s exists: the store is not empty", Describe(c.key()))
 	}
 	return c.err()
 }
@@ -86,7 +86,7 @@ func (l *Load) Put(r *logpb.StateRecord) error {
 
 func (l *Load) put(r *logpb.StateRecord) error {
 	if sys := r.GetSystem(); (sys != nil) == l.begun {
-		return fmt.Errorf("%T: the system comes first, and once: %w", r.Record, ErrDamaged)
+		return fmt.Errorf("%T: the system record must come first, and only once: %w", r.Record, ErrDamaged)
 	}
 	switch r := r.Record.(type) {
 	case *logpb.StateRecord_System:
@@ -138,14 +138,14 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		i := r.Invocations
 		return l.placed(positionKey(graph.Tenant(i.Tenant), kindInvocations, graph.Position(i.Position)), i.Position, encodeNumber(i.Next))
 	default:
-		return fmt.Errorf("a record of a kind that this release does not know: %w", ErrVersion)
+		return fmt.Errorf("record kind not supported by this release: %w", ErrVersion)
 	}
 }
 
 // begin takes the system, which is written last.
 func (l *Load) begin(s *logpb.StateSystem) error {
 	if len(s.Key) != 32 || len(s.Digest) != 32 || len(s.Chain) != 32 || s.ClusterId == "" || s.Lineage == 0 || s.Applied+s.Base < s.Applied {
-		return fmt.Errorf("the system is not what a replica has: %w", ErrDamaged)
+		return fmt.Errorf("invalid system record: %w", ErrDamaged)
 	}
 	l.begun, l.compares = true, s.DigestFormat == DigestFormat
 	l.system = System{
@@ -168,7 +168,7 @@ func (l *Load) told(e *logpb.StateEvents) error {
 	t, first := graph.Tenant(e.Tenant), eventKeyOf(e.First)
 	key := feedKey(first)
 	if len(e.Events) == 0 || len(e.Events) > maxRowEvents || first.Ordinal+uint32(len(e.Events)) < first.Ordinal {
-		return corruptRow(key, fmt.Sprintf("%d events are none that were kept together", len(e.Events)))
+		return corruptRow(key, fmt.Sprintf("%d events do not form a valid feed row", len(e.Events)))
 	}
 	if l.events > 0 && !l.newest.Less(first) {
 		return corruptRow(key, fmt.Sprintf("does not come after %v", l.newest))
@@ -201,7 +201,7 @@ func (l *Load) outcome(o *logpb.StateOutcome) error {
 func loadSetting[M any, P named[M]](l *Load, encoded []byte, keyOf func(name string) []byte) error {
 	m, err := decodeSetting[M, P](append([]byte{rowFormat}, encoded...))
 	if err != nil {
-		return fmt.Errorf("row of the system: %w", err)
+		return fmt.Errorf("system row: %w", err)
 	}
 	return l.covered(keyOf(m.GetName()), encodeSetting(m))
 }
@@ -273,7 +273,7 @@ func (l *Load) edge(s *logpb.StateEdge) error {
 // placed writes a covered row at a position, which must have been handed out.
 func (l *Load) placed(key []byte, position uint64, value []byte) error {
 	if position == 0 || position > l.system.Position {
-		return corruptRow(key, "is at a position that was not handed out")
+		return corruptRow(key, "is at a position that was never allocated")
 	}
 	return l.covered(key, value)
 }
@@ -315,11 +315,11 @@ func (l *Load) Check() error {
 	sys := l.system
 	switch {
 	case !l.begun:
-		return fmt.Errorf("there is no record: %w", ErrDamaged)
+		return fmt.Errorf("no records: %w", ErrDamaged)
 	case l.compares && l.digest != sys.Digest:
-		return fmt.Errorf("records have the digest %x, the system says %x: %w", l.digest, sys.Digest, ErrDamaged)
+		return fmt.Errorf("records have the digest %x, but the system record says %x: %w", l.digest, sys.Digest, ErrDamaged)
 	case l.events != sys.EventRows || l.events > 0 && l.newest != sys.LastEvent:
-		return fmt.Errorf("%d events are there, the last is %v, the system says %d and %v: %w", l.events, l.newest, sys.EventRows, sys.LastEvent, ErrDamaged)
+		return fmt.Errorf("found %d events ending at %v, but the system record says %d and %v: %w", l.events, l.newest, sys.EventRows, sys.LastEvent, ErrDamaged)
 	}
 	return nil
 }

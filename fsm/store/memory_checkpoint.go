@@ -91,7 +91,7 @@ func (l *memoryLanding) open() (engine, error) {
 
 func (l *memoryLanding) accept(name string, size int64, r io.Reader) error {
 	if name != memoryRows {
-		return fmt.Errorf("no such file is known: %w", ErrDamaged)
+		return fmt.Errorf("unexpected file: %w", ErrDamaged)
 	}
 	in := bufio.NewReaderSize(r, int(min(size, copyBytes)))
 	var last string

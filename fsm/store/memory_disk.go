@@ -42,7 +42,7 @@ func (d *MemoryDisk) Open() (*Store, error) {
 	e := &memoryEngine{tree: d.slot.copy(), slot: d.slot}
 	sys, err := readSystem(e.live())
 	if err != nil {
-		return nil, fmt.Errorf("store on a disk in memory: %w", err)
+		return nil, fmt.Errorf("store on an in-memory disk: %w", err)
 	}
 	return newStore(Options{}.withDefaults(), memoryHome{disk: d}, &generation{engine: e, cache: newWriteCache()}, sys), nil
 }

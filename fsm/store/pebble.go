@@ -123,7 +123,7 @@ func (h *pebbleHome) readCurrent(names []string) (name, state string, err error)
 	if errors.Is(err, os.ErrNotExist) {
 		for _, n := range names {
 			if _, ok := number(n, generationPrefix); ok {
-				return "", "", fmt.Errorf("%s is missing, but there is %s: %w", currentName, n, ErrDamaged)
+				return "", "", fmt.Errorf("%s is missing, but %s exists: %w", currentName, n, ErrDamaged)
 			}
 		}
 		name = generationName(1)
@@ -294,7 +294,7 @@ var checkpointFiles = regexp.MustCompile(`^(\d{6,20}\.sst|MANIFEST-\d{6,20}|` +
 
 func (l *pebbleLanding) accept(name string, _ int64, r io.Reader) error {
 	if !checkpointFiles.MatchString(name) {
-		return fmt.Errorf("no such file is known: %w", ErrDamaged)
+		return fmt.Errorf("unexpected file: %w", ErrDamaged)
 	}
 	return writeFile(l.home.fs, l.home.fs.PathJoin(l.home.path(l.folder), name), r)
 }

@@ -50,7 +50,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 	db, err := openDB(dir, p)
 	if errors.Is(err, pebble.ErrDBDoesNotExist) || errors.Is(err, os.ErrNotExist) {
 		// This folder was complete once.
-		err = fmt.Errorf("entries of MANIFEST were lost, or files are gone: %w: %w", err, ErrDamaged)
+		err = fmt.Errorf("MANIFEST entries or files are missing: %w: %w", err, ErrDamaged)
 	}
 	if err != nil {
 		err = kindOf(err)

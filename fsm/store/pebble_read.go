@@ -59,7 +59,7 @@ func (h *pebbleHome) lookCurrent() (*generation, error) {
 		return nil, err
 	}
 	if state != stateReady {
-		return nil, fmt.Errorf("%s: the store was not finished: %w", currentName, ErrDamaged)
+		return nil, fmt.Errorf("%s: the store was never fully initialized: %w", currentName, ErrDamaged)
 	}
 	e, err := openEngine(h.fs, h.path(name), h.o, false)
 	if err != nil {

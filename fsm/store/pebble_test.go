@@ -181,7 +181,7 @@ func TestDamagedFoldersAreRefused(t *testing.T) {
 		"CURRENT is missing": {func(fs vfs.FS) error { return fs.Remove(current) }, ErrDamaged, "CURRENT is missing"},
 		"CURRENT is of something else": {func(fs vfs.FS) error {
 			return writeFile(fs, current, strings.NewReader(currentText("g-1", stateReady)))
-		}, ErrDamaged, "no file of a store"},
+		}, ErrDamaged, "not a store file"},
 		"CURRENT was changed": {func(fs vfs.FS) error {
 			text := strings.Replace(currentText(generationName(1), stateReady), "1", "2", 1)
 			return writeFile(headerFS{fs}, current, strings.NewReader(text))
@@ -203,7 +203,7 @@ func TestDamagedFoldersAreRefused(t *testing.T) {
 		}, ErrDamaged, "MANIFEST"},
 		"a file of a later version": {func(fs vfs.FS) error {
 			return patchHeaders(fs, generation, len(fileMagic)+3, fileVersion+1)
-		}, ErrVersion, "version 2, at most 1 is known"},
+		}, ErrVersion, "version 2, this release supports up to 1"},
 		"a file of an earlier version": {func(fs vfs.FS) error {
 			return patchHeaders(fs, generation, len(fileMagic)+3, 0)
 		}, ErrDamaged, "version 0"},

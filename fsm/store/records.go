@@ -68,7 +68,7 @@ func eachTenant(rows reader, fn func(graph.Tenant) error) error {
 	for ok := c.first(); ok; {
 		key := c.key()
 		if len(key) < tenantPrefixBytes {
-			return corruptRow(key, "is no key of this store")
+			return corruptRow(key, "is not a valid key")
 		}
 		t := graph.Tenant(binary.BigEndian.Uint32(key[1:]))
 		if err := fn(t); err != nil {
@@ -101,7 +101,7 @@ func place(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(key[tenantPrefixBytes:]), nil
 }
 
-var errNoKey = fmt.Errorf("is no key of this store: %w", ErrDamaged)
+var errNoKey = fmt.Errorf("is not a valid key: %w", ErrDamaged)
 
 func (s *System) record() *logpb.StateSystem {
 	digest := make([]byte, 0, 32)

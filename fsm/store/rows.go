@@ -36,7 +36,7 @@ func (p *parser) format(want byte) {
 		return
 	}
 	if b[0] > want {
-		p.err, p.b = fmt.Errorf("format %d, at most %d is known: %w", b[0], want, ErrVersion), nil
+		p.err, p.b = fmt.Errorf("format %d, this release supports up to %d: %w", b[0], want, ErrVersion), nil
 		return
 	}
 	p.fail(fmt.Sprintf("format %d", b[0]))
@@ -44,7 +44,7 @@ func (p *parser) format(want byte) {
 
 func (p *parser) take(n int) []byte {
 	if n < 0 || n > len(p.b) {
-		p.fail("cut off")
+		p.fail("truncated")
 		return nil
 	}
 	b := p.b[:n]
@@ -107,7 +107,7 @@ func (p *parser) eventKey() EventKey {
 func (p *parser) bytes() []byte {
 	n := p.uvarint()
 	if n > uint64(len(p.b)) {
-		p.fail("cut off")
+		p.fail("truncated")
 		return nil
 	}
 	return p.take(int(n))
@@ -121,7 +121,7 @@ func (p *parser) rest() []byte {
 
 func (p *parser) end() {
 	if p.err == nil && len(p.b) != 0 {
-		p.fail(fmt.Sprintf("%d bytes too many", len(p.b)))
+		p.fail(fmt.Sprintf("%d trailing bytes", len(p.b)))
 	}
 }
 

@@ -38,7 +38,7 @@ func (b *Batch) RemovePlugin(name string) { b.removeSetting(pluginKey(name)) }
 
 func (b *Batch) removeSetting(key []byte) {
 	if b.take(key) == nil {
-		panic("store: removal of what is not there: " + Describe(key))
+		panic("store: remove a missing row: " + Describe(key))
 	}
 }
 

@@ -144,7 +144,7 @@ func (st *readState) release() {
 
 func closeSnapshot(rows snapshot) error {
 	if err := rows.close(); err != nil {
-		return fmt.Errorf("close of a snapshot: %w", err)
+		return fmt.Errorf("close snapshot: %w", err)
 	}
 	return nil
 }

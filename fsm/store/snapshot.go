@@ -162,7 +162,7 @@ func (f *feedCursor) body(t graph.Tenant, first EventKey, n int) ([]byte, error)
 	}
 	switch {
 	case f.row.tenant != t:
-		return nil, corruptRow(feedKey(first), fmt.Sprintf("of tenant %d, but in the feed of %d", f.row.tenant, t))
+		return nil, corruptRow(feedKey(first), fmt.Sprintf("belongs to tenant %d, but is in the feed of tenant %d", f.row.tenant, t))
 	case n >= len(f.row.bodies):
 		return nil, corruptRow(feedKey(first), fmt.Sprintf("has %d events, more are in the feed of its tenant", len(f.row.bodies)))
 	}

@@ -33,7 +33,7 @@ func (st *Staged) Close() error {
 	err := errors.Join(st.engine.close(), st.store.home.discard(st.landing.name()))
 	st.engine = nil
 	if err != nil {
-		return fmt.Errorf("close of a staged checkpoint: %w", err)
+		return fmt.Errorf("close staged checkpoint: %w", err)
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func openLanded(land landing, want System) (engine, error) {
 	}
 	row, ok, err := e.durable(systemKey)
 	if err == nil && (!ok && want.Applied != 0 || ok && !bytes.Equal(row, want.encode())) {
-		err = fmt.Errorf("its rows are not of the state that its header names: %w", ErrDamaged)
+		err = fmt.Errorf("its rows do not match its header: %w", ErrDamaged)
 	}
 	if err != nil {
 		return nil, errors.Join(err, e.close())
@@ -118,7 +118,7 @@ func (in *incoming) take(n int) ([]byte, error) {
 
 func cutOff(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("cut off: %w", ErrDamaged)
+		return fmt.Errorf("truncated: %w", ErrDamaged)
 	}
 	return err
 }
@@ -148,7 +148,7 @@ func (in *incoming) header(kind byte) (checkpointHeader, error) {
 	}
 	switch v := binary.BigEndian.Uint32(b[len(checkpointMagic):]); {
 	case v > checkpointVersion:
-		return h, fmt.Errorf("version %d, at most %d is known: %w", v, checkpointVersion, ErrVersion)
+		return h, fmt.Errorf("version %d, this release supports up to %d: %w", v, checkpointVersion, ErrVersion)
 	case v != checkpointVersion:
 		return h, fmt.Errorf("version %d: %w", v, ErrDamaged)
 	}
@@ -168,7 +168,7 @@ func (in *incoming) header(kind byte) (checkpointHeader, error) {
 		return h, err
 	}
 	if h.engine != kind {
-		return h, fmt.Errorf("of an engine of kind %d, this store has kind %d", h.engine, kind)
+		return h, fmt.Errorf("written by engine kind %d, but this store has kind %d", h.engine, kind)
 	}
 	return h, nil
 }
@@ -211,7 +211,7 @@ func (in *incoming) file(land landing, name string, size int64) error {
 		return cutOff(err)
 	}
 	if body.N != 0 {
-		return fmt.Errorf("cut off: %w", ErrDamaged)
+		return fmt.Errorf("truncated: %w", ErrDamaged)
 	}
 	return in.seal("content")
 }
@@ -230,7 +230,7 @@ func (in *incoming) trailer() error {
 		return fmt.Errorf("wrong checksum: %w", ErrDamaged)
 	}
 	if n, err := io.CopyN(io.Discard, in.r, 1); n != 0 || !errors.Is(err, io.EOF) {
-		return errors.Join(fmt.Errorf("goes on after its end: %w", ErrDamaged), err)
+		return errors.Join(fmt.Errorf("trailing data: %w", ErrDamaged), err)
 	}
 	return nil
 }

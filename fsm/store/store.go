@@ -163,7 +163,7 @@ func (s *Store) DurableApplied() (index, term uint64) {
 		sys, err = decodeSystem(b)
 	}
 	if err != nil {
-		s.o.report(fmt.Errorf("read of the durable state: %w", err))
+		s.o.report(fmt.Errorf("read durable state: %w", err))
 		return s.lastFlushed()
 	}
 	return sys.Applied, sys.Term
@@ -236,7 +236,7 @@ func (s *Store) releaseErr(g *generation) error {
 		err = errors.Join(err, s.home.close())
 	}
 	if err != nil {
-		return fmt.Errorf("close of a generation: %w", err)
+		return fmt.Errorf("close generation: %w", err)
 	}
 	return nil
 }
@@ -270,7 +270,7 @@ func (s *Store) Install(st *Staged, appliedIndex, appliedTerm uint64) error {
 }
 
 // errInstallIndeterminate means that the next start may open either the old or the new generation.
-var errInstallIndeterminate = errors.New("it is replaced, but maybe not for good")
+var errInstallIndeterminate = errors.New("replaced, but the replacement may not be durable")
 
 func (s *Store) install(st *Staged, index, term uint64) error {
 	s.mu.Lock()

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrDamaged is wrapped by every error that means that stored bytes are not what was written.
-var ErrDamaged = errors.New("store is damaged")
+var ErrDamaged = errors.New("store is corrupt")
 
 // ErrVersion is wrapped by errors about bytes that a newer version wrote.
 var ErrVersion = errors.New("written by a newer version")

@@ -47,7 +47,7 @@ func eachTombstone(rows reader, t graph.Tenant, fn func(key []byte, d graph.Doom
 		return err == nil && fn(key, d), err
 	})
 	if err != nil {
-		return fmt.Errorf("tenant %d: search of what is doomed: %w", t, err)
+		return fmt.Errorf("tenant %d: read tombstones: %w", t, err)
 	}
 	return nil
 }

@@ -112,7 +112,7 @@ func (x *Tx) ReplaceNode(old graph.NodeRecord, modified graph.Revision, node *pb
 	rec.Modified, rec.Wire = modified, wireOfNode(node)
 	key := positionKey(x.tenant, kindNode, old.Position)
 	if x.batch.replace(key, encodeNode(rec, node.Type)) == nil {
-		panic("store: replacement of what is not there: " + Describe(key))
+		panic("store: replace a missing row: " + Describe(key))
 	}
 	next := indexKeys(x.tenant, rec, node)
 	kept := make(map[string]bool, len(next))
@@ -151,7 +151,7 @@ func (x *Tx) RemoveNode(rec graph.NodeRecord) {
 // removeRow removes a row and panics if it is missing, because the counters would otherwise stay wrong.
 func (x *Tx) removeRow(key []byte) {
 	if x.batch.take(key) == nil {
-		panic("store: removal of what is not there: " + Describe(key))
+		panic("store: remove a missing row: " + Describe(key))
 	}
 }
 
@@ -282,7 +282,7 @@ func (x *Tx) findTombstone(d graph.Doomed) (key []byte, last uint64) {
 		return true
 	})
 	if err != nil {
-		panic(fmt.Sprintf("store: tenant %d: search of what is doomed: %v", x.tenant, err))
+		panic(fmt.Sprintf("store: tenant %d: read tombstones: %v", x.tenant, err))
 	}
 	return key, last
 }

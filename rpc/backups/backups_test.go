@@ -177,7 +177,7 @@ func TestAFileAppearsWhenItIsWhole(t *testing.T) {
 	if left := names(t, filepath.Dir(path)); len(left) != 1 {
 		t.Errorf("left behind: %v", left)
 	}
-	if _, err := CreateFile(t.Context(), s.client, os.DevNull, nil); err == nil || !strings.Contains(err.Error(), "no file") {
+	if _, err := CreateFile(t.Context(), s.client, os.DevNull, nil); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("into a device: %v", err)
 	}
 	if after, err := os.Stat(path); err != nil || after.Size() != info.Size() {
@@ -225,7 +225,7 @@ func TestAFollowedFolderRestores(t *testing.T) {
 	again.sessions = s.sessions
 	again.write(3)
 	err = again.follower(dir, nil).Run(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "another folder") {
+	if err == nil || !strings.Contains(err.Error(), "another directory") {
 		t.Errorf("following a restored cluster into the old folder: %v", err)
 	}
 }

@@ -82,7 +82,7 @@ func receive(stream interface {
 // stood there before. What is no file, as a device, is refused: it would be replaced.
 func CreateFile(ctx context.Context, c graphgrpc.BackupServiceClient, path string, progress func(bytes int64)) (f backup.File, err error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return f, fmt.Errorf("%s is no file: name one, or write to standard output", path)
+		return f, fmt.Errorf("%s is not a regular file: name one, or write to standard output", path)
 	}
 	err = writeFile(path, func(w io.Writer) (string, error) {
 		f, err = Create(ctx, c, w, progress)
@@ -134,10 +134,10 @@ func appear(temporary, name string) error {
 func syncFolder(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	if err := errors.Join(d.Sync(), d.Close()); err != nil {
-		return fmt.Errorf("sync folder %s: %w", path, err)
+		return fmt.Errorf("sync directory %s: %w", path, err)
 	}
 	return nil
 }

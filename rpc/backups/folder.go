@@ -46,7 +46,7 @@ func (f Folder) Files() (files []backup.File, damaged []Damaged, err error) {
 		return nil, nil, nil
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("folder of backups: %w", err)
+		return nil, nil, fmt.Errorf("backup directory: %w", err)
 	}
 	for _, e := range entries {
 		if !backupName.MatchString(e.Name()) || !e.Type().IsRegular() {
@@ -84,12 +84,12 @@ func Look(path string) (backup.File, error) {
 func (f Folder) clear() error {
 	entries, err := os.ReadDir(string(f))
 	if err != nil {
-		return fmt.Errorf("folder of backups: %w", err)
+		return fmt.Errorf("backup directory: %w", err)
 	}
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), temporaryPrefix) && e.Type().IsRegular() {
 			if err := os.Remove(filepath.Join(string(f), e.Name())); err != nil {
-				return fmt.Errorf("folder of backups: %w", err)
+				return fmt.Errorf("backup directory: %w", err)
 			}
 		}
 	}

@@ -77,11 +77,11 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 		f.Bytes = DefaultBytes
 	}
 	if err := os.MkdirAll(string(f.Folder), 0o700); err != nil {
-		return fmt.Errorf("folder of backups: %w", err)
+		return fmt.Errorf("backup directory: %w", err)
 	}
 	lock, err := identity.Acquire(identity.Folder(f.Folder))
 	if err != nil {
-		return fmt.Errorf("folder of backups: %w", err)
+		return fmt.Errorf("backup directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, lock.Release()) }()
 	if err := f.Folder.clear(); err != nil {
@@ -105,7 +105,7 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 		case !again, tries >= firstTries && (!reached || f.Once):
 			return err
 		case status.Code(err) == codes.Unavailable:
-			f.Report(fmt.Sprintf("no server: %v; trying again", status.Convert(err).Message()))
+			f.Report(fmt.Sprintf("server unavailable: %v; retrying", status.Convert(err).Message()))
 			wait(ctx, min(shortestPause<<min(tries, 10), longestPause))
 			tries++
 		}
@@ -143,7 +143,7 @@ func (f *Follower) place(ctx context.Context) (place, error) {
 		return place{}, err
 	}
 	for _, d := range damaged {
-		f.Report(fmt.Sprintf("%s is not used: %v", d.Name, d.Err))
+		f.Report(fmt.Sprintf("skipping %s: %v", d.Name, d.Err))
 	}
 	if len(files) > 0 {
 		chosen, err := backup.Choose(files, nil, backup.Until{})
@@ -203,7 +203,7 @@ func (f *Follower) full(ctx context.Context, before []backup.File) (full backup.
 			return "", err
 		}
 		if len(before) > 0 && !sameHistory(before[0], full) {
-			return "", fmt.Errorf("the folder has backups of cluster %s and lineage %s, the server is of %s and %s: choose another folder",
+			return "", fmt.Errorf("the directory has backups of cluster %s and lineage %s, but the server belongs to %s and %s: choose another directory",
 				before[0].Header.ClusterId, before[0].Header.Lineage, full.Header.ClusterId, full.Header.Lineage)
 		}
 		return filepath.Join(string(f.Folder), nameOf(full)), nil
@@ -307,16 +307,16 @@ func (f *Follower) explained(ctx context.Context, at place, err error) error {
 	case errors.Is(err, errFull):
 		return f.anew(ctx, fmt.Sprintf("the last full backup is %v old: taking another", f.FullEvery))
 	case reasonOf(err) == "LOG_COMPACTED" && at.revision < at.full.Revision:
-		f.Report(fmt.Sprintf("the log after revision %d is no longer there: nothing between that and the full backup of %d can be restored", at.revision, at.full.Revision))
+		f.Report(fmt.Sprintf("the log after revision %d has been compacted: nothing between it and the full backup at %d can be restored", at.revision, at.full.Revision))
 		f.skip = at.full.Revision
 		return errFull
 	case reasonOf(err) == "LOG_COMPACTED" && f.inVain == maxInVain:
-		return errors.New("the cluster drops entries of its log before a full backup is through, so that nothing can follow one: have it keep more (--trailing-logs)")
+		return errors.New("the cluster compacts its log before a full backup completes, so no increment can follow one: raise --trailing-logs")
 	case reasonOf(err) == "LOG_COMPACTED":
 		f.inVain++
-		return f.anew(ctx, fmt.Sprintf("the log after revision %d is no longer there: taking a full backup", at.revision))
+		return f.anew(ctx, fmt.Sprintf("the log after revision %d has been compacted: taking a full backup", at.revision))
 	case status.Code(err) == codes.FailedPrecondition:
-		return fmt.Errorf("the folder has backups of another history: choose another folder: %w", err)
+		return fmt.Errorf("the directory has backups of another cluster or lineage: choose another directory: %w", err)
 	default:
 		return err
 	}

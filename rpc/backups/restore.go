@@ -74,7 +74,7 @@ func (r Restore) choose() (backup.Choice, error) {
 			return backup.Choice{}, err
 		}
 		for _, d := range damaged {
-			r.Report(fmt.Sprintf("%s is not used: %v", d.Name, d.Err))
+			r.Report(fmt.Sprintf("skipping %s: %v", d.Name, d.Err))
 		}
 	}
 	if r.Full == "" {

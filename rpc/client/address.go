@@ -82,7 +82,7 @@ func parsePlace(a string) (place, error) {
 		return place{endpoint: endpoint{dial: net.JoinHostPort(host, port), host: host}}, nil
 	}
 	if strings.ContainsAny(host, "/: \t") {
-		return place{}, fmt.Errorf("address %q: %q is no name of a host", a, host)
+		return place{}, fmt.Errorf("address %q: %q is not a host name", a, host)
 	}
 	return place{name: host, port: port}, nil
 }

@@ -46,7 +46,7 @@ func (c *Client) CausalAfter(token string) (*Causal, error) {
 	lineage, revision, ok := strings.Cut(token, "-")
 	at, err := strconv.ParseUint(revision, 16, 64)
 	if !ok || err != nil || len(lineage) != 8 || len(revision) != 16 {
-		return nil, fmt.Errorf("client: %q is no token of a line of calls", token)
+		return nil, fmt.Errorf("client: %q is not a valid causal token", token)
 	}
 	line.lineage, line.at, line.since = lineage, at, time.Now()
 	return line, nil

@@ -17,10 +17,10 @@ import (
 var ErrClosed = errors.New("the client is closed")
 
 // errSilent cuts off the calls of a node that gives no sign of life.
-var errSilent = errors.New("the node gives no sign of life")
+var errSilent = errors.New("the node does not respond")
 
 // errAside moves streams of events away from a node that no longer serves.
-var errAside = errors.New("the node no longer serves")
+var errAside = errors.New("the node is no longer serving")
 
 // domain is that of the ErrorInfo of every error of a server of ours.
 const domain = "memory-graph"
@@ -166,9 +166,9 @@ type EventsTrimmedError struct {
 
 func (e *EventsTrimmedError) Error() string {
 	if e.OldestEventID == "" {
-		return "the next events are no longer kept"
+		return "the next events are no longer retained"
 	}
-	return "the next events are no longer kept; the oldest is " + e.OldestEventID
+	return "the next events are no longer retained; the oldest is " + e.OldestEventID
 }
 
 // EventNotYetError refuses to go on after an event of this history that has not happened.
@@ -184,7 +184,7 @@ type LineageChangedError struct {
 }
 
 func (e *LineageChangedError) Error() string {
-	return "the graph was restored or recovered and is of lineage " + e.Current + " now; start over"
+	return "the graph was restored or recovered and has lineage " + e.Current + " now; start over"
 }
 
 // typedOf is the typed error that a status stands for; nil for none.

@@ -125,7 +125,7 @@ func (p *pool) whyLocked(tried *tries) error {
 		case !n.connected:
 			tried.unreachable(n, errors.New("it does not answer"))
 		case !n.serving:
-			tried.unreachable(n, errors.New("it does not serve"))
+			tried.unreachable(n, errors.New("it is not serving"))
 		}
 	}
 	if p.lookup != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // errImpatient ends a stream that has found no node to go on with.
-var errImpatient = errors.New("no node has taken the stream on for as long as the client is patient")
+var errImpatient = errors.New("no node accepted the stream before the retry timeout")
 
 // until is how long a node is looked for: Config.Patience for a stream that has lost one, else Config.Timeout.
 func (s *stream) until() time.Time {
@@ -137,7 +137,7 @@ func (s *stream) brokenLocked(err error) {
 		s.finishLocked(s.failure(err, nil))
 		return
 	case s.client.cfg.FailFast && !s.begun && s.call.triedAll():
-		s.finishLocked(s.failure(err, errors.New("no node can do it")))
+		s.finishLocked(s.failure(err, errors.New("no node can serve the call")))
 		return
 	}
 	if s.lost.IsZero() {

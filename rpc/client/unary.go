@@ -88,7 +88,7 @@ func (a *call) attempt(ctx context.Context, n *node, args, reply any, options []
 }
 
 // errSlow ends an attempt that has taken longer than Config.AttemptTimeout.
-var errSlow = errors.New("the node took too long")
+var errSlow = errors.New("the attempt timed out")
 
 // An answer is an error with what it means.
 type answer struct {
@@ -123,7 +123,7 @@ func (a *call) failed(ctx, held context.Context, n *node, sent bool, err error) 
 // repeatFor is how long a change that may have taken effect is repeated with a key of ours: later nodes may have forgotten the key.
 const repeatFor = 10 * time.Minute
 
-var errForgotten = fmt.Errorf("it may have taken effect, and is not repeated after %v: nodes forget the key that it was sent with; give one to have it remembered for a day", repeatFor)
+var errForgotten = fmt.Errorf("it may have taken effect, and is not retried after %v because its generated idempotency key expires; supply your own key, which is kept for a day", repeatFor)
 
 // forgotten: nodes may no longer know the key of a change that may have taken effect. The clock of the process stands still while the machine is suspended, the
 // wall's does not.
@@ -132,7 +132,7 @@ func (a *call) forgotten() bool {
 	return a.minted && a.lost && lasted > repeatFor
 }
 
-var errTooMany = errors.New("too many calls are repeated already")
+var errTooMany = errors.New("the retry budget is exhausted")
 
 // next decides whether there is another attempt, and waits until it is time for it. The error is that of the call.
 func (a *call) next(ctx context.Context, n *node, err error) error {
@@ -148,7 +148,7 @@ func (a *call) next(ctx context.Context, n *node, err error) error {
 	case a.forgotten():
 		return a.fail(said.error, errForgotten)
 	case a.client.cfg.FailFast && a.triedAll():
-		return a.fail(said.error, errors.New("no node can do it"))
+		return a.fail(said.error, errors.New("no node can serve the call"))
 	}
 	deadline, _ := ctx.Deadline()
 	if err := a.client.pool.rest(ctx, a.kind, &a.tries, deadline); err != nil {

@@ -16,7 +16,7 @@ import (
 
 var (
 	errFixed   = errors.New("cannot be changed")
-	errUnknown = errors.New("is no field of this record")
+	errUnknown = errors.New("is not a field of this record")
 	errUTF8    = errors.New("must be valid UTF-8")
 )
 

@@ -129,7 +129,7 @@ func CheckConfig(m sdk.Metadata, config json.RawMessage) error {
 		return err
 	}
 	if err := schema.Validate(object); err != nil {
-		return fmt.Errorf("the configuration does not fit the schema of %s %s: %s", m.Name, m.Version, withoutSecrets(err.Error(), schema.Schema(), object))
+		return fmt.Errorf("the configuration does not match the schema of %s %s: %s", m.Name, m.Version, withoutSecrets(err.Error(), schema.Schema(), object))
 	}
 	return nil
 }

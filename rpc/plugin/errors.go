@@ -12,14 +12,14 @@ import (
 // Why a plugin does not run, besides the kinds of failures in source.go.
 var (
 	// ErrVersion: it was written against another version of the interface.
-	ErrVersion = errors.New("another version of the plugin interface")
+	ErrVersion = errors.New("unsupported version of the plugin interface")
 	// ErrAbsent: this node does not have it, or not as the cluster wants it.
 	ErrAbsent  = errors.New("does not run on this node")
 	errMissing = errors.New("it is not installed")
 	// ErrInit: it could not be started.
 	ErrInit = errors.New("did not start")
 	// ErrSuspended: it has failed so often in a row that it is left alone for a while.
-	ErrSuspended = errors.New("has failed again and again, and is left alone for a while")
+	ErrSuspended = errors.New("is suspended after repeated failures")
 	// ErrChange: what it made of a record is none.
 	ErrChange = errors.New("made an invalid change")
 )

@@ -313,7 +313,7 @@ func TestWhatDoesNotStart(t *testing.T) {
 		t.Errorf("nothing needs the one that is missing: %v", err)
 	}
 	h.Follow([]Setting{{Name: "schema", Digest: "abc", Enabled: true}})
-	if err := h.Before(t.Context(), sdk.BeforeCreateNode, &Caller{}, prompt("x")); err == nil || !strings.Contains(err.Error(), "enable it again to take what is here, built-in 1.0.0") {
+	if err := h.Before(t.Context(), sdk.BeforeCreateNode, &Caller{}, prompt("x")); err == nil || !strings.Contains(err.Error(), "enable it again to use the version on this node, built-in 1.0.0") {
 		t.Errorf("other bytes: %v", err)
 	}
 	if got := strings.Count(strings.Join(d.read(), "\n"), "shutdown broken"); got != 1 {

@@ -111,16 +111,16 @@ func TestChanges(t *testing.T) {
 		{"number", set("metadata.temperature", "1"), "metadata.temperature: cannot be changed"},
 		{"time", remove("timestamp"), "timestamp: cannot be changed"},
 		{"message", remove("metadata"), "metadata: cannot be changed"},
-		{"unknown", set("contents", "y"), "contents: is no field"},
-		{"below a text", set("content.x", "y"), "content.x: is no field"},
-		{"a hole in a list", set("metadata.tools_available[7]", "t"), "is no field"},
-		{"negative index", set("metadata.tools_available[-1]", "t"), "is no field"},
-		{"no key", set("metadata.custom.", "t"), "is no field"},
+		{"unknown", set("contents", "y"), "contents: is not a field"},
+		{"below a text", set("content.x", "y"), "content.x: is not a field"},
+		{"a hole in a list", set("metadata.tools_available[7]", "t"), "is not a field"},
+		{"negative index", set("metadata.tools_available[-1]", "t"), "is not a field"},
+		{"no key", set("metadata.custom.", "t"), "is not a field"},
 		{"bytes", set("content", "\xff"), "content: must be valid UTF-8"},
 		{"what the graph refuses", remove("content"), "content: is required"},
 		{"all or none", append(set("content", "y"), set("id", "q")...), "id: cannot be changed"},
 		{"replaced in fields", []sdk.Change{{Value: "{}"}}, "gets fields"},
-		{"bindings of nothing", set("variable_bindings.x", "y"), "is no field"},
+		{"bindings of nothing", set("variable_bindings.x", "y"), "is not a field"},
 	} {
 		r := prompt("x")
 		err := s.change(sdk.BeforeCreateNode, r, "", c.changes)

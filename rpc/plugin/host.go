@@ -302,14 +302,14 @@ func (h *Host) start(ctx context.Context, s Source, wanted Setting) (*instance, 
 		return nil, ctx.Err()
 	}
 	if errors.Is(err, errMissing) {
-		err = fmt.Errorf("%w as %s: install it here, or ask another node", errMissing, wanted.Digest)
+		err = fmt.Errorf("%w as %s: install it on this node, or use another node", errMissing, wanted.Digest)
 		if others := h.plugins[wanted.Name].sources; len(others) > 0 {
-			err = fmt.Errorf("%w, or enable it again to take what is here, %s", err, others[0].Digest())
+			err = fmt.Errorf("%w, or enable it again to use the version on this node, %s", err, others[0].Digest())
 		}
 	}
 	if err != nil {
 		h.events.Load().Failed(wanted.Name, ErrorType(err))
-		h.logger.Error("a plugin that the cluster wants does not run here", "plugin", wanted.Name, "error", err)
+		h.logger.Error("an enabled plugin is not running on this node", "plugin", wanted.Name, "error", err)
 		return nil, err
 	}
 	h.logger.Info("plugin started", "plugin", wanted.Name, "version", i.meta.Version, "digest", i.digest)
@@ -393,7 +393,7 @@ func (h *Host) retire(i *instance) {
 		if !i.drain(h.drains) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.left = append(h.left, fmt.Errorf("plugin %s: %d hooks have not returned: it is left without Shutdown", i.meta.Name, len(i.places)))
+			h.left = append(h.left, fmt.Errorf("plugin %s: %d hooks have not returned: skipping Shutdown", i.meta.Name, len(i.places)))
 			return
 		}
 		_ = h.shutdown(context.Background(), i.plugin, i.meta.Name) // it was logged
@@ -405,7 +405,7 @@ func (h *Host) shutdown(ctx context.Context, p sdk.Plugin, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, h.options.StartTimeout)
 	defer cancel()
 	if err := limited(ctx, p.Shutdown, func() {}); err != nil {
-		h.logger.Warn("a plugin did not shut down well", "plugin", name, "error", err)
+		h.logger.Warn("a plugin did not shut down cleanly", "plugin", name, "error", err)
 		return fmt.Errorf("shut plugin %s down: %w", name, err)
 	}
 	return nil
@@ -453,7 +453,7 @@ func (h *Host) Close(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if n := h.openings.Load(); n > 0 {
-		return errors.Join(append(h.left, fmt.Errorf("%d plugins are still starting: they are left as they are", n))...)
+		return errors.Join(append(h.left, fmt.Errorf("%d plugins are still starting: they are not shut down", n))...)
 	}
 	return errors.Join(h.left...)
 }

@@ -40,7 +40,7 @@ func newInstance(p sdk.Plugin, meta sdk.Metadata, digest string, config json.Raw
 }
 
 // errRetired: the instance was replaced, and has not been called.
-var errRetired = errors.New("replaced meanwhile")
+var errRetired = errors.New("replaced concurrently")
 
 // hook calls the plugin. It returns when ctx ends, whether the plugin does or not.
 func (i *instance) hook(ctx context.Context, c *sdk.Call) error {
@@ -52,7 +52,7 @@ func (i *instance) hook(ctx context.Context, c *sdk.Call) error {
 		case <-i.retired:
 			return errRetired
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %d of its hooks run already", ErrTimeout, maxRunning)
+			return fmt.Errorf("%w: %d of its hooks are already running", ErrTimeout, maxRunning)
 		}
 	}
 	if i.punctual {

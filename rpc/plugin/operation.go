@@ -163,7 +163,7 @@ func (h *Host) current(ctx context.Context) (*table, error) {
 		select {
 		case <-t.told:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("this node does not know yet which plugins are wanted: %w", ctx.Err())
+			return nil, fmt.Errorf("this node has not loaded the plugin settings yet: %w", ctx.Err())
 		}
 		t = h.table.Load()
 	}
@@ -303,6 +303,6 @@ func (h *Host) tell(first, suspended bool, name string, hook sdk.Hook, err error
 		h.logger.Warn("a plugin failed", "plugin", name, "hook", hook, "error", forLog(err))
 	}
 	if suspended {
-		h.logger.Error("a plugin failed again and again: it is left alone", "plugin", name, "hook", hook, "failures", failuresInARow, "for", firstSuspension, "error", forLog(err))
+		h.logger.Error("a plugin failed repeatedly and is suspended", "plugin", name, "hook", hook, "failures", failuresInARow, "for", firstSuspension, "error", forLog(err))
 	}
 }

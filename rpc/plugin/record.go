@@ -69,7 +69,7 @@ func (r *Record) data() (string, proto.Message) {
 			return sdk.TypeSession, d.Session
 		}
 	}
-	panic("plugin: no record is a " + string(r.Message.ProtoReflect().Descriptor().FullName()))
+	panic("plugin: unsupported record type " + string(r.Message.ProtoReflect().Descriptor().FullName()))
 }
 
 // identity is the record's id and that of its session, as far as it says them.

@@ -43,7 +43,7 @@ type Setting struct {
 
 // Kinds of failures of a hook, besides its own errors and [sdk.ErrMalformed].
 var (
-	ErrTimeout = errors.New("ran out of time")
+	ErrTimeout = errors.New("timed out")
 	ErrTrap    = errors.New("crashed")
 	ErrMemory  = errors.New("ran out of memory")
 )

@@ -17,11 +17,11 @@ func newBackupMetrics(registry *prometheus.Registry) backupMetrics {
 		return prometheus.NewGauge(prometheus.GaugeOpts{Namespace: namespace, Name: name, Help: help + onThisNode})
 	}
 	m := backupMetrics{
-		interval: gauge("backup_interval_seconds", "How often a leader takes a backup, 0 for never."),
-		taken:    gauge("backup_last_verified_timestamp_seconds", "When the newest backup was taken that was read back and verified, 0 for none."),
-		bytes:    gauge("backup_last_verified_bytes", "How large that one is."),
+		interval: gauge("backup_interval_seconds", "Interval between scheduled backups; 0 if they are disabled."),
+		taken:    gauge("backup_last_verified_timestamp_seconds", "Time of the newest backup that was read back and verified, in Unix seconds; 0 if there is none."),
+		bytes:    gauge("backup_last_verified_bytes", "Size of the newest verified backup."),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
-			Namespace: namespace, Name: "backup_failures_total", Help: "Backups that were not taken, or not verified; they are tried again." + onThisNode,
+			Namespace: namespace, Name: "backup_failures_total", Help: "Scheduled backups that failed or could not be verified; they are retried." + onThisNode,
 		}),
 	}
 	registry.MustRegister(m.interval, m.taken, m.bytes, m.failures)

@@ -15,13 +15,13 @@ type cacheMetrics struct {
 
 func newCacheMetrics(read func() Cache) *cacheMetrics {
 	desc := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc(namespace+"_"+name, help+" Of this node; 0 for a store in memory.", nil, nil)
+		return prometheus.NewDesc(namespace+"_"+name, help+" Node-local; 0 for an in-memory store.", nil, nil)
 	}
 	return &cacheMetrics{
 		read:     read,
-		hits:     desc("cache_hits_total", "Blocks of the store that were found in its cache."),
-		requests: desc("cache_requests_total", "Blocks of the store that were looked for in its cache."),
-		bytes:    desc("cache_size_bytes", "What the cache of the store holds."),
+		hits:     desc("cache_hits_total", "Block cache hits of the store."),
+		requests: desc("cache_requests_total", "Block cache lookups of the store."),
+		bytes:    desc("cache_size_bytes", "Size of the store's block cache."),
 	}
 }
 

@@ -19,15 +19,15 @@ type diskMetrics struct {
 
 func newDiskMetrics(read func() Disk) *diskMetrics {
 	desc := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc(namespace+"_"+name, help+" Of this node.", nil, nil)
+		return prometheus.NewDesc(namespace+"_"+name, help+" Node-local.", nil, nil)
 	}
 	return &diskMetrics{
 		read:     read,
-		free:     desc("disk_free_bytes", "What is free on the disk of the data folder, as of the last second."),
-		reserve:  desc("disk_reserve_bytes", "What is to stay free there: below it writes are refused."),
-		ballast:  desc("disk_ballast_bytes", "What the ballast file holds, to be freed for the store on a full disk."),
+		free:     desc("disk_free_bytes", "Free space on the disk of the data directory, sampled every second."),
+		reserve:  desc("disk_reserve_bytes", "Free space below which writes are refused."),
+		ballast:  desc("disk_ballast_bytes", "Size of the ballast file, which is released for the store when the disk is full."),
 		refusing: desc("disk_refusing", "1 while writes are refused because the disk is too full."),
-		damaged:  desc("damaged_stores", "Stores that were damaged, moved aside, and are still in the data folder."),
+		damaged:  desc("damaged_stores", "Corrupt stores that were moved aside and are still in the data directory."),
 	}
 }
 

@@ -21,29 +21,29 @@ type jobMetrics struct {
 func newJobMetrics(registry *prometheus.Registry) jobMetrics {
 	m := jobMetrics{
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: namespace, Name: "job_events_total", Help: "Events that a job of the leader is done with." + onThisNode,
+			Namespace: namespace, Name: "job_events_total", Help: "Events that a leader job has processed." + onThisNode,
 		}, []string{"name"}),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: namespace, Name: "job_failures_total", Help: "Deliveries of events to a job that failed; they are tried again." + onThisNode,
+			Namespace: namespace, Name: "job_failures_total", Help: "Failed deliveries of events to a job; they are retried." + onThisNode,
 		}, []string{"name"}),
 		registry: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: namespace, Name: "registry_calls_total", Help: "Requests that were sent to the model registry, repetitions included." + onThisNode,
+			Namespace: namespace, Name: "registry_calls_total", Help: "Requests sent to the model registry, including retries." + onThisNode,
 		}, []string{"operation", "status"}),
 		watched: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: namespace, Name: "observatory_requests_total", Help: "Requests that were sent to the observatory, repetitions included." + onThisNode,
+			Namespace: namespace, Name: "observatory_requests_total", Help: "Requests sent to the observatory, including retries." + onThisNode,
 		}, []string{"status"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Namespace: namespace, Name: "job_duration_seconds", Help: "How long a job took for up to 512 events.",
+			Namespace: namespace, Name: "job_duration_seconds", Help: "Time that a job took to process up to 512 events.",
 			Buckets: []float64{.001, .01, .1, 1, 10, 60},
 		}, []string{"name"}),
 	}
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help + onThisNode})
 	}
-	m.archives = counter("vault_archives_total", "Archives that a vault has taken.")
-	m.retrievals = counter("vault_retrievals_total", "Archives that a vault has given back, those included that were only compared.")
-	m.vaultErrors = counter("vault_errors_total", "Requests that a vault did not do.")
-	m.unwatched = counter("observatory_refused_events_total", "Events that the observatory has refused for good, and that were passed over.")
+	m.archives = counter("vault_archives_total", "Archives stored in the vault.")
+	m.retrievals = counter("vault_retrievals_total", "Archives read from the vault, including reads for verification.")
+	m.vaultErrors = counter("vault_errors_total", "Vault requests that failed.")
+	m.unwatched = counter("observatory_refused_events_total", "Events that the observatory rejected permanently and that were skipped.")
 	registry.MustRegister(m.events, m.failures, m.registry, m.watched, m.duration, m.archives, m.retrievals, m.vaultErrors, m.unwatched)
 	m.backups = newBackupMetrics(registry)
 	return m
@@ -100,13 +100,13 @@ type JobGauges struct {
 // NewJobGauges makes them of what says how many events each job has still to see.
 func NewJobGauges(behind func() (map[string]uint64, error)) *JobGauges {
 	return &JobGauges{behind, prometheus.NewDesc(namespace+"_job_behind_events",
-		"Events that a job of the leader has still to see; none of one that is off. Replicated: the leader knows it to the second.", []string{"name"}, nil)}
+		"Events that a leader job has yet to consume; absent for a job that is off. Replicated; the leader's value is the most current.", []string{"name"}, nil)}
 }
 
 // NewErasureGauge tells since when the oldest erasure waits that is not done.
 func NewErasureGauge(oldest func() time.Time) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: namespace, Name: "erasure_oldest_timestamp_seconds", Help: "When the oldest erasure was begun that is not done, in Unix seconds; 0 when there is none. Replicated.",
+		Namespace: namespace, Name: "erasure_oldest_timestamp_seconds", Help: "Start time of the oldest unfinished erasure, in Unix seconds; 0 if there is none. Replicated.",
 	}, func() float64 {
 		if t := oldest(); !t.IsZero() {
 			return float64(t.Unix())

@@ -46,25 +46,25 @@ type memberMetrics struct {
 
 func newMemberMetrics(read func() (Members, error)) *memberMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc(namespace+"_cluster_"+name, help+" As this node sees it.", labels, nil)
+		return prometheus.NewDesc(namespace+"_cluster_"+name, help+" As seen by this node.", labels, nil)
 	}
 	return &memberMetrics{
 		read:      read,
-		leads:     desc("leads", "1 while this node leads."),
+		leads:     desc("leads", "1 while this node is the leader."),
 		known:     desc("leader_known", "1 while there is a leader."),
-		term:      desc("term", "Raft's term: it grows with each election."),
-		committed: desc("committed_index", "The newest log entry that is agreed upon."),
-		applied:   desc("applied_index", "The newest log entry that is in the rows."),
-		contact:   desc("leader_contact_seconds", "Since this node heard from the leader; 0 on the leader, absent before the first time."),
+		term:      desc("term", "Current Raft term."),
+		committed: desc("committed_index", "Index of the last committed log entry."),
+		applied:   desc("applied_index", "Index of the last applied log entry."),
+		contact:   desc("leader_contact_seconds", "Time since the last contact with the leader; 0 on the leader, absent before the first contact."),
 		members:   desc("members", "Members of the configuration, by role.", "role"),
 
-		forwarded:   desc("commands_forwarded_total", "Commands that this node took to the leader, each try."),
-		readIndexes: desc("read_indexes_answered_total", "Read indexes that this node, leading, found for others."),
-		quarantined: desc("quarantined", "1 while the state of this node is not that of the others: it serves nothing."),
-		lag:         desc("member_lag", "Log entries that a member is not known to have, on the leader.", "member"),
-		silence:     desc("member_silence_seconds", "Since the leader sent the newest of what a member has answered, or began to lead, on the leader.", "member"),
+		forwarded:   desc("commands_forwarded_total", "Commands that this node forwarded to the leader, including retries."),
+		readIndexes: desc("read_indexes_answered_total", "Read index requests from followers that this node answered as the leader."),
+		quarantined: desc("quarantined", "1 while this node is quarantined because its state differs from the majority's; it serves no requests."),
+		lag:         desc("member_lag", "Log entries that a member has not acknowledged. Reported by the leader.", "member"),
+		silence:     desc("member_silence_seconds", "Time since the leader sent the last request that a member answered, or since it became leader. Reported by the leader.", "member"),
 		expires: prometheus.NewDesc(namespace+"_peer_certificate_expiry_timestamp_seconds",
-			"When the certificate that this node shows to peers ends, in Unix seconds; absent for one made of a secret, which does not.", nil, nil),
+			"Expiry time of this node's peer certificate, in Unix seconds; absent if it is derived from the cluster secret and never expires.", nil, nil),
 	}
 }
 

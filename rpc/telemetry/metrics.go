@@ -121,14 +121,14 @@ func (m *Metrics) histogram(name, help string, buckets []float64) prometheus.His
 
 func (m *Metrics) makeCounters() {
 	m.nodesCreated = m.counter("nodes_created_total", "Nodes created, sessions and imported ones included.")
-	m.edgesCreated = m.counter("edges_created_total", "Edges created, those that calls make by themselves included.")
+	m.edgesCreated = m.counter("edges_created_total", "Edges created, including automatic edges.")
 	m.prompts = m.counter("prompts_submitted_total", "Prompts added.")
 	m.responses = m.counter("responses_generated_total", "Responses added.")
 	m.tools = m.counter("tools_invoked_total", "Tool invocations added.")
 	m.handoffs = m.counter("agent_handoffs_total", "TRANSFERS_TO edges created by a call.")
 	m.instantiations = m.counter("template_instantiations_total", "Templates instantiated.")
 	m.queries = m.counter("queries_executed_total", "Query and StreamQuery calls that succeeded.")
-	m.errors = m.counter("errors_total", "Calls that ended with any other status than OK and Canceled.")
+	m.errors = m.counter("errors_total", "Calls that ended with a status other than OK and Canceled.")
 }
 
 func (m *Metrics) makeCalls() {
@@ -140,10 +140,10 @@ func (m *Metrics) makeCalls() {
 	}, []string{"method"})
 	m.requestDuration = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Namespace: namespace, Name: "grpc_request_duration_seconds", Buckets: callBuckets(),
-		Help: "How long calls took, streams until their end.",
+		Help: "Duration of calls; for streams, until they end.",
 	}, []string{"method"})
 	m.closed = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Namespace: namespace, Name: "grpc_connections_closed_total", Help: "Connections that this node closed because a bound was reached.",
+		Namespace: namespace, Name: "grpc_connections_closed_total", Help: "Connections that this node closed because a limit was reached.",
 	}, []string{"reason"})
 	m.registry.MustRegister(m.requests, m.streamed, m.closed, m.requestDuration)
 	for _, reason := range []string{AddressShare, PartialRequests, UntakenReplies} {
@@ -153,17 +153,17 @@ func (m *Metrics) makeCalls() {
 		m.streamed.WithLabelValues(method)
 	}
 	m.activeStreams = m.gauge("grpc_active_streams", "Streaming calls that are open on this node.")
-	m.buffered = m.gauge("buffer_size", "Changes that this node has proposed and that wait for their result.")
+	m.buffered = m.gauge("buffer_size", "Writes that this node has proposed and that are waiting for their result.")
 	m.activeConnections = m.gauge("grpc_active_connections", "Connections that are open on this node.")
 }
 
 func (m *Metrics) makeHistograms() {
-	m.writeLatency = m.histogram("write_latency_seconds", "From proposal to applied, of accepted changes.", callBuckets())
-	m.readLatency = m.histogram("read_latency_seconds", "Reads, the wait for a fresh state included.",
+	m.writeLatency = m.histogram("write_latency_seconds", "Time from proposal to apply, for accepted writes.", callBuckets())
+	m.readLatency = m.histogram("read_latency_seconds", "Duration of reads, including the wait for the requested consistency.",
 		[]float64{.0001, .0005, .001, .005, .01, .025, .05, .1})
 	m.queryDuration = m.histogram("query_duration_seconds", "Query and StreamQuery calls that succeeded.",
 		[]float64{.01, .05, .1, .25, .5, 1, 2.5, 5, 10})
-	m.toolDuration = m.histogram("tool_duration_seconds", "Durations that callers reported of finished tool invocations.",
+	m.toolDuration = m.histogram("tool_duration_seconds", "Durations of finished tool invocations, as reported by clients.",
 		[]float64{.1, .5, 1, 2, 5, 10, 30, 60})
 	m.batchSize = m.histogram("batch_size", "Entries of BatchCreateNodes and BatchGetNodes requests.",
 		[]float64{1, 5, 10, 25, 50, 100, 250, 500, 1000})

@@ -44,22 +44,22 @@ func NewNodeEvents() *NodeEvents {
 	either := [][]string{{resultOK}, {resultFailed}}
 	asked := [][]string{{askedLeader}, {askedMajority}}
 	e := &NodeEvents{
-		leaderChanges: counter("cluster_leader_changes_total", "How often another node led than before."),
-		elections:     counter("cluster_elections_total", "How often this node asked for votes."),
-		clockAlarms:   counter("cluster_clock_alarms_total", "How often the clock of this leader was found to differ from those of the voters."),
-		peersRefused:  counter("peer_refused_total", "Connections and calls that the peer port turned away."),
-		slowWrites:    counter("disk_slow_writes_total", "Writes of the log that took more than five seconds."),
+		leaderChanges: counter("cluster_leader_changes_total", "Leader changes."),
+		elections:     counter("cluster_elections_total", "Elections that this node started."),
+		clockAlarms:   counter("cluster_clock_alarms_total", "Times that this leader detected clock skew against the voters."),
+		peersRefused:  counter("peer_refused_total", "Connections and calls that the peer port rejected."),
+		slowWrites:    counter("disk_slow_writes_total", "Raft log writes that took more than five seconds."),
 		clockAhead: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: namespace, Name: "cluster_clock_ahead_seconds", Help: "How far the clock of this leader was ahead of the median of the voters at the last alarm.",
 		}),
-		memberChanges: vector("cluster_member_changes_total", "Changes of the members that this node made as the leader.", []string{"change", "result"}),
+		memberChanges: vector("cluster_member_changes_total", "Membership changes that this node made as the leader.", []string{"change", "result"}),
 		comparisons: vector("cluster_digest_comparisons_total", "Comparisons of this node's state with those of the other members.", []string{"result"},
 			[]string{compareEqual}, []string{compareDiffer}, []string{compareDisputed}),
-		readFailures: vector("cluster_read_index_failures_total", "Questions for a read index that had no answer.", []string{"asked"}, asked...),
-		certificates: vector("peer_certificate_reloads_total", "How often certificates were read again from their files.", []string{"result"}, either...),
-		secrets:      vector("peer_secret_reloads_total", "How often the secrets of the cluster were read again from their file.", []string{"result"}, either...),
+		readFailures: vector("cluster_read_index_failures_total", "Read index requests that failed.", []string{"asked"}, asked...),
+		certificates: vector("peer_certificate_reloads_total", "Reloads of the peer certificates from their files.", []string{"result"}, either...),
+		secrets:      vector("peer_secret_reloads_total", "Reloads of the cluster secrets from their file.", []string{"result"}, either...),
 		readIndex: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Namespace: namespace, Name: "cluster_read_index_seconds", Help: "Questions for a read index, each for all reads that wait.",
+			Namespace: namespace, Name: "cluster_read_index_seconds", Help: "Duration of read index requests; one request serves all waiting reads.",
 			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1},
 		}, []string{"asked"}),
 	}

@@ -15,13 +15,13 @@ type pluginMetrics struct {
 func newPluginMetrics(registry *prometheus.Registry) pluginMetrics {
 	m := pluginMetrics{
 		executions: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: namespace, Name: "plugin_executions_total", Help: "Hooks of plugins that were called." + onThisNode,
+			Namespace: namespace, Name: "plugin_executions_total", Help: "Plugin hook calls." + onThisNode,
 		}, []string{"plugin", "hook"}),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: namespace, Name: "plugin_errors_total", Help: "Failures of plugins, and operations that needed one which did not run." + onThisNode,
+			Namespace: namespace, Name: "plugin_errors_total", Help: "Plugin failures, and operations that needed a plugin that was not running." + onThisNode,
 		}, []string{"plugin", "error_type"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Namespace: namespace, Name: "plugin_duration_seconds", Help: "How long hooks took.",
+			Namespace: namespace, Name: "plugin_duration_seconds", Help: "Duration of plugin hook calls.",
 			Buckets: []float64{.00001, .00005, .0001, .0005, .001, .01, .1, 1, 5, 10},
 		}, []string{"plugin", "hook"}),
 	}

@@ -12,7 +12,7 @@ type stateGauges struct {
 
 func newStateGauges(counts func() (Counts, error)) *stateGauges {
 	desc := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc(namespace+"_"+name, help+" Replicated: every node tells the same.", nil, nil)
+		return prometheus.NewDesc(namespace+"_"+name, help+" Replicated: every node reports the same value.", nil, nil)
 	}
 	return &stateGauges{
 		counts: counts,

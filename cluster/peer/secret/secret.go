@@ -36,7 +36,7 @@ const (
 const salt = "memory-graph cluster secret"
 
 // ErrSecret is what the errors about an unfit secret are.
-var ErrSecret = errors.New("unfit cluster secret")
+var ErrSecret = errors.New("invalid cluster secret")
 
 // Secret is what the nodes of a cluster share. The zero value is none.
 type Secret struct{ bytes []byte }
@@ -45,7 +45,7 @@ type Secret struct{ bytes []byte }
 func New(text []byte) (Secret, error) {
 	switch n := len(text); {
 	case n < MinBytes:
-		return Secret{}, fmt.Errorf("%w: it has %d bytes, at least %d: take the output of `openssl rand -hex 32`", ErrSecret, n, MinBytes)
+		return Secret{}, fmt.Errorf("%w: it has %d bytes, at least %d: use the output of `openssl rand -hex 32`", ErrSecret, n, MinBytes)
 	case n > MaxBytes:
 		return Secret{}, fmt.Errorf("%w: it has %d bytes, at most %d", ErrSecret, n, MaxBytes)
 	}
@@ -72,7 +72,7 @@ func Parse(text []byte) ([]Secret, error) {
 // Check tells whether a list can be used: one to MaxSecrets of them, none empty, none twice.
 func Check(all []Secret) error {
 	if len(all) == 0 {
-		return fmt.Errorf("%w: there is none", ErrSecret)
+		return fmt.Errorf("%w: none given", ErrSecret)
 	}
 	if len(all) > MaxSecrets {
 		return fmt.Errorf("%w: there are %d, at most %d", ErrSecret, len(all), MaxSecrets)
@@ -83,7 +83,7 @@ func Check(all []Secret) error {
 		}
 		for j := range i {
 			if s.Equal(all[j]) {
-				return fmt.Errorf("%w: number %d is number %d again", ErrSecret, i+1, j+1)
+				return fmt.Errorf("%w: number %d is a duplicate of number %d", ErrSecret, i+1, j+1)
 			}
 		}
 	}

@@ -31,9 +31,9 @@ func TestListsAreReadByLines(t *testing.T) {
 		{"one", a, 1, ""},
 		{"one with a line break", a + "\r\n", 1, ""},
 		{"two", "\n" + a + "\n\n  " + b + "\n", 2, ""},
-		{"none", " \n", 0, "there is none"},
+		{"none", " \n", 0, "none given"},
 		{"a short one", a + "\nshort", 0, "line 2"},
-		{"twice the same", a + "\n" + a, 0, "number 2 is number 1 again"},
+		{"twice the same", a + "\n" + a, 0, "number 2 is a duplicate of number 1"},
 		{"too many", strings.Join(many(MaxSecrets+1), "\n"), 0, "at most 8"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -13,7 +13,7 @@ func TestSecrets(t *testing.T) {
 	if err != nil || len(got) != 2 {
 		t.Errorf("%d secrets, %v", len(got), err)
 	}
-	for text, want := range map[string]string{"": "there is none", goodSecret + "\ncanary": "line 2: ", "canary": "memory-graph cluster secret"} {
+	for text, want := range map[string]string{"": "none given", goodSecret + "\ncanary": "line 2: ", "canary": "memory-graph cluster secret"} {
 		if _, err := ParseSecrets(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%.10q: %v, want %q", text, err, want)
 		}

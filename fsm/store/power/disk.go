@@ -28,7 +28,7 @@ func NewDisk() *Disk { return &Disk{fs: vfs.NewCrashableMem()} }
 func (d *Disk) Open(o store.Options) (*store.Store, error) {
 	s, err := store.OpenPebbleOn(d.fs, folder, o)
 	if err != nil {
-		return nil, fmt.Errorf("on a disk in memory: %w", err)
+		return nil, fmt.Errorf("on an in-memory disk: %w", err)
 	}
 	return s, nil
 }

@@ -144,14 +144,14 @@ func (a *Archiver) checkVault(ctx context.Context, forDelete bool) error {
 		}
 		if err == nil && !forDelete && errors.Is(m.Verify(ctx, a.config.Keys), archive.ErrKey) {
 			return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonOtherVault, Message: fmt.Sprintf(
-				"the archive of session %s is not opened by the archive keys of this node: all nodes need the same file, and a new key goes before the old ones", state.SessionId)}
+				"the archive keys of this node cannot decrypt the archive of session %s: all nodes need the same key file, with a new key before the old ones", state.SessionId)}
 		}
 		a.vaultChecked.Store(err == nil)
 		return nil // an unavailable vault will fail the next operation
 	}
 	return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonOtherVault, Message: fmt.Sprintf(
-		"the vault has no archive of session %s, nor any other that it was asked for, so it is not the one that the graph knows: all nodes need the same, and a folder must be mounted. "+
-			"What is lost for good is given up with `memory-graph archive delete`", evicted[0].SessionId)}
+		"the vault has no archive of session %s, nor any other known archive that was checked, so it is the wrong vault: all nodes need the same one, and a directory must be mounted. "+
+			"If an archive is permanently lost, remove it with `memory-graph archive delete`", evicted[0].SessionId)}
 }
 
 // archive archives a session and reports whether there was anything to do. If the stored archive turns out to be
@@ -228,7 +228,7 @@ func (a *Archiver) runSteps(ctx context.Context, id string, s Session, newID boo
 	err = vault.ReadBack(ctx, a.config.Vault, state.VaultId, sealed.Manifest, a.config.Keys, nil)
 	a.config.Done("retrieve", err)
 	if err != nil && !seeded.IgnoreArchiveReadBack {
-		return fmt.Errorf("the vault does not give back what it was given: %w", err)
+		return fmt.Errorf("read back the archive from the vault: %w", err)
 	}
 	if s.Policy != nil {
 		if err := a.applyPolicy(ctx, state.VaultId, policyOf(s.Policy)); err != nil {
@@ -385,13 +385,13 @@ func archiveID(sessionID string, revision uint64) string {
 func RevisionOf(archiveID string) (uint64, error) {
 	r, err := strconv.ParseUint(archiveID[strings.LastIndexByte(archiveID, '-')+1:], 16, 64)
 	if err != nil {
-		return 0, fmt.Errorf("archive id %q names no revision", archiveID)
+		return 0, fmt.Errorf("archive id %q contains no revision", archiveID)
 	}
 	return r, nil
 }
 
 // errConcurrentArchival means that another caller has advanced the session's archival.
-var errConcurrentArchival = errors.New("its archival goes on elsewhere")
+var errConcurrentArchival = errors.New("another caller is archiving it")
 
 // commitStep commits a step through the log and returns the resulting state.
 func (a *Archiver) commitStep(ctx context.Context, state *logpb.ArchiveState, to logpb.ArchiveStep) (*logpb.ArchiveState, error) {
@@ -422,7 +422,7 @@ func (a *Archiver) recordError(ctx context.Context, id string, problem error) {
 	if ctx.Err() != nil || errors.Is(problem, graph.Stale) || errors.Is(problem, errConcurrentArchival) {
 		return
 	}
-	a.config.Logger.Warn("a session is not archived", "session", id, "error", problem)
+	a.config.Logger.Warn("could not archive or restore a session", "session", id, "error", problem)
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	s, err := a.config.Graph.Look(ctx, id)
@@ -434,6 +434,6 @@ func (a *Archiver) recordError(ctx context.Context, id string, problem error) {
 		next.Problem = strings.ToValidUTF8(next.Problem[:maxProblemBytes], "")
 	}
 	if err := a.config.Graph.Step(ctx, &logpb.SetArchive{State: next}); err != nil {
-		a.config.Logger.Debug("why a session is not archived was not noted", "session", id, "error", err)
+		a.config.Logger.Debug("could not record an archival error", "session", id, "error", err)
 	}
 }

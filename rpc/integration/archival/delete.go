@@ -82,7 +82,7 @@ func (a *Archiver) deleteIfAllowed(ctx context.Context, sessionID, vaultID strin
 func (a *Archiver) deleteFromVault(ctx context.Context, sessionID, vaultID string) error {
 	m, err := a.config.Vault.Stat(ctx, vaultID)
 	if err == nil && m.SessionID != sessionID {
-		a.config.Logger.Warn("what was to be deleted is the archive of another session, and stays", "session", sessionID, "archive", vaultID, "of", m.SessionID)
+		a.config.Logger.Warn("not deleting an archive: it belongs to another session", "session", sessionID, "archive", vaultID, "of", m.SessionID)
 		return nil
 	}
 	if err == nil || errors.Is(err, archive.ErrFormat) || errors.Is(err, archive.ErrDamaged) {
@@ -131,7 +131,7 @@ func (a *Archiver) deleteOld(ctx context.Context, state *logpb.ArchiveState) err
 	}
 	for _, old := range due {
 		if err := a.deleteIfAllowed(ctx, state.SessionId, old.VaultId); err != nil {
-			a.config.Logger.Warn("an old archive is not deleted", "session", state.SessionId, "archive", old.VaultId, "error", err)
+			a.config.Logger.Warn("could not delete an old archive", "session", state.SessionId, "archive", old.VaultId, "error", err)
 			left = append(left, old)
 		}
 	}
@@ -152,7 +152,7 @@ func (a *Archiver) getAndPrune(ctx context.Context, id string) (Session, error) 
 		return s, err
 	}
 	if err := a.checkGCAllowed(ctx); err != nil {
-		a.config.Logger.Warn("old archives are not deleted", "session", id, "error", err)
+		a.config.Logger.Warn("could not delete old archives", "session", id, "error", err)
 		return s, nil
 	}
 	if err := a.deleteOld(ctx, s.Archive); err != nil {

@@ -55,10 +55,10 @@ func (a *Archiver) rewrap(ctx context.Context, vaultID string) error {
 		m, err = a.config.Vault.Stat(ctx, vaultID)
 	}
 	if err == nil && m.KeyID != next.KeyID {
-		err = errors.New("the vault keeps the old manifest")
+		err = errors.New("the vault still has the old manifest")
 	}
 	if err != nil {
-		return fmt.Errorf("wrap the key of archive %s anew: %w", vaultID, err)
+		return fmt.Errorf("rewrap the key of archive %s: %w", vaultID, err)
 	}
 	return nil
 }

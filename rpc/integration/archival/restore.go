@@ -93,7 +93,7 @@ func (a *Archiver) Verify(ctx context.Context, sessionID string) error {
 	}
 	m, err := a.config.Vault.Stat(ctx, s.Archive.VaultId)
 	if err == nil && (m.SessionID != sessionID || m.ExportSHA256 != hex.EncodeToString(s.Archive.Digest)) {
-		err = fmt.Errorf("the vault has another archive under its name: %w", archive.ErrDamaged)
+		err = fmt.Errorf("the vault has a different archive under its id: %w", archive.ErrDamaged)
 	}
 	if err == nil {
 		err = vault.ReadBack(ctx, a.config.Vault, s.Archive.VaultId, m, a.config.Keys, nil)
@@ -132,7 +132,7 @@ func (a *Archiver) loadArchive(ctx context.Context, state *logpb.ArchiveState, v
 	}
 	defer func() { err = errors.Join(err, payload.Close()) }()
 	if m.SessionID != state.SessionId {
-		return 0, fmt.Errorf("the vault gives the archive of session %s: %w", m.SessionID, archive.ErrDamaged)
+		return 0, fmt.Errorf("the vault returned the archive of session %s: %w", m.SessionID, archive.ErrDamaged)
 	}
 	r, err := archive.NewReader(ctx, m, payload, a.config.Keys)
 	if err != nil {

@@ -48,8 +48,8 @@ type Retention struct {
 }
 
 var (
-	errNoVault          = errors.New("it is in a vault, and this node knows none: set --vault-url")
-	errVaultUnavailable = errors.New("the vault has failed too often: what it has is tried again later")
+	errNoVault          = errors.New("it is archived, and this node has no vault configured: set --vault-url")
+	errVaultUnavailable = errors.New("the vault failed repeatedly: archived sessions will be retried later")
 )
 
 // Run deletes expired sessions, shortly after it starts and then once per interval, until ctx is done.
@@ -68,7 +68,7 @@ func (r *Retention) Run(ctx context.Context) {
 			r.Swept(deleted, time.Since(began), someFailed(err, failed))
 		}
 		if deleted+failed > 0 || err != nil && ctx.Err() == nil {
-			r.Logger.Info("sessions were deleted that had been kept for long enough", "deleted", deleted, "failed", failed, "error", err)
+			r.Logger.Info("deleted sessions past their retention period", "deleted", deleted, "failed", failed, "error", err)
 		}
 		pause := r.Interval
 		if err != nil {
@@ -109,7 +109,7 @@ func (r *Retention) Sweep(ctx context.Context) (deleted, failed int, err error) 
 			case ctx.Err() != nil:
 				return deleted, failed, ctx.Err()
 			}
-			r.Logger.Warn("a session that is due is not deleted", "session", d.SessionID, "policy", d.Policy.Name, "error", err)
+			r.Logger.Warn("could not delete an expired session", "session", d.SessionID, "policy", d.Policy.Name, "error", err)
 			if failed++; isSessionError(err) || errors.Is(err, errNoVault) {
 				continue
 			}

@@ -33,7 +33,7 @@ func (a *Archiver) Run(ctx context.Context) {
 		}
 		pause := a.config.Interval
 		if err := a.Tidy(ctx); err != nil && ctx.Err() == nil {
-			a.config.Logger.Warn("the vault is not tidied up", "error", err)
+			a.config.Logger.Warn("vault garbage collection failed", "error", err)
 		}
 		var p Progress
 		var err error
@@ -41,11 +41,11 @@ func (a *Archiver) Run(ctx context.Context) {
 			p, err = a.Sweep(ctx, a.config.Idle, func(Progress) error { return nil })
 		}
 		if p.Archived+p.Failed > 0 {
-			a.config.Logger.Info("idle sessions were archived", "archived", p.Archived, "failed", p.Failed)
+			a.config.Logger.Info("archived idle sessions", "archived", p.Archived, "failed", p.Failed)
 		}
 		if err != nil && ctx.Err() == nil {
 			pause = min(retryDelay, pause)
-			a.config.Logger.Warn("idle sessions wait to be archived", "again in", pause, "error", err)
+			a.config.Logger.Warn("archival of idle sessions stopped early", "retry_in", pause, "error", err)
 		}
 		timer.Reset(pause)
 	}
@@ -112,7 +112,7 @@ func (a *Archiver) Sweep(ctx context.Context, idle time.Duration, report func(Pr
 	}
 }
 
-var errSomeFailed = errors.New("some sessions stay as they are")
+var errSomeFailed = errors.New("some sessions failed")
 
 // someFailed returns err, or errSomeFailed if a sweep completed with failures.
 func someFailed(err error, failed int) error {

@@ -142,7 +142,7 @@ func (r *documentPayloadReader) rest() error {
 			return io.EOF
 		}
 		if err == nil && (name == "manifest" || name == "format" || name == "payload") {
-			err = fmt.Errorf("%s comes twice", name)
+			err = fmt.Errorf("duplicate %s", name)
 		}
 		if err == nil {
 			err = r.from.Copy(io.Discard)

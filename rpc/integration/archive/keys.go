@@ -107,9 +107,9 @@ func (r *Keyring) Unwrap(_ context.Context, id string, wrapped []byte) ([]byte, 
 		}
 		key, err := k.aead.Open(nil, nil, wrapped, wrapping)
 		if err != nil {
-			return nil, fmt.Errorf("%w %s does not open wrapped_key: it was changed", ErrKey, id)
+			return nil, fmt.Errorf("%w %s cannot decrypt wrapped_key: it was modified", ErrKey, id)
 		}
 		return key, nil
 	}
-	return nil, fmt.Errorf("%w %s is not at hand: add it to the keys", ErrKey, id)
+	return nil, fmt.Errorf("%w %s is not available: add it to the keys", ErrKey, id)
 }

@@ -27,7 +27,7 @@ const maxText = 128
 // Kinds of errors of archives themselves.
 var (
 	// ErrDamaged: the bytes are not those that were written.
-	ErrDamaged = errors.New("archive is damaged")
+	ErrDamaged = errors.New("archive is corrupt")
 	// ErrFormat: this is no archive, or one of a later format.
 	ErrFormat = errors.New("not an archive of format " + Format)
 )
@@ -77,7 +77,7 @@ func ParseManifest(text []byte) (Manifest, error) {
 		return Manifest{}, fmt.Errorf("%w: manifest: %w", ErrFormat, err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return Manifest{}, fmt.Errorf("%w: manifest: more follows it", ErrFormat)
+		return Manifest{}, fmt.Errorf("%w: manifest: trailing data", ErrFormat)
 	}
 	if err := m.check(); err != nil {
 		return Manifest{}, fmt.Errorf("%w: manifest: %w", ErrFormat, err)
@@ -100,7 +100,7 @@ func (m *Manifest) check() error {
 	}
 	for _, f := range []struct{ name, text string }{{"export_sha256", m.ExportSHA256}, {"payload_sha256", m.PayloadSHA256}} {
 		if sum, err := hex.DecodeString(f.text); err != nil || len(sum) != sha256.Size || f.text != strings.ToLower(f.text) {
-			return fmt.Errorf("%s is no SHA-256 in hexadecimal digits", f.name)
+			return fmt.Errorf("%s is not a hexadecimal SHA-256", f.name)
 		}
 	}
 	return checkText("key_id", m.KeyID, true)
@@ -163,14 +163,14 @@ func (m *Manifest) open(ctx context.Context, keys Keys) ([]byte, error) {
 		return nil, fmt.Errorf("archive %s: %w", m.ArchiveID, err)
 	}
 	if len(dataKey) != keyBytes {
-		return nil, fmt.Errorf("archive %s: %w %s opens wrapped_key to %d bytes, want %d", m.ArchiveID, ErrKey, m.KeyID, len(dataKey), keyBytes)
+		return nil, fmt.Errorf("archive %s: %w %s decrypts wrapped_key to %d bytes, want %d", m.ArchiveID, ErrKey, m.KeyID, len(dataKey), keyBytes)
 	}
 	want, err := m.sum(dataKey)
 	if err != nil {
 		return nil, err
 	}
 	if !hmac.Equal(want, m.MAC) {
-		return nil, fmt.Errorf("%w: manifest of %s: it was changed, or its wrapped_key is of another archive", ErrDamaged, m.ArchiveID)
+		return nil, fmt.Errorf("%w: manifest of %s: it was modified, or its wrapped_key belongs to another archive", ErrDamaged, m.ArchiveID)
 	}
 	return dataKey, nil
 }

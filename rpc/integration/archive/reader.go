@@ -57,7 +57,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	_, _ = r.plain.Write(p[:n]) // counts and digests, which does not fail
 	switch {
 	case r.plain.n > r.manifest.ExportBytes:
-		n, err = 0, r.damaged("there is more in it than the %d bytes of its manifest", r.manifest.ExportBytes)
+		n, err = 0, r.damaged("it holds more than the %d bytes in its manifest", r.manifest.ExportBytes)
 	case errors.Is(err, io.EOF):
 		err = r.end()
 	case r.open.err != nil && !errors.Is(r.open.err, io.EOF):
@@ -123,7 +123,7 @@ func (p *payload) explain() error {
 	if p.err != nil && !errors.Is(p.err, io.EOF) {
 		return p.err
 	}
-	return p.damaged("the payload does not open near byte %d: it was changed or reordered, or is of another archive", p.seen.n)
+	return p.damaged("the payload cannot be decrypted near byte %d: it was modified or reordered, or belongs to another archive", p.seen.n)
 }
 
 // opener is the decrypted payload. Its errors stay: after one, the cipher says io.EOF.

@@ -96,11 +96,11 @@ func (w *Writer) Write(p []byte) (int, error) {
 // it has ended. Without it the payload opens for nobody.
 func (w *Writer) Seal(ctx context.Context, c Claims) (Manifest, error) {
 	if w.sealing {
-		return Manifest{}, errors.New("archive is sealed already")
+		return Manifest{}, errors.New("archive is already finalized")
 	}
 	w.sealing = true
 	if err := c.check(); err != nil {
-		return Manifest{}, fmt.Errorf("seal the archive: %w", err)
+		return Manifest{}, fmt.Errorf("finalize the archive: %w", err)
 	}
 	err := errors.Join(w.zip.Close(), w.encrypt.Close())
 	w.zip.Reset(nil)

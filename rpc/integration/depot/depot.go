@@ -89,12 +89,12 @@ type Depot struct{ files files }
 func Open(where string, a s3.Access) (*Depot, error) {
 	u, err := url.Parse(where)
 	if err != nil { // the error has the text, in which a key may be
-		return nil, errors.New("backups: the URL cannot be read")
+		return nil, errors.New("backups: invalid URL")
 	}
 	switch u.Scheme {
 	case "file":
 		if u.Host != "" && u.Host != "localhost" || !strings.HasPrefix(u.Path, "/") || u.RawQuery != "" {
-			return nil, errors.New("backups: a folder is named as file:///path/to/folder")
+			return nil, errors.New("backups: a directory URL has the form file:///path/to/directory")
 		}
 		return &Depot{directory(u.Path)}, nil
 	case "s3":
@@ -104,7 +104,7 @@ func Open(where string, a s3.Access) (*Depot, error) {
 		}
 		return &Depot{bucket{b}}, nil
 	default:
-		return nil, fmt.Errorf("backups: a URL of %.20q is not known: use file:///folder or s3://bucket/prefix", u.Scheme)
+		return nil, fmt.Errorf("backups: unsupported URL scheme %.20q: use file:///directory or s3://bucket/prefix", u.Scheme)
 	}
 }
 
@@ -153,7 +153,7 @@ func (d *Depot) write(ctx context.Context, name string, write func(io.Writer) er
 		defer close(written)
 		err := write(in)
 		if err != nil {
-			err = fmt.Errorf("make it: %w", err) // an io.EOF in it must not pass for the end
+			err = fmt.Errorf("create it: %w", err) // an io.EOF in it must not pass for the end
 		}
 		in.CloseWithError(err)
 	}()

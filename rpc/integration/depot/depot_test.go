@@ -199,8 +199,8 @@ func TestAFolderThatIsNotThereIsNotMade(t *testing.T) {
 
 func TestWrongURLs(t *testing.T) {
 	for where, want := range map[string]string{
-		"ftp://a": "file:///folder or s3://bucket/prefix", "/backups": "is not known", "file://host/a": "file:///path", "file:a": "file:///path",
-		"s3://": "s3://bucket/prefix", "s3://key:canary@a": "s3://bucket/prefix", "s3://a": "credentials", "s3://canary\x01": "cannot be read",
+		"ftp://a": "file:///directory or s3://bucket/prefix", "/backups": "unsupported URL scheme", "file://host/a": "file:///path", "file:a": "file:///path",
+		"s3://": "s3://bucket/prefix", "s3://key:canary@a": "s3://bucket/prefix", "s3://a": "credentials", "s3://canary\x01": "invalid URL",
 	} {
 		if _, err := Open(where, s3.Access{}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%q: %v, want %q", where, err, want)

@@ -25,7 +25,7 @@ func (d directory) path(name string) string { return filepath.Join(string(d), na
 func (d directory) list(context.Context) (map[string]int64, error) {
 	entries, err := os.ReadDir(string(d))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: make the folder, or mount what it is on", err)
+		return nil, fmt.Errorf("%w: create the directory, or mount its file system", err)
 	}
 	if err != nil {
 		return nil, err

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrFaulty is wrapped by the error of Config.Verify when the backup is not good. Any other error says nothing about the backup.
-var ErrFaulty = errors.New("the backup is not good")
+var ErrFaulty = errors.New("the backup failed verification")
 
 const (
 	// firstPause is that after a failure. It doubles with each further one, up to the interval.
@@ -79,7 +79,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		default:
 			wait = k.pause(failures, err)
 			failures++
-			k.config.Logger.Error("the graph is not backed up", "error", err, "next_try_in", wait.String())
+			k.config.Logger.Error("scheduled backup failed", "error", err, "next_try_in", wait.String())
 			k.config.Failed()
 		}
 		timer.Reset(wait)
@@ -110,7 +110,7 @@ func (k *Keeper) round(ctx context.Context) (wait time.Duration, err error) {
 		return 0, err
 	}
 	if err := k.config.Depot.files.tidy(ctx, time.Now().Add(-staleAfter)); err != nil {
-		k.config.Logger.Warn("what never became a backup is not removed", "error", err)
+		k.config.Logger.Warn("could not remove incomplete backups", "error", err)
 	}
 	return min(k.config.Interval, max(0, time.Until(newest.Taken.Add(k.config.Interval)))), nil
 }
@@ -156,7 +156,7 @@ func (k *Keeper) verify(ctx context.Context, name string) (err error) {
 	case err != nil:
 		return fmt.Errorf("verify backup %s: %w", name, err)
 	}
-	k.config.Logger.Info("the graph is backed up", "backup", name, "verified", what)
+	k.config.Logger.Info("backup completed", "backup", name, "verified", what)
 	return k.config.Depot.mark(ctx, name, goodMark, what)
 }
 
@@ -168,7 +168,7 @@ func (k *Keeper) prune(ctx context.Context, newest string) error {
 		return err
 	}
 	if !slices.ContainsFunc(all, func(b Backup) bool { return b.Name == newest && b.Verdict == Good }) {
-		return fmt.Errorf("backup %s was verified and is not there any more: nothing older is deleted", newest)
+		return fmt.Errorf("verified backup %s is missing: older backups are not deleted", newest)
 	}
 	newer := 0
 	for _, b := range slices.Backward(all) {
@@ -186,7 +186,7 @@ func (k *Keeper) prune(ctx context.Context, newest string) error {
 		if err := k.config.Depot.remove(ctx, b.Name); err != nil {
 			return err
 		}
-		k.config.Logger.Info("an old backup is deleted", "backup", b.Name)
+		k.config.Logger.Info("deleted an old backup", "backup", b.Name)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ const maxReceiptBytes = 4 << 20
 // PutReceipt keeps the receipt of an erasure, for as long as the depot is there.
 func (d *Depot) PutReceipt(ctx context.Context, erasure string, text []byte) error {
 	if err := d.files.put(ctx, receiptPrefix+erasure+receiptSuffix, bytes.NewReader(text), int64(len(text))); err != nil {
-		return fmt.Errorf("keep the receipt of erasure %s: %w", erasure, err)
+		return fmt.Errorf("store the receipt of erasure %s: %w", erasure, err)
 	}
 	return nil
 }

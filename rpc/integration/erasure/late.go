@@ -43,7 +43,7 @@ func (w *Worker) catchUp(ctx context.Context) (stuck bool) {
 	}
 	if text := err.Error(); text != w.told {
 		w.told = text
-		w.Logger.Warn("a member that has come since the last erasure may still have what was erased", "erasure", w.newest.Name, "error", err)
+		w.Logger.Warn("a member that joined after the last erasure may still hold erased data", "erasure", w.newest.Name, "error", err)
 	}
 	return true
 }

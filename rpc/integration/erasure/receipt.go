@@ -78,7 +78,7 @@ func Key(clusterSecret []byte) ed25519.PrivateKey {
 func PublicKey(clusterSecret []byte) []byte { return Key(clusterSecret).Public().(ed25519.PublicKey) }
 
 // ErrReceipt says that a receipt is not what a cluster has signed.
-var ErrReceipt = errors.New("not a receipt that a cluster has signed")
+var ErrReceipt = errors.New("not a receipt signed by a cluster")
 
 // Open reads a signed receipt and holds it against its signature. Whose key that is, the caller must know.
 func Open(text []byte) (Receipt, Signed, error) {
@@ -88,13 +88,13 @@ func Open(text []byte) (Receipt, Signed, error) {
 		return r, s, fmt.Errorf("%w: %w", ErrReceipt, err)
 	}
 	if len(s.PublicKey) != ed25519.PublicKeySize || !ed25519.Verify(s.PublicKey, s.Receipt, s.Signature) {
-		return r, s, fmt.Errorf("%w: its signature does not fit", ErrReceipt)
+		return r, s, fmt.Errorf("%w: its signature is invalid", ErrReceipt)
 	}
 	if err := json.Unmarshal(s.Receipt, &r); err != nil {
 		return r, s, fmt.Errorf("%w: %w", ErrReceipt, err)
 	}
 	if r.Version != receiptVersion {
-		return r, s, fmt.Errorf("receipt has version %d, this release knows %d", r.Version, receiptVersion)
+		return r, s, fmt.Errorf("receipt has version %d, this release supports %d", r.Version, receiptVersion)
 	}
 	return r, s, nil
 }

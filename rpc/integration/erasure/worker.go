@@ -132,7 +132,7 @@ func (w *Worker) Run(ctx context.Context) {
 			err := w.repeat(ctx)
 			w.repeated, repeat = err == nil, time.Now().Add(repeatPause)
 			if err != nil && ctx.Err() == nil {
-				w.Logger.Warn("some of what was erased before this graph was restored may be in it again", "looks again in", repeatPause, "error", err)
+				w.Logger.Warn("data that was erased before this graph was restored may be present again", "retry_in", repeatPause, "error", err)
 			}
 		}
 		if version := w.Graph.Version(); version != seen || !time.Now().Before(next) && (waiting || w.lacksMembers()) {
@@ -155,7 +155,7 @@ func (w *Worker) Run(ctx context.Context) {
 func (w *Worker) look(ctx context.Context) (waiting, stuck bool) {
 	all, err := w.Graph.All()
 	if err != nil {
-		w.Logger.Warn("erasures cannot be read", "error", err)
+		w.Logger.Warn("cannot read erasures", "error", err)
 		return true, true
 	}
 	w.newest = newestOf(all, w.Graph.Now().Index)
@@ -219,11 +219,11 @@ func (w *Worker) advance(ctx context.Context, e *logpb.Erasure) (stuck bool) {
 		return problem != ""
 	}
 	if problem != "" {
-		w.Logger.Warn("an erasure waits", "erasure", e.Name, "error", err)
+		w.Logger.Warn("an erasure is blocked", "erasure", e.Name, "error", err)
 	}
 	e.Problem = problem
 	if _, err := w.Graph.Save(ctx, e); err != nil {
-		w.Logger.Debug("why an erasure waits was not noted", "erasure", e.Name, "error", err)
+		w.Logger.Debug("could not record an erasure error", "erasure", e.Name, "error", err)
 	}
 	return problem != ""
 }
@@ -250,7 +250,7 @@ func (w *Worker) work(ctx context.Context, e **logpb.Erasure) error {
 		}
 		*e = saved
 	}
-	w.Logger.Info("an erasure is done", "erasure", (*e).Name, "sessions", len((*e).Sessions))
+	w.Logger.Info("erasure completed", "erasure", (*e).Name, "sessions", len((*e).Sessions))
 	return nil
 }
 
@@ -363,7 +363,7 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	}
 	var err error
 	if r.Backups, err = w.backups(ctx, now, now.Revision-now.Index+e.Index); err != nil {
-		return nil, fmt.Errorf("backups that still have it: %w", err)
+		return nil, fmt.Errorf("list the backups that still hold the data: %w", err)
 	}
 	if r.Elsewhere, err = w.tell(ctx, r.Sessions, e.AllDeleted); err != nil {
 		return nil, err
@@ -405,7 +405,7 @@ func (w *Worker) tell(ctx context.Context, sessions []string, more bool) ([]stri
 		for i := 0; l.Forget != nil && i < len(sessions); i++ {
 			can, err := l.Forget(ctx, sessions[i])
 			if err != nil {
-				return nil, fmt.Errorf("%s is told to forget session %s: %w", l.Name, sessions[i], err)
+				return nil, fmt.Errorf("ask %s to delete session %s: %w", l.Name, sessions[i], err)
 			}
 			all = all && can
 		}
@@ -432,7 +432,7 @@ func receiptOf(e *logpb.Erasure, now State) Receipt {
 func Sealed(e *logpb.Erasure, clusterSecret []byte) []byte {
 	text, err := json.Marshal(Signed{Receipt: e.Receipt, Signature: e.Signature, PublicKey: PublicKey(clusterSecret)})
 	if err != nil {
-		panic("erasure: a receipt is no JSON: " + err.Error()) // it was made by json.Marshal
+		panic("erasure: encode receipt: " + err.Error()) // it was made by json.Marshal
 	}
 	return text
 }

@@ -35,7 +35,7 @@ func ParseFaults(text string) (Faults, error) {
 		case share != nil:
 			*share, err = strconv.ParseFloat(value, 64)
 			if err == nil && !(*share >= 0 && *share <= 1) {
-				err = fmt.Errorf("%s is no share from 0 to 1", value)
+				err = fmt.Errorf("%s is not a fraction from 0 to 1", value)
 			}
 		case name == "latency":
 			f.Latency, err = time.ParseDuration(value)
@@ -71,7 +71,7 @@ func (f Faults) Wrap(next http.Handler) http.Handler {
 			return
 		}
 		if fail {
-			reply(w, http.StatusServiceUnavailable, failure{"a fault that was asked for"})
+			reply(w, http.StatusServiceUnavailable, failure{"injected fault"})
 			return
 		}
 		body, err := io.ReadAll(r.Body)

@@ -24,7 +24,7 @@ func ParseKeys(text string) (Keys, error) {
 		case line == "":
 			continue
 		case len(line) < minKeyBytes:
-			return Keys{}, fmt.Errorf("key in line %d has %d characters, at least %d: take the output of `openssl rand -hex 32`", i+1, len(line), minKeyBytes)
+			return Keys{}, fmt.Errorf("key in line %d has %d characters, at least %d: use the output of `openssl rand -hex 32`", i+1, len(line), minKeyBytes)
 		case strings.ContainsAny(line, " \t"):
 			return Keys{}, fmt.Errorf("key in line %d has a space in it", i+1)
 		}

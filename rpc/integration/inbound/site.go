@@ -63,7 +63,7 @@ func NewSite(name string, keys Keys, logger hclog.Logger) *Site {
 	s := &Site{
 		Timeout: DefaultTimeout, mux: http.NewServeMux(), keys: keys, logger: logger,
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_requests_total", Help: "Requests by route and status."}, []string{"route", "status"}),
-		took:     prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name + "_request_duration_seconds", Help: "How long requests took, by route."}, []string{"route"}),
+		took:     prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name + "_request_duration_seconds", Help: "Duration of requests, by route."}, []string{"route"}),
 	}
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(s.requests, s.took)
@@ -81,7 +81,7 @@ func (s *Site) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.mux.ServeHT
 func (s *Site) Handle(pattern string, h http.Handler) {
 	s.handle(pattern, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.foreign(r) {
-			reply(w, http.StatusForbidden, failure{"a web page of another site has sent this request"})
+			reply(w, http.StatusForbidden, failure{"cross-site request refused"})
 			return
 		}
 		if !s.keys.accept(r) {
@@ -170,7 +170,7 @@ func reply(w http.ResponseWriter, status int, value any) {
 func Read(r *http.Request, into any) error {
 	text, err := io.ReadAll(io.LimitReader(r.Body, MaxBodyBytes+1))
 	if err != nil {
-		return Refusef(http.StatusBadRequest, "the body did not come in full")
+		return Refusef(http.StatusBadRequest, "the request body is incomplete")
 	}
 	if len(text) > MaxBodyBytes {
 		return Refusef(http.StatusRequestEntityTooLarge, "the body has more than %d bytes", MaxBodyBytes)
@@ -180,7 +180,7 @@ func Read(r *http.Request, into any) error {
 	case errors.As(err, &kind) && kind.Field != "":
 		return Refusef(http.StatusBadRequest, "%s is a %s, want %s", kind.Field, kind.Value, kind.Type)
 	case err != nil:
-		return Refusef(http.StatusBadRequest, "the body is not the JSON that belongs here: %v", err)
+		return Refusef(http.StatusBadRequest, "invalid JSON body: %v", err)
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (s *Site) Serve(ctx context.Context, l net.Listener, h http.Handler) error 
 	defer cancel()
 	err := server.Shutdown(end)
 	if err != nil {
-		err = errors.Join(fmt.Errorf("requests were cut off: %w", err), server.Close())
+		err = errors.Join(fmt.Errorf("requests were aborted: %w", err), server.Close())
 	}
 	<-failed
 	return err

@@ -112,7 +112,7 @@ func TestFaultsDoWhatTheySay(t *testing.T) {
 	}{
 		{Faults{}, 1, "hello there", true},
 		{Faults{Latency: time.Millisecond}, 1, "hello there", true},
-		{Faults{Fail: 1}, 0, "{\"error\":\"a fault that was asked for\"}\n", true},
+		{Faults{Fail: 1}, 0, "{\"error\":\"injected fault\"}\n", true},
 		{Faults{Twice: 1}, 2, "hello there", true},
 		{Faults{Lost: 1}, 1, "", false},
 		{Faults{Torn: 1}, 1, "hello", false},

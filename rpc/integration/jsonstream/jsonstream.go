@@ -93,7 +93,7 @@ func (r *Reader) Array() error { return r.enter('[') }
 
 func (r *Reader) enter(bracket byte) error {
 	if len(r.open) == maxDepth {
-		return syntax("values lie deeper than %d in one another", maxDepth)
+		return syntax("values are nested deeper than %d levels", maxDepth)
 	}
 	if err := r.take(bracket); err != nil {
 		return err
@@ -260,7 +260,7 @@ func (r *Reader) copyWord(w io.Writer) error {
 		r.skip(1)
 	}
 	if !json.Valid(word) {
-		return syntax("%.40q is no value", word)
+		return syntax("%.40q is not a value", word)
 	}
 	_, err := w.Write(word)
 	return err
@@ -280,7 +280,7 @@ func (r *Reader) run(most int) ([]byte, byte, error) {
 		case c < ' ' && i > 0:
 			return b[:i], 0, nil
 		case c < ' ':
-			return nil, 0, syntax("a control character in a text")
+			return nil, 0, syntax("a control character in a string")
 		}
 	}
 	return b, 0, err
@@ -337,14 +337,14 @@ func (r *Reader) escape() ([]byte, rune, error) {
 	if n == 6 {
 		c, err := strconv.ParseUint(string(raw[2:]), 16, 16)
 		if err != nil {
-			return nil, 0, syntax("%q in a text", raw)
+			return nil, 0, syntax("%q in a string", raw)
 		}
 		r.skip(n)
 		return raw, rune(c), nil
 	}
 	at := bytes.IndexByte([]byte(`"\/bfnrt`), raw[1])
 	if at < 0 {
-		return nil, 0, syntax("%q in a text", raw)
+		return nil, 0, syntax("%q in a string", raw)
 	}
 	r.skip(n)
 	return raw, rune("\"\\/\b\f\n\r\t"[at]), nil
@@ -386,7 +386,7 @@ func (t *text) Read(p []byte) (int, error) {
 			p[0] = byte(c)
 			return 1, nil
 		}
-		t.err = errors.Join(syntax("a text that is not ASCII"), err)
+		t.err = errors.Join(syntax("a string that is not ASCII"), err)
 	}
 	return 0, t.err
 }

@@ -27,7 +27,7 @@ func ParseFormat(name string) (Format, error) {
 	case OTLP, Webhook:
 		return f, nil
 	}
-	return "", fmt.Errorf("%q is no format of an observatory: use %s or %s", name, OTLP, Webhook)
+	return "", fmt.Errorf("unknown observatory format %q: use %s or %s", name, OTLP, Webhook)
 }
 
 // logsPath is where collectors take logs.

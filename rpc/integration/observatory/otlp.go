@@ -92,7 +92,7 @@ func (*logs) read(reply []byte) (refused int, why string, err error) {
 		err = proto.Unmarshal(reply, &r)
 	}
 	if err != nil {
-		return 0, "", fmt.Errorf("it is no answer of an OpenTelemetry collector: is the URL right? %w", err)
+		return 0, "", fmt.Errorf("not an OpenTelemetry collector response: check the URL: %w", err)
 	}
 	return int(r.GetPartialSuccess().GetRejectedLogRecords()), r.GetPartialSuccess().GetErrorMessage(), nil
 }

@@ -72,7 +72,7 @@ func New(c Config) (*Sender, error) {
 		// The key signs, so it is not sent: who reads a request could else write others.
 		s.form, host.Key = &hook{json: c.JSON, key: c.Host.Key}, outbound.Key{}
 	default:
-		panic("observatory: no format " + string(c.Format))
+		panic("observatory: unknown format " + string(c.Format))
 	}
 	s.path = c.Format.path(host.URL)
 	client, err := outbound.New(host)
@@ -94,7 +94,7 @@ func (s *Sender) Deliver(ctx context.Context, events []Event) error {
 		return err
 	}
 	if b.refused > 0 {
-		s.config.Logger.Warn("the observatory refuses events for good: passed over", "count", b.refused, "first", b.first)
+		s.config.Logger.Warn("the observatory rejected events permanently: skipped", "count", b.refused, "first", b.first)
 		if s.config.Refused != nil {
 			s.config.Refused(b.refused)
 		}
@@ -158,7 +158,7 @@ func (b *batch) post(ctx context.Context, events []Event, body []byte) error {
 	case refused > 0:
 		b.refuse(refused, fmt.Errorf("of %s: %q", keyOf(events), why))
 	case why != "":
-		b.config.Logger.Warn("the observatory accepts events, and says something about them", "events", keyOf(events), "text", why)
+		b.config.Logger.Warn("the observatory accepted events with a warning", "events", keyOf(events), "text", why)
 	}
 	return nil
 }
@@ -176,14 +176,14 @@ func (b *batch) pass(ctx context.Context, e Event, refusal error) error {
 	if !b.listens {
 		body, err := b.form.write(b.cluster, nil)
 		if err != nil {
-			return fmt.Errorf("observatory: writing no events: %w", err)
+			return fmt.Errorf("observatory: writing an empty batch: %w", err)
 		}
 		err = b.post(ctx, nil, body)
 		switch {
 		case err != nil && !unwanted(err):
 			return err
 		case err != nil && statusOf(err) == statusOf(refusal):
-			return fmt.Errorf("%w; it says so to a request without events, too: are URL and format right?", refusal)
+			return fmt.Errorf("%w; an empty request is rejected too: check the URL and format", refusal)
 		}
 		b.listens = true
 	}

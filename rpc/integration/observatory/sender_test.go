@@ -310,7 +310,7 @@ func TestAWrongAddressLosesNothing(t *testing.T) {
 			return false
 		}}
 		err := sender(t, r, more).Deliver(t.Context(), feed(0, 512, 0))
-		if err == nil || !strings.Contains(err.Error(), "are URL and format right?") || len(r.requests) > 12 {
+		if err == nil || !strings.Contains(err.Error(), "check the URL and format") || len(r.requests) > 12 {
 			t.Errorf("after %d requests: %v", len(r.requests), err)
 		}
 		// One that wants no event of these, but is well, is believed; also when it finds another fault with none at all.

@@ -103,11 +103,11 @@ func New(c Config) (*Client, error) {
 	base, err := url.Parse(c.URL)
 	switch {
 	case err != nil: // the error has the text, in which a key may be
-		return nil, fmt.Errorf("%s: the URL cannot be read", c.Name)
+		return nil, fmt.Errorf("%s: invalid URL", c.Name)
 	case base.Scheme != "http" && base.Scheme != "https", base.Host == "":
-		return nil, fmt.Errorf("%s: the URL must be as https://host or http://host:port/path", c.Name)
+		return nil, fmt.Errorf("%s: the URL must have the form https://host or http://host:port/path", c.Name)
 	case base.User != nil, base.RawQuery != "", base.Fragment != "":
-		return nil, fmt.Errorf("%s: the URL must have no user, password, query or fragment: the key is set by itself", c.Name)
+		return nil, fmt.Errorf("%s: the URL must have no user, password, query or fragment: the key is configured separately", c.Name)
 	}
 	c.Timeout = orDefault(c.Timeout, DefaultTimeout)
 	c.Retries = orDefault(c.Retries, DefaultRetries)
@@ -265,7 +265,7 @@ func (c *Client) unanswered(caller context.Context, err error) error {
 		return ours{context.Cause(caller)}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("no whole answer within %s", c.config.Timeout)
+		return fmt.Errorf("no complete response within %s", c.config.Timeout)
 	}
 	return withoutURL(err)
 }

@@ -242,7 +242,7 @@ func TestARedirectIsNotFollowed(t *testing.T) {
 	for _, status := range []int{http.StatusFound, http.StatusTemporaryRedirect} {
 		c := real(t, Config{}, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, other.URL, status) })
 		err := c.Do(t.Context(), Request{Method: http.MethodPost})
-		if err == nil || Refused(err) || !strings.Contains(err.Error(), "no redirect is followed") {
+		if err == nil || Refused(err) || !strings.Contains(err.Error(), "redirects are not followed") {
 			t.Error(err)
 		}
 	}

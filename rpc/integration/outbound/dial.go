@@ -61,7 +61,7 @@ func (c *Config) allowed(ip netip.Addr, plain bool) error {
 	case near && !c.PrivateNetworks:
 		return fmt.Errorf("%s is in a private network: %w", ip, ErrForbidden)
 	case plain && !near:
-		return fmt.Errorf("%s is a public address, and plain http shows everybody the key: use https: %w", ip, ErrForbidden)
+		return fmt.Errorf("%s is a public address, and plain http would expose the key: use https: %w", ip, ErrForbidden)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 // Errors that callers ask for.
 var (
 	// ErrOpen: the host has failed again and again and is left in peace for now; nothing was sent.
-	ErrOpen = errors.New("it has failed too often and is not asked for now")
+	ErrOpen = errors.New("circuit breaker is open after repeated failures")
 	// ErrForbidden: the address is one that this client must not call.
 	ErrForbidden = errors.New("address not allowed")
 	// ErrTooLarge: the reply is longer than MaxReplyBytes.
@@ -60,7 +60,7 @@ func (c *Client) refusal(res *http.Response, body io.Reader) error {
 	text, _ := io.ReadAll(io.LimitReader(body, 4*maxStatusText)) // what a torn refusal lacks does not matter
 	said := strings.ToValidUTF8(c.config.Key.hide(strings.TrimSpace(string(text))), "")
 	if to := res.Header.Get("Location"); res.StatusCode/100 == 3 && to != "" {
-		said = "it points to " + c.config.Key.hide(to) + ", and no redirect is followed: set the URL to where it leads"
+		said = "it redirects to " + c.config.Key.hide(to) + ", and redirects are not followed: set the URL to the target"
 	}
 	if len(said) > maxStatusText {
 		said = strings.ToValidUTF8(said[:maxStatusText], "")

@@ -23,7 +23,7 @@ func NewKey(text string) (Key, error) {
 	}
 	for _, c := range []byte(text) {
 		if c <= ' ' || c > '~' {
-			return Key{}, errors.New("the key has a space or a character that no HTTP header may have")
+			return Key{}, errors.New("the key contains a space or a character that is not allowed in an HTTP header")
 		}
 	}
 	return Key{&text}, nil

@@ -63,7 +63,7 @@ func TestALargeTransferHasTheTimeThatItNeeds(t *testing.T) {
 					}
 				}})
 				took := time.Since(began)
-				if (err == nil) != c.ok || took < c.least || took > c.most || !c.ok && !strings.Contains(err.Error(), "no whole answer") {
+				if (err == nil) != c.ok || took < c.least || took > c.most || !c.ok && !strings.Contains(err.Error(), "no complete response") {
 					t.Errorf("%v after %s", err, took)
 				}
 			})

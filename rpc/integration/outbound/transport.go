@@ -23,7 +23,7 @@ type Transport struct {
 func NewTransport(c Config) (*Transport, error) {
 	base, err := url.Parse(c.URL)
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" { // the error has the text, in which a key may be
-		return nil, fmt.Errorf("%s: the URL must be as https://host or http://host:port", c.Name)
+		return nil, fmt.Errorf("%s: the URL must have the form https://host or http://host:port", c.Name)
 	}
 	c.Timeout, c.MaxCalls = orDefault(c.Timeout, DefaultTimeout), orDefault(c.MaxCalls, DefaultMaxCalls)
 	if c.OnAttempt == nil {

@@ -76,7 +76,7 @@ func (s *Sync) Deliver(ctx context.Context, events []*pb.Event) error {
 		}
 	}
 	if n := int(b.refused.Load()); n > 0 {
-		s.logger.Warn("the registry refuses for good: passed over", "count", n, "first", b.first)
+		s.logger.Warn("the registry rejected a request permanently: skipped", "count", n, "first", b.first)
 		if s.Refused != nil {
 			s.Refused(n)
 		}
@@ -94,7 +94,7 @@ func (s *Sync) wanted(events []*pb.Event) (sessions []string, reports []report) 
 		}
 		var p payload
 		if err := json.Unmarshal([]byte(e.GetPayload()), &p); err != nil {
-			s.logger.Error("passed over: the payload of an event is no JSON", "event", e.GetId(), "error", err)
+			s.logger.Error("skipped an event: its payload is not JSON", "event", e.GetId(), "error", err)
 			continue
 		}
 		if created && p.NodeType == pb.NodeType_NODE_TYPE_RESPONSE.String() && p.Tokens != nil {

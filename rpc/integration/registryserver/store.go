@@ -33,7 +33,7 @@ type store struct{ db *bbolt.DB }
 // openStore opens the file in a folder, or makes both.
 func openStore(folder string) (*store, error) {
 	if err := os.MkdirAll(folder, 0o700); err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	path := filepath.Join(folder, fileName)
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType})
@@ -66,7 +66,7 @@ func get(tx *bbolt.Tx, bucket []byte, id string, into any) (bool, error) {
 		return false, nil
 	}
 	if err := json.Unmarshal(text, into); err != nil {
-		return false, fmt.Errorf("%s %s is damaged: %w", bucket, id, err)
+		return false, fmt.Errorf("%s %s is corrupt: %w", bucket, id, err)
 	}
 	return true, nil
 }

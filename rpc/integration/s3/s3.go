@@ -44,7 +44,7 @@ type Bucket struct {
 // Open makes a client of s3://bucket/prefix. Nothing is sent yet. Of c the URL is not used; its name begins all errors.
 func Open(u *url.URL, a Access, c outbound.Config) (*Bucket, error) {
 	if u.Scheme != "s3" || u.Host == "" || u.User != nil || u.RawQuery != "" {
-		return nil, fmt.Errorf("%s: a bucket is named as s3://bucket/prefix", c.Name)
+		return nil, fmt.Errorf("%s: a bucket URL has the form s3://bucket/prefix", c.Name)
 	}
 	if a.Credentials == nil {
 		return nil, fmt.Errorf("%s: the credentials of the bucket are missing", c.Name)
@@ -62,7 +62,7 @@ func Open(u *url.URL, a Access, c outbound.Config) (*Bucket, error) {
 	}
 	host, err := url.Parse(a.Endpoint)
 	if err != nil {
-		return nil, errors.New(c.Name + ": the endpoint cannot be read")
+		return nil, errors.New(c.Name + ": invalid endpoint")
 	}
 	id, secret, token := a.Credentials()
 	client, err := minio.New(host.Host, &minio.Options{

@@ -137,7 +137,7 @@ func (b *batchReply) UnmarshalJSON(text []byte) error {
 }
 
 // errUnclear: the reply does not say it. Storing it again does no harm.
-var errUnclear = errors.New("the vault does not say whether it was stored")
+var errUnclear = errors.New("the vault did not report whether it was stored")
 
 // sort gives each item its part of the reply. Vaults that name archives themselves tell them in the order in which they came; what the
 // reply leaves open counts as not stored.

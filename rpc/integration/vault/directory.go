@@ -38,7 +38,7 @@ func openDirectory(root string, o Options) (Vault, error) {
 	d := &directory{}
 	_, err := os.Stat(root)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("vault: %w: make the folder, or mount what it is on", err)
+		return nil, fmt.Errorf("vault: %w: create the directory, or mount its file system", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("vault: %w", err)

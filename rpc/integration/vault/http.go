@@ -39,7 +39,7 @@ type remote struct {
 
 func openHTTP(where string, o Options) (Vault, error) {
 	if o.Key.IsZero() {
-		return nil, errors.New("vault: the key is missing: a vault at http or https is not used without one")
+		return nil, errors.New("vault: the key is missing: an http or https vault requires one")
 	}
 	c := o.HTTP
 	c.Name, c.URL, c.Key, c.Timeout = "vault", where, o.Key, o.Timeout

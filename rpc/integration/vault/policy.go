@@ -87,10 +87,10 @@ func (all *Policies) Held(id string) error {
 	}
 	p, err := all.Get(id)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("policy %s is lost, which may be a legal hold: make it again", id) // not to be taken for an archive that is gone
+		return fmt.Errorf("policy %s is missing and may be a legal hold: create it again", id) // not to be taken for an archive that is gone
 	}
 	if err != nil {
-		return fmt.Errorf("look whether policy %s is a legal hold: %w", id, err)
+		return fmt.Errorf("check whether policy %s is a legal hold: %w", id, err)
 	}
 	if p.LegalHold {
 		return ErrHeld

@@ -211,7 +211,7 @@ func (b *bucket) Delete(ctx context.Context, id string) error {
 	if err == nil && r.PolicyID != "" {
 		var p Policy
 		if _, err := b.getJSON(ctx, b.policyOf(r.PolicyID), &p); err != nil {
-			return fmt.Errorf("vault: delete %s: look whether policy %s is a legal hold: %w", id, r.PolicyID, err)
+			return fmt.Errorf("vault: delete %s: check whether policy %s is a legal hold: %w", id, r.PolicyID, err)
 		}
 		if p.LegalHold {
 			err = fmt.Errorf("vault: delete %s: %w", id, ErrHeld)

@@ -28,7 +28,7 @@ func (s *spool) Write(p []byte) (n int, err error) {
 	}
 	if s.file == nil {
 		if err := s.spill(); err != nil {
-			return 0, fmt.Errorf("keep an archive on its way: %w", err)
+			return 0, fmt.Errorf("spool an archive: %w", err)
 		}
 	}
 	n, err = s.file.Write(p)

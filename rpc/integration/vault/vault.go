@@ -23,11 +23,11 @@ import (
 var (
 	ErrNotFound = errors.New("not in the vault")
 	// ErrConflict: another archive has this id.
-	ErrConflict = errors.New("the vault has another archive of this id")
+	ErrConflict = errors.New("the vault has a different archive with this id")
 	// ErrHeld: a legal hold keeps it from being deleted.
-	ErrHeld = errors.New("a legal hold is on it")
+	ErrHeld = errors.New("it is under a legal hold")
 	// ErrUnsupported: this vault cannot do that.
-	ErrUnsupported = errors.New("this vault cannot do that")
+	ErrUnsupported = errors.New("not supported by this vault")
 )
 
 // A Vault keeps archives. All methods may be called at once and repeated: doing it twice is the same as doing it once.
@@ -133,12 +133,12 @@ func Open(where string, o Options) (Vault, error) {
 	o = o.normal()
 	u, err := url.Parse(where)
 	if err != nil { // the error has the text, in which a key may be
-		return nil, errors.New("vault: the URL cannot be read")
+		return nil, errors.New("vault: invalid URL")
 	}
 	switch u.Scheme {
 	case "file":
 		if u.Host != "" && u.Host != "localhost" || !strings.HasPrefix(u.Path, "/") {
-			return nil, errors.New("vault: a folder is named as file:///path/to/folder")
+			return nil, errors.New("vault: a directory URL has the form file:///path/to/directory")
 		}
 		return openDirectory(u.Path, o)
 	case "http", "https":
@@ -146,6 +146,6 @@ func Open(where string, o Options) (Vault, error) {
 	case "s3":
 		return openS3(u, o)
 	default:
-		return nil, fmt.Errorf("vault: a URL of %.20q is not known: use file:///folder, s3://bucket/prefix, https://host or http://host", u.Scheme)
+		return nil, fmt.Errorf("vault: unsupported URL scheme %.20q: use file:///directory, s3://bucket/prefix, https://host or http://host", u.Scheme)
 	}
 }

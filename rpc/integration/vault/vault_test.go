@@ -402,11 +402,11 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 		"https://vault.example.org": "the key is missing",
 		"http://127.0.0.1:1":        "the key is missing",
 		"file://relative/folder":    "file:///path",
-		"ftp://host":                `"ftp" is not known`,
+		"ftp://host":                `unsupported URL scheme "ftp"`,
 		"s3://":                     "s3://bucket",
 		"s3://bucket":               "credentials",
-		"/a/folder":                 "is not known",
-		"http://%zz" + apiKey:       "cannot be read",
+		"/a/folder":                 "unsupported URL scheme",
+		"http://%zz" + apiKey:       "invalid URL",
 	} {
 		if _, err := vault.Open(where, vault.Options{}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), apiKey) {
 			t.Errorf("%s: %v, want %q", where, err, want)

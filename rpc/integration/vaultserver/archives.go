@@ -66,7 +66,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Content-Length", strconv.FormatInt(size, 10))
 	if _, err := io.Copy(w, io.MultiReader(strings.NewReader(head), dataOf(rec, body), strings.NewReader("}"))); err != nil {
-		s.config.Logger.Debug("an answer was broken off", "archive", rec.ID, "error", err)
+		s.config.Logger.Debug("a response was aborted", "archive", rec.ID, "error", err)
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -102,7 +102,7 @@ func (s *Server) list(r *http.Request) (int, any, error) {
 		limit = n
 	}
 	if len(after) > shelf.MaxName {
-		return 0, nil, inbound.Refusef(http.StatusBadRequest, "after is no archive_id")
+		return 0, nil, inbound.Refusef(http.StatusBadRequest, "after is not an archive_id")
 	}
 	page := struct {
 		Archives []record `json:"archives"`
@@ -198,9 +198,9 @@ func (s *Server) sweepAgainAndAgain(ctx context.Context) {
 	defer ticker.Stop()
 	for {
 		if n, err := s.Sweep(ctx); err != nil && ctx.Err() == nil {
-			s.config.Logger.Error("delete what is due", "deleted", n, "error", err)
+			s.config.Logger.Error("delete expired archives", "deleted", n, "error", err)
 		} else if n > 0 {
-			s.config.Logger.Info("deleted what was due", "archives", n)
+			s.config.Logger.Info("deleted expired archives", "archives", n)
 		}
 		select {
 		case <-ticker.C:

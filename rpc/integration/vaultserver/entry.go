@@ -79,7 +79,7 @@ func (s *Server) readEntry(from *jsonstream.Reader, draft *shelf.Draft) (rec rec
 		into, known := fields[name]
 		switch {
 		case name == "data" && rec.SHA256 != "":
-			return rec, nil, inbound.Refusef(http.StatusBadRequest, "data comes twice")
+			return rec, nil, inbound.Refusef(http.StatusBadRequest, "duplicate data")
 		case name == "data":
 			out, sum := bufio.NewWriterSize(keep{draft}, bufferSize), sha256.New()
 			size := &counter{}
@@ -121,7 +121,7 @@ func (s *Server) check(rec *record) error {
 	case len(rec.ID) > shelf.MaxName:
 		return fmt.Errorf("id has %d bytes, at most %d", len(rec.ID), shelf.MaxName)
 	case rec.ID == "." || rec.ID == "..":
-		return errors.New("id is one that no URL can name")
+		return errors.New("id cannot be used in a URL")
 	case rec.SessionID == "":
 		return errors.New("session_id is missing")
 	case rec.SHA256 == "":
@@ -267,7 +267,7 @@ func (s *Server) setManifest(r *http.Request) (int, any, error) {
 	}
 	was, err := archive.ParseManifest(old)
 	if err != nil || !was.SameArchive(m) {
-		return 0, nil, inbound.Refusef(http.StatusConflict, "the manifest is of another archive")
+		return 0, nil, inbound.Refusef(http.StatusConflict, "the manifest belongs to another archive")
 	}
 	rec.Manifest, rec.ManifestAt, rec.ManifestEnd = text, at, at+int64(len(old))
 	if err := s.setRecord(rec); err != nil {
@@ -290,7 +290,7 @@ func (s *Server) manifestIn(rec record) (int64, []byte, error) {
 	}
 	begin := []byte(`{"format":"` + archive.Format + `","manifest":`)
 	if !bytes.HasPrefix(head[:n], begin) {
-		return 0, nil, inbound.Refusef(http.StatusConflict, "the data is no archive of format %s", archive.Format)
+		return 0, nil, inbound.Refusef(http.StatusConflict, "the data is not an archive of format %s", archive.Format)
 	}
 	old, err := jsonstream.NewReader(bytes.NewReader(head[len(begin):n])).Value(archive.MaxManifestBytes)
 	return int64(len(begin)), old, err

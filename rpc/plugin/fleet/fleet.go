@@ -107,7 +107,7 @@ func New(c Config) *Fleet {
 	f := &Fleet{config: c, hosted: map[string]string{}, loaded: map[string]loadedModule{}}
 	f.taken.Store(&taken{over: make(chan struct{}), hurry: func() {}})
 	for _, problem := range f.readFolders() {
-		c.Logger.Error("a plugin cannot be read", "error", problem)
+		c.Logger.Error("cannot read a plugin", "error", problem)
 	}
 	return f
 }
@@ -199,7 +199,7 @@ func (f *Fleet) Settled(ctx context.Context) error {
 		select {
 		case <-t.over:
 		case <-ctx.Done():
-			return fmt.Errorf("this node has not taken up the newest settings of plugins yet: %w", ctx.Err())
+			return fmt.Errorf("this node has not applied the latest plugin settings yet: %w", ctx.Err())
 		}
 	}
 }
@@ -225,7 +225,7 @@ func (f *Fleet) followLocked(ctx context.Context, hurry context.CancelFunc) bool
 	version := f.config.Machine.Store().PluginsVersion() // first: the settings are at least as new
 	settings, err := f.settings()
 	if err != nil {
-		f.config.Logger.Error("the settings of plugins cannot be read; what runs stays", "error", err)
+		f.config.Logger.Error("cannot read plugin settings; running plugins are unchanged", "error", err)
 		return false
 	}
 	wanted, kept := make([]plugin.Setting, 0, len(settings)), map[string]bool{}
@@ -242,7 +242,7 @@ func (f *Fleet) followLocked(ctx context.Context, hurry context.CancelFunc) bool
 	f.config.Host.Take(ctx, wanted, func() { close(f.taken.Swap(&taken{version, make(chan struct{}), hurry}).over) })
 	f.forget(kept)
 	if err := f.config.Shelf.Clean(kept, time.Now()); err != nil {
-		f.config.Logger.Warn("modules that nobody wants stay", "error", err)
+		f.config.Logger.Warn("could not remove unused modules", "error", err)
 	}
 	return true
 }
@@ -355,7 +355,7 @@ func (f *Fleet) readFolders() (problems []error) {
 		for _, s := range all {
 			err := f.allowed(s)
 			if slices.ContainsFunc(read, func(o plugin.Source) bool { return o.Metadata().Name == s.Metadata().Name }) {
-				err = fmt.Errorf("there is a plugin %s in a folder before %s, and that counts", s.Metadata().Name, folder)
+				err = fmt.Errorf("plugin %s is also in a directory listed before %s, which takes precedence", s.Metadata().Name, folder)
 			}
 			if err != nil {
 				problems = append(problems, err)
@@ -374,7 +374,7 @@ func (f *Fleet) readFolders() (problems []error) {
 func (f *Fleet) allowed(s plugin.Source) error {
 	name := s.Metadata().Name
 	if pin := f.config.Pins[name]; pin != "" && pin != s.Digest() {
-		return fmt.Errorf("plugin %s has the SHA-256 %s, this node takes %s alone", name, s.Digest(), pin)
+		return fmt.Errorf("plugin %s has the SHA-256 %s, but this node accepts only %s", name, s.Digest(), pin)
 	}
 	return nil
 }

@@ -135,7 +135,7 @@ func (f *Fleet) here() []*peerpb.NodePlugin {
 		if s.Err != nil {
 			p.Problem = s.Err.Error()
 		} else if s.Suspended {
-			p.Problem = "it failed so often that it is left alone for a while"
+			p.Problem = "it is suspended after repeated failures"
 		}
 		p.Digests = f.digests(p.Name)
 		if s.Digest != "" {
@@ -233,7 +233,7 @@ func (f *Fleet) fetchFromMembers(ctx context.Context, digest string) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	problems := []error{errors.New("no member has given it")}
+	problems := []error{errors.New("no member supplied it")}
 	for _, m := range others {
 		module, err := f.fetchFrom(ctx, m, digest)
 		if err == nil {
@@ -254,7 +254,7 @@ func (f *Fleet) fetchFrom(ctx context.Context, m Member, digest string) ([]byte,
 		}
 		_, module, err := gather(stream.Recv)
 		if err == nil && digestOf(module) != digest {
-			err = fmt.Errorf("it gave a module with the SHA-256 %s, not %s", digestOf(module), digest)
+			err = fmt.Errorf("it supplied a module with the SHA-256 %s, not %s", digestOf(module), digest)
 		}
 		return module, err
 	})

@@ -208,7 +208,7 @@ func (f *Fleet) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Pl
 			return err
 		}
 		if lacking := f.lacking(v, s); len(lacking) > 0 {
-			return refusal(reasonMissing, s.Name, "%s would refuse what needs plugin %s: not there as %s", strings.Join(lacking, ", "), s.Name, s.Digest)
+			return refusal(reasonMissing, s.Name, "%s would refuse operations that need plugin %s: it is not installed with digest %s", strings.Join(lacking, ", "), s.Name, s.Digest)
 		}
 		return f.tryEverywhere(ctx, v, s)
 	})
@@ -433,7 +433,7 @@ func (f *Fleet) Install(ctx context.Context, module []byte) (*pb.Plugin, error) 
 		return nil, graph.Invalidf("module", "%v", err)
 	}
 	if err := f.send(ctx, module); err != nil {
-		return nil, refusal(reasonMissing, source.Metadata().Name, "every voter must have the module before it counts; see to these, or remove them, and install it again: %v", err)
+		return nil, refusal(reasonMissing, source.Metadata().Name, "every voter must have the module before it is installed; repair or remove these, and install it again: %v", err)
 	}
 	m := source.Metadata()
 	manifest, err := json.Marshal(m)

@@ -39,11 +39,11 @@ func OpenShelf(folder string) (*Shelf, error) {
 		return &Shelf{memory: map[string][]byte{}}, nil
 	}
 	if err := os.MkdirAll(folder, 0o700); err != nil {
-		return nil, fmt.Errorf("modules of plugins: %w", err)
+		return nil, fmt.Errorf("plugin modules: %w", err)
 	}
 	root, err := os.OpenRoot(folder)
 	if err != nil {
-		return nil, fmt.Errorf("modules of plugins: %w", err)
+		return nil, fmt.Errorf("plugin modules: %w", err)
 	}
 	return &Shelf{root: root}, nil
 }
@@ -87,14 +87,14 @@ func (s *Shelf) Put(module []byte) (digest string, err error) {
 		kept = len(all)
 	}
 	if kept >= maxModules {
-		return "", fmt.Errorf("%d modules are kept here already; those that nobody wants go after %v", kept, keepsUnwanted)
+		return "", fmt.Errorf("this node already stores %d modules; unused ones are removed after %v", kept, keepsUnwanted)
 	}
 	if s.root == nil {
 		s.memory[digest] = module
 		return digest, nil
 	}
 	if err := s.writeLocked(digest+moduleSuffix, module); err != nil {
-		return "", fmt.Errorf("keep module %s: %w", digest, err)
+		return "", fmt.Errorf("store module %s: %w", digest, err)
 	}
 	return digest, nil
 }
@@ -129,7 +129,7 @@ func (s *Shelf) writeLocked(name string, module []byte) (err error) {
 }
 
 // errNotKept says that there is no such module here.
-var errNotKept = errors.New("is not kept here")
+var errNotKept = errors.New("is not stored on this node")
 
 // Get returns a module that is kept.
 func (s *Shelf) Get(digest string) ([]byte, error) {
@@ -144,7 +144,7 @@ func (s *Shelf) Get(digest string) ([]byte, error) {
 
 func (s *Shelf) readLocked(digest string) ([]byte, error) {
 	if !isDigest(digest) {
-		return nil, errors.New("is no SHA-256 in hex")
+		return nil, errors.New("is not a hexadecimal SHA-256")
 	}
 	if s.root == nil {
 		if module, ok := s.memory[digest]; ok {
@@ -165,7 +165,7 @@ func (s *Shelf) readLocked(digest string) ([]byte, error) {
 		return nil, err
 	}
 	if got := digestOf(module); got != digest {
-		return nil, fmt.Errorf("the file has the SHA-256 %s: it is damaged, or was changed", got)
+		return nil, fmt.Errorf("the file has the SHA-256 %s: it is corrupt, or was modified", got)
 	}
 	return module, nil
 }
@@ -173,12 +173,12 @@ func (s *Shelf) readLocked(digest string) ([]byte, error) {
 func (s *Shelf) filesLocked() ([]fs.FileInfo, error) {
 	folder, err := s.root.Open(".")
 	if err != nil {
-		return nil, fmt.Errorf("modules of plugins: %w", err)
+		return nil, fmt.Errorf("plugin modules: %w", err)
 	}
 	defer folder.Close()
 	all, err := folder.Readdir(-1)
 	if err != nil {
-		return nil, fmt.Errorf("modules of plugins: %w", err)
+		return nil, fmt.Errorf("plugin modules: %w", err)
 	}
 	return all, nil
 }

@@ -50,7 +50,7 @@ func confine(code []byte, memoryPages uint32) ([]byte, error) {
 	sections := map[byte][]byte{}
 	err := eachSection(code, func(id byte, body, _ []byte) error {
 		if id != sectionCustom && sections[id] != nil || id > sectionCount {
-			return fmt.Errorf("%w: section %d stands there twice, or is of a kind that no module needs", ErrInvalid, id)
+			return fmt.Errorf("%w: section %d is duplicated or of an unsupported kind", ErrInvalid, id)
 		}
 		sections[id] = body
 		return nil
@@ -60,7 +60,7 @@ func confine(code []byte, memoryPages uint32) ([]byte, error) {
 	}
 	for _, id := range []byte{sectionType, sectionFunction, sectionMemory, sectionExport, sectionCode} {
 		if sections[id] == nil {
-			return nil, fmt.Errorf("%w: without types, functions, memory or exports it is no plugin", ErrInvalid)
+			return nil, fmt.Errorf("%w: a plugin needs types, functions, memory and exports", ErrInvalid)
 		}
 	}
 	if err := checkMemory(sections[sectionMemory], memoryPages); err != nil {
@@ -87,7 +87,7 @@ func confine(code []byte, memoryPages uint32) ([]byte, error) {
 // cutLimits takes the limits of a table or of a memory from the front of b, and returns the lower one.
 func cutLimits(b []byte) (least uint32, rest []byte, err error) {
 	if len(b) == 0 || b[0] > 1 {
-		return 0, nil, fmt.Errorf("%w: limits of a kind that no module needs", ErrInvalid)
+		return 0, nil, fmt.Errorf("%w: unsupported kind of limits", ErrInvalid)
 	}
 	bounded := b[0] == 1
 	least, b, err = cutCount(b[1:])
@@ -103,7 +103,7 @@ func checkMemory(body []byte, pages uint32) error {
 		var least uint32
 		least, body, err = cutLimits(body)
 		if err == nil && least > pages {
-			err = fmt.Errorf("%w: begins with %d KiB of memory, may have %d", ErrInvalid, uint64(least)*pageKiB, uint64(pages)*pageKiB)
+			err = fmt.Errorf("%w: initial memory is %d KiB, the limit is %d", ErrInvalid, uint64(least)*pageKiB, uint64(pages)*pageKiB)
 		}
 	}
 	return err

@@ -92,7 +92,7 @@ func read(root *os.Root, name string) (*Module, error) {
 	}
 	defer folder.Close()
 	if now, err := folder.Stat("."); err != nil || !os.SameFile(info, now) {
-		return nil, fmt.Errorf("%w: the folder was exchanged while it was read", ErrInvalid)
+		return nil, fmt.Errorf("%w: the directory was replaced while it was being read", ErrInvalid)
 	}
 	manifest, err := readFile(folder, manifestFile, graph.MaxManifestBytes)
 	if err != nil {
@@ -120,7 +120,7 @@ func readFile(root *os.Root, name string, limit int64) ([]byte, error) {
 	}
 	defer f.Close()
 	if now, err := f.Stat(); err != nil || !os.SameFile(info, now) {
-		return nil, fmt.Errorf("%w: %s was exchanged while it was read", ErrInvalid, name)
+		return nil, fmt.Errorf("%w: %s was replaced while it was being read", ErrInvalid, name)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, limit+1))
 	if err != nil {
@@ -137,7 +137,7 @@ func kind(m fs.FileMode) string {
 	case m&fs.ModeSymlink != 0:
 		return "a symbolic link"
 	case m.IsDir():
-		return "a folder"
+		return "a directory"
 	}
 	return "a device"
 }

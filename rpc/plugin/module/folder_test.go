@@ -97,7 +97,7 @@ func TestManifestsAreChecked(t *testing.T) {
 	for text, want := range map[string]string{
 		``:                                 "EOF",
 		`[]`:                               "cannot unmarshal",
-		manifest + `{}`:                    "behind its end",
+		manifest + `{}`:                    "trailing data",
 		with(`"path":"/etc"`):              `unknown field "path"`,
 		with(`"name":"../../etc/cron.d"`):  "name",
 		with(`"memory_mib":100000`):        "memory_mib",

@@ -70,7 +70,7 @@ func (i *instance) begin(ctx context.Context) error {
 		}
 	}
 	if version := uint32(i.stack[0]); version != ABIVersion {
-		return fmt.Errorf("%w: speaks version %d of the ABI, this is %d", ErrInvalid, version, ABIVersion)
+		return fmt.Errorf("%w: uses ABI version %d, this node supports %d", ErrInvalid, version, ABIVersion)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (i *instance) ask(ctx context.Context, f api.Function, request []byte, c *s
 		}
 	}
 	if !i.module.Memory().Write(i.request, request) {
-		return fmt.Errorf("%w: %s gave room outside the memory", sdk.ErrMalformed, exportAlloc)
+		return fmt.Errorf("%w: %s returned a buffer outside its memory", sdk.ErrMalformed, exportAlloc)
 	}
 	i.stack = [2]uint64{uint64(i.request), uint64(len(request))}
 	reply, err := i.reply(ctx, f)
@@ -191,7 +191,7 @@ func (i *instance) makeRoom(ctx context.Context, size int) error {
 	i.request, i.room = uint32(i.stack[0]), uint32(size)
 	if i.request == 0 {
 		i.room = 0
-		return fmt.Errorf("%w: no room for a request of %d bytes", plugin.ErrMemory, size)
+		return fmt.Errorf("%w: cannot allocate a request of %d bytes", plugin.ErrMemory, size)
 	}
 	return nil
 }
@@ -205,7 +205,7 @@ func (i *instance) kind(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return plugin.ErrTimeout
 	case i.memory.refused.Load():
-		return fmt.Errorf("%w: it may have %d MiB", plugin.ErrMemory, i.memory.limit>>20)
+		return fmt.Errorf("%w: the limit is %d MiB", plugin.ErrMemory, i.memory.limit>>20)
 	}
 	return fmt.Errorf("%w: %s", plugin.ErrTrap, line)
 }

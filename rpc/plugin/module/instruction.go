@@ -28,7 +28,7 @@ func instruction(code []byte) (int, error) {
 		return 0, fmt.Errorf("%w: instruction %#x", ErrInvalid, op)
 	}
 	if r.bad {
-		return 0, fmt.Errorf("%w: half an instruction %#x", ErrInvalid, code[0])
+		return 0, fmt.Errorf("%w: truncated instruction %#x", ErrInvalid, code[0])
 	}
 	return len(code) - len(r.code), nil
 }

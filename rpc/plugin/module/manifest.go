@@ -41,7 +41,7 @@ func parseManifest(text []byte) (Manifest, error) {
 		return m, fmt.Errorf("%w: plugin.json: %w", ErrInvalid, err)
 	}
 	if _, err := in.Token(); !errors.Is(err, io.EOF) {
-		return m, fmt.Errorf("%w: plugin.json: something behind its end", ErrInvalid)
+		return m, fmt.Errorf("%w: plugin.json: trailing data", ErrInvalid)
 	}
 	if err := m.check(); err != nil {
 		return m, fmt.Errorf("%w: plugin.json: %w", ErrInvalid, err)

@@ -221,7 +221,7 @@ func (m meter) loops(code []byte) (ends []int, err error) {
 			}
 		case opGlobalGet, opGlobalSet:
 			if n, _, err := cutCount(code[at+1:]); err != nil || n >= m.globals {
-				return nil, fmt.Errorf("%w: variable %d is none", ErrInvalid, n)
+				return nil, fmt.Errorf("%w: unknown variable %d", ErrInvalid, n)
 			}
 		}
 		at += size

@@ -61,7 +61,7 @@ func Decode(packed []byte) (*Module, error) {
 		return nil, err
 	}
 	if own[manifestSection] == nil {
-		return nil, fmt.Errorf("%w: a WebAssembly without a %s: pack the folder that has both", ErrInvalid, manifestSection)
+		return nil, fmt.Errorf("%w: a WebAssembly module without a %s: pack the directory that has both", ErrInvalid, manifestSection)
 	}
 	m, err := New(own[manifestSection], code)
 	if signature := own[signatureSection]; err == nil && signature != nil {
@@ -128,7 +128,7 @@ func split(code []byte) (own map[string][]byte, bare []byte, err error) {
 func cutCount(b []byte) (n uint32, rest []byte, err error) {
 	v, size := binary.Uvarint(b)
 	if size <= 0 || size > binary.MaxVarintLen32 || v > 1<<32-1 {
-		return 0, nil, fmt.Errorf("%w: a number that is none, %d bytes before the end", ErrInvalid, len(b))
+		return 0, nil, fmt.Errorf("%w: invalid number, %d bytes before the end", ErrInvalid, len(b))
 	}
 	return uint32(v), b[size:], nil
 }

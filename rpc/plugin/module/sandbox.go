@@ -89,7 +89,7 @@ func openCache(dir string) (wazero.CompilationCache, error) {
 		return nil, err
 	}
 	if !info.IsDir() || info.Mode().Perm()&0o022 != 0 {
-		return nil, fmt.Errorf("%s is %s: it must be a folder that nobody else can write to", dir, info.Mode())
+		return nil, fmt.Errorf("%s is %s: it must be a directory that only its owner can write to", dir, info.Mode())
 	}
 	return wazero.NewCompilationCacheWithDir(dir)
 }
@@ -192,7 +192,7 @@ func checkExports(m wazero.CompiledModule) error {
 			return fmt.Errorf("%w: exports no function %s", ErrInvalid, want.name)
 		}
 		if f != nil && !(slices.Equal(f.ParamTypes(), want.params) && slices.Equal(f.ResultTypes(), want.results)) {
-			return fmt.Errorf("%w: %s takes or returns other numbers than it should", ErrInvalid, want.name)
+			return fmt.Errorf("%w: %s has the wrong signature", ErrInvalid, want.name)
 		}
 	}
 	if len(m.ExportedMemories()) == 0 {

@@ -63,7 +63,7 @@ func checkOwn(ctx context.Context, p sdk.Plugin) error {
 		return err
 	}
 	if said := p.Metadata(); !reflect.DeepEqual(normal(*own), normal(said)) {
-		return fmt.Errorf("the module says of itself %+v, and plugin.json %+v", *own, said)
+		return fmt.Errorf("the module reports %+v, but plugin.json has %+v", *own, said)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func checkCall(ctx context.Context, p sdk.Plugin, call *sdk.Call) error {
 	var refusal *sdk.Refusal
 	if errors.As(err, &refusal) {
 		if !call.Hook.Before() {
-			return fmt.Errorf("refused what has happened: %w", err)
+			return fmt.Errorf("refused in an after-hook: %w", err)
 		}
 		for _, f := range before {
 			if len(f.Value) >= 24 && strings.Contains(refusal.Reason, f.Value) {
@@ -123,11 +123,11 @@ func checkCall(ctx context.Context, p sdk.Plugin, call *sdk.Call) error {
 	for _, c := range call.Changes() {
 		switch {
 		case !call.Hook.Before():
-			return fmt.Errorf("changed %s of what has happened", c.Name)
+			return fmt.Errorf("changed %s in an after-hook", c.Name)
 		case slices.ContainsFunc(before, func(f sdk.Field) bool { return f.Fixed && f.Name == c.Name }):
-			return fmt.Errorf("changed %s, which is fixed", c.Name)
+			return fmt.Errorf("changed %s, which is immutable", c.Name)
 		case c.Name != "" && !utf8.ValidString(c.Value):
-			return fmt.Errorf("made of %s what is not UTF-8", c.Name)
+			return fmt.Errorf("changed %s to invalid UTF-8", c.Name)
 		}
 	}
 	return nil
@@ -192,7 +192,7 @@ func checkTime(ctx context.Context, p sdk.Plugin, hook sdk.Hook) error {
 		return err
 	}
 	if usual > budget {
-		return fmt.Errorf("a text of 1 KiB takes %v of the processor, %v at most: every call waits for it", usual, budget)
+		return fmt.Errorf("a text of 1 KiB takes %v of CPU time, at most %v: every call waits for it", usual, budget)
 	}
 	few, err := best(short)
 	if err != nil {
@@ -203,7 +203,7 @@ func checkTime(ctx context.Context, p sdk.Plugin, hook sdk.Hook) error {
 		return err
 	}
 	if many > slowest*few {
-		return fmt.Errorf("a text of %d bytes takes %s, one of 32 times the length %s: the time grows with the square", short, few, many)
+		return fmt.Errorf("a text of %d bytes takes %s, one 32 times as long %s: the time grows quadratically", short, few, many)
 	}
 	return nil
 }

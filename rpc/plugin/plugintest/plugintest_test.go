@@ -55,20 +55,20 @@ func TestAGoodPluginPasses(t *testing.T) {
 
 func TestBadPluginsAreFound(t *testing.T) {
 	for want, h := range map[string]hook{
-		"which is fixed": func(c *sdk.Call) error {
+		"which is immutable": func(c *sdk.Call) error {
 			if c.Hook.Before() {
 				c.Set("session_id", "other")
 			}
 			return nil
 		},
-		"what has happened": func(c *sdk.Call) error { c.Set("content", "other"); return nil },
+		"in an after-hook": func(c *sdk.Call) error { c.Set("content", "other"); return nil },
 		"repeats the":       func(c *sdk.Call) error { return sdk.Refuse("", "no %s", c.Value("content")) },
-		"not UTF-8": func(c *sdk.Call) error {
+		"invalid UTF-8": func(c *sdk.Call) error {
 			c.Set("content", (c.Value("content") + "ü")[:1+len(c.Value("content"))])
 			return nil
 		},
 		"no table": func(*sdk.Call) error { return errors.New("no table") },
-		"with the square": func(c *sdk.Call) error {
+		"quadratically": func(c *sdk.Call) error {
 			for rest := c.Value("content"); len(rest) > 16; rest = rest[16:] {
 				strings.Count(rest, "x")
 			}
