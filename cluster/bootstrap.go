@@ -16,7 +16,7 @@ import (
 // yet.
 
 // ErrOtherCluster means that the node already belongs to another cluster.
-var ErrOtherCluster = errors.New("node is of another cluster")
+var ErrOtherCluster = errors.New("node belongs to another cluster")
 
 // Found bootstraps a new cluster: it writes the first configuration, which must list this node as a voter at the
 // address of its peer port. Call it on only one member, and only when no member belongs to a cluster. It returns once
@@ -29,14 +29,14 @@ func (n *Node) Found(members []Server) error {
 		return errNoPeers
 	}
 	if meta := n.Identity(); !meta.Waits() {
-		return fmt.Errorf("found a cluster: this node is of cluster %s: %w", meta.ClusterID, ErrOtherCluster)
+		return fmt.Errorf("bootstrap cluster: this node belongs to cluster %s: %w", meta.ClusterID, ErrOtherCluster)
 	}
 	configuration, err := n.initialConfiguration(members)
 	if err != nil {
-		return fmt.Errorf("found a cluster: %w", err)
+		return fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	if err := n.raft.BootstrapCluster(configuration).Error(); err != nil {
-		return fmt.Errorf("found a cluster: %w", err)
+		return fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	return n.finishBootstrap()
 }
@@ -46,7 +46,7 @@ func (n *Node) initialConfiguration(members []Server) (raft.Configuration, error
 	var c raft.Configuration
 	self := Server{NodeID: n.Identity().NodeID, Address: n.peers.port.Address(), Voter: true}
 	if !slices.Contains(members, self) {
-		return c, fmt.Errorf("members %v do not have this node, %v", members, self)
+		return c, fmt.Errorf("members %v do not include this node, %v", members, self)
 	}
 	sorted := slices.SortedFunc(slices.Values(members), func(a, b Server) int {
 		if a.NodeID < b.NodeID {
@@ -84,11 +84,11 @@ func (n *Node) Adopt(clusterID string, lineage uint32) error {
 	meta := n.Identity()
 	switch {
 	case clusterID == "" || lineage == 0:
-		return fmt.Errorf("adopt cluster %q of lineage %d: want both", clusterID, lineage)
+		return fmt.Errorf("join cluster %q with epoch %d: both are required", clusterID, lineage)
 	case meta.ClusterID == clusterID:
 		return nil
 	case !meta.Waits():
-		return fmt.Errorf("adopt cluster %s: this node is of cluster %s: %w", clusterID, meta.ClusterID, ErrOtherCluster)
+		return fmt.Errorf("join cluster %s: this node belongs to cluster %s: %w", clusterID, meta.ClusterID, ErrOtherCluster)
 	}
 	return n.join(clusterID, lineage)
 }
@@ -102,7 +102,7 @@ func (n *Node) join(clusterID string, lineage uint32) error {
 	}
 	n.meta.Store(&meta)
 	n.peers.port.SetCluster(clusterID)
-	n.logger.Info("this node is of a cluster now", "cluster", clusterID, "node", meta.NodeID)
+	n.logger.Info("joined cluster", "cluster", clusterID, "node", meta.NodeID)
 	return nil
 }
 
@@ -123,7 +123,7 @@ func (n *Node) resumeBootstrap(logs raft.LogStore, stable raft.StableStore) erro
 		return nil
 	}
 	if err := stable.SetUint64([]byte(keyCurrentTerm), 0); err != nil {
-		return fmt.Errorf("begin without a cluster: %w", err)
+		return fmt.Errorf("reset the term after an interrupted bootstrap: %w", err)
 	}
 	return nil
 }

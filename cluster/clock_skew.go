@@ -84,7 +84,7 @@ func (n *raftNode) pollVoter(ctx context.Context, s raft.Server) *voterStatus {
 	sent, wall := time.Now(), n.config.Clock()
 	reply, err := n.statusOf(ctx, string(s.ID), address)
 	if err != nil {
-		n.logger.Debug("status of a voter", "voter", s.ID, "error", err)
+		n.logger.Debug("voter status request failed", "voter", s.ID, "error", err)
 		return nil
 	}
 	n.peers.setHasSpace(s.ID, reply.HasRoom)
@@ -202,7 +202,7 @@ func (l *leadership) handleClockSkew(ctx context.Context, c clockCheck) bool {
 		return false
 	}
 	if !c.isSkewed() {
-		l.logger.Error("clocks differ, and two cannot tell which one is wrong: check the time of both machines", "ahead", c.skew)
+		l.logger.Error("clock skew between two voters, and no third clock to show which is wrong: check the time on both machines", "ahead", c.skew)
 		l.config.Events.clock(c.skew, false)
 		return false
 	}
@@ -210,7 +210,7 @@ func (l *leadership) handleClockSkew(ctx context.Context, c clockCheck) bool {
 	soon, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	handed := better != nil && l.transfer(soon, string(better.server.ID)) == nil
-	l.logger.Error("the clock of this leader is off: check the time of this machine", "ahead", c.skew, "clocks", c.clocks, "handed_over", handed)
+	l.logger.Error("clock skew on the leader: check the time on this machine", "ahead", c.skew, "clocks", c.clocks, "handed_over", handed)
 	l.config.Events.clock(c.skew, handed)
 	return handed
 }

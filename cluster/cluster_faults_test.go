@@ -349,12 +349,12 @@ func TestBoundedReadsGoOnWhileTheyMay(t *testing.T) {
 		defer cancel()
 		err := n.Barrier(ctx, 2*time.Second)
 		wantError(t, "past the bound", err, Interrupted, true)
-		if !strings.Contains(err.Error(), "nobody leads") {
+		if !strings.Contains(err.Error(), "no leader") {
 			t.Errorf("past the bound: got %v, want why", err)
 		}
 		later, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		if _, err := n.Propose(later, repeatable(t, 0)); !strings.Contains(fmt.Sprint(err), "nobody leads") {
+		if _, err := n.Propose(later, repeatable(t, 0)); !strings.Contains(fmt.Sprint(err), "no leader") {
 			t.Errorf("a command: got %v, want why", err)
 		}
 		time.Sleep(readyWithin)

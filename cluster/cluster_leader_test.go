@@ -106,7 +106,7 @@ func TestTransferToSomebodyWhoCannot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
 		leader, at := c.leader()
-		if err := leader.TransferLeadership(timeout(t), "nobody"); err == nil || !strings.Contains(err.Error(), "no voter") {
+		if err := leader.TransferLeadership(timeout(t), "nobody"); err == nil || !strings.Contains(err.Error(), "not a voter") {
 			t.Errorf("to a stranger: %v", err)
 		}
 		follower := c.nodes[c.followers(at)[0]]

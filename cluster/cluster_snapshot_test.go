@@ -353,7 +353,7 @@ func TestLeadershipIsNotGivenToWhoNeedsASnapshot(t *testing.T) {
 		})
 		leader, _, away, i, sessions := c.sendSnapshot()
 		c.nodes[i] = away
-		if err := leader.TransferLeadership(timeout(t), away.Identity().NodeID); err == nil || !strings.Contains(err.Error(), "still being sent") {
+		if err := leader.TransferLeadership(timeout(t), away.Identity().NodeID); err == nil || !strings.Contains(err.Error(), "still catching up") {
 			t.Errorf("got %v", err)
 		}
 		wantSessions(t, away, sessions)

@@ -167,18 +167,18 @@ func (c Config) Validate() error {
 		}
 	}
 	t := c.Timing
-	add(!c.InMemory && c.Folder == "", "data folder is empty")
-	add(!c.InMemory && c.Disk != nil, "a disk that is simulated is for a node in memory")
+	add(!c.InMemory && c.Folder == "", "data directory is not set")
+	add(!c.InMemory && c.Disk != nil, "a simulated disk requires an in-memory node")
 	add(c.Random == nil, "source of randomness is missing")
-	add(c.TrailingLogs < minTrailingLogs, "trailing logs are %d, at least %d", c.TrailingLogs, minTrailingLogs)
-	add(c.MaxLogBytes < minLogBytes, "log may have %d bytes, at least %d", c.MaxLogBytes, minLogBytes)
-	add(c.SnapshotInterval < time.Millisecond, "snapshot interval is %v, at least 1ms", c.SnapshotInterval)
-	add(c.TickInterval < time.Millisecond, "tick interval is %v, at least 1ms", c.TickInterval)
+	add(c.TrailingLogs < minTrailingLogs, "trailing logs are %d, must be at least %d", c.TrailingLogs, minTrailingLogs)
+	add(c.MaxLogBytes < minLogBytes, "log size limit is %d bytes, must be at least %d", c.MaxLogBytes, minLogBytes)
+	add(c.SnapshotInterval < time.Millisecond, "snapshot interval is %v, must be at least 1ms", c.SnapshotInterval)
+	add(c.TickInterval < time.Millisecond, "tick interval is %v, must be at least 1ms", c.TickInterval)
 	add(t.Heartbeat <= 0 || t.Heartbeat > t.Election, "timing: want 0 < heartbeat %v <= election %v", t.Heartbeat, t.Election)
-	add(t.Commit < time.Millisecond, "timing: commit is %v, at least 1ms", t.Commit)
-	add(c.DiskReserve < reserve.None, "disk reserve is %d bytes", c.DiskReserve)
-	add(c.Peers != nil && c.Peers.Open == nil, "peers: how to open the port is missing")
+	add(t.Commit < time.Millisecond, "timing: commit is %v, must be at least 1ms", t.Commit)
+	add(c.DiskReserve < reserve.None, "disk reserve is %d bytes, must not be negative", c.DiskReserve)
+	add(c.Peers != nil && c.Peers.Open == nil, "peers: Open is not set")
 	add(c.Peers != nil && c.Peers.SnapshotRate < 0, "peers: snapshot rate is negative")
-	add(c.Retention.Age < 0, "retention of events is %v", c.Retention.Age)
+	add(c.Retention.Age < 0, "event retention is %v, must not be negative", c.Retention.Age)
 	return errors.Join(problems...)
 }

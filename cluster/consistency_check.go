@@ -44,7 +44,7 @@ func (n *Node) MarkState(ctx context.Context) (Mark, error) {
 		return Mark{}, err
 	}
 	if term, _ := n.leaderReady.state(); term == 0 {
-		return Mark{}, definite(NoLeader, errors.New("mark the state: this node does not lead"))
+		return Mark{}, definite(NoLeader, errors.New("create consistency checkpoint: this node is not the leader"))
 	}
 	index, err := n.commitCheckpoint()
 	if err != nil {
@@ -122,7 +122,7 @@ func (c *consistencyChecker) checkpointIfChanged(newest Mark) {
 		return
 	}
 	if _, err := c.commitCheckpoint(); err != nil {
-		c.logger.Debug("mark the state", "error", err)
+		c.logger.Debug("consistency checkpoint failed", "error", err)
 	}
 }
 
@@ -183,13 +183,13 @@ func (c *consistencyChecker) compareAt(ctx context.Context, at Mark) {
 	c.config.Events.compared(len(result.diverged), result.disputed)
 	switch {
 	case slices.Contains(result.diverged, self):
-		cause := fmt.Errorf("its state at revision %d is not that of the majority of the voters", at.Revision)
+		cause := fmt.Errorf("its state at revision %d differs from the majority of the voters", at.Revision)
 		c.health.saveQuarantine(cause)
 		c.enterQuarantine(cause)
 	case len(result.diverged) > 0:
-		c.logger.Error("the state of members is not that of the majority: they put themselves into quarantine", "members", idsOf(result.diverged), "revision", at.Revision)
+		c.logger.Error("members have diverged from the majority and will quarantine themselves", "members", idsOf(result.diverged), "revision", at.Revision)
 	case result.disputed:
-		c.logger.Error("members have different states, and no majority of the voters has the same: nobody can tell which is right until more of them answer",
+		c.logger.Error("member states differ and none has a majority: the correct one is unknown until more voters respond",
 			"revision", at.Revision, "answered", len(digests), "voters", voters)
 	}
 }
@@ -221,7 +221,7 @@ func (c *consistencyChecker) fetchDigests(ctx context.Context, members raft.Conf
 		wg.Go(func() {
 			digest, err := c.fetchDigest(ctx, s, at.Index)
 			if err != nil {
-				c.logger.Debug("digest of a member", "member", s.ID, "error", err)
+				c.logger.Debug("member digest request failed", "member", s.ID, "error", err)
 				return
 			}
 			mu.Lock()
@@ -243,7 +243,7 @@ func (c *consistencyChecker) fetchDigest(ctx context.Context, s raft.Server, ind
 	case err != nil:
 		return digest, err
 	case reply.Format != store.DigestFormat:
-		return digest, fmt.Errorf("digest of format %d, this release makes %d", reply.Format, store.DigestFormat)
+		return digest, fmt.Errorf("digest has format %d, this release uses %d", reply.Format, store.DigestFormat)
 	case len(reply.Digest) != len(digest):
 		return digest, &ErrNoMark{Index: index}
 	}

@@ -190,7 +190,7 @@ func TestANodeWhoseStateDiffersIsPutIntoQuarantine(t *testing.T) {
 				t.Errorf("in quarantine (-want +got):\n%s", diff)
 			}
 			status, err := good.PeerStatus(timeout(t), bad.Identity().NodeID, addressOf(at))
-			if err != nil || status.Ready || !strings.Contains(status.Quarantine, "not that of the majority") {
+			if err != nil || status.Ready || !strings.Contains(status.Quarantine, "differs from the majority") {
 				t.Errorf("what it tells: %v, %v", status, err)
 			}
 		})

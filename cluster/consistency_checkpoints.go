@@ -114,7 +114,7 @@ func (m *checkpoints) newest() (mark Mark, moved <-chan struct{}) {
 type ErrNoMark struct{ Index uint64 }
 
 func (e *ErrNoMark) Error() string {
-	return fmt.Sprintf("the digest after entry %d is not known here: make another mark", e.Index)
+	return fmt.Sprintf("this node has no digest at entry %d: create another consistency checkpoint", e.Index)
 }
 
 // wait returns the checkpoint at an index once that is applied. The error wraps that of ctx, or is an [*ErrNoMark].

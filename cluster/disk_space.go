@@ -21,7 +21,7 @@ import (
 func (n *Node) openSpaceGuard() error {
 	g, err := reserve.New(reserve.Options{
 		Folder: n.config.Folder, Bytes: n.config.DiskReserve, Changed: n.onSpaceChanged, Measure: n.config.measureSpace,
-		Warn: func(err error) { n.logger.Warn("disk", "error", err) },
+		Warn: func(err error) { n.logger.Warn("disk space check failed", "error", err) },
 	})
 	if err != nil {
 		return err
@@ -35,10 +35,10 @@ func (n *Node) openSpaceGuard() error {
 func (n *Node) onSpaceChanged(s reserve.State) {
 	args := []any{"folder", s.Folder, "free_bytes", s.Free, "reserve_bytes", s.Reserve, "resume_bytes", s.Resume}
 	if s.Refusing {
-		n.logger.Error("disk is full: this node refuses writes and goes on reading", args...)
+		n.logger.Error("disk is full: this node refuses writes and still serves reads", args...)
 		n.writes.rejectQueued(&reserve.FullError{State: s})
 	} else {
-		n.logger.Info("disk has room again: this node takes writes", args...)
+		n.logger.Info("disk has free space again: this node accepts writes", args...)
 	}
 	n.config.Events.disk(s)
 	select {
@@ -165,7 +165,7 @@ func (l *diskFullLogStore) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	if l.tailTruncated || l.isLeader() && slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration }) {
-		l.fatal(fmt.Errorf("%w: this node would go on with what its log does not have: make room, and start it again", err))
+		l.fatal(fmt.Errorf("%w: the log lacks entries that Raft assumes it has: free disk space and restart this node", err))
 	}
 	return err
 }

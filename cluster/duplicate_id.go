@@ -22,7 +22,7 @@ const (
 )
 
 // errDuplicateID means that another process has this node's id.
-var errDuplicateID = errors.New("this node runs twice")
+var errDuplicateID = errors.New("duplicate node id")
 
 // duplicateDetector is the part of a Node that looks for another process with the same node id.
 type duplicateDetector struct {
@@ -64,7 +64,7 @@ func (d *duplicateDetector) watchForDuplicate(ctx context.Context) {
 		switch {
 		case duplicate == nil:
 		case time.Duration(duplicate.RunningFor) < time.Since(d.life.startedAt):
-			d.logger.Error("another process has the data folder of this node, or a copy: stop it", "node", duplicate.NodeId, "address", at, "this_one", d.peers.port.Address())
+			d.logger.Error("duplicate node id: another process uses this node's data directory or a copy of it; stop that process", "node", duplicate.NodeId, "address", at, "this_one", d.peers.port.Address())
 		default:
 			d.fatal(d.duplicateError(duplicate, at))
 			return
@@ -73,8 +73,8 @@ func (d *duplicateDetector) watchForDuplicate(ctx context.Context) {
 }
 
 func (d *duplicateDetector) duplicateError(duplicate *peerpb.StatusReply, at string) error {
-	return fmt.Errorf("%s has been running at %s for %v, and this one at %s has the same id: its data folder is a copy, or the other process was not stopped. "+
-		"Stop one of them; to have one more node start it with an empty folder: %w",
+	return fmt.Errorf("%s has been running at %s for %v, and this process at %s has the same id: its data directory is a copy, or the other process was not stopped. "+
+		"Stop one of them; to add a node, start it with an empty data directory: %w",
 		duplicate.NodeId, at, time.Duration(duplicate.RunningFor).Round(time.Second), d.peers.port.Address(), errDuplicateID)
 }
 

@@ -38,7 +38,7 @@ const (
 
 // Error makes a Kind usable as the target of errors.Is.
 func (k Kind) Error() string {
-	return [...]string{"", "no leader", "overloaded", "stopping", "interrupted", "no room", "node has failed", "node is in quarantine", "node was removed"}[k]
+	return [...]string{"", "no leader", "overloaded", "stopping", "interrupted", "disk full", "node has failed", "node is quarantined", "node was removed"}[k]
 }
 
 // Error is the error of a write or read that did not complete.

@@ -136,7 +136,7 @@ func (f *failover) campaign(ctx context.Context, dead Leader, preferred int) {
 		select {
 		case <-turn:
 			if f.raft.State() == raft.Follower {
-				f.logger.Info("the process of the leader has ended: this node asks for votes", "leader", dead.NodeID)
+				f.logger.Info("leader process has exited: starting an election", "leader", dead.NodeID)
 				soon, cancel := context.WithTimeout(ctx, f.config.Timing.Heartbeat)
 				f.peers.transport.Campaign(soon)
 				cancel()

@@ -31,10 +31,10 @@ const (
 )
 
 var (
-	errNotForwardable = errors.New("forwarded to a node that does not lead")
+	errNotForwardable = errors.New("forwarded to a node that is not the leader")
 	// errRetryUnsafe is deliberately not of the kind NoLeader, which invites a retry: resending could apply the command
 	// twice.
-	errRetryUnsafe = fmt.Errorf("leader was lost and the command cannot be tried again: %w", context.DeadlineExceeded)
+	errRetryUnsafe = fmt.Errorf("leader was lost and the command cannot be retried safely: %w", context.DeadlineExceeded)
 )
 
 // A forwarder sends commands to the leader and retries them after failures. A retry has the same bytes, so its request
@@ -111,7 +111,7 @@ func (f *forwarder) forwardBatch(ctx context.Context) bool {
 		return true
 	}
 	if err := f.send(leader, batch); err != nil {
-		f.logger.Debug("forward commands", "to", leader.NodeID, "commands", len(batch), "error", err)
+		f.logger.Debug("forwarding commands failed", "to", leader.NodeID, "commands", len(batch), "error", err)
 	}
 	return true
 }

@@ -156,7 +156,7 @@ func (s *forwardStream) handleAck(p *proposal, wasMaybeProposed bool, v *peerpb.
 			return true
 		}
 		f.inflight.remove(p)
-		cause := errors.New("the leader, " + s.leader.NodeID + ", says: " + v.Reason)
+		cause := errors.New("refused by leader " + s.leader.NodeID + ": " + v.Reason)
 		p.complete(proposalResult{err: &Error{Kind: kindOf(v.Kind), NotProposed: true, RetryAfter: leaderRefusalRetryAfter, Err: cause}})
 		return false
 	default: // indeterminate: it may be in the log

@@ -19,7 +19,7 @@ import (
 // maxPendingBatches bounds the unacknowledged batches of one stream. A well-behaved follower stays far below it.
 const maxPendingBatches = 64
 
-var errNotLeader = errors.New("this node does not lead")
+var errNotLeader = errors.New("this node is not the leader")
 
 // Propose is the leader's end of a forwarding stream. It adds the follower's commands to the local queue. They are
 // never forwarded a second time.
@@ -50,7 +50,7 @@ func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeReque
 			return nil // the follower closed the stream or is gone
 		}
 		if len(request.Commands) == 0 || len(request.Commands) > MaxEntryCommands || len(request.Patience) != len(request.Commands) {
-			return fmt.Errorf("batch of %d commands with %d patiences: want up to %d of each", len(request.Commands), len(request.Patience), MaxEntryCommands)
+			return fmt.Errorf("batch of %d commands with %d timeouts: want up to %d of each", len(request.Commands), len(request.Patience), MaxEntryCommands)
 		}
 		select {
 		case pending <- struct{}{}:
@@ -126,7 +126,7 @@ func checkForwarded(command []byte) error {
 	}
 	switch c.Operation.(type) {
 	case *logpb.Command_Bootstrap, *logpb.Command_RaiseFeatureLevel, *logpb.Command_Sweep, *logpb.Command_TrimEvents:
-		return errors.New("command of the system")
+		return errors.New("system commands cannot be forwarded")
 	}
 	if len(c.RequestId) != fsm.RequestIDBytes {
 		return errors.New("command without a request id")

@@ -27,7 +27,7 @@ func (w *memberRunner) runGossipRejoin(ctx context.Context) {
 		}
 		for _, s := range w.missingFromGossip() {
 			if err := w.joinMember(ctx, s); err != nil {
-				w.node.logger.Debug("a member is not joined by gossip, it is tried again", "node", s.ID, "error", err)
+				w.node.logger.Debug("joining a member's gossip failed; will retry", "node", s.ID, "error", err)
 			}
 		}
 	}

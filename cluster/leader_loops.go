@@ -70,16 +70,16 @@ func (l *leadership) transferIfDiskFull(ctx context.Context, c clockCheck) bool 
 		return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" && l.isNearlyCaughtUp(v.reply.LastLogIndex) && c.isInSync(v)
 	})
 	if target == nil {
-		l.logger.Warn("disk is full, and no other voter is known to have room: this node goes on leading, without writes")
+		l.logger.Warn("disk is full and no other voter is known to have free space: this node stays leader and refuses writes")
 		return false
 	}
 	err := l.transferWithRetries(ctx, string(target.server.ID))
-	l.logger.Warn("disk is full: leadership goes to a voter with room", "to", target.server.ID, "error", err)
+	l.logger.Warn("disk is full: transferring leadership to a voter with free space", "to", target.server.ID, "error", err)
 	return l.raft.State() != raft.Leader
 }
 
 func (n *raftNode) closeNonMemberConnections() {
 	if err := n.peers.closeNonMembers(n.members()); err != nil {
-		n.logger.Debug("connections to nodes that are no members", "error", err)
+		n.logger.Debug("closing connections to non-members failed", "error", err)
 	}
 }

@@ -97,7 +97,7 @@ func (l *leadership) takeOver(ctx context.Context) {
 		case l.raft.State() != raft.Leader:
 			return
 		case err != nil:
-			l.logger.Warn("takeover", "term", term, "error", err)
+			l.logger.Warn("leader takeover failed; will retry", "term", term, "error", err)
 		}
 		select {
 		case <-time.After(takeoverPause):
@@ -130,7 +130,7 @@ func (l *leadership) commitFirstEntries() error {
 			return err
 		}
 	} else if known != l.clusterIdentity().ClusterID {
-		l.fatal(fmt.Errorf("log is of cluster %s, this node is of %s", known, l.clusterIdentity().ClusterID))
+		l.fatal(fmt.Errorf("log belongs to cluster %s, but this node belongs to %s", known, l.clusterIdentity().ClusterID))
 		return l.life.failed()
 	}
 	if l.config.AutoFinalize && l.peers == nil {
@@ -142,7 +142,7 @@ func (l *leadership) commitFirstEntries() error {
 func (l *leadership) commitBootstrap() error {
 	key := make([]byte, 32)
 	if _, err := io.ReadFull(l.config.Random, key); err != nil {
-		return fmt.Errorf("bootstrap: make a key: %w", err)
+		return fmt.Errorf("bootstrap: generate key: %w", err)
 	}
 	command, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
 		ClusterId: l.clusterIdentity().ClusterID, Lineage: l.clusterIdentity().Lineage, Key: key, FeatureLevel: firstFeatureLevel,

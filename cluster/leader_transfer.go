@@ -27,7 +27,7 @@ const (
 // straight back, or if it needs a snapshot, because Raft would wait for that without a timeout.
 func (n *Node) TransferLeadership(ctx context.Context, nodeID string) error {
 	if n.raft.State() == raft.Leader && n.health.space.Refusal() == nil && n.leadership.reportsDiskFull(ctx, nodeID) {
-		return fmt.Errorf("transfer leadership: the disk of %s is too full for writes: make room there, or choose another voter", nodeID)
+		return fmt.Errorf("transfer leadership: the disk of %s is too full for writes: free space there, or choose another voter", nodeID)
 	}
 	if nodeID != "" && n.raft.State() == raft.Leader && n.leadership.isBehind(nodeID) {
 		return behindError(nodeID)
@@ -36,7 +36,7 @@ func (n *Node) TransferLeadership(ctx context.Context, nodeID string) error {
 }
 
 func behindError(nodeID string) error {
-	return fmt.Errorf("transfer leadership: %s is still being sent what it lacks: wait until it has it, or choose another voter", nodeID)
+	return fmt.Errorf("transfer leadership: %s is still catching up: wait until it has caught up, or choose another voter", nodeID)
 }
 
 // reportsDiskFull asks a voter and reports whether its disk is full.
@@ -75,7 +75,7 @@ func (l *leadership) awaitTransferTarget(ctx context.Context, nodeID string) (ta
 			return "", err
 		}
 		if l.raft.State() != raft.Leader {
-			return "", definite(NoLeader, errors.New("transfer leadership: this node does not lead"))
+			return "", definite(NoLeader, errors.New("transfer leadership: this node is not the leader"))
 		}
 		if l.peers != nil {
 			l.peers.transport.BeginTransfer()
@@ -133,7 +133,7 @@ func (l *leadership) beginTransfer(nodeID string) raft.Future {
 			return l.raft.LeadershipTransferToServer(s.ID, s.Address)
 		}
 	}
-	return failedFuture{fmt.Errorf("%s is no voter: choose one of them", nodeID)}
+	return failedFuture{fmt.Errorf("%s is not a voter: choose a voter", nodeID)}
 }
 
 // A candidate is a possible transfer target.
@@ -225,7 +225,7 @@ func (l *leadership) transferWithRetries(ctx context.Context, nodeID string) err
 		if err == nil {
 			return nil
 		}
-		l.logger.Warn("hand leadership over", "try", try+1, "error", err)
+		l.logger.Warn("leadership transfer failed", "try", try+1, "error", err)
 	}
 	return err
 }
@@ -253,6 +253,6 @@ func (w *writePath) detectStuckTransfer(err error) {
 		w.transferSince.Add(gap - int64(maxRefusalGap))
 	}
 	if since := time.Duration(now - w.transferSince.Load()); since > stuckTransferTimeout {
-		w.fatal(fmt.Errorf("leadership transfer has been in progress for %v: this node would neither lead nor follow: %w", since, err))
+		w.fatal(fmt.Errorf("leadership transfer has been in progress for %v: this node can neither accept writes nor step down: %w", since, err))
 	}
 }

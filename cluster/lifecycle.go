@@ -80,7 +80,7 @@ func (l *lifecycle) close(shutdown func() error) error {
 		select {
 		case l.closeErr = <-closed:
 		case <-time.After(l.closeTimeout):
-			l.closeErr = fmt.Errorf("close node: it does not come to an end: %w", l.failed())
+			l.closeErr = fmt.Errorf("close node: timed out: %w", l.failed())
 		}
 	})
 	return l.closeErr

@@ -45,7 +45,7 @@ func (m *maintenance) runCompaction(ctx context.Context) {
 			continue
 		}
 		if err := m.snapshot(); err != nil && ctx.Err() == nil {
-			m.logger.Warn("snapshot", "error", err)
+			m.logger.Warn("snapshot failed", "error", err)
 		}
 	}
 }
@@ -77,10 +77,10 @@ func (m *maintenance) defragmentLog() {
 	}
 	m.lastDefrag = time.Now()
 	if err := m.logs.Rewrite(); err != nil {
-		m.logger.Warn("the file of the log stays as large as it is", "error", err)
+		m.logger.Warn("log defragmentation failed", "error", err)
 		return
 	}
-	m.logger.Info("the log has a smaller file", "took", time.Since(m.lastDefrag).Round(time.Millisecond))
+	m.logger.Info("log defragmented", "took", time.Since(m.lastDefrag).Round(time.Millisecond))
 }
 
 // adjustTrailingLogs sets how many entries Raft keeps after a snapshot: the configured number, or more if members are

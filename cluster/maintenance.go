@@ -42,7 +42,7 @@ func (m *maintenance) runGC(ctx context.Context) {
 			due, err := m.proposeGC(ctx)
 			if err != nil {
 				if ctx.Err() == nil {
-					m.logger.Warn("chore", "error", err)
+					m.logger.Warn("garbage collection failed", "error", err)
 				}
 				break
 			}

@@ -164,10 +164,10 @@ func (m memberRaft) Raise(ctx context.Context, level uint32) error {
 // kind NoLeader.
 func (n *Node) RaiseFeatureLevel(_ context.Context, level uint32) error {
 	if level > fsm.FeatureLevel {
-		return fmt.Errorf("raise the feature level to %d: this release knows %d at most", level, fsm.FeatureLevel)
+		return fmt.Errorf("raise the feature level to %d: this release supports at most %d", level, fsm.FeatureLevel)
 	}
 	if term, _ := n.leaderReady.state(); term == 0 {
-		return definite(NoLeader, fmt.Errorf("raise the feature level to %d: this node does not lead", level))
+		return definite(NoLeader, fmt.Errorf("raise the feature level to %d: this node is not the leader", level))
 	}
 	return n.raiseFeatureLevel(level)
 }

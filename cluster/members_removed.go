@@ -54,11 +54,11 @@ func (r *removals) list() []string {
 // mergeRemovals adds another node's list. A failure is only logged, because the next status exchange repeats it.
 func (w *memberRunner) mergeRemovals(ids []string) {
 	if err := w.removed.add(ids); err != nil {
-		w.node.logger.Warn("removed nodes", "error", err)
+		w.node.logger.Warn("recording removed nodes failed", "error", err)
 	}
 }
 
-var errManyRemovals = fmt.Errorf("%d removed nodes are remembered already", maxRemovals)
+var errManyRemovals = fmt.Errorf("the list of removed nodes is full (%d)", maxRemovals)
 
 // add adds the new ids, up to maxRemovals, and persists the list.
 func (r *removals) add(ids []string) error {
@@ -80,7 +80,7 @@ func (r *removals) add(ids []string) error {
 	}
 	if r.dir != "" {
 		if err := r.dir.SetRemoved(all); err != nil {
-			return fmt.Errorf("remember who was removed: %w", err)
+			return fmt.Errorf("save the list of removed nodes: %w", err)
 		}
 	}
 	r.ids = all

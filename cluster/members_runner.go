@@ -119,7 +119,7 @@ func (m *Members) Register(_ *Node, to grpc.ServiceRegistrar) {
 }
 
 // errNotStarted answers calls that arrive before Start.
-var errNotStarted = errors.New("members are not looked after yet: ask again")
+var errNotStarted = errors.New("membership service has not started yet: retry")
 
 // Metadata returns the node's initial gossip metadata, with which gossip is opened.
 func (m *Members) Metadata(n *Node) (gossip.Metadata, error) {
@@ -218,7 +218,7 @@ func (m *Members) Outside() string {
 	return ""
 }
 
-var errNotVoterYet = errors.New("this node has no vote yet: it gets one when it has been well for a while")
+var errNotVoterYet = errors.New("this node is not a voter yet: it is promoted once it has been healthy for a while")
 
 // AwaitsVote returns an error if this node is meant to be a voter and has not been promoted yet. Such a node serves, so
 // [Node.Ready] is nil, but it does not count towards the quorum: a rolling restart must wait for it.
@@ -296,11 +296,11 @@ func (w *memberRunner) updateRemoved(clusterID string) {
 			w.node.logger.Warn(removedMessage, "cluster", clusterID)
 		}
 	} else if w.node.health.setRemoved(nil) {
-		w.node.logger.Warn("this node is a member after all, and serves again", "cluster", clusterID)
+		w.node.logger.Warn("this node is still a member and has resumed serving", "cluster", clusterID)
 	}
 }
 
-const removedMessage = "this node was removed from its cluster: stop it; with an empty data folder it may join as a new node"
+const removedMessage = "this node was removed from its cluster: stop it; with an empty data directory it can join as a new node"
 
 // removalGrace is how long a node with the removed role waits for the entry that removes it. That entry may never
 // arrive: the leader stops replicating as soon as it is committed.
@@ -327,7 +327,7 @@ func (w *memberRunner) checkMembership() {
 		w.emptySince = time.Now()
 	case time.Since(w.emptySince) > firstEntryTimeout:
 		w.warnedEmpty.Store(true)
-		w.node.logger.Warn("this node was taken into a cluster and has heard nothing of it since: if its founder is gone for good, remove the data folder; nothing is in it", "cluster", meta.ClusterID)
+		w.node.logger.Warn("this node joined a cluster but has received no log entry: if the node that bootstrapped it is permanently gone, remove the data directory, which holds no data", "cluster", meta.ClusterID)
 	}
 }
 
@@ -340,7 +340,7 @@ func (w *memberRunner) publish() {
 		return
 	}
 	if err := w.gossip.Update(now); err != nil {
-		w.node.logger.Warn("others do not hear of what has changed here", "error", err)
+		w.node.logger.Warn("publishing gossip metadata failed", "error", err)
 		return
 	}
 	w.published = now
@@ -402,7 +402,7 @@ func (w *memberRunner) setRole(r membership.Role) error {
 		return fmt.Errorf("role %q is not known to this release", string(r))
 	}
 	if r == membership.RoleVoter && w.config.ReadReplica {
-		return errors.New("it was started as a read replica: start it without that")
+		return errors.New("it was started as a read replica: restart it without --read-replica")
 	}
 	w.mu.Lock()
 	if !w.node.config.InMemory {

@@ -315,7 +315,7 @@ func TestNodeTellsWhatOnlyAnOperatorCanChange(t *testing.T) {
 		}
 		time.Sleep(2 * firstEntryTimeout)
 		c.stop()
-		if !strings.Contains(says.String(), "remove the data folder") {
+		if !strings.Contains(says.String(), "remove the data directory") {
 			t.Errorf("got %q, want what to do", says.String())
 		}
 	})

@@ -94,7 +94,7 @@ func (n *Node) open() error {
 		return err
 	}
 	if _, err := io.ReadFull(n.config.Random, n.duplicates.startID[:]); err != nil {
-		return fmt.Errorf("make an id of this start: %w", err)
+		return fmt.Errorf("generate start id: %w", err)
 	}
 	if err := n.openPeers(); err != nil {
 		return err
@@ -161,7 +161,7 @@ func (n *Node) startRaft(ctx context.Context, f storage) error {
 
 // onSlowDisk reports a write that has not returned. If it never does, the watchdog fails the node.
 func (n *Node) onSlowDisk(operation string, running time.Duration) {
-	n.logger.Warn("the disk is slow, and so is every change of the graph while this node leads", "operation", operation, "running", running)
+	n.logger.Warn("slow disk: every write is delayed while this node is the leader", "operation", operation, "running", running)
 	n.config.Events.slowDisk(operation, running)
 }
 
@@ -192,7 +192,7 @@ func (n *Node) Close() error { return n.life.close(n.shutdown) }
 func (n *Node) shutdown() error {
 	if n.peers != nil {
 		if err := n.HandOver(n.life.ctx); err != nil {
-			n.logger.Warn("this node goes down while it leads", "error", err)
+			n.logger.Warn("shutting down without transferring leadership", "error", err)
 		}
 	}
 	n.writes.drain()
@@ -229,7 +229,7 @@ func (n *Node) fatal(err error) {
 	if !n.life.fail(err) {
 		return
 	}
-	n.logger.Error("this node cannot go on", "error", err)
+	n.logger.Error("fatal error: this node is stopping", "error", err)
 	n.recordCorruption(err)
 	n.writes.queue.close()
 	n.writes.stopProposing()

@@ -69,4 +69,4 @@ func (n *raftNode) statusOf(ctx context.Context, nodeID, address string) (*peerp
 	return reply, nil
 }
 
-var errOtherNode = errors.New("another node answers there")
+var errOtherNode = errors.New("a different node is at that address")

@@ -95,7 +95,7 @@ func (n *Node) servePeers() {
 	listener := p.port.Listener()
 	p.serving.Go(func() {
 		if err := p.server.Serve(listener); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
-			n.logger.Warn("peer service", "error", err)
+			n.logger.Warn("peer service failed", "error", err)
 		}
 	})
 }
@@ -236,7 +236,7 @@ func (b *addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	}
 	address, ok := b.find(id)
 	if !ok {
-		return "", fmt.Errorf("nobody knows where %s is", id)
+		return "", fmt.Errorf("no known address for %s", id)
 	}
 	return PeerAddress(string(id), address), nil
 }

@@ -62,4 +62,4 @@ func SplitPeerAddress(address raft.ServerAddress) (nodeID, hostPort string, err 
 }
 
 // errNoPeers is returned by calls that need a peer port.
-var errNoPeers = errors.New("this node is a cluster of one and has no peer port: start it with one")
+var errNoPeers = errors.New("this node is a single-node cluster and has no peer port: start it with one")

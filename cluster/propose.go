@@ -373,6 +373,6 @@ func resultsOf(response any) ([]fsm.Result, error) {
 	case error:
 		return nil, indeterminate(Failed, r)
 	default:
-		return nil, indeterminate(Failed, fmt.Errorf("state machine answered %T", response))
+		return nil, indeterminate(Failed, fmt.Errorf("state machine returned %T", response))
 	}
 }

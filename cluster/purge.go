@@ -133,7 +133,7 @@ func (m *maintenance) runPurge(ctx context.Context, index uint64) error {
 	if err := m.checkNoOldCopies(); err != nil { // copies may have appeared meanwhile
 		return err
 	}
-	m.logger.Info("old bytes are dropped", "up to", index, "took", time.Since(began).Round(time.Millisecond))
+	m.logger.Info("purged deleted data", "up to", index, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 
@@ -177,7 +177,7 @@ func (m *maintenance) truncateLog(index uint64) error {
 		return err
 	}
 	if durable, _ := m.machine.Store().DurableApplied(); durable < index {
-		return fmt.Errorf("rows are durable up to entry %d, the log is to be cut up to %d", durable, index)
+		return fmt.Errorf("store is durable up to entry %d, cannot truncate the log up to %d", durable, index)
 	}
 	return m.cache.DeleteRange(first, index)
 }

@@ -29,7 +29,7 @@ func newQuarantine() *quarantine {
 }
 
 // quarantineRemedy is appended to the reason for a quarantine.
-const quarantineRemedy = "stop this node, move its data folder away (keep it for a report), and start it again with an empty one: it joins as a new node and replaces this one"
+const quarantineRemedy = "stop this node, move its data directory away (keep it for a bug report), and restart it with an empty one: it joins as a new node and replaces this one"
 
 // Quarantine returns why this node is quarantined, as an [*Error] of the kind Quarantined, or nil. A quarantine lasts
 // as long as the node keeps its data directory.
@@ -63,7 +63,7 @@ func (n *Node) enterQuarantine(cause error) {
 		return
 	}
 	n.health.quarantine.cancel(definite(Quarantined, cause))
-	n.logger.Error("this node is in quarantine: it serves nothing any more and does not lead", "error", cause)
+	n.logger.Error("this node is quarantined: it serves no requests and cannot be the leader", "error", cause)
 	n.leaderReady.set(0)
 	n.config.Events.quarantined(cause)
 	n.writes.failAllQuarantined(cause)
@@ -76,7 +76,7 @@ func (h *health) saveQuarantine(cause error) {
 	}
 	text := h.config.Clock().UTC().Format(time.RFC3339) + " " + cause.Error()
 	if err := identity.Folder(h.config.Folder).NoteQuarantine(text); err != nil {
-		h.logger.Error("note the quarantine: after a restart this node is to be compared again before it is found out", "error", err)
+		h.logger.Error("saving the quarantine failed: after a restart this node will serve until the next consistency check", "error", err)
 	}
 }
 
@@ -98,7 +98,7 @@ func (w *writePath) failAllQuarantined(cause error) {
 func (l *leadership) stepDownQuarantined(ctx context.Context) {
 	for l.raft.State() == raft.Leader && l.life.failed() == nil {
 		if err := l.transferWithRetries(ctx, ""); err != nil {
-			l.logger.Warn("this node is in quarantine and leads: nobody takes over", "error", err)
+			l.logger.Warn("this node is quarantined and could not transfer leadership", "error", err)
 		}
 		select {
 		case <-time.After(takeoverPause):

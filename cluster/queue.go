@@ -64,8 +64,8 @@ func (p *proposal) reject(kind Kind, cause error) {
 }
 
 var (
-	errQueueFull = errors.New("too many commands wait to be proposed")
-	errClosed    = errors.New("this node is going down")
+	errQueueFull = errors.New("proposal queue is full")
+	errClosed    = errors.New("this node is shutting down")
 )
 
 // A queue is a FIFO of proposals, bounded in count and bytes.

@@ -218,7 +218,7 @@ func (r *raftFSM) failIfDiverged(snapshot raft.SnapshotMeta) error {
 	if err != nil || own == 0 {
 		return err
 	}
-	err = fmt.Errorf("log has entry %d of term %d, the cluster agreed on one of term %d: what followed was never agreed on and is removed; start this node again: %w",
+	err = fmt.Errorf("log has entry %d of term %d, but the cluster committed one of term %d: the uncommitted entries were deleted; restart this node: %w",
 		snapshot.Index, own, snapshot.Term, errDiverged)
 	r.fatal(err)
 	return err
@@ -279,7 +279,7 @@ func (r *raftFSM) install(in *receivedSnapshot) (err error) {
 		return err
 	}
 	if applied := r.machine.Applied(); in.meta.Index < applied {
-		return errors.Join(fmt.Errorf("the snapshot is of entry %d and came late: entry %d is applied", in.meta.Index, applied), staged.Close())
+		return errors.Join(fmt.Errorf("snapshot at entry %d is stale: entry %d is already applied", in.meta.Index, applied), staged.Close())
 	}
 	defer func() {
 		if p := recover(); p != nil {
@@ -333,7 +333,7 @@ type fsmSnapshot struct {
 func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
 	sink, ok := raftSink.(*snapshotSink)
 	if !ok {
-		return fmt.Errorf("snapshot into a foreign sink %T", raftSink)
+		return fmt.Errorf("unexpected snapshot sink %T", raftSink)
 	}
 	start := time.Now()
 	r := s.raftFSM
@@ -345,7 +345,7 @@ func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
 	}
 	// Raft compacts the log once this returns, so verify that the flush covered the index.
 	if durable, _ := r.machine.Store().DurableApplied(); durable < sink.meta.Index {
-		return errors.Join(fmt.Errorf("rows are durable up to entry %d, snapshot is at %d", durable, sink.meta.Index), sink.Cancel())
+		return errors.Join(fmt.Errorf("store is durable up to entry %d, snapshot is at %d", durable, sink.meta.Index), sink.Cancel())
 	}
 	if err := r.saveIndex(raftlog.KeyDurable, sink.meta.Index); err != nil {
 		return errors.Join(err, sink.Cancel())
@@ -357,7 +357,7 @@ func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
 		}
 	}
 	if newer := r.baseIndex.Load(); sink.meta.Index < newer { // Raft would move its snapshot index backwards
-		return errors.Join(fmt.Errorf("a snapshot up to entry %d has come in meanwhile", newer), sink.Cancel())
+		return errors.Join(fmt.Errorf("a newer snapshot, at entry %d, was installed meanwhile", newer), sink.Cancel())
 	}
 	r.snapshotAt.Store(s.appended)
 	r.events.snapshot(sink.meta.Index, time.Since(start))

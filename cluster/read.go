@@ -204,12 +204,12 @@ func (r *readPath) readyInCluster() error {
 	case leader.NodeID == "" || leader.NodeID == r.nodeID():
 		return r.health.noLeaderError()
 	case !r.freshness.within(readyWithin):
-		return definite(NoLeader, fmt.Errorf("%s has applied up to entry %d, and no read index of the leader, %s, in the last %v", r.nodeID(), r.machine.Applied(), leader.NodeID, readyWithin))
+		return definite(NoLeader, fmt.Errorf("%s has applied up to entry %d and has not caught up with a read index from leader %s in the last %v", r.nodeID(), r.machine.Applied(), leader.NodeID, readyWithin))
 	}
 	return nil
 }
 
-var errNoCluster = errors.New("this node waits for a cluster to take it in")
+var errNoCluster = errors.New("this node is waiting to join a cluster")
 
 // refreshReadIndex periodically requests a read index on a follower, which keeps Ready accurate. It also updates
 // leaderContact.
@@ -232,7 +232,7 @@ func (r *readPath) refreshReadIndex(ctx context.Context) {
 		}
 		one, cancel := context.WithTimeout(ctx, refreshAfter)
 		if err := r.barrier(one, 0); err != nil && ctx.Err() == nil {
-			r.logger.Debug("read index", "error", err)
+			r.logger.Debug("read index refresh failed", "error", err)
 		}
 		cancel()
 	}

@@ -110,9 +110,9 @@ const (
 )
 
 var (
-	errLeaderNotReady = errors.New("this node does not lead, or has not applied the first entry of its term yet")
-	errDeposed        = errors.New("leadership was lost while a majority was asked")
-	errNoLeader       = errors.New("nobody is known to lead")
+	errLeaderNotReady = errors.New("this node is not the leader, or has not applied the first entry of its term yet")
+	errDeposed        = errors.New("leadership was lost while waiting for a quorum")
+	errNoLeader       = errors.New("no known leader")
 )
 
 // enableBatching creates the batchers, on a node with peers.
@@ -232,10 +232,10 @@ func (r *readPath) requestReadIndex(ctx context.Context) (transport.CommitPoint,
 		NodeId: r.nodeID(), Term: r.raft.CurrentTerm(),
 	})
 	if err != nil {
-		return transport.CommitPoint{}, fmt.Errorf("read index of the leader, %s: %w", leader.NodeID, err)
+		return transport.CommitPoint{}, fmt.Errorf("read index from leader %s: %w", leader.NodeID, err)
 	}
 	if reply.Index == 0 {
-		return transport.CommitPoint{}, fmt.Errorf("read index of the leader, %s: %s", leader.NodeID, reply.Reason)
+		return transport.CommitPoint{}, fmt.Errorf("read index from leader %s: %s", leader.NodeID, reply.Reason)
 	}
 	found := transport.CommitPoint{Term: reply.Term, Index: reply.Index}
 	r.peers.transport.NotifyCommit(found)

@@ -101,7 +101,7 @@ func (r Recovery) Run() (RecoveryRecord, error) {
 func (r Recovery) locked(do func(identity.Folder) error) (err error) {
 	folder := identity.Folder(r.Folder)
 	if _, err := os.Stat(folder.Meta()); err != nil {
-		return fmt.Errorf("recover: %s is not the data folder of a node: %w", r.Folder, err)
+		return fmt.Errorf("recover: %s is not the data directory of a node: %w", r.Folder, err)
 	}
 	lock, err := identity.Acquire(folder)
 	if err != nil {
@@ -149,14 +149,14 @@ func (r Recovery) plan(f identity.Folder) (name string, record RecoveryRecord, e
 // look reads all of the folder. What is damaged is refused here, while nothing is changed yet.
 func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 	if noted, err := f.Quarantine(); err != nil || noted != "" {
-		return record, errors.Join(err, fmt.Errorf("the node of %s is in quarantine (%s): recover from another one, or from a backup; docs/CHECK.md says what to do when there is neither", f, noted))
+		return record, errors.Join(err, fmt.Errorf("the node in %s is quarantined (%s): recover from another node, or from a backup; docs/CHECK.md says what to do when there is neither", f, noted))
 	}
 	meta, err := identity.Load(f)
 	if err != nil {
 		return record, err
 	}
 	if meta.Waits() {
-		return record, fmt.Errorf("%s belongs to no cluster and has no data: start it with an empty folder", meta.NodeID)
+		return record, fmt.Errorf("%s belongs to no cluster and has no data: start it with an empty data directory", meta.NodeID)
 	}
 	next, err := identity.New{Name: "node", Random: r.Random, Created: r.now(), CreatedBy: r.Version}.Make()
 	if err != nil {
@@ -185,7 +185,7 @@ func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 			return err
 		}
 		if !has {
-			return fmt.Errorf("%s is of cluster %s and has nothing of it: remove the folder, nothing is lost with it", meta.NodeID, meta.ClusterID)
+			return fmt.Errorf("%s belongs to cluster %s but has none of its data: remove the data directory; nothing is lost", meta.NodeID, meta.ClusterID)
 		}
 		for _, s := range raft.DecodeConfiguration(members).Servers {
 			record.Members = append(record.Members, RecoveredMember{NodeID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
@@ -193,7 +193,7 @@ func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 		record.Revision = record.LastIndex + sys.Base
 		record.Above = record.Revision + RevisionLeap
 		if record.Above+RevisionLeap < record.Revision {
-			return fmt.Errorf("revision %d leaves no room above it", record.Revision)
+			return fmt.Errorf("revision %d is too high to start a new cluster above it", record.Revision)
 		}
 		return nil
 	})
@@ -216,7 +216,7 @@ func (r Recovery) with(f identity.Folder, meta identity.Meta, do func(storage) e
 	}
 	defer func() { err = errors.Join(err, opened.logs.Close(), opened.stable.Close()) }()
 	if opened.store, err = store.OpenPebble(f.Store(), r.Store); err != nil {
-		return fmt.Errorf("store: %w: start the node once, it makes its store again from the log", err)
+		return fmt.Errorf("store: %w: start the node once, so that it rebuilds its store from the log", err)
 	}
 	defer func() { err = errors.Join(err, opened.store.Close()) }()
 	n := &Node{raftNode: newRaftNode(Config{Folder: r.Folder, Logger: hclog.NewNullLogger()})}

@@ -214,7 +214,7 @@ func TestRecoveryFromTheLogAlone(t *testing.T) {
 // TestRecoveryOfWhatHoldsNothing: it says what to do instead.
 func TestRecoveryOfWhatHoldsNothing(t *testing.T) {
 	empty := Recovery{Folder: t.TempDir(), Random: rand.NewChaCha8([32]byte{9})}
-	if _, err := empty.Run(); err == nil || !strings.Contains(err.Error(), "not the data folder") {
+	if _, err := empty.Run(); err == nil || !strings.Contains(err.Error(), "not the data directory") {
 		t.Errorf("an empty folder: got %v", err)
 	}
 	config := diskConfig(t)

@@ -109,7 +109,7 @@ func (r Restore) rows(folder identity.Folder, meta identity.Meta) (done Restored
 	done.Source = rows.System()
 	issued = max(issued, fsm.Revision(done.Source))
 	if issued+2*RevisionLeap < issued {
-		return done, fmt.Errorf("revision %d of the source leaves no room above it", issued)
+		return done, fmt.Errorf("revision %d of the source is too high to start a new cluster above it", issued)
 	}
 	batch := rows.Begin()
 	sys := batch.System()

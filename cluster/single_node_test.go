@@ -149,7 +149,7 @@ func TestReadersWaitForALeader(t *testing.T) {
 	defer cancel()
 	err := n.Barrier(ctx, 0)
 	wantError(t, "barrier", err, Interrupted, true)
-	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "leads") {
+	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader") {
 		t.Errorf("barrier: got %v, want deadline exceeded, nobody leads", err)
 	}
 	wantError(t, "ready", n.Ready(), NoLeader, true)
@@ -444,7 +444,7 @@ func TestListOfAnEmptyStoreIsEmpty(t *testing.T) {
 
 func TestConfigIsCheckedWhole(t *testing.T) {
 	err := Config{TrailingLogs: 10, MaxLogBytes: 1, SnapshotInterval: 1, TickInterval: 1, Timing: Timing{Heartbeat: 1}, Retention: fsm.Retention{Age: -1}}.Validate()
-	for _, want := range []string{"data folder", "randomness", "trailing logs", "log may have", "snapshot interval", "tick interval", "heartbeat", "commit", "retention"} {
+	for _, want := range []string{"data directory", "randomness", "trailing logs", "log size limit", "snapshot interval", "tick interval", "heartbeat", "commit", "retention"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want one that says %q", err, want)
 		}

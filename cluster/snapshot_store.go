@@ -64,7 +64,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		defer s.mu.Unlock()
 		in, ok := s.received[id]
 		if !ok {
-			return nil, nil, fmt.Errorf("snapshot %q is not here", id)
+			return nil, nil, fmt.Errorf("snapshot %q not found", id)
 		}
 		return &in.meta, in, nil
 	}
@@ -89,7 +89,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 func metaOf(sys store.System) (meta *raft.SnapshotMeta, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("members in the store as of entry %d: %v: %w", sys.ConfigIndex, p, store.ErrDamaged)
+			err = fmt.Errorf("stored configuration of entry %d: %v: %w", sys.ConfigIndex, p, store.ErrDamaged)
 		}
 	}()
 	meta = &raft.SnapshotMeta{
@@ -222,7 +222,7 @@ func (in *receivedSnapshot) take() (*store.Staged, error) {
 	in.snapshots.mu.Lock()
 	defer in.snapshots.mu.Unlock()
 	if in.snapshots.received[in.meta.ID] != in {
-		return nil, fmt.Errorf("snapshot %q was restored or dropped before", in.meta.ID)
+		return nil, fmt.Errorf("snapshot %q was already restored or dropped", in.meta.ID)
 	}
 	delete(in.snapshots.received, in.meta.ID)
 	return in.staged, nil
@@ -237,7 +237,7 @@ func unwrapReceived(rc io.ReadCloser) (*receivedSnapshot, error) {
 		case raft.ReadCloserWrapper:
 			rc = r.WrappedReadCloser()
 		default:
-			return nil, fmt.Errorf("restore from %T, which no snapshot store of ours made", rc)
+			return nil, fmt.Errorf("restore from unexpected snapshot type %T", rc)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func (n *Node) DamagedStores() int {
 	}
 	paths, err := identity.Folder(n.config.Folder).MovedAside()
 	if err != nil {
-		n.logger.Warn("damaged stores", "error", err)
+		n.logger.Warn("listing corrupt stores failed", "error", err)
 	}
 	return len(paths)
 }

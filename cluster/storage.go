@@ -87,7 +87,7 @@ func (n *Node) firstIdentity() (identity.Meta, error) {
 func (n *Node) checkStorage(f storage) error {
 	sys := f.store.System()
 	if sys.ClusterID != "" && sys.ClusterID != n.Identity().ClusterID {
-		return fmt.Errorf("store is of cluster %s, %s says %s: the folders of two nodes were mixed", sys.ClusterID, n.config.Folder, n.Identity().ClusterID)
+		return fmt.Errorf("store belongs to cluster %s, but %s belongs to %s: the data directories of two nodes were mixed", sys.ClusterID, n.config.Folder, n.Identity().ClusterID)
 	}
 	if sys.FeatureLevel > fsm.FeatureLevel {
 		return fmt.Errorf("store has feature level %d, this release knows %d: start a later release", sys.FeatureLevel, fsm.FeatureLevel)
@@ -104,7 +104,7 @@ func (n *Node) checkStorage(f storage) error {
 		return fmt.Errorf("log begins at entry %d, store ends at entry %d (it was durable up to entry %d): the entries between are lost; "+corruptionRemedy, first, sys.Applied, durable)
 	}
 	if _, err := f.logs.Verify(sys.Applied); err != nil {
-		return fmt.Errorf("log is not whole; "+corruptionRemedy+": %w", err)
+		return fmt.Errorf("log is corrupt; "+corruptionRemedy+": %w", err)
 	}
 	if err := n.checkLastIndexes(f, sys.Applied, durable); err != nil {
 		return err
@@ -120,7 +120,7 @@ func (n *Node) checkStorage(f storage) error {
 }
 
 // corruptionRemedy is the advice for a data directory that cannot be repaired from its own contents.
-const corruptionRemedy = "start with an empty folder and --join if others have the data, else restore a backup"
+const corruptionRemedy = "start with an empty data directory and --join if other nodes have the data, otherwise restore a backup"
 
 // checkLastIndexes compares the ends of the log and the store with the indexes in the stable store, because corruption
 // at the end of either looks like a shorter file. A store that went back is repaired by replaying the log. A log that
@@ -138,10 +138,10 @@ func (n *Node) checkLastIndexes(f storage, applied, durable uint64) error {
 		return err
 	}
 	if applied > last && installed <= last {
-		return fmt.Errorf("%s ends at entry %d, but the store has entry %d, which was in it before: "+corruptionRemedy+": %w", f.logs.File(), last, applied, raftlog.ErrDamaged)
+		return fmt.Errorf("%s ends at entry %d, but the store has entry %d, so the log has lost entries: "+corruptionRemedy+": %w", f.logs.File(), last, applied, raftlog.ErrDamaged)
 	}
 	if applied < durable {
-		n.logger.Error("store has lost rows that were durable: its MANIFEST is damaged; they are made again from the log", "folder", n.config.Folder, "ends_at", applied, "was_durable_to", durable)
+		n.logger.Error("store has lost durable writes because its MANIFEST is corrupt: replaying them from the log", "folder", n.config.Folder, "ends_at", applied, "was_durable_to", durable)
 		n.config.Events.rebuilt("", fmt.Errorf("store ends at entry %d, it was durable up to entry %d: %w", applied, durable, store.ErrDamaged))
 	}
 	return nil
@@ -151,7 +151,7 @@ func (n *Node) checkLastIndexes(f storage, applied, durable uint64) error {
 // were applied. The exception is an installed snapshot, which leaves no entries up to its index.
 func checkLogCoversDurable(f storage, last, durable, installed uint64) error {
 	if last < durable && installed <= last {
-		return fmt.Errorf("%s ends at entry %d, but the store was durable up to entry %d, which was in it before: "+corruptionRemedy+": %w", f.logs.File(), last, durable, raftlog.ErrDamaged)
+		return fmt.Errorf("%s ends at entry %d, but the store was durable up to entry %d, so the log has lost entries: "+corruptionRemedy+": %w", f.logs.File(), last, durable, raftlog.ErrDamaged)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (n *Node) initLog(logs raft.LogStore, stable raft.StableStore) error {
 		return n.resumeBootstrap(logs, stable)
 	}
 	if n.Identity().Waits() {
-		return fmt.Errorf("%s is of a node that waits for a cluster: start it with its peer port", n.config.Folder)
+		return fmt.Errorf("%s belongs to a node that is waiting to join a cluster: start it with its peer port", n.config.Folder)
 	}
 	return n.bootstrapSingleNode(logs, stable)
 }
@@ -188,11 +188,11 @@ func (n *Node) bootstrapSingleNode(logs raft.LogStore, stable raft.StableStore) 
 	id := raft.ServerID(n.Identity().NodeID)
 	members := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: id, Address: raft.ServerAddress(id)}}}
 	if err := stable.SetUint64([]byte(keyCurrentTerm), 1); err != nil {
-		return fmt.Errorf("found cluster: %w", err)
+		return fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	entry := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members)}
 	if err := logs.StoreLog(entry); err != nil {
-		return fmt.Errorf("found cluster: %w", err)
+		return fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	return nil
 }

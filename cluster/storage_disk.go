@@ -87,9 +87,9 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 		return err
 	}
 	if disk := m.health.space.State(); disk.Reserve > 0 && disk.Free < bytes+disk.Resume {
-		return fmt.Errorf("the store is to be written anew and has %d bytes, and %d are to stay free besides: %s has %d free", bytes, disk.Resume, disk.Folder, disk.Free)
+		return fmt.Errorf("rewriting the store needs %d bytes plus a reserve of %d, but %s has %d free", bytes, disk.Resume, disk.Folder, disk.Free)
 	}
-	if err := pollUntil(ctx, "a backup, an export or a long query to end that still reads what was deleted", func() (bool, error) { return st.OldestRead() >= index, nil }); err != nil {
+	if err := pollUntil(ctx, "a backup, export or long query that still reads the deleted data", func() (bool, error) { return st.OldestRead() >= index, nil }); err != nil {
 		return err
 	}
 	if err := m.raftFSM.exclusive(st.Stir); err != nil {
@@ -98,7 +98,7 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 	if err := st.CompactAll(ctx); err != nil {
 		return err
 	}
-	return pollUntil(ctx, "old files of the store to be let go", func() (bool, error) {
+	return pollUntil(ctx, "obsolete store files to be deleted", func() (bool, error) {
 		files, err := st.Outdated()
 		return files == 0, err
 	})
@@ -120,7 +120,7 @@ func pollUntil(ctx context.Context, what string, done func() (bool, error)) erro
 		select {
 		case <-poll.C:
 		case <-timeout:
-			return fmt.Errorf("waits for %s", what)
+			return fmt.Errorf("waiting for %s", what)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -134,7 +134,7 @@ func (m *maintenance) checkNoOldCopies() error {
 	}
 	paths, err := identity.Folder(m.config.Folder).Copies()
 	if err == nil && len(paths) > 0 {
-		err = fmt.Errorf("there are older copies of the data: %s; they go by themselves, or delete them", strings.Join(paths, ", "))
+		err = fmt.Errorf("older copies of the data exist: %s; wait until they are removed automatically, or delete them", strings.Join(paths, ", "))
 	}
 	return err
 }
@@ -171,7 +171,7 @@ func (n *Node) onStoreFull(path string) bool {
 	n.health.space.Met()
 	freed := n.health.space.FreeBallast()
 	if freed {
-		n.logger.Error("disk is full: the ballast is freed for the store", "file", path)
+		n.logger.Error("disk is full: freed the ballast file for the store", "file", path)
 	}
 	return freed
 }

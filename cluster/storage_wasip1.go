@@ -15,5 +15,5 @@ func (*maintenance) checkNoOldCopies() error { return nil }
 
 // openDisk fails: bbolt, Pebble and file locks are not available on this platform.
 func (*Node) openDisk() (storage, error) {
-	return storage{}, errors.New("this platform cannot keep a data folder: run in memory")
+	return storage{}, errors.New("this platform does not support a data directory: run in memory")
 }

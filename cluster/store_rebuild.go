@@ -26,12 +26,12 @@ func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, fresh bool) (*
 	st, err := n.openStore(dir)
 	if err == nil && noted != "" {
 		if err = verifyStore(st); err != nil {
-			err = errors.Join(fmt.Errorf("store was found damaged (%s) and is: %w", noted, err), st.Close())
+			err = errors.Join(fmt.Errorf("store was reported corrupt (%s) and fails verification: %w", noted, err), st.Close())
 		}
 	}
 	switch {
 	case err == nil && noted != "":
-		n.logger.Warn("store was found damaged, but now all of it can be read and is what its digest says", "found", noted)
+		n.logger.Warn("store was reported corrupt, but is fully readable and matches its digest", "found", noted)
 		return st, dir.ClearDamage()
 	case err == nil:
 		return st, nil
@@ -57,7 +57,7 @@ func verifyStore(st *store.Store) error {
 		return fmt.Errorf("%w: %w", err, store.ErrDamaged)
 	}
 	if want := snap.System().Digest; got != want {
-		return fmt.Errorf("digest of the rows is %x, the store says %x: %w", got, want, store.ErrDamaged)
+		return fmt.Errorf("computed digest is %x, stored digest is %x: %w", got, want, store.ErrDamaged)
 	}
 	return nil
 }
@@ -69,13 +69,13 @@ func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*
 		return nil, errors.Join(corruption, err)
 	}
 	if first != 1 {
-		return nil, fmt.Errorf("store is damaged, and cannot be made again from the log, which begins at entry %d: "+corruptionRemedy+": %w", first, corruption)
+		return nil, fmt.Errorf("store is corrupt and cannot be rebuilt from the log, which begins at entry %d: "+corruptionRemedy+": %w", first, corruption)
 	}
 	if _, err := f.logs.Verify(0); err != nil {
-		return nil, fmt.Errorf("store is damaged, and so is the log: "+corruptionRemedy+": %w", errors.Join(corruption, err))
+		return nil, fmt.Errorf("store and log are both corrupt: "+corruptionRemedy+": %w", errors.Join(corruption, err))
 	}
 	if err := checkLogComplete(f); err != nil {
-		return nil, fmt.Errorf("store is damaged, and cannot be made again from the log: %w", errors.Join(err, corruption))
+		return nil, fmt.Errorf("store is corrupt and cannot be rebuilt from the log: %w", errors.Join(err, corruption))
 	}
 	aside, err := dir.MoveStoreAside(n.config.Clock())
 	if err != nil {
@@ -85,7 +85,7 @@ func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*
 	if err := f.stable.SetUint64([]byte(raftlog.KeyDurable), 0); err != nil {
 		return nil, errors.Join(corruption, err)
 	}
-	n.logger.Error("store is damaged: it is moved aside and made again from the log", "error", corruption, "moved_to", aside)
+	n.logger.Error("store is corrupt: moved it aside, rebuilding it from the log", "error", corruption, "moved_to", aside)
 	n.config.Events.rebuilt(aside, corruption)
 	n.life.corruption.Store(nil) // it concerned the old store
 	return n.openStore(dir)
@@ -107,7 +107,7 @@ func checkLogComplete(f storage) error {
 		return err
 	}
 	if installed > last {
-		return fmt.Errorf("%s ends at entry %d, a snapshot that came in ended at entry %d: "+corruptionRemedy, f.logs.File(), last, installed)
+		return fmt.Errorf("%s ends at entry %d, but an installed snapshot ended at entry %d: "+corruptionRemedy, f.logs.File(), last, installed)
 	}
 	return checkLogCoversDurable(f, last, durable, installed)
 }
@@ -120,6 +120,6 @@ func (n *Node) recordCorruption(err error) {
 	}
 	text := n.config.Clock().UTC().Format(time.RFC3339) + " " + err.Error()
 	if err := identity.Folder(n.config.Folder).NoteDamage(text); err != nil {
-		n.logger.Error("note that the store is damaged", "error", err)
+		n.logger.Error("saving the store corruption marker failed", "error", err)
 	}
 }

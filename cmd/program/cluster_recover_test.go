@@ -66,7 +66,7 @@ func TestRecoverIsExplicit(t *testing.T) {
 }
 
 func TestRecoverOfNoFolder(t *testing.T) {
-	if r := recovering(t, "", "--data-dir", t.TempDir(), "--yes"); r.code != exitFailed || !strings.Contains(r.err, "not the data folder of a node") {
+	if r := recovering(t, "", "--data-dir", t.TempDir(), "--yes"); r.code != exitFailed || !strings.Contains(r.err, "not the data directory of a node") {
 		t.Errorf("%+v", r)
 	}
 	if r := recovering(t, "", "-o", "xml"); r.code != exitUsage {

@@ -232,7 +232,7 @@ func TestWrongServerFlags(t *testing.T) {
 		{[]string{"--metrics-host", ""}, "--metrics-host is empty"},
 		{[]string{"--grpc-port", "7", "--metrics-port", "7"}, "are both 7"},
 		{[]string{"--grpc-port", "7", "--metrics-port", "7", "--grpc-host", "0.0.0.0"}, "are both 7"},
-		{[]string{"--data-dir", ""}, "data folder is empty"},
+		{[]string{"--data-dir", ""}, "data directory is not set"},
 		{[]string{"--request-timeout", "0"}, "request timeout is 0s"},
 		{[]string{"--trailing-logs", "0"}, "--trailing-logs is 0"},
 		{[]string{"--log-level", ""}, "no log level"},

@@ -82,7 +82,7 @@ func TestAServerGrowsIntoACluster(t *testing.T) {
 	if m, ok := told.find("n2"); !ok || m.Role != "non-voter" || m.State != "follower" || m.Address != n2.peer || len(told.Members) != 2 {
 		t.Errorf("the new node says %+v", told)
 	}
-	if code, body := get(t, n2.metrics, "/ready"); code != 503 || !strings.Contains(body, "no vote yet") {
+	if code, body := get(t, n2.metrics, "/ready"); code != 503 || !strings.Contains(body, "not a voter yet") {
 		t.Errorf("before the new node votes /ready is %d %s", code, body)
 	}
 
