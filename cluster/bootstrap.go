@@ -59,7 +59,8 @@ func (n *Node) initialConfiguration(members []Server) (raft.Configuration, error
 		if s.Voter {
 			suffrage = raft.Voter
 		}
-		c.Servers = append(c.Servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(s.NodeID), Address: raft.ServerAddress(s.Address)})
+		c.Servers = append(c.Servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(s.NodeID),
+			Address: raft.ServerAddress(s.Address)})
 	}
 	return c, nil
 }

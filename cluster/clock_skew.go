@@ -168,7 +168,8 @@ func (l *leadership) checkClocksWithin(ctx context.Context, timeout time.Duratio
 // which voters have space.
 func (l *leadership) graceAfter(answers []voterStatus, asked int) (grace time.Duration, majority bool) {
 	grace = inSyncGrace
-	if l.health.space.Refusal() != nil || slices.ContainsFunc(answers, func(v voterStatus) bool { return v.ahead.Abs() > maxClockSkew }) {
+	if l.health.space.Refusal() != nil || slices.ContainsFunc(answers,
+		func(v voterStatus) bool { return v.ahead.Abs() > maxClockSkew }) {
 		grace = clockGrace
 	}
 	return grace, len(answers)+1 > (asked+1)/2
@@ -202,7 +203,8 @@ func (l *leadership) handleClockSkew(ctx context.Context, c clockCheck) bool {
 		return false
 	}
 	if !c.isSkewed() {
-		l.logger.Error("clock skew between two voters, and no third clock to show which is wrong: check the time on both machines", "ahead", c.skew)
+		l.logger.Error("clock skew between two voters, and no third clock to show which is wrong: check the time on both machines",
+			"ahead", c.skew)
 		l.config.Events.clock(c.skew, false)
 		return false
 	}
@@ -210,7 +212,8 @@ func (l *leadership) handleClockSkew(ctx context.Context, c clockCheck) bool {
 	soon, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	handed := better != nil && l.transfer(soon, string(better.server.ID)) == nil
-	l.logger.Error("clock skew on the leader: check the time on this machine", "ahead", c.skew, "clocks", c.clocks, "handed_over", handed)
+	l.logger.Error("clock skew on the leader: check the time on this machine", "ahead", c.skew, "clocks", c.clocks,
+		"handed_over", handed)
 	l.config.Events.clock(c.skew, handed)
 	return handed
 }
@@ -266,8 +269,9 @@ type jumpGuard struct {
 // jumpCheckInterval is how often the voters are polled about an unconfirmed jump.
 const jumpCheckInterval = time.Second
 
-func newJumpGuard(clock func() time.Time, heard func() *clockReading) *jumpGuard {
-	return &jumpGuard{clock: clock, lastApplied: heard, jumped: make(chan struct{}, 1), last: clockReading{wall: clock(), at: time.Now()}}
+func newJumpGuard(clock func() time.Time, lastApplied func() *clockReading) *jumpGuard {
+	return &jumpGuard{clock: clock, lastApplied: lastApplied, jumped: make(chan struct{}, 1),
+		last: clockReading{wall: clock(), at: time.Now()}}
 }
 
 // now returns the time to stamp a command with.

@@ -187,7 +187,8 @@ func (c *consistencyChecker) compareAt(ctx context.Context, at Mark) {
 		c.health.saveQuarantine(cause)
 		c.enterQuarantine(cause)
 	case len(result.diverged) > 0:
-		c.logger.Error("members have diverged from the majority and will quarantine themselves", "members", idsOf(result.diverged), "revision", at.Revision)
+		c.logger.Error("members have diverged from the majority and will quarantine themselves", "members",
+			idsOf(result.diverged), "revision", at.Revision)
 	case result.disputed:
 		c.logger.Error("member states differ and none has a majority: the correct one is unknown until more voters respond",
 			"revision", at.Revision, "answered", len(digests), "voters", voters)

@@ -164,7 +164,8 @@ func (l *diskFullLogStore) StoreLogs(logs []*raft.Log) error {
 		l.tailTruncated = false
 		return nil
 	}
-	if l.tailTruncated || l.isLeader() && slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration }) {
+	if l.tailTruncated || l.isLeader() && slices.ContainsFunc(logs,
+		func(e *raft.Log) bool { return e.Type == raft.LogConfiguration }) {
 		l.fatal(fmt.Errorf("%w: the log lacks entries that Raft assumes it has: free disk space and restart this node", err))
 	}
 	return err

@@ -64,7 +64,8 @@ func (d *duplicateDetector) watchForDuplicate(ctx context.Context) {
 		switch {
 		case duplicate == nil:
 		case time.Duration(duplicate.RunningFor) < time.Since(d.life.startedAt):
-			d.logger.Error("duplicate node id: another process uses this node's data directory or a copy of it; stop that process", "node", duplicate.NodeId, "address", at, "this_one", d.peers.port.Address())
+			d.logger.Error("duplicate node id: another process uses this node's data directory or a copy of it; stop that process",
+				"node", duplicate.NodeId, "address", at, "this_one", d.peers.port.Address())
 		default:
 			d.fatal(d.duplicateError(duplicate, at))
 			return

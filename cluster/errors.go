@@ -38,7 +38,8 @@ const (
 
 // Error makes a Kind usable as the target of errors.Is.
 func (k Kind) Error() string {
-	return [...]string{"", "no leader", "overloaded", "stopping", "interrupted", "disk full", "node has failed", "node is quarantined", "node was removed"}[k]
+	return [...]string{"", "no leader", "overloaded", "stopping", "interrupted", "disk full", "node has failed",
+		"node is quarantined", "node was removed"}[k]
 }
 
 // Error is the error of a write or read that did not complete.
@@ -93,7 +94,8 @@ func applyError(err error) error {
 	switch {
 	case errors.As(err, &full), errors.Is(err, raftlog.ErrFull):
 		return definite(NoRoom, err)
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout),
+		errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return definite(NoLeader, err)
 	case errors.Is(err, raft.ErrRaftShutdown):
 		return indeterminate(Stopping, err)

@@ -76,7 +76,8 @@ func (f *failover) checkLeader(ctx context.Context) {
 // mayCampaign reports whether this node follows a leader and is eligible to replace it.
 func (f *failover) mayCampaign(leader Leader) bool {
 	self := f.nodeID()
-	if leader.NodeID == "" || leader.NodeID == self || f.raft.State() != raft.Follower || f.health.quarantined() != nil || f.life.failed() != nil {
+	if leader.NodeID == "" || leader.NodeID == self || f.raft.State() != raft.Follower ||
+		f.health.quarantined() != nil || f.life.failed() != nil {
 		return false
 	}
 	for _, s := range f.members().Servers {

@@ -157,7 +157,8 @@ func (s *forwardStream) handleAck(p *proposal, wasMaybeProposed bool, v *peerpb.
 		}
 		f.inflight.remove(p)
 		cause := errors.New("refused by leader " + s.leader.NodeID + ": " + v.Reason)
-		p.complete(proposalResult{err: &Error{Kind: kindOf(v.Kind), NotProposed: true, RetryAfter: leaderRefusalRetryAfter, Err: cause}})
+		p.complete(proposalResult{err: &Error{Kind: kindOf(v.Kind), NotProposed: true,
+			RetryAfter: leaderRefusalRetryAfter, Err: cause}})
 		return false
 	default: // indeterminate: it may be in the log
 		return true

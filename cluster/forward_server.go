@@ -49,8 +49,10 @@ func (s *peerServer) Propose(stream grpc.BidiStreamingServer[peerpb.ProposeReque
 		if err != nil {
 			return nil // the follower closed the stream or is gone
 		}
-		if len(request.Commands) == 0 || len(request.Commands) > MaxEntryCommands || len(request.Patience) != len(request.Commands) {
-			return fmt.Errorf("batch of %d commands with %d timeouts: want up to %d of each", len(request.Commands), len(request.Patience), MaxEntryCommands)
+		if len(request.Commands) == 0 || len(request.Commands) > MaxEntryCommands ||
+			len(request.Patience) != len(request.Commands) {
+			return fmt.Errorf("batch of %d commands with %d timeouts: want up to %d of each", len(request.Commands),
+				len(request.Patience), MaxEntryCommands)
 		}
 		select {
 		case pending <- struct{}{}:

@@ -52,10 +52,12 @@ func (h *health) checkServing() error {
 // whileServing derives a context that is also cancelled when the node closes, fails, is quarantined or is removed.
 func (h *health) whileServing(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	gone, failed, notServing := context.AfterFunc(h.life.ctx, cancel), context.AfterFunc(h.life.untilFailure, cancel), context.AfterFunc(h.servingContext(), cancel)
+	closed := context.AfterFunc(h.life.ctx, cancel)
+	failed := context.AfterFunc(h.life.untilFailure, cancel)
+	notServing := context.AfterFunc(h.servingContext(), cancel)
 	return ctx, func() {
 		notServing()
-		gone()
+		closed()
 		failed()
 		cancel()
 	}

@@ -67,7 +67,8 @@ func (l *leadership) transferIfDiskFull(ctx context.Context, c clockCheck) bool 
 		return false
 	}
 	target := mostUpToDate(c.voters, func(v voterStatus) bool {
-		return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" && l.isNearlyCaughtUp(v.reply.LastLogIndex) && c.isInSync(v)
+		return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" &&
+			l.isNearlyCaughtUp(v.reply.LastLogIndex) && c.isInSync(v)
 	})
 	if target == nil {
 		l.logger.Warn("disk is full and no other voter is known to have free space: this node stays leader and refuses writes")

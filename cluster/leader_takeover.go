@@ -76,7 +76,8 @@ func (l *leadership) takeOver(ctx context.Context) {
 		}
 		err := l.commitFirstEntries()
 		others := <-clocks
-		if !others.majority && l.clock.hasUnconfirmedJump() { // as after a long shutdown: stale timestamps would expire request ids early
+		// After a long shutdown the guard would issue old timestamps, whose request ids would then expire early.
+		if !others.majority && l.clock.hasUnconfirmedJump() {
 			others = l.checkClocksUntilQuorum(ctx)
 		}
 		if l.handleClockSkew(ctx, others) || l.transferIfDiskFull(ctx, others) {

@@ -27,7 +27,8 @@ const (
 // straight back, or if it needs a snapshot, because Raft would wait for that without a timeout.
 func (n *Node) TransferLeadership(ctx context.Context, nodeID string) error {
 	if n.raft.State() == raft.Leader && n.health.space.Refusal() == nil && n.leadership.reportsDiskFull(ctx, nodeID) {
-		return fmt.Errorf("transfer leadership: the disk of %s is too full for writes: free space there, or choose another voter", nodeID)
+		return fmt.Errorf("transfer leadership: the disk of %s is too full for writes: free space there, or choose another voter",
+			nodeID)
 	}
 	if nodeID != "" && n.raft.State() == raft.Leader && n.leadership.isBehind(nodeID) {
 		return behindError(nodeID)
@@ -36,7 +37,8 @@ func (n *Node) TransferLeadership(ctx context.Context, nodeID string) error {
 }
 
 func behindError(nodeID string) error {
-	return fmt.Errorf("transfer leadership: %s is still catching up: wait until it has caught up, or choose another voter", nodeID)
+	return fmt.Errorf("transfer leadership: %s is still catching up: wait until it has caught up, or choose another voter",
+		nodeID)
 }
 
 // reportsDiskFull asks a voter and reports whether its disk is full.
@@ -186,7 +188,8 @@ func (l *leadership) bestTransferTarget() string {
 			a = transport.Ack{}
 		}
 		responsive := known && time.Since(a.SentAt) < l.config.Timing.Heartbeat
-		if c := (candidate{string(s.ID), responsive, l.isBehind(string(s.ID)), l.isNearlyCaughtUp(a.Match), !l.peers.isFull(s.ID), a.Match}); best.nodeID == "" || c.better(best) {
+		if c := (candidate{string(s.ID), responsive, l.isBehind(string(s.ID)), l.isNearlyCaughtUp(a.Match),
+			!l.peers.isFull(s.ID), a.Match}); best.nodeID == "" || c.better(best) {
 			best = c
 		}
 	}
@@ -253,6 +256,7 @@ func (w *writePath) detectStuckTransfer(err error) {
 		w.transferSince.Add(gap - int64(maxRefusalGap))
 	}
 	if since := time.Duration(now - w.transferSince.Load()); since > stuckTransferTimeout {
-		w.fatal(fmt.Errorf("leadership transfer has been in progress for %v: this node can neither accept writes nor step down: %w", since, err))
+		w.fatal(fmt.Errorf("leadership transfer has been in progress for %v: this node can neither accept writes nor step down: %w",
+			since, err))
 	}
 }

@@ -72,7 +72,8 @@ const (
 // defragmentLog copies the log to a new file when most of the old one is free, as after an import: bbolt rewrites its
 // free list with every transaction.
 func (m *maintenance) defragmentLog() {
-	if time.Since(m.lastDefrag) < defragInterval || m.health.space.Refusal() != nil || m.life.failed() != nil || !m.logs.Bloated(maxDefragBytes, max(maxDefragBytes, 2*m.config.MaxLogBytes)) {
+	if time.Since(m.lastDefrag) < defragInterval || m.health.space.Refusal() != nil || m.life.failed() != nil ||
+		!m.logs.Bloated(maxDefragBytes, max(maxDefragBytes, 2*m.config.MaxLogBytes)) {
 		return
 	}
 	m.lastDefrag = time.Now()

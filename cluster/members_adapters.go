@@ -56,7 +56,8 @@ func (m memberGossip) Servers() []membership.Server {
 	for _, g := range m.runner.gossip.Members() {
 		if g.NodeID != string(self.ID) {
 			servers = append(servers, membership.Server{
-				ID: membership.NodeID(g.NodeID), ClusterID: g.ClusterID, Address: g.PeerAddr, API: g.APIAddr, Role: roleOf(g.Role),
+				ID: membership.NodeID(g.NodeID), ClusterID: g.ClusterID, Address: g.PeerAddr, API: g.APIAddr,
+				Role:    roleOf(g.Role),
 				Version: g.Version, MinLevel: g.MinFeature, MaxLevel: g.MaxFeature, Expect: g.Expect, Founded: g.Founded,
 			})
 		}
@@ -213,9 +214,11 @@ func (m memberPeers) Ask(ctx context.Context, to membership.Server) (membership.
 		return membership.Report{}, err
 	}
 	return membership.Report{
-		ID: membership.NodeID(s.NodeId), Cluster: membership.Cluster{ID: s.ClusterId, Lineage: s.Lineage}, Address: s.PeerAddress, API: s.ApiAddress,
+		ID: membership.NodeID(s.NodeId), Cluster: membership.Cluster{ID: s.ClusterId, Lineage: s.Lineage},
+		Address: s.PeerAddress, API: s.ApiAddress,
 		Role: membership.Role(s.Role), Version: s.Version, Configured: s.Configured, Expect: int(s.Expect),
-		MinLevel: s.MinFeatureLevel, MaxLevel: s.MaxFeatureLevel, State: s.State, Leader: membership.NodeID(s.LeaderId), Term: s.Term,
+		MinLevel: s.MinFeatureLevel, MaxLevel: s.MaxFeatureLevel, State: s.State, Leader: membership.NodeID(s.LeaderId),
+		Term:      s.Term,
 		LastIndex: s.LastLogIndex, Committed: s.Committed, Applied: s.Applied, Revision: s.Revision,
 		LastContact: time.Duration(s.LastContact), Problem: s.Problem,
 	}, nil
@@ -227,7 +230,8 @@ func (m memberPeers) Welcome(ctx context.Context, to membership.Server, w member
 	if err != nil {
 		return err
 	}
-	reply, err := client.TakeIn(ctx, &peerpb.TakeInRequest{From: string(w.From), ClusterId: w.Cluster.ID, Lineage: w.Cluster.Lineage})
+	reply, err := client.TakeIn(ctx, &peerpb.TakeInRequest{From: string(w.From), ClusterId: w.Cluster.ID,
+		Lineage: w.Cluster.Lineage})
 	return refusal(reply, err)
 }
 
@@ -302,7 +306,8 @@ func (s *memberServer) Pledge(_ context.Context, request *peerpb.PledgeRequest) 
 	if err != nil {
 		return nil, err
 	}
-	return &peerpb.PledgeReply{Refusal: textOf(w.former.Pledge(membership.Pledge{From: membership.NodeID(request.From), Expect: int(request.Expect)}))}, nil
+	return &peerpb.PledgeReply{Refusal: textOf(w.former.Pledge(membership.Pledge{From: membership.NodeID(request.From),
+		Expect: int(request.Expect)}))}, nil
 }
 
 // TakeIn joins this node to a cluster.
@@ -311,7 +316,8 @@ func (s *memberServer) TakeIn(_ context.Context, request *peerpb.TakeInRequest) 
 	if err != nil {
 		return nil, err
 	}
-	welcome := membership.Welcome{From: membership.NodeID(request.From), Cluster: membership.Cluster{ID: request.ClusterId, Lineage: request.Lineage}}
+	welcome := membership.Welcome{From: membership.NodeID(request.From),
+		Cluster: membership.Cluster{ID: request.ClusterId, Lineage: request.Lineage}}
 	return &peerpb.TakeInReply{Refusal: textOf(w.former.Welcome(welcome))}, nil
 }
 

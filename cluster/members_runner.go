@@ -157,7 +157,8 @@ func (m *Members) Start(n *Node, g Gossip) error {
 	self := membership.NodeID(n.Identity().NodeID)
 	logger := n.config.Logger.Named("members")
 	w.former = membership.NewFormer(membership.FormerConfig{
-		Self: self, Settings: m.config.Settings, Expect: m.config.Expect, Node: memberNode{w}, Gossip: memberGossip{w}, Peers: memberPeers{w},
+		Self: self, Settings: m.config.Settings, Expect: m.config.Expect, Node: memberNode{w}, Gossip: memberGossip{w},
+		Peers:  memberPeers{w},
 		Logger: logger, Clock: time.Now, Joins: w.stopExpecting,
 	})
 	w.keeper = membership.NewKeeper(membership.KeeperConfig{
@@ -327,7 +328,8 @@ func (w *memberRunner) checkMembership() {
 		w.emptySince = time.Now()
 	case time.Since(w.emptySince) > firstEntryTimeout:
 		w.warnedEmpty.Store(true)
-		w.node.logger.Warn("this node joined a cluster but has received no log entry: if the node that bootstrapped it is permanently gone, remove the data directory, which holds no data", "cluster", meta.ClusterID)
+		w.node.logger.Warn("this node joined a cluster but has received no log entry: if the node that bootstrapped it is permanently gone, remove the data directory, which holds no data",
+			"cluster", meta.ClusterID)
 	}
 }
 
@@ -348,7 +350,8 @@ func (w *memberRunner) publish() {
 
 func (w *memberRunner) metadata() gossip.Metadata {
 	r := w.report()
-	roles := map[membership.Role]gossip.Role{membership.RoleVoter: gossip.Voter, membership.RoleReader: gossip.Reader, membership.RoleRemoved: gossip.Removed}
+	roles := map[membership.Role]gossip.Role{membership.RoleVoter: gossip.Voter, membership.RoleReader: gossip.Reader,
+		membership.RoleRemoved: gossip.Removed}
 	return gossip.Metadata{
 		ClusterID: r.Cluster.ID, PeerAddr: r.Address, APIAddr: r.API, Role: roles[r.Role], Version: r.Version,
 		MinFeature: r.MinLevel, MaxFeature: r.MaxLevel, Expect: r.Expect, Founded: r.Configured,
@@ -363,7 +366,8 @@ func (w *memberRunner) report() membership.Report {
 		ID: membership.NodeID(s.NodeId), Cluster: membership.Cluster{ID: s.ClusterId, Lineage: s.Lineage},
 		Address: n.peers.port.Address(), API: w.config.APIAddress, Role: w.role(), Version: s.Version,
 		Configured: s.Servers > 0 || s.Applied > 0, MinLevel: w.config.minLevel, MaxLevel: w.config.maxLevel,
-		State: s.State, Leader: membership.NodeID(s.LeaderId), Term: s.Term, LastIndex: s.LastLogIndex, Committed: s.Committed, Applied: s.Applied,
+		State: s.State, Leader: membership.NodeID(s.LeaderId), Term: s.Term, LastIndex: s.LastLogIndex,
+		Committed: s.Committed, Applied: s.Applied,
 		Revision: s.Revision, LastContact: time.Duration(s.LastContact),
 	}
 	w.mu.Lock()

@@ -124,7 +124,15 @@ func (n *Node) startRaft(ctx context.Context, f storage) error {
 	if n.config.wrapLogs != nil {
 		log = n.config.wrapLogs(log)
 	}
-	watched := &diskFullLogStore{LogStore: raftlog.NewWatchLogs(log, dog), space: n.health.space, mustRetry: n.isSoleMemberTakeover, stop: ctx.Done(), isLeader: func() bool { return n.raftState() == raft.Leader }, fatal: n.fatal, baseIndex: n.raftFSM.baseIndex.Load}
+	watched := &diskFullLogStore{
+		LogStore:  raftlog.NewWatchLogs(log, dog),
+		space:     n.health.space,
+		mustRetry: n.isSoleMemberTakeover,
+		stop:      ctx.Done(),
+		isLeader:  func() bool { return n.raftState() == raft.Leader },
+		fatal:     n.fatal,
+		baseIndex: n.raftFSM.baseIndex.Load,
+	}
 	logs := raftlog.NewCache(watched, raftlog.DefaultCacheBytes)
 	var vote raft.StableStore = f.stable
 	if n.config.wrapStable != nil {

@@ -34,7 +34,8 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 		LastContact: int64(n.sinceContact()), WallClock: n.config.Clock().UnixNano(), HasRoom: n.health.space.Refusal() == nil,
 		FeatureLevel: sys.FeatureLevel, MaxFeatureLevel: fsm.FeatureLevel, Version: n.config.Version,
 		Servers: uint32(len(n.members().Servers)), ReadReplica: n.config.Peers != nil && n.config.Peers.ReadReplica,
-		Ready: n.Ready() == nil, Stopping: n.life.stopping.Load(), StartId: n.duplicates.startID[:], RunningFor: int64(time.Since(n.life.startedAt)),
+		Ready: n.Ready() == nil, Stopping: n.life.stopping.Load(), StartId: n.duplicates.startID[:],
+		RunningFor: int64(time.Since(n.life.startedAt)),
 	}
 	if gone := n.failover.deadLeader.Load(); gone != nil && *gone == leader {
 		reply.LeaderRefuses = true
@@ -43,7 +44,9 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 		reply.Quarantine = errors.Unwrap(why).Error()
 	}
 	if n.peers != nil {
-		reply.CommandsForwarded, reply.ReadIndexesAsked, reply.ReadIndexesAnswered = n.writes.forwarder.forwarded.Load(), n.reads.followerBatcher.requests.Load(), n.reads.served.Load()
+		reply.CommandsForwarded = n.writes.forwarder.forwarded.Load()
+		reply.ReadIndexesAsked = n.reads.followerBatcher.requests.Load()
+		reply.ReadIndexesAnswered = n.reads.served.Load()
 	}
 	return reply
 }

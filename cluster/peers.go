@@ -45,7 +45,8 @@ func (n *Node) openPeers() error {
 		return fmt.Errorf("peer port: %w", err)
 	}
 	p := &peers{port: port, connections: map[string]connection{}, full: map[raft.ServerID]bool{}}
-	p.addresses = &addressBook{self: raft.ServerID(n.Identity().NodeID), own: raft.ServerAddress(port.Address()), members: n.members, known: map[raft.ServerID]string{}}
+	p.addresses = &addressBook{self: raft.ServerID(n.Identity().NodeID), own: raft.ServerAddress(port.Address()),
+		members: n.members, known: map[raft.ServerID]string{}}
 	n.life.closers.add(p.close)
 	if id := n.Identity().ClusterID; id != "" {
 		port.SetCluster(id)

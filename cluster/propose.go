@@ -116,7 +116,8 @@ func (w *writePath) abandon(p *proposal, kind Kind, cause error) (fsm.Result, er
 		return w.resultOf(<-p.done)
 	}
 	w.inflight.remove(p)
-	return fsm.Result{}, &Error{Kind: kind, NotProposed: wasQueued && (!p.maybeProposed.Load() || seeded.IndeterminateAsNotProposed), Err: cause}
+	return fsm.Result{}, &Error{Kind: kind, NotProposed: wasQueued &&
+		(!p.maybeProposed.Load() || seeded.IndeterminateAsNotProposed), Err: cause}
 }
 
 // startProposer starts the goroutine that drains the queue. Commands are stamped from clock.

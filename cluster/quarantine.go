@@ -76,7 +76,8 @@ func (h *health) saveQuarantine(cause error) {
 	}
 	text := h.config.Clock().UTC().Format(time.RFC3339) + " " + cause.Error()
 	if err := identity.Folder(h.config.Folder).NoteQuarantine(text); err != nil {
-		h.logger.Error("saving the quarantine failed: after a restart this node will serve until the next consistency check", "error", err)
+		h.logger.Error("saving the quarantine failed: after a restart this node will serve until the next consistency check",
+			"error", err)
 	}
 }
 

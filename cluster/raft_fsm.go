@@ -279,7 +279,8 @@ func (r *raftFSM) install(in *receivedSnapshot) (err error) {
 		return err
 	}
 	if applied := r.machine.Applied(); in.meta.Index < applied {
-		return errors.Join(fmt.Errorf("snapshot at entry %d is stale: entry %d is already applied", in.meta.Index, applied), staged.Close())
+		return errors.Join(fmt.Errorf("snapshot at entry %d is stale: entry %d is already applied", in.meta.Index,
+			applied), staged.Close())
 	}
 	defer func() {
 		if p := recover(); p != nil {
@@ -345,7 +346,8 @@ func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
 	}
 	// Raft compacts the log once this returns, so verify that the flush covered the index.
 	if durable, _ := r.machine.Store().DurableApplied(); durable < sink.meta.Index {
-		return errors.Join(fmt.Errorf("store is durable up to entry %d, snapshot is at %d", durable, sink.meta.Index), sink.Cancel())
+		return errors.Join(fmt.Errorf("store is durable up to entry %d, snapshot is at %d", durable, sink.meta.Index),
+			sink.Cancel())
 	}
 	if err := r.saveIndex(raftlog.KeyDurable, sink.meta.Index); err != nil {
 		return errors.Join(err, sink.Cancel())

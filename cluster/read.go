@@ -204,7 +204,8 @@ func (r *readPath) readyInCluster() error {
 	case leader.NodeID == "" || leader.NodeID == r.nodeID():
 		return r.health.noLeaderError()
 	case !r.freshness.within(readyWithin):
-		return definite(NoLeader, fmt.Errorf("%s has applied up to entry %d and has not caught up with a read index from leader %s in the last %v", r.nodeID(), r.machine.Applied(), leader.NodeID, readyWithin))
+		return definite(NoLeader, fmt.Errorf("%s has applied up to entry %d and has not caught up with a read index from leader %s in the last %v",
+			r.nodeID(), r.machine.Applied(), leader.NodeID, readyWithin))
 	}
 	return nil
 }

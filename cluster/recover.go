@@ -149,7 +149,8 @@ func (r Recovery) plan(f identity.Folder) (name string, record RecoveryRecord, e
 // look reads all of the folder. What is damaged is refused here, while nothing is changed yet.
 func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 	if noted, err := f.Quarantine(); err != nil || noted != "" {
-		return record, errors.Join(err, fmt.Errorf("the node in %s is quarantined (%s): recover from another node, or from a backup; docs/CHECK.md says what to do when there is neither", f, noted))
+		return record, errors.Join(err, fmt.Errorf("the node in %s is quarantined (%s): recover from another node, or from a backup; docs/CHECK.md says what to do when there is neither",
+			f, noted))
 	}
 	meta, err := identity.Load(f)
 	if err != nil {
@@ -185,10 +186,12 @@ func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 			return err
 		}
 		if !has {
-			return fmt.Errorf("%s belongs to cluster %s but has none of its data: remove the data directory; nothing is lost", meta.NodeID, meta.ClusterID)
+			return fmt.Errorf("%s belongs to cluster %s but has none of its data: remove the data directory; nothing is lost",
+				meta.NodeID, meta.ClusterID)
 		}
 		for _, s := range raft.DecodeConfiguration(members).Servers {
-			record.Members = append(record.Members, RecoveredMember{NodeID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
+			record.Members = append(record.Members,
+				RecoveredMember{NodeID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
 		}
 		record.Revision = record.LastIndex + sys.Base
 		record.Above = record.Revision + RevisionLeap

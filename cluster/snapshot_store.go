@@ -108,7 +108,8 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("snapshot version %d, want %d", version, raft.SnapshotVersionMax)
 	}
-	meta := raft.SnapshotMeta{Version: version, ID: liveID, Index: index, Term: term, Configuration: members, ConfigurationIndex: membersIndex}
+	meta := raft.SnapshotMeta{Version: version, ID: liveID, Index: index, Term: term, Configuration: members,
+		ConfigurationIndex: membersIndex}
 	return &snapshotSink{snapshots: s, meta: meta}, nil
 }
 

@@ -69,7 +69,8 @@ func (n *Node) Status() (Status, error) {
 		State: n.raft.State().String(), Ready: n.Ready() == nil, Term: n.raft.CurrentTerm(),
 		Committed: n.raft.CommitIndex(), Applied: n.machine.Applied(), Durable: durable,
 		FirstLog: first, LastLog: last,
-		LogBytes: n.logs.AppendedBytes() - n.raftFSM.snapshotAt.Load(), Queued: queued, Disk: n.Disk(), DamagedStores: n.DamagedStores(),
+		LogBytes: n.logs.AppendedBytes() - n.raftFSM.snapshotAt.Load(), Queued: queued, Disk: n.Disk(),
+		DamagedStores: n.DamagedStores(),
 	}, nil
 }
 

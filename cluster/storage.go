@@ -56,8 +56,17 @@ func (n *Node) attachStorage(meta identity.Meta, f storage) {
 	n.snapshots = newSnapshotStore(f.store)
 	n.snapshots.quarantined = n.Quarantine
 	n.consistency.checkpoints = &checkpoints{applied: n.machine.Applied()}
-	n.raftFSM = &raftFSM{machine: n.machine, events: n.config.Events, fatal: n.fatal, appended: f.logs.AppendedBytes, inflight: n.writes.inflight, onSkipped: n.writes.retrySkipped, onApplied: n.leadership.observeTimestamp, checkpoints: n.consistency.checkpoints,
-		onReplaced: n.maintenance.purgeState.invalidate}
+	n.raftFSM = &raftFSM{
+		machine:     n.machine,
+		events:      n.config.Events,
+		fatal:       n.fatal,
+		appended:    f.logs.AppendedBytes,
+		inflight:    n.writes.inflight,
+		onSkipped:   n.writes.retrySkipped,
+		onApplied:   n.leadership.observeTimestamp,
+		checkpoints: n.consistency.checkpoints,
+		onReplaced:  n.maintenance.purgeState.invalidate,
+	}
 	n.life.closers.add(f.stable.Close)
 	n.life.closers.add(f.logs.Close)
 	n.life.closers.add(n.machine.Close)
@@ -87,10 +96,12 @@ func (n *Node) firstIdentity() (identity.Meta, error) {
 func (n *Node) checkStorage(f storage) error {
 	sys := f.store.System()
 	if sys.ClusterID != "" && sys.ClusterID != n.Identity().ClusterID {
-		return fmt.Errorf("store belongs to cluster %s, but %s belongs to %s: the data directories of two nodes were mixed", sys.ClusterID, n.config.Folder, n.Identity().ClusterID)
+		return fmt.Errorf("store belongs to cluster %s, but %s belongs to %s: the data directories of two nodes were mixed",
+			sys.ClusterID, n.config.Folder, n.Identity().ClusterID)
 	}
 	if sys.FeatureLevel > fsm.FeatureLevel {
-		return fmt.Errorf("store has feature level %d, this release knows %d: start a later release", sys.FeatureLevel, fsm.FeatureLevel)
+		return fmt.Errorf("store has feature level %d, this release knows %d: start a later release", sys.FeatureLevel,
+			fsm.FeatureLevel)
 	}
 	first, err := f.logs.FirstIndex()
 	if err != nil {
@@ -101,7 +112,8 @@ func (n *Node) checkStorage(f storage) error {
 		return err
 	}
 	if first > sys.Applied+1 {
-		return fmt.Errorf("log begins at entry %d, store ends at entry %d (it was durable up to entry %d): the entries between are lost; "+corruptionRemedy, first, sys.Applied, durable)
+		return fmt.Errorf("log begins at entry %d, store ends at entry %d (it was durable up to entry %d): the entries between are lost; "+corruptionRemedy,
+			first, sys.Applied, durable)
 	}
 	if _, err := f.logs.Verify(sys.Applied); err != nil {
 		return fmt.Errorf("log is corrupt; "+corruptionRemedy+": %w", err)
@@ -114,7 +126,8 @@ func (n *Node) checkStorage(f storage) error {
 		return err
 	}
 	if term == 0 && (first > 0 || sys.Applied > 0) {
-		return fmt.Errorf("vote file has no term, but the log begins at entry %d and the store ends at entry %d: "+corruptionRemedy, first, sys.Applied)
+		return fmt.Errorf("vote file has no term, but the log begins at entry %d and the store ends at entry %d: "+corruptionRemedy,
+			first, sys.Applied)
 	}
 	return nil
 }
@@ -138,11 +151,14 @@ func (n *Node) checkLastIndexes(f storage, applied, durable uint64) error {
 		return err
 	}
 	if applied > last && installed <= last {
-		return fmt.Errorf("%s ends at entry %d, but the store has entry %d, so the log has lost entries: "+corruptionRemedy+": %w", f.logs.File(), last, applied, raftlog.ErrDamaged)
+		return fmt.Errorf("%s ends at entry %d, but the store has entry %d, so the log has lost entries: "+corruptionRemedy+": %w",
+			f.logs.File(), last, applied, raftlog.ErrDamaged)
 	}
 	if applied < durable {
-		n.logger.Error("store has lost durable writes because its MANIFEST is corrupt: replaying them from the log", "folder", n.config.Folder, "ends_at", applied, "was_durable_to", durable)
-		n.config.Events.rebuilt("", fmt.Errorf("store ends at entry %d, it was durable up to entry %d: %w", applied, durable, store.ErrDamaged))
+		n.logger.Error("store has lost durable writes because its MANIFEST is corrupt: replaying them from the log",
+			"folder", n.config.Folder, "ends_at", applied, "was_durable_to", durable)
+		n.config.Events.rebuilt("", fmt.Errorf("store ends at entry %d, it was durable up to entry %d: %w", applied,
+			durable, store.ErrDamaged))
 	}
 	return nil
 }
@@ -151,7 +167,8 @@ func (n *Node) checkLastIndexes(f storage, applied, durable uint64) error {
 // were applied. The exception is an installed snapshot, which leaves no entries up to its index.
 func checkLogCoversDurable(f storage, last, durable, installed uint64) error {
 	if last < durable && installed <= last {
-		return fmt.Errorf("%s ends at entry %d, but the store was durable up to entry %d, so the log has lost entries: "+corruptionRemedy+": %w", f.logs.File(), last, durable, raftlog.ErrDamaged)
+		return fmt.Errorf("%s ends at entry %d, but the store was durable up to entry %d, so the log has lost entries: "+corruptionRemedy+": %w",
+			f.logs.File(), last, durable, raftlog.ErrDamaged)
 	}
 	return nil
 }

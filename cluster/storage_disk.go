@@ -66,7 +66,8 @@ func (n *Node) openLogs(dir identity.Folder, fresh bool) (f storage, err error) 
 // simply repeated.
 func (n *Node) initIdentity(dir identity.Folder, st *store.Store) (identity.Meta, error) {
 	if at := st.System().Applied; at > 0 {
-		return identity.Meta{}, fmt.Errorf("%s is missing, but the store ends at entry %d: restore the file from a copy", dir.Meta(), at)
+		return identity.Meta{}, fmt.Errorf("%s is missing, but the store ends at entry %d: restore the file from a copy",
+			dir.Meta(), at)
 	}
 	meta, err := n.firstIdentity()
 	if err != nil {
@@ -87,9 +88,11 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 		return err
 	}
 	if disk := m.health.space.State(); disk.Reserve > 0 && disk.Free < bytes+disk.Resume {
-		return fmt.Errorf("rewriting the store needs %d bytes plus a reserve of %d, but %s has %d free", bytes, disk.Resume, disk.Folder, disk.Free)
+		return fmt.Errorf("rewriting the store needs %d bytes plus a reserve of %d, but %s has %d free", bytes,
+			disk.Resume, disk.Folder, disk.Free)
 	}
-	if err := pollUntil(ctx, "a backup, export or long query that still reads the deleted data", func() (bool, error) { return st.OldestRead() >= index, nil }); err != nil {
+	if err := pollUntil(ctx, "a backup, export or long query that still reads the deleted data",
+		func() (bool, error) { return st.OldestRead() >= index, nil }); err != nil {
 		return err
 	}
 	if err := m.raftFSM.exclusive(st.Stir); err != nil {
@@ -134,7 +137,8 @@ func (m *maintenance) checkNoOldCopies() error {
 	}
 	paths, err := identity.Folder(m.config.Folder).Copies()
 	if err == nil && len(paths) > 0 {
-		err = fmt.Errorf("older copies of the data exist: %s; wait until they are removed automatically, or delete them", strings.Join(paths, ", "))
+		err = fmt.Errorf("older copies of the data exist: %s; wait until they are removed automatically, or delete them",
+			strings.Join(paths, ", "))
 	}
 	return err
 }

@@ -69,7 +69,8 @@ func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*
 		return nil, errors.Join(corruption, err)
 	}
 	if first != 1 {
-		return nil, fmt.Errorf("store is corrupt and cannot be rebuilt from the log, which begins at entry %d: "+corruptionRemedy+": %w", first, corruption)
+		return nil, fmt.Errorf("store is corrupt and cannot be rebuilt from the log, which begins at entry %d: "+corruptionRemedy+": %w",
+			first, corruption)
 	}
 	if _, err := f.logs.Verify(0); err != nil {
 		return nil, fmt.Errorf("store and log are both corrupt: "+corruptionRemedy+": %w", errors.Join(corruption, err))
@@ -107,7 +108,8 @@ func checkLogComplete(f storage) error {
 		return err
 	}
 	if installed > last {
-		return fmt.Errorf("%s ends at entry %d, but an installed snapshot ended at entry %d: "+corruptionRemedy, f.logs.File(), last, installed)
+		return fmt.Errorf("%s ends at entry %d, but an installed snapshot ended at entry %d: "+corruptionRemedy,
+			f.logs.File(), last, installed)
 	}
 	return checkLogCoversDurable(f, last, durable, installed)
 }

@@ -36,7 +36,8 @@ func (t *Transport) handleHeartbeat(rpc raft.RPC) {
 	}
 	now := time.Now()
 	t.lastHeartbeat.Store(&now)
-	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: request.Term, Success: true}, nil)
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
+		Term: request.Term, Success: true}, nil)
 	select {
 	case t.heartbeats <- withoutResponse(request): // resets Raft's election timer
 	default:
