@@ -17,7 +17,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A trio is a cluster of several nodes in this process, three if nothing else is said, over a network in memory.
+// A trio is an in-process cluster, usually of three nodes, over an in-memory network.
 type trio struct {
 	t       testing.TB
 	network *network
@@ -25,7 +25,7 @@ type trio struct {
 	configs []Config
 }
 
-// peerConfig is of one of several nodes in memory.
+// peerConfig returns the configuration of in-memory node i.
 func (c *trio) peerConfig(i int) Config {
 	config := testConfig(c.t)
 	config.Name = fmt.Sprintf("n%d", i+1)
@@ -38,7 +38,8 @@ func (c *trio) peerConfig(i int) Config {
 
 func addressOf(i int) string { return fmt.Sprintf("10.0.0.%d:50052", i+1) }
 
-// newTrio founds a cluster of several nodes, changed before they start, and waits until all of them are ready.
+// newTrio bootstraps a cluster and waits until all nodes are ready. change, if not nil, adjusts each configuration
+// first.
 func newTrio(t testing.TB, size int, change func(i int, c *Config)) *trio {
 	t.Helper()
 	c := &trio{t: t, network: newNetwork(), nodes: make([]*Node, size), configs: make([]Config, size)}
@@ -67,7 +68,7 @@ func (c *trio) open(i int) *Node {
 	return n
 }
 
-// found makes these nodes, which wait, the voters of a cluster.
+// found bootstraps a cluster with these nodes as its voters.
 func (c *trio) found(nodes ...*Node) {
 	c.t.Helper()
 	var members []Server
@@ -84,7 +85,7 @@ func (c *trio) found(nodes ...*Node) {
 	}
 }
 
-// ready waits until every node that runs is fresh.
+// ready waits until every running node is ready.
 func (c *trio) ready() {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -94,7 +95,7 @@ func (c *trio) ready() {
 	}
 }
 
-// stop closes what runs, all at once: a node that goes alone would wait for the others.
+// stop closes the running nodes concurrently: a node that closes alone would wait for the others.
 func (c *trio) stop() {
 	var all sync.WaitGroup
 	for i, n := range c.nodes {
@@ -111,7 +112,7 @@ func (c *trio) stop() {
 	all.Wait()
 }
 
-// leader waits for a leader among the nodes that run, but for some, and returns it with its number.
+// leader waits for a leader among the running nodes, except those listed, and returns it with its index.
 func (c *trio) leader(but ...int) (*Node, int) {
 	c.t.Helper()
 	ctx := timeout(c.t)
@@ -137,7 +138,7 @@ func contains(all []int, i int) bool {
 	return false
 }
 
-// followers are the numbers of the nodes that run and are not the leader.
+// followers returns the indexes of the running nodes other than the leader.
 func (c *trio) followers(leader int) []int {
 	var all []int
 	for i, n := range c.nodes {
@@ -148,7 +149,7 @@ func (c *trio) followers(leader int) []int {
 	return all
 }
 
-// wait lets a moment pass, and fails the test when there was nothing for too long.
+// wait pauses briefly, and fails the test once ctx has ended.
 func (c *trio) wait(ctx context.Context, what string) {
 	c.t.Helper()
 	select {
@@ -167,7 +168,7 @@ func (c *trio) until(what string, is func() bool) {
 	}
 }
 
-// crash ends a node as kill -9 does for the others: at once, without a word.
+// crash stops a node the way kill -9 appears to its peers.
 func (c *trio) crash(i int) {
 	c.t.Helper()
 	n := c.nodes[i]
@@ -178,7 +179,7 @@ func (c *trio) crash(i int) {
 	}
 }
 
-// agree waits until all nodes that run have applied the same entry, and compares their digests.
+// agree waits until all running nodes have applied the same index, and compares their digests.
 func (c *trio) agree() {
 	c.t.Helper()
 	c.until("the nodes to have applied the same", func() bool {
@@ -208,12 +209,12 @@ func (c *trio) agree() {
 	}
 }
 
-// repeatable is a command that makes session i and may be tried again.
+// repeatable returns a command that creates session i and has a request id.
 func repeatable(t testing.TB, i int) []byte {
 	return again(t, i, &logpb.Command{Operation: &logpb.Command_CreateSession{CreateSession: &logpb.CreateSession{Session: &pb.Session{Id: sessionID(i)}}}})
 }
 
-// again is a command that may be proposed as often as it takes.
+// again encodes a command with a request id, so that it can be retried.
 func again(t testing.TB, i int, c *logpb.Command) []byte {
 	id := make([]byte, fsm.RequestIDBytes)
 	binary.BigEndian.PutUint64(id, uint64(i)+1)

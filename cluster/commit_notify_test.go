@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestAFollowerHearsOfCommitsAtOnce: the leader tells an idle follower of commits only every now and then. Reads there, and writes through it, do
-// not wait for that.
+// TestAFollowerHearsOfCommitsAtOnce: the leader sends an idle follower the commit index only every Timing.Commit. Reads
+// on the follower, and writes through it, must not wait for that.
 func TestAFollowerHearsOfCommitsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, func(_ int, config *Config) { config.Timing.Commit = 5 * time.Second })

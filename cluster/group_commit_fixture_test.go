@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// gatheringLogs hold up the appends of commands until so many are there: those held up, and those that wait behind them.
+// gatheringLogs blocks appends of commands, so that a test can let a given number accumulate.
 type gatheringLogs struct {
 	raft.LogStore
 	hold atomic.Pointer[chan struct{}]
@@ -36,7 +36,7 @@ func (l *gatheringLogs) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-// gather holds up a node's log while work begins, until it has so many commands.
+// gather blocks a node's log, calls begin, and unblocks the log once that many commands are blocked or queued.
 func (l *gatheringLogs) gather(t *testing.T, n *Node, many int, begin func()) {
 	t.Helper()
 	hold := make(chan struct{})

@@ -13,7 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 )
 
-// A grapevine is gossip in one process: everybody hears everything at once. It loses nothing, suspects nobody, and knows no secrets.
+// A grapevine is fake gossip in one process. Every node sees every change at once; it has no loss, no failure detection
+// and no encryption.
 type grapevine struct {
 	mu      sync.Mutex
 	live    map[string]gossip.Member
@@ -48,7 +49,7 @@ func (g *grapevine) tellLocked() {
 	g.changed = make(chan struct{})
 }
 
-// An ear is the grapevine as one node has it: nothing of other clusters once it has one.
+// An ear is one node's view of the grapevine. Once the node has a cluster, it hides other clusters.
 type ear struct {
 	vine   *grapevine
 	nodeID string
@@ -96,7 +97,7 @@ func (e ear) Update(m gossip.Metadata) error {
 	return nil
 }
 
-// A company is nodes that find each other.
+// A company is a set of nodes that discover each other.
 type company struct {
 	t       testing.TB
 	network *network
@@ -104,13 +105,13 @@ type company struct {
 	staff   []*worker
 }
 
-// A worker is one node, which may be stopped and started.
+// A worker is one node, which can be stopped and restarted.
 type worker struct {
 	company *company
 	config  Config
 	members MembersConfig
 	address string
-	// gossip opens what the node hears others by, the grapevine when nil.
+	// gossip opens the node's gossip. If it is nil, the node uses the grapevine.
 	gossip func(nodeID string, said gossip.Metadata) Gossip
 
 	node  *Node
@@ -123,7 +124,7 @@ func newCompany(t testing.TB) *company {
 	return c
 }
 
-// hire makes a node, which is not started.
+// hire creates a node without starting it.
 func (c *company) hire(config Config, members MembersConfig) *worker {
 	i := len(c.staff)
 	w := &worker{company: c, config: config, members: members, address: addressOf(i)}
@@ -168,7 +169,7 @@ func (w *worker) start() {
 
 func (w *worker) id() string { return w.node.Identity().NodeID }
 
-// stop ends a node as SIGTERM does when it leaves, as kill -9 does otherwise.
+// stop stops a node: as SIGTERM does if it leaves, else as kill -9 does.
 func (w *worker) stop(leaves bool) {
 	if w.node == nil {
 		return
@@ -187,7 +188,7 @@ func (w *worker) stop(leaves bool) {
 	}
 }
 
-// stop ends all that runs, at once: a node that goes alone would wait for the others.
+// stop stops all running nodes concurrently: a node that closes alone would wait for the others.
 func (c *company) stop() {
 	for _, w := range c.staff {
 		if w.node != nil {
@@ -228,7 +229,7 @@ func (c *company) until(what string, is func() bool) {
 	}
 }
 
-// leader is the node that leads and is ready, nil for none.
+// leader returns the ready leader, or nil.
 func (c *company) leader() *worker {
 	for _, w := range c.staff {
 		if w.node == nil {
@@ -241,7 +242,7 @@ func (c *company) leader() *worker {
 	return nil
 }
 
-// has waits until every node that runs knows these voters and non-voters, and no others, in one cluster.
+// has waits until every running node is in one cluster with exactly these voters and non-voters.
 func (c *company) has(voters, others []*worker) {
 	c.t.Helper()
 	want := map[string]bool{}
@@ -270,7 +271,7 @@ func (c *company) has(voters, others []*worker) {
 	})
 }
 
-// addressed waits until the configuration has every node of these where it is.
+// addressed waits until the configuration has the current address of each of these nodes.
 func (c *company) addressed(workers ...*worker) {
 	c.t.Helper()
 	c.until("the new addresses", func() bool {

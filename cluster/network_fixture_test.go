@@ -17,16 +17,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/memnet"
 )
 
-// A network joins ports in memory. As with TCP nothing is lost on a link that is cut, only late, until one end gives up. It does not
-// authenticate anybody; it refuses what is for another node or cluster, as the real port does.
+// A network connects ports in memory. As with TCP, data on a cut link is delayed and not lost, until one end gives up.
+// It does not authenticate. Like the real port, it refuses connections meant for another node or cluster.
 type network struct {
 	mu    sync.Mutex
 	ports map[string]*memoryPort
-	// cut are links, from one address to another, over which nothing goes; changed is closed and replaced when that changes.
+	// cut holds the directed links that carry no data. changed is closed and replaced when it changes.
 	cut     map[[2]string]bool
 	changed chan struct{}
 	links   map[*link]struct{}
-	// streams counts those of Raft that were asked for, by the address they were to lead to.
+	// streams counts the Raft streams dialled, by target address.
 	streams map[string]int
 }
 
@@ -34,15 +34,15 @@ func newNetwork() *network {
 	return &network{ports: map[string]*memoryPort{}, cut: map[[2]string]bool{}, changed: make(chan struct{}), links: map[*link]struct{}{}, streams: map[string]int{}}
 }
 
-// streamsTo is how many streams of Raft to an address were asked for.
+// streamsTo returns how many Raft streams were dialled to an address.
 func (w *network) streamsTo(address string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.streams[address]
 }
 
-// pipes are connections in memory to one listener. Not those of grpc/test/bufconn: each of them starts two timers that are due at once, which
-// at times crashes the race detector in a bubble (go1.26).
+// pipes are in-memory connections to one listener. They replace grpc/test/bufconn, whose immediately due timers
+// sometimes crash the race detector under testing/synctest (go1.26).
 type pipes struct {
 	net.Listener
 	host memnet.Host
@@ -89,7 +89,7 @@ func (w *network) cutOff(address string, off bool) {
 	w.changedLocked()
 }
 
-// cutLink cuts the way from one address to another, or heals it.
+// cutLink cuts or heals the link from one address to another.
 func (w *network) cutLink(from, to string, off bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,7 +102,7 @@ func (w *network) changedLocked() {
 	w.changed = make(chan struct{})
 }
 
-// crash ends every link of an address and frees it, as the death of a process does.
+// crash closes every link of an address and frees it, as when a process exits.
 func (w *network) crash(address string) {
 	w.mu.Lock()
 	delete(w.ports, address)
@@ -110,7 +110,7 @@ func (w *network) crash(address string) {
 	w.crashLinks(address)
 }
 
-// refuse ends every link of an address, and refuses new ones until the port is put back.
+// refuse closes every link of an address, and refuses new ones until the returned function is called.
 func (w *network) refuse(address string) (putBack func()) {
 	w.mu.Lock()
 	p := w.ports[address]
@@ -183,7 +183,7 @@ func (w *network) link(c net.Conn, from, to string) *link {
 	return l
 }
 
-// A link is the dialling end of a connection: it holds up both directions while they are cut.
+// A link is the dialling end of a connection. It blocks each direction while that is cut.
 type link struct {
 	net.Conn
 	network  *network

@@ -86,7 +86,7 @@ func (l *heldLog) releaseAll() {
 	}
 }
 
-// proposing is a node of which only the road to the log is there, and its log. Only inside of a bubble.
+// proposing returns a node with only its write path running, and its fake log. It needs testing/synctest.
 func proposing(t *testing.T, clock func() time.Time, change ...func(*Node, *proposer)) (*Node, *heldLog) {
 	n := newNode(Config{Clock: clock}.withDefaults())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -156,7 +156,8 @@ func TestCommandsGatherWhileEntriesAreInFlight(t *testing.T) {
 	})
 }
 
-// TestCommandsGatherWhileTheLogWrites: the next entry is made when the log has taken the one before, or never will.
+// TestCommandsGatherWhileTheLogWrites: the next entry is proposed once the log has stored the previous one, or has
+// failed to.
 func TestCommandsGatherWhileTheLogWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, l := proposing(t, time.Now)
@@ -268,8 +269,8 @@ func TestCallerWhoGivesUp(t *testing.T) {
 	})
 }
 
-// TestACommandThatWasOnItsWayForTooLongIsNotTriedAgain: a leader that was stopped for long finds that it leads no more. What it had in its
-// log may have taken effect so long ago that nobody remembers.
+// TestACommandThatWasOnItsWayForTooLongIsNotTriedAgain: a leader that was suspended for long finds that it has been
+// deposed. The idempotency records of the commands in its log may have expired.
 func TestACommandThatWasOnItsWayForTooLongIsNotTriedAgain(t *testing.T) {
 	for _, c := range []struct {
 		name    string

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// A forger sends requests in the name of a node: those that it could have sent, had one of its goroutines been slow.
+// A forger sends requests in the name of a node: ones that it could have sent if one of its goroutines had been slow.
 type forger struct {
 	*raft.NetworkTransport
 	header raft.RPCHeader
@@ -49,8 +49,9 @@ func lastLog(t *testing.T, n *Node) (last raft.Log) {
 	return last
 }
 
-// TestAFormerLeaderDoesNotCommitWhatOnlyItHas: a leader that was cut off has entries that nobody else has. The next leader may have been slow to write its first request, which
-// then has no entries, and a commit index from after that. Raft would apply the entries of the former leader.
+// TestAFormerLeaderDoesNotCommitWhatOnlyItHas: a partitioned leader has entries that no other node has. The next leader
+// may be slow to build its first request, which then has no entries but a later commit index. Without clampCommitIndex,
+// Raft would apply the former leader's entries.
 func TestAFormerLeaderDoesNotCommitWhatOnlyItHas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
@@ -61,7 +62,7 @@ func TestAFormerLeaderDoesNotCommitWhatOnlyItHas(t *testing.T) {
 
 		c.network.cutOff(addressOf(at), true)
 		var proposed sync.WaitGroup
-		proposed.Go(func() { // which works in the end, in another entry
+		proposed.Go(func() { // succeeds in the end, in another entry
 			if r, err := former.Propose(timeout(t), repeatable(t, 1)); err != nil || r.Err != nil {
 				t.Errorf("the write of the former leader: %v, %v", err, r.Err)
 			}
@@ -92,8 +93,8 @@ func TestAFormerLeaderDoesNotCommitWhatOnlyItHas(t *testing.T) {
 	})
 }
 
-// TestAHeartbeatOfTheNextLeaderGivesNoEntryItsTerm: a leader that hears of the next one only by a heartbeat may be about to store an entry. That would count as one of
-// the next leader's, and be kept.
+// TestAHeartbeatOfTheNextLeaderGivesNoEntryItsTerm: a leader that learns of its successor from a heartbeat may be about
+// to store an entry. That entry must not get the successor's term, under which it would be kept.
 func TestAHeartbeatOfTheNextLeaderGivesNoEntryItsTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
@@ -120,7 +121,8 @@ func TestAHeartbeatOfTheNextLeaderGivesNoEntryItsTerm(t *testing.T) {
 	})
 }
 
-// TestWhatALeaderReadTooLateIsNotSent: once another leads, the log may change under those who read it to send it.
+// TestWhatALeaderReadTooLateIsNotSent: once another node is the leader, the log may change while entries are read for
+// sending.
 func TestWhatALeaderReadTooLateIsNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
@@ -134,7 +136,7 @@ func TestWhatALeaderReadTooLateIsNotSent(t *testing.T) {
 	})
 }
 
-// TestAnHeirThatDoesNotAnswerHoldsNobodyUp: Raft takes no command while it waits for that.
+// TestAnHeirThatDoesNotAnswerHoldsNobodyUp: Raft accepts no commands while it waits for a transfer target.
 func TestAnHeirThatDoesNotAnswerHoldsNobodyUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
@@ -152,7 +154,7 @@ func TestAnHeirThatDoesNotAnswerHoldsNobodyUp(t *testing.T) {
 	})
 }
 
-// TestALateSnapshotTakesNothingBack sends a follower a snapshot that its leader has given up long ago.
+// TestALateSnapshotTakesNothingBack sends a follower a snapshot that is older than its state.
 func TestALateSnapshotTakesNothingBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
@@ -188,7 +190,7 @@ func TestALateSnapshotTakesNothingBack(t *testing.T) {
 	})
 }
 
-// TestALogThatASnapshotOvertookIsGone: its last entries may never have been agreed on, and a backup that follows the log would take them in.
+// TestALogThatASnapshotOvertookIsGone: its last entries may be uncommitted, and an incremental backup would copy them.
 func TestALogThatASnapshotOvertookIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, small)
@@ -218,7 +220,7 @@ func TestALogThatASnapshotOvertookIsGone(t *testing.T) {
 	})
 }
 
-// TestAStartForgetsWhatASnapshotOvertook: the node died when the rows of the snapshot were there, and its old log still was, too.
+// TestAStartForgetsWhatASnapshotOvertook: the node crashed after installing a snapshot and before deleting its old log.
 func TestAStartForgetsWhatASnapshotOvertook(t *testing.T) {
 	c := newTrio(t, 3, func(i int, config *Config) {
 		small(i, config)
@@ -250,7 +252,7 @@ func TestAStartForgetsWhatASnapshotOvertook(t *testing.T) {
 	c.wantOnce(sessions)
 }
 
-// TestNothingIsAppliedWhileRaftEnds: it may have dropped the entries before.
+// TestNothingIsAppliedWhileRaftEnds: during shutdown Raft may have dropped earlier entries.
 func TestNothingIsAppliedWhileRaftEnds(t *testing.T) {
 	n := start(t, testConfig(t))
 	ready(t, n)
@@ -264,12 +266,13 @@ func TestNothingIsAppliedWhileRaftEnds(t *testing.T) {
 	}
 }
 
-// TestANodeEndsWhoseLogLacksWhatRaftTakesForWritten: after an append that failed Raft goes on with a change of the members, and with a last entry that was removed.
+// TestANodeEndsWhoseLogLacksWhatRaftTakesForWritten: after a failed append, Raft would carry on with the configuration
+// change, or with a last entry that was truncated.
 func TestANodeEndsWhoseLogLacksWhatRaftTakesForWritten(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		kind raft.LogType
-		// cut is from where the log is removed, 0 for nowhere; rows is up to where it is in the rows of a snapshot.
+		// cut is the index from which the log is truncated, or 0. rows is the index of the installed snapshot.
 		cut, rows   uint64
 		leads, ends bool
 	}{
@@ -311,7 +314,7 @@ func TestANodeEndsWhoseLogLacksWhatRaftTakesForWritten(t *testing.T) {
 	}
 }
 
-// TestNothingIsToldFromWrongRows, to those neither who have waited since before.
+// TestNothingIsToldFromWrongRows: a quarantined node also withholds results from callers that were already waiting.
 func TestNothingIsToldFromWrongRows(t *testing.T) {
 	n := start(t, testConfig(t))
 	ready(t, n)

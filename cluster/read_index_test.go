@@ -12,7 +12,8 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
-// TestReadsGoOnWhileTheLeadersDiskHangs: Raft then answers nothing, and takes no more than 64 questions, but its heartbeats go on.
+// TestReadsGoOnWhileTheLeadersDiskHangs: Raft's main goroutine then blocks and VerifyLeader blocks after 64 calls, but
+// heartbeats continue.
 func TestReadsGoOnWhileTheLeadersDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hold [3]atomic.Pointer[chan struct{}]
@@ -42,7 +43,7 @@ func TestReadsGoOnWhileTheLeadersDiskHangs(t *testing.T) {
 	})
 }
 
-// TestAReadIndexCarriesItsTerm: by it a follower knows whether its own entries are those that are agreed upon.
+// TestAReadIndexCarriesItsTerm: a follower needs the term to know whether its own entries are the committed ones.
 func TestAReadIndexCarriesItsTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
@@ -64,7 +65,8 @@ func TestAReadIndexCarriesItsTerm(t *testing.T) {
 	})
 }
 
-// TestAQuestionAnswersForItsNode: the leader of three asks nobody else for a follower's read, the leader of five does.
+// TestAQuestionAnswersForItsNode: for a follower's read, the leader of three nodes contacts no other node; the leader
+// of five does.
 func TestAQuestionAnswersForItsNode(t *testing.T) {
 	for size, alone := range map[int]bool{3: true, 5: false} {
 		synctest.Test(t, func(t *testing.T) {
