@@ -140,7 +140,7 @@ func (r *rig) invent(v *inventor, m protoreflect.MethodDescriptor) (protobuf.Mes
 	req, reply := newMessage(r.t, m.Input()), newMessage(r.t, m.Output())
 	v.message(req.ProtoReflect(), 4)
 	name := "/" + string(m.Parent().FullName()) + "/" + string(m.Name())
-	ctx, cancel := context.WithTimeout(r.t.Context(), callPatience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), callTimeout)
 	defer cancel()
 	if !m.IsStreamingClient() && !m.IsStreamingServer() {
 		return req, r.conn.Invoke(ctx, name, req, reply)
@@ -179,15 +179,15 @@ func newMessage(t *testing.T, d protoreflect.MessageDescriptor) protobuf.Message
 
 func FuzzPlaces(f *testing.F) {
 	system := store.System{Lineage: testLineage}
-	page := tokens{system: system, tenant: graph.DefaultTenant, field: tokenField}
-	f.Add(page.seal(1, 2))
+	page := tokenCodec{system: system, tenant: graph.DefaultTenant, field: tokenField}
+	f.Add(page.sign(1, 2))
 	f.Add("abcdef01-0000000000000002-00000000")
 	for _, text := range samples.Texts(f, 63) {
 		f.Add(base64.RawURLEncoding.EncodeToString(text))
 		f.Add(eventID(testLineage, store.EventKey{Revision: graph.Revision(len(text)), Ordinal: uint32(text[0])}))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if a, b, err := page.open(text); err == nil && page.seal(a, b) != text {
+		if a, b, err := page.verify(text); err == nil && page.sign(a, b) != text {
 			t.Errorf("token %q is read as %d, %d", text, a, b)
 		}
 		if k, err := parseEventID(text, testLineage); err == nil && eventID(testLineage, k) != text {

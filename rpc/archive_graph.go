@@ -20,15 +20,15 @@ import (
 
 var _ archival.Graph = Archives{}
 
-// Archives is the graph as archival works on it.
+// Archives gives the archiver access to the graph: it implements archival.Graph and archival.Sessions.
 type Archives struct{ server *Server }
 
-// Archives is what an archiver works on.
+// Archives returns the graph for an archiver to work on.
 func (s *Server) Archives() Archives { return Archives{s} }
 
-// Look tells how a session stands.
+// Look gets the current status of a session.
 func (a Archives) Look(ctx context.Context, id string) (archival.Session, error) {
-	st, err := a.server.read(ctx)
+	st, err := a.server.beginRead(ctx)
 	if err != nil {
 		return archival.Session{}, err
 	}
@@ -51,10 +51,10 @@ func (a Archives) Look(ctx context.Context, id string) (archival.Session, error)
 	return s, err
 }
 
-// Export writes a session as JSON Lines. One with edges that are hidden, as their other end is being restored or removed, is refused: they would leave the graph with it,
-// and its archive not have them.
+// Export writes a session as JSON Lines. It refuses a session with hidden edges, whose other end is being restored or
+// removed: they would be evicted with the session but be missing from its archive.
 func (a Archives) Export(ctx context.Context, id string, revision uint64, w io.Writer) (done archival.Extent, err error) {
-	st, err := a.server.read(ctx)
+	st, err := a.server.beginRead(ctx)
 	if err != nil {
 		return done, err
 	}
@@ -81,7 +81,7 @@ func (a Archives) Export(ctx context.Context, id string, revision uint64, w io.W
 		return done, err
 	case edges != ex.touching:
 		return done, &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSweeping, ResourceType: "session", ResourceName: id,
-			Message: "session " + id + " has edges to something that is being restored or removed: try again when that is done"}
+			Message: "session " + id + " has edges to records that are being restored or removed: retry when that has finished"}
 	}
 	if err := ex.run(); err != nil {
 		return done, err
@@ -90,34 +90,34 @@ func (a Archives) Export(ctx context.Context, id string, revision uint64, w io.W
 	return done, err
 }
 
-// toldWithin is how long an archival waits for the jobs of the leader.
-const toldWithin = 10 * time.Second
+// feedConsumerTimeout is how long an archival waits for the leader's jobs to catch up.
+const feedConsumerTimeout = 10 * time.Second
 
-// Told waits until the jobs of the leader have been given all events up to a revision.
+// Told waits for the feed consumers (the leader's jobs) to receive all events up to a revision.
 func (a Archives) Told(ctx context.Context, revision uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, toldWithin)
+	ctx, cancel := context.WithTimeout(ctx, feedConsumerTimeout)
 	defer cancel()
 	for {
 		changed := a.server.machine.Changed()
-		job, err := awaiting(a.server.machine.Store(), graph.Revision(revision))
+		job, err := laggingJob(a.server.machine.Store(), graph.Revision(revision))
 		if err != nil || job == nil {
 			return err
 		}
-		why := &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonAwaited, ResourceType: "job", ResourceName: job.Name, Message: fmt.Sprintf(
-			"job %s has still to see events of the session, which would lose what they tell: `memory-graph cluster jobs` says how far it is", job.Name)}
+		lagging := &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonAwaited, ResourceType: "job", ResourceName: job.Name, Message: fmt.Sprintf(
+			"job %s has not yet received events of this session that eviction would redact; see `memory-graph cluster jobs`", job.Name)}
 		if job.Mode == logpb.JobMode_JOB_MODE_PAUSED {
-			return why
+			return lagging
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return why
+			return lagging
 		}
 	}
 }
 
-// awaiting is a job that has still to see events of a revision or before, nil when none has.
-func awaiting(s *store.Store, revision graph.Revision) (*logpb.JobState, error) {
+// laggingJob returns a job that has not yet received all events up to a revision, or nil.
+func laggingJob(s *store.Store, revision graph.Revision) (*logpb.JobState, error) {
 	snap := s.Snapshot()
 	defer snap.Close()
 	jobs, err := snap.Jobs()
@@ -141,53 +141,54 @@ func awaiting(s *store.Store, revision graph.Revision) (*logpb.JobState, error) 
 	return nil, nil
 }
 
-// Step moves the archival of a session a step on.
+// Step advances the archival of a session by one step.
 func (a Archives) Step(ctx context.Context, s *logpb.SetArchive) error {
-	_, err := a.server.order(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetArchive{SetArchive: s}})
+	_, err := a.server.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetArchive{SetArchive: s}})
 	return err
 }
 
-// Forget notes that the vault has no archive any more of a session that is gone.
+// Forget removes the archival state of a deleted session whose archives have been deleted from the vault.
 func (a Archives) Forget(ctx context.Context, gone graph.Position, state *logpb.ArchiveState) error {
 	return a.Step(ctx, &logpb.SetArchive{State: state, Position: uint64(gone)})
 }
 
-// Restore brings records back to an archived session.
+// Restore writes records back to an archived session.
 func (a Archives) Restore(ctx context.Context, i *logpb.Import) (leftOut int64, err error) {
 	if err := checkImport(&pb.ImportRequest{Nodes: i.Nodes, Edges: i.Edges}); err != nil {
 		return 0, err
 	}
-	done, err := a.server.order(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_Import{Import: i}})
+	done, err := a.server.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_Import{Import: i}})
 	return done.Imported.EdgesLeftOut, err
 }
 
-// order makes a change of the server's own. The key of a caller is not its, and no plugin sees it: it says what it replaces, or may come twice.
-func (s *Server) order(ctx context.Context, t graph.Tenant, c *logpb.Command) (fsm.Result, error) {
+// proposeInternal commits a command that the server itself issues. It ignores the caller's idempotency key, since these
+// commands are compare-and-set or idempotent, and it runs no plugin hooks.
+func (s *Server) proposeInternal(ctx context.Context, t graph.Tenant, c *logpb.Command) (fsm.Result, error) {
 	w := &write{server: s, tenant: t, id: fsm.MintRequestID(time.Now(), rand.Reader), request: graph.Encode(c)}
 	encoded, err := w.encode(ctx, c)
 	if err != nil {
 		return fsm.Result{}, err
 	}
-	return w.send(ctx, c, encoded)
+	return w.commit(ctx, c, encoded)
 }
 
-// What one look for sessions passes, and lists, at the most.
+// Limits on the sessions that one scan visits and lists.
 const (
 	maxSessionsSeen   = 10_000
 	maxSessionsListed = 100
 )
 
-// oldest calls take with sessions, the oldest first, behind a place, until it has taken as many as are listed at once. The next place is 0 when those were
-// the last, or take has ended it.
-func (s *Server) oldest(ctx context.Context, behind graph.Place, take func(st *state, e graph.Entry) (taken, end bool, err error)) (next graph.Place, err error) {
-	st, err := s.read(ctx)
+// scanOldestSessions calls visit for the sessions after a cursor, oldest first, up to the limits above. next is the
+// cursor of the next page; it is zero after the last session or if visit stopped the scan.
+func (s *Server) scanOldestSessions(ctx context.Context, after graph.Place, visit func(st *readState, e graph.Entry) (taken, end bool, err error)) (next graph.Place, err error) {
+	st, err := s.beginRead(ctx)
 	if err != nil {
 		return next, err
 	}
 	defer st.Close()
 	walk := graph.Walk{Type: sessionType, OldestFirst: true}
-	if behind != next {
-		walk.From = &behind
+	if after != next {
+		walk.From = &after
 	}
 	seen, listed := 0, 0
 	for e, err := range st.view.Walk(walk) {
@@ -195,10 +196,10 @@ func (s *Server) oldest(ctx context.Context, behind graph.Place, take func(st *s
 			return next, err
 		}
 		if seen == maxSessionsSeen || listed == maxSessionsListed {
-			return behind, nil
+			return after, nil
 		}
-		seen, behind = seen+1, e.Place
-		taken, end, err := take(st, e)
+		seen, after = seen+1, e.Place
+		taken, end, err := visit(st, e)
 		if err != nil || end {
 			return next, err
 		}
@@ -209,8 +210,8 @@ func (s *Server) oldest(ctx context.Context, behind graph.Place, take func(st *s
 	return next, nil
 }
 
-// sessionAt is the session at a position, as it was made.
-func (st *state) sessionAt(at graph.Position) (*pb.Session, error) {
+// sessionAt returns the stored record of the session at a position, as it was created, or nil.
+func (st *readState) sessionAt(at graph.Position) (*pb.Session, error) {
 	rec, ok, err := st.view.NodeAt(at)
 	if err != nil || !ok {
 		return nil, err
@@ -219,21 +220,21 @@ func (st *state) sessionAt(at graph.Position) (*pb.Session, error) {
 	return n.GetSession(), err
 }
 
-// nobody is a session that there is not.
-const nobody = "00000000-0000-4000-8000-000000000000"
+// noSuchSession is the id of a session that does not exist.
+const noSuchSession = "00000000-0000-4000-8000-000000000000"
 
-// Tick has the clock of the graph go on. Every command does that, also one that is refused.
+// Tick advances the commit timestamp. Every command does that, even a refused one.
 func (a Archives) Tick(ctx context.Context) error {
-	_, err := a.server.order(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: nobody}}})
+	_, err := a.server.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: noSuchSession}}})
 	if errors.Is(err, graph.NotFound) {
 		return nil
 	}
 	return err
 }
 
-// Idle lists sessions that nobody has written to for a time, the oldest first.
-func (a Archives) Idle(ctx context.Context, behind graph.Place, since time.Duration) (ids []string, next graph.Place, err error) {
-	next, err = a.server.oldest(ctx, behind, func(st *state, e graph.Entry) (taken, end bool, err error) {
+// Idle lists the sessions that have had no write for a duration, oldest first.
+func (a Archives) Idle(ctx context.Context, after graph.Place, since time.Duration) (ids []string, next graph.Place, err error) {
+	next, err = a.server.scanOldestSessions(ctx, after, func(st *readState, e graph.Entry) (taken, end bool, err error) {
 		idle, err := isIdle(st.view, e.Position, st.System().Instant-int64(since))
 		if err != nil || !idle {
 			return false, false, err
@@ -247,7 +248,8 @@ func (a Archives) Idle(ctx context.Context, behind graph.Place, since time.Durat
 	return ids, next, err
 }
 
-// isIdle reports a session that is whole in the graph, that nobody has written to, nor brought back, since an instant, and that is not held.
+// isIdle reports whether a session is not evicted, is under no legal hold, and has been neither written to nor restored
+// since the commit timestamp before.
 func isIdle(v graph.View, at graph.Position, before int64) (bool, error) {
 	state, ok, err := v.Session(at)
 	if err != nil || !ok || state.State == graph.SessionArchived || state.Updated >= before {
@@ -257,9 +259,10 @@ func isIdle(v graph.View, at graph.Position, before int64) (bool, error) {
 	return a.GetHold() == nil && (a.GetStep() != logpb.ArchiveStep_ARCHIVE_STEP_RESTORED || a.GetChanged() < before), err
 }
 
-// Away are some sessions that have left the graph lately, and since it was restored, those that were made last; 0 is for whenever.
+// Away returns up to most archived and evicted sessions, newest first. It considers those evicted within the duration
+// lately and since the last restore from backup; a duration of 0 removes both limits.
 func (a Archives) Away(ctx context.Context, lately time.Duration, most int) (some []*logpb.ArchiveState, err error) {
-	st, err := a.server.read(ctx)
+	st, err := a.server.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -273,37 +276,37 @@ func (a Archives) Away(ctx context.Context, lately time.Duration, most int) (som
 			break
 		}
 		revision, err := archival.RevisionOf(row.State.ArchiveId)
-		// A graph that was restored may have a vault of its own.
-		of := lately == 0 || err == nil && revision > st.System().Base && row.State.Changed >= st.System().Instant-int64(lately)
-		if of && row.State.Step == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED {
+		// A graph that was restored from a backup may use a different vault.
+		inRange := lately == 0 || err == nil && revision > st.System().Base && row.State.Changed >= st.System().Instant-int64(lately)
+		if inRange && row.State.Step == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED {
 			some = append(some, row.State)
 		}
 	}
 	return some, nil
 }
 
-// Archives lists what is known of archives.
-func (a Archives) Archives(ctx context.Context, behind graph.Position) (some []archival.Archived, next graph.Position, err error) {
-	st, err := a.server.read(ctx)
+// Archives lists the archival states after a position.
+func (a Archives) Archives(ctx context.Context, after graph.Position) (some []archival.Archived, next graph.Position, err error) {
+	st, err := a.server.beginRead(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer st.Close()
-	whole := st.Whole(tenantOf(ctx))
-	for row, err := range st.Archives(tenantOf(ctx), behind) {
+	unfiltered := st.Whole(tenantOf(ctx))
+	for row, err := range st.Archives(tenantOf(ctx), after) {
 		if err != nil {
 			return nil, 0, err
 		}
 		if len(some) == maxArchivesInReply {
-			return some, behind, nil
+			return some, after, nil
 		}
-		behind = row.Session
+		after = row.Session
 		one := archival.Archived{State: row.State}
-		_, there, err := whole.NodeAt(row.Session)
+		_, exists, err := unfiltered.NodeAt(row.Session)
 		if err != nil {
 			return nil, 0, err
 		}
-		if !there {
+		if !exists {
 			one.Gone = row.Session
 		}
 		some = append(some, one)

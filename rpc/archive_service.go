@@ -18,31 +18,32 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 )
 
-// Archiver moves sessions out of the graph and back.
+// Archiver archives sessions to a vault and restores them.
 type Archiver interface {
 	Archive(ctx context.Context, sessionID string) error
-	// Sweep archives the sessions that nobody has written to for a time.
-	Sweep(ctx context.Context, idle time.Duration, told func(archival.Progress) error) (archival.Progress, error)
+	// Sweep archives the sessions that have had no write for the duration idle, and reports its progress.
+	Sweep(ctx context.Context, idle time.Duration, report func(archival.Progress) error) (archival.Progress, error)
 	Verify(ctx context.Context, sessionID string) error
-	// Rekey has all archives be opened by the newest key.
-	Rekey(ctx context.Context, told func(archival.Progress) error) (archival.Progress, error)
+	// Rekey makes all archives readable with the newest key, and reports its progress.
+	Rekey(ctx context.Context, report func(archival.Progress) error) (archival.Progress, error)
 	Restore(ctx context.Context, sessionID string) (edgesLeftOut int64, err error)
 	Delete(ctx context.Context, sessionID string) error
-	// DeleteSeen is Delete as long as the archival has not gone on from a state.
+	// DeleteSeen is a conditional Delete: it succeeds only if the archival is still in the given state.
 	DeleteSeen(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) error
-	// Govern has the vault keep the archive of a session, if there is one, for as long as its policy or a legal hold says.
+	// Govern applies the session's retention policy and legal hold to its archive in the vault, if it has one.
 	Govern(ctx context.Context, sessionID string) error
-	// Know says why the vault is not the one that the graph knows.
+	// Know checks that the configured vault is the one that holds the graph's archives.
 	Know(ctx context.Context) error
-	// MayLand says that an archive of a session that is gone may still be on its way into the vault.
+	// MayLand reports whether an upload may still be in flight for a deleted session.
 	MayLand(orphan *logpb.ArchiveState) bool
-	// Tidy deletes archives from the vault whose sessions were deleted.
+	// Tidy garbage-collects the archives of deleted sessions.
 	Tidy(ctx context.Context) error
-	// Sought deletes all archives of some sessions, also those that the graph does not know, but not those of later sessions with the same ids.
+	// Sought searches the vault for all archives of the given sessions, including those that the graph does not know,
+	// and deletes them. It keeps the archives of later sessions with the same ids.
 	Sought(ctx context.Context, sessionIDs map[string]bool) error
 }
 
-var errNoVault = errors.New("this node is configured for no vault; name one with --vault-url")
+var errNoVault = errors.New("no vault is configured on this node; set --vault-url")
 
 // maxArchivesInReply bounds a page of List.
 const (
@@ -50,72 +51,73 @@ const (
 	defaultArchivesInReply = 100
 )
 
-// archiveAdmin is ArchiveService.
-type archiveAdmin struct {
+// archiveService implements ArchiveService.
+type archiveService struct {
 	graphgrpc.UnimplementedArchiveServiceServer
 	*Server
 }
 
-// worker is the archiver, once there is one, for a session id that may be one.
-func (a *archiveAdmin) worker(id string) (Archiver, string, error) {
+// archiverFor validates a session id and returns it with the archiver, or errNoVault.
+func (a *archiveService) archiverFor(id string) (Archiver, string, error) {
 	id, err := graph.CheckSessionID("session_id", id)
 	if err != nil {
 		return nil, "", err
 	}
-	if w := a.archiver.Load(); w != nil {
-		return *w, id, nil
+	if archiver := a.archiver.Load(); archiver != nil {
+		return *archiver, id, nil
 	}
 	return nil, "", errNoVault
 }
 
-// SetArchiver has the server answer ArchiveService by an archiver, which works on [Server.Archives]. Until then there is no vault.
+// SetArchiver sets the archiver behind ArchiveService; it must work on [Server.Archives]. Until then, calls that need a
+// vault fail with NO_VAULT.
 func (s *Server) SetArchiver(a Archiver) { s.archiver.Store(&a) }
 
-func (a *archiveAdmin) Archive(ctx context.Context, req *pb.ArchiveSessionRequest) (*pb.SessionArchive, error) {
-	w, id, err := a.worker(req.GetSessionId())
+func (a *archiveService) Archive(ctx context.Context, req *pb.ArchiveSessionRequest) (*pb.SessionArchive, error) {
+	archiver, id, err := a.archiverFor(req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
-	if err := w.Archive(ctx, id); err != nil {
-		return nil, vaultFailed(ctx, err)
+	if err := archiver.Archive(ctx, id); err != nil {
+		return nil, archiverError(ctx, err)
 	}
-	return a.archive(ctx, id)
+	return a.readArchive(ctx, id)
 }
 
-func (a *archiveAdmin) ArchiveIdle(req *pb.ArchiveIdleRequest, stream grpc.ServerStreamingServer[pb.ArchiveProgress]) error {
+func (a *archiveService) ArchiveIdle(req *pb.ArchiveIdleRequest, stream grpc.ServerStreamingServer[pb.ArchiveProgress]) error {
 	idle := req.GetIdleSeconds()
 	if idle < 0 || idle > int64(maxIdleTime/time.Second) {
-		return graph.Invalidf("idle_seconds", "is %d, 0 to %d", idle, int64(maxIdleTime/time.Second))
+		return graph.Invalidf("idle_seconds", "is %d, must be 0 to %d", idle, int64(maxIdleTime/time.Second))
 	}
-	return a.long(stream, func(w Archiver, tell func(archival.Progress) error) (archival.Progress, error) {
-		return w.Sweep(stream.Context(), time.Duration(idle)*time.Second, tell)
+	return a.streamProgress(stream, func(archiver Archiver, report func(archival.Progress) error) (archival.Progress, error) {
+		return archiver.Sweep(stream.Context(), time.Duration(idle)*time.Second, report)
 	})
 }
 
-func (a *archiveAdmin) Rekey(_ *pb.RekeyArchivesRequest, stream grpc.ServerStreamingServer[pb.ArchiveProgress]) error {
-	return a.long(stream, func(w Archiver, tell func(archival.Progress) error) (archival.Progress, error) {
-		return w.Rekey(stream.Context(), tell)
+func (a *archiveService) Rekey(_ *pb.RekeyArchivesRequest, stream grpc.ServerStreamingServer[pb.ArchiveProgress]) error {
+	return a.streamProgress(stream, func(archiver Archiver, report func(archival.Progress) error) (archival.Progress, error) {
+		return archiver.Rekey(stream.Context(), report)
 	})
 }
 
-// long does something with many archives, and tells the caller how far it is.
-func (a *archiveAdmin) long(stream grpc.ServerStreamingServer[pb.ArchiveProgress], do func(Archiver, func(archival.Progress) error) (archival.Progress, error)) error {
-	w := a.archiver.Load()
-	if w == nil {
+// streamProgress runs a bulk operation and streams its progress to the caller.
+func (a *archiveService) streamProgress(stream grpc.ServerStreamingServer[pb.ArchiveProgress], do func(Archiver, func(archival.Progress) error) (archival.Progress, error)) error {
+	archiver := a.archiver.Load()
+	if archiver == nil {
 		return errNoVault
 	}
-	tell := func(p archival.Progress) error {
+	report := func(p archival.Progress) error {
 		m := &pb.ArchiveProgress{Archived: int64(p.Archived), Failed: int64(p.Failed), SessionId: p.Session}
 		if p.Problem != nil {
 			m.Problem = p.Problem.Error()
 		}
 		return stream.Send(m)
 	}
-	if err := tell(archival.Progress{}); err != nil {
+	if err := report(archival.Progress{}); err != nil {
 		return err
 	}
-	if _, err := do(*w, tell); err != nil {
-		return vaultFailed(stream.Context(), err)
+	if _, err := do(*archiver, report); err != nil {
+		return archiverError(stream.Context(), err)
 	}
 	return nil
 }
@@ -123,52 +125,52 @@ func (a *archiveAdmin) long(stream grpc.ServerStreamingServer[pb.ArchiveProgress
 // maxIdleTime is a hundred years.
 const maxIdleTime = 36525 * 24 * time.Hour
 
-func (a *archiveAdmin) Verify(ctx context.Context, req *pb.VerifyArchiveRequest) (*pb.SessionArchive, error) {
-	w, id, err := a.worker(req.GetSessionId())
+func (a *archiveService) Verify(ctx context.Context, req *pb.VerifyArchiveRequest) (*pb.SessionArchive, error) {
+	archiver, id, err := a.archiverFor(req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
-	if err := w.Verify(ctx, id); err != nil {
-		return nil, vaultFailed(ctx, err)
+	if err := archiver.Verify(ctx, id); err != nil {
+		return nil, archiverError(ctx, err)
 	}
-	return a.archive(ctx, id)
+	return a.readArchive(ctx, id)
 }
 
-func (a *archiveAdmin) Restore(ctx context.Context, req *pb.RestoreSessionRequest) (*pb.RestoreSessionResponse, error) {
-	w, id, err := a.worker(req.GetSessionId())
+func (a *archiveService) Restore(ctx context.Context, req *pb.RestoreSessionRequest) (*pb.RestoreSessionResponse, error) {
+	archiver, id, err := a.archiverFor(req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
-	leftOut, err := w.Restore(ctx, id)
+	leftOut, err := archiver.Restore(ctx, id)
 	if err != nil {
-		return nil, vaultFailed(ctx, err)
+		return nil, archiverError(ctx, err)
 	}
-	now, err := a.archive(ctx, id)
+	now, err := a.readArchive(ctx, id)
 	return &pb.RestoreSessionResponse{Archive: now, EdgesLeftOut: leftOut}, err
 }
 
-func (a *archiveAdmin) Delete(ctx context.Context, req *pb.DeleteArchiveRequest) (*pb.DeleteArchiveResponse, error) {
-	w, id, err := a.worker(req.GetSessionId())
+func (a *archiveService) Delete(ctx context.Context, req *pb.DeleteArchiveRequest) (*pb.DeleteArchiveResponse, error) {
+	archiver, id, err := a.archiverFor(req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
-	if err := w.Delete(ctx, id); err != nil {
-		return nil, vaultFailed(ctx, err)
+	if err := archiver.Delete(ctx, id); err != nil {
+		return nil, archiverError(ctx, err)
 	}
 	return &pb.DeleteArchiveResponse{}, nil
 }
 
-func (a *archiveAdmin) Show(ctx context.Context, req *pb.ShowArchiveRequest) (*pb.SessionArchive, error) {
+func (a *archiveService) Show(ctx context.Context, req *pb.ShowArchiveRequest) (*pb.SessionArchive, error) {
 	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
-	return a.archive(ctx, id)
+	return a.readArchive(ctx, id)
 }
 
-// archive reads what is known of the archive of a session.
-func (a *archiveAdmin) archive(ctx context.Context, id string) (*pb.SessionArchive, error) {
-	st, err := a.read(ctx)
+// readArchive reads the archival state of a session.
+func (a *archiveService) readArchive(ctx context.Context, id string) (*pb.SessionArchive, error) {
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -203,27 +205,27 @@ func archiveOf(s *logpb.ArchiveState) *pb.SessionArchive {
 	return shown
 }
 
-func (a *archiveAdmin) List(ctx context.Context, req *pb.ListArchivesRequest) (*pb.ListArchivesResponse, error) {
+func (a *archiveService) List(ctx context.Context, req *pb.ListArchivesRequest) (*pb.ListArchivesResponse, error) {
 	limit := int(req.GetLimit())
 	if limit < 0 || limit > maxArchivesInReply {
-		return nil, graph.Invalidf("limit", "is %d, 0 to %d", limit, maxArchivesInReply)
+		return nil, graph.Invalidf("limit", "is %d, must be 0 to %d", limit, maxArchivesInReply)
 	}
 	if limit == 0 {
 		limit = defaultArchivesInReply
 	}
-	behind, err := uint64(0), error(nil)
+	after, err := uint64(0), error(nil)
 	if req.GetPageToken() != "" {
-		if behind, err = strconv.ParseUint(req.GetPageToken(), 16, 64); err != nil {
-			return nil, graph.Invalidf("page_token", "is none that a page before has given")
+		if after, err = strconv.ParseUint(req.GetPageToken(), 16, 64); err != nil {
+			return nil, graph.Invalidf("page_token", "is not a token that a previous page returned")
 		}
 	}
-	st, err := a.read(ctx)
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
 	reply, last, seen := &pb.ListArchivesResponse{}, graph.Position(0), 0
-	for row, err := range st.Archives(tenantOf(ctx), graph.Position(behind)) {
+	for row, err := range st.Archives(tenantOf(ctx), graph.Position(after)) {
 		if err != nil {
 			return nil, err
 		}
@@ -239,17 +241,18 @@ func (a *archiveAdmin) List(ctx context.Context, req *pb.ListArchivesRequest) (*
 	return reply, nil
 }
 
-// vaultError is why the vault did not do what it was asked for.
+// A vaultError is a failure of the vault. It matches errVault and keeps the original message.
 type vaultError struct{ error }
 
 func (e vaultError) Unwrap() error { return e.error }
 
 func (vaultError) Is(target error) bool { return target == errVault }
 
-var errVault = errors.New("the vault does not do what it was asked for")
+var errVault = errors.New("vault request failed")
 
-// vaultFailed is the error of an archival as callers get it: a refusal of the graph as it is, anything else as the vault's.
-func vaultFailed(ctx context.Context, err error) error {
+// archiverError classifies an error of the archiver. Errors of the context, the graph and the log are returned as they
+// are, and any other is attributed to the vault.
+func archiverError(ctx context.Context, err error) error {
 	var refusal *graph.Error
 	var log *LogError
 	switch {

@@ -19,37 +19,37 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
-// History is the log of this node, for those who copy it.
+// History gives BackupService.Follow access to this node's log.
 type History interface {
-	// Entries reads entries that this node has applied, in order: those after an index and up to last, until they have so many bytes, and
-	// one at least. The error wraps fsm.ErrCompacted when the first of them is no longer there.
+	// Entries returns applied entries in order, from the one following index after up to last. It stops once they total
+	// the given bytes, but returns at least one. The error wraps fsm.ErrCompacted if the first has been compacted.
 	Entries(after, last uint64, bytes int) ([]fsm.LogEntry, error)
 }
 
-// maxBackups is how many full backups a node makes at a time: each has a compressor, which takes some MiB and a processor.
+// maxBackups bounds concurrent full backups: each has a compressor, which takes a few MiB and a CPU.
 const maxBackups = 4
 
-// backupChunk is how much of a backup goes into one message, and entriesChunk how many bytes of entries, unless one has more.
+// backupChunk and entriesChunk are the bytes of a backup and of log entries in one message. One entry may exceed that.
 const (
 	backupChunk  = 256 << 10
 	entriesChunk = 1 << 20
 )
 
-// backups is BackupService.
-type backups struct {
+// backupService implements BackupService.
+type backupService struct {
 	graphgrpc.UnimplementedBackupServiceServer
 	*Server
-	// underway counts full backups.
-	underway atomic.Int64
+	// inFlight counts the running full backups.
+	inFlight atomic.Int64
 }
 
-// Create streams a full backup of one snapshot. It reads as the client does: what it holds is a few blocks, and the snapshot.
-func (b *backups) Create(_ *pb.CreateBackupRequest, stream grpc.ServerStreamingServer[pb.CreateBackupResponse]) error {
-	defer b.underway.Add(-1)
-	if b.underway.Add(1) > maxBackups {
+// Create streams a full backup of one snapshot, at the client's pace. It holds only the snapshot and a few blocks.
+func (b *backupService) Create(_ *pb.CreateBackupRequest, stream grpc.ServerStreamingServer[pb.CreateBackupResponse]) error {
+	defer b.inFlight.Add(-1)
+	if b.inFlight.Add(1) > maxBackups {
 		return admission.ErrTooManySnapshots
 	}
-	st, err := b.readFirst(stream.Context())
+	st, err := b.beginStreamRead(stream.Context())
 	if err != nil {
 		return err
 	}
@@ -85,16 +85,16 @@ func (c chunks) Write(p []byte) (int, error) {
 }
 
 // errNoHistory refuses to follow the log of a server that was given none.
-var errNoHistory = &graph.Error{Kind: graph.Precondition, Reason: "NO_LOG", Message: "this server keeps no log that could be followed"}
+var errNoHistory = &graph.Error{Kind: graph.Precondition, Reason: "NO_LOG", Message: "this server has no log to follow"}
 
-// Follow streams committed entries. It holds nothing between two messages, so that it may be as slow as it likes until the log is
-// cut behind it.
-func (b *backups) Follow(req *pb.FollowBackupRequest, stream grpc.ServerStreamingServer[pb.FollowBackupResponse]) error {
+// Follow streams committed entries. It holds no snapshot between messages, so its reader may be arbitrarily slow until
+// the log is compacted past its position.
+func (b *backupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerStreamingServer[pb.FollowBackupResponse]) error {
 	ctx := stream.Context()
 	if b.cfg.History == nil {
 		return errNoHistory
 	}
-	st, err := b.readFirst(ctx)
+	st, err := b.beginStreamRead(ctx)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (b *backups) Follow(req *pb.FollowBackupRequest, stream grpc.ServerStreamin
 
 const afterRevisionField = "after_revision"
 
-// sendHeadersOf sends the headers of every reply, so that the caller knows that the stream was accepted.
+// sendHeadersOf sends the reply headers, so that the caller knows that the stream was accepted.
 func sendHeadersOf(stream grpc.ServerStream) error {
 	if typed, ok := stream.(*grpc.GenericServerStream[pb.FollowBackupRequest, pb.FollowBackupResponse]); ok {
 		if st, ok := typed.ServerStream.(*serverStream); ok {
@@ -134,23 +134,23 @@ type logFollower struct {
 	request *pb.FollowBackupRequest
 }
 
-// sameHistory refuses a place in another history.
+// sameHistory refuses a revision from another cluster or lineage.
 func (f *logFollower) sameHistory(sys store.System) error {
 	if given := f.request.ClusterId; given != sys.ClusterID {
 		return &graph.Error{Kind: graph.Precondition, Field: "cluster_id", Reason: "OTHER_CLUSTER",
-			Message: fmt.Sprintf("cluster_id: is of cluster %q, this is %s", clip(given, maxFieldBytes), sys.ClusterID)}
+			Message: fmt.Sprintf("cluster_id: is %q, but this cluster is %s", clip(given, maxFieldBytes), sys.ClusterID)}
 	}
 	if current := formatLineage(sys.Lineage); f.request.Lineage != current {
-		return &notedError{
+		return &metadataError{
 			err: &graph.Error{Kind: graph.Precondition, Field: "lineage", Reason: graph.ReasonLineage, Message: "lineage: is " +
-				clip(f.request.Lineage, maxFieldBytes) + ", but the graph was restored or recovered since and is of lineage " + current},
-			notes: map[string]string{"lineage": current},
+				clip(f.request.Lineage, maxFieldBytes) + ", but the graph has since been restored or recovered and has lineage " + current},
+			metadata: map[string]string{"lineage": current},
 		}
 	}
 	return nil
 }
 
-// follow sends what there is, and waits for more unless the caller wants to end at a revision.
+// follow sends the applied entries and waits for more, unless the caller asked to stop at the current revision.
 func (f *logFollower) follow(ctx context.Context, now graph.Revision) error {
 	for {
 		changed := f.server.machine.Changed()
@@ -184,7 +184,7 @@ func (f *logFollower) upTo(ctx context.Context, sys store.System) error {
 		}
 		entries, err := f.server.cfg.History.Entries(uint64(f.after)-sys.Base, sys.Applied, entriesChunk)
 		if err == nil && len(entries) == 0 {
-			err = fsm.ErrCompacted // a snapshot has brought them
+			err = fsm.ErrCompacted // this node received them as part of a snapshot
 		}
 		if err != nil {
 			return compacted(f.after, err)
@@ -204,11 +204,11 @@ func (f *logFollower) upTo(ctx context.Context, sys store.System) error {
 	return nil
 }
 
-// compacted says that the entries after a revision are gone.
+// compacted returns the error for entries after a revision that could not be read.
 func compacted(after graph.Revision, err error) error {
 	if !errors.Is(err, fsm.ErrCompacted) {
 		return fmt.Errorf("log after revision %d: %w", after, err)
 	}
 	return &graph.Error{Kind: graph.OutOfRange, Field: afterRevisionField, Reason: "LOG_COMPACTED",
-		Message: fmt.Sprintf("%s: the log after revision %d is no longer on this node; take a full backup", afterRevisionField, after)}
+		Message: fmt.Sprintf("%s: the log of this node has been compacted past revision %d; take a full backup", afterRevisionField, after)}
 }

@@ -50,7 +50,7 @@ func historic(t *testing.T) (*rig, graphgrpc.BackupServiceClient) {
 // fullBackup is a full backup by the API.
 func fullBackup(t *testing.T, c graphgrpc.BackupServiceClient) (*pb.BackupHeader, []byte) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), callPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 	defer cancel()
 	stream, err := c.Create(ctx, &pb.CreateBackupRequest{})
 	if err != nil {

@@ -33,10 +33,10 @@ const (
 	headerLastEvent = "memory-graph-last-event"
 )
 
-// DefaultStaleness bounds a bounded read whose caller named no bound.
+// DefaultStaleness is the maximum staleness of a bounded read whose caller set none.
 const DefaultStaleness = 5 * time.Second
 
-// consistency is how fresh a read must be.
+// consistency is the consistency level of a read.
 type consistency int
 
 const (
@@ -45,20 +45,21 @@ const (
 	local
 )
 
-// A call is who asks and under which conditions, as its interceptor has read it from the request.
+// A call holds the identity, the options and the progress of one request. The stages of the chain fill it in, and
+// handlers get it with callOf.
 type call struct {
 	// fullMethod is the gRPC name, `/package.Service/Method`; method is its [shortName].
 	fullMethod, method string
 	tenant             graph.Tenant
-	// idempotencyKey is empty when the caller gave none. shortLived says that it serves the retries of one call: it is remembered as
-	// long as the keys that nodes mint, and counts to no bound.
+	// idempotencyKey is empty if the caller gave none. A shortLived key only covers the retries of one call: it is kept
+	// as long as a request id that a node generates, and does not count towards the limit on keys.
 	idempotencyKey string
 	shortLived     bool
 	consistency    consistency
 	staleness      time.Duration
 	minRevision    graph.Revision
 	cascade        bool
-	// progress is how far a StreamQuery has come; nil for others.
+	// progress is the position of a StreamQuery, and nil for other calls.
 	progress *progress
 	// revision is that of the reply, 0 until it is known.
 	revision atomic.Uint64
@@ -88,7 +89,7 @@ func newCall(fullMethod string) *call {
 // ownServices is the prefix of the full names of this product's methods.
 const ownServices = "/llm.memory.graph.v1."
 
-// Services whose calls have names that other services have, too.
+// Services whose method names also occur in other services.
 const (
 	clusterCalls  = ownServices + "ClusterService/"
 	backupCalls   = ownServices + "BackupService/"
@@ -98,7 +99,7 @@ const (
 	erasureCalls  = ownServices + "ErasureService/"
 )
 
-// shortName is the name of a call as metrics and logs have it: `AddPrompt`, `ClusterStatus`.
+// shortName returns the name of a method in metrics and logs: `AddPrompt`, `ClusterStatus`.
 func shortName(fullMethod string) string {
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	switch fullMethod[:last] {
@@ -119,8 +120,8 @@ func shortName(fullMethod string) string {
 	}
 }
 
-// at notes the revision that the reply is of.
-func (c *call) at(r graph.Revision) { c.revision.Store(uint64(r)) }
+// setRevision sets the revision that the reply reports.
+func (c *call) setRevision(r graph.Revision) { c.revision.Store(uint64(r)) }
 
 // reserveReply reserves memory for a reply that has grown to the given size while it is being built.
 func (c *call) reserveReply(bytes int) error {
@@ -135,7 +136,7 @@ func (c *call) isRead() bool {
 	return c.method == "Query" || slices.ContainsFunc([]string{"Get", "List", "BatchGet"}, func(p string) bool { return strings.HasPrefix(c.method, p) })
 }
 
-// holdsSnapshot tells the calls that keep a snapshot of the store while they send.
+// holdsSnapshot reports whether a stream keeps a store snapshot open while it sends.
 func (c *call) holdsSnapshot() bool {
 	return c.method == "StreamQuery" || c.method == "Export" || c.method == "BackupCreate"
 }
@@ -163,7 +164,7 @@ func withCall(ctx context.Context, c *call) context.Context {
 	return context.WithValue(ctx, callKey{}, c)
 }
 
-// callOf is the call that a handler serves.
+// callOf returns the call that ctx belongs to. Outside a call, as in a background job, it returns the defaults.
 func callOf(ctx context.Context) *call {
 	c, ok := ctx.Value(callKey{}).(*call)
 	if !ok {
@@ -172,10 +173,10 @@ func callOf(ctx context.Context) *call {
 	return c
 }
 
-// tenantOf is the one place that says on whose graph a call works.
+// tenantOf returns the tenant whose graph a call works on. It is the only place that decides this.
 func tenantOf(ctx context.Context) graph.Tenant { return callOf(ctx).tenant }
 
-// TenantName is what plugins and other servers call a tenant.
+// TenantName returns the name by which plugins and external servers know a tenant.
 func TenantName(t graph.Tenant) string {
 	if t == graph.DefaultTenant {
 		return "default"
@@ -183,8 +184,8 @@ func TenantName(t graph.Tenant) string {
 	return strconv.FormatUint(uint64(t), 10)
 }
 
-// only is the one value of a key.
-func only(md metadata.MD, key string) (value string, given bool, err error) {
+// singleValue returns the value of a metadata key that may occur at most once.
+func singleValue(md metadata.MD, key string) (value string, given bool, err error) {
 	values := md[key] // keys are in lower case on both sides
 	switch len(values) {
 	case 0:
@@ -197,7 +198,7 @@ func only(md metadata.MD, key string) (value string, given bool, err error) {
 }
 
 func (c *call) readKey(md metadata.MD) error {
-	key, given, err := only(md, keyIdempotency)
+	key, given, err := singleValue(md, keyIdempotency)
 	if err == nil && given && (key == "" || len(key) > graph.MaxIdempotencyKey) {
 		err = graph.Invalidf(keyIdempotency, "is %d bytes, must be 1 to %d", len(key), graph.MaxIdempotencyKey)
 	}
@@ -205,7 +206,7 @@ func (c *call) readKey(md metadata.MD) error {
 	if err != nil {
 		return err
 	}
-	life, given, err := only(md, keyLife)
+	life, given, err := singleValue(md, keyLife)
 	if err == nil && given && life != "retry" && life != "day" {
 		err = graph.Invalidf(keyLife, "%q is neither retry nor day", clip(life, maxFieldBytes))
 	}
@@ -214,7 +215,7 @@ func (c *call) readKey(md metadata.MD) error {
 }
 
 func (c *call) readConsistency(md metadata.MD) error {
-	level, given, err := only(md, keyConsistency)
+	level, given, err := singleValue(md, keyConsistency)
 	if err != nil {
 		return err
 	}
@@ -227,13 +228,13 @@ func (c *call) readConsistency(md metadata.MD) error {
 	default:
 		return graph.Invalidf(keyConsistency, "%q is unknown; use linearizable, bounded or local", clip(level, maxFieldBytes))
 	}
-	text, given, err := only(md, keyMaxStaleness)
+	text, given, err := singleValue(md, keyMaxStaleness)
 	if err != nil || !given {
 		return err
 	}
 	bound, err := time.ParseDuration(text)
 	if err != nil || bound < 0 {
-		return graph.Invalidf(keyMaxStaleness, "%q is no duration such as 500ms or 3s", clip(text, maxFieldBytes))
+		return graph.Invalidf(keyMaxStaleness, "%q is not a duration such as 500ms or 3s", clip(text, maxFieldBytes))
 	}
 	if c.consistency == bounded {
 		c.staleness = bound
@@ -242,20 +243,20 @@ func (c *call) readConsistency(md metadata.MD) error {
 }
 
 func (c *call) readMinRevision(md metadata.MD) error {
-	text, given, err := only(md, keyMinRevision)
+	text, given, err := singleValue(md, keyMinRevision)
 	if err != nil || !given {
 		return err
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return graph.Invalidf(keyMinRevision, "%q is no revision", clip(text, maxFieldBytes))
+		return graph.Invalidf(keyMinRevision, "%q is not a revision", clip(text, maxFieldBytes))
 	}
 	c.minRevision = graph.Revision(n)
 	return nil
 }
 
 func (c *call) readCascade(md metadata.MD) error {
-	text, given, err := only(md, keyCascade)
+	text, given, err := singleValue(md, keyCascade)
 	if err != nil || !given {
 		return err
 	}

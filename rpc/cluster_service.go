@@ -8,8 +8,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// Cluster is the cluster as ClusterService needs it: what this node knows of it, and what it passes on to whoever can do it.
-// Node ids have been checked for their form. Errors are [*LogError]s, [MemberError]s and those of contexts.
+// Cluster implements ClusterService. It answers from this node's view, or forwards the call to the node that can
+// perform it. Node ids have been checked for their form. Errors are [*LogError]s, [MemberError]s or context errors.
 type Cluster interface {
 	Status(context.Context) (*pb.ClusterStatusResponse, error)
 	Members(context.Context) (*pb.ClusterMembersResponse, error)
@@ -18,9 +18,9 @@ type Cluster interface {
 	Remove(ctx context.Context, nodeID string) (uint64, error)
 	Promote(ctx context.Context, nodeID string) (uint64, error)
 	Demote(ctx context.Context, nodeID string) (uint64, error)
-	// TransferLeader hands leadership to a voter, to the best one when nodeID is empty.
+	// TransferLeader transfers leadership to a voter, to the most suitable one if nodeID is empty.
 	TransferLeader(ctx context.Context, nodeID string) (*pb.ClusterTransferLeaderResponse, error)
-	// Snapshot and Digest are of the node asked when nodeID is empty.
+	// Snapshot and Digest apply to the node that received the call if the node id is empty.
 	Snapshot(ctx context.Context, nodeID string) (*pb.ClusterSnapshotResponse, error)
 	Digest(context.Context, *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error)
 	Finalize(context.Context) (*pb.ClusterFinalizeResponse, error)
@@ -28,7 +28,7 @@ type Cluster interface {
 	SetJob(context.Context, *pb.ClusterSetJobRequest) error
 }
 
-// MemberReason classes why something was not done with a member.
+// MemberReason classifies why an operation on a member failed.
 type MemberReason string
 
 // The reasons.
@@ -37,15 +37,15 @@ const (
 	ReasonUnknownMember MemberReason = "UNKNOWN_MEMBER"
 	// ReasonUnreachable: the member, or the leader, does not answer.
 	ReasonUnreachable MemberReason = "MEMBER_UNREACHABLE"
-	// ReasonQuorum: too few voters that are well would be left.
+	// ReasonQuorum: too few healthy voters would remain.
 	ReasonQuorum MemberReason = "QUORUM_AT_RISK"
 	// ReasonMemberState: the member is not in a state that allows it.
 	ReasonMemberState MemberReason = "MEMBER_STATE"
-	// ReasonChanging: another change of the members is under way.
+	// ReasonChanging: another membership change is in progress.
 	ReasonChanging MemberReason = "CHANGE_UNDER_WAY"
 )
 
-// A MemberError says why something was not done with a member.
+// A MemberError says why an operation on a member failed.
 type MemberError struct {
 	Reason MemberReason
 	// NodeID of the member.
@@ -57,160 +57,160 @@ func (e *MemberError) Error() string { return e.Err.Error() }
 
 func (e *MemberError) Unwrap() error { return e.Err }
 
-// maxNodeIDBytes bounds what may be meant for the id of a node.
+// maxNodeIDBytes is the longest node id that a request may name.
 const maxNodeIDBytes = 128
 
-// checkNodeID refuses what cannot be the id of a node.
+// checkNodeID refuses an empty or overlong node id.
 func checkNodeID(id string) error {
 	switch {
 	case id == "":
-		return graph.Invalidf("node_id", "is empty; see who belongs to the cluster with Members")
+		return graph.Invalidf("node_id", "is empty; Members lists the node ids")
 	case len(id) > maxNodeIDBytes:
 		return graph.Invalidf("node_id", "has %d bytes, at most %d", len(id), maxNodeIDBytes)
 	}
 	return nil
 }
 
-// anyNodeID is checkNodeID for calls that mean a node by an empty id.
-func anyNodeID(id string) error {
+// checkOptionalNodeID is checkNodeID for calls in which an empty id selects a default node.
+func checkOptionalNodeID(id string) error {
 	if id == "" {
 		return nil
 	}
 	return checkNodeID(id)
 }
 
-// admin is ClusterService.
-type admin struct {
+// clusterService implements ClusterService.
+type clusterService struct {
 	graphgrpc.UnimplementedClusterServiceServer
 	cluster Cluster
 }
 
-func (a *admin) Status(ctx context.Context, _ *pb.ClusterStatusRequest) (*pb.ClusterStatusResponse, error) {
+func (a *clusterService) Status(ctx context.Context, _ *pb.ClusterStatusRequest) (*pb.ClusterStatusResponse, error) {
 	return a.cluster.Status(ctx)
 }
 
-func (a *admin) Members(ctx context.Context, _ *pb.ClusterMembersRequest) (*pb.ClusterMembersResponse, error) {
+func (a *clusterService) Members(ctx context.Context, _ *pb.ClusterMembersRequest) (*pb.ClusterMembersResponse, error) {
 	return a.cluster.Members(ctx)
 }
 
-func (a *admin) Health(ctx context.Context, _ *pb.ClusterHealthRequest) (*pb.ClusterHealthResponse, error) {
+func (a *clusterService) Health(ctx context.Context, _ *pb.ClusterHealthRequest) (*pb.ClusterHealthResponse, error) {
 	return a.cluster.Health(ctx)
 }
 
-func (a *admin) Remove(ctx context.Context, req *pb.ClusterRemoveRequest) (*pb.ClusterChangeResponse, error) {
-	return change(ctx, req.GetNodeId(), a.cluster.Remove)
+func (a *clusterService) Remove(ctx context.Context, req *pb.ClusterRemoveRequest) (*pb.ClusterChangeResponse, error) {
+	return changeMembership(ctx, req.GetNodeId(), a.cluster.Remove)
 }
 
-func (a *admin) Promote(ctx context.Context, req *pb.ClusterPromoteRequest) (*pb.ClusterChangeResponse, error) {
-	return change(ctx, req.GetNodeId(), a.cluster.Promote)
+func (a *clusterService) Promote(ctx context.Context, req *pb.ClusterPromoteRequest) (*pb.ClusterChangeResponse, error) {
+	return changeMembership(ctx, req.GetNodeId(), a.cluster.Promote)
 }
 
-func (a *admin) Demote(ctx context.Context, req *pb.ClusterDemoteRequest) (*pb.ClusterChangeResponse, error) {
-	return change(ctx, req.GetNodeId(), a.cluster.Demote)
+func (a *clusterService) Demote(ctx context.Context, req *pb.ClusterDemoteRequest) (*pb.ClusterChangeResponse, error) {
+	return changeMembership(ctx, req.GetNodeId(), a.cluster.Demote)
 }
 
-func change(ctx context.Context, nodeID string, make func(context.Context, string) (uint64, error)) (*pb.ClusterChangeResponse, error) {
+func changeMembership(ctx context.Context, nodeID string, apply func(context.Context, string) (uint64, error)) (*pb.ClusterChangeResponse, error) {
 	if err := checkNodeID(nodeID); err != nil {
 		return nil, err
 	}
-	index, err := make(ctx, nodeID)
+	index, err := apply(ctx, nodeID)
 	if err != nil {
 		return nil, err
 	}
 	return &pb.ClusterChangeResponse{Index: index}, nil
 }
 
-func (a *admin) TransferLeader(ctx context.Context, req *pb.ClusterTransferLeaderRequest) (*pb.ClusterTransferLeaderResponse, error) {
-	if err := anyNodeID(req.GetNodeId()); err != nil {
+func (a *clusterService) TransferLeader(ctx context.Context, req *pb.ClusterTransferLeaderRequest) (*pb.ClusterTransferLeaderResponse, error) {
+	if err := checkOptionalNodeID(req.GetNodeId()); err != nil {
 		return nil, err
 	}
 	return a.cluster.TransferLeader(ctx, req.GetNodeId())
 }
 
-func (a *admin) Snapshot(ctx context.Context, req *pb.ClusterSnapshotRequest) (*pb.ClusterSnapshotResponse, error) {
-	if err := anyNodeID(req.GetNodeId()); err != nil {
+func (a *clusterService) Snapshot(ctx context.Context, req *pb.ClusterSnapshotRequest) (*pb.ClusterSnapshotResponse, error) {
+	if err := checkOptionalNodeID(req.GetNodeId()); err != nil {
 		return nil, err
 	}
 	return a.cluster.Snapshot(ctx, req.GetNodeId())
 }
 
-func (a *admin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
-	if err := anyNodeID(req.GetNodeId()); err != nil {
+func (a *clusterService) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
+	if err := checkOptionalNodeID(req.GetNodeId()); err != nil {
 		return nil, err
 	}
 	if req.GetMark() && (req.GetNodeId() != "" || req.GetRevision() != 0) {
-		return nil, graph.Invalidf("mark", "excludes node_id and revision: the leader answers, at a revision that it makes")
+		return nil, graph.Invalidf("mark", "cannot be combined with node_id and revision: the leader creates a consistency checkpoint at a new revision")
 	}
 	return a.cluster.Digest(ctx, req)
 }
 
-func (a *admin) Finalize(ctx context.Context, _ *pb.ClusterFinalizeRequest) (*pb.ClusterFinalizeResponse, error) {
+func (a *clusterService) Finalize(ctx context.Context, _ *pb.ClusterFinalizeRequest) (*pb.ClusterFinalizeResponse, error) {
 	return a.cluster.Finalize(ctx)
 }
 
-func (a *admin) Jobs(ctx context.Context, _ *pb.ClusterJobsRequest) (*pb.ClusterJobsResponse, error) {
+func (a *clusterService) Jobs(ctx context.Context, _ *pb.ClusterJobsRequest) (*pb.ClusterJobsResponse, error) {
 	return a.cluster.Jobs(ctx)
 }
 
-func (a *admin) SetJob(ctx context.Context, req *pb.ClusterSetJobRequest) (*pb.ClusterSetJobResponse, error) {
+func (a *clusterService) SetJob(ctx context.Context, req *pb.ClusterSetJobRequest) (*pb.ClusterSetJobResponse, error) {
 	if req.GetName() == "" || len(req.GetName()) > graph.MaxPluginNameBytes {
-		return nil, graph.Invalidf("name", "has %d bytes, 1 to %d; see which jobs there are with Jobs", len(req.GetName()), graph.MaxPluginNameBytes)
+		return nil, graph.Invalidf("name", "has %d bytes, must be 1 to %d; Jobs lists the names", len(req.GetName()), graph.MaxPluginNameBytes)
 	}
 	if _, known := pb.ClusterJob_Mode_name[int32(req.GetMode())]; !known || req.GetMode() == pb.ClusterJob_MODE_UNSPECIFIED {
-		return nil, graph.Invalidf("mode", "%v is none that a job can have", req.GetMode())
+		return nil, graph.Invalidf("mode", "%v is not a valid job mode", req.GetMode())
 	}
 	return &pb.ClusterSetJobResponse{}, a.cluster.SetJob(ctx, req)
 }
 
-// PeerClusterService is ClusterService for the peer port, where one member asks another to do what only that one can. It has no
-// interceptors there, so its errors are made ready for the wire here.
+// PeerClusterService returns ClusterService for the peer port, to which members forward the calls that only one node
+// can perform. That port has no request chain, so errors are mapped to statuses here.
 func PeerClusterService(c Cluster) graphgrpc.ClusterServiceServer {
-	return &peerAdmin{admin: admin{cluster: c}}
+	return &peerClusterService{admin: clusterService{cluster: c}}
 }
 
-type peerAdmin struct {
+type peerClusterService struct {
 	graphgrpc.UnimplementedClusterServiceServer
-	admin admin
+	admin clusterService
 }
 
-func (p *peerAdmin) Remove(ctx context.Context, req *pb.ClusterRemoveRequest) (*pb.ClusterChangeResponse, error) {
-	return ready(p.admin.Remove(ctx, req))
+func (p *peerClusterService) Remove(ctx context.Context, req *pb.ClusterRemoveRequest) (*pb.ClusterChangeResponse, error) {
+	return withStatus(p.admin.Remove(ctx, req))
 }
 
-func (p *peerAdmin) Promote(ctx context.Context, req *pb.ClusterPromoteRequest) (*pb.ClusterChangeResponse, error) {
-	return ready(p.admin.Promote(ctx, req))
+func (p *peerClusterService) Promote(ctx context.Context, req *pb.ClusterPromoteRequest) (*pb.ClusterChangeResponse, error) {
+	return withStatus(p.admin.Promote(ctx, req))
 }
 
-func (p *peerAdmin) Demote(ctx context.Context, req *pb.ClusterDemoteRequest) (*pb.ClusterChangeResponse, error) {
-	return ready(p.admin.Demote(ctx, req))
+func (p *peerClusterService) Demote(ctx context.Context, req *pb.ClusterDemoteRequest) (*pb.ClusterChangeResponse, error) {
+	return withStatus(p.admin.Demote(ctx, req))
 }
 
-func (p *peerAdmin) TransferLeader(ctx context.Context, req *pb.ClusterTransferLeaderRequest) (*pb.ClusterTransferLeaderResponse, error) {
-	return ready(p.admin.TransferLeader(ctx, req))
+func (p *peerClusterService) TransferLeader(ctx context.Context, req *pb.ClusterTransferLeaderRequest) (*pb.ClusterTransferLeaderResponse, error) {
+	return withStatus(p.admin.TransferLeader(ctx, req))
 }
 
-func (p *peerAdmin) Snapshot(ctx context.Context, req *pb.ClusterSnapshotRequest) (*pb.ClusterSnapshotResponse, error) {
-	return ready(p.admin.Snapshot(ctx, req))
+func (p *peerClusterService) Snapshot(ctx context.Context, req *pb.ClusterSnapshotRequest) (*pb.ClusterSnapshotResponse, error) {
+	return withStatus(p.admin.Snapshot(ctx, req))
 }
 
-func (p *peerAdmin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
-	return ready(p.admin.Digest(ctx, req))
+func (p *peerClusterService) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
+	return withStatus(p.admin.Digest(ctx, req))
 }
 
-func (p *peerAdmin) Finalize(ctx context.Context, req *pb.ClusterFinalizeRequest) (*pb.ClusterFinalizeResponse, error) {
-	return ready(p.admin.Finalize(ctx, req))
+func (p *peerClusterService) Finalize(ctx context.Context, req *pb.ClusterFinalizeRequest) (*pb.ClusterFinalizeResponse, error) {
+	return withStatus(p.admin.Finalize(ctx, req))
 }
 
-func (p *peerAdmin) Jobs(ctx context.Context, req *pb.ClusterJobsRequest) (*pb.ClusterJobsResponse, error) {
-	return ready(p.admin.Jobs(ctx, req))
+func (p *peerClusterService) Jobs(ctx context.Context, req *pb.ClusterJobsRequest) (*pb.ClusterJobsResponse, error) {
+	return withStatus(p.admin.Jobs(ctx, req))
 }
 
-func (p *peerAdmin) SetJob(ctx context.Context, req *pb.ClusterSetJobRequest) (*pb.ClusterSetJobResponse, error) {
-	return ready(p.admin.SetJob(ctx, req))
+func (p *peerClusterService) SetJob(ctx context.Context, req *pb.ClusterSetJobRequest) (*pb.ClusterSetJobResponse, error) {
+	return withStatus(p.admin.SetJob(ctx, req))
 }
 
-// ready makes an error a status, as the interceptors of the public port do.
-func ready[R any](reply R, err error) (R, error) {
+// withStatus maps an error to a status, as the chain does on the public port.
+func withStatus[R any](reply R, err error) (R, error) {
 	st, _ := toStatus(err)
 	return reply, st
 }

@@ -14,72 +14,76 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
 
-// Config is what an operator may set. Start from DefaultConfig.
+// Config configures a server. Start from DefaultConfig.
 type Config struct {
 	// Version of the program, for Health and the metrics port.
 	Version string
 	// MaxConnections bounds open connections; more wait to be accepted.
 	MaxConnections int
-	// MaxPerAddress bounds the open connections from one address, so that none keeps all others out; more are closed at once. 0 is for no
-	// bound of its own, as all clients behind a proxy have one address.
+	// MaxPerAddress bounds the open connections from one address, so that one peer cannot lock out the others; more are
+	// closed at once. 0 means no limit, which a proxy needs because all its clients share one address.
 	MaxPerAddress int
-	// ConnectionIdle and ConnectionAge are after how long without a call, or at all, a connection is closed; 0 for never. Calls
-	// may go on for a minute beyond that age.
+	// ConnectionIdle and ConnectionAge close a connection after that long without a call, or in total; 0 means never.
+	// Calls in flight may continue for a minute beyond the age.
 	ConnectionIdle, ConnectionAge time.Duration
-	// MaxCalls bounds the calls that are under way at once, streams among them, of all connections together; more are refused.
+	// MaxCalls bounds the calls in flight, streams included, over all connections; more are refused.
 	MaxCalls int
-	// RequestBudget bounds the bytes of the requests and replies of more than 4 KiB that are under way at once, of all connections
-	// together. Memory for about three times as many is in use then.
+	// RequestBudget bounds the bytes of the requests and replies over 4 KiB that are in flight, over all connections.
+	// They use about three times that much memory.
 	RequestBudget int64
-	// PartialBudget bounds the bytes of requests that have begun to come and are not complete, of all connections together.
-	// Above it the connections that hold most for longest are closed.
+	// PartialBudget bounds the bytes of partially received requests, over all connections. Above it, the connections
+	// that have held the most for the longest are closed.
 	PartialBudget int64
 	// RequestTimeout is the deadline of unary calls whose caller set none, and of the first message and the first read of a
 	// stream.
 	RequestTimeout time.Duration
-	// LeaderTimeout is how long a call waits for a leader before it is told that there is none.
+	// LeaderTimeout is how long a call waits for a leader before it fails with NO_LEADER.
 	LeaderTimeout time.Duration
-	// StallTimeout is how long a reader of StreamQuery, Export or a backup may keep the server waiting before it is cut off, with one
-	// message and, beyond what 32 KiB a second take, in all: they hold a snapshot meanwhile.
+	// StallTimeout is how long the reader of a StreamQuery, an Export or a backup may keep the server waiting, for one
+	// message or, beyond the time needed at 32 KiB a second, in total. These streams hold a store snapshot.
 	StallTimeout time.Duration
-	// MaxSnapshots bounds these calls; more are refused.
+	// MaxSnapshots bounds the streams that hold a store snapshot; more are refused.
 	MaxSnapshots int
 	// Reflection and Health offer server reflection and grpc.health.v1.
 	Reflection, Health bool
-	// Disk tells how full the disk of this node is, for metrics; nil for a node without one.
+	// Disk returns this node's disk usage, for metrics; nil for a node without a disk.
 	Disk func() telemetry.Disk
-	// Members tells where this node stands in its cluster, for metrics; nil for a server that does not know.
+	// Members returns this node's view of the cluster membership, for metrics; it may be nil.
 	Members func() (telemetry.Members, error)
-	// Events are the counters of what the node behind the server tells, for metrics; nil for a server without one.
+	// Events holds the node's event counters, for metrics; it may be nil.
 	Events *telemetry.NodeEvents
-	// Fit is done when the state of this node must not be read any more, and Unfit says why, best by a *LogError. When that is over Fit is another one.
-	// Both are nil for a server that cannot know.
+	// Fit reports fencing: it returns a context that is cancelled when the node is quarantined or removed and its state
+	// must not be read. Unfit then returns the reason, preferably a *LogError. If the node recovers, Fit returns a new
+	// context. Both may be nil.
 	Fit   func() context.Context
 	Unfit func() error
-	// InTouch is done when this node has found no leader for LeaderTimeout or so: then calls do not wait for one, and streams that wait for news end. When that is
-	// over it is another one. It is nil for a node without others.
+	// InTouch reports leader contact: it returns a context that is cancelled when this node has had no leader for about
+	// LeaderTimeout. Calls then wait only briefly for one, and subscriptions end. When contact is back, it returns a
+	// new context. It is nil for a single node.
 	InTouch func() context.Context
-	// Limit says what this node does not do although it serves, for the metrics port; nil for a node without limits.
+	// Limit returns why a serving node is degraded, such as a full disk, or nil. The metrics port and NO_LEADER errors
+	// show it. The field may be nil.
 	Limit func() error
-	// Awaits says what a node that serves still lacks before the others can count on it, nil for nothing. Only /ready tells: who stops nodes one after
-	// the other goes by that. Calls are served meanwhile. It is nil for a node without others.
+	// Awaits is an extra readiness check: it returns what a serving node still lacks before the cluster can rely on it,
+	// such as its vote, or nil. Only /ready reports it, for rolling restarts; calls are served meanwhile. The field is
+	// nil for a single node.
 	Awaits func() error
-	// NodeID is written into backups of this node, and History is its log, for those who follow it; nil for a server without one.
+	// NodeID is written into the backups of this node. History is its log, for BackupService.Follow; it may be nil.
 	NodeID  string
 	History History
-	// Cluster answers ClusterService; nil for a server without that service.
+	// Cluster implements ClusterService; nil disables that service.
 	Cluster Cluster
-	// Fleet answers PluginService; nil for a server without that service.
+	// Fleet implements PluginService; nil disables that service.
 	Fleet Fleet
-	// Registry answers RegistryService; nil for a node that has none to ask.
+	// Registry implements RegistryService; nil if no model registry is configured.
 	Registry *Registry
-	// Tracing hears of calls and their parts; nil for none.
+	// Tracing exports spans of calls; nil for none.
 	Tracing *tracing.Exporter
-	// Plugins see what callers write and ask; nil for a server without. The server tells its metrics of them, and does not close them.
+	// Plugins runs hooks on writes and queries; nil for none. The server exports its metrics and does not close it.
 	Plugins *plugin.Host
-	// Logger hears of panics and of damage; nil for none.
+	// Logger receives panics, store errors and closed connections; nil for none.
 	Logger hclog.Logger
-	// Clock says what time it is: time.Now but for tests.
+	// Clock returns the current time. It is time.Now except in tests.
 	Clock func() time.Time
 }
 
@@ -96,7 +100,7 @@ const (
 	DefaultStallTimeout   = time.Minute
 )
 
-// DefaultConfig is the configuration of a server about which nobody has said anything.
+// DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
 	return Config{
 		Version: "dev", MaxConnections: DefaultMaxConnections, MaxPerAddress: DefaultMaxPerAddress, MaxCalls: DefaultMaxCalls,
@@ -113,29 +117,29 @@ func (c Config) Validate() error {
 		problems = append(problems, errors.New("version is empty"))
 	}
 	if c.MaxConnections < 1 {
-		problems = append(problems, fmt.Errorf("max connections is %d, at least 1", c.MaxConnections))
+		problems = append(problems, fmt.Errorf("max connections is %d, must be at least 1", c.MaxConnections))
 	}
 	if c.MaxPerAddress < 0 {
-		problems = append(problems, fmt.Errorf("max connections per address is %d, 0 for no bound or more", c.MaxPerAddress))
+		problems = append(problems, fmt.Errorf("max connections per address is %d, must not be negative (0 means no limit)", c.MaxPerAddress))
 	}
 	if c.MaxCalls < 1 || c.MaxSnapshots < 1 {
-		problems = append(problems, fmt.Errorf("max calls is %d and max snapshots is %d, at least 1", c.MaxCalls, c.MaxSnapshots))
+		problems = append(problems, fmt.Errorf("max calls is %d and max snapshots is %d, both must be at least 1", c.MaxCalls, c.MaxSnapshots))
 	}
 	if c.ConnectionIdle < 0 || c.ConnectionAge < 0 {
-		problems = append(problems, fmt.Errorf("connections end when idle for %v or %v old, 0 for never or more", c.ConnectionIdle, c.ConnectionAge))
+		problems = append(problems, fmt.Errorf("connection idle timeout is %v and max age is %v, neither may be negative (0 means never)", c.ConnectionIdle, c.ConnectionAge))
 	}
 	if c.RequestBudget < graph.MaxRequestBytes {
-		problems = append(problems, fmt.Errorf("request budget is %d bytes, at least %d", c.RequestBudget, graph.MaxRequestBytes))
+		problems = append(problems, fmt.Errorf("request budget is %d bytes, must be at least %d", c.RequestBudget, graph.MaxRequestBytes))
 	}
 	if c.PartialBudget < graph.MaxRequestBytes {
-		problems = append(problems, fmt.Errorf("budget of partial requests is %d bytes, at least %d", c.PartialBudget, graph.MaxRequestBytes))
+		problems = append(problems, fmt.Errorf("partial request budget is %d bytes, must be at least %d", c.PartialBudget, graph.MaxRequestBytes))
 	}
 	for _, d := range []struct {
 		name  string
 		value time.Duration
 	}{{"request timeout", c.RequestTimeout}, {"leader timeout", c.LeaderTimeout}, {"stall timeout", c.StallTimeout}} {
 		if d.value < time.Millisecond {
-			problems = append(problems, fmt.Errorf("%s is %v, at least 1ms", d.name, d.value))
+			problems = append(problems, fmt.Errorf("%s is %v, must be at least 1ms", d.name, d.value))
 		}
 	}
 	return errors.Join(problems...)

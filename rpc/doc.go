@@ -1,9 +1,11 @@
-// Package rpc is what crosses the edge of the process: the gRPC services, health, reflection, and the metrics port.
+// Package rpc is the API server: the gRPC services, health checks, reflection and the metrics port.
 //
-// A handler decodes, asks and encodes; it decides nothing about the graph. Chance enters here: ids that the caller left to
-// the server, and request ids, are made before the proposal and travel in the command. Interceptors hold what is the same for
-// all calls: recovery, decode errors, deadlines, request metadata, reply headers, metrics. One table, in status.go, turns
-// errors into codes.
+// A handler validates a request, proposes a command or reads a snapshot, and encodes the reply; it decides nothing
+// about the graph. Randomness enters here: record ids that the caller left to the server, and request ids, are generated
+// before the proposal and travel in the command. What is common to all calls (limits, deadlines, request metadata,
+// reply headers, panic recovery, metrics) is a stage of the request chain in chain.go. One table, in status.go, maps
+// errors to status codes.
 //
-// It knows no disk and no Raft: writes go through a [Log], reads through a snapshot of the machine.
+// The package knows nothing of disks or Raft: writes go through a [Log], and reads through a snapshot of the state
+// machine.
 package rpc

@@ -14,7 +14,7 @@ import (
 
 // CreateEdge links two nodes.
 func (s *Server) CreateEdge(ctx context.Context, req *pb.CreateEdgeRequest) (*pb.Edge, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	e := req.GetEdge()
 	if err := graph.CheckEdge("edge", e); err != nil {
 		return nil, err
@@ -37,17 +37,17 @@ func (s *Server) GetEdges(ctx context.Context, req *pb.GetEdgesRequest) (*pb.Get
 		return nil, err
 	}
 	defer s.metrics.Read()()
-	st, err := s.read(ctx)
+	st, err := s.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	pages := st.pages(ctx, &pb.GetEdgesRequest{NodeId: req.GetNodeId(), Direction: req.Direction, Type: req.Type})
+	pages := st.pageTokens(ctx, &pb.GetEdgesRequest{NodeId: req.GetNodeId(), Direction: req.Direction, Type: req.Type})
 	from, err := pages.edgePlace(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
-	reply, sum := &pb.GetEdgesResponse{}, budget{paged: size > 0, grown: callOf(ctx).reserveReply}
+	reply, sum := &pb.GetEdgesResponse{}, pageBudget{paged: size > 0, reserve: callOf(ctx).reserveReply}
 	var last graph.EdgePlace
 	err = q.Each(st.view, from, func(place graph.EdgePlace, rec graph.EdgeRecord) (bool, error) {
 		e, err := rec.Edge()
@@ -68,26 +68,26 @@ func (s *Server) GetEdges(ctx context.Context, req *pb.GetEdgesRequest) (*pb.Get
 	if err != nil {
 		return nil, err
 	}
-	if seeded.S20 {
+	if seeded.EdgesOutOfOrder {
 		slices.Reverse(reply.Edges)
 	}
 	return reply, nil
 }
 
 // edgeToken and edgePlace keep the direction in the first number of a token.
-func (t tokens) edgeToken(p graph.EdgePlace) string {
+func (t tokenCodec) edgeToken(p graph.EdgePlace) string {
 	incoming := uint64(0)
 	if p.Incoming {
 		incoming = 1
 	}
-	return t.seal(incoming, uint64(p.Position))
+	return t.sign(incoming, uint64(p.Position))
 }
 
-func (t tokens) edgePlace(token string) (*graph.EdgePlace, error) {
+func (t tokenCodec) edgePlace(token string) (*graph.EdgePlace, error) {
 	if token == "" {
 		return nil, nil
 	}
-	incoming, position, err := t.open(token)
+	incoming, position, err := t.verify(token)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (t tokens) edgePlace(token string) (*graph.EdgePlace, error) {
 
 // DeleteEdge removes an edge.
 func (s *Server) DeleteEdge(ctx context.Context, req *pb.DeleteEdgeRequest) (*emptypb.Empty, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	if err := graph.CheckID("edge_id", req.GetEdgeId()); err != nil {
 		return nil, err
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 )
 
-// erasureAdmin is ErasureService.
-type erasureAdmin struct {
+// erasureService implements ErasureService.
+type erasureService struct {
 	graphgrpc.UnimplementedErasureServiceServer
 	*Server
 }
@@ -28,12 +28,12 @@ type erasureAdmin struct {
 // saltBytes is how long the salt of a receipt is.
 const saltBytes = 16
 
-func (a *erasureAdmin) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Erasure, error) {
+func (a *erasureService) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Erasure, error) {
 	id, asked, matches, err := subjectOf(req)
 	if err != nil {
 		return nil, err
 	}
-	st, err := a.read(ctx)
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (a *erasureAdmin) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Era
 		return nil, err
 	}
 	if len(e.Sessions) == 0 && !e.AllDeleted {
-		return nil, &graph.Error{Kind: graph.NotFound, Message: "no session has these metadata"}
+		return nil, &graph.Error{Kind: graph.NotFound, Message: "no session has this metadata"}
 	}
 	_, _ = rand.Read(e.Salt) // crypto/rand never fails
 	e.Subject = erasure.Subject(e.Salt, asked)
@@ -60,18 +60,18 @@ func (a *erasureAdmin) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Era
 }
 
 // former is for a session that is no longer there, and of which an event still tells.
-func (a *erasureAdmin) former(e *logpb.Erasure, id string) error {
+func (a *erasureService) former(e *logpb.Erasure, id string) error {
 	at, err := a.machine.FormerPositions(graph.Tenant(e.OfTenant), map[string]bool{id: true})
 	if err == nil && at[id] == 0 {
 		err = &graph.Error{Kind: graph.NotFound, ResourceType: "session", ResourceName: id,
-			Message: fmt.Sprintf("nothing tells of a session %s; all that was deleted before leaves the disks with the erasure of a subject", id)}
+			Message: fmt.Sprintf("no record or event refers to session %s; to purge all earlier deletions from disk, erase by subject", id)}
 	}
 	e.Sessions = []*logpb.ErasedSession{{Id: id, Position: uint64(at[id])}}
 	return err
 }
 
 // erasure is one that begins now.
-func (st *state) erasure(name string, t graph.Tenant) *logpb.Erasure {
+func (st *readState) erasure(name string, t graph.Tenant) *logpb.Erasure {
 	digest := fsm.Digest(st.System())
 	return &logpb.Erasure{
 		Name: name, OfTenant: uint32(t), Step: logpb.ErasureStep_ERASURE_STEP_DELETING, Started: time.Now().UnixNano(), DigestBefore: digest[:], BeganAt: uint64(st.revision),
@@ -102,7 +102,7 @@ func isAbout(s *pb.Session, key, value string) bool {
 }
 
 // choose notes the sessions of an erasure, and refuses those under a legal hold.
-func (st *state) choose(e *logpb.Erasure, id string, matches func(*pb.Session) bool) error {
+func (st *readState) choose(e *logpb.Erasure, id string, matches func(*pb.Session) bool) error {
 	if id != "" {
 		_, rec, err := sessionOf(st.view, id)
 		if err != nil {
@@ -126,9 +126,9 @@ func (st *state) choose(e *logpb.Erasure, id string, matches func(*pb.Session) b
 }
 
 // take notes a session. One under a legal hold is refused, but for an erasure that is made again: that waits for the end of the hold.
-func (st *state) take(e *logpb.Erasure, at graph.Position, id string, again bool) error {
+func (st *readState) take(e *logpb.Erasure, at graph.Position, id string, again bool) error {
 	if len(e.Sessions) == graph.MaxErasedSessions {
-		return &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("more than %d sessions have these metadata: erase some of them by their ids first", graph.MaxErasedSessions)}
+		return &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("more than %d sessions have this metadata: erase some of them by id first", graph.MaxErasedSessions)}
 	}
 	a, err := st.view.Archive(at)
 	if err != nil {
@@ -143,7 +143,7 @@ func (st *state) take(e *logpb.Erasure, at graph.Position, id string, again bool
 		return err
 	}
 	edges, err := st.Whole(graph.Tenant(e.OfTenant)).CountSessionEdges(at)
-	if isAway(a) {
+	if isEvicted(a) {
 		nodes, edges = a.Nodes, a.Edges
 	}
 	e.Sessions = append(e.Sessions, &logpb.ErasedSession{Id: id, Position: uint64(at)})
@@ -151,7 +151,7 @@ func (st *state) take(e *logpb.Erasure, at graph.Position, id string, again bool
 	return err
 }
 
-func (a *erasureAdmin) Show(ctx context.Context, req *pb.ShowErasureRequest) (*pb.Erasure, error) {
+func (a *erasureService) Show(ctx context.Context, req *pb.ShowErasureRequest) (*pb.Erasure, error) {
 	all, secret, err := a.erasures(ctx)
 	if err != nil {
 		return nil, err
@@ -161,10 +161,10 @@ func (a *erasureAdmin) Show(ctx context.Context, req *pb.ShowErasureRequest) (*p
 			return erasureOf(e, secret), nil
 		}
 	}
-	return nil, &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("there is no erasure %.80q", req.GetErasureId()), ResourceType: "erasure", ResourceName: req.GetErasureId()}
+	return nil, &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("erasure %.80q not found", req.GetErasureId()), ResourceType: "erasure", ResourceName: req.GetErasureId()}
 }
 
-func (a *erasureAdmin) List(ctx context.Context, _ *pb.ListErasuresRequest) (*pb.ListErasuresResponse, error) {
+func (a *erasureService) List(ctx context.Context, _ *pb.ListErasuresRequest) (*pb.ListErasuresResponse, error) {
 	all, _, err := a.erasures(ctx)
 	reply := &pb.ListErasuresResponse{}
 	for _, e := range all {
@@ -173,8 +173,8 @@ func (a *erasureAdmin) List(ctx context.Context, _ *pb.ListErasuresRequest) (*pb
 	return reply, err
 }
 
-func (a *erasureAdmin) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.ErasureKey, error) {
-	if err := a.bootstrapped(ctx); err != nil {
+func (a *erasureService) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.ErasureKey, error) {
+	if err := a.awaitBootstrap(ctx); err != nil {
 		return nil, err
 	}
 	key := a.machine.Store().System().Key
@@ -182,8 +182,8 @@ func (a *erasureAdmin) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.Er
 }
 
 // erasures are those of the caller's tenant, and the secret of the cluster.
-func (a *erasureAdmin) erasures(ctx context.Context) (own []*logpb.Erasure, secret []byte, err error) {
-	st, err := a.read(ctx)
+func (a *erasureService) erasures(ctx context.Context) (own []*logpb.Erasure, secret []byte, err error) {
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -236,7 +236,7 @@ func (e Erasures) All() ([]*logpb.Erasure, error) {
 
 // Save replaces the state of an erasure by a newer one.
 func (e Erasures) Save(ctx context.Context, next *logpb.Erasure) (*logpb.Erasure, error) {
-	if _, err := e.server.order(ctx, 0, &logpb.Command{Operation: &logpb.Command_SetErasure{SetErasure: &logpb.SetErasure{Erasure: next}}}); err != nil {
+	if _, err := e.server.proposeInternal(ctx, 0, &logpb.Command{Operation: &logpb.Command_SetErasure{SetErasure: &logpb.SetErasure{Erasure: next}}}); err != nil {
 		return nil, err
 	}
 	all, err := e.All()
@@ -245,13 +245,13 @@ func (e Erasures) Save(ctx context.Context, next *logpb.Erasure) (*logpb.Erasure
 			return now, err
 		}
 	}
-	return nil, errors.Join(err, fmt.Errorf("erasure %s is gone", next.Name))
+	return nil, errors.Join(err, fmt.Errorf("erasure %s no longer exists", next.Name))
 }
 
 // Again begins erasures anew, unless the state knows them, for what they had erased and a backup has brought back: their sessions, and those of their subjects
 // that had been deleted before them and so are in no receipt. What was made after an erasure stays.
 func (e Erasures) Again(ctx context.Context, all []erasure.Receipt) error {
-	st, err := e.server.read(ctx)
+	st, err := e.server.beginRead(ctx)
 	if err != nil {
 		return err
 	}
@@ -286,7 +286,7 @@ func (e Erasures) Again(ctx context.Context, all []erasure.Receipt) error {
 }
 
 // former notes the sessions of repetitions that were deleted before the backup was taken, and of which its events tell.
-func (e Erasures) former(st *state, open []*repetition) error {
+func (e Erasures) former(st *readState, open []*repetition) error {
 	gone := map[string]bool{}
 	for _, r := range open {
 		for id := range r.sessions {
@@ -341,7 +341,7 @@ func (r *repetition) has(s *pb.Session, created graph.Revision) bool {
 }
 
 // repeat notes the sessions of repetitions. A problem with one must not keep the others.
-func (st *state) repeat(open []*repetition) (problems []error, err error) {
+func (st *readState) repeat(open []*repetition) (problems []error, err error) {
 	for entry, err := range st.view.Walk(graph.Walk{Type: sessionType, OldestFirst: true}) {
 		if err != nil {
 			return nil, err
@@ -386,13 +386,13 @@ func (e Erasures) Delete(ctx context.Context, of *logpb.Erasure, s *logpb.Erased
 		return errNoVault
 	}
 	switch {
-	case there && (isAway(a) || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING):
+	case there && (isEvicted(a) || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING):
 		if err := (*archiver).Know(ctx); err != nil {
 			return err
 		}
 		return (*archiver).DeleteSeen(ctx, a, nil)
 	case there:
-		_, err := e.server.order(ctx, tenant, &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: s.Id, Position: s.Position}}})
+		_, err := e.server.proposeInternal(ctx, tenant, &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: s.Id, Position: s.Position}}})
 		return err
 	}
 	return nil
@@ -469,7 +469,7 @@ func (e Erasures) EraseTraces(ctx context.Context, of *logpb.Erasure) error {
 	tenant := graph.Tenant(of.OfTenant)
 	for found, err := range e.server.machine.Traces(tenant, sessions) {
 		if err == nil {
-			_, err = e.server.order(ctx, tenant, &logpb.Command{Operation: &logpb.Command_EraseTraces{EraseTraces: found}})
+			_, err = e.server.proposeInternal(ctx, tenant, &logpb.Command{Operation: &logpb.Command_EraseTraces{EraseTraces: found}})
 		}
 		if err != nil {
 			return err

@@ -136,8 +136,8 @@ func TestEveryKindHasACode(t *testing.T) {
 		graph.OutOfRange: codes.OutOfRange,
 	}
 	for k := graph.Kind(1); !strings.HasPrefix(k.Error(), "kind "); k++ {
-		st, damaged := toStatus(fmt.Errorf("wrapped: %w", &graph.Error{Kind: k, Message: "m"}))
-		if got := status.Code(st); got != want[k] || damaged {
+		st, corrupt := toStatus(fmt.Errorf("wrapped: %w", &graph.Error{Kind: k, Message: "m"}))
+		if got := status.Code(st); got != want[k] || corrupt {
 			t.Errorf("%v becomes %v, want %v", k, got, want[k])
 		}
 	}
@@ -149,7 +149,7 @@ func TestEveryKindHasACode(t *testing.T) {
 			t.Error("an unknown kind has a code")
 		}
 	}()
-	kindAnswer(99)
+	kindRow(99)
 }
 
 func TestErrorsThatAreNoRefusals(t *testing.T) {
@@ -178,10 +178,10 @@ func TestErrorsThatAreNoRefusals(t *testing.T) {
 		{fmt.Errorf("x: %w", errPanic), codes.Internal, 0, "INTERNAL", "", false},
 		{status.Error(codes.Unimplemented, "x"), codes.Unimplemented, 0, "", "", false},
 	} {
-		st, damaged := toStatus(c.err)
+		st, corrupt := toStatus(c.err)
 		info := infoOf(st)
-		if status.Code(st) != c.code || retryOf(st) != c.retry || info.Reason != c.reason || info.Metadata["not_proposed"] != c.not || damaged != c.damaged {
-			t.Errorf("%v becomes %v, retry %v, info %v, damaged %v", c.err, st, retryOf(st), info, damaged)
+		if status.Code(st) != c.code || retryOf(st) != c.retry || info.Reason != c.reason || info.Metadata["not_proposed"] != c.not || corrupt != c.damaged {
+			t.Errorf("%v becomes %v, retry %v, info %v, damaged %v", c.err, st, retryOf(st), info, corrupt)
 		}
 		if strings.Contains(st.Error(), "interrupted") || c.not == "false" && info.Reason == "DEADLINE_EXCEEDED" && !strings.Contains(st.Error(), "may have taken effect") {
 			t.Errorf("%v does not say what became of the write", st)
@@ -417,7 +417,7 @@ func TestCallersHearWhyTheirTimeWasNotEnough(t *testing.T) {
 
 // TestALeaderIsWaitedFor: that nobody leads for a moment is not the caller's concern, and the change takes effect once.
 func TestALeaderIsWaitedFor(t *testing.T) {
-	r := start(t, func(c *Config) { c.LeaderTimeout = callPatience })
+	r := start(t, func(c *Config) { c.LeaderTimeout = callTimeout })
 	asked := 0
 	r.log.set(func() {
 		r.log.fault = func() error {
@@ -443,17 +443,17 @@ func TestInsist(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		var log *LogError
-		if err := r.server.insist(ctx, slow); !errors.As(err, &log) || log.Kind != Interrupted || !errors.Is(err, context.DeadlineExceeded) || !log.NotProposed {
+		if err := r.server.retryUntilLeader(ctx, slow); !errors.As(err, &log) || log.Kind != Interrupted || !errors.Is(err, context.DeadlineExceeded) || !log.NotProposed {
 			t.Errorf("a slow log that is led: %v", err)
 		}
 		lags := fmt.Errorf("n3 lags by 5 entries: %w", context.DeadlineExceeded)
-		err := r.server.insist(ctx, func(context.Context) error { return &LogError{Kind: Interrupted, NotProposed: true, Err: lags} })
+		err := r.server.retryUntilLeader(ctx, func(context.Context) error { return &LogError{Kind: Interrupted, NotProposed: true, Err: lags} })
 		if st, _ := toStatus(err); !strings.HasSuffix(status.Convert(st).Message(), "nothing has changed (n3 lags by 5 entries)") {
 			t.Errorf("a node that lags: %v", st)
 		}
 		r.log.set(func() { r.log.ready = errors.New("no leader") })
 		tries := 0
-		err = r.server.insist(t.Context(), func(ctx context.Context) error {
+		err = r.server.retryUntilLeader(t.Context(), func(ctx context.Context) error {
 			if tries++; tries == 1 {
 				return &LogError{Kind: NoLeader, Err: errors.New("leadership lost")}
 			}
@@ -463,7 +463,7 @@ func TestInsist(t *testing.T) {
 			t.Errorf("a log without a leader, after %d tries: %v", tries, err)
 		}
 		tries = 0
-		err = r.server.insist(t.Context(), func(context.Context) error {
+		err = r.server.retryUntilLeader(t.Context(), func(context.Context) error {
 			tries++
 			return &LogError{Kind: Interrupted, Err: fmt.Errorf("lost track: %w", context.DeadlineExceeded)}
 		})
@@ -472,7 +472,7 @@ func TestInsist(t *testing.T) {
 		}
 		r.log.set(func() { r.log.ready = nil })
 		tries = 0
-		err = r.server.insist(t.Context(), func(context.Context) error {
+		err = r.server.retryUntilLeader(t.Context(), func(context.Context) error {
 			if tries++; tries == 1 {
 				return &LogError{Kind: Interrupted, NotProposed: true, Err: errors.New("the leader says: too late")}
 			}
@@ -482,10 +482,10 @@ func TestInsist(t *testing.T) {
 			t.Errorf("a leader whose clock is a little faster, after %d tries: %v", tries, err)
 		}
 		full := &LogError{Kind: Overloaded, NotProposed: true, RetryAfter: time.Minute, Err: errors.New("full")}
-		if err := r.server.insist(t.Context(), func(context.Context) error { return full }); !errors.As(err, &log) || *log != *full {
+		if err := r.server.retryUntilLeader(t.Context(), func(context.Context) error { return full }); !errors.As(err, &log) || *log != *full {
 			t.Errorf("a full log: %v", err)
 		}
-		if err := r.server.insist(t.Context(), func(context.Context) error { return errDisk }); !errors.Is(err, errDisk) {
+		if err := r.server.retryUntilLeader(t.Context(), func(context.Context) error { return errDisk }); !errors.Is(err, errDisk) {
 			t.Errorf("another error: %v", err)
 		}
 	})

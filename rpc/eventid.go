@@ -12,7 +12,7 @@ import (
 
 const afterField = "after_event_id"
 
-// eventID is `<lineage 8 hex>-<revision 16 hex>-<ordinal 8 hex>`: it sorts as text within a lineage (D5).
+// eventID returns `<lineage 8 hex>-<revision 16 hex>-<ordinal 8 hex>`, which sorts as text within a lineage.
 func eventID(lineage uint32, k store.EventKey) string {
 	return fmt.Sprintf("%08x-%016x-%08x", lineage, uint64(k.Revision), k.Ordinal)
 }
@@ -23,13 +23,13 @@ var eventIDShape = regexp.MustCompile(`^([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8
 func parseEventID(id string, lineage uint32) (store.EventKey, error) {
 	parts := eventIDShape.FindStringSubmatch(id)
 	if parts == nil {
-		return store.EventKey{}, graph.Invalidf(afterField, "%q is no id of an event", clip(id, maxFieldBytes))
+		return store.EventKey{}, graph.Invalidf(afterField, "%q is not an event id", clip(id, maxFieldBytes))
 	}
 	var n [3]uint64
 	for i := range n {
 		v, err := strconv.ParseUint(parts[i+1], 16, 64)
 		if err != nil {
-			return store.EventKey{}, graph.Invalidf(afterField, "%q is no id of an event", id)
+			return store.EventKey{}, graph.Invalidf(afterField, "%q is not an event id", id)
 		}
 		n[i] = v
 	}
@@ -39,12 +39,12 @@ func parseEventID(id string, lineage uint32) (store.EventKey, error) {
 	return store.EventKey{Revision: graph.Revision(n[1]), Ordinal: uint32(n[2])}, nil
 }
 
-// endOf is the place after all events of a revision.
+// endOf returns the cursor after all events of a revision.
 func endOf(r graph.Revision) store.EventKey {
 	return store.EventKey{Revision: r, Ordinal: math.MaxUint32}
 }
 
-// before is the place right before an event.
+// before returns the cursor just before an event.
 func before(k store.EventKey) store.EventKey {
 	if k.Ordinal > 0 {
 		return store.EventKey{Revision: k.Revision, Ordinal: k.Ordinal - 1}
@@ -64,8 +64,8 @@ func trimmedEvents(oldest string) error {
 	if oldest != "" {
 		message += "; the oldest is " + oldest
 	}
-	return &notedError{
-		err:   &graph.Error{Kind: graph.OutOfRange, Field: afterField, Reason: "EVENTS_TRIMMED", Message: message},
-		notes: map[string]string{"oldest_event_id": oldest},
+	return &metadataError{
+		err:      &graph.Error{Kind: graph.OutOfRange, Field: afterField, Reason: "EVENTS_TRIMMED", Message: message},
+		metadata: map[string]string{"oldest_event_id": oldest},
 	}
 }

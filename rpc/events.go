@@ -18,15 +18,15 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// What a follower reads from one snapshot before it lets go of it. Nothing is queued for a slow one: it reads on from the
-// store, later.
+// Limits on what a follower reads from one snapshot before it closes it. Nothing is queued for a slow follower: it
+// continues from the store later.
 const (
 	maxChunkEvents = 512
 	maxChunkBytes  = 1 << 20
 	maxChunkRows   = 1 << 14 // those that are not of the wanted types included
 )
 
-// StreamEvents streams events of the caller's tenant in their one order.
+// StreamEvents streams the events of the caller's tenant in commit order.
 func (s *Server) StreamEvents(req *pb.StreamEventsRequest, stream grpc.ServerStreamingServer[pb.Event]) error {
 	ctx := stream.Context()
 	if err := checkEventTypes(req.GetEventTypes()); err != nil {
@@ -69,33 +69,33 @@ func checkEventTypes(types []pb.EventType) error {
 	}
 	for i, t := range types {
 		if _, known := pb.EventType_name[int32(t)]; !known || t == pb.EventType_EVENT_TYPE_UNSPECIFIED {
-			return graph.Invalidf(at("event_types", i), "%v is no type of event", t)
+			return graph.Invalidf(at("event_types", i), "%v is not an event type", t)
 		}
 	}
 	return nil
 }
 
-// A follower sends the events after a place to one caller.
+// A follower sends the events after a cursor to one caller.
 type follower struct {
 	server *Server
 	tenant graph.Tenant
-	// session restricts to the events of one, 0 to none.
+	// session restricts the stream to the events of one session; 0 means all.
 	session graph.Position
 	types   []pb.EventType // empty for all
-	// after is the place up to which all was sent.
+	// after is the cursor: everything up to it has been sent.
 	after store.EventKey
-	// ends says that nothing is sent after the deletion of the session, over that it was sent before.
+	// ends is true if the stream ends with the deletion of the session, and over once that event has been sent.
 	ends, over bool
 	// send passes an event on.
 	send func(*pb.Event) error
 }
 
-// start finds the place to begin at, and sends the headers.
+// start determines the starting cursor and sends the headers.
 func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session, afterID string, fromBeginning bool) error {
 	if afterID != "" && fromBeginning {
-		return graph.Invalidf("from_beginning", "excludes "+afterField)
+		return graph.Invalidf("from_beginning", "cannot be combined with "+afterField)
 	}
-	st, err := f.server.readFirst(ctx)
+	st, err := f.server.beginStreamRead(ctx)
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session,
 		if f.after.Revision > st.revision {
 			return noSuchEventYet(afterID, st.revision)
 		}
-		if seeded.S8 {
+		if seeded.ResumeRepeatsEvent {
 			f.after = before(f.after)
 		}
 	}
@@ -136,9 +136,9 @@ func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session,
 	return sendHeaders(stream, st.Snapshot, f.tenant)
 }
 
-// restrict restricts the follower to a session, and tells where that was created. A follower that resumes may name one
-// that has been deleted since; there is nothing to tell of it after its deletion.
-func (f *follower) restrict(st *state, session string, resumes bool) (created store.EventKey, err error) {
+// restrict restricts the follower to a session and returns the key of the session's first event. A follower that
+// resumes may name a session that has since been deleted; its stream ends with the deletion.
+func (f *follower) restrict(st *readState, session string, resumes bool) (created store.EventKey, err error) {
 	_, rec, missing := sessionOf(st.view, session)
 	if missing == nil {
 		f.session = rec.Position
@@ -171,12 +171,12 @@ func (f *follower) restrict(st *state, session string, resumes bool) (created st
 	return store.EventKey{}, missing
 }
 
-// deletes reports the last event of a session.
+// deletes reports whether an event is the deletion of a session, which is its last.
 func deletes(e *logpb.StoredEvent) bool {
 	return e.Type == pb.EventType_EVENT_TYPE_SESSION_CLOSED && e.Reason == "deleted"
 }
 
-// sendHeaders sends the headers of an event stream at once: a caller that has them misses nothing from there on.
+// sendHeaders sends the headers of an event stream at once. A caller that has received them misses no later event.
 func sendHeaders(stream grpc.ServerStream, snap *store.Snapshot, t graph.Tenant) error {
 	last := ""
 	key, ok, err := snap.LastEvent(t)
@@ -193,7 +193,7 @@ func sendHeaders(stream grpc.ServerStream, snap *store.Snapshot, t graph.Tenant)
 	return stream.SendHeader(more)
 }
 
-// innermost is the stream under the typed one of a generated handler.
+// innermost returns the stream that a generated handler's typed stream wraps.
 func innermost(stream grpc.ServerStream) grpc.ServerStream {
 	switch typed := stream.(type) {
 	case *grpc.GenericServerStream[pb.StreamEventsRequest, pb.Event]:
@@ -205,7 +205,7 @@ func innermost(stream grpc.ServerStream) grpc.ServerStream {
 	}
 }
 
-// retained refuses to go on when events after the follower's place were trimmed.
+// retained returns an error if events after the follower's cursor have been trimmed.
 func (f *follower) retained(snap *store.Snapshot) error {
 	if !f.after.Less(snap.System().Trimmed) {
 		return nil
@@ -220,21 +220,21 @@ func (f *follower) retained(snap *store.Snapshot) error {
 	return trimmedEvents(eventID(snap.System().Lineage, oldest))
 }
 
-// Followers that stand still keep the chunk that they have read: all of them together no more than so many events.
+// A blocked follower keeps the chunk that it has read. All followers together hold at most maxHeldEvents.
 const (
 	maxHeldEvents  = 256 << 10
 	minChunkEvents = 8
 )
 
-// chunkEvents is how many events one of the followers that there are now may read at a time.
+// chunkEvents returns how many events a follower may read at a time, given the number of followers.
 func (s *Server) chunkEvents() int {
-	return int(min(max(maxHeldEvents/max(s.following.Load(), 1), minChunkEvents), maxChunkEvents))
+	return int(min(max(maxHeldEvents/max(s.eventStreams.Load(), 1), minChunkEvents), maxChunkEvents))
 }
 
 // follow sends events as they come, until the last one or until the stream ends.
 func (f *follower) follow(ctx context.Context) error {
-	f.server.following.Add(1)
-	defer f.server.following.Add(-1)
+	f.server.eventStreams.Add(1)
+	defer f.server.eventStreams.Add(-1)
 	for !f.over {
 		changed := f.server.machine.Changed()
 		var chunk []*pb.Event
@@ -265,7 +265,8 @@ func (f *follower) follow(ctx context.Context) error {
 	return nil
 }
 
-// quiet moves the follower past events that are all none of its business, if it is so; most commits are, to most followers.
+// quiet advances the cursor without opening a snapshot if none of the new events concerns this follower, which is the
+// common case, and reports whether it did.
 func (f *follower) quiet() bool {
 	upTo, quiet := f.server.machine.Store().Quiet(f.after, func(m store.Mark) bool {
 		return m.Tenant == f.tenant && (f.session == 0 || m.Session == f.session) && f.shows(m.Type)
@@ -276,12 +277,12 @@ func (f *follower) quiet() bool {
 	return quiet
 }
 
-// shows reports a type that is wanted, or that ends the stream.
+// shows reports whether an event type was requested or may end the stream.
 func (f *follower) shows(t pb.EventType) bool {
 	return len(f.types) == 0 || slices.Contains(f.types, t) || f.ends && t == pb.EventType_EVENT_TYPE_SESSION_CLOSED
 }
 
-// chunk reads the next events from the present state, and moves the follower past them; more says that there are others.
+// chunk reads the next events from the current state and advances the cursor. more is true if others remain.
 func (f *follower) chunk() (events []*pb.Event, more bool, err error) {
 	snap := f.server.machine.Store().Snapshot()
 	defer snap.Close()
@@ -331,7 +332,7 @@ func (f *follower) chunk() (events []*pb.Event, more bool, err error) {
 	return events, false, nil
 }
 
-// EventOf is a stored event as callers see it.
+// EventOf converts a stored event to its API form.
 func EventOf(lineage uint32, k store.EventKey, e *logpb.StoredEvent) *pb.Event {
 	return &pb.Event{
 		Id: eventID(lineage, k), Type: e.Type, Timestamp: graph.Timestamp(e.Instant), Payload: graph.EventPayload(e),

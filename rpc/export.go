@@ -16,7 +16,7 @@ const maxExportBytes = 1 << 20
 
 // Export streams sessions, nodes and edges as of one revision. It holds the index entries of one session at a time, and of
 // an export of some sessions their positions.
-func (t *transfer) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
+func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
 	ctx := stream.Context()
 	ids, err := exportSessions(req.GetSessionIds())
 	if err == nil {
@@ -28,7 +28,7 @@ func (t *transfer) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServ
 	if err != nil {
 		return err
 	}
-	st, err := t.readFirst(ctx)
+	st, err := t.beginStreamRead(ctx)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func exportSessions(given []string) ([]string, error) {
 }
 
 // fits says that a session is one of those that an export is for, whatever ids it names.
-func (st *state) fits(at graph.Position, req *pb.ExportRequest) (bool, error) {
+func (st *readState) fits(at graph.Position, req *pb.ExportRequest) (bool, error) {
 	if since := req.GetUpdatedSince(); since != nil {
 		s, ok, err := st.view.Session(at)
 		if err != nil || !ok || s.Updated < since.AsTime().UnixNano() {
@@ -361,7 +361,7 @@ func (ex *export) node(at graph.Position) error {
 		if err != nil {
 			return err
 		}
-		if isAway(a) {
+		if isEvicted(a) {
 			ex.archived++
 		}
 	}

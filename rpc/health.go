@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// Health says whether this node can serve.
+// Health reports whether this node can serve.
 func (s *Server) Health(context.Context, *emptypb.Empty) (*pb.HealthResponse, error) {
 	status := pb.HealthResponse_SERVING
 	if s.serving() != nil {
@@ -24,9 +24,9 @@ func (s *Server) Health(context.Context, *emptypb.Empty) (*pb.HealthResponse, er
 	}, nil
 }
 
-// GetMetrics counts what the caller's tenant holds, and says how this node has fared in the last minute.
+// GetMetrics returns the record counts of the caller's tenant, and this node's latency and load over the last minute.
 func (s *Server) GetMetrics(ctx context.Context, _ *emptypb.Empty) (*pb.MetricsResponse, error) {
-	st, err := s.read(ctx)
+	st, err := s.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -43,16 +43,16 @@ func (s *Server) GetMetrics(ctx context.Context, _ *emptypb.Empty) (*pb.MetricsR
 	}, nil
 }
 
-// healthService is grpc.health.v1: what Kubernetes and load balancers ask.
+// healthService implements grpc.health.v1, for Kubernetes and load balancers.
 type healthService struct {
 	grpc_health_v1.UnimplementedHealthServer
 	server *Server
 }
 
-// watchInterval is how often a watch looks whether the node still serves.
+// watchInterval is how often Watch polls the serving status.
 const watchInterval = 500 * time.Millisecond
 
-// services are those that it knows; "" is the whole server.
+// healthServices returns the service names that can be checked; "" is the whole server.
 func healthServices() []string {
 	return []string{"", graphgrpc.MemoryGraphService_ServiceDesc.ServiceName, graphgrpc.GraphTransferService_ServiceDesc.ServiceName}
 }
@@ -70,7 +70,7 @@ func (h *healthService) status(service string) (status grpc_health_v1.HealthChec
 	return grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN, false
 }
 
-// Check tells whether a service is served.
+// Check returns the status of one service.
 func (h *healthService) Check(_ context.Context, req *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
 	status, known := h.status(req.GetService())
 	if !known {
@@ -79,7 +79,7 @@ func (h *healthService) Check(_ context.Context, req *grpc_health_v1.HealthCheck
 	return &grpc_health_v1.HealthCheckResponse{Status: status}, nil
 }
 
-// List tells it of all services.
+// List returns the status of all services.
 func (h *healthService) List(context.Context, *grpc_health_v1.HealthListRequest) (*grpc_health_v1.HealthListResponse, error) {
 	reply := &grpc_health_v1.HealthListResponse{Statuses: map[string]*grpc_health_v1.HealthCheckResponse{}}
 	for _, name := range healthServices() {
@@ -89,14 +89,14 @@ func (h *healthService) List(context.Context, *grpc_health_v1.HealthListRequest)
 	return reply, nil
 }
 
-// Watch tells it at once and whenever it changes. The last word, before the stream ends, is NOT_SERVING.
+// Watch sends the status at once and whenever it changes. On shutdown it sends NOT_SERVING before the stream ends.
 func (h *healthService) Watch(req *grpc_health_v1.HealthCheckRequest, stream grpc.ServerStreamingServer[grpc_health_v1.HealthCheckResponse]) error {
-	ctx, told := stream.Context(), grpc_health_v1.HealthCheckResponse_UNKNOWN
+	ctx, lastSent := stream.Context(), grpc_health_v1.HealthCheckResponse_UNKNOWN
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
 	for {
-		if status, _ := h.status(req.GetService()); status != told {
-			told = status
+		if status, _ := h.status(req.GetService()); status != lastSent {
+			lastSent = status
 			if err := stream.Send(&grpc_health_v1.HealthCheckResponse{Status: status}); err != nil {
 				return err
 			}
@@ -104,8 +104,8 @@ func (h *healthService) Watch(req *grpc_health_v1.HealthCheckRequest, stream grp
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
-			if status, known := h.status(req.GetService()); known && status != told {
-				_ = stream.Send(&grpc_health_v1.HealthCheckResponse{Status: status}) // a peer that has gone does not hear it
+			if status, known := h.status(req.GetService()); known && status != lastSent {
+				_ = stream.Send(&grpc_health_v1.HealthCheckResponse{Status: status}) // fails if the peer has disconnected
 			}
 			return context.Cause(ctx)
 		}

@@ -217,13 +217,13 @@ func TestTokensNameNothingThatTheServerDidNot(t *testing.T) {
 	}
 	_, err := r.ListSessions(r.ctx(), &pb.ListSessionsRequest{PageToken: token})
 	refusedWith(t, err, codes.InvalidArgument, "", "page_token")
-	tenant := tokens{system: r.log.machine.Store().System(), tenant: 2, field: tokenField}
+	tenant := tokenCodec{system: r.log.machine.Store().System(), tenant: 2, field: tokenField}
 	mine := tenant
 	mine.tenant = graph.DefaultTenant
-	if _, _, err := mine.open(tenant.seal(1, 2)); err == nil {
+	if _, _, err := mine.verify(tenant.sign(1, 2)); err == nil {
 		t.Error("the token of another tenant is good")
 	}
-	if _, err := mine.index(mine.seal(9, 0), 5); err == nil {
+	if _, err := mine.index(mine.sign(9, 0), 5); err == nil {
 		t.Error("a token beyond the list is good")
 	}
 }

@@ -17,31 +17,32 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// transfer is GraphTransferService.
-type transfer struct {
+// transferService implements GraphTransferService.
+type transferService struct {
 	graphgrpc.UnimplementedGraphTransferServiceServer
 	*Server
 }
 
-// An importing is one Import stream: what was committed, and how to name its end.
-type importing struct {
+// An importStream is the state of one Import call: what it has committed, and what its resume token is made of.
+type importStream struct {
 	server *Server
-	// skip is how many chunks an earlier stream has committed; seen must then be expected.
+	// skip is the number of chunks that an earlier stream committed. After them, seen must equal expected.
 	skip     uint64
 	expected [tokenPartSize]byte
-	// chunks counts those of this stream, seen is their digest so far.
+	// chunks counts the chunks committed or skipped, and seen is their running digest.
 	chunks uint64
 	seen   [sha256.Size]byte
 	done   pb.ImportResponse
-	// underway waits for the message that is being committed and counts it; nil when none is.
-	underway func() error
+	// inFlight waits for the chunk being committed and counts it. It is nil if there is none.
+	inFlight func() error
 }
 
-// Import writes records, one atomic change a message. While one is committed, the next is received and checked.
-func (t *transfer) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
+// Import writes records, each message as one atomic command. While one chunk is being committed, the next is received
+// and validated.
+func (t *transferService) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
 	ctx := stream.Context()
-	im := &importing{server: t.Server}
-	defer func() { _ = im.wait() }() // also when the call panics; errors were told before
+	im := &importStream{server: t.Server}
+	defer func() { _ = im.wait() }() // also after a panic; on other paths the error has been returned
 	for {
 		req, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -50,37 +51,37 @@ func (t *transfer) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb
 		if err == nil {
 			err = im.chunk(ctx, req)
 		}
-		// What was wrong with an earlier message comes first, and it counts what came before it.
+		// The error of an earlier chunk takes precedence, and the resume token must count the chunk in flight.
 		if err != nil {
-			return im.stopped(withCancelCause(ctx, cmp.Or(im.wait(), err)))
+			return im.withResumeToken(withCancelCause(ctx, cmp.Or(im.wait(), err)))
 		}
 	}
 	if err := im.wait(); err != nil {
-		return im.stopped(withCancelCause(ctx, err))
+		return im.withResumeToken(withCancelCause(ctx, err))
 	}
 	if im.chunks < im.skip {
-		return im.stopped(graph.Invalidf("resume_token", "names %d chunks, but only %d came", im.skip, im.chunks))
+		return im.withResumeToken(graph.Invalidf("resume_token", "covers %d chunks, but only %d were sent", im.skip, im.chunks))
 	}
 	im.done.ResumeToken = im.token()
 	return stream.SendAndClose(&im.done)
 }
 
-// stopped adds to an error where to resume, and what became of the chunks before it.
-func (im *importing) stopped(err error) error {
+// withResumeToken adds to an error the resume token and the totals of the chunks committed so far.
+func (im *importStream) withResumeToken(err error) error {
 	if im.chunks == 0 || im.chunks < im.skip {
 		return err
 	}
-	whole := func(n int64) string { return strconv.FormatInt(n, 10) }
-	return &notedError{err: err, notes: map[string]string{
+	decimal := func(n int64) string { return strconv.FormatInt(n, 10) }
+	return &metadataError{err: err, metadata: map[string]string{
 		"resume_token": im.token(), "chunks": strconv.FormatUint(im.chunks, 10),
-		"nodes_created": whole(im.done.NodesCreated), "nodes_unchanged": whole(im.done.NodesUnchanged),
-		"edges_created": whole(im.done.EdgesCreated), "edges_unchanged": whole(im.done.EdgesUnchanged),
+		"nodes_created": decimal(im.done.NodesCreated), "nodes_unchanged": decimal(im.done.NodesUnchanged),
+		"edges_created": decimal(im.done.EdgesCreated), "edges_unchanged": decimal(im.done.EdgesUnchanged),
 	}}
 }
 
-// chunk checks one message and begins to commit it, unless an earlier stream has. An error is that of the message, or of the
-// one before it.
-func (im *importing) chunk(ctx context.Context, req *pb.ImportRequest) error {
+// chunk validates one message and starts to commit it, unless an earlier stream has committed it. The error is that of
+// this chunk or of the previous one.
+func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error {
 	if req.ResumeToken != "" {
 		if err := cmp.Or(im.wait(), im.resume(ctx, req.ResumeToken)); err != nil {
 			return err
@@ -90,9 +91,9 @@ func (im *importing) chunk(ctx context.Context, req *pb.ImportRequest) error {
 	encoded := graph.Encode(req)
 	body := sha256.Sum256(encoded)
 	if im.chunks < im.skip {
-		im.committed(body)
+		im.markCommitted(body)
 		if im.chunks == im.skip && [tokenPartSize]byte(im.seen[:]) != im.expected {
-			return graph.Invalidf("resume_token", "belongs to other chunks than these")
+			return graph.Invalidf("resume_token", "does not match the chunks that were sent")
 		}
 		return nil
 	}
@@ -102,34 +103,34 @@ func (im *importing) chunk(ctx context.Context, req *pb.ImportRequest) error {
 	if len(req.Nodes)+len(req.Edges) == 0 {
 		err := im.wait()
 		if err == nil {
-			im.committed(body)
+			im.markCommitted(body)
 		}
 		return err
 	}
-	// All that can be done before the message before is committed is done by then.
+	// Do as much as possible while the previous chunk is still being committed.
 	part := im.chunks
-	if im.underway != nil {
+	if im.inFlight != nil {
 		part++
 	}
-	w := im.server.beginEncoded(ctx, encoded, part)
+	w := im.server.newEncodedWrite(ctx, encoded, part)
 	command := &logpb.Command{Operation: &logpb.Command_Import{Import: &logpb.Import{Nodes: req.Nodes, Edges: req.Edges}}}
-	propose, err := w.importing(ctx, command, req.WithoutPlugins)
+	propose, err := w.prepareImport(ctx, command, req.WithoutPlugins)
 	if err := cmp.Or(im.wait(), err); err != nil {
 		return err
 	}
-	im.commit(body, propose)
+	im.startCommit(body, propose)
 	return nil
 }
 
-// importing is how a message will be committed. It is encoded at once, unless plugins see it first: they do when its turn has come, since a retry
-// runs no hooks again.
-func (w *write) importing(ctx context.Context, c *logpb.Command, verbatim bool) (func() (fsm.Result, error), error) {
+// prepareImport returns the function that commits a chunk. It encodes the command at once unless plugins must see it.
+// Hooks run only when the chunk's turn comes, because a retry must not run them again.
+func (w *write) prepareImport(ctx context.Context, c *logpb.Command, verbatim bool) (func() (fsm.Result, error), error) {
 	if !verbatim {
-		there, err := w.server.guards(ctx)
+		active, err := w.server.hasActivePlugins(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if there {
+		if active {
 			return func() (fsm.Result, error) { return w.proposeImport(ctx, c) }, nil
 		}
 	}
@@ -137,8 +138,8 @@ func (w *write) importing(ctx context.Context, c *logpb.Command, verbatim bool) 
 	return func() (fsm.Result, error) { return w.proposeEncoded(ctx, c, change) }, err
 }
 
-// committed notes a message as committed.
-func (im *importing) committed(body [sha256.Size]byte) {
+// markCommitted adds a chunk to the count and to the running digest.
+func (im *importStream) markCommitted(body [sha256.Size]byte) {
 	im.chunks, im.seen = im.chunks+1, sha256.Sum256(append(im.seen[:], body[:]...))
 }
 
@@ -159,10 +160,10 @@ func checkImport(req *pb.ImportRequest) error {
 	return nil
 }
 
-// commit begins to commit a message; wait waits for it.
-func (im *importing) commit(body [sha256.Size]byte, propose func() (fsm.Result, error)) {
-	done := make(chan outcome, 1)
-	im.underway = func() error {
+// startCommit commits a chunk in the background; wait waits for it.
+func (im *importStream) startCommit(body [sha256.Size]byte, propose func() (fsm.Result, error)) {
+	done := make(chan chunkResult, 1)
+	im.inFlight = func() error {
 		o := <-done
 		if o.panicked != nil {
 			panic(o.panicked)
@@ -170,7 +171,7 @@ func (im *importing) commit(body [sha256.Size]byte, propose func() (fsm.Result, 
 		if o.err != nil {
 			return o.err
 		}
-		im.committed(body)
+		im.markCommitted(body)
 		im.done.NodesCreated += o.imported.NodesCreated
 		im.done.NodesUnchanged += o.imported.NodesUnchanged
 		im.done.EdgesCreated += o.imported.EdgesCreated
@@ -178,7 +179,7 @@ func (im *importing) commit(body [sha256.Size]byte, propose func() (fsm.Result, 
 		return nil
 	}
 	go func() {
-		var o outcome
+		var o chunkResult
 		defer func() {
 			o.panicked = recover()
 			done <- o
@@ -188,38 +189,39 @@ func (im *importing) commit(body [sha256.Size]byte, propose func() (fsm.Result, 
 	}()
 }
 
-// An outcome is what became of a message. A panic goes on in the goroutine of the call, which is guarded against it.
-type outcome struct {
+// A chunkResult is the result of committing a chunk. A panic is raised again in the handler's goroutine, which
+// recovers.
+type chunkResult struct {
 	imported graph.Imported
 	err      error
 	panicked any
 }
 
-// wait waits for the message that is being committed, if one is.
-func (im *importing) wait() error {
-	underway := im.underway
-	im.underway = nil
-	if underway == nil {
+// wait waits for the chunk in flight, if there is one.
+func (im *importStream) wait() error {
+	inFlight := im.inFlight
+	im.inFlight = nil
+	if inFlight == nil {
 		return nil
 	}
-	return underway()
+	return inFlight()
 }
 
-// tokens of imports have the digest of the chunks as what they belong to.
-func (im *importing) tokens(ctx context.Context) tokens {
-	return tokens{system: im.server.machine.Store().System(), tenant: tenantOf(ctx), field: "resume_token"}
+// tokens returns the codec of resume tokens. Their request hash is the digest of the committed chunks.
+func (im *importStream) tokens(ctx context.Context) tokenCodec {
+	return tokenCodec{system: im.server.machine.Store().System(), tenant: tenantOf(ctx), field: "resume_token"}
 }
 
-func (im *importing) token() string {
+func (im *importStream) token() string {
 	t := im.tokens(context.Background())
 	copy(t.selection[:], im.seen[:])
-	return t.seal(im.chunks, 0)
+	return t.sign(im.chunks, 0)
 }
 
-// resume reads the token of an earlier stream. Only the first message may bring one.
-func (im *importing) resume(ctx context.Context, token string) error {
+// resume verifies the token of an earlier stream. Only the first message may carry one.
+func (im *importStream) resume(ctx context.Context, token string) error {
 	if im.chunks > 0 {
-		return graph.Invalidf("resume_token", "is for the first message only")
+		return graph.Invalidf("resume_token", "is allowed only in the first message")
 	}
 	t := im.tokens(ctx)
 	selection, err := t.peek(token)
@@ -227,6 +229,6 @@ func (im *importing) resume(ctx context.Context, token string) error {
 		return err
 	}
 	t.selection, im.expected = selection, selection
-	im.skip, _, err = t.open(token)
+	im.skip, _, err = t.verify(token)
 	return err
 }

@@ -276,7 +276,7 @@ func TestAnImportResumes(t *testing.T) {
 		return c
 	}
 	_, err = r.tell(with(agentChunk("a", "c"), token), &pb.ImportRequest{}, agentChunk("d"))
-	refusedWith(t, err, codes.InvalidArgument, "resume_token: belongs to other chunks than these", "resume_token")
+	refusedWith(t, err, codes.InvalidArgument, "resume_token: does not match the chunks that were sent", "resume_token")
 	_, err = r.tell(with(agentChunk("a", "b"), token))
 	refusedWith(t, err, codes.InvalidArgument, "", "resume_token")
 	_, err = r.tell(with(agentChunk("a", "b"), "AAAA"))
@@ -350,7 +350,7 @@ func TestWalksEndWithTheCall(t *testing.T) {
 	must[*pb.BatchCreateNodesResponse](t)(r.BatchCreateNodes(r.ctx(), &pb.BatchCreateNodesRequest{Nodes: nodes}))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	st := must[*state](t)(r.server.open(ctx))
+	st := must[*readState](t)(r.server.openSnapshot(ctx))
 	defer st.Close()
 	seen := 0
 	for _, err := range st.view.Walk(graph.Walk{}) {
@@ -379,7 +379,7 @@ func TestWalksEndWithTheCallAmongHiddenRows(t *testing.T) {
 	r.deleted(s.Id)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	st := must[*state](t)(r.server.open(ctx))
+	st := must[*readState](t)(r.server.openSnapshot(ctx))
 	defer st.Close()
 	for e, err := range st.view.Walk(graph.Walk{}) {
 		if !errors.Is(err, context.Canceled) {

@@ -11,12 +11,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// importedSubjects are the records of an import, which plugins see as they see new ones. They have no hook afterwards: the log does not say
-// which of them were there before.
-func importedSubjects(op *logpb.Import) []subject {
-	all := make([]subject, 0, len(op.Nodes)+len(op.Edges))
+// importHookRecords returns the records of an import, which pass the same before-hooks as new records. They have no
+// after-hook, because the result does not say which of them existed already.
+func importHookRecords(op *logpb.Import) []hookRecord {
+	all := make([]hookRecord, 0, len(op.Nodes)+len(op.Edges))
 	for i, n := range op.Nodes {
-		one := subject{before: sdk.BeforeCreateNode, record: plugin.Record{Message: n, Imported: true}, path: at("nodes", i) + "." + dataField(n)}
+		one := hookRecord{before: sdk.BeforeCreateNode, record: plugin.Record{Message: n, Imported: true}, path: at("nodes", i) + "." + dataField(n)}
 		switch {
 		case n.GetSession() != nil:
 			one.before, one.record.Message = sdk.BeforeCreateSession, n.GetSession()
@@ -26,33 +26,34 @@ func importedSubjects(op *logpb.Import) []subject {
 		all = append(all, one)
 	}
 	for i, e := range op.Edges {
-		all = append(all, subject{before: sdk.BeforeCreateEdge, record: plugin.Record{Message: e, Imported: true}, path: at("edges", i) + "."})
+		all = append(all, hookRecord{before: sdk.BeforeCreateEdge, record: plugin.Record{Message: e, Imported: true}, path: at("edges", i) + "."})
 	}
 	return all
 }
 
-// leaveStored takes out of an import the records that plugins have changed or refused and that are there already. Nothing would be written for them,
-// and they cannot be compared: what is there may have come before the plugin, or past another node that adds its own name.
-func (s *Server) leaveStored(ctx context.Context, op *logpb.Import, all []subject) error {
-	if !slices.ContainsFunc(all, subject.differs) {
+// skipStored removes from an import the records that a plugin modified or refused and that are stored already. Nothing
+// would be written for them, and they cannot be compared: the stored record may predate the plugin, or have passed a
+// plugin on another node that adds that node's name.
+func (s *Server) skipStored(ctx context.Context, op *logpb.Import, all []hookRecord) error {
+	if !slices.ContainsFunc(all, hookRecord.modifiedOrRefused) {
 		return nil
 	}
-	// What was stored a moment ago counts, however old a state the caller is content with.
-	if err := s.insist(ctx, func(ctx context.Context) error { return s.log.Barrier(ctx, 0) }); err != nil {
+	// Recent writes must be visible here, whatever consistency level the caller asked for.
+	if err := s.retryUntilLeader(ctx, func(ctx context.Context) error { return s.log.Barrier(ctx, 0) }); err != nil {
 		return err
 	}
-	st, err := s.open(ctx)
+	st, err := s.openSnapshot(ctx)
 	if err != nil {
 		return err
 	}
 	defer st.Close()
-	nodes, err := missing(op.Nodes, all, st.hasNode)
+	nodes, err := withoutStored(op.Nodes, all, st.hasNode)
 	if err != nil {
 		return err
 	}
-	edges, err := missing(op.Edges, all[len(op.Nodes):], func(e *pb.Edge) (bool, error) {
-		_, there, err := st.view.EdgeByID(e.Id)
-		return there, err
+	edges, err := withoutStored(op.Edges, all[len(op.Nodes):], func(e *pb.Edge) (bool, error) {
+		_, exists, err := st.view.EdgeByID(e.Id)
+		return exists, err
 	})
 	if err == nil {
 		op.Nodes, op.Edges = nodes, edges
@@ -60,19 +61,20 @@ func (s *Server) leaveStored(ctx context.Context, op *logpb.Import, all []subjec
 	return err
 }
 
-// differs reports that a record is not what its caller sent.
-func (one subject) differs() bool { return one.record.Changed || one.refusal != nil }
+// modifiedOrRefused reports whether a plugin modified or refused the record.
+func (one hookRecord) modifiedOrRefused() bool { return one.record.Changed || one.refusal != nil }
 
-// missing are the records without those that plugins have changed or refused and that are there. The error is the refusal of one that is not.
-func missing[R any](records []R, all []subject, isThere func(R) (bool, error)) ([]R, error) {
+// withoutStored returns the records, less those that a plugin modified or refused and that are stored. It returns the
+// refusal of the first refused record that is not stored.
+func withoutStored[R any](records []R, all []hookRecord, isStored func(R) (bool, error)) ([]R, error) {
 	var left []R
 	for i, r := range records {
-		if all[i].differs() {
-			there, err := isThere(r)
+		if all[i].modifiedOrRefused() {
+			exists, err := isStored(r)
 			if err != nil {
 				return nil, err
 			}
-			if there {
+			if exists {
 				continue
 			}
 		}
@@ -84,8 +86,8 @@ func missing[R any](records []R, all []subject, isThere func(R) (bool, error)) (
 	return left, nil
 }
 
-// hasNode reports whether a node of that id and type is there.
-func (st *state) hasNode(n *pb.Node) (bool, error) {
+// hasNode reports whether a node with the same id and type is stored.
+func (st *readState) hasNode(n *pb.Node) (bool, error) {
 	rec, ok, err := st.view.NodeByID(n.Id)
 	if err != nil || !ok {
 		return false, err
@@ -94,24 +96,25 @@ func (st *state) hasNode(n *pb.Node) (bool, error) {
 	return stored.GetType() == n.Type, err
 }
 
-// proposeImport is propose for an import. What leaveStored has taken out counts as unchanged, and a refusal names the place that a record had in
-// the request.
+// proposeImport is propose for an import. Records that skipStored removed count as unchanged, and an error names a
+// record by its index in the request.
 func (w *write) proposeImport(ctx context.Context, c *logpb.Command) (fsm.Result, error) {
 	op := c.GetImport()
 	nodes, edges := op.Nodes, op.Edges
 	done, err := w.propose(ctx, c)
 	done.Imported.NodesUnchanged += int64(len(nodes) - len(op.Nodes))
 	done.Imported.EdgesUnchanged += int64(len(edges) - len(op.Edges))
-	return done, movedBack(movedBack(err, "nodes", nodes, op.Nodes), "edges", edges, op.Edges)
+	return done, restoreIndex(restoreIndex(err, "nodes", nodes, op.Nodes), "edges", edges, op.Edges)
 }
 
-// movedBack names in an error about a record that is left the place that it had among all. It begins with the last: none moves twice.
-func movedBack[R comparable](err error, field string, all, left []R) error {
+// restoreIndex rewrites the index in an error's field from the record's index in left to its index in all. It goes
+// backwards so that no index is rewritten twice.
+func restoreIndex[R comparable](err error, field string, all, left []R) error {
 	if err == nil || len(all) == len(left) {
 		return err
 	}
 	for i, record := range slices.Backward(left) {
-		err = moved(err, at(field, i), at(field, slices.Index(all, record)))
+		err = renameField(err, at(field, i), at(field, slices.Index(all, record)))
 	}
 	return err
 }

@@ -9,46 +9,47 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 )
 
-// Log is the replicated log in front of the graph, as this room needs it.
+// Log is the replicated log, as the server needs it.
 type Log interface {
-	// Propose puts an encoded command into the log and waits until this node has applied it. A command that breaks a rule
-	// is a result, not an error: an error, best a *LogError, means that no result is known. Proposing a command again is
-	// safe: its request id makes it take effect once.
+	// Propose appends an encoded command to the log and waits until this node has applied it. A command that breaks a
+	// rule is a result, not an error. An error, preferably a *LogError, means that no result is known. Proposing a
+	// command again is safe: its request id makes it take effect once.
 	Propose(ctx context.Context, command []byte) (fsm.Result, error)
-	// Barrier waits until the state of this node is fresh: it holds every write that was acknowledged anywhere before the
-	// call when staleness is 0, else before that long ago.
+	// Barrier is the read index. With a staleness of 0 it waits until this node has applied every write that was
+	// acknowledged, on any node, before the call. Otherwise it waits for those acknowledged more than staleness ago.
 	Barrier(ctx context.Context, staleness time.Duration) error
-	// Ready is nil when this node can serve its role, else it says why not.
+	// Ready returns nil if this node can serve in its role, and otherwise the reason.
 	Ready() error
 }
 
-// LogKind classes why the log gave no result.
+// LogKind classifies why the log returned no result.
 type LogKind int
 
 // The kinds.
 const (
-	// NoLeader: nobody leads, or whoever led has gone. Try again.
+	// NoLeader means that there is no leader, or that leadership was lost. Retry.
 	NoLeader LogKind = iota + 1
-	// Overloaded: too many proposals wait. Try again, later.
+	// Overloaded means that too many proposals are queued. Retry later.
 	Overloaded
-	// DiskReserve: the node has no room left and takes no writes.
+	// DiskReserve means that the node is out of disk space and refuses writes.
 	DiskReserve
-	// Stopping: this node is going down.
+	// Stopping means that this node is shutting down.
 	Stopping
-	// Quarantined: the state of this node is not that of the others. Try again, on another node.
+	// Quarantined means that the state of this node has diverged from the others. Retry on another node.
 	Quarantined
-	// Removed: this node is no member of its cluster any more. Try again, on another node.
+	// Removed means that this node is no longer a member of its cluster. Retry on another node.
 	Removed
-	// Interrupted: the caller's time ran out, or the caller went away; Err wraps the error of its context.
+	// Interrupted means that the caller's context ended. Err wraps the context's error.
 	Interrupted
 )
 
-// LogError says why the log gave no result.
+// LogError says why the log returned no result.
 type LogError struct {
 	Kind LogKind
-	// NotProposed: the command is surely not in the log and never will be. Else it may take effect.
+	// NotProposed marks a definite failure: the command is not in the log and never will be. If it is false, the
+	// outcome is indeterminate and the command may still take effect.
 	NotProposed bool
-	// RetryAfter is when a retry makes sense; 0 leaves it to this room.
+	// RetryAfter is the delay before a retry. 0 selects the default for the kind.
 	RetryAfter time.Duration
 	Err        error
 }
@@ -57,53 +58,56 @@ func (e *LogError) Error() string { return e.Err.Error() }
 
 func (e *LogError) Unwrap() error { return e.Err }
 
-// lastWait is how long a call waits for a leader on a node that has known none for long: one may be about to be there.
-const lastWait = time.Second
+// shortLeaderWait is how long a call waits for a leader on a node that has already lost leader contact. An election may
+// be about to finish.
+const shortLeaderWait = time.Second
 
-// leaderPause keeps a node that says at once that nobody leads from being asked all the time.
-const leaderPause = 20 * time.Millisecond
+// leaderRetryDelay prevents a busy loop when the log returns NoLeader immediately.
+const leaderRetryDelay = 20 * time.Millisecond
 
-// insist asks the log until it answers. That nobody leads is an answer only when nobody has for Config.LeaderTimeout; that the log is
-// slow is none: as long as somebody leads, the caller's time is what counts.
-func (s *Server) insist(ctx context.Context, ask func(context.Context) error) error {
-	notProposed, leaderless := true, time.Now()
+// retryUntilLeader runs op, a request to the log, and retries it while there is no leader. It returns NoLeader only
+// after Config.LeaderTimeout without one. A slow log is not an error: while there is a leader, only ctx limits the
+// wait. The error has NotProposed set only if every attempt had.
+func (s *Server) retryUntilLeader(ctx context.Context, op func(context.Context) error) error {
+	notProposed, noLeaderSince := true, time.Now()
 	if s.cfg.InTouch != nil && s.cfg.InTouch().Err() != nil {
-		leaderless = leaderless.Add(lastWait - s.cfg.LeaderTimeout) // others have waited for it
+		noLeaderSince = noLeaderSince.Add(shortLeaderWait - s.cfg.LeaderTimeout) // the node has already waited that long
 	}
 	for {
-		limited, cancel := context.WithDeadline(ctx, leaderless.Add(s.cfg.LeaderTimeout))
-		err := ask(limited)
-		tired := limited.Err() != nil
+		attempt, cancel := context.WithDeadline(ctx, noLeaderSince.Add(s.cfg.LeaderTimeout))
+		err := op(attempt)
+		timedOut := attempt.Err() != nil
 		cancel()
 		var log *LogError
 		if !errors.As(err, &log) {
 			return err
 		}
 		notProposed = notProposed && log.NotProposed
-		// The leader may say that the time is over before it is here.
-		tired = tired || log.Kind == Interrupted && log.NotProposed
+		// The leader may report that the deadline has passed before it passes on this node.
+		timedOut = timedOut || log.Kind == Interrupted && log.NotProposed
 		switch {
 		case ctx.Err() != nil && log.Kind == Interrupted && errors.Is(log.Err, ctx.Err()):
 			return &LogError{Kind: Interrupted, NotProposed: notProposed, Err: log.Err}
-		case ctx.Err() != nil: // what kept the log tells more
+		case ctx.Err() != nil: // keep the log's error: it says what the call was waiting for
 			return &LogError{Kind: Interrupted, NotProposed: notProposed, Err: fmt.Errorf("%w: %w", ctx.Err(), err)}
-		case tired && log.Kind == Interrupted && s.log.Ready() == nil:
-			leaderless = time.Now()
-		case tired && (log.Kind == NoLeader || log.Kind == Interrupted):
-			return s.leaderless(notProposed)
+		case timedOut && log.Kind == Interrupted && s.log.Ready() == nil:
+			noLeaderSince = time.Now()
+		case timedOut && (log.Kind == NoLeader || log.Kind == Interrupted):
+			return s.noLeaderError(notProposed)
 		case log.Kind == NoLeader:
-			pause(ctx, leaderPause)
+			sleep(ctx, leaderRetryDelay)
 		default:
 			return &LogError{Kind: log.Kind, NotProposed: notProposed, RetryAfter: log.RetryAfter, Err: log.Err}
 		}
 	}
 }
 
-// leaderless says for how long nobody led, and what this node lacks, which may be why; or that it is another one's turn.
-func (s *Server) leaderless(notProposed bool) error {
-	var unfit *LogError
-	if errors.As(s.log.Ready(), &unfit) && unfit.Kind != NoLeader {
-		return &LogError{Kind: unfit.Kind, NotProposed: notProposed, RetryAfter: unfit.RetryAfter, Err: unfit.Err}
+// noLeaderError returns the error for a call that waited in vain for a leader. If this node is not ready for another
+// reason, it returns that. Otherwise it appends Config.Limit, which may be the cause.
+func (s *Server) noLeaderError(notProposed bool) error {
+	var notReady *LogError
+	if errors.As(s.log.Ready(), &notReady) && notReady.Kind != NoLeader {
+		return &LogError{Kind: notReady.Kind, NotProposed: notProposed, RetryAfter: notReady.RetryAfter, Err: notReady.Err}
 	}
 	err := fmt.Errorf("no leader for %v", s.cfg.LeaderTimeout)
 	if s.cfg.Limit != nil {
@@ -114,8 +118,8 @@ func (s *Server) leaderless(notProposed bool) error {
 	return &LogError{Kind: NoLeader, NotProposed: notProposed, Err: err}
 }
 
-// pause waits, but not longer than ctx lives.
-func pause(ctx context.Context, d time.Duration) {
+// sleep waits for d or until ctx is done.
+func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

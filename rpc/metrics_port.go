@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
-// ServiceName is what /health calls this program.
+// ServiceName is the name of this program in the replies of /health and /ready.
 const ServiceName = "llm-memory-graph"
 
 // Bounds of the metrics port.
@@ -22,14 +22,15 @@ const (
 	httpWriteTimeout  = 30 * time.Second
 	httpIdleTimeout   = time.Minute
 	maxHTTPHeader     = 16 << 10
-	// More connections wait until one ends, at the latest after the times above.
+	// Further connections wait until one closes, which the timeouts above guarantee.
 	maxHTTPConnections = 256
-	// maxHTTPPerAddress keeps one caller from being all of them: an orchestrator that gets no answer takes the node out of service.
+	// maxHTTPPerAddress keeps one peer from taking all connections: an orchestrator whose probe gets no reply takes the
+	// node out of service.
 	maxHTTPPerAddress = 32
 )
 
-// MetricsServer is the HTTP server of the metrics port: `/metrics`, `/health`, `/ready` and a page with links. It tells
-// numbers and states, never content, arguments or environment.
+// MetricsServer returns the HTTP server of the metrics port: `/metrics`, `/health`, `/ready` and an index page. It
+// exposes numbers and states, never content, arguments or the environment.
 func (s *Server) MetricsServer() *http.Server {
 	mux := http.NewServeMux()
 	mux.Handle("/metrics", s.metrics.Handler())
@@ -43,7 +44,7 @@ func (s *Server) MetricsServer() *http.Server {
 	}
 }
 
-// ServeMetrics answers on lis until the given server is shut down; then it returns nil.
+// ServeMetrics serves on lis until server is shut down, and then returns nil.
 func ServeMetrics(server *http.Server, lis net.Listener) error {
 	limited := admission.LimitListener(lis, maxHTTPConnections, maxHTTPPerAddress, func(int) {}, func() {})
 	if err := server.Serve(limited); !errors.Is(err, http.ErrServerClosed) {
@@ -65,7 +66,7 @@ func readOnly(next http.Handler) http.Handler {
 	})
 }
 
-// healthBody keeps the order of the members that dashboards know.
+// healthBody keeps its fields in the order that existing dashboards expect.
 type healthBody struct {
 	Status  string `json:"status"`
 	Service string `json:"service"`
@@ -103,7 +104,7 @@ func (s *Server) serveState(w http.ResponseWriter, good, bad string, why error) 
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_, _ = w.Write(text) // a client that has gone does not read it
+	_, _ = w.Write(text) // fails only if the client has disconnected
 }
 
 const page = `<!doctype html>
@@ -113,8 +114,8 @@ const page = `<!doctype html>
 <h1>LLM Memory Graph</h1>
 <ul>
 <li><a href="/metrics">/metrics</a> for Prometheus</li>
-<li><a href="/health">/health</a>: does this node serve?</li>
-<li><a href="/ready">/ready</a>: does it serve, and vote if it is to?</li>
+<li><a href="/health">/health</a>: is this node serving?</li>
+<li><a href="/ready">/ready</a>: is it serving and, if it should be a voter, voting?</li>
 </ul>
 </body>
 </html>
@@ -123,5 +124,5 @@ const page = `<!doctype html>
 func servePage(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", "default-src 'none'")
-	_, _ = w.Write([]byte(page)) // a client that has gone does not read it
+	_, _ = w.Write([]byte(page)) // fails only if the client has disconnected
 }

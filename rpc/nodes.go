@@ -15,14 +15,14 @@ import (
 
 // CreateNode creates a node of any type but a session.
 func (s *Server) CreateNode(ctx context.Context, req *pb.CreateNodeRequest) (*pb.Node, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	n := req.GetNode()
 	if err := graph.CheckNode("node", n); err != nil {
 		return nil, err
 	}
-	mint(n)
+	assignID(n)
 	done, err := w.propose(ctx, createNodes(n))
-	return first(done), moved(err, "nodes[0].", "node.")
+	return firstNode(done), renameField(err, "nodes[0].", "node.")
 }
 
 // GetNode returns a node of any type.
@@ -31,7 +31,7 @@ func (s *Server) GetNode(ctx context.Context, req *pb.GetNodeRequest) (*pb.Node,
 		return nil, err
 	}
 	defer s.metrics.Read()()
-	st, err := s.read(ctx)
+	st, err := s.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (s *Server) GetNode(ctx context.Context, req *pb.GetNodeRequest) (*pb.Node,
 
 // UpdateNode replaces the data of a node.
 func (s *Server) UpdateNode(ctx context.Context, req *pb.UpdateNodeRequest) (*pb.Node, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	n := req.GetNode()
 	if err := graph.CheckUpdate("node", n); err != nil {
 		return nil, err
@@ -50,12 +50,12 @@ func (s *Server) UpdateNode(ctx context.Context, req *pb.UpdateNodeRequest) (*pb
 	done, err := w.propose(ctx, &logpb.Command{Operation: &logpb.Command_UpdateNode{
 		UpdateNode: &logpb.UpdateNode{Node: n, ExpectedRevision: req.ExpectedRevision},
 	}})
-	return first(done), err
+	return firstNode(done), err
 }
 
 // DeleteNode removes a node with its edges.
 func (s *Server) DeleteNode(ctx context.Context, req *pb.DeleteNodeRequest) (*emptypb.Empty, error) {
-	w := s.begin(ctx, cascaded(ctx, req), 0)
+	w := s.newWrite(ctx, withCascade(ctx, req), 0)
 	if err := graph.CheckID("node_id", req.GetNodeId()); err != nil {
 		return nil, err
 	}
@@ -65,14 +65,15 @@ func (s *Server) DeleteNode(ctx context.Context, req *pb.DeleteNodeRequest) (*em
 	return &emptypb.Empty{}, err
 }
 
-// cascaded is what the fingerprint of a DeleteNode is of: the metadata that says what goes along belongs to the request.
-func cascaded(ctx context.Context, req *pb.DeleteNodeRequest) proto.Message {
+// withCascade returns the message from which the fingerprint of a DeleteNode is computed. The cascade flag arrives as
+// metadata, but is part of the request.
+func withCascade(ctx context.Context, req *pb.DeleteNodeRequest) proto.Message {
 	return &logpb.DeleteNode{NodeId: req.GetNodeId(), Cascade: callOf(ctx).cascade}
 }
 
 // BatchCreateNodes creates nodes, all or none.
 func (s *Server) BatchCreateNodes(ctx context.Context, req *pb.BatchCreateNodesRequest) (*pb.BatchCreateNodesResponse, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	if err := atMost("nodes", len(req.GetNodes()), graph.MaxBatchNodes); err != nil {
 		return nil, err
 	}
@@ -83,7 +84,7 @@ func (s *Server) BatchCreateNodes(ctx context.Context, req *pb.BatchCreateNodesR
 		if err := cmp.Or(ctx.Err(), graph.CheckNode(at("nodes", i), n)); err != nil { // templates take a while
 			return nil, err
 		}
-		mint(n)
+		assignID(n)
 	}
 	s.metrics.Batch(len(req.GetNodes()))
 	done, err := w.propose(ctx, createNodes(req.GetNodes()...))
@@ -118,18 +119,18 @@ func (s *Server) BatchGetNodes(ctx context.Context, req *pb.BatchGetNodesRequest
 		return nil, err
 	}
 	defer s.metrics.Read()()
-	st, err := s.read(ctx)
+	st, err := s.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
 	s.metrics.Batch(len(ids))
-	pages := st.pages(ctx, &pb.BatchGetNodesRequest{NodeIds: ids})
+	pages := st.pageTokens(ctx, &pb.BatchGetNodesRequest{NodeIds: ids})
 	next, err := pages.index(req.GetPageToken(), len(ids))
 	if err != nil {
 		return nil, err
 	}
-	reply, sum := &pb.BatchGetNodesResponse{}, budget{paged: size > 0, grown: callOf(ctx).reserveReply}
+	reply, sum := &pb.BatchGetNodesResponse{}, pageBudget{paged: size > 0, reserve: callOf(ctx).reserveReply}
 	for ; next < len(ids) && (size == 0 || len(reply.Nodes) < size); next++ {
 		rec, ok, err := st.view.NodeByID(ids[next])
 		if err != nil {
@@ -150,17 +151,17 @@ func (s *Server) BatchGetNodes(ctx context.Context, req *pb.BatchGetNodesRequest
 		reply.Nodes = append(reply.Nodes, n)
 	}
 	if next < len(ids) {
-		reply.NextPageToken = pages.seal(uint64(next), 0)
+		reply.NextPageToken = pages.sign(uint64(next), 0)
 	}
 	return reply, nil
 }
 
-// index reads a token that names how many ids the pages before have dealt with.
-func (t tokens) index(token string, most int) (int, error) {
+// index returns the number of ids that the previous pages covered.
+func (t tokenCodec) index(token string, most int) (int, error) {
 	if token == "" {
 		return 0, nil
 	}
-	n, _, err := t.open(token)
+	n, _, err := t.verify(token)
 	if err == nil && n > uint64(most) {
 		err = graph.Invalidf(t.field, "belongs to another request")
 	}
@@ -175,23 +176,24 @@ func pageSize(n int32, most int) (int, error) {
 	return int(n), nil
 }
 
-// A budget keeps a reply below graph.MaxReplyBytes.
-type budget struct {
+// A pageBudget keeps a reply below graph.MaxReplyBytes.
+type pageBudget struct {
 	paged bool
 	used  int
-	// grown hears what the reply has now.
-	grown func(bytes int) error
+	// reserve is called with the size of the reply so far.
+	reserve func(bytes int) error
 }
 
-// entryOverhead is what an entry of a list takes beside itself: tag and length.
+// entryOverhead is the tag and the length of a list entry, in bytes.
 const entryOverhead = 8
 
-// add counts an entry. full says that it has to wait for the next page; without pages that is a refusal (D15).
-func (b *budget) add(m proto.Message) (full bool, err error) {
+// add counts an entry. full means that the entry belongs on the next page. Without paging that is an error, because a
+// reply is never truncated silently.
+func (b *pageBudget) add(m proto.Message) (full bool, err error) {
 	size := proto.Size(m) + entryOverhead
 	if b.used+size <= maxPageBytes || b.used == 0 {
 		b.used += size
-		return false, b.grown(b.used)
+		return false, b.reserve(b.used)
 	}
 	if b.paged {
 		return true, nil

@@ -13,8 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// A token is opaque to callers: version u8 | lineage u32 | tenant u32 | what it belongs to, 16 bytes | place, 16 bytes |
-// MAC, 16 bytes; base64url. The MAC keeps it from naming anything that the server did not.
+// A token is opaque to callers. It is the base64url encoding of: version (u8), lineage (u32), tenant (u32), a hash of
+// the request (16 bytes), the cursor (16 bytes) and a MAC (16 bytes). The MAC prevents forged cursors.
 const (
 	tokenVersion  = 1
 	tokenPartSize = 16
@@ -23,17 +23,18 @@ const (
 	tokenField    = "page_token"
 )
 
-// tokens makes and reads the tokens of one selection of one tenant.
-type tokens struct {
+// A tokenCodec signs and verifies the tokens of one request of one tenant.
+type tokenCodec struct {
 	system    store.System
 	tenant    graph.Tenant
 	selection [tokenPartSize]byte
 	field     string
 }
 
-// pages are the tokens of a request from which all that may differ between pages has been taken away.
-func (st *state) pages(ctx context.Context, selection proto.Message) tokens {
-	t := tokens{system: st.System(), tenant: tenantOf(ctx), field: tokenField}
+// pageTokens returns the codec for a request. selection is the request without the fields that may differ between
+// pages.
+func (st *readState) pageTokens(ctx context.Context, selection proto.Message) tokenCodec {
+	t := tokenCodec{system: st.System(), tenant: tenantOf(ctx), field: tokenField}
 	h := sha256.New()
 	h.Write([]byte(selection.ProtoReflect().Descriptor().FullName() + "\x00"))
 	h.Write(graph.Encode(selection))
@@ -41,28 +42,28 @@ func (st *state) pages(ctx context.Context, selection proto.Message) tokens {
 	return t
 }
 
-// token names a place; "" for none.
-func (t tokens) token(p *graph.Place) string {
+// token returns the token for a cursor, "" for nil.
+func (t tokenCodec) token(p *graph.Place) string {
 	if p == nil {
 		return ""
 	}
-	return t.seal(uint64(p.Time), uint64(p.Position))
+	return t.sign(uint64(p.Time), uint64(p.Position))
 }
 
-// place reads a token; nil for "".
-func (t tokens) place(token string) (*graph.Place, error) {
+// cursor returns the cursor in a token, nil for "".
+func (t tokenCodec) cursor(token string) (*graph.Place, error) {
 	if token == "" {
 		return nil, nil
 	}
-	time, position, err := t.open(token)
+	time, position, err := t.verify(token)
 	if err != nil {
 		return nil, err
 	}
 	return &graph.Place{Time: int64(time), Position: graph.Position(position)}, nil
 }
 
-// seal makes a token of two numbers.
-func (t tokens) seal(a, b uint64) string {
+// sign returns a token that holds two numbers.
+func (t tokenCodec) sign(a, b uint64) string {
 	raw := make([]byte, 0, tokenSize)
 	raw = append(raw, tokenVersion)
 	raw = binary.BigEndian.AppendUint32(raw, t.system.Lineage)
@@ -73,25 +74,25 @@ func (t tokens) seal(a, b uint64) string {
 	return base64.RawURLEncoding.EncodeToString(append(raw, t.mac(raw)...))
 }
 
-// mac signs what a token says, the lineage too: a restored graph has the same key.
-func (t tokens) mac(raw []byte) []byte {
+// mac covers the whole token, including the lineage, because a restored graph has the same key.
+func (t tokenCodec) mac(raw []byte) []byte {
 	h := hmac.New(sha256.New, t.system.Key[:])
 	h.Write([]byte("token"))
 	h.Write(raw)
 	return h.Sum(nil)[:tokenPartSize]
 }
 
-// decode takes a token out of its envelope, unchecked.
-func (t tokens) decode(token string) ([]byte, error) {
+// decode checks the encoding, the size and the version of a token, but not its MAC.
+func (t tokenCodec) decode(token string) ([]byte, error) {
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(token)
 	if err != nil || len(raw) != tokenSize || raw[0] != tokenVersion {
-		return nil, graph.Invalidf(t.field, "is none that this server made")
+		return nil, graph.Invalidf(t.field, "is not a token that this server issued")
 	}
 	return raw, nil
 }
 
-// peek reads what a token says that it belongs to.
-func (t tokens) peek(token string) (selection [tokenPartSize]byte, err error) {
+// peek returns the request hash in a token, unverified.
+func (t tokenCodec) peek(token string) (selection [tokenPartSize]byte, err error) {
 	raw, err := t.decode(token)
 	if err == nil {
 		selection = [tokenPartSize]byte(raw[selectionAt:])
@@ -99,8 +100,8 @@ func (t tokens) peek(token string) (selection [tokenPartSize]byte, err error) {
 	return selection, err
 }
 
-// open reads the two numbers of a token.
-func (t tokens) open(token string) (a, b uint64, err error) {
+// verify checks a token and returns its two numbers.
+func (t tokenCodec) verify(token string) (a, b uint64, err error) {
 	raw, err := t.decode(token)
 	if err != nil {
 		return 0, 0, err
@@ -110,20 +111,20 @@ func (t tokens) open(token string) (a, b uint64, err error) {
 	}
 	signed := raw[:tokenSize-tokenPartSize]
 	if !hmac.Equal(t.mac(signed), raw[len(signed):]) {
-		return 0, 0, graph.Invalidf(t.field, "is none that this server made")
+		return 0, 0, graph.Invalidf(t.field, "is not a token that this server issued")
 	}
 	if graph.Tenant(binary.BigEndian.Uint32(raw[5:])) != t.tenant || [tokenPartSize]byte(raw[selectionAt:]) != t.selection {
 		return 0, 0, graph.Invalidf(t.field, "belongs to another request")
 	}
-	place := signed[len(signed)-tokenPartSize:]
-	return binary.BigEndian.Uint64(place), binary.BigEndian.Uint64(place[8:]), nil
+	cursor := signed[len(signed)-tokenPartSize:]
+	return binary.BigEndian.Uint64(cursor), binary.BigEndian.Uint64(cursor[8:]), nil
 }
 
-// lineageChanged refuses a place in a history that is not this one (D5).
+// lineageChanged refuses a token or event id from before a restore or recovery (docs/DECISIONS.md, D5).
 func lineageChanged(field string, given, current uint32) error {
-	return &notedError{
-		err: &graph.Error{Kind: graph.Precondition, Field: field, Reason: graph.ReasonLineage, Message: field + ": is of lineage " +
-			formatLineage(given) + ", but the graph was restored or recovered since and is of lineage " + formatLineage(current)},
-		notes: map[string]string{"lineage": formatLineage(current)},
+	return &metadataError{
+		err: &graph.Error{Kind: graph.Precondition, Field: field, Reason: graph.ReasonLineage, Message: field + ": belongs to lineage " +
+			formatLineage(given) + ", but the graph has since been restored or recovered and has lineage " + formatLineage(current)},
+		metadata: map[string]string{"lineage": formatLineage(current)},
 	}
 }

@@ -58,7 +58,7 @@ func on(name string, call func(context.Context, *sdk.Call) error, but ...sdk.Hoo
 // plugged makes a host in which the plugins are enabled.
 func plugged(t *testing.T, plugins ...*hooked) *plugin.Host {
 	t.Helper()
-	return pluggedFor(t, callPatience, plugins...)
+	return pluggedFor(t, callTimeout, plugins...)
 }
 
 // pluggedFor is plugged, with the time that a hook may take.
@@ -348,9 +348,9 @@ func TestPluginsWatchWhatHappened(t *testing.T) {
 // TestASlowWatcherKeepsNobody: what it has not seen in time it does not see. The batch is there, its caller hears so, and the server stops.
 func TestASlowWatcherKeepsNobody(t *testing.T) {
 	for name, c := range map[string]slowWatcher{
-		"the time of a plugin": {timeout: 50 * time.Millisecond, deadline: callPatience},
-		"the caller's time":    {timeout: callPatience, deadline: 3 * time.Second},
-		"a server that stops":  {timeout: callPatience, deadline: callPatience, stops: true},
+		"the time of a plugin": {timeout: 50 * time.Millisecond, deadline: callTimeout},
+		"the caller's time":    {timeout: callTimeout, deadline: 3 * time.Second},
+		"a server that stops":  {timeout: callTimeout, deadline: callTimeout, stops: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := c.try(t)
@@ -398,7 +398,7 @@ func (c slowWatcher) try(t *testing.T) error {
 	if _, err := r.BatchCreateNodes(ctx, batch); err != nil {
 		return err
 	}
-	if err := <-stopped; err != nil || time.Since(began) > callPatience/2 {
+	if err := <-stopped; err != nil || time.Since(began) > callTimeout/2 {
 		t.Errorf("the server stopped after %v: %v", time.Since(began), err)
 	}
 	if late := r.metric("memory_graph_plugin_errors_total", "plugin", "slow", "error_type", "timeout"); late != nodes {
@@ -569,7 +569,7 @@ func TestPluginsKnowEveryCommand(t *testing.T) {
 		if in := c.GetInstantiate(); in != nil {
 			in.VariableBindings = "{}"
 		}
-		if _, err := subjects(c); err != nil {
+		if _, err := hookRecords(c); err != nil {
 			t.Errorf("%s: %v", operations.Get(i).Name(), err)
 		}
 	}

@@ -122,7 +122,7 @@ func TestWhatAPluginMaskedIsNowhere(t *testing.T) {
 func writeEverywhere(t *testing.T, conn grpc.ClientConnInterface) (events []byte) {
 	t.Helper()
 	c := graphgrpc.NewMemoryGraphServiceClient(conn)
-	ctx, cancel := context.WithTimeout(t.Context(), callPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 	defer cancel()
 	texts := map[string]string{"a": both, planted: "b"}
 	s := must[*pb.Session](t)(c.CreateSession(metadata.AppendToOutgoingContext(ctx, keyIdempotency, "k"), &pb.CreateSessionRequest{Metadata: texts}))

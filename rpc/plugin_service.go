@@ -14,8 +14,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
-// Fleet is the plugins of all members, as PluginService needs them. Names have been checked for their length. Errors are *[graph.Error]s,
-// [*LogError]s and those of contexts.
+// Fleet manages the plugins of all members, for PluginService. Names have been checked for their length. Errors are
+// *[graph.Error]s, [*LogError]s or context errors.
 type Fleet interface {
 	List(context.Context) (*pb.ListPluginsResponse, error)
 	Show(ctx context.Context, name string) (*pb.Plugin, error)
@@ -25,67 +25,67 @@ type Fleet interface {
 	Reload(context.Context) (*pb.ReloadPluginsResponse, error)
 	Install(ctx context.Context, module []byte) (*pb.Plugin, error)
 	Remove(ctx context.Context, name string) error
-	// Settled waits until the plugins of this node are those that the state which it has applied wants.
+	// Settled waits until the plugins running on this node match the settings in its applied state.
 	Settled(context.Context) error
 }
 
-// pluginAdmin is PluginService.
-type pluginAdmin struct {
+// pluginService implements PluginService.
+type pluginService struct {
 	graphgrpc.UnimplementedPluginServiceServer
 	fleet Fleet
-	// installing counts the modules that come in.
+	// installing counts the modules being uploaded.
 	installing atomic.Int64
 }
 
-// maxInstalls is how many modules a node takes at a time: it holds each in memory.
+// maxInstalls bounds concurrent uploads, because each module is held in memory.
 const maxInstalls = 2
 
-// checkPluginName refuses what cannot be meant for the name of a plugin.
+// checkPluginName refuses an empty or overlong plugin name.
 func checkPluginName(name string) error {
 	if name == "" || len(name) > graph.MaxPluginNameBytes {
-		return graph.Invalidf("name", "has %d bytes, 1 to %d; see which plugins there are with List", len(name), graph.MaxPluginNameBytes)
+		return graph.Invalidf("name", "has %d bytes, must be 1 to %d; List returns the names", len(name), graph.MaxPluginNameBytes)
 	}
 	return nil
 }
 
-func (p *pluginAdmin) List(ctx context.Context, _ *pb.ListPluginsRequest) (*pb.ListPluginsResponse, error) {
+func (p *pluginService) List(ctx context.Context, _ *pb.ListPluginsRequest) (*pb.ListPluginsResponse, error) {
 	return p.fleet.List(ctx)
 }
 
-func (p *pluginAdmin) Show(ctx context.Context, req *pb.ShowPluginRequest) (*pb.Plugin, error) {
+func (p *pluginService) Show(ctx context.Context, req *pb.ShowPluginRequest) (*pb.Plugin, error) {
 	if err := checkPluginName(req.GetName()); err != nil {
 		return nil, err
 	}
 	return p.fleet.Show(ctx, req.GetName())
 }
 
-func (p *pluginAdmin) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Plugin, error) {
+func (p *pluginService) Enable(ctx context.Context, req *pb.EnablePluginRequest) (*pb.Plugin, error) {
 	if err := checkPluginName(req.GetName()); err != nil {
 		return nil, err
 	}
 	return p.fleet.Enable(ctx, req)
 }
 
-func (p *pluginAdmin) Disable(ctx context.Context, req *pb.DisablePluginRequest) (*pb.Plugin, error) {
+func (p *pluginService) Disable(ctx context.Context, req *pb.DisablePluginRequest) (*pb.Plugin, error) {
 	if err := checkPluginName(req.GetName()); err != nil {
 		return nil, err
 	}
 	return p.fleet.Disable(ctx, req.GetName())
 }
 
-func (p *pluginAdmin) Configure(ctx context.Context, req *pb.ConfigurePluginRequest) (*pb.Plugin, error) {
+func (p *pluginService) Configure(ctx context.Context, req *pb.ConfigurePluginRequest) (*pb.Plugin, error) {
 	if err := checkPluginName(req.GetName()); err != nil {
 		return nil, err
 	}
 	return p.fleet.Configure(ctx, req.GetName(), req.GetSettings())
 }
 
-func (p *pluginAdmin) Reload(ctx context.Context, _ *pb.ReloadPluginsRequest) (*pb.ReloadPluginsResponse, error) {
+func (p *pluginService) Reload(ctx context.Context, _ *pb.ReloadPluginsRequest) (*pb.ReloadPluginsResponse, error) {
 	return p.fleet.Reload(ctx)
 }
 
-// Install gathers a module, and takes no more than one may have.
-func (p *pluginAdmin) Install(stream grpc.ClientStreamingServer[pb.InstallPluginRequest, pb.Plugin]) error {
+// Install receives a module of at most graph.MaxModuleBytes and installs it.
+func (p *pluginService) Install(stream grpc.ClientStreamingServer[pb.InstallPluginRequest, pb.Plugin]) error {
 	defer p.installing.Add(-1)
 	if p.installing.Add(1) > maxInstalls {
 		return admission.ErrOverBudget
@@ -110,7 +110,7 @@ func (p *pluginAdmin) Install(stream grpc.ClientStreamingServer[pb.InstallPlugin
 	return stream.SendAndClose(installed)
 }
 
-func (p *pluginAdmin) Remove(ctx context.Context, req *pb.RemovePluginRequest) (*pb.RemovePluginResponse, error) {
+func (p *pluginService) Remove(ctx context.Context, req *pb.RemovePluginRequest) (*pb.RemovePluginResponse, error) {
 	if err := checkPluginName(req.GetName()); err != nil {
 		return nil, err
 	}

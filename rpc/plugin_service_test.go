@@ -49,7 +49,7 @@ func TestPluginService(t *testing.T) {
 	_, err := plugins.Remove(r.ctx(), &pb.RemovePluginRequest{Name: "other"})
 	refusedWith(t, err, codes.NotFound, "Plugin not found: other", "")
 	_, err = plugins.Enable(r.ctx(), &pb.EnablePluginRequest{})
-	refusedWith(t, err, codes.InvalidArgument, "name: has 0 bytes, 1 to 64; see which plugins there are with List", "name")
+	refusedWith(t, err, codes.InvalidArgument, "name: has 0 bytes, must be 1 to 64; List returns the names", "name")
 	install := func(parts ...[]byte) (*pb.Plugin, error) {
 		stream, err := plugins.Install(r.ctx())
 		if err != nil {
@@ -99,7 +99,7 @@ func TestANodeThatLagsLetsNothingPast(t *testing.T) {
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
 	refusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
 	r.log.set(func() {
-		if !slices.Contains(r.log.stale, settingsAge) {
+		if !slices.Contains(r.log.stale, maxSettingsStaleness) {
 			t.Errorf("nobody asked how far this node lags: %v", r.log.stale)
 		}
 	})

@@ -10,29 +10,29 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// add checks and creates the node of an Add or Create call.
-func (s *Server) add(ctx context.Context, w *write, path string, n *pb.Node) (*pb.Node, error) {
+// addNode validates and creates the node of an Add or Create call.
+func (s *Server) addNode(ctx context.Context, w *write, path string, n *pb.Node) (*pb.Node, error) {
 	if err := graph.CheckAdd(path, n); err != nil {
 		return nil, err
 	}
-	mint(n)
+	assignID(n)
 	done, err := w.propose(ctx, createNodes(n))
-	return first(done), inRequest(err, path)
+	return firstNode(done), toRequestField(err, path)
 }
 
-// inRequest blames a field of the request for that of the one node that was made of it.
-func inRequest(err error, path string) error {
-	err = moved(err, "nodes[0].", "")
+// toRequestField rewrites the field path in an error from the command's only node to the request.
+func toRequestField(err error, path string) error {
+	err = renameField(err, "nodes[0].", "")
 	if path != "" {
 		return err
 	}
-	return moved(moved(err, "prompt.", ""), "response.", "")
+	return renameField(renameField(err, "prompt.", ""), "response.", "")
 }
 
 // AddPrompt appends a prompt to a session.
 func (s *Server) AddPrompt(ctx context.Context, req *pb.AddPromptRequest) (*pb.PromptNode, error) {
-	w := s.begin(ctx, req, 0)
-	n, err := s.add(ctx, w, "", &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{
+	w := s.newWrite(ctx, req, 0)
+	n, err := s.addNode(ctx, w, "", &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{
 		SessionId: req.GetSessionId(), Content: req.GetContent(), Metadata: req.GetMetadata(),
 	}}})
 	if err != nil {
@@ -41,10 +41,10 @@ func (s *Server) AddPrompt(ctx context.Context, req *pb.AddPromptRequest) (*pb.P
 	return n.GetPrompt(), nil
 }
 
-// AddResponse answers a prompt.
+// AddResponse adds a response to a prompt.
 func (s *Server) AddResponse(ctx context.Context, req *pb.AddResponseRequest) (*pb.ResponseNode, error) {
-	w := s.begin(ctx, req, 0)
-	n, err := s.add(ctx, w, "", &pb.Node{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{
+	w := s.newWrite(ctx, req, 0)
+	n, err := s.addNode(ctx, w, "", &pb.Node{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{
 		PromptId: req.GetPromptId(), Content: req.GetContent(), TokenUsage: req.GetTokenUsage(), Metadata: req.GetMetadata(),
 	}}})
 	if err != nil {
@@ -55,8 +55,8 @@ func (s *Server) AddResponse(ctx context.Context, req *pb.AddResponseRequest) (*
 
 // AddToolInvocation records a tool call of a response.
 func (s *Server) AddToolInvocation(ctx context.Context, req *pb.AddToolInvocationRequest) (*pb.ToolInvocationNode, error) {
-	w := s.begin(ctx, req, 0)
-	n, err := s.add(ctx, w, "tool_invocation", &pb.Node{NodeData: &pb.Node_ToolInvocation{ToolInvocation: req.GetToolInvocation()}})
+	w := s.newWrite(ctx, req, 0)
+	n, err := s.addNode(ctx, w, "tool_invocation", &pb.Node{NodeData: &pb.Node_ToolInvocation{ToolInvocation: req.GetToolInvocation()}})
 	if err != nil {
 		return nil, err
 	}
@@ -65,20 +65,20 @@ func (s *Server) AddToolInvocation(ctx context.Context, req *pb.AddToolInvocatio
 
 // CreateTemplate stores a prompt template.
 func (s *Server) CreateTemplate(ctx context.Context, req *pb.CreateTemplateRequest) (*pb.TemplateNode, error) {
-	w := s.begin(ctx, req, 0)
-	n, err := s.add(ctx, w, "template", &pb.Node{NodeData: &pb.Node_Template{Template: req.GetTemplate()}})
+	w := s.newWrite(ctx, req, 0)
+	n, err := s.addNode(ctx, w, "template", &pb.Node{NodeData: &pb.Node_Template{Template: req.GetTemplate()}})
 	if err != nil {
 		return nil, err
 	}
 	return n.GetTemplate(), nil
 }
 
-// maxRenders is how often a template that moves under the renderer is rendered again.
+// maxRenders bounds how often a template is rendered when it keeps changing concurrently.
 const maxRenders = 8
 
-// InstantiateTemplate renders a template into a prompt. When the template has moved meanwhile it is rendered again.
+// InstantiateTemplate renders a template into a prompt. If the template changes before the commit, it renders again.
 func (s *Server) InstantiateTemplate(ctx context.Context, req *pb.InstantiateTemplateRequest) (*pb.PromptNode, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	if err := graph.CheckID("template_id", req.GetTemplateId()); err != nil {
 		return nil, err
 	}
@@ -86,10 +86,10 @@ func (s *Server) InstantiateTemplate(ctx context.Context, req *pb.InstantiateTem
 	if err != nil {
 		return nil, err
 	}
-	if known, ok, err := w.recall(ctx); err != nil || ok {
-		return first(known).GetPrompt(), err
+	if stored, ok, err := w.lookupResult(ctx); err != nil || ok {
+		return firstNode(stored).GetPrompt(), err
 	}
-	if err := s.fresh(ctx); err != nil {
+	if err := s.awaitConsistency(ctx); err != nil {
 		return nil, err
 	}
 	for try := 1; ; try++ {
@@ -105,13 +105,13 @@ func (s *Server) InstantiateTemplate(ctx context.Context, req *pb.InstantiateTem
 			}
 			continue
 		}
-		return first(done).GetPrompt(), err
+		return firstNode(done).GetPrompt(), err
 	}
 }
 
-// render renders a template as it is on this node now.
+// render renders this node's current version of a template and returns the command.
 func (s *Server) render(ctx context.Context, req *pb.InstantiateTemplateRequest, sessionID string) (*logpb.Command, error) {
-	st, err := s.open(ctx)
+	st, err := s.openSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -135,13 +135,13 @@ func (s *Server) render(ctx context.Context, req *pb.InstantiateTemplateRequest,
 	if err := graph.CheckAdd("", n); err != nil {
 		return nil, err
 	}
-	mint(n)
+	assignID(n)
 	return &logpb.Command{Operation: &logpb.Command_Instantiate{Instantiate: &logpb.Instantiate{
 		TemplateId: req.GetTemplateId(), TemplateRevision: t.GetRevision(), Prompt: n, VariableBindings: values,
 	}}}, nil
 }
 
-// encodeBindings is the JSON object of the values that a template was rendered with.
+// encodeBindings encodes the values that a template was rendered with as a JSON object.
 func encodeBindings(bindings map[string]string) (string, error) {
 	values, err := json.Marshal(bindings)
 	if err == nil && len(values) > graph.MaxContentBytes {

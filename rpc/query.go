@@ -14,73 +14,74 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
-// selection is a query without what may differ from page to page.
+// selection returns a query without the fields that may differ between pages.
 func selection(req *pb.QueryRequest) *pb.QueryRequest {
 	return &pb.QueryRequest{
 		SessionId: req.SessionId, NodeType: req.NodeType, After: req.After, Before: req.Before, Filters: req.Filters,
 	}
 }
 
-// A question is a query that was checked.
-type question struct {
+// A parsedQuery is a validated query.
+type parsedQuery struct {
 	*graph.Query
 	limit, offset int
-	// answered is told how many nodes were returned; nil when nobody wants to know.
-	answered func(nodes int)
+	// afterQuery runs the after-hooks with the number of nodes returned. It is nil if there are no plugins.
+	afterQuery func(nodes int)
 }
 
-// end says how many nodes were returned.
-func (q *question) end(nodes int) {
-	if q.answered != nil {
-		q.answered(nodes)
+// finish runs the after-hooks, if there are any.
+func (q *parsedQuery) finish(nodes int) {
+	if q.afterQuery != nil {
+		q.afterQuery(nodes)
 	}
 }
 
-// questionOf checks a query. otherwise is the limit of one that names none.
-func questionOf(req *pb.QueryRequest, otherwise int) (*question, error) {
-	q := &question{}
+// parseQuery validates a query. defaultLimit applies if the request has no limit.
+func parseQuery(req *pb.QueryRequest, defaultLimit int) (*parsedQuery, error) {
+	q := &parsedQuery{}
 	var err error
 	if q.Query, err = graph.NewQuery(req); err != nil {
 		return nil, err
 	}
-	q.limit, q.offset, err = paging(req.GetLimit(), req.GetOffset(), otherwise)
+	q.limit, q.offset, err = paging(req.GetLimit(), req.GetOffset(), defaultLimit)
 	return q, err
 }
 
-// prepare waits until the state of this node is as fresh as the query asks for, and lets the query pass the plugins, which may change it. They
-// are those that this state wants: a node that lags lets nothing past a guard that is older than the answer.
-func (s *Server) prepare(ctx context.Context, q *question, req *pb.QueryRequest) error {
-	if err := s.fresh(ctx); err != nil {
+// prepareQuery waits for the consistency that the call asks for, then runs the before-hooks, which may modify the
+// query. In that order, a node that lags cannot bypass a plugin that was enabled before the state it answers from.
+func (s *Server) prepareQuery(ctx context.Context, q *parsedQuery, req *pb.QueryRequest) error {
+	if err := s.awaitConsistency(ctx); err != nil {
 		return err
 	}
 	var err error
-	if q.answered, err = s.asked(ctx, req); err != nil || q.answered == nil {
+	if q.afterQuery, err = s.runQueryHooks(ctx, req); err != nil || q.afterQuery == nil {
 		return err
 	}
 	q.Query, err = graph.NewQuery(req)
 	return err
 }
 
-// scansPerProcessor bounds the queries that read records one by one: with hundreds of them heartbeats would wait for a processor, and the leader change.
+// scansPerProcessor bounds the queries that scan records one by one. Hundreds of them would starve Raft's heartbeats of
+// CPU and cause an election.
 const scansPerProcessor = 4
 
 // Query returns a page of the nodes that match.
 func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResponse, error) {
-	q, err := questionOf(req, graph.DefaultQueryLimit)
+	q, err := parseQuery(req, graph.DefaultQueryLimit)
 	if err != nil {
 		return nil, err
 	}
 	defer s.metrics.Read()()
 	done := s.metrics.Query()
-	if err := s.prepare(ctx, q, req); err != nil {
+	if err := s.prepareQuery(ctx, q, req); err != nil {
 		return nil, err
 	}
-	st, err := s.open(ctx)
+	st, err := s.openSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	if q.Scans() { // of the state that the plugins were asked about
+	if q.Scans() { // wait with the snapshot open: the hooks ran for this state
 		select {
 		case s.scanning <- struct{}{}:
 			defer func() { <-s.scanning }()
@@ -88,8 +89,8 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 			return nil, ctx.Err()
 		}
 	}
-	pages := st.pages(ctx, selection(req))
-	from, err := pages.place(req.GetPageToken())
+	pages := st.pageTokens(ctx, selection(req))
+	from, err := pages.cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
@@ -99,17 +100,17 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 	if err != nil {
 		return nil, err
 	}
-	if seeded.S18 {
-		callOf(ctx).at(fsm.Revision(s.machine.Store().System()))
+	if seeded.QueryReportsLaterRevision {
+		callOf(ctx).setRevision(fsm.Revision(s.machine.Store().System()))
 	}
 	done()
-	q.end(len(page.Nodes))
+	q.finish(len(page.Nodes))
 	return &pb.QueryResponse{
 		Nodes: page.Nodes, TotalCount: page.Total, TotalIsLowerBound: page.LowerBound, NextPageToken: pages.token(page.Next),
 	}, nil
 }
 
-// nearDeadline tells when a call has no time left but for its answer.
+// nearDeadline returns a function that reports whether the call has only enough time left to send its reply.
 func nearDeadline(ctx context.Context) func() bool {
 	deadline, ok := ctx.Deadline()
 	return func() bool { return ctx.Err() != nil || (ok && time.Until(deadline) < admission.ReplyMargin) }
@@ -118,21 +119,21 @@ func nearDeadline(ctx context.Context) func() bool {
 // StreamQuery streams all nodes that match, from one snapshot.
 func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingServer[pb.Node]) error {
 	ctx := stream.Context()
-	q, err := questionOf(req, everything)
+	q, err := parseQuery(req, noLimit)
 	if err != nil {
 		return err
 	}
 	done := s.metrics.Query()
-	if err := s.waitFirst(ctx, func(ctx context.Context) error { return s.prepare(ctx, q, req) }); err != nil {
+	if err := s.withRequestTimeout(ctx, func(ctx context.Context) error { return s.prepareQuery(ctx, q, req) }); err != nil {
 		return err
 	}
-	st, err := s.open(ctx)
+	st, err := s.openSnapshot(ctx)
 	if err != nil {
 		return err
 	}
 	defer st.Close()
-	pages := st.pages(ctx, selection(req))
-	from, err := pages.place(req.GetPageToken())
+	pages := st.pageTokens(ctx, selection(req))
+	from, err := pages.cursor(req.GetPageToken())
 	if err != nil {
 		return err
 	}
@@ -143,7 +144,7 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 	sent := 0
 	defer func() {
 		s.metrics.Streamed(callOf(ctx).method, sent%countEvery)
-		q.end(sent)
+		q.finish(sent)
 	}()
 	err = q.Each(st.view, from, q.offset, q.limit, func(m graph.Match) (bool, error) {
 		node, err := m.Wire()
@@ -165,41 +166,42 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 	return err
 }
 
-// countEvery is after how many nodes of a stream they are counted.
+// countEvery is the number of streamed nodes after which the metric is updated.
 const countEvery = 256
 
-// everything is no limit.
-const everything = -1
+// noLimit is the limit of a query that returns all matches.
+const noLimit = -1
 
-// readFirst is read for a stream.
-func (s *Server) readFirst(ctx context.Context) (*state, error) {
-	if err := s.waitFirst(ctx, s.fresh); err != nil {
+// beginStreamRead is beginRead for a stream.
+func (s *Server) beginStreamRead(ctx context.Context) (*readState, error) {
+	if err := s.withRequestTimeout(ctx, s.awaitConsistency); err != nil {
 		return nil, err
 	}
-	return s.open(ctx)
+	return s.openSnapshot(ctx)
 }
 
-// waitFirst does what a stream waits for before it reads. That alone is bound by the timeout of calls, and by its caller's deadline.
-func (s *Server) waitFirst(ctx context.Context, wait func(context.Context) error) error {
-	patience := s.cfg.RequestTimeout
+// withRequestTimeout runs the wait that precedes a stream's first read. Only this part of a stream is bounded by
+// Config.RequestTimeout, and it ends shortly before the caller's deadline.
+func (s *Server) withRequestTimeout(ctx context.Context, wait func(context.Context) error) error {
+	timeout := s.cfg.RequestTimeout
 	if left, set := admission.TimeLeft(ctx); set {
-		patience = min(patience, left)
+		timeout = min(timeout, left)
 	}
-	limited, cancel := context.WithTimeout(ctx, patience)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return wait(limited)
 }
 
-// A progress is how far a stream has come, for whoever is cut off and goes on from there.
+// A progress is the cursor of a stream, from which a reader that was cut off can resume.
 type progress struct {
 	mu     sync.Mutex
 	place  graph.Place
 	passed bool
-	tokens tokens
+	tokens tokenCodec
 }
 
-// progressOf is that of a call, which is told in tokens of its selection.
-func progressOf(ctx context.Context, t tokens) *progress {
+// progressOf returns the progress of a call, and sets the codec of its resume token.
+func progressOf(ctx context.Context, t tokenCodec) *progress {
 	p := callOf(ctx).progress
 	if p == nil {
 		p = &progress{}
@@ -224,5 +226,5 @@ func (p *progress) withResumeToken(err error) error {
 		return err
 	}
 	place := p.place
-	return &notedError{err: err, notes: map[string]string{"page_token": p.tokens.token(&place)}}
+	return &metadataError{err: err, metadata: map[string]string{"page_token": p.tokens.token(&place)}}
 }

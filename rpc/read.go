@@ -13,23 +13,24 @@ import (
 
 const sessionType = pb.NodeType_NODE_TYPE_SESSION
 
-// A state is what a call reads: one snapshot, seen by the call's tenant. Long reads end with the call. Close it.
-type state struct {
+// A readState is what a call reads: one snapshot of the store, restricted to the call's tenant. Long scans of its view
+// stop when the call ends. The caller must close it.
+type readState struct {
 	*store.Snapshot
 	view     graph.View
 	revision graph.Revision
 }
 
-// read opens a state that is as fresh as the call asks for.
-func (s *Server) read(ctx context.Context) (*state, error) {
-	if err := s.fresh(ctx); err != nil {
+// beginRead is the read path: it waits for the consistency that the call asks for, then opens a snapshot.
+func (s *Server) beginRead(ctx context.Context) (*readState, error) {
+	if err := s.awaitConsistency(ctx); err != nil {
 		return nil, err
 	}
-	return s.open(ctx)
+	return s.openSnapshot(ctx)
 }
 
-// open opens the present state of this node, and makes it the one that the reply is of.
-func (s *Server) open(ctx context.Context) (*state, error) {
+// openSnapshot opens the current state of this node and makes its revision that of the reply.
+func (s *Server) openSnapshot(ctx context.Context) (*readState, error) {
 	snap := s.machine.Store().Snapshot()
 	if err := snap.Err(); err != nil {
 		snap.Close()
@@ -37,15 +38,16 @@ func (s *Server) open(ctx context.Context) (*state, error) {
 	}
 	view := snap.View(tenantOf(ctx))
 	view.Watch(ctx.Err)
-	st := &state{Snapshot: snap, view: view, revision: fsm.Revision(snap.System())}
-	callOf(ctx).at(st.revision)
+	st := &readState{Snapshot: snap, view: view, revision: fsm.Revision(snap.System())}
+	callOf(ctx).setRevision(st.revision)
 	return st, nil
 }
 
-// fresh waits until the state of this node is what the call asks for.
-func (s *Server) fresh(ctx context.Context) error {
+// awaitConsistency waits until the state of this node satisfies the call's consistency level and minimum revision. A
+// linearizable read waits for a read index, a bounded read may use an earlier one, and a local read needs none.
+func (s *Server) awaitConsistency(ctx context.Context) error {
 	c := callOf(ctx)
-	if err := s.bootstrapped(ctx); err != nil {
+	if err := s.awaitBootstrap(ctx); err != nil {
 		return err
 	}
 	if c.consistency != local {
@@ -54,22 +56,22 @@ func (s *Server) fresh(ctx context.Context) error {
 			staleness = 0
 		}
 		ctx, end := tracing.Span(ctx, "read index")
-		err := s.insist(ctx, func(ctx context.Context) error { return s.log.Barrier(ctx, staleness) })
+		err := s.retryUntilLeader(ctx, func(ctx context.Context) error { return s.log.Barrier(ctx, staleness) })
 		end(err)
 		if err != nil {
 			return err
 		}
 	}
-	return s.caughtUp(ctx)
+	return s.awaitMinRevision(ctx)
 }
 
-// caughtUp waits for the revision that the caller has seen.
-func (s *Server) caughtUp(ctx context.Context) error {
+// awaitMinRevision waits until this node has applied the revision that the caller has already seen.
+func (s *Server) awaitMinRevision(ctx context.Context) error {
 	r := callOf(ctx).minRevision
-	if r == 0 || seeded.S15 {
+	if r == 0 || seeded.IgnoreMinRevision {
 		return nil
 	}
-	return s.insist(ctx, func(ctx context.Context) error {
+	return s.retryUntilLeader(ctx, func(ctx context.Context) error {
 		err := s.machine.WaitRevision(ctx, r)
 		if err != nil && ctx.Err() != nil {
 			return &LogError{Kind: Interrupted, NotProposed: true, Err: err}

@@ -16,24 +16,24 @@ import (
 )
 
 var (
-	errNoRegistry   = errors.New("this node is configured for no model registry; name one with --registry-url")
-	errRegistryDown = errors.New("the model registry cannot be asked")
+	errNoRegistry   = errors.New("no model registry is configured on this node; set --registry-url")
+	errRegistryDown = errors.New("the model registry is unavailable")
 )
 
 // Registry is the model registry, as RegistryService needs it.
 type Registry struct {
 	Client *registry.Client
-	// Behind is how many events the registry has still to be told of.
+	// Behind returns the number of events that have not been sent to the registry yet.
 	Behind func() (uint64, error)
 }
 
-// registryAdmin is RegistryService.
-type registryAdmin struct {
+// registryService implements RegistryService.
+type registryService struct {
 	graphgrpc.UnimplementedRegistryServiceServer
 	*Registry // nil for none
 }
 
-func (r *registryAdmin) Status(ctx context.Context, _ *pb.RegistryStatusRequest) (*pb.RegistryStatusResponse, error) {
+func (r *registryService) Status(ctx context.Context, _ *pb.RegistryStatusRequest) (*pb.RegistryStatusResponse, error) {
 	if r.Registry == nil {
 		return nil, errNoRegistry
 	}
@@ -48,19 +48,19 @@ func (r *registryAdmin) Status(ctx context.Context, _ *pb.RegistryStatusRequest)
 	return s, ctx.Err()
 }
 
-func (r *registryAdmin) Model(ctx context.Context, req *pb.RegistryModelRequest) (*pb.RegistryModel, error) {
+func (r *registryService) Model(ctx context.Context, req *pb.RegistryModelRequest) (*pb.RegistryModel, error) {
 	if req.GetModelId() == "" || len(req.GetModelId()) > graph.MaxNameBytes {
-		return nil, graph.Invalidf("model_id", "has %d bytes, 1 to %d", len(req.GetModelId()), graph.MaxNameBytes)
+		return nil, graph.Invalidf("model_id", "has %d bytes, must be 1 to %d", len(req.GetModelId()), graph.MaxNameBytes)
 	}
 	if r.Registry == nil {
 		return nil, errNoRegistry
 	}
 	m, err := r.Client.Model(ctx, req.GetModelId())
 	if errors.Is(err, registry.ErrNoModel) {
-		return nil, unknownThere("model", req.GetModelId())
+		return nil, notFoundInRegistry("model", req.GetModelId())
 	}
 	if err != nil {
-		return nil, registryFailed(ctx, err)
+		return nil, registryError(ctx, err)
 	}
 	p := m.Parameters
 	return &pb.RegistryModel{
@@ -69,7 +69,7 @@ func (r *registryAdmin) Model(ctx context.Context, req *pb.RegistryModelRequest)
 	}, nil
 }
 
-func (r *registryAdmin) Usage(ctx context.Context, req *pb.RegistryUsageRequest) (*pb.RegistryUsage, error) {
+func (r *registryService) Usage(ctx context.Context, req *pb.RegistryUsageRequest) (*pb.RegistryUsage, error) {
 	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
 	if err != nil {
 		return nil, err
@@ -80,20 +80,20 @@ func (r *registryAdmin) Usage(ctx context.Context, req *pb.RegistryUsageRequest)
 	u, err := r.Client.Usage(ctx, id)
 	var refused *outbound.StatusError
 	if errors.As(err, &refused) && refused.Status == http.StatusNotFound {
-		return nil, unknownThere("session", id)
+		return nil, notFoundInRegistry("session", id)
 	}
 	if err != nil {
-		return nil, registryFailed(ctx, err)
+		return nil, registryError(ctx, err)
 	}
 	return &pb.RegistryUsage{SessionId: id, PromptTokens: u.PromptTokens, CompletionTokens: u.CompletionTokens, TotalTokens: u.TotalTokens}, nil
 }
 
-func unknownThere(kind, name string) error {
-	return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("the registry knows no %s %q", kind, name), ResourceType: kind, ResourceName: name}
+func notFoundInRegistry(kind, name string) error {
+	return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("%s %q not found in the registry", kind, name), ResourceType: kind, ResourceName: name}
 }
 
-// registryFailed is why a registry gave no answer: the end of the caller's time, or the registry.
-func registryFailed(ctx context.Context, err error) error {
+// registryError returns the context's error if the call has ended, and otherwise attributes err to the registry.
+func registryError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

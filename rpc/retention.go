@@ -20,7 +20,7 @@ import (
 
 var _ archival.Sessions = Archives{}
 
-// reasonUnmet: the level of a retention policy demands what the server does not do.
+// reasonUnmet: the server does not meet the requirements of a retention policy's level.
 const reasonUnmet = "LEVEL_UNMET"
 
 // cardPlugin is the plugin that keeps payment cards out of the graph, and cardKind how its settings call them.
@@ -30,16 +30,16 @@ const (
 )
 
 // unmet is what a level demands and the server does not do, "" for nothing.
-func unmet(st *state, level string) (string, error) {
+func unmet(st *readState, level string) (string, error) {
 	switch level {
 	case retention.HIPAA:
-		return "hipaa demands that it is recorded who reads what, which this release does not do; for the days alone use level standard with 2555 days", nil
+		return "hipaa requires an audit log of reads, which this release does not have; for the retention period alone, use level standard with 2555 days", nil
 	case retention.PCI:
 		all, err := st.Plugins()
 		if err != nil || slices.ContainsFunc(all, masksCards) {
 			return "", err
 		}
-		return "pci demands that no card numbers enter the graph: `memory-graph plugin enable " + cardPlugin + "`", nil
+		return "pci requires that no card numbers enter the graph: run `memory-graph plugin enable " + cardPlugin + "`", nil
 	}
 	return "", nil
 }
@@ -66,19 +66,20 @@ func PermitPlugin(rows *store.Store, next *logpb.PluginSetting) error {
 	for _, p := range all {
 		if p.Level == retention.PCI {
 			return &graph.Error{Kind: graph.Precondition, Reason: reasonUnmet, ResourceType: "plugin", ResourceName: next.Name, Message: fmt.Sprintf(
-				"retention policy %s is of level pci, which demands that %s masks card numbers: remove the policy first, or change its level", p.Name, cardPlugin)}
+				"retention policy %s has level pci, which requires %s to mask card numbers: remove the policy first, or change its level", p.Name, cardPlugin)}
 		}
 	}
 	return err
 }
 
-// policyFits refuses the metadata of a new session that name a retention policy which is not there, or whose level the server does not keep.
-func (s *Server) policyFits(ctx context.Context, metadata map[string]string) error {
+// checkRetentionPolicy refuses a new session whose metadata names a retention policy that does not exist, or whose
+// level's requirements the server does not meet.
+func (s *Server) checkRetentionPolicy(ctx context.Context, metadata map[string]string) error {
 	name := metadata[retention.MetadataKey]
 	if name == "" {
 		return nil
 	}
-	st, err := s.read(ctx)
+	st, err := s.beginRead(ctx)
 	if err != nil {
 		return err
 	}
@@ -89,12 +90,12 @@ func (s *Server) policyFits(ctx context.Context, metadata map[string]string) err
 	}
 	at := slices.IndexFunc(all, func(p *logpb.RetentionPolicy) bool { return p.Name == name })
 	if at < 0 {
-		return graph.Invalidf("metadata."+retention.MetadataKey, "%.80q is no retention policy; `memory-graph archive policy list` lists them", name)
+		return graph.Invalidf("metadata."+retention.MetadataKey, "%.80q is not a retention policy; `memory-graph archive policy list` lists them", name)
 	}
 	return met(st, all[at].Level)
 }
 
-func met(st *state, level string) error {
+func met(st *readState, level string) error {
 	why, err := unmet(st, level)
 	if err == nil && why != "" {
 		err = &graph.Error{Kind: graph.Precondition, Reason: reasonUnmet, Message: why}
@@ -102,8 +103,8 @@ func met(st *state, level string) error {
 	return err
 }
 
-func (a *archiveAdmin) ListPolicies(ctx context.Context, _ *pb.ListRetentionPoliciesRequest) (*pb.ListRetentionPoliciesResponse, error) {
-	st, err := a.read(ctx)
+func (a *archiveService) ListPolicies(ctx context.Context, _ *pb.ListRetentionPoliciesRequest) (*pb.ListRetentionPoliciesResponse, error) {
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -124,14 +125,14 @@ func policyOf(p *logpb.RetentionPolicy) *pb.RetentionPolicy {
 	return &pb.RetentionPolicy{Name: p.Name, Days: int32(p.Days), Level: p.Level, AutoDelete: p.AutoDelete, IsDefault: p.IsDefault}
 }
 
-func (a *archiveAdmin) SetPolicy(ctx context.Context, req *pb.RetentionPolicy) (*pb.RetentionPolicy, error) {
+func (a *archiveService) SetPolicy(ctx context.Context, req *pb.RetentionPolicy) (*pb.RetentionPolicy, error) {
 	p := &logpb.RetentionPolicy{Name: req.GetName(), Level: strings.ToLower(req.GetLevel()), AutoDelete: req.GetAutoDelete(), IsDefault: req.GetIsDefault()}
 	if p.Level == "" {
 		p.Level = retention.Standard
 	}
 	switch {
 	case req.GetDays() < 0:
-		return nil, graph.Invalidf("days", "is %d, 0 to %d", req.GetDays(), retention.MaxDays)
+		return nil, graph.Invalidf("days", "is %d, must be 0 to %d", req.GetDays(), retention.MaxDays)
 	case req.GetDays() == 0:
 		p.Days = retention.Days(p.Level)
 	default:
@@ -141,22 +142,22 @@ func (a *archiveAdmin) SetPolicy(ctx context.Context, req *pb.RetentionPolicy) (
 	if err := fsm.CheckPolicy(p); err != nil {
 		return nil, err
 	}
-	err := a.replacePolicy(ctx, p.Name, func(st *state, change uint64) (*logpb.Command, error) {
+	err := a.replacePolicy(ctx, p.Name, func(st *readState, change uint64) (*logpb.Command, error) {
 		p.Change = change
 		return &logpb.Command{Operation: &logpb.Command_SetPolicy{SetPolicy: &logpb.SetPolicy{Policy: p}}}, met(st, p.Level)
 	})
 	return policyOf(p), err
 }
 
-func (a *archiveAdmin) RemovePolicy(ctx context.Context, req *pb.RemoveRetentionPolicyRequest) (*pb.RemoveRetentionPolicyResponse, error) {
-	err := a.replacePolicy(ctx, req.GetName(), func(st *state, change uint64) (*logpb.Command, error) {
+func (a *archiveService) RemovePolicy(ctx context.Context, req *pb.RemoveRetentionPolicyRequest) (*pb.RemoveRetentionPolicyResponse, error) {
+	err := a.replacePolicy(ctx, req.GetName(), func(st *readState, change uint64) (*logpb.Command, error) {
 		return &logpb.Command{Operation: &logpb.Command_RemovePolicy{RemovePolicy: &logpb.RemovePolicy{Name: req.GetName(), Change: change}}}, keepsLonger(st, req.GetName())
 	})
 	return &pb.RemoveRetentionPolicyResponse{}, err
 }
 
 // keepsLonger refuses to remove a policy whose sessions would fall to a default that deletes them sooner.
-func keepsLonger(st *state, name string) error {
+func keepsLonger(st *readState, name string) error {
 	all, err := st.Policies()
 	if err != nil {
 		return err
@@ -195,9 +196,9 @@ func days(p *logpb.RetentionPolicy) string {
 const maxPolicyTries = 8
 
 // replacePolicy makes a change of the policy of a name as it now is.
-func (a *archiveAdmin) replacePolicy(ctx context.Context, name string, make func(st *state, change uint64) (*logpb.Command, error)) error {
+func (a *archiveService) replacePolicy(ctx context.Context, name string, make func(st *readState, change uint64) (*logpb.Command, error)) error {
 	for try := 1; ; try++ {
-		st, err := a.read(ctx)
+		st, err := a.beginRead(ctx)
 		if err != nil {
 			return err
 		}
@@ -214,7 +215,7 @@ func (a *archiveAdmin) replacePolicy(ctx context.Context, name string, make func
 		}
 		st.Close()
 		if err == nil {
-			_, err = a.order(ctx, 0, c)
+			_, err = a.proposeInternal(ctx, 0, c)
 		}
 		if !errors.Is(err, graph.Stale) || try == maxPolicyTries {
 			return err
@@ -222,38 +223,38 @@ func (a *archiveAdmin) replacePolicy(ctx context.Context, name string, make func
 	}
 }
 
-func (a *archiveAdmin) Hold(ctx context.Context, req *pb.HoldSessionRequest) (*pb.SessionArchive, error) {
+func (a *archiveService) Hold(ctx context.Context, req *pb.HoldSessionRequest) (*pb.SessionArchive, error) {
 	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.order(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: id, Reason: req.GetReason()}}})
+	_, err = a.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: id, Reason: req.GetReason()}}})
 	if err != nil {
 		return nil, err
 	}
 	if w := a.archiver.Load(); w != nil {
 		if err := (*w).Govern(ctx, id); err != nil {
-			return nil, vaultFailed(ctx, fmt.Errorf("the hold is changed in the graph, but not in the vault: try again: %w", err))
+			return nil, archiverError(ctx, fmt.Errorf("the legal hold was changed in the graph but not in the vault; retry: %w", err))
 		}
 	}
-	reply, err := a.archive(ctx, id)
+	reply, err := a.readArchive(ctx, id)
 	if errors.Is(err, graph.NotFound) && req.GetReason() == "" {
 		return &pb.SessionArchive{SessionId: id}, nil
 	}
 	return reply, err
 }
 
-func (a *archiveAdmin) ListDue(ctx context.Context, req *pb.ListDueSessionsRequest) (*pb.ListDueSessionsResponse, error) {
+func (a *archiveService) ListDue(ctx context.Context, req *pb.ListDueSessionsRequest) (*pb.ListDueSessionsResponse, error) {
 	if d := req.GetDaysAhead(); d < 0 || d > retention.MaxDays {
-		return nil, graph.Invalidf("days_ahead", "is %d, 0 to %d", d, retention.MaxDays)
+		return nil, graph.Invalidf("days_ahead", "is %d, must be 0 to %d", d, retention.MaxDays)
 	}
-	st, err := a.read(ctx)
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
-	pages := st.pages(ctx, &pb.ListDueSessionsRequest{DaysAhead: req.GetDaysAhead()})
+	pages := st.pageTokens(ctx, &pb.ListDueSessionsRequest{DaysAhead: req.GetDaysAhead()})
 	st.Close()
-	from, err := pages.place(req.GetPageToken())
+	from, err := pages.cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
@@ -272,14 +273,14 @@ func (a *archiveAdmin) ListDue(ctx context.Context, req *pb.ListDueSessionsReque
 	for _, d := range due {
 		reply.Sessions = append(reply.Sessions, &pb.DueSession{
 			SessionId: d.SessionID, Policy: d.Policy.Name, DueAt: graph.Timestamp(d.Over.UnixNano()), AutoDelete: d.Goes(),
-			Archived: isAway(d.Archive), Hold: d.Archive.GetHold().GetReason(),
+			Archived: isEvicted(d.Archive), Hold: d.Archive.GetHold().GetReason(),
 		})
 	}
 	return reply, nil
 }
 
-// isAway says that only an archive has a session.
-func isAway(a *logpb.ArchiveState) bool {
+// isEvicted reports whether a session's records exist only in its archive.
+func isEvicted(a *logpb.ArchiveState) bool {
 	return a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_RESTORING
 }
 
@@ -287,7 +288,7 @@ func isAway(a *logpb.ArchiveState) bool {
 func (a Archives) Due(ctx context.Context, behind graph.Place, ahead time.Duration) (due []archival.Due, next graph.Place, err error) {
 	var policies []*logpb.RetentionPolicy
 	shortest := int64(0) // no policy keeps a session for less, nanoseconds
-	next, err = a.server.oldest(ctx, behind, func(st *state, e graph.Entry) (taken, end bool, err error) {
+	next, err = a.server.scanOldestSessions(ctx, behind, func(st *readState, e graph.Entry) (taken, end bool, err error) {
 		if policies == nil {
 			if policies, err = st.Policies(); err != nil || len(policies) == 0 {
 				return false, true, err
@@ -311,7 +312,7 @@ func (a Archives) Due(ctx context.Context, behind graph.Place, ahead time.Durati
 	return due, next, err
 }
 
-func isDue(st *state, at graph.Position, policies []*logpb.RetentionPolicy, now int64) (d archival.Due, over bool, err error) {
+func isDue(st *readState, at graph.Position, policies []*logpb.RetentionPolicy, now int64) (d archival.Due, over bool, err error) {
 	s, err := st.sessionAt(at)
 	if err != nil || s == nil {
 		return d, false, err
@@ -336,6 +337,6 @@ func (a Archives) Expire(ctx context.Context, d archival.Due) error {
 	if d.Policy.Level == retention.GDPR {
 		deletion.UnchangedSince = 0
 	}
-	_, err := a.server.order(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: deletion}})
+	_, err := a.server.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: deletion}})
 	return err
 }

@@ -30,16 +30,16 @@ const (
 	maxConcurrentStreams = 100
 	maxHeaderListBytes   = 16 << 10
 	handshakeTimeout     = 10 * time.Second
-	// Clients may ping this often, also without a call: what a proxy in between needs to keep its connections.
+	// Clients may ping this often, even without a call, so that a proxy in between keeps its connections open.
 	minPingInterval = 10 * time.Second
 	// A connection that is silent for this long is probed, and closed when it does not answer.
 	pingAfter   = time.Minute
 	pingTimeout = 20 * time.Second
-	// What runs on a connection that has reached its age, where there is one, may go on for so long.
+	// Calls may continue this long on a connection that has reached its maximum age.
 	agedGrace = time.Minute
 )
 
-// Server answers the API on one listener.
+// Server serves the API on one listener.
 type Server struct {
 	graphgrpc.UnimplementedMemoryGraphServiceServer
 
@@ -51,25 +51,27 @@ type Server struct {
 	chain   chain
 	// admission enforces the limits on calls, memory and snapshots.
 	admission *admission.Controller
-	// scanning has a token for each query that reads records one by one.
+	// scanning is a semaphore for the queries that scan records one by one.
 	scanning chan struct{}
-	// following are the streams of events.
-	following atomic.Int64
-	grpc      *admission.GRPCServer
-	started   time.Time
-	// served: this node was found to serve its role. lostLeader is since when it was found to have no leader, in nanoseconds since started; 0 while it has one.
+	// eventStreams counts the open event streams.
+	eventStreams atomic.Int64
+	grpc         *admission.GRPCServer
+	started      time.Time
+	// served is true once the node has been seen ready. lostLeader is when it was first seen without a leader, in
+	// nanoseconds since started, and 0 while it has one.
 	served     atomic.Bool
 	lostLeader atomic.Int64
-	// archiver answers ArchiveService, nil without a vault.
+	// archiver implements ArchiveService. It is nil if no vault is configured.
 	archiver atomic.Pointer[Archiver]
 
-	// stop is cancelled when the server begins to go down: streams end then.
-	stop    context.Context
-	halt    context.CancelFunc
-	streams sync.WaitGroup
+	// stop is cancelled when shutdown begins, which ends streams. streams counts the goroutines of their handlers.
+	stop      context.Context
+	beginStop context.CancelFunc
+	streams   sync.WaitGroup
 }
 
-// New makes a server that writes through log and reads from machine, which must be what log applies to. Close frees it.
+// New returns a server that writes through log and reads from machine, which must be the state machine that log applies
+// to. The caller must call Shutdown or Close.
 func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
@@ -90,7 +92,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
 	s.chain = s.newChain()
-	s.stop, s.halt = context.WithCancel(context.Background())
+	s.stop, s.beginStop = context.WithCancel(context.Background())
 	options := []grpc.ServerOption{
 		grpc.MaxConcurrentStreams(maxConcurrentStreams),
 		grpc.MaxHeaderListSize(maxHeaderListBytes),
@@ -110,17 +112,17 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, options...)
 	services := s.grpc
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
-	graphgrpc.RegisterGraphTransferServiceServer(services, &transfer{Server: s})
-	graphgrpc.RegisterBackupServiceServer(services, &backups{Server: s})
+	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
+	graphgrpc.RegisterBackupServiceServer(services, &backupService{Server: s})
 	if cfg.Cluster != nil {
-		graphgrpc.RegisterClusterServiceServer(services, &admin{cluster: cfg.Cluster})
+		graphgrpc.RegisterClusterServiceServer(services, &clusterService{cluster: cfg.Cluster})
 	}
 	if cfg.Fleet != nil {
-		graphgrpc.RegisterPluginServiceServer(services, &pluginAdmin{fleet: cfg.Fleet})
+		graphgrpc.RegisterPluginServiceServer(services, &pluginService{fleet: cfg.Fleet})
 	}
-	graphgrpc.RegisterArchiveServiceServer(services, &archiveAdmin{Server: s})
-	graphgrpc.RegisterErasureServiceServer(services, &erasureAdmin{Server: s})
-	graphgrpc.RegisterRegistryServiceServer(services, &registryAdmin{Registry: cfg.Registry})
+	graphgrpc.RegisterArchiveServiceServer(services, &archiveService{Server: s})
+	graphgrpc.RegisterErasureServiceServer(services, &erasureService{Server: s})
+	graphgrpc.RegisterRegistryServiceServer(services, &registryService{Registry: cfg.Registry})
 	if cfg.Health {
 		grpc_health_v1.RegisterHealthServer(services, &healthService{server: s})
 	}
@@ -131,7 +133,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	return s, nil
 }
 
-// methods are the calls that metrics know from the start.
+// methods returns the short names of all methods, so that their metrics exist from the start.
 func methods() []string {
 	var names []string
 	for _, service := range []grpc.ServiceDesc{graphgrpc.MemoryGraphService_ServiceDesc, graphgrpc.GraphTransferService_ServiceDesc, graphgrpc.BackupService_ServiceDesc,
@@ -147,10 +149,10 @@ func methods() []string {
 	return names
 }
 
-// Metrics are the server's, for the metrics port and for what else the program measures.
+// Metrics returns the server's metrics. The program may register more with them.
 func (s *Server) Metrics() *telemetry.Metrics { return s.metrics }
 
-// Serve answers calls that arrive at lis, which it closes, until Shutdown or Close. Then it returns nil.
+// Serve serves calls on lis until Shutdown or Close, and then returns nil. It closes lis.
 func (s *Server) Serve(lis net.Listener) error {
 	limited := admission.LimitListener(lis, s.cfg.MaxConnections, s.cfg.MaxPerAddress,
 		s.metrics.Connections, func() { s.metrics.Closed(telemetry.AddressShare) })
@@ -161,10 +163,10 @@ func (s *Server) Serve(lis net.Listener) error {
 	return err
 }
 
-// Shutdown says NOT_SERVING, ends streams with UNAVAILABLE, lets calls that have begun finish until ctx is done, and then
-// cuts them off. No call runs any more when it returns. The error is that of ctx if calls were cut off.
+// Shutdown reports NOT_SERVING, ends streams with UNAVAILABLE, and lets other calls in flight finish until ctx is done;
+// then it cancels them and returns the error of ctx. No handler is running when it returns.
 func (s *Server) Shutdown(ctx context.Context) error {
-	s.halt()
+	s.beginStop()
 	done := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
@@ -182,18 +184,19 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// Close cuts all calls off.
+// Close cancels all calls and stops the server.
 func (s *Server) Close() error {
-	s.halt()
+	s.beginStop()
 	s.grpc.Stop()
 	s.streams.Wait()
 	return nil
 }
 
-// electionTime is how long nobody leads when a leader has gone. All nodes would say at once that they do not serve, and clients that go by that fail where others wait.
+// electionTime is how long a node without a leader still reports that it serves. Otherwise all nodes would report
+// NOT_SERVING during every election, and clients that use health checks would fail instead of waiting.
 const electionTime = time.Second
 
-// serving is nil when this node serves its role, or has until a moment ago and finds no leader, else it says why not.
+// serving returns nil if this node is ready, or lost its leader less than electionTime ago, and otherwise the reason.
 func (s *Server) serving() error {
 	if s.stop.Err() != nil {
 		return errStopping
@@ -215,17 +218,17 @@ func (s *Server) serving() error {
 	return err
 }
 
-// errStopping ends what runs when the server goes down.
-var errStopping error = &LogError{Kind: Stopping, NotProposed: true, Err: errors.New("this node is going down")}
+// errStopping ends calls when the server shuts down.
+var errStopping error = &LogError{Kind: Stopping, NotProposed: true, Err: errors.New("this node is shutting down")}
 
-// counts are the gauges of replicated state.
+// counts returns the gauges of the replicated state.
 func (s *Server) counts() (telemetry.Counts, error) {
 	snap := s.machine.Store().Snapshot()
 	defer snap.Close()
 	return countsOf(snap.View(graph.DefaultTenant))
 }
 
-// cache is how the cache of this node's store fares.
+// cache returns the statistics of the store's cache.
 func (s *Server) cache() telemetry.Cache {
 	c := s.machine.Store().Cache()
 	return telemetry.Cache{Hits: c.Hits, Requests: c.Hits + c.Misses, Bytes: c.Bytes}

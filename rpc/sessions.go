@@ -12,7 +12,7 @@ import (
 
 // CreateSession opens a session.
 func (s *Server) CreateSession(ctx context.Context, req *pb.CreateSessionRequest) (*pb.Session, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	if err := graph.CheckMetadata("metadata", req.GetMetadata()); err != nil {
 		return nil, err
 	}
@@ -22,7 +22,7 @@ func (s *Server) CreateSession(ctx context.Context, req *pb.CreateSessionRequest
 	if err != nil {
 		return nil, err
 	}
-	return first(done).GetSession(), nil
+	return firstNode(done).GetSession(), nil
 }
 
 // GetSession returns a session.
@@ -32,7 +32,7 @@ func (s *Server) GetSession(ctx context.Context, req *pb.GetSessionRequest) (*pb
 		return nil, err
 	}
 	defer s.metrics.Read()()
-	st, err := s.read(ctx)
+	st, err := s.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -41,9 +41,9 @@ func (s *Server) GetSession(ctx context.Context, req *pb.GetSessionRequest) (*pb
 	return session, err
 }
 
-// DeleteSession deletes a session with all that belongs to it.
+// DeleteSession deletes a session and all its records.
 func (s *Server) DeleteSession(ctx context.Context, req *pb.DeleteSessionRequest) (*emptypb.Empty, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
 	if err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (s *Server) DeleteSession(ctx context.Context, req *pb.DeleteSessionRequest
 
 // CloseSession ends a session.
 func (s *Server) CloseSession(ctx context.Context, req *pb.CloseSessionRequest) (*pb.Session, error) {
-	w := s.begin(ctx, req, 0)
+	w := s.newWrite(ctx, req, 0)
 	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (s *Server) CloseSession(ctx context.Context, req *pb.CloseSessionRequest) 
 	if err != nil {
 		return nil, err
 	}
-	return first(done).GetSession(), nil
+	return firstNode(done).GetSession(), nil
 }
 
 // ListSessions lists sessions, newest first.
@@ -77,13 +77,13 @@ func (s *Server) ListSessions(ctx context.Context, req *pb.ListSessionsRequest) 
 		return nil, err
 	}
 	defer s.metrics.Read()()
-	st, err := s.read(ctx)
+	st, err := s.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	pages := st.pages(ctx, &pb.ListSessionsRequest{})
-	from, err := pages.place(req.GetPageToken())
+	pages := st.pageTokens(ctx, &pb.ListSessionsRequest{})
+	from, err := pages.cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
@@ -100,11 +100,11 @@ func (s *Server) ListSessions(ctx context.Context, req *pb.ListSessionsRequest) 
 	return reply, nil
 }
 
-// maxPageBytes leaves room in a reply for the count and the token.
+// maxPageBytes leaves space in a reply for the count and the token.
 const maxPageBytes = graph.MaxReplyBytes - 4<<10
 
 // paging checks limit and offset of a request and fills in the default limit.
-func paging(limit, offset int32, otherwise int) (most, skip int, err error) {
+func paging(limit, offset int32, defaultLimit int) (most, skip int, err error) {
 	switch {
 	case limit < 0:
 		return 0, 0, graph.Invalidf("limit", "must not be negative, got %d", limit)
@@ -113,7 +113,7 @@ func paging(limit, offset int32, otherwise int) (most, skip int, err error) {
 	case offset < 0:
 		return 0, 0, graph.Invalidf("offset", "must not be negative, got %d", offset)
 	case limit == 0:
-		return otherwise, int(offset), nil
+		return defaultLimit, int(offset), nil
 	default:
 		return int(limit), int(offset), nil
 	}

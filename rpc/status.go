@@ -19,63 +19,63 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// domain is that of every ErrorInfo.
+// domain is the domain of every ErrorInfo.
 const domain = "memory-graph"
 
-// answer is how a class of errors is told to a caller.
-type answer struct {
+// A statusRow is a row of the table: how a class of errors is returned to a caller.
+type statusRow struct {
 	code codes.Code
 	// reason is ErrorInfo.reason of an error that has none of its own.
 	reason string
-	// retry is when to try again, 0 for not at all.
+	// retry is the delay in RetryInfo, 0 for no RetryInfo.
 	retry time.Duration
 }
 
-// kindAnswer is the row of a refusal.
-func kindAnswer(k graph.Kind) answer {
+// kindRow returns the row for a refusal by the graph.
+func kindRow(k graph.Kind) statusRow {
 	switch k {
 	case graph.NotFound:
-		return answer{codes.NotFound, "NOT_FOUND", 0}
+		return statusRow{codes.NotFound, "NOT_FOUND", 0}
 	case graph.Invalid:
-		return answer{codes.InvalidArgument, "INVALID_ARGUMENT", 0}
+		return statusRow{codes.InvalidArgument, "INVALID_ARGUMENT", 0}
 	case graph.Exists:
-		return answer{codes.AlreadyExists, "ALREADY_EXISTS", 0}
+		return statusRow{codes.AlreadyExists, "ALREADY_EXISTS", 0}
 	case graph.Precondition:
-		return answer{codes.FailedPrecondition, "FAILED_PRECONDITION", 0}
+		return statusRow{codes.FailedPrecondition, "FAILED_PRECONDITION", 0}
 	case graph.Stale:
-		return answer{codes.Aborted, "STALE_REVISION", 0}
+		return statusRow{codes.Aborted, "STALE_REVISION", 0}
 	case graph.Exhausted:
-		return answer{codes.ResourceExhausted, "LIMIT_EXCEEDED", 0}
+		return statusRow{codes.ResourceExhausted, "LIMIT_EXCEEDED", 0}
 	case graph.OutOfRange:
-		return answer{codes.OutOfRange, "OUT_OF_RANGE", 0}
+		return statusRow{codes.OutOfRange, "OUT_OF_RANGE", 0}
 	default:
 		panic("rpc: no code for " + k.Error())
 	}
 }
 
-// logAnswer is the row of an error of the log.
-func logAnswer(k LogKind) answer {
+// logRow returns the row for an error of the log.
+func logRow(k LogKind) statusRow {
 	switch k {
 	case NoLeader:
-		return answer{codes.Unavailable, "NO_LEADER", time.Second}
+		return statusRow{codes.Unavailable, "NO_LEADER", time.Second}
 	case Overloaded:
-		return answer{codes.ResourceExhausted, "OVERLOADED", time.Second}
+		return statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}
 	case DiskReserve:
-		return answer{codes.ResourceExhausted, "DISK_RESERVE", 30 * time.Second}
+		return statusRow{codes.ResourceExhausted, "DISK_RESERVE", 30 * time.Second}
 	case Stopping:
-		return answer{codes.Unavailable, "STOPPING", time.Second}
+		return statusRow{codes.Unavailable, "STOPPING", time.Second}
 	case Quarantined:
-		return answer{codes.Unavailable, "NODE_QUARANTINED", time.Second}
+		return statusRow{codes.Unavailable, "NODE_QUARANTINED", time.Second}
 	case Removed:
-		return answer{codes.Unavailable, "NODE_REMOVED", time.Second}
+		return statusRow{codes.Unavailable, "NODE_REMOVED", time.Second}
 	default:
-		panic("rpc: no code for an error of the log")
+		panic("rpc: no code for a LogKind")
 	}
 }
 
-// memberAnswer is the row of what was not done with a member.
-func memberAnswer(r MemberReason) answer {
-	a := answer{reason: string(r)}
+// memberRow returns the row for a failed membership operation.
+func memberRow(r MemberReason) statusRow {
+	a := statusRow{reason: string(r)}
 	switch r {
 	case ReasonUnknownMember:
 		a.code = codes.NotFound
@@ -91,28 +91,28 @@ func memberAnswer(r MemberReason) answer {
 	return a
 }
 
-// pluginAnswer is the row of an operation that did not pass a plugin.
-func pluginAnswer(e *plugin.Error) answer {
+// pluginRow returns the row for an operation that a plugin stopped.
+func pluginRow(e *plugin.Error) statusRow {
 	var refusal *sdk.Refusal
 	switch {
 	case errors.As(e.Err, &refusal) && e.Field != "":
-		return answer{codes.InvalidArgument, "PLUGIN_REFUSED", 0}
+		return statusRow{codes.InvalidArgument, "PLUGIN_REFUSED", 0}
 	case refusal != nil:
-		return answer{codes.FailedPrecondition, "PLUGIN_REFUSED", 0}
+		return statusRow{codes.FailedPrecondition, "PLUGIN_REFUSED", 0}
 	case errors.Is(e.Err, plugin.ErrAbsent):
-		return answer{codes.Unavailable, "PLUGIN_ABSENT", time.Second}
-	case errors.Is(e.Err, plugin.ErrSuspended): // the call did nothing wrong, and another node may do it
-		return answer{codes.Unavailable, "PLUGIN_SUSPENDED", time.Second}
+		return statusRow{codes.Unavailable, "PLUGIN_ABSENT", time.Second}
+	case errors.Is(e.Err, plugin.ErrSuspended): // the request is valid, and another node may serve it
+		return statusRow{codes.Unavailable, "PLUGIN_SUSPENDED", time.Second}
 	default:
-		return answer{codes.FailedPrecondition, "PLUGIN_FAILED", 0}
+		return statusRow{codes.FailedPrecondition, "PLUGIN_FAILED", 0}
 	}
 }
 
-// stoppedBy tells which plugin it was, at which hook, and why.
-func stoppedBy(e *plugin.Error, meta map[string]string) error {
-	a := pluginAnswer(e)
+// pluginStatus returns a status that names the plugin, the hook and the reason.
+func pluginStatus(e *plugin.Error, meta map[string]string) error {
+	a := pluginRow(e)
 	meta["plugin"], meta["hook"] = e.Plugin, string(e.Hook)
-	if a.retry > 0 { // a refusal must not look as if another try could help
+	if a.retry > 0 { // only then: a final refusal must not look retryable
 		meta["not_proposed"] = "true"
 	}
 	if a.reason != "PLUGIN_REFUSED" {
@@ -124,96 +124,97 @@ func stoppedBy(e *plugin.Error, meta map[string]string) error {
 			{Field: clip(e.Field, maxFieldBytes), Description: clip(e.Error(), maxMessageBytes), Reason: a.reason},
 		}})
 	}
-	return build(a, e.Error(), a.reason, meta, details...)
+	return newStatus(a, e.Error(), a.reason, meta, details...)
 }
 
-// plainAnswers are the rows of errors that carry nothing but what they are, in the order in which they are tried.
-func plainAnswers() []struct {
+// sentinelRows returns the rows for sentinel errors, in the order in which they are tried.
+func sentinelRows() []struct {
 	is error
-	answer
+	statusRow
 	message string // empty for the error's own
 } {
 	return []struct {
 		is error
-		answer
+		statusRow
 		message string
 	}{
-		{admission.ErrOverBudget, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
-		{admission.ErrTooManyCalls, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
-		{admission.ErrTooManySnapshots, answer{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
-		{errNoVault, answer{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
-		{errVault, answer{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
-		{errNoRegistry, answer{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},
-		{errRegistryDown, answer{codes.Unavailable, "REGISTRY_UNAVAILABLE", 30 * time.Second}, ""},
-		{errStalled, answer{codes.ResourceExhausted, "READ_TOO_SLOWLY", 0}, ""},
-		{context.DeadlineExceeded, answer{codes.DeadlineExceeded, "DEADLINE_EXCEEDED", 0}, ""},
-		{context.Canceled, answer{codes.Canceled, "CANCELLED", 0}, "the call was cancelled"},
-		{store.ErrClosed, answer{codes.Unavailable, "STOPPING", time.Second}, "this node is going down"},
-		{errPanic, answer{codes.Internal, "INTERNAL", 0}, "internal error; the log of this node has it"},
+		{admission.ErrOverBudget, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
+		{admission.ErrTooManyCalls, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
+		{admission.ErrTooManySnapshots, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
+		{errNoVault, statusRow{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
+		{errVault, statusRow{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
+		{errNoRegistry, statusRow{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},
+		{errRegistryDown, statusRow{codes.Unavailable, "REGISTRY_UNAVAILABLE", 30 * time.Second}, ""},
+		{errStalled, statusRow{codes.ResourceExhausted, "READ_TOO_SLOWLY", 0}, ""},
+		{context.DeadlineExceeded, statusRow{codes.DeadlineExceeded, "DEADLINE_EXCEEDED", 0}, ""},
+		{context.Canceled, statusRow{codes.Canceled, "CANCELLED", 0}, "the call was cancelled"},
+		{store.ErrClosed, statusRow{codes.Unavailable, "STOPPING", time.Second}, "this node is shutting down"},
+		{errPanic, statusRow{codes.Internal, "INTERNAL", 0}, "internal error; see this node's log"},
 	}
 }
 
-// damageMessage is all that a caller learns of what no input causes: the rest is in the log.
-const damageMessage = "the store of this node is damaged or cannot be read; the log of this node has it"
+// corruptionMessage is all that a caller learns of an error that no input can cause. The details are logged.
+const corruptionMessage = "this node's store is corrupt or unreadable; see this node's log"
 
 var (
 	errPanic   = errors.New("panic")
-	errStalled = errors.New("the stream was read too slowly: it held a snapshot of the store meanwhile")
+	errStalled = errors.New("the client read too slowly while the stream held a store snapshot")
 )
 
-// toStatus turns the error of a call into what the caller gets. damaged tells that it came from the store of this node.
-func toStatus(err error) (st error, damaged bool) {
+// toStatus maps the error of a call to a gRPC status. An error that has no row came from the store of this node, and
+// corrupt is true.
+func toStatus(err error) (st error, corrupt bool) {
 	if err == nil {
 		return nil, false
 	}
 	meta := metadataOf(err)
 	var stopped *plugin.Error
 	if errors.As(err, &stopped) {
-		return stoppedBy(stopped, meta), false
+		return pluginStatus(stopped, meta), false
 	}
 	var refusal *graph.Error
 	if errors.As(err, &refusal) {
-		return refused(refusal, meta), false
+		return graphStatus(refusal, meta), false
 	}
 	var log *LogError
 	if errors.As(err, &log) && log.Kind == Interrupted && errors.Is(err, context.DeadlineExceeded) {
-		message := "the deadline passed before the answer: it may have taken effect; repeating it with its idempotency-key tells"
+		message := "deadline exceeded: the write may have taken effect; retry with the same idempotency-key to get its result"
 		if log.NotProposed {
-			message = "the deadline passed before anything was done; nothing has changed"
+			message = "deadline exceeded before anything was proposed; nothing has changed"
 		}
 		if why, more := strings.CutSuffix(log.Err.Error(), ": "+context.DeadlineExceeded.Error()); more {
 			message += " (" + why + ")"
 		}
-		return build(answer{code: codes.DeadlineExceeded}, message, "DEADLINE_EXCEEDED", meta), false
+		return newStatus(statusRow{code: codes.DeadlineExceeded}, message, "DEADLINE_EXCEEDED", meta), false
 	}
 	if log != nil && log.Kind != Interrupted {
-		a := logAnswer(log.Kind)
+		a := logRow(log.Kind)
 		if log.RetryAfter > 0 {
 			a.retry = log.RetryAfter
 		}
-		return build(a, log.Error(), a.reason, meta), false
+		return newStatus(a, log.Error(), a.reason, meta), false
 	}
 	var member *MemberError
 	if errors.As(err, &member) {
-		a := memberAnswer(member.Reason)
-		return build(a, member.Error(), a.reason, meta, &errdetails.ResourceInfo{ResourceType: "member", ResourceName: clip(member.NodeID, maxFieldBytes)}), false
+		a := memberRow(member.Reason)
+		return newStatus(a, member.Error(), a.reason, meta, &errdetails.ResourceInfo{ResourceType: "member", ResourceName: clip(member.NodeID, maxFieldBytes)}), false
 	}
-	for _, p := range plainAnswers() {
+	for _, p := range sentinelRows() {
 		if errors.Is(err, p.is) {
 			message := p.message
 			if message == "" {
 				message = err.Error()
 			}
-			return build(p.answer, message, p.reason, meta), false
+			return newStatus(p.statusRow, message, p.reason, meta), false
 		}
 	}
 	if given, ok := status.FromError(err); ok {
-		return given.Err(), false // of gRPC itself, or of one of its services
+		return given.Err(), false // from gRPC itself or one of its services
 	}
-	return build(answer{code: codes.DataLoss}, damageMessage, "DATA_LOSS", meta), true
+	return newStatus(statusRow{code: codes.DataLoss}, corruptionMessage, "DATA_LOSS", meta), true
 }
 
-// metadataOf collects what an error and those that it wraps add to ErrorInfo.
+// metadataOf collects the ErrorInfo metadata of an error and of those that it wraps.
 func metadataOf(err error) map[string]string {
 	meta := map[string]string{}
 	var log *LogError
@@ -223,26 +224,26 @@ func metadataOf(err error) map[string]string {
 			meta["not_proposed"] = "true"
 		}
 	}
-	var noted *notedError
-	if errors.As(err, &noted) {
-		for k, v := range noted.notes {
+	var extra *metadataError
+	if errors.As(err, &extra) {
+		for k, v := range extra.metadata {
 			meta[k] = v
 		}
 	}
 	return meta
 }
 
-// notedError adds to the ErrorInfo of an error.
-type notedError struct {
-	err   error
-	notes map[string]string
+// A metadataError adds entries to the ErrorInfo metadata of an error.
+type metadataError struct {
+	err      error
+	metadata map[string]string
 }
 
-func (e *notedError) Error() string { return e.err.Error() }
-func (e *notedError) Unwrap() error { return e.err }
+func (e *metadataError) Error() string { return e.err.Error() }
+func (e *metadataError) Unwrap() error { return e.err }
 
-func refused(r *graph.Error, meta map[string]string) error {
-	a := kindAnswer(r.Kind)
+func graphStatus(r *graph.Error, meta map[string]string) error {
+	a := kindRow(r.Kind)
 	reason := r.Reason
 	if reason == "" {
 		reason = a.reason
@@ -256,10 +257,10 @@ func refused(r *graph.Error, meta map[string]string) error {
 	if r.ResourceName != "" {
 		details = append(details, &errdetails.ResourceInfo{ResourceType: r.ResourceType, ResourceName: clip(r.ResourceName, maxFieldBytes)})
 	}
-	return build(a, r.Message, reason, meta, details...)
+	return newStatus(a, r.Message, reason, meta, details...)
 }
 
-// What an answer may take of the trailers, bytes: clients bound those too.
+// Limits on what a status puts into the trailers, in bytes, because clients limit their size.
 const (
 	maxMessageBytes = 2 << 10
 	maxFieldBytes   = 512
@@ -272,8 +273,8 @@ func clip(s string, most int) string {
 	return strings.ToValidUTF8(s[:most], "") + "…"
 }
 
-// build makes a status with an ErrorInfo, a RetryInfo when a retry makes sense, and more details.
-func build(a answer, message, reason string, meta map[string]string, details ...protoadapt.MessageV1) error {
+// newStatus returns a status with an ErrorInfo, a RetryInfo if the row has a delay, and the given details.
+func newStatus(a statusRow, message, reason string, meta map[string]string, details ...protoadapt.MessageV1) error {
 	details = append([]protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: reason, Domain: domain, Metadata: meta}}, details...)
 	if a.retry > 0 {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(a.retry)})
@@ -285,10 +286,10 @@ func build(a answer, message, reason string, meta map[string]string, details ...
 	return st.Err()
 }
 
-// codeName is the label of a call's outcome: `OK`, `NotFound`.
+// codeName returns the metric label for the result of a call: `OK`, `NotFound`.
 func codeName(err error) string { return status.Code(err).String() }
 
-// notFound is the refusal of an id that names nothing.
+// notFound returns the error for an unknown id.
 func notFound(resource, label, id string) error {
 	return &graph.Error{Kind: graph.NotFound, Message: label + " not found: " + id, ResourceType: resource, ResourceName: id}
 }

@@ -19,31 +19,33 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
 
-// A write is one change on its way into the log: who asks, and the id under which a retry takes effect once (D4).
+// A write is one change on its way into the log. Its request id makes a retry take effect once (docs/DECISIONS.md, D4).
 type write struct {
 	server *Server
 	tenant graph.Tenant
 	id     []byte
-	// request is the call as it came in; fingerprint its keyed digest, once identify has made it.
+	// request is the request as it was received. computeFingerprint replaces it by fingerprint, its HMAC, which detects
+	// the reuse of an idempotency key for a different request.
 	request     []byte
 	fingerprint []byte
-	keyed       bool
-	// lasting keys are remembered for a day, others for the retries of one call.
-	lasting bool
+	// keyed is true if the caller gave an idempotency key.
+	keyed bool
+	// longLived idempotency keys are kept for a day, others only for the retries of one call.
+	longLived bool
 }
 
-// begin starts a write. Call it before anything changes req: the fingerprint is of the request as it came in. part tells
-// the parts of one call apart that are changes of their own.
-func (s *Server) begin(ctx context.Context, req proto.Message, part uint64) *write {
-	return s.beginEncoded(ctx, graph.Encode(req), part)
+// newWrite starts a write. Call it before anything modifies req, because the fingerprint must be that of the request as
+// received. part numbers the separate writes of one call, such as the chunks of an import.
+func (s *Server) newWrite(ctx context.Context, req proto.Message, part uint64) *write {
+	return s.newEncodedWrite(ctx, graph.Encode(req), part)
 }
 
-// beginEncoded is begin for a request whose canonical encoding is there.
-func (s *Server) beginEncoded(ctx context.Context, req []byte, part uint64) *write {
+// newEncodedWrite is newWrite for a request that is already in canonical encoding.
+func (s *Server) newEncodedWrite(ctx context.Context, req []byte, part uint64) *write {
 	c := callOf(ctx)
-	w := &write{server: s, tenant: c.tenant, keyed: c.idempotencyKey != "", lasting: !c.shortLived}
+	w := &write{server: s, tenant: c.tenant, keyed: c.idempotencyKey != "", longLived: !c.shortLived}
 	if w.keyed {
-		w.id = keyedID(c, part)
+		w.id = requestIDForKey(c, part)
 	} else {
 		w.id = fsm.MintRequestID(time.Now(), rand.Reader)
 	}
@@ -51,12 +53,13 @@ func (s *Server) beginEncoded(ctx context.Context, req []byte, part uint64) *wri
 	return w
 }
 
-// identify makes the fingerprint. Its key is in the log: a node that has just started waits until it has replayed that.
-func (w *write) identify(ctx context.Context) error {
+// computeFingerprint sets the fingerprint. The HMAC key is in the log, so a node that has just started first waits
+// until it has replayed that entry.
+func (w *write) computeFingerprint(ctx context.Context) error {
 	if w.fingerprint != nil {
 		return nil
 	}
-	if err := w.server.bootstrapped(ctx); err != nil {
+	if err := w.server.awaitBootstrap(ctx); err != nil {
 		return err
 	}
 	key := w.server.machine.Store().System().Key
@@ -66,8 +69,8 @@ func (w *write) identify(ctx context.Context) error {
 	return nil
 }
 
-// bootstrapped waits until this node knows who its cluster is, and the key of it: from the first applied command on.
-func (s *Server) bootstrapped(ctx context.Context) error {
+// awaitBootstrap waits until this node has applied the bootstrap command, which holds the cluster's id and key.
+func (s *Server) awaitBootstrap(ctx context.Context) error {
 	for {
 		changed := s.machine.Changed()
 		if s.machine.Store().System().ClusterID != "" {
@@ -86,8 +89,8 @@ func (s *Server) bootstrapped(ctx context.Context) error {
 	}
 }
 
-// keyedID is the request id that a caller's key stands for.
-func keyedID(c *call, part uint64) []byte {
+// requestIDForKey derives the request id from the caller's idempotency key.
+func requestIDForKey(c *call, part uint64) []byte {
 	h := sha256.New()
 	h.Write(binary.BigEndian.AppendUint32(nil, uint32(c.tenant)))
 	h.Write(binary.BigEndian.AppendUint64(nil, part))
@@ -97,78 +100,81 @@ func keyedID(c *call, part uint64) []byte {
 	return id
 }
 
-// recall answers a keyed request that has taken effect before; ok is false when it has not, as far as this node knows.
-func (w *write) recall(ctx context.Context) (result fsm.Result, ok bool, err error) {
+// lookupResult returns the stored result of an earlier request with the same idempotency key. ok is false if this node
+// has none; a duplicate that it does not know of yet is detected when the command is applied.
+func (w *write) lookupResult(ctx context.Context) (result fsm.Result, ok bool, err error) {
 	if !w.keyed {
 		return result, false, nil
 	}
-	if err := w.identify(ctx); err != nil {
+	if err := w.computeFingerprint(ctx); err != nil {
 		return result, false, err
 	}
-	if err := w.server.caughtUp(ctx); err != nil {
+	if err := w.server.awaitMinRevision(ctx); err != nil {
 		return result, false, err
 	}
 	if _, ok, err = w.server.machine.Recall(w.tenant, w.id, w.fingerprint, w.server.cfg.Clock().UnixNano()); err != nil || !ok {
 		return result, false, err
 	}
-	// The answer has the record as it now is, which this node may not know yet: it is a read, and as fresh as one.
-	if err := w.server.insist(ctx, func(ctx context.Context) error { return w.server.log.Barrier(ctx, 0) }); err != nil {
+	// The result holds the record in its current state, and this node may be behind. It is therefore a read, and must
+	// be linearizable.
+	if err := w.server.retryUntilLeader(ctx, func(ctx context.Context) error { return w.server.log.Barrier(ctx, 0) }); err != nil {
 		return result, false, err
 	}
 	result, ok, err = w.server.machine.Recall(w.tenant, w.id, w.fingerprint, w.server.cfg.Clock().UnixNano())
 	if err != nil || !ok {
 		return result, false, err
 	}
-	callOf(ctx).at(result.Revision)
+	callOf(ctx).setRevision(result.Revision)
 	return result, true, result.Err
 }
 
-// propose makes the change, unless it was made before or a plugin refuses it, and returns what became of it. A refusal is an error.
+// propose is the write path: it returns the stored result of a retry, or else runs the before-hooks, commits the
+// command and runs the after-hooks. A refusal by a plugin or by the state machine is returned as the error.
 func (w *write) propose(ctx context.Context, c *logpb.Command) (fsm.Result, error) {
-	if known, ok, err := w.recall(ctx); err != nil || ok {
-		return known, err
+	if stored, ok, err := w.lookupResult(ctx); err != nil || ok {
+		return stored, err
 	}
-	if err := w.server.caughtUp(ctx); err != nil {
+	if err := w.server.awaitMinRevision(ctx); err != nil {
 		return fsm.Result{}, err
 	}
-	shown, err := w.server.guarded(ctx, c)
+	records, err := w.server.runBeforeHooks(ctx, c)
 	if err != nil {
 		return fsm.Result{}, err
 	}
-	if err := w.server.policyFits(ctx, c.GetCreateSession().GetSession().GetMetadata()); err != nil { // plugins may have changed them
+	if err := w.server.checkRetentionPolicy(ctx, c.GetCreateSession().GetSession().GetMetadata()); err != nil { // plugins may have changed them
 		return fsm.Result{}, err
 	}
 	encoded, err := w.encode(ctx, c)
 	if err != nil {
 		return fsm.Result{}, err
 	}
-	done, err := w.send(ctx, c, encoded)
+	done, err := w.commit(ctx, c, encoded)
 	if err == nil {
-		w.server.watched(ctx, shown, done, len(encoded))
+		w.server.runAfterHooks(ctx, records, done, len(encoded))
 	}
 	return done, err
 }
 
-// proposeEncoded is propose for a change that encode has encoded. Plugins do not see it.
+// proposeEncoded is propose for a command that encode has already encoded. It runs no hooks.
 func (w *write) proposeEncoded(ctx context.Context, c *logpb.Command, encoded []byte) (fsm.Result, error) {
-	if known, ok, err := w.recall(ctx); err != nil || ok {
-		return known, err
+	if stored, ok, err := w.lookupResult(ctx); err != nil || ok {
+		return stored, err
 	}
-	if err := w.server.caughtUp(ctx); err != nil {
+	if err := w.server.awaitMinRevision(ctx); err != nil {
 		return fsm.Result{}, err
 	}
-	return w.send(ctx, c, encoded)
+	return w.commit(ctx, c, encoded)
 }
 
-// encode makes the change the command of this write, as the log takes it.
+// encode adds the tenant, the request id and the fingerprint to the command, and encodes it for the log.
 func (w *write) encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
-	if err := fits(c); err != nil {
+	if err := checkReplySize(c); err != nil {
 		return nil, err
 	}
-	if err := w.identify(ctx); err != nil {
+	if err := w.computeFingerprint(ctx); err != nil {
 		return nil, err
 	}
-	c.Tenant, c.RequestId, c.Fingerprint, c.Keyed = uint32(w.tenant), w.id, w.fingerprint, w.keyed && w.lasting
+	c.Tenant, c.RequestId, c.Fingerprint, c.Keyed = uint32(w.tenant), w.id, w.fingerprint, w.keyed && w.longLived
 	encoded, err := fsm.EncodeCommand(c)
 	if err != nil {
 		return nil, fmt.Errorf("encode %T: %w", c.Operation, err)
@@ -176,36 +182,37 @@ func (w *write) encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
 	return encoded, nil
 }
 
-// send puts the command into the log.
-func (w *write) send(ctx context.Context, c *logpb.Command, encoded []byte) (result fsm.Result, err error) {
+// commit proposes the encoded command and waits until this node has applied it.
+func (w *write) commit(ctx context.Context, c *logpb.Command, encoded []byte) (result fsm.Result, err error) {
 	start := time.Now()
 	w.server.metrics.Buffered(1)
 	defer w.server.metrics.Buffered(-1)
 	ctx, end := tracing.Span(ctx, "propose")
 	defer func() { end(err) }()
-	err = w.server.insist(ctx, func(ctx context.Context) error {
+	err = w.server.retryUntilLeader(ctx, func(ctx context.Context) error {
 		result, err = w.server.log.Propose(ctx, encoded)
 		return err
 	})
 	if err != nil {
 		return result, err
 	}
-	callOf(ctx).at(result.Revision)
+	callOf(ctx).setRevision(result.Revision)
 	if result.Err == nil {
-		w.server.committed(c, result, time.Since(start))
+		w.server.recordCommit(c, result, time.Since(start))
 	}
 	return result, result.Err
 }
 
-// What a record of a reply takes beyond what its command does, bytes: times, revision, session, longer lengths; and what
-// a reply takes around them.
+// Bytes that a reply needs beyond the command: for each record (times, revision, session, longer length prefixes), and
+// once for the envelope.
 const (
 	recordOverhead = 128
 	replyOverhead  = 1 << 10
 )
 
-// fits refuses a change whose records could not be read back: a reply over graph.MaxReplyBytes is of no use to a caller.
-func fits(c *logpb.Command) error {
+// checkReplySize refuses a command whose records could not be read back, because clients reject a reply over
+// graph.MaxReplyBytes.
+func checkReplySize(c *logpb.Command) error {
 	size, records := proto.Size(c), 1
 	if create := c.GetCreateNodes(); create != nil {
 		records = len(create.Nodes)
@@ -214,26 +221,26 @@ func fits(c *logpb.Command) error {
 		return nil
 	}
 	return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
-		"the request makes records of %d bytes with their ids and times, at most %d fit into a reply: split it", size, graph.MaxReplyBytes)}
+		"the records of the request take %d bytes with their ids and timestamps, but a reply holds at most %d: split the request", size, graph.MaxReplyBytes)}
 }
 
-// newID makes an id for a record whose caller left it to the server.
+// newID generates an id for a record whose caller supplied none.
 func newID() string { return uuid.Must(uuid.NewV7()).String() }
 
-// mint gives a node an id if it has none.
-func mint(n *pb.Node) {
+// assignID gives a node an id if it has none.
+func assignID(n *pb.Node) {
 	if n.Id == "" {
 		graph.SetID(n, newID())
 	}
 }
 
-// createNodes makes nodes as they are.
+// createNodes returns the command that creates the nodes.
 func createNodes(nodes ...*pb.Node) *logpb.Command {
 	return &logpb.Command{Operation: &logpb.Command_CreateNodes{CreateNodes: &logpb.CreateNodes{Nodes: nodes}}}
 }
 
-// first is the one node of a result.
-func first(r fsm.Result) *pb.Node {
+// firstNode returns the first node of a result, or nil.
+func firstNode(r fsm.Result) *pb.Node {
 	if len(r.Nodes) == 0 {
 		return nil
 	}

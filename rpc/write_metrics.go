@@ -9,8 +9,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
-// committed measures a change that was accepted. A retry of one that had taken effect before counts for nothing.
-func (s *Server) committed(c *logpb.Command, r fsm.Result, took time.Duration) {
+// recordCommit updates the metrics for a command that was applied. A replayed result is not counted again.
+func (s *Server) recordCommit(c *logpb.Command, r fsm.Result, took time.Duration) {
 	if r.Replayed {
 		return
 	}
@@ -25,10 +25,10 @@ func (s *Server) committed(c *logpb.Command, r fsm.Result, took time.Duration) {
 		m.Nodes = 1
 	case *logpb.Command_CreateNodes:
 		for _, n := range r.Nodes {
-			created(&m, n)
+			recordCreatedNode(&m, n)
 		}
 	case *logpb.Command_UpdateNode:
-		finishedTool(&m, first(r))
+		recordToolDuration(&m, firstNode(r))
 	case *logpb.Command_CreateEdge:
 		if op.CreateEdge.GetEdge().GetType() == pb.EdgeType_EDGE_TYPE_TRANSFERS_TO {
 			m.Handoffs = 1
@@ -37,7 +37,7 @@ func (s *Server) committed(c *logpb.Command, r fsm.Result, took time.Duration) {
 	s.metrics.Committed(m)
 }
 
-func created(m *telemetry.Change, n *pb.Node) {
+func recordCreatedNode(m *telemetry.Change, n *pb.Node) {
 	m.Nodes++
 	switch n.GetType() {
 	case pb.NodeType_NODE_TYPE_PROMPT:
@@ -46,12 +46,12 @@ func created(m *telemetry.Change, n *pb.Node) {
 		m.Responses++
 	case pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
 		m.Tools++
-		finishedTool(m, n)
+		recordToolDuration(m, n)
 	}
 }
 
-// finishedTool measures a tool invocation that a call leaves finished.
-func finishedTool(m *telemetry.Change, n *pb.Node) {
+// recordToolDuration records the duration of a tool invocation that has finished.
+func recordToolDuration(m *telemetry.Change, n *pb.Node) {
 	if t := n.GetToolInvocation(); t.GetStatus() == "success" || t.GetStatus() == "failed" {
 		m.ToolDurations = append(m.ToolDurations, time.Duration(t.GetDurationMs())*time.Millisecond)
 	}
