@@ -19,7 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// tight makes room for two of the largest requests.
+// tight sets the budget to two of the largest requests.
 func tight(c *Config) { c.RequestBudget = 2 * graph.MaxRequestBytes }
 
 func (r *rig) wantNothingTaken() {
@@ -54,7 +54,7 @@ func (r *rig) blocked(call func(context.Context) error) (release func()) {
 	}
 }
 
-// TestRequestsThatAreTooManyBytesAreRefused: at once, so that they can be sent again, while small ones go through.
+// They are refused at once and can be retried. Small requests still succeed.
 func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
 	r := start(t, tight)
 	s := r.session()
@@ -89,7 +89,7 @@ func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
 	r.wantNothingTaken()
 }
 
-// TestManyLargeRequestsAtOnce: each is served or told to come again.
+// Each request is either served or refused with a retry hint.
 func TestManyLargeRequestsAtOnce(t *testing.T) {
 	r := start(t, tight)
 	s := r.session()
@@ -109,14 +109,14 @@ func TestManyLargeRequestsAtOnce(t *testing.T) {
 	wait.Wait()
 	release()
 	r.wantNothingTaken()
-	// The content is over its limit: a request that was let in is invalid.
+	// The content is over its limit, so an admitted request is invalid.
 	if got[codes.InvalidArgument] == 0 || got[codes.InvalidArgument]+got[codes.ResourceExhausted] != calls {
 		t.Errorf("%d calls are answered %v", calls, got)
 	}
 }
 
-// TestWhatIsGivenUpGivesBack: calls that no interceptor hears of, because gRPC refuses them after they have been decoded.
-func TestWhatIsGivenUpGivesBack(t *testing.T) {
+// gRPC abandons these calls after decoding them, so no interceptor sees them.
+func TestAbandonedCallsReleaseTheirBytes(t *testing.T) {
 	r := start(t)
 	body := protowire.AppendString(protowire.AppendTag(nil, 2, protowire.BytesType), strings.Repeat("x", 1_000_000))
 	large := &emptypb.Empty{}
@@ -157,14 +157,14 @@ func TestWhatIsGivenUpGivesBack(t *testing.T) {
 	r.wantNothingTaken()
 }
 
-// TestOnlyTheLastMessageOfAStreamIsHeld: an import of any length takes as much as its longest chunk.
+// An import of any length reserves no more than its largest chunk.
 func TestOnlyTheLastMessageOfAStreamIsHeld(t *testing.T) {
 	r := start(t, tight)
-	if _, err := r.tell(largeChunk(), largeChunk(), largeChunk(), largeChunk()); err != nil {
+	if _, err := r.importChunks(largeChunk(), largeChunk(), largeChunk(), largeChunk()); err != nil {
 		t.Fatal(err)
 	}
 	r.wantNothingTaken()
-	_, err := r.tell(&pb.ImportRequest{Nodes: []*pb.Node{{Id: strings.Repeat("x", 1_000_000)}}})
+	_, err := r.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{{Id: strings.Repeat("x", 1_000_000)}}})
 	refusedWith(t, err, codes.InvalidArgument, "", "nodes[0].node_data")
 	r.wantNothingTaken()
 }

@@ -22,7 +22,7 @@ func (r *rig) silent(ctx context.Context, method string) grpc.ClientStream {
 	return must[grpc.ClientStream](r.t)(r.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method))
 }
 
-// TestCallsAreLimited: whatever is open counts, also what has sent nothing yet, and what has ended counts no more.
+// Every open call counts, even one that has sent nothing, and stops counting when it ends.
 func TestCallsAreLimited(t *testing.T) {
 	r := start(t, func(c *Config) { c.MaxCalls = 3 })
 	ctx, cancel := context.WithCancel(r.ctx())
@@ -80,7 +80,7 @@ func TestACallOverTheLimitGetsTheFullStatus(t *testing.T) {
 	}
 }
 
-// await asks until it is so.
+// await polls until the condition holds.
 func (r *rig) await(so func() bool) {
 	r.t.Helper()
 	look := time.NewTicker(5 * time.Millisecond)
@@ -92,7 +92,7 @@ func (r *rig) await(so func() bool) {
 	}
 }
 
-// TestCallsThatAskNothingEnd: gRPC would wait for the first message for ever.
+// gRPC by itself would wait for the first message for ever.
 func TestCallsThatAskNothingEnd(t *testing.T) {
 	r := start(t, func(c *Config) { c.RequestTimeout = 20 * time.Millisecond })
 	for _, method := range []string{

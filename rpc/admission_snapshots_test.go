@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
 
-// TestAReaderThatWasCutOffGoesOn with the token of the error, and misses nothing.
+// The reader resumes with the token in the error, and misses nothing.
 func TestAReaderThatWasCutOffGoesOn(t *testing.T) {
 	r := start(t, func(c *Config) { c.StallTimeout = 30 * time.Millisecond })
 	s := r.session()
@@ -49,8 +49,8 @@ func TestAReaderThatWasCutOffGoesOn(t *testing.T) {
 	r.await(func() bool { return r.server.admission.Usage().Snapshots == 0 })
 }
 
-// readOn takes the nodes of a stream out of those that are wanted, and returns whether it was cut off and where to go on: nowhere else when that
-// was before the first node.
+// readOn reads a stream and deletes its nodes from want. It returns whether the stream was cut off, and the resume
+// token, which is empty if that happened before the first node.
 func readOn(t *testing.T, stream grpc.ServerStreamingClient[pb.Node], want map[string]bool) (token string, cut bool) {
 	t.Helper()
 	for {
@@ -73,7 +73,7 @@ func readOn(t *testing.T, stream grpc.ServerStreamingClient[pb.Node], want map[s
 	}
 }
 
-// TestSnapshotsAreLimited: one more reader is told to come back.
+// A reader over the limit is refused with a retry hint.
 func TestSnapshotsAreLimited(t *testing.T) {
 	r := start(t, func(c *Config) { c.MaxSnapshots = 1 })
 	s := r.session()

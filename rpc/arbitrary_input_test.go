@@ -22,10 +22,10 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// An inventor makes requests that are valid protobuf and little else.
+// An inventor generates requests that are valid protobuf but otherwise arbitrary.
 type inventor struct {
 	*rand.Rand
-	// texts are what strings are taken from: ids that exist, and what may hurt.
+	// texts are the candidates for strings: existing ids and malformed values.
 	texts []string
 }
 
@@ -101,7 +101,7 @@ func (v *inventor) scalar(f protoreflect.FieldDescriptor) protoreflect.Value {
 // blamed are the codes that no input may cause.
 var blamed = []codes.Code{codes.Internal, codes.Unknown, codes.Unimplemented, codes.DataLoss, codes.Unavailable, codes.DeadlineExceeded}
 
-// TestNoInputIsOurFault: whatever a call is given, the answer is about the input.
+// No input causes a code that blames the server.
 func TestNoInputIsOurFault(t *testing.T) {
 	r := start(t)
 	s := r.session()
@@ -156,7 +156,7 @@ func (r *rig) invent(v *inventor, m protoreflect.MethodDescriptor) (protobuf.Mes
 		return req, err
 	}
 	if strings.Contains(string(m.Name()), "Events") || m.Name() == "SubscribeToSession" {
-		// What is followed may never say anything: its headers, or that it ended, are the answer.
+		// A subscription may never send a message. Its headers, or its end, count as the reply.
 		md, err := stream.Header()
 		if err != nil || len(md.Get(headerLastEvent)) > 0 {
 			return req, err

@@ -24,19 +24,20 @@ import (
 )
 
 // archiveNow archives a session for the archiver of a test.
-func (a *archived) archiveNow(id string) *pb.SessionArchive {
+func (a *archiveRig) archiveNow(id string) *pb.SessionArchive {
 	a.t.Helper()
 	return must[*pb.SessionArchive](a.t)(a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}))
 }
 
-func (a *archived) restoreNow(id string) *pb.RestoreSessionResponse {
+func (a *archiveRig) restoreNow(id string) *pb.RestoreSessionResponse {
 	a.t.Helper()
 	return must[*pb.RestoreSessionResponse](a.t)(a.Restore(a.ctx(), &pb.RestoreSessionRequest{SessionId: id}))
 }
 
-// TestTwoThatArchiveOneSessionLoseNothing: while the first uploads, a template that the session uses changes, and a second is through with another export.
+// While the first archiver uploads, a template that the session uses changes, and a second archiver finishes with a
+// different export.
 func TestTwoThatArchiveOneSessionLoseNothing(t *testing.T) {
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	tpl, id := a.template(), a.session().Id
 	use := func(session string) {
 		must[*pb.PromptNode](t)(a.InstantiateTemplate(a.ctx(), &pb.InstantiateTemplateRequest{TemplateId: tpl.Id, SessionId: session, VariableValues: map[string]string{"name": "Ada"}}))
@@ -48,7 +49,7 @@ func TestTwoThatArchiveOneSessionLoseNothing(t *testing.T) {
 		a.archiveNow(id)
 		return a.vault.keep(t.Context(), i)
 	}
-	_, _ = a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}) // the slower one may be told so
+	_, _ = a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}) // the slower one may get a conflict
 	if n := a.archives(); n != 1 {
 		t.Errorf("the vault has %d archives", n)
 	}
@@ -58,8 +59,8 @@ func TestTwoThatArchiveOneSessionLoseNothing(t *testing.T) {
 }
 
 func TestAnArchiveThatIsDeletedOnTheWayTakesNothingAlong(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	before := a.graphNow()
 	a.vault.open = func(m archive.Manifest, p []byte) (archive.Manifest, []byte) {
 		a.vault.open = nil
@@ -75,8 +76,8 @@ func TestAnArchiveThatIsDeletedOnTheWayTakesNothingAlong(t *testing.T) {
 }
 
 func TestAnArchiveThatTheVaultHasSpoiltIsMadeAnew(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	before, spoilt := a.graphNow(), ""
 	a.vault.open = func(m archive.Manifest, p []byte) (archive.Manifest, []byte) {
 		if spoilt == "" || spoilt == m.ArchiveID {
@@ -91,17 +92,17 @@ func TestAnArchiveThatTheVaultHasSpoiltIsMadeAnew(t *testing.T) {
 	}
 }
 
-// TestASessionIsArchivedHoweverOftenThatHasFailed: each try leaves an archive to be deleted, and only so many are remembered. The one that a backup names is
-// the oldest, and does not make room for those.
+// Each failed attempt leaves an archive to delete, and the list of those is bounded. The archive that a backup refers
+// to is the oldest, and must not be dropped from the list in their favour.
 func TestASessionIsArchivedHoweverOftenThatHasFailed(t *testing.T) {
-	for name, hinder := range map[string]func(a *archived, id string){
-		"the vault spoils it": func(a *archived, _ string) {
+	for name, hinder := range map[string]func(a *archiveRig, id string){
+		"the vault spoils it": func(a *archiveRig, _ string) {
 			a.vault.open = func(m archive.Manifest, p []byte) (archive.Manifest, []byte) {
 				p[len(p)/2] ^= 1
 				return m, p
 			}
 		},
-		"it is written to meanwhile": func(a *archived, id string) {
+		"it is written to meanwhile": func(a *archiveRig, id string) {
 			a.vault.store = func(i vault.Item) (string, error) {
 				a.prompt(id, "late")
 				return a.vault.keep(a.t.Context(), i)
@@ -109,8 +110,8 @@ func TestASessionIsArchivedHoweverOftenThatHasFailed(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := startArchived(t)
-			id, _ := a.story()
+			a := startArchiveRig(t)
+			id, _ := a.conversation()
 			a.config.KeepOld = time.Hour
 			archiver := archival.New(a.config)
 			if err := archiver.Archive(t.Context(), id); err != nil {
@@ -137,10 +138,10 @@ func TestASessionIsArchivedHoweverOftenThatHasFailed(t *testing.T) {
 	}
 }
 
-// TestOnlyTheNewestOldArchivesStayForBackups: a session that comes back and goes again and again never runs out of room.
+// A session that is restored and archived repeatedly never fills its list of old archives.
 func TestOnlyTheNewestOldArchivesStayForBackups(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	a.config.KeepOld = time.Hour
 	archiver := archival.New(a.config)
 	for range graph.MaxOldArchives + 2 {
@@ -154,10 +155,10 @@ func TestOnlyTheNewestOldArchivesStayForBackups(t *testing.T) {
 	}
 }
 
-// TestRoomIsMadeAsSoonAsArchivesMayBeDeletedAgain: while they may not, a session that goes and comes back fills it.
-func TestRoomIsMadeAsSoonAsArchivesMayBeDeletedAgain(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+// While archive deletion is paused, repeated restores and archivals fill the list of old archives.
+func TestOldArchivesAreDeletedOnceDeletionResumes(t *testing.T) {
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	kept := errors.New("kept")
 	a.config.MayDelete = func() error { return kept }
 	a.server.SetArchiver(archival.New(a.config))
@@ -175,7 +176,7 @@ func TestRoomIsMadeAsSoonAsArchivesMayBeDeletedAgain(t *testing.T) {
 	}
 }
 
-// emptyVault is a folder on which nothing is mounted.
+// emptyVault is an empty directory, like a mount point with nothing mounted.
 func emptyVault(t *testing.T) vault.Vault {
 	t.Helper()
 	folder, err := vault.Open("file://"+t.TempDir(), vault.Options{Spool: t.TempDir()})
@@ -190,10 +191,10 @@ func emptyVault(t *testing.T) vault.Vault {
 	return folder
 }
 
-// TestAnotherVaultIsRefused: a folder that is not mounted is an empty one, and what goes there is lost with it.
+// A directory that is not mounted looks empty, and archives stored there would be lost.
 func TestAnotherVaultIsRefused(t *testing.T) {
-	a := startArchived(t)
-	id, other := a.story()
+	a := startArchiveRig(t)
+	id, other := a.conversation()
 	a.archiveNow(id)
 	folder := emptyVault(t)
 	right := a.vault.Vault
@@ -206,7 +207,7 @@ func TestAnotherVaultIsRefused(t *testing.T) {
 	a.archiveNow(other)
 }
 
-// quiet is a graph that has archived nothing for long.
+// quiet is a graph with no recent archival.
 type quiet struct{ archival.Graph }
 
 func (q quiet) Away(ctx context.Context, lately time.Duration, most int) ([]*logpb.ArchiveState, error) {
@@ -216,10 +217,11 @@ func (q quiet) Away(ctx context.Context, lately time.Duration, most int) ([]*log
 	return q.Graph.Away(ctx, lately, most)
 }
 
-// TestAnEmptyFolderIsRefusedAfterLong: a folder has all archives, however old. Only a restored graph may have one of its own, until it may delete from it.
-func TestAnEmptyFolderIsRefusedAfterLong(t *testing.T) {
-	a := startArchived(t)
-	id, other := a.story()
+// A directory vault keeps all archives, however old. Only a restored graph may use a different vault, and only until it
+// is allowed to delete from it.
+func TestAnEmptyVaultIsRefusedWithoutRecentArchives(t *testing.T) {
+	a := startArchiveRig(t)
+	id, other := a.conversation()
 	a.archiveNow(id)
 	folder := emptyVault(t)
 	restored := errors.New("the archives may be those of another cluster")
@@ -234,10 +236,10 @@ func TestAnEmptyFolderIsRefusedAfterLong(t *testing.T) {
 	}
 }
 
-// TestArchivesAreKeptWhileThatIsAsked: a test copy of production has its archives in the vault of production.
-func TestArchivesAreKeptWhileThatIsAsked(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+// A test copy of production refers to archives in production's vault, and must not delete them.
+func TestArchivesAreKeptWhileDeletionIsPaused(t *testing.T) {
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	a.archiveNow(id)
 	keep := a.config
 	keep.MayDelete = func() error {
@@ -258,10 +260,10 @@ func TestArchivesAreKeptWhileThatIsAsked(t *testing.T) {
 	}
 }
 
-// TestEdgesBetweenArchivedSessionsComeBack: only the archive of the first one has the edge, and its other end is not there when it comes back.
+// Only the first session's archive has the edge, and its other end is absent when that session is restored.
 func TestEdgesBetweenArchivedSessionsComeBack(t *testing.T) {
-	a := startArchived(t)
-	id, other := a.story()
+	a := startArchiveRig(t)
+	id, other := a.conversation()
 	before := a.graphNow()
 	a.archiveNow(id)
 	a.archiveNow(other)
@@ -280,14 +282,14 @@ func TestEdgesBetweenArchivedSessionsComeBack(t *testing.T) {
 	}
 }
 
-// TestAnEdgeThatIsComingBackIsNotLost: until its session is whole again it is hidden, and the archive of the other one would not have it.
+// The edge is hidden until its session is fully restored, so the other session's archive would lack it.
 func TestAnEdgeThatIsComingBackIsNotLost(t *testing.T) {
-	a := startArchived(t)
-	id, other := a.story()
+	a := startArchiveRig(t)
+	id, other := a.conversation()
 	before := a.graphNow()
 	a.archiveNow(id)
 	c := a.config
-	c.Graph = &dying{Graph: c.Graph, at: 2}
+	c.Graph = &crashingGraph{Graph: c.Graph, at: 2}
 	if _, err := archival.New(c).Restore(t.Context(), id); err == nil {
 		t.Fatal("it did not die")
 	}
@@ -304,14 +306,14 @@ func TestAnEdgeThatIsComingBackIsNotLost(t *testing.T) {
 }
 
 // refer makes an edge between two prompts.
-func (a *archived) refer(from, to *pb.PromptNode) *pb.Edge {
+func (a *archiveRig) refer(from, to *pb.PromptNode) *pb.Edge {
 	a.t.Helper()
 	return must[*pb.Edge](a.t)(a.CreateEdge(a.ctx(), &pb.CreateEdgeRequest{Edge: &pb.Edge{FromNodeId: from.Id, ToNodeId: to.Id, Type: pb.EdgeType_EDGE_TYPE_REFERENCES}}))
 }
 
-// TestADeletedEdgeStaysAwayWhenOthersComeBack: the archive that is read again for the edges that were left out has it too.
-func TestADeletedEdgeStaysAwayWhenOthersComeBack(t *testing.T) {
-	a := startArchived(t)
+// The archive that is read again for skipped edges also contains the deleted edge.
+func TestADeletedEdgeIsNotRestored(t *testing.T) {
+	a := startArchiveRig(t)
 	id, there, away := a.session().Id, a.session().Id, a.session().Id
 	question := a.prompt(id, "question")
 	first, second := a.refer(question, a.prompt(there, "there")), a.refer(question, a.prompt(away, "away"))
@@ -338,10 +340,10 @@ func TestADeletedEdgeStaysAwayWhenOthersComeBack(t *testing.T) {
 	see("when the other is back", 0, second)
 }
 
-// TestWhatJobsHaveStillToSeeStays: the events of an archived session tell less than before.
-func TestWhatJobsHaveStillToSeeStays(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+// Eviction redacts a session's events, so it waits for the jobs to receive them.
+func TestEvictionWaitsForFeedConsumers(t *testing.T) {
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	job := func(mode logpb.JobMode, change uint64) {
 		command, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_SetJob{SetJob: &logpb.SetJob{State: &logpb.JobState{Name: "registry", Mode: mode, Change: change}}}})
 		if err != nil {
@@ -364,7 +366,7 @@ func TestWhatJobsHaveStillToSeeStays(t *testing.T) {
 }
 
 func TestSessionsThatCannotBeArchivedKeepNoneBack(t *testing.T) {
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	var ids []string
 	for range 12 {
 		ids = append(ids, a.session().Id)
@@ -415,10 +417,10 @@ func TestSessionsThatCannotBeArchivedKeepNoneBack(t *testing.T) {
 	}
 }
 
-// TestAnOldKeyMayGoWhenArchivesAreRekeyed: the archive opens by the new key alone.
+// After rekeying, the new key alone decrypts the archive.
 func TestAnOldKeyMayGoWhenArchivesAreRekeyed(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	before := a.graphNow()
 	first, second := archive.NewKey(), archive.NewKey()
 	under := func(keys string) {
@@ -447,11 +449,10 @@ func TestAnOldKeyMayGoWhenArchivesAreRekeyed(t *testing.T) {
 	}
 }
 
-// TestOldArchivesStayForBackups: a backup names the archive that there was, until it is old itself. What belongs to a session that is deleted goes from the
-// vault too.
+// An old archive is kept while a backup may refer to it. The archives of a deleted session are deleted from the vault.
 func TestOldArchivesStayForBackups(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	c, now := a.config, time.Now()
 	c.KeepOld, c.Now = time.Hour, func() time.Time { return now }
 	archiver := archival.New(c)
@@ -480,14 +481,14 @@ func TestOldArchivesStayForBackups(t *testing.T) {
 	}
 }
 
-func (a *archived) hold(id, reason string) *pb.SessionArchive {
+func (a *archiveRig) hold(id, reason string) *pb.SessionArchive {
 	a.t.Helper()
 	return must[*pb.SessionArchive](a.t)(a.Hold(a.ctx(), &pb.HoldSessionRequest{SessionId: id, Reason: reason}))
 }
 
 func TestALegalHoldKeepsEverything(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	if h := a.hold(id, "case 12"); h.Hold != "case 12" || h.HeldSince == nil || h.State != "" {
 		t.Errorf("held: %v", h)
 	}
@@ -527,19 +528,19 @@ func TestALegalHoldKeepsEverything(t *testing.T) {
 	}
 }
 
-func (a *archived) policy(p *pb.RetentionPolicy) *pb.RetentionPolicy {
+func (a *archiveRig) policy(p *pb.RetentionPolicy) *pb.RetentionPolicy {
 	a.t.Helper()
 	return must[*pb.RetentionPolicy](a.t)(a.SetPolicy(a.ctx(), p))
 }
 
 // under opens a session under a policy.
-func (a *archived) under(policy string) string {
+func (a *archiveRig) under(policy string) string {
 	a.t.Helper()
 	return must[*pb.Session](a.t)(a.CreateSession(a.ctx(), &pb.CreateSessionRequest{Metadata: map[string]string{"retention_policy": policy}})).Id
 }
 
 func TestSessionsGoWhenTheirDaysAreOver(t *testing.T) {
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	a.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true})
 	a.policy(&pb.RetentionPolicy{Name: "kept", Days: 1, IsDefault: true})
 	a.policy(&pb.RetentionPolicy{Name: "long", Days: 1000, AutoDelete: true})
@@ -580,7 +581,7 @@ func TestSessionsGoWhenTheirDaysAreOver(t *testing.T) {
 }
 
 func TestLevelsDemandWhatTheServerDoes(t *testing.T) {
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	for field, p := range map[string]*pb.RetentionPolicy{
 		"name": {Name: "A"}, "days": {Name: "a", Days: -1}, "level": {Name: "a", Level: "strict"},
 	} {
@@ -616,9 +617,9 @@ func TestLevelsDemandWhatTheServerDoes(t *testing.T) {
 	}
 }
 
-// TestAPolicyStaysWhileTheDefaultDeletesSooner: its sessions would fall to the default, and go with the next sweep.
+// The policy's sessions would fall under the default policy, and the next sweep would delete them.
 func TestAPolicyStaysWhileTheDefaultDeletesSooner(t *testing.T) {
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	for _, c := range []struct {
 		kept, otherwise *pb.RetentionPolicy
 		refused         bool
@@ -656,7 +657,7 @@ func TestPCINeedsThePluginThatMasksCards(t *testing.T) {
 			t.Errorf("%v masks cards: %v", c.p, got)
 		}
 	}
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	off, other := &logpb.PluginSetting{Name: cardPlugin}, &logpb.PluginSetting{Name: "secret_guard"}
 	if err := PermitPlugin(a.log.machine.Store(), off); err != nil {
 		t.Errorf("without a policy: %v", err)
@@ -676,12 +677,12 @@ func TestPCINeedsThePluginThatMasksCards(t *testing.T) {
 	}
 }
 
-// TestAPolicyGoesWithTheArchive: the vault has it before the session leaves the graph.
+// The vault has the policy before the session is evicted.
 func TestAPolicyGoesWithTheArchive(t *testing.T) {
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	a.policy(&pb.RetentionPolicy{Name: "short", Days: 3, AutoDelete: true})
 	id := a.under("short")
-	a.config.Vault = deafVault{a.vault}
+	a.config.Vault = policylessVault{a.vault}
 	if err := archival.New(a.config).Archive(t.Context(), id); err == nil {
 		t.Error("it is archived under no policy")
 	}
@@ -693,16 +694,16 @@ func TestAPolicyGoesWithTheArchive(t *testing.T) {
 	}
 }
 
-// deafVault knows no policies.
-type deafVault struct{ vault.Vault }
+// policylessVault cannot create policies.
+type policylessVault struct{ vault.Vault }
 
-func (deafVault) CreatePolicy(context.Context, vault.Policy) (string, error) {
+func (policylessVault) CreatePolicy(context.Context, vault.Policy) (string, error) {
 	return "", vault.ErrUnsupported
 }
 
-func TestAnExportTellsWhatIsArchived(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+func TestAnExportReportsArchivedSessions(t *testing.T) {
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	a.archiveNow(id)
 	stream := must[grpc.ServerStreamingClient[pb.ExportResponse]](t)(a.transfer.Export(a.ctx(), &pb.ExportRequest{}))
 	last := &pb.ExportResponse{}
@@ -722,8 +723,8 @@ func TestAnExportTellsWhatIsArchived(t *testing.T) {
 }
 
 func TestALegalHoldKeepsOldArchivesToo(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	now := time.Now()
 	a.config.KeepOld, a.config.Now = time.Hour, func() time.Time { return now }
 	archiver := archival.New(a.config)
@@ -746,9 +747,9 @@ func TestALegalHoldKeepsOldArchivesToo(t *testing.T) {
 	}
 }
 
-// TestAWrongIDFromTheVaultCostsNobodyElse: it says of one archive that it is another.
-func TestAWrongIDFromTheVaultCostsNobodyElse(t *testing.T) {
-	a := startArchived(t)
+// The vault returns the id of one archive for another.
+func TestAWrongIDFromTheVaultHarmsNoOtherSession(t *testing.T) {
+	a := startArchiveRig(t)
 	first, second := a.session().Id, a.session().Id
 	a.prompt(first, "precious")
 	there := a.archiveNow(first).VaultId
@@ -763,11 +764,11 @@ func TestAWrongIDFromTheVaultCostsNobodyElse(t *testing.T) {
 	}
 }
 
-func TestEdgesComeBackHoweverOftenOneEndWasAway(t *testing.T) {
-	a := startArchived(t)
+func TestEdgesSurviveRepeatedArchivalOfOneEnd(t *testing.T) {
+	a := startArchiveRig(t)
 	a.config.KeepOld = time.Hour
 	a.server.SetArchiver(archival.New(a.config))
-	id, other := a.story()
+	id, other := a.conversation()
 	before := a.graphNow()
 	a.archiveNow(id)
 	a.archiveNow(other)
@@ -795,16 +796,16 @@ type deadVault struct{ vault.Vault }
 func (deadVault) Delete(context.Context, string) error { return errors.New("no route to the host") }
 
 func TestSessionsGoWhateverKeepsOthers(t *testing.T) {
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	a.policy(&pb.RetentionPolicy{Name: "person", Days: 1, Level: "gdpr"})
 	for range 11 {
 		a.archiveNow(a.under("person"))
 	}
 	busy := a.under("person")
-	a.log.set(func() { a.log.stamp += int64(25 * time.Hour) }) // and nobody writes
+	a.log.set(func() { a.log.stamp += int64(25 * time.Hour) }) // without any write
 	c := a.config
 	c.Vault = deadVault{a.vault}
-	r := &archival.Retention{Sessions: talking{a.server.Archives(), func() { a.prompt(busy, "still here") }}, Archiver: archival.New(c), Logger: a.config.Logger}
+	r := &archival.Retention{Sessions: racingWriter{a.server.Archives(), func() { a.prompt(busy, "still here") }}, Archiver: archival.New(c), Logger: a.config.Logger}
 	if deleted, failed, err := r.Sweep(t.Context()); deleted != 1 || failed != 10 || err == nil {
 		t.Errorf("with a dead vault %d are deleted, %d are not: %v", deleted, failed, err)
 	}
@@ -814,13 +815,13 @@ func TestSessionsGoWhateverKeepsOthers(t *testing.T) {
 	}
 }
 
-// talking has somebody write to a session right before it goes.
-type talking struct {
+// racingWriter writes to a session just before it expires.
+type racingWriter struct {
 	Archives
 	write func()
 }
 
-func (s talking) Expire(ctx context.Context, d archival.Due) error {
+func (s racingWriter) Expire(ctx context.Context, d archival.Due) error {
 	s.write()
 	return s.Archives.Expire(ctx, d)
 }

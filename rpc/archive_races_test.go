@@ -14,39 +14,39 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 )
 
-// meanwhile has something happen once: when archives were listed and before anything is done about them, or before records come back.
-type meanwhile struct {
+// interleaver runs a function once: between listing archives and acting on them, or before records are restored.
+type interleaver struct {
 	archival.Graph
 	happens func()
 }
 
-func (m *meanwhile) now() {
+func (m *interleaver) now() {
 	if do := m.happens; do != nil {
 		m.happens = nil
 		do()
 	}
 }
 
-func (m *meanwhile) Archives(ctx context.Context, behind graph.Position) ([]archival.Archived, graph.Position, error) {
+func (m *interleaver) Archives(ctx context.Context, behind graph.Position) ([]archival.Archived, graph.Position, error) {
 	defer m.now()
 	return m.Graph.Archives(ctx, behind)
 }
 
-func (m *meanwhile) Restore(ctx context.Context, i *logpb.Import) (int64, error) {
+func (m *interleaver) Restore(ctx context.Context, i *logpb.Import) (int64, error) {
 	m.now()
 	return m.Graph.Restore(ctx, i)
 }
 
-// deleteArchive has the archive of a session deleted.
-func (a *archived) deleteArchive(id string) {
+// deleteArchive deletes the archive of a session.
+func (a *archiveRig) deleteArchive(id string) {
 	a.t.Helper()
 	must[*pb.DeleteArchiveResponse](a.t)(a.ArchiveServiceClient.Delete(a.ctx(), &pb.DeleteArchiveRequest{SessionId: id}))
 }
 
-// TestTidyingUpTakesNoNewerArchive: somebody else finishes the deletion that it is about to finish, and the session is archived anew.
+// Another caller finishes the deletion that Tidy is about to finish, and the session is archived again.
 func TestTidyingUpTakesNoNewerArchive(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	before := a.graphNow()
 	a.archiveNow(id)
 	a.restoreNow(id)
@@ -56,7 +56,7 @@ func TestTidyingUpTakesNoNewerArchive(t *testing.T) {
 		t.Fatal("a dead vault has deleted it")
 	}
 	c = a.config
-	c.Graph = &meanwhile{c.Graph, func() {
+	c.Graph = &interleaver{c.Graph, func() {
 		a.deleteArchive(id)
 		a.archiveNow(id)
 	}}
@@ -69,13 +69,13 @@ func TestTidyingUpTakesNoNewerArchive(t *testing.T) {
 	}
 }
 
-// TestASlowRestoreLeavesTheNextOneAlone: it was given up for it, and begun anew.
+// The slow restore was abandoned, and a new one has begun.
 func TestASlowRestoreLeavesTheNextOneAlone(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	a.archiveNow(id)
 	c := a.config
-	c.Graph = &meanwhile{c.Graph, func() {
+	c.Graph = &interleaver{c.Graph, func() {
 		for _, step := range []logpb.ArchiveStep{logpb.ArchiveStep_ARCHIVE_STEP_REMOVED, logpb.ArchiveStep_ARCHIVE_STEP_RESTORING} {
 			state := must[archival.Session](t)(a.config.Graph.Look(t.Context(), id)).Archive
 			state.Step = step
@@ -90,26 +90,26 @@ func TestASlowRestoreLeavesTheNextOneAlone(t *testing.T) {
 	}
 }
 
-// TestRetentionGoesByWhatHoldsNow: what it has listed is not under that policy any more, or was archived anew.
+// After retention has listed a session, its policy changes or it is archived again.
 func TestRetentionGoesByWhatHoldsNow(t *testing.T) {
 	for name, c := range map[string]struct {
-		happens func(a *archived, away string)
+		happens func(a *archiveRig, away string)
 		deleted int
 	}{
-		"a longer policy": {func(a *archived, _ string) {
+		"a longer policy": {func(a *archiveRig, _ string) {
 			a.policy(&pb.RetentionPolicy{Name: "short", Days: 1000, AutoDelete: true, IsDefault: true})
 		}, 1},
-		"a policy of that name": {func(a *archived, _ string) {
+		"a policy of that name": {func(a *archiveRig, _ string) {
 			a.policy(&pb.RetentionPolicy{Name: "named", Days: 1000, AutoDelete: true})
 		}, 1},
-		"another archive": {func(a *archived, away string) {
+		"another archive": {func(a *archiveRig, away string) {
 			a.restoreNow(away)
 			a.prompt(away, "still here")
 			a.archiveNow(away)
 		}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := startArchived(t)
+			a := startArchiveRig(t)
 			a.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true, IsDefault: true})
 			a.policy(&pb.RetentionPolicy{Name: "named", Days: 1, AutoDelete: true})
 			first, second, away := a.session().Id, a.under("named"), a.under("named")
@@ -117,7 +117,7 @@ func TestRetentionGoesByWhatHoldsNow(t *testing.T) {
 			must[*pb.RemoveRetentionPolicyResponse](t)(a.RemovePolicy(a.ctx(), &pb.RemoveRetentionPolicyRequest{Name: "named"}))
 			a.log.set(func() { a.log.stamp += int64(25 * time.Hour) })
 			calls := 0
-			r := &archival.Retention{Sessions: talking{a.server.Archives(), func() {
+			r := &archival.Retention{Sessions: racingWriter{a.server.Archives(), func() {
 				if calls++; calls == 2 {
 					c.happens(a, away)
 				}
@@ -135,7 +135,7 @@ func TestRetentionGoesByWhatHoldsNow(t *testing.T) {
 	}
 }
 
-// erase begins the erasure of a session, the only one, and deletes that as the worker does.
+// erase starts the only erasure, of one session, and deletes the session as the worker does.
 func (f *forgetful) erase(id string) error {
 	f.t.Helper()
 	must[*pb.Erasure](f.t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: id}))
@@ -143,7 +143,7 @@ func (f *forgetful) erase(id string) error {
 	return f.worker.Graph.Delete(f.t.Context(), of, of.Sessions[0])
 }
 
-// TestALaterSessionIsNotDeleted: right before a deletion is in the log, another one is, and an import of a session with the same id.
+// Just before a deletion commits, another deletion commits, and so does an import of a session with the same id.
 func TestALaterSessionIsNotDeleted(t *testing.T) {
 	f := startForgetful(t)
 	f.policy(&pb.RetentionPolicy{Name: "person", Days: 1, Level: "gdpr"})
@@ -174,7 +174,7 @@ func TestALaterSessionIsNotDeleted(t *testing.T) {
 	}
 }
 
-// commit puts a command into the log while that is locked.
+// commit applies a command while the log is locked.
 func (l *memoryLog) commit(t *testing.T, c *logpb.Command) {
 	t.Helper()
 	c.Tenant = uint32(tenantOf(t.Context()))
@@ -187,26 +187,26 @@ func (l *memoryLog) commit(t *testing.T, c *logpb.Command) {
 	}
 }
 
-// slowly is an archiver that something overtakes.
-type slowly struct {
+// overtakenArchiver lets another operation run first.
+type overtakenArchiver struct {
 	Archiver
 	happens func()
 }
 
-func (s slowly) Know(ctx context.Context) error {
+func (s overtakenArchiver) Know(ctx context.Context) error {
 	s.happens()
 	return s.Archiver.Know(ctx)
 }
 
-// TestAnErasureLeavesLaterArchives: the archive that it is about to delete is deleted, and another one made of a session with the same id.
+// The archive that the erasure is about to delete is deleted, and a new session with the same id is archived.
 func TestAnErasureLeavesLaterArchives(t *testing.T) {
 	f := startForgetful(t)
 	id := f.session().Id
 	f.archiveNow(id)
-	f.server.SetArchiver(slowly{archival.New(f.config), func() {
+	f.server.SetArchiver(overtakenArchiver{archival.New(f.config), func() {
 		f.server.SetArchiver(archival.New(f.config))
 		f.deleteArchive(id)
-		must[*pb.ImportResponse](t)(f.tell(&pb.ImportRequest{Nodes: []*pb.Node{{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id}}}}}))
+		must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id}}}}}))
 		f.archiveNow(id)
 	}})
 	if err := f.erase(id); !errors.Is(err, graph.Stale) {

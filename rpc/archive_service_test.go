@@ -25,11 +25,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
 
-// faultyVault is a folder that does not always do what it says, and calls archives as it likes.
+// faultyVault is a directory vault with injectable faults. It assigns its own archive ids.
 type faultyVault struct {
 	vault.Vault
 	store func(vault.Item) (id string, err error)                   // instead of storing, when set
-	open  func(archive.Manifest, []byte) (archive.Manifest, []byte) // what it gives back, when set
+	open  func(archive.Manifest, []byte) (archive.Manifest, []byte) // what it returns, when set
 	calls atomic.Int64
 }
 
@@ -41,7 +41,7 @@ func (v *faultyVault) Store(ctx context.Context, i vault.Item) (string, error) {
 	return v.keep(ctx, i)
 }
 
-// ownName begins the ids of this vault.
+// ownName is the prefix of this vault's ids.
 const ownName = "v-"
 
 func (v *faultyVault) keep(ctx context.Context, i vault.Item) (string, error) {
@@ -49,7 +49,7 @@ func (v *faultyVault) keep(ctx context.Context, i vault.Item) (string, error) {
 	return ownName + id, err
 }
 
-// named is the id in the folder of an archive, or of one that is not there.
+// named returns the directory's id for an archive, or an id that does not exist.
 func named(id string) string {
 	if own, ok := strings.CutPrefix(id, ownName); ok {
 		return own
@@ -84,15 +84,15 @@ func (v *faultyVault) Open(ctx context.Context, id string) (archive.Manifest, io
 	return m, io.NopCloser(bytes.NewReader(text)), err
 }
 
-// archived is a server with a vault.
-type archived struct {
+// archiveRig is a server with a vault.
+type archiveRig struct {
 	*rig
 	graphgrpc.ArchiveServiceClient
 	vault  *faultyVault
 	config archival.Config
 }
 
-func startArchived(t *testing.T) *archived {
+func startArchiveRig(t *testing.T) *archiveRig {
 	t.Helper()
 	r := start(t)
 	folder, err := vault.Open("file://"+t.TempDir(), vault.Options{Spool: t.TempDir()})
@@ -108,14 +108,14 @@ func startArchived(t *testing.T) *archived {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &archived{rig: r, ArchiveServiceClient: graphgrpc.NewArchiveServiceClient(r.conn), vault: &faultyVault{Vault: folder}}
+	a := &archiveRig{rig: r, ArchiveServiceClient: graphgrpc.NewArchiveServiceClient(r.conn), vault: &faultyVault{Vault: folder}}
 	a.config = archival.Config{Graph: r.server.Archives(), Vault: a.vault, Keys: keys, Spool: t.TempDir(), Logger: hclog.NewNullLogger()}
 	r.server.SetArchiver(archival.New(a.config))
 	return a
 }
 
-// story is a session with two questions, tools and an agent, and an edge from and to another session.
-func (a *archived) story() (id, other string) {
+// conversation creates a session with two prompts, tools and an agent, and edges from and to another session.
+func (a *archiveRig) conversation() (id, other string) {
 	a.t.Helper()
 	s, o := a.session(), a.session()
 	first := a.prompt(s.Id, "first")
@@ -134,8 +134,8 @@ func (a *archived) story() (id, other string) {
 	return s.Id, o.Id
 }
 
-// graphNow is all that the graph has, in an order that does not depend on when it came.
-func (a *archived) graphNow() []string {
+// graphNow returns all records, in an order that does not depend on when they were written.
+func (a *archiveRig) graphNow() []string {
 	a.t.Helper()
 	lines := a.lines()
 	lines = slices.DeleteFunc(lines, func(l string) bool { return strings.Contains(l, "memory_graph_export") })
@@ -143,7 +143,7 @@ func (a *archived) graphNow() []string {
 	return lines
 }
 
-func (a *archived) archives() (n int) {
+func (a *archiveRig) archives() (n int) {
 	for _, err := range a.vault.List(a.t.Context()) {
 		if err != nil {
 			a.t.Fatal(err)
@@ -154,8 +154,8 @@ func (a *archived) archives() (n int) {
 }
 
 func TestWhatIsArchivedComesBackAsItWas(t *testing.T) {
-	a := startArchived(t)
-	id, other := a.story()
+	a := startArchiveRig(t)
+	id, other := a.conversation()
 	ada, bob := a.agent("ada"), a.agent("bob")
 	friends := must[*pb.Edge](t)(a.CreateEdge(a.ctx(), &pb.CreateEdgeRequest{Edge: &pb.Edge{FromNodeId: ada.Id, ToNodeId: bob.Id, Type: pb.EdgeType_EDGE_TYPE_REFERENCES}}))
 	must[*pb.Edge](t)(a.CreateEdge(a.ctx(), &pb.CreateEdgeRequest{Edge: &pb.Edge{FromNodeId: id, ToNodeId: ada.Id, Type: pb.EdgeType_EDGE_TYPE_REFERENCES}}))
@@ -225,8 +225,8 @@ func TestAVaultThatLiesRemovesNothing(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := startArchived(t)
-			id, _ := a.story()
+			a := startArchiveRig(t)
+			id, _ := a.conversation()
 			before := a.graphNow()
 			lie(a.vault)
 			if _, err := a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}); status.Code(err) != codes.Unavailable {
@@ -249,8 +249,8 @@ func TestAVaultThatLiesRemovesNothing(t *testing.T) {
 }
 
 func TestASessionThatIsWrittenToMeanwhileStays(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	a.vault.store = func(i vault.Item) (string, error) {
 		a.vault.store = nil
 		a.prompt(id, "late")
@@ -270,8 +270,8 @@ func TestASessionThatIsWrittenToMeanwhileStays(t *testing.T) {
 	}
 }
 
-// dying is a graph whose caller dies at a step, before or after it was taken.
-type dying struct {
+// crashingGraph simulates a crash of the archiver at a step, before or after the step commits.
+type crashingGraph struct {
 	archival.Graph
 	at, steps int
 	after     bool
@@ -279,7 +279,7 @@ type dying struct {
 
 var errDied = errors.New("killed")
 
-func (d *dying) Step(ctx context.Context, s *logpb.SetArchive) error {
+func (d *crashingGraph) Step(ctx context.Context, s *logpb.SetArchive) error {
 	d.steps++
 	if d.steps < d.at {
 		return d.Graph.Step(ctx, s)
@@ -290,23 +290,23 @@ func (d *dying) Step(ctx context.Context, s *logpb.SetArchive) error {
 	return errDied
 }
 
-func (d *dying) Restore(ctx context.Context, i *logpb.Import) (int64, error) {
+func (d *crashingGraph) Restore(ctx context.Context, i *logpb.Import) (int64, error) {
 	if d.steps >= d.at {
 		return 0, errDied
 	}
 	return d.Graph.Restore(ctx, i)
 }
 
-// TestWhoeverDiesOnTheWayLosesNothing kills archival and restore at each step.
-func TestWhoeverDiesOnTheWayLosesNothing(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+// Archival and restore are interrupted at each step.
+func TestACrashAtAnyArchivalStepLosesNothing(t *testing.T) {
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	before := a.graphNow()
 	for at := 1; at <= 6; at++ {
 		for _, after := range []bool{false, true} {
 			c := a.config
-			c.Graph = &dying{Graph: c.Graph, at: at, after: after}
-			_ = archival.New(c).Archive(t.Context(), id) // the sixth step is none
+			c.Graph = &crashingGraph{Graph: c.Graph, at: at, after: after}
+			_ = archival.New(c).Archive(t.Context(), id) // there is no sixth step
 			must[*pb.SessionArchive](t)(a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}))
 			if err := archival.New(a.config).Tidy(t.Context()); err != nil {
 				t.Error(err)
@@ -314,9 +314,9 @@ func TestWhoeverDiesOnTheWayLosesNothing(t *testing.T) {
 			if n := a.archives(); n != 1 {
 				t.Errorf("killed at step %d: the vault has %d archives", at, n)
 			}
-			c.Graph = &dying{Graph: a.config.Graph, at: at, after: after}
+			c.Graph = &crashingGraph{Graph: a.config.Graph, at: at, after: after}
 			_, _ = archival.New(c).Restore(t.Context(), id)
-			a.await(func() bool { // what a restore that was given up has left is swept first
+			a.await(func() bool { // the rows of an abandoned restore are collected first
 				a.sweep()
 				_, err := a.Restore(a.ctx(), &pb.RestoreSessionRequest{SessionId: id})
 				return err == nil
@@ -328,8 +328,8 @@ func TestWhoeverDiesOnTheWayLosesNothing(t *testing.T) {
 	}
 }
 
-// sweep does what the leader does about rows that are to go.
-func (a *archived) sweep() {
+// sweep garbage-collects tombstoned rows, as the leader does.
+func (a *archiveRig) sweep() {
 	for {
 		chore, err := a.log.machine.Chore(fsm.Retention{})
 		if err != nil {
@@ -342,16 +342,16 @@ func (a *archived) sweep() {
 	}
 }
 
-// silent hears of progress and says nothing.
+// silent discards progress reports.
 func silent(archival.Progress) error { return nil }
 
 func TestIdleSessionsAreArchivedOldestFirst(t *testing.T) {
-	a := startArchived(t)
+	a := startArchiveRig(t)
 	var ids []string
 	for range 3 {
 		ids = append(ids, a.session().Id)
 	}
-	a.prompt(ids[1], "still at it") // the log's clock goes a second with each write
+	a.prompt(ids[1], "still at it") // each write advances the log's clock by a second
 	c := a.config
 	c.Idle = 3 * time.Second / 2 // and one more for the sweep
 	archiver := archival.New(c)
@@ -367,7 +367,7 @@ func TestIdleSessionsAreArchivedOldestFirst(t *testing.T) {
 		t.Errorf("second page: %v", r)
 	}
 	must[*pb.RestoreSessionResponse](t)(a.Restore(a.ctx(), &pb.RestoreSessionRequest{SessionId: ids[0]}))
-	if p, err := archiver.Sweep(t.Context(), c.Idle, silent); p.Archived+p.Failed != 1 || err != nil { // the one that somebody was still at; the one that just came back is none
+	if p, err := archiver.Sweep(t.Context(), c.Idle, silent); p.Archived+p.Failed != 1 || err != nil { // the session that was still in use, but not the one just restored
 		t.Errorf("then %+v: %v", p, err)
 	}
 	if _, err := a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: "x"}); status.Code(err) != codes.InvalidArgument {

@@ -17,8 +17,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// TestANodeThatIsNotFitAnswersNothingOfItsState: neither calls that ask for no fresh state nor streams that are open. It tells how it is.
-func TestANodeThatIsNotFitAnswersNothingOfItsState(t *testing.T) {
+// A fenced node refuses even local reads, and ends open streams. It still reports its health.
+func TestAFencedNodeServesNoState(t *testing.T) {
 	fit, end := context.WithCancel(context.Background())
 	why := &LogError{Kind: Quarantined, NotProposed: true, Err: errors.New("its state is wrong")}
 	r := start(t, func(c *Config) {
@@ -64,8 +64,9 @@ func TestANodeThatIsNotFitAnswersNothingOfItsState(t *testing.T) {
 	}
 }
 
-// TestANodeThatIsOutOfTouchSaysSo: who waits for news there would wait for ever, and who waits for a leader has done so already.
-func TestANodeThatIsOutOfTouchSaysSo(t *testing.T) {
+// Without leader contact, subscriptions end instead of waiting for ever, and calls do not wait the full leader timeout
+// again.
+func TestANodeWithoutLeaderContactEndsSubscriptions(t *testing.T) {
 	lost, lose := context.WithCancel(context.Background())
 	var touch atomic.Pointer[context.Context]
 	touch.Store(&lost)
@@ -110,7 +111,7 @@ func TestANodeThatIsOutOfTouchSaysSo(t *testing.T) {
 	}
 }
 
-// TestARevisionIsNotAwaitedForEver: a caller that has seen more than this node is told that nobody leads, and that nothing was done.
+// A caller whose minimum revision is ahead of this node gets NO_LEADER, marked as not proposed.
 func TestARevisionIsNotAwaitedForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t)
@@ -126,7 +127,7 @@ func TestARevisionIsNotAwaitedForEver(t *testing.T) {
 	})
 }
 
-// TestAnElectionIsNoReasonToGoElsewhere: while all nodes look for a leader none would be better.
+// During an election no other node would serve better, so the node still reports that it serves.
 func TestAnElectionIsNoReasonToGoElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t)
@@ -147,7 +148,7 @@ func TestAnElectionIsNoReasonToGoElsewhere(t *testing.T) {
 	})
 }
 
-// TestScansLeaveProcessorsToOthers: so many at once, and the next ones wait; a query that an index answers does not.
+// Scans over the limit wait. A query that an index answers does not.
 func TestScansLeaveProcessorsToOthers(t *testing.T) {
 	r := start(t)
 	for range cap(r.server.scanning) {

@@ -11,8 +11,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A server listens before its node has replayed the log. The key of fingerprints is in there: what came in before it was
-// known would get one that no retry has.
+// A server listens before its node has replayed the log, which holds the key for fingerprints. A request fingerprinted
+// without that key would not match its own retry.
 func TestCallsWaitForTheKeyOfTheCluster(t *testing.T) {
 	blank := newBlankLog(t)
 	r := startOn(t, blank)

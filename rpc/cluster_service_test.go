@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// fakeCluster answers from what a test puts in, and remembers what it was asked. It knows no members.
+// fakeCluster returns what the test sets and records the calls. It has no members.
 type fakeCluster struct {
 	asked []string
 	err   error
@@ -73,7 +73,7 @@ func (f *fakeCluster) SetJob(_ context.Context, req *pb.ClusterSetJobRequest) er
 	return f.ask("job " + req.GetName())
 }
 
-// clusterCall is one call of ClusterService about a node, which may be none.
+// clusterCall is one call of ClusterService, with an optional node id.
 type clusterCall struct {
 	name string
 	// wants a node id.
@@ -81,7 +81,7 @@ type clusterCall struct {
 	call  func(context.Context, graphgrpc.ClusterServiceClient, string) error
 }
 
-// clusterCallsOf are all of them.
+// clusterCallsOf returns all of them.
 func clusterCallsOf() []clusterCall {
 	type client = graphgrpc.ClusterServiceClient
 	return []clusterCall{
@@ -194,8 +194,8 @@ func TestEveryMemberReasonHasACode(t *testing.T) {
 	}
 }
 
-// TestErrorsAreReadyForThePeerPort, which has no interceptors: the node that passes one on passes on what the other said.
-func TestErrorsAreReadyForThePeerPort(t *testing.T) {
+// The peer port has no request chain, so its service maps errors itself.
+func TestThePeerPortMapsErrorsToStatuses(t *testing.T) {
 	fake := &fakeCluster{err: &MemberError{Reason: ReasonQuorum, NodeID: "n1", Err: errors.New("two of three are down")}}
 	service := PeerClusterService(fake)
 	calls := map[string]func() error{
@@ -229,7 +229,7 @@ func TestErrorsAreReadyForThePeerPort(t *testing.T) {
 		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "two of three are down") {
 			t.Errorf("%s: %v", name, err)
 		}
-		// What came from another node goes to the caller as it came.
+		// An error from another node reaches the caller unchanged.
 		if st, _ := toStatus(err); st.Error() != err.Error() {
 			t.Errorf("%s: became %v", name, st)
 		}

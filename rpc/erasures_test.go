@@ -62,15 +62,15 @@ func (c *company) Purge(_ context.Context, m erasure.Member, index uint64) (bool
 
 // forgetful is a server whose leader erases.
 type forgetful struct {
-	*archived
+	*archiveRig
 	graphgrpc.ErasureServiceClient
 	company *company
 	worker  *erasure.Worker
 }
 
 func startForgetful(t *testing.T) *forgetful {
-	a := startArchived(t)
-	f := &forgetful{archived: a, ErasureServiceClient: graphgrpc.NewErasureServiceClient(a.conn), company: &company{ids: []string{"n1", "n2", "n3"}, leader: "n1", down: map[string]bool{}}}
+	a := startArchiveRig(t)
+	f := &forgetful{archiveRig: a, ErasureServiceClient: graphgrpc.NewErasureServiceClient(a.conn), company: &company{ids: []string{"n1", "n2", "n3"}, leader: "n1", down: map[string]bool{}}}
 	f.worker = &erasure.Worker{Graph: a.server.Erasures(), Members: f.company, Interval: time.Millisecond, Now: time.Now, Logger: a.config.Logger}
 	return f
 }
@@ -444,7 +444,7 @@ func TestAnErasureLeavesLaterSessions(t *testing.T) {
 	e := must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{MetadataKey: "user", MetadataValue: "eve"}))
 	f.hold(held, "case 12")
 	f.work(e.ErasureId, f.worker.Graph, func(e *pb.Erasure) bool { return e.Problem != "" })
-	must[*pb.ImportResponse](t)(f.tell(&pb.ImportRequest{Nodes: []*pb.Node{{Id: first, NodeData: &pb.Node_Session{Session: &pb.Session{Id: first, IsActive: true}}}}}))
+	must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{{Id: first, NodeData: &pb.Node_Session{Session: &pb.Session{Id: first, IsActive: true}}}}}))
 	f.prompt(first, "what came later")
 	f.archiveNow(first)
 	f.hold(held, "")
@@ -476,7 +476,7 @@ func (v *lateVault) Delete(ctx context.Context, id string) error {
 }
 
 // late has the server use a lateVault, by the clock of the log.
-func (a *archived) late() (*lateVault, *archival.Archiver) {
+func (a *archiveRig) late() (*lateVault, *archival.Archiver) {
 	v := &lateVault{Vault: a.vault.Vault}
 	a.config.Vault = v
 	a.config.Now = func() (now time.Time) {
@@ -502,7 +502,7 @@ func (l *looks) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 // TestNoArchiveComesAfterTheReceipt: a session is erased while it is on its way into the vault, and nobody takes back what arrives.
 func TestNoArchiveComesAfterTheReceipt(t *testing.T) {
 	f := startForgetful(t)
-	id, _ := f.story()
+	id, _ := f.conversation()
 	v, archiver := f.late()
 	var e *pb.Erasure
 	v.store = func(context.Context) error {
@@ -524,8 +524,8 @@ func TestNoArchiveComesAfterTheReceipt(t *testing.T) {
 
 // TestWhatAVaultDeniesToHaveIsTakenBack when the session is gone: its answer was lost.
 func TestWhatAVaultDeniesToHaveIsTakenBack(t *testing.T) {
-	a := startArchived(t)
-	id, _ := a.story()
+	a := startArchiveRig(t)
+	id, _ := a.conversation()
 	v, archiver := a.late()
 	v.store = func(context.Context) error {
 		must[*emptypb.Empty](t)(a.DeleteSession(a.ctx(), &pb.DeleteSessionRequest{SessionId: id}))
@@ -539,8 +539,8 @@ func TestWhatAVaultDeniesToHaveIsTakenBack(t *testing.T) {
 // TestNothingIsGivenToTheVaultForLongAfterADeletion, however long that takes.
 func TestNothingIsGivenToTheVaultForLongAfterADeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := startArchived(t)
-		id, _ := a.story()
+		a := startArchiveRig(t)
+		id, _ := a.conversation()
 		v, archiver := a.late()
 		var took time.Duration
 		v.store = func(ctx context.Context) error {

@@ -11,7 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// What is refused only when the change takes effect names the field of the request, too, whichever call it was.
+// A refusal by the state machine also names the field of the request, for every call.
 func TestLateRefusalsNameTheFieldOfTheRequest(t *testing.T) {
 	r := start(t)
 	s := r.session()
@@ -37,7 +37,7 @@ func TestLateRefusalsNameTheFieldOfTheRequest(t *testing.T) {
 		{"CreateTemplate", "template.metadata.parent_id", calling(r.CreateTemplate, &pb.CreateTemplateRequest{Template: child})},
 		{"CreateEdge", "edge.from_node_id", calling(r.CreateEdge, &pb.CreateEdgeRequest{Edge: link})},
 		{"Import", "edges[0].from_node_id", func(context.Context) error {
-			_, err := r.tell(&pb.ImportRequest{Edges: []*pb.Edge{link}})
+			_, err := r.importChunks(&pb.ImportRequest{Edges: []*pb.Edge{link}})
 			return err
 		}},
 	} {

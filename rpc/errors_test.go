@@ -433,7 +433,7 @@ func TestALeaderIsWaitedFor(t *testing.T) {
 	}
 }
 
-func TestInsist(t *testing.T) {
+func TestRetryUntilLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(c *Config) { c.LeaderTimeout = 30 * time.Millisecond })
 		slow := func(ctx context.Context) error {

@@ -44,7 +44,7 @@ func ids(events []*pb.Event) (list []string) {
 	return list
 }
 
-// same compares ids: what a deletion takes away changes the payload.
+// same compares ids only, because a deletion redacts the payloads.
 func same(t *testing.T, what string, want, got []*pb.Event) {
 	t.Helper()
 	if len(want) != len(got) {
@@ -64,7 +64,7 @@ func (r *rig) deleted(session string) {
 	}
 }
 
-// TestAStreamResumesInADeletedSession: after any event of the session, up to its last.
+// A stream resumes after any event of the session, up to its last.
 func TestAStreamResumesInADeletedSession(t *testing.T) {
 	r := start(t)
 	s, other := r.session(), r.session()
@@ -105,7 +105,7 @@ func TestAStreamResumesInADeletedSession(t *testing.T) {
 	refused(&pb.SubscribeRequest{SessionId: s.Id, AfterEventId: all[0].Id}, codes.OutOfRange)
 }
 
-// TestAStreamResumesWhileItsSessionIsSwept: its last event has not happened yet.
+// The session's last event has not been emitted yet.
 func TestAStreamResumesWhileItsSessionIsSwept(t *testing.T) {
 	r := start(t)
 	s := r.session()

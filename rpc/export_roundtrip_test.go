@@ -28,7 +28,7 @@ func TestAnyGraphExportsTheSameAfterAnImport(t *testing.T) {
 			if diff := cmp.Diff(want, to.lines()); diff != "" {
 				t.Errorf("lines after a second import (-from +to):\n%s", diff)
 			}
-			// What is made next is the same in both: the ends of conversations and the orders of calls have come along.
+			// New records behave the same in both stores: conversation tails and the order of tool calls were imported.
 			session := firstSessionIn(want)
 			if a, b := from.followedByNext(session), to.followedByNext(session); a != b || a == "" {
 				t.Errorf("the next prompt follows %q and %q", a, b)
@@ -72,7 +72,7 @@ func (r *rig) take(lines []string) {
 			chunk.Edges = append(chunk.Edges, l.Edge)
 		}
 	}
-	must[*pb.ImportResponse](r.t)(r.tell(append(chunks, chunk)...))
+	must[*pb.ImportResponse](r.t)(r.importChunks(append(chunks, chunk)...))
 }
 
 func firstSessionIn(lines []string) string {
@@ -84,7 +84,7 @@ func firstSessionIn(lines []string) string {
 	return ""
 }
 
-// followedByNext is what a new prompt of a session follows.
+// followedByNext returns the node that a new prompt of the session follows.
 func (r *rig) followedByNext(session string) string {
 	r.t.Helper()
 	p := r.prompt(session, "next")

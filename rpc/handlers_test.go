@@ -309,7 +309,7 @@ func TestTemplates(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "", "template_id")
 }
 
-// TestATemplateThatMovesIsRenderedAgain: what was rendered from an older text is not committed.
+// A prompt rendered from an outdated version of the template is not committed.
 func TestATemplateThatMovesIsRenderedAgain(t *testing.T) {
 	r := start(t)
 	s, tpl := r.session(), r.template()

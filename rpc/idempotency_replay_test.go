@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// TestARetryIsToldTheRecordAsItNowIs: also by a node that has not heard yet of what was acknowledged on another. Catching up is
-// played by the barrier of the log.
-func TestARetryIsToldTheRecordAsItNowIs(t *testing.T) {
+// This also holds on a node that has not yet applied a write acknowledged by another. The log's barrier simulates
+// catching up.
+func TestARetryReturnsTheCurrentRecord(t *testing.T) {
 	r := start(t)
 	s := r.session()
 	req := &pb.AddPromptRequest{SessionId: s.Id, Content: "first words"}
@@ -36,8 +36,8 @@ func TestARetryIsToldTheRecordAsItNowIs(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
 }
 
-// TestOnlyARetryIsToldALaterRevisionThanItsEvents: a history does not show who has asked again, so its checker allows a later one to all.
-func TestOnlyARetryIsToldALaterRevisionThanItsEvents(t *testing.T) {
+// A recorded history does not show which calls were retries, so its checker accepts a later revision from all of them.
+func TestOnlyARetryReportsALaterRevisionThanItsEvents(t *testing.T) {
 	r := start(t)
 	stream, _ := r.events(&pb.StreamEventsRequest{})
 	create := func(key string) uint64 {
@@ -57,8 +57,8 @@ func TestOnlyARetryIsToldALaterRevisionThanItsEvents(t *testing.T) {
 	}
 }
 
-// TestAWriteAmongOthersIsToldItsOwnRevision: the node has come further by the time that the reply leaves.
-func TestAWriteAmongOthersIsToldItsOwnRevision(t *testing.T) {
+// The node has applied later writes by the time the reply is sent.
+func TestAWriteAmongOthersReportsItsOwnRevision(t *testing.T) {
 	r := start(t)
 	session := must[*pb.Session](t)(r.CreateSession(r.ctx(), &pb.CreateSessionRequest{}))
 	request := &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: session.Id, Content: "q"}}}}

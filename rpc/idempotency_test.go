@@ -46,7 +46,7 @@ func TestAKeyTakesEffectOnce(t *testing.T) {
 	}
 }
 
-// TestAKeyForRetriesIsForgottenSoon: clients that mint a key for each call leave no day of them behind.
+// Clients that generate a key for each call do not leave a day's worth of idempotency records.
 func TestAKeyForRetriesIsForgottenSoon(t *testing.T) {
 	r := start(t)
 	req := &pb.CreateSessionRequest{}
@@ -58,7 +58,7 @@ func TestAKeyForRetriesIsForgottenSoon(t *testing.T) {
 	if create("retry") != short || create("day") != long {
 		t.Error("a retry made another session")
 	}
-	r.log.set(func() { r.log.stamp += int64(16 * time.Minute) }) // and nobody writes
+	r.log.set(func() { r.log.stamp += int64(16 * time.Minute) }) // without any write
 	if create("retry") == short {
 		t.Error("a key for retries is remembered for more than 15 minutes")
 	}
@@ -82,7 +82,7 @@ func TestRefusalsAreRemembered(t *testing.T) {
 	refusedWith(t, err, codes.NotFound, "Prompt not found: p", "")
 }
 
-// TestAKeyedInstantiationDoesNotRenderAgain: the retry is looked up before the template, which has changed.
+// The retry is looked up before the template, which has changed.
 func TestAKeyedInstantiationDoesNotRenderAgain(t *testing.T) {
 	r := start(t)
 	s, tpl := r.session(), r.template()
@@ -110,7 +110,7 @@ func TestCascadeBelongsToTheRequest(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
 }
 
-func TestEveryReplyTellsRevisionAndLineage(t *testing.T) {
+func TestEveryReplyCarriesRevisionAndLineage(t *testing.T) {
 	r := start(t)
 	var header metadata.MD
 	s := must[*pb.Session](t)(r.CreateSession(r.ctx(), &pb.CreateSessionRequest{}, grpc.Header(&header)))

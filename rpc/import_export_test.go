@@ -19,8 +19,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// tell sends chunks down one stream and returns the answer.
-func (r *rig) tell(chunks ...*pb.ImportRequest) (*pb.ImportResponse, error) {
+// importChunks sends chunks on one Import stream and returns the reply.
+func (r *rig) importChunks(chunks ...*pb.ImportRequest) (*pb.ImportResponse, error) {
 	r.t.Helper()
 	stream := must[grpc.ClientStreamingClient[pb.ImportRequest, pb.ImportResponse]](r.t)(r.transfer.Import(r.ctx()))
 	for _, c := range chunks {
@@ -66,8 +66,8 @@ func (r *rig) export(sessions ...string) (chunks []*pb.ImportRequest, nodes map[
 	}
 }
 
-// furnish makes two sessions that share an agent and a template, with an edge from the first into the second.
-func (r *rig) furnish() (first, second *pb.Session, agent *pb.Node) {
+// populate creates two sessions that share an agent and a template, with an edge from the first into the second.
+func (r *rig) populate() (first, second *pb.Session, agent *pb.Node) {
 	r.t.Helper()
 	first, second, agent = r.session(), r.session(), r.agent("coder")
 	r.agent("bystander")
@@ -93,12 +93,12 @@ func (r *rig) furnish() (first, second *pb.Session, agent *pb.Node) {
 
 func TestAnExportGivesBackTheSameGraph(t *testing.T) {
 	from, to := start(t), start(t)
-	from.furnish()
+	from.populate()
 	chunks, nodes, edges := from.export()
 	if len(nodes) != 2+2+1+2*4 || len(edges) == 0 || len(chunks) < 2 {
 		t.Errorf("%d nodes, %d edges in %d messages", len(nodes), len(edges), len(chunks))
 	}
-	done := must[*pb.ImportResponse](t)(to.tell(chunks...))
+	done := must[*pb.ImportResponse](t)(to.importChunks(chunks...))
 	if int(done.NodesCreated) != len(nodes) || int(done.EdgesCreated) != len(edges) {
 		t.Errorf("imported %v", done)
 	}
@@ -109,7 +109,7 @@ func TestAnExportGivesBackTheSameGraph(t *testing.T) {
 	if diff := cmp.Diff(edges, gotEdges, protocmp.Transform()); diff != "" {
 		t.Errorf("edges (-want +got):\n%s", diff)
 	}
-	again := must[*pb.ImportResponse](t)(to.tell(chunks...))
+	again := must[*pb.ImportResponse](t)(to.importChunks(chunks...))
 	if again.NodesCreated+again.EdgesCreated != 0 || int(again.NodesUnchanged) != len(nodes) || int(again.EdgesUnchanged) != len(edges) {
 		t.Errorf("the second import did %v", again)
 	}
@@ -117,7 +117,7 @@ func TestAnExportGivesBackTheSameGraph(t *testing.T) {
 
 func TestAnExportOfSessions(t *testing.T) {
 	r := start(t)
-	first, second, agent := r.furnish()
+	first, second, agent := r.populate()
 	_, nodes, edges := r.export(first.Id, strings.ToUpper(first.Id))
 	if nodes[second.Id] != nil || nodes[first.Id] == nil || nodes[agent.Id] == nil || len(nodes) != 1+4+2 {
 		t.Errorf("%d nodes", len(nodes))
@@ -165,10 +165,10 @@ func (r *rig) exportAs(req *pb.ExportRequest) (chunks []*pb.ImportRequest, leftO
 	}
 }
 
-// TestASelfContainedExportGoesIntoAnEmptyStore: its edges end at what it holds, templates bring what they inherit from.
+// All edges end inside the export, and templates include those they inherit from.
 func TestASelfContainedExportGoesIntoAnEmptyStore(t *testing.T) {
 	r := start(t)
-	first, second, agent := r.furnish()
+	first, second, agent := r.populate()
 	parent := r.template()
 	child := must[*pb.TemplateNode](t)(r.CreateTemplate(r.ctx(), &pb.CreateTemplateRequest{Template: &pb.TemplateNode{
 		Name: "child", TemplateText: "x", Metadata: map[string]string{"parent_id": parent.Id},
@@ -182,7 +182,7 @@ func TestASelfContainedExportGoesIntoAnEmptyStore(t *testing.T) {
 		t.Errorf("%d edges left out, want the one into the other session", leftOut)
 	}
 	to := start(t)
-	must[*pb.ImportResponse](t)(to.tell(chunks...))
+	must[*pb.ImportResponse](t)(to.importChunks(chunks...))
 	_, nodes, edges := to.export()
 	if nodes[parent.Id] == nil || nodes[second.Id] != nil || edges["from an agent"] == nil || edges["cross"] != nil {
 		t.Errorf("%d nodes, %d edges", len(nodes), len(edges))
@@ -243,7 +243,7 @@ func TestAnExportOfASubject(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "", "metadata_key")
 }
 
-func TestAnExportOfNothingTellsItsRevision(t *testing.T) {
+func TestAnEmptyExportReportsItsRevision(t *testing.T) {
 	r := start(t)
 	chunks, nodes, _ := r.export()
 	if len(chunks) != 1 || len(nodes) != 0 {
@@ -262,7 +262,7 @@ func agentChunk(names ...string) *pb.ImportRequest {
 func TestAnImportResumes(t *testing.T) {
 	r := start(t)
 	bad := &pb.ImportRequest{Edges: []*pb.Edge{{Id: "e", FromNodeId: "a", ToNodeId: "nobody", Type: pb.EdgeType_EDGE_TYPE_REFERENCES}}}
-	_, err := r.tell(agentChunk("a", "b"), &pb.ImportRequest{}, bad)
+	_, err := r.importChunks(agentChunk("a", "b"), &pb.ImportRequest{}, bad)
 	refusedWith(t, err, codes.NotFound, "Node not found: nobody", "")
 	token := infoOf(err).Metadata["resume_token"]
 	if notes := infoOf(err).Metadata; notes["chunks"] != "2" || notes["nodes_created"] != "2" || notes["edges_unchanged"] != "0" {
@@ -275,19 +275,19 @@ func TestAnImportResumes(t *testing.T) {
 		c.ResumeToken = token
 		return c
 	}
-	_, err = r.tell(with(agentChunk("a", "c"), token), &pb.ImportRequest{}, agentChunk("d"))
+	_, err = r.importChunks(with(agentChunk("a", "c"), token), &pb.ImportRequest{}, agentChunk("d"))
 	refusedWith(t, err, codes.InvalidArgument, "resume_token: does not match the chunks that were sent", "resume_token")
-	_, err = r.tell(with(agentChunk("a", "b"), token))
+	_, err = r.importChunks(with(agentChunk("a", "b"), token))
 	refusedWith(t, err, codes.InvalidArgument, "", "resume_token")
-	_, err = r.tell(with(agentChunk("a", "b"), "AAAA"))
+	_, err = r.importChunks(with(agentChunk("a", "b"), "AAAA"))
 	refusedWith(t, err, codes.InvalidArgument, "", "resume_token")
-	_, err = r.tell(agentChunk("a", "b"), with(&pb.ImportRequest{}, token))
+	_, err = r.importChunks(agentChunk("a", "b"), with(&pb.ImportRequest{}, token))
 	refusedWith(t, err, codes.InvalidArgument, "", "resume_token")
-	done := must[*pb.ImportResponse](t)(r.tell(with(agentChunk("a", "b"), token), &pb.ImportRequest{}, agentChunk("d")))
+	done := must[*pb.ImportResponse](t)(r.importChunks(with(agentChunk("a", "b"), token), &pb.ImportRequest{}, agentChunk("d")))
 	if done.NodesCreated != 1 || done.NodesUnchanged != 0 {
 		t.Errorf("resumed to %v", done)
 	}
-	done = must[*pb.ImportResponse](t)(r.tell(with(agentChunk("a", "b"), done.ResumeToken), &pb.ImportRequest{}, agentChunk("d")))
+	done = must[*pb.ImportResponse](t)(r.importChunks(with(agentChunk("a", "b"), done.ResumeToken), &pb.ImportRequest{}, agentChunk("d")))
 	if done.NodesCreated+done.NodesUnchanged != 0 || done.ResumeToken == "" {
 		t.Errorf("nothing was left, but it did %v", done)
 	}
@@ -295,7 +295,7 @@ func TestAnImportResumes(t *testing.T) {
 
 func TestBadImports(t *testing.T) {
 	r := start(t)
-	must[*pb.ImportResponse](t)(r.tell(agentChunk("a")))
+	must[*pb.ImportResponse](t)(r.importChunks(agentChunk("a")))
 	many := &pb.ImportRequest{}
 	for i := range 1001 {
 		many.Nodes = append(many.Nodes, agentChunk(fmt.Sprint(i)).Nodes...)
@@ -310,20 +310,20 @@ func TestBadImports(t *testing.T) {
 		{&pb.ImportRequest{Edges: []*pb.Edge{{FromNodeId: "a", ToNodeId: "a"}}}, codes.InvalidArgument, "edges[0].id"},
 		{&pb.ImportRequest{Nodes: []*pb.Node{{Id: "a", NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "other"}}}}}, codes.AlreadyExists, ""},
 	} {
-		_, err := r.tell(c.chunk)
+		_, err := r.importChunks(c.chunk)
 		refusedWith(t, err, c.code, "", c.field)
 		if infoOf(err).Metadata["resume_token"] != "" {
 			t.Error("a token names nothing")
 		}
 	}
-	empty := must[*pb.ImportResponse](t)(r.tell())
+	empty := must[*pb.ImportResponse](t)(r.importChunks())
 	if empty.NodesCreated != 0 {
 		t.Errorf("an empty import did %v", empty)
 	}
 }
 
-// TestAKeyedImportTellsTheSameAgain: each chunk is a change of its own under the key.
-func TestAKeyedImportTellsTheSameAgain(t *testing.T) {
+// Each chunk is a separate write under the idempotency key.
+func TestAKeyedImportReturnsTheSameResult(t *testing.T) {
 	r := start(t)
 	send := func() *pb.ImportResponse {
 		stream := must[grpc.ClientStreamingClient[pb.ImportRequest, pb.ImportResponse]](t)(r.transfer.Import(r.ctx(keyIdempotency, "k")))
@@ -340,7 +340,7 @@ func TestAKeyedImportTellsTheSameAgain(t *testing.T) {
 	}
 }
 
-// TestWalksEndWithTheCall: a call that is over reads no further.
+// A scan stops when its call has ended.
 func TestWalksEndWithTheCall(t *testing.T) {
 	r := start(t)
 	nodes := make([]*pb.Node, 600)
@@ -365,7 +365,7 @@ func TestWalksEndWithTheCall(t *testing.T) {
 	t.Errorf("read all %d entries", seen)
 }
 
-// TestWalksEndWithTheCallAmongHiddenRows: so does one that finds only what a deletion has hidden.
+// A scan that finds only tombstoned rows also stops.
 func TestWalksEndWithTheCallAmongHiddenRows(t *testing.T) {
 	r := start(t)
 	s := r.session()

@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// masking is a guard that masks one word, refuses another, and leaves its mark on what it has masked.
+// masking is a plugin that masks one word, refuses another, and tags the records that it has masked.
 func masking(mark string) *hooked {
 	return on("guard", func(_ context.Context, c *sdk.Call) error {
 		for name, value := range c.Texts() {
@@ -43,10 +43,10 @@ func chat(word string) *pb.ImportRequest {
 	}}
 }
 
-// TestImportsPassPlugins: what a guard masks is not stored, and all else of the record is as it came.
+// Masked text is not stored, and the rest of the record is stored as it was sent.
 func TestImportsPassPlugins(t *testing.T) {
 	r := start(t, with(plugged(t, masking("***"))))
-	must[*pb.ImportResponse](t)(r.tell(chat("a secret")))
+	must[*pb.ImportResponse](t)(r.importChunks(chat("a secret")))
 	_, nodes, edges := r.export()
 	for id, n := range nodes {
 		if strings.Contains(n.String(), "secret") || id != "plain" && !strings.Contains(n.String(), "a ***") {
@@ -57,21 +57,21 @@ func TestImportsPassPlugins(t *testing.T) {
 	if got := nodes["t"]; got.GetTemplate().UsageCount != 7 || got.GetTemplate().CreatedAt.Seconds != want.CreatedAt.Seconds || edges["e"].Properties["variable_bindings"] != "a ***" {
 		t.Errorf("stored %v and %v", got, edges["e"])
 	}
-	_, err := r.tell(&pb.ImportRequest{Nodes: []*pb.Node{agentChunk("b").Nodes[0], agentChunk("forbidden").Nodes[0]}})
+	_, err := r.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{agentChunk("b").Nodes[0], agentChunk("forbidden").Nodes[0]}})
 	refusedWith(t, err, codes.InvalidArgument, "refused by plugin guard: is forbidden", "nodes[1].agent.name")
 
 	verbatim := &pb.ImportRequest{Nodes: agentChunk("secret").Nodes, WithoutPlugins: true}
-	must[*pb.ImportResponse](t)(r.tell(verbatim))
+	must[*pb.ImportResponse](t)(r.importChunks(verbatim))
 	if n := must[*pb.Node](t)(r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: "secret"})); n.GetAgent().Name != "secret" {
 		t.Errorf("a record that is none of the plugins' business became %v", n)
 	}
 }
 
-// TestAnImportThatPluginsChangeIsCompletedByAnother: whatever the plugins were when the first part came.
+// A second import completes the first, whichever plugins were enabled during the first.
 func TestAnImportThatPluginsChangeIsCompletedByAnother(t *testing.T) {
 	host := plugged(t)
 	r := start(t, with(host))
-	must[*pb.ImportResponse](t)(r.tell(chat("a secret")))
+	must[*pb.ImportResponse](t)(r.importChunks(chat("a secret")))
 	for _, mark := range []string{"***", "###"} {
 		guard := masking(mark)
 		guard.meta.Version = map[string]string{"***": "1.0.0", "###": "1.0.1"}[mark]
@@ -81,25 +81,25 @@ func TestAnImportThatPluginsChangeIsCompletedByAnother(t *testing.T) {
 		host.Follow([]plugin.Setting{{Name: "guard", Enabled: true}})
 		again := chat("a secret")
 		again.Nodes = append(again.Nodes, agentChunk("secret "+mark).Nodes...)
-		done := must[*pb.ImportResponse](t)(r.tell(again))
+		done := must[*pb.ImportResponse](t)(r.importChunks(again))
 		want := &pb.ImportResponse{NodesCreated: 1, NodesUnchanged: 4, EdgesUnchanged: 1, ResumeToken: done.ResumeToken}
 		if !proto.Equal(done, want) {
 			t.Errorf("got %v, want %v", done, want)
 		}
 	}
-	// A record that is refused now, and is there, keeps nothing back that belongs to it.
-	must[*pb.ImportResponse](t)(r.tell(&pb.ImportRequest{Nodes: agentChunk("forbidden").Nodes, WithoutPlugins: true}))
+	// A stored record that a plugin now refuses does not block the records that belong to it.
+	must[*pb.ImportResponse](t)(r.importChunks(&pb.ImportRequest{Nodes: agentChunk("forbidden").Nodes, WithoutPlugins: true}))
 	more := &pb.ImportRequest{Nodes: append(agentChunk("forbidden").Nodes, agentChunk("allowed").Nodes...)}
-	if done := must[*pb.ImportResponse](t)(r.tell(more)); done.NodesCreated != 1 || done.NodesUnchanged != 1 {
+	if done := must[*pb.ImportResponse](t)(r.importChunks(more)); done.NodesCreated != 1 || done.NodesUnchanged != 1 {
 		t.Errorf("beside a record that is refused and there: %v", done)
 	}
-	// What plugins leave alone is compared, and named by its place in the request.
+	// Records that plugins do not modify are compared, and an error names their index in the request.
 	other := chat("a secret")
 	other.Nodes[3].GetAgent().Name = "another"
-	_, err := r.tell(other)
+	_, err := r.importChunks(other)
 	refusedWith(t, err, codes.AlreadyExists, "", "")
 	lost := chat("a secret")
 	lost.Edges = append(lost.Edges, &pb.Edge{Id: "f", FromNodeId: "plain", ToNodeId: "plain", Type: pb.EdgeType_EDGE_TYPE_FOLLOWS})
-	_, err = r.tell(lost)
+	_, err = r.importChunks(lost)
 	refusedWith(t, err, codes.InvalidArgument, "", "edges[1].from_node_id")
 }

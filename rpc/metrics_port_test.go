@@ -15,8 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
-// TestLimitIsToldByANodeThatServes: on a full disk reads go on, so the node stays in the balancer, and says what it refuses.
-func TestLimitIsToldByANodeThatServes(t *testing.T) {
+// With a full disk, reads continue. The node stays healthy and reports what it refuses.
+func TestADegradedNodeServesAndReportsWhy(t *testing.T) {
 	full := errors.New("disk of data directory d is full: 3 bytes are free, 9 are needed")
 	r := start(t, func(c *Config) {
 		c.Limit = func() error { return full }

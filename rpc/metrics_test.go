@@ -218,7 +218,7 @@ func TestCallMetrics(t *testing.T) {
 	}
 }
 
-// TestWhatIsRepeatedCountsOnce: a retry that had taken effect, and a change that was refused, count for nothing.
+// Neither a replayed retry nor a refused write is counted.
 func TestWhatIsRepeatedCountsOnce(t *testing.T) {
 	r := start(t)
 	s := r.session()
@@ -233,8 +233,8 @@ func TestWhatIsRepeatedCountsOnce(t *testing.T) {
 		"memory_graph_write_latency_seconds": 1, "memory_graph_responses_generated_total": 0,
 	})
 	r.changes(func() {
-		must[*pb.ImportResponse](t)(r.tell(agentChunk("a", "b")))
-		must[*pb.ImportResponse](t)(r.tell(agentChunk("a", "b", "c")))
+		must[*pb.ImportResponse](t)(r.importChunks(agentChunk("a", "b")))
+		must[*pb.ImportResponse](t)(r.importChunks(agentChunk("a", "b", "c")))
 	}, map[string]float64{"memory_graph_nodes_created_total": 3})
 }
 

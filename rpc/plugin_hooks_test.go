@@ -33,7 +33,7 @@ import (
 type hooked struct {
 	meta sdk.Metadata
 	call func(context.Context, *sdk.Call) error
-	// ended counts Shutdown; nil for nobody.
+	// ended counts the calls of Shutdown; it may be nil.
 	ended *atomic.Int64
 }
 
@@ -55,13 +55,13 @@ func on(name string, call func(context.Context, *sdk.Call) error, but ...sdk.Hoo
 	return &hooked{meta: sdk.Metadata{Name: name, Version: "1.0.0", APIVersion: sdk.APIVersion, Hooks: hooks}, call: call}
 }
 
-// plugged makes a host in which the plugins are enabled.
+// plugged returns a host in which the plugins are enabled.
 func plugged(t *testing.T, plugins ...*hooked) *plugin.Host {
 	t.Helper()
 	return pluggedFor(t, callTimeout, plugins...)
 }
 
-// pluggedFor is plugged, with the time that a hook may take.
+// pluggedFor is plugged with a hook timeout.
 func pluggedFor(t *testing.T, timeout time.Duration, plugins ...*hooked) *plugin.Host {
 	t.Helper()
 	host, err := plugin.New(plugin.Options{Node: "n1", Timeout: timeout})
@@ -86,7 +86,7 @@ func pluggedFor(t *testing.T, timeout time.Duration, plugins ...*hooked) *plugin
 
 func with(host *plugin.Host) func(*Config) { return func(c *Config) { c.Plugins = host } }
 
-// unseen says why no plugin sees a call, and of which calls that is true.
+// unseen lists the calls that run no hooks, with the reason.
 var unseen = map[string]string{
 	"reads, and nothing that a query finds": "GetSession ListSessions GetNode BatchGetNodes GetEdges StreamEvents SubscribeToSession Health GetMetrics Check List Watch ServerReflectionInfo",
 	"takes or brings a copy as it is":       "Export BackupCreate BackupFollow",
@@ -99,7 +99,7 @@ var unseen = map[string]string{
 	"forgets what no plugin may keep":                   "ErasureErase ErasureShow ErasureList ErasureKey",
 }
 
-// TestEveryCallThatChangesPassesPlugins walks the calls of all services: one is seen by plugins, or named above.
+// Every method of every service either runs hooks or is listed above.
 func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 	var guarding atomic.Bool
 	guard := on("guard", func(_ context.Context, c *sdk.Call) error {
@@ -156,7 +156,7 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 			}
 			var err error
 			if m.IsClientStream {
-				_, err = r.tell(c.req.(*pb.ImportRequest))
+				_, err = r.importChunks(c.req.(*pb.ImportRequest))
 			} else if m.IsServerStream {
 				stream, open := r.StreamQuery(r.ctx(), c.req.(*pb.QueryRequest))
 				if err = open; err == nil {
@@ -198,14 +198,14 @@ func TestRefusalsNameTheFieldOfTheRequest(t *testing.T) {
 		"nodes[1].prompt.content":    calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{r.agent("a"), prompt}}),
 		"node.agent.capabilities[1]": calling(r.CreateNode, &pb.CreateNodeRequest{Node: agent}),
 		"template.template_text":     calling(r.CreateTemplate, &pb.CreateTemplateRequest{Template: &pb.TemplateNode{Name: "t", TemplateText: "secret"}}),
-		// The text of the template has no place for it, and yet it would be kept.
+		// The template does not use this value, but it would be stored.
 		"variable_values[a]": calling(r.InstantiateTemplate, &pb.InstantiateTemplateRequest{TemplateId: tpl.Id, SessionId: s.Id, VariableValues: map[string]string{"a": "secret"}}),
 	} {
 		refusedWith(t, call(r.ctx()), codes.InvalidArgument, "refused by plugin guard: has a secret", field)
 	}
 }
 
-// TestFailuresNameTheFieldOfTheRequest: what a plugin has made of a field is none.
+// A plugin's invalid change to a field is reported under the field's path in the request.
 func TestFailuresNameTheFieldOfTheRequest(t *testing.T) {
 	r := start(t, with(plugged(t, on("spoil", func(_ context.Context, c *sdk.Call) error {
 		for _, name := range []string{"content", "name"} {
@@ -254,7 +254,7 @@ func TestAPluginChangesWhatIsKept(t *testing.T) {
 	}
 }
 
-// TestAPluginNamesNoPolicyThatIsNotThere: its session is checked as that of a caller is.
+// A retention policy set by a plugin is validated like one set by the caller.
 func TestAPluginNamesNoPolicyThatIsNotThere(t *testing.T) {
 	r := start(t, with(plugged(t, on("file", func(_ context.Context, c *sdk.Call) error {
 		if c.Hook == sdk.BeforeCreateSession {
@@ -266,7 +266,7 @@ func TestAPluginNamesNoPolicyThatIsNotThere(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "", "metadata.retention_policy")
 }
 
-// TestWhatWasMaskedInATemplatedPromptIsNotOnItsEdge: guards know these by the words of the template, which the values do not have.
+// Plugins recognise these secrets by the template's words around them, which the values lack.
 func TestWhatWasMaskedInATemplatedPromptIsNotOnItsEdge(t *testing.T) {
 	host := plugged(t)
 	for _, open := range []func() sdk.Plugin{piiredactor.New, secretguard.New} {
@@ -303,7 +303,7 @@ func TestWhatWasMaskedInATemplatedPromptIsNotOnItsEdge(t *testing.T) {
 	}
 }
 
-// TestAKeyedRetryRunsNoHooks: the first answer stands, whatever plugins would say now.
+// A retry gets the first result, whatever the plugins would do now.
 func TestAKeyedRetryRunsNoHooks(t *testing.T) {
 	var calls atomic.Int64
 	r := start(t, with(plugged(t, on("count", func(context.Context, *sdk.Call) error { calls.Add(1); return nil }))))
@@ -324,7 +324,7 @@ func TestPluginsWatchWhatHappened(t *testing.T) {
 		if !c.Hook.Before() {
 			lines = append(lines, fmt.Sprint(c.Hook, " ", c.Type, " ", c.Value("content"), c.Value("nodes_returned")))
 		}
-		return errors.New("a watcher that fails") // which is nobody's business but its own
+		return errors.New("a watcher that fails") // which has no effect outside the plugin
 	}, sdk.BeforeCreateSession, sdk.BeforeCreateNode, sdk.BeforeQuery, sdk.BeforeDeleteNode, sdk.BeforeCloseSession))))
 	s := r.session()
 	p := r.prompt(s.Id, "x")
@@ -345,8 +345,9 @@ func TestPluginsWatchWhatHappened(t *testing.T) {
 	}
 }
 
-// TestASlowWatcherKeepsNobody: what it has not seen in time it does not see. The batch is there, its caller hears so, and the server stops.
-func TestASlowWatcherKeepsNobody(t *testing.T) {
+// After-hooks that do not finish in time are skipped. The batch commits, its caller gets the reply, and the server can
+// stop.
+func TestASlowAfterHookBlocksNothing(t *testing.T) {
 	for name, c := range map[string]slowWatcher{
 		"the time of a plugin": {timeout: 50 * time.Millisecond, deadline: callTimeout},
 		"the caller's time":    {timeout: callTimeout, deadline: 3 * time.Second},
@@ -354,7 +355,7 @@ func TestASlowWatcherKeepsNobody(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := c.try(t)
-			for tries := 1; tries < 5 && status.Code(err) == codes.DeadlineExceeded; tries++ { // the answer has a moment only, which a busy machine may sleep through
+			for tries := 1; tries < 5 && status.Code(err) == codes.DeadlineExceeded; tries++ { // the reply margin is short, and a busy machine may miss it
 				err = c.try(t)
 			}
 			if err != nil {
@@ -369,7 +370,7 @@ type slowWatcher struct {
 	stops             bool
 }
 
-// try makes a batch beside a plugin that never has seen enough.
+// try writes a batch while a plugin's after-hook never finishes.
 func (c slowWatcher) try(t *testing.T) error {
 	const nodes = 60
 	looking := make(chan struct{}, nodes)
@@ -407,7 +408,7 @@ func (c slowWatcher) try(t *testing.T) error {
 	return nil
 }
 
-// TestPagesOfAChangedQuery: the token belongs to the query as plugins make it.
+// The page token belongs to the query as the plugins modified it.
 func TestPagesOfAChangedQuery(t *testing.T) {
 	r := start(t, with(plugged(t, on("narrow", func(_ context.Context, c *sdk.Call) error {
 		if c.Hook == sdk.BeforeQuery {
@@ -445,7 +446,7 @@ func TestPagesOfAChangedQuery(t *testing.T) {
 	}
 }
 
-// TestACrashIsContained: a panic fails the call, and the server goes on.
+// A plugin's panic fails the call, not the server.
 func TestACrashIsContained(t *testing.T) {
 	r := start(t, with(plugged(t, on("crash", func(_ context.Context, c *sdk.Call) error {
 		if c.Value("content") == "boom" {
@@ -463,8 +464,8 @@ func TestACrashIsContained(t *testing.T) {
 	r.prompt(s.Id, "fine")
 }
 
-// TestPluginsAreToldWhoAsks, before and after: by the address, since there are no credentials yet.
-func TestPluginsAreToldWhoAsks(t *testing.T) {
+// Before- and after-hooks get the caller, identified by its address.
+func TestPluginsReceiveTheCaller(t *testing.T) {
 	callers := make(chan string, 4)
 	r := start(t, with(plugged(t, on("ask", func(_ context.Context, c *sdk.Call) error { callers <- c.Caller; return nil }))))
 	r.session()
@@ -480,7 +481,7 @@ func TestPluginsAreToldWhoAsks(t *testing.T) {
 	}
 }
 
-// TestCallsThatMeetASuspendedPlugin may try again, and elsewhere: not they have made it fail.
+// The error is retryable, on another node too: these calls did not make the plugin fail.
 func TestCallsThatMeetASuspendedPlugin(t *testing.T) {
 	r := start(t, with(plugged(t, on("broken", func(context.Context, *sdk.Call) error { return errors.New("no table") }))))
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
@@ -494,7 +495,7 @@ func TestCallsThatMeetASuspendedPlugin(t *testing.T) {
 	}
 }
 
-// TestANodeWithoutAWantedPlugin sends callers elsewhere.
+// A node that lacks a configured plugin sends callers to another node.
 func TestANodeWithoutAWantedPlugin(t *testing.T) {
 	host := plugged(t)
 	r := start(t, with(host))
@@ -507,7 +508,7 @@ func TestANodeWithoutAWantedPlugin(t *testing.T) {
 	r.agent("what the plugin would not see passes")
 }
 
-// TestReloadUnderLoad replaces a plugin again and again. No call fails, none gets past, and each instance is shut down once.
+// A plugin is replaced repeatedly. No call fails, none bypasses it, and each instance is shut down once.
 func TestReloadUnderLoad(t *testing.T) {
 	const reloads = 20
 	var ended atomic.Int64
@@ -556,7 +557,7 @@ func TestReloadUnderLoad(t *testing.T) {
 	}
 }
 
-// TestPluginsKnowEveryCommand: one that nobody has thought of panics here, and not in a call.
+// A new command without hooks defined panics here rather than in a call.
 func TestPluginsKnowEveryCommand(t *testing.T) {
 	operations := (&logpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("operation").Fields()
 	for i := range operations.Len() {

@@ -30,7 +30,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// lines is a log that many write.
+// lines is a log output that is safe for concurrent use.
 type lines struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -42,16 +42,17 @@ func (l *lines) Write(b []byte) (int, error) {
 	return l.text.Write(b)
 }
 
-// What the test writes into every field that takes text: the redactor masks the first, and the second shows that the search finds things.
+// The test writes both values into every text field. The redactor masks the first; the second proves that the search
+// works.
 const (
 	planted = "ann.lee@example.com"
 	kept    = "kept-ann.lee-example"
 	both    = planted + " " + kept
-	// parted is half of an address that a template puts together: nothing to mask by itself.
+	// parted is half of an address that a template assembles. It is not masked on its own.
 	parted = "zoe.quint"
 )
 
-// TestWhatAPluginMaskedIsNowhere: not in the log of the cluster, nor in the store, events, backups, traces or the program's own log.
+// Masked text is in neither the replicated log, the store, events, backups, traces nor the server's log.
 func TestWhatAPluginMaskedIsNowhere(t *testing.T) {
 	crash := on("crash", func(_ context.Context, c *sdk.Call) error {
 		if c.Value("content") == "[mail]" {
@@ -176,7 +177,7 @@ func writeEverywhere(t *testing.T, conn grpc.ClientConnInterface) (events []byte
 	}
 }
 
-// savedBy is what a full backup holds, unpacked.
+// savedBy returns the decompressed contents of a full backup.
 func savedBy(t *testing.T, conn grpc.ClientConnInterface) (saved []byte) {
 	t.Helper()
 	_, packed := fullBackup(t, graphgrpc.NewBackupServiceClient(conn))

@@ -17,11 +17,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// fakeFleet has one plugin, whose description is the length of the module that was installed last. It does nothing that it is told.
+// fakeFleet has one plugin, whose description is the length of the last module installed. It runs no plugins.
 type fakeFleet struct {
 	Fleet
 	plugin pb.Plugin
-	// settled is what waiting does; nil for nothing.
+	// settled implements Settled; nil returns at once.
 	settled func()
 }
 
@@ -70,7 +70,7 @@ func TestPluginService(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "part: the module has more than 16777216 bytes", "part")
 }
 
-// lagging is a node that has not taken up yet that a guard was enabled, which refuses everything.
+// lagging returns a node that has not yet applied the enabling of a plugin that refuses everything.
 func lagging(t *testing.T) *rig {
 	t.Helper()
 	guard := on("guard", func(context.Context, *sdk.Call) error { return sdk.Refuse("", "no") })
@@ -93,7 +93,7 @@ func lagging(t *testing.T) *rig {
 	})
 }
 
-// TestANodeThatLagsLetsNothingPast: a guard that was enabled while this node was away sees what is written here.
+// A plugin that was enabled while this node was offline sees the writes sent to it.
 func TestANodeThatLagsLetsNothingPast(t *testing.T) {
 	r := lagging(t)
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
@@ -105,7 +105,7 @@ func TestANodeThatLagsLetsNothingPast(t *testing.T) {
 	})
 }
 
-// TestANodeThatLagsLetsNoQueryPast: nor what is asked here, and asking how far the node lags is no more work than the query has anyway.
+// The same holds for queries, and costs no read index beyond the query's own.
 func TestANodeThatLagsLetsNoQueryPast(t *testing.T) {
 	r := lagging(t)
 	_, err := r.Query(r.ctx(), &pb.QueryRequest{})
