@@ -248,7 +248,7 @@ func TestWhoMetAFailureHearsOfIt(t *testing.T) {
 	failed.report(errTest)
 	running.shutDown(hclog.NewNullLogger(), failed)
 	running.wait()
-	if err := late.RecvMsg(&pb.Session{}); !strings.Contains(status.Convert(err).Message(), "this node is going down") {
+	if err := late.RecvMsg(&pb.Session{}); !strings.Contains(status.Convert(err).Message(), "this node is shutting down") {
 		t.Errorf("the call was cut off: %v", err)
 	}
 }
