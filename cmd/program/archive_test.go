@@ -54,8 +54,8 @@ func TestArchiveSettingsAreChecked(t *testing.T) {
 		want string
 	}{
 		"no key":        {[]string{"--vault-url", "file:///a"}, nil, "openssl rand -hex 32"},
-		"a weak key":    {[]string{"--vault-url", "file:///a"}, map[string]string{config.ArchiveKeyVariable: "secret"}, "key for archives"},
-		"key alone":     {nil, map[string]string{config.ArchiveKeyVariable: key}, "name one with --vault-url"},
+		"a weak key":    {[]string{"--vault-url", "file:///a"}, map[string]string{config.ArchiveKeyVariable: "secret"}, "archive encryption key"},
+		"key alone":     {nil, map[string]string{config.ArchiveKeyVariable: key}, "set --vault-url"},
 		"no vault":      {[]string{"--vault-url", "ftp://a"}, map[string]string{config.ArchiveKeyVariable: key}, "--vault-url"},
 		"no file":       {[]string{"--vault-url", "file:///a", "--archive-key-file", filepath.Join(t.TempDir(), "key")}, nil, "--archive-key-file"},
 		"no time":       {[]string{"--archive-interval", "0s"}, nil, "--archive-interval"},

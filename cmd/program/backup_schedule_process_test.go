@@ -130,7 +130,7 @@ func TestBackupSettingsAreChecked(t *testing.T) {
 		args []string
 		want string
 	}{
-		"interval alone": {[]string{"--backup-interval", "1h"}, "name one with --backup-to"},
+		"interval alone": {[]string{"--backup-interval", "1h"}, "set --backup-to"},
 		"no interval":    {[]string{"--backup-to", "file:///a", "--backup-interval", "0s"}, "--backup-interval is 0s"},
 		"below nothing":  {[]string{"--backup-to", "file:///a", "--backup-keep", "-1"}, "--backup-keep is -1"},
 		"no place":       {[]string{"--backup-to", "/a"}, "--backup-to: "},

@@ -70,7 +70,7 @@ func TestBenchAsText(t *testing.T) {
 		text = s.must(t, benchQuickly("events", "-o", "table", "--rate", "500", "--duration", duration)...)
 		return strings.Contains(text, "event after write")
 	})
-	for _, want := range []string{"workload", "events", "per second", "p99.9", "event after write", "acknowledged writes", "500 calls a second"} {
+	for _, want := range []string{"workload", "events", "per second", "p99.9", "event after write", "acknowledged writes", "500 calls/s"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in:\n%s", want, text)
 		}
@@ -128,7 +128,7 @@ func benchStartsAServer(t *testing.T, binary string) {
 	if err != nil || len(left) != 1 || left[0].Name() != "client.prof" {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
-	if r := runProcess(t, binary, benchQuickly("write", "--data-dir", folder, "--", "--no-such-flag")...); r.code != exitFailed || !strings.Contains(r.err, "ended before it was ready") {
+	if r := runProcess(t, binary, benchQuickly("write", "--data-dir", folder, "--", "--no-such-flag")...); r.code != exitFailed || !strings.Contains(r.err, "exited before it was ready") {
 		t.Errorf("a server that does not start: code %d, %s", r.code, r.err)
 	}
 }

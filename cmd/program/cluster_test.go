@@ -87,7 +87,7 @@ func (f *fakeMembers) Finalize(_ context.Context, req *pb.ClusterFinalizeRequest
 func (f *fakeMembers) Jobs(_ context.Context, req *pb.ClusterJobsRequest) (*pb.ClusterJobsResponse, error) {
 	return &pb.ClusterJobsResponse{Jobs: []*pb.ClusterJob{
 		{Name: "chores", NodeId: "n1-00000001", Due: true, Detail: "sweeps\x1b[1m"}, {Name: "rest", NodeId: "n1-00000001"},
-		{Name: "registry", NodeId: "n1-00000001", Due: true, Mode: pb.ClusterJob_MODE_RUNNING, Behind: 7, Failure: "no", Tries: 3, Detail: "fails and is tried again: no"},
+		{Name: "registry", NodeId: "n1-00000001", Due: true, Mode: pb.ClusterJob_MODE_RUNNING, Behind: 7, Failure: "no", Tries: 3, Detail: "failing, will be retried: no"},
 		{Name: "old", Mode: pb.ClusterJob_MODE_PAUSED, Behind: 12}, {Name: "older", Mode: pb.ClusterJob_MODE_OFF},
 	}}, f.answer(req)
 }
@@ -287,16 +287,16 @@ func TestAClusterOfOne(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"health": "failure tolerance 0", "members": told.Leader, "snapshot": "snapshot index", "snapshot " + told.Leader: "snapshot index",
-		"digest": "digests  equal", "jobs": "nothing to sweep", "finalize": "feature level",
+		"digest": "digests  equal", "jobs": "no garbage to collect", "finalize": "feature level",
 	} {
 		if out := s.must(t, append([]string{"cluster"}, strings.Fields(line)...)...); !strings.Contains(out, want) {
 			t.Errorf("%s prints %s", line, out)
 		}
 	}
 	for line, want := range map[string]string{
-		"transfer-leader": "is the only voter", "transfer-leader nobody": "no member nobody", "remove " + told.Leader: "cluster of one node",
-		"promote " + told.Leader: "cluster of one node", "digest --timeout 1ns": "Deadline", "snapshot nobody": "UNKNOWN_MEMBER", "jobs pause nothing": `no job "nothing"`,
-		"transfer-leader " + told.Leader: "leads already",
+		"transfer-leader": "is the only voter", "transfer-leader nobody": "no member nobody", "remove " + told.Leader: "single-node cluster",
+		"promote " + told.Leader: "single-node cluster", "digest --timeout 1ns": "Deadline", "snapshot nobody": "UNKNOWN_MEMBER", "jobs pause nothing": `no job "nothing"`,
+		"transfer-leader " + told.Leader: "is already the leader",
 	} {
 		r := execute(t, "", append(append([]string{"cluster"}, strings.Fields(line)...), "--address", s.api)...)
 		if r.code != exitFailed || !strings.Contains(r.err, want) {

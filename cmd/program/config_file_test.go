@@ -124,10 +124,10 @@ func TestWrongFilesNameLineAndKey(t *testing.T) {
 	}{
 		{"grpc_port: 3", []string{":1: grpc_port: unknown key; did you mean grpc-port?"}},
 		{"a: 1\nb: 2\ngrpc-port: x", []string{":1: a: unknown key; the keys are the names of the flags", ":2: b: unknown key", ":3: grpc-port: "}},
-		{"cluster-secret: x", []string{":1: cluster-secret: unknown key; a secret has a file of its own: cluster-secret-file"}},
+		{"cluster-secret: x", []string{":1: cluster-secret: unknown key; secrets go in a separate file: see cluster-secret-file"}},
 		{"config: other.yaml", []string{":1: config: unknown key"}},
 		{"in-memory: true", []string{":1: in-memory: unknown key"}},
-		{"grpc-port: 1\ngrpc-port: 2", []string{":2: grpc-port: is set in line 1, too"}},
+		{"grpc-port: 1\ngrpc-port: 2", []string{":2: grpc-port: duplicate key, first set on line 1"}},
 		{"node-id:", []string{":1: node-id: has no value"}},
 		{"node-id: {a: b}", []string{":1: node-id: want a value or a list"}},
 		{"join: [[a]]", []string{":1: join: want a list of plain values"}},
@@ -204,7 +204,7 @@ func TestEveryWrongSettingIsReportedAtOnce(t *testing.T) {
 	r := dev(t, env, "--data-dir", folder, "--log-level", "loud", "--grpc-host", "", "--trailing-logs", "5", "--max-connections", "0",
 		"--snapshot-threshold", "0", "--snapshot-interval", "0", "--event-retention-age", "-1h")
 	for _, want := range []string{
-		"API_KEYS is set", `GRPC_PORT: invalid argument "http"`, "--metrics-port: -1 is no port", `REQUEST_TIMEOUT_MS: "soon"`, "ENABLE_HEALTH: ",
+		"API_KEYS is set", `GRPC_PORT: invalid argument "http"`, "--metrics-port: -1 is not a valid port", `REQUEST_TIMEOUT_MS: "soon"`, "ENABLE_HEALTH: ",
 		`--log-level: "loud"`, "--grpc-host is empty", "trailing logs are 5, at least 1024", "max connections is 0", "--snapshot-threshold is 0", "--snapshot-interval is 0",
 		"retention of events is -1h", "see: memory-graph dev --help",
 	} {
@@ -225,18 +225,18 @@ func TestWrongServerFlags(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"--grpc-port", "65536"}, "--grpc-port: 65536 is no port"},
-		{[]string{"--grpc-port", "-1"}, "--grpc-port: -1 is no port"},
+		{[]string{"--grpc-port", "65536"}, "--grpc-port: 65536 is not a valid port"},
+		{[]string{"--grpc-port", "-1"}, "--grpc-port: -1 is not a valid port"},
 		{[]string{"--grpc-port", "http"}, "--grpc-port"},
-		{[]string{"--metrics-port", "70000"}, "--metrics-port: 70000 is no port"},
+		{[]string{"--metrics-port", "70000"}, "--metrics-port: 70000 is not a valid port"},
 		{[]string{"--metrics-host", ""}, "--metrics-host is empty"},
 		{[]string{"--grpc-port", "7", "--metrics-port", "7"}, "are both 7"},
 		{[]string{"--grpc-port", "7", "--metrics-port", "7", "--grpc-host", "0.0.0.0"}, "are both 7"},
 		{[]string{"--data-dir", ""}, "data directory is not set"},
 		{[]string{"--request-timeout", "0"}, "request timeout is 0s"},
 		{[]string{"--trailing-logs", "0"}, "--trailing-logs is 0"},
-		{[]string{"--log-level", ""}, "no log level"},
-		{[]string{"--disk-reserve", "5%"}, "is no size: use auto"},
+		{[]string{"--log-level", ""}, "not a log level"},
+		{[]string{"--disk-reserve", "5%"}, "is not a size: use auto"},
 		{[]string{"here"}, "unknown command"},
 	}
 	for _, tt := range tests {
@@ -249,7 +249,7 @@ func TestWrongServerFlags(t *testing.T) {
 func TestRustLogDirectivesAreRefused(t *testing.T) {
 	for _, v := range []string{"info,hyper=warn", "llm_memory_graph=debug", "verbose", ",", "info/regex", "2"} {
 		r := dev(t, map[string]string{"RUST_LOG": v}, on(t.TempDir())...)
-		if r.code != exitUsage || !strings.Contains(r.err, "RUST_LOG: ") || !strings.Contains(r.err, "is not understood") {
+		if r.code != exitUsage || !strings.Contains(r.err, "RUST_LOG: ") || !strings.Contains(r.err, "is not supported") {
 			t.Errorf("RUST_LOG=%s: %+v", v, r)
 		}
 	}

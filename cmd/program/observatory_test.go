@@ -125,7 +125,7 @@ func TestObservatorySettingsAreChecked(t *testing.T) {
 	}{
 		"no URL":    {[]string{"--observatory-url", "collector"}, nil, "--observatory-url"},
 		"no format": {nil, map[string]string{"OBSERVATORY_FORMAT": "xml"}, "use otlp or webhook"},
-		"key alone": {nil, map[string]string{config.ObservatoryKeyVariable: "x"}, "name one with --observatory-url"},
+		"key alone": {nil, map[string]string{config.ObservatoryKeyVariable: "x"}, "set --observatory-url"},
 		"no file":   {[]string{"--observatory-url", "http://a", "--observatory-api-key-file", filepath.Join(t.TempDir(), "key")}, nil, "--observatory-api-key-file"},
 	} {
 		if r := serverRun(t, test.env, append(test.args, "--print-config")...); r.code == exitOK || !strings.Contains(r.err, test.want) {

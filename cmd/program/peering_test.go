@@ -156,7 +156,7 @@ func rotate(t *testing.T, path, old, next string, nodes []*devServer) {
 	}
 	writeFile(t, path, "short\n")
 	eventually(t, "a secret that cannot be used is told", func() bool {
-		return strings.Contains(nodes[0].err.String(), "the secrets of the cluster stay as they are")
+		return strings.Contains(nodes[0].err.String(), "cannot reload the cluster secrets")
 	}, nodes[0])
 	if strings.Contains(nodes[0].err.String(), goodSecret) {
 		t.Error("a secret is in the log")

@@ -33,18 +33,18 @@ func TestPeersThatCannotBe(t *testing.T) {
 		{"two secrets", map[string]string{config.ClusterSecretVariable: goodSecret}, []string{"--bootstrap-expect", "3"}, "are both set"},
 		{"short secret", map[string]string{config.ClusterSecretVariable: "canary"}, []string{"--cluster-secret-file", "", "--bootstrap-expect", "3"}, "CLUSTER_SECRET: line 1: invalid cluster secret: it has 6 bytes"},
 		{"no file of secrets", nil, []string{"--cluster-secret-file", "none", "--bootstrap-expect", "3"}, "no such file"},
-		{"nothing to begin with", nil, nil, "needs to know how to begin"},
-		{"name", nil, []string{"--node-id", "N 1", "--bootstrap-expect", "3"}, "--node-id \"N 1\" is no name"},
-		{"replica that founds", nil, []string{"--read-replica", "--bootstrap-expect", "3"}, "exclude each other"},
+		{"nothing to begin with", nil, nil, "must join or bootstrap a cluster"},
+		{"name", nil, []string{"--node-id", "N 1", "--bootstrap-expect", "3"}, "--node-id \"N 1\" is not a valid name"},
+		{"replica that founds", nil, []string{"--read-replica", "--bootstrap-expect", "3"}, "mutually exclusive"},
 		{"too few", nil, []string{"--bootstrap-expect", "-1"}, "--bootstrap-expect is -1"},
 		{"too many", nil, []string{"--bootstrap-expect", "10"}, "--bootstrap-expect is 10"},
-		{"every address", nil, []string{"--peer-addr", "0.0.0.0:1", "--bootstrap-expect", "3"}, "names no machine"},
-		{"no host", nil, []string{"--gossip-addr", ":1", "--bootstrap-expect", "3"}, "names no machine"},
+		{"every address", nil, []string{"--peer-addr", "0.0.0.0:1", "--bootstrap-expect", "3"}, "has no specific host"},
+		{"no host", nil, []string{"--gossip-addr", ":1", "--bootstrap-expect", "3"}, "has no specific host"},
 		{"port", nil, []string{"--peer-addr", "a:b", "--bootstrap-expect", "3"}, "the port must be"},
 		{"port 0 of another", nil, []string{"--join", "a:0"}, "--join \"a:0\": the port must be"},
 		{"colons", nil, []string{"--join", "a:1:2"}, "--join \"a:1:2\": want host:port"},
 		{"out of reach", nil, []string{"--join", "10.0.0.2"}, "on loopback, where 10.0.0.2:50053 cannot reach it"},
-		{"certificate alone", nil, []string{"--peer-cert", "a.pem", "--bootstrap-expect", "3"}, "--peer-key is missing: --peer-cert, --peer-key and --peer-ca go together"},
+		{"certificate alone", nil, []string{"--peer-cert", "a.pem", "--bootstrap-expect", "3"}, "--peer-key is missing: --peer-cert, --peer-key and --peer-ca must be set together"},
 		{"certificates that are not there", nil, []string{"--peer-cert", "a.pem", "--peer-key", "a.key", "--peer-ca", "ca.pem", "--bootstrap-expect", "3"}, "no such file"},
 		{"timing", nil, []string{"--raft-timing", "moon"}, "use lan or wan"},
 	}
@@ -60,7 +60,7 @@ func TestPeersThatCannotBe(t *testing.T) {
 
 func TestEveryProblemOfPeersIsReportedAtOnce(t *testing.T) {
 	r := serverRun(t, nil, "--bootstrap-expect", "99", "--join", "x:y", "--node-id", "-", "--gossip-listen", "a:b:c", "--grpc-port", "-1")
-	for _, want := range []string{"--bootstrap-expect is 99", `--join "x:y"`, `--node-id "-"`, "--gossip-listen", "--peer-addr (PEER_ADDR) is missing", "needs the secret", "--grpc-port: -1"} {
+	for _, want := range []string{"--bootstrap-expect is 99", `--join "x:y"`, `--node-id "-"`, "--gossip-listen", "--peer-addr (PEER_ADDR) is missing", "needs the cluster secret", "--grpc-port: -1"} {
 		if !strings.Contains(r.err, want) {
 			t.Errorf("%q is missing in\n%s", want, r.err)
 		}

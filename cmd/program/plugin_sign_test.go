@@ -42,7 +42,7 @@ func TestANodeTakesWhatIsSigned(t *testing.T) {
 	}{
 		{"nobody asks", "next.wasm", "", config.Plugins{}},
 		{"one of two keys", "signed.wasm", "", config.Plugins{KeyFiles: []string{"theirs.pub", "ours.pub"}}},
-		{"another key", "signed.wasm", "which is none of --plugin-keys", config.Plugins{KeyFiles: []string{"theirs.pub"}}},
+		{"another key", "signed.wasm", "which is not in this node's --plugin-keys", config.Plugins{KeyFiles: []string{"theirs.pub"}}},
 		{"no signature", "next.wasm", "is not signed", config.Plugins{KeyFiles: []string{"ours.pub"}}},
 		{"no signature, but a pin", "next.wasm", "", config.Plugins{KeyFiles: []string{"ours.pub"}, Pins: []string{"next=" + plain.Digest()}}},
 	} {
@@ -75,7 +75,7 @@ func TestKeysOfPlugins(t *testing.T) {
 	if err := os.WriteFile("empty", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for file, want := range map[string]string{"k": "needs the public one", "empty": "no public key", "none": "none"} {
+	for file, want := range map[string]string{"k": "needs only the public key", "empty": "no public key", "none": "none"} {
 		c := config.Plugins{KeyFiles: []string{file}}
 		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "--plugin-keys") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", file, err)

@@ -189,7 +189,7 @@ func TestRegistrySettingsAreChecked(t *testing.T) {
 		want string
 	}{
 		"no URL":    {[]string{"--registry-url", "registry"}, nil, "--registry-url"},
-		"key alone": {nil, map[string]string{config.RegistryKeyVariable: "x"}, "name one with --registry-url"},
+		"key alone": {nil, map[string]string{config.RegistryKeyVariable: "x"}, "set --registry-url"},
 		"no file":   {[]string{"--registry-url", "http://a", "--registry-api-key-file", filepath.Join(t.TempDir(), "key")}, nil, "--registry-api-key-file"},
 	} {
 		if r := serverRun(t, test.env, append(test.args, "--print-config")...); r.code == exitOK || !strings.Contains(r.err, test.want) {

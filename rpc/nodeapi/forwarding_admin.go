@@ -15,104 +15,111 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
-// leaderWaitTimeout is how long an order for the leader waits for one.
+// leaderWaitTimeout is how long a leader-only request waits for a leader.
 const leaderWaitTimeout = 10 * time.Second
 
-// forwardingAdmin answers ClusterService on any member: with what this node knows and can do, or with the answer of the one that can.
+// forwardingAdmin serves ClusterService to clients on any member. It handles a request locally if it can, and otherwise
+// forwards it over the peer port to the leader or to the member that the request names.
 type forwardingAdmin struct{ *localAdmin }
 
-// Remove is done by the leader.
-func (e *forwardingAdmin) Remove(ctx context.Context, nodeID string) (uint64, error) {
-	return callLeader(ctx, e, func() (uint64, error) { return e.localAdmin.Remove(ctx, nodeID) }, func(c graphgrpc.ClusterServiceClient) (uint64, error) {
-		reply, err := c.Remove(ctx, &pb.ClusterRemoveRequest{NodeId: nodeID})
-		return reply.GetIndex(), err
-	})
+// Remove runs on the leader.
+func (a *forwardingAdmin) Remove(ctx context.Context, nodeID string) (uint64, error) {
+	return callLeader(ctx, a, func() (uint64, error) { return a.localAdmin.Remove(ctx, nodeID) },
+		func(c graphgrpc.ClusterServiceClient) (uint64, error) {
+			reply, err := c.Remove(ctx, &pb.ClusterRemoveRequest{NodeId: nodeID})
+			return reply.GetIndex(), err
+		})
 }
 
-// Promote is done by the leader.
-func (e *forwardingAdmin) Promote(ctx context.Context, nodeID string) (uint64, error) {
-	return callLeader(ctx, e, func() (uint64, error) { return e.localAdmin.Promote(ctx, nodeID) }, func(c graphgrpc.ClusterServiceClient) (uint64, error) {
-		reply, err := c.Promote(ctx, &pb.ClusterPromoteRequest{NodeId: nodeID})
-		return reply.GetIndex(), err
-	})
+// Promote runs on the leader.
+func (a *forwardingAdmin) Promote(ctx context.Context, nodeID string) (uint64, error) {
+	return callLeader(ctx, a, func() (uint64, error) { return a.localAdmin.Promote(ctx, nodeID) },
+		func(c graphgrpc.ClusterServiceClient) (uint64, error) {
+			reply, err := c.Promote(ctx, &pb.ClusterPromoteRequest{NodeId: nodeID})
+			return reply.GetIndex(), err
+		})
 }
 
-// Demote is done by the leader.
-func (e *forwardingAdmin) Demote(ctx context.Context, nodeID string) (uint64, error) {
-	return callLeader(ctx, e, func() (uint64, error) { return e.localAdmin.Demote(ctx, nodeID) }, func(c graphgrpc.ClusterServiceClient) (uint64, error) {
-		reply, err := c.Demote(ctx, &pb.ClusterDemoteRequest{NodeId: nodeID})
-		return reply.GetIndex(), err
-	})
+// Demote runs on the leader.
+func (a *forwardingAdmin) Demote(ctx context.Context, nodeID string) (uint64, error) {
+	return callLeader(ctx, a, func() (uint64, error) { return a.localAdmin.Demote(ctx, nodeID) },
+		func(c graphgrpc.ClusterServiceClient) (uint64, error) {
+			reply, err := c.Demote(ctx, &pb.ClusterDemoteRequest{NodeId: nodeID})
+			return reply.GetIndex(), err
+		})
 }
 
-// TransferLeader is done by the leader.
-func (e *forwardingAdmin) TransferLeader(ctx context.Context, nodeID string) (*pb.ClusterTransferLeaderResponse, error) {
-	return callLeader(ctx, e, func() (*pb.ClusterTransferLeaderResponse, error) { return e.localAdmin.TransferLeader(ctx, nodeID) },
+// TransferLeader runs on the leader.
+func (a *forwardingAdmin) TransferLeader(ctx context.Context, nodeID string) (*pb.ClusterTransferLeaderResponse, error) {
+	return callLeader(ctx, a,
+		func() (*pb.ClusterTransferLeaderResponse, error) { return a.localAdmin.TransferLeader(ctx, nodeID) },
 		func(c graphgrpc.ClusterServiceClient) (*pb.ClusterTransferLeaderResponse, error) {
 			return c.TransferLeader(ctx, &pb.ClusterTransferLeaderRequest{NodeId: nodeID})
 		})
 }
 
-// Finalize is done by the leader.
-func (e *forwardingAdmin) Finalize(ctx context.Context) (*pb.ClusterFinalizeResponse, error) {
-	return callLeader(ctx, e, func() (*pb.ClusterFinalizeResponse, error) { return e.localAdmin.Finalize(ctx) },
+// Finalize runs on the leader.
+func (a *forwardingAdmin) Finalize(ctx context.Context) (*pb.ClusterFinalizeResponse, error) {
+	return callLeader(ctx, a, func() (*pb.ClusterFinalizeResponse, error) { return a.localAdmin.Finalize(ctx) },
 		func(c graphgrpc.ClusterServiceClient) (*pb.ClusterFinalizeResponse, error) {
 			return c.Finalize(ctx, &pb.ClusterFinalizeRequest{})
 		})
 }
 
-// Jobs are the leader's.
-func (e *forwardingAdmin) Jobs(ctx context.Context) (*pb.ClusterJobsResponse, error) {
-	return callLeader(ctx, e, func() (*pb.ClusterJobsResponse, error) { return e.localAdmin.Jobs(ctx) },
+// Jobs runs on the leader.
+func (a *forwardingAdmin) Jobs(ctx context.Context) (*pb.ClusterJobsResponse, error) {
+	return callLeader(ctx, a, func() (*pb.ClusterJobsResponse, error) { return a.localAdmin.Jobs(ctx) },
 		func(c graphgrpc.ClusterServiceClient) (*pb.ClusterJobsResponse, error) {
 			return c.Jobs(ctx, &pb.ClusterJobsRequest{})
 		})
 }
 
-// Snapshot is taken by the member named.
-func (e *forwardingAdmin) Snapshot(ctx context.Context, nodeID string) (*pb.ClusterSnapshotResponse, error) {
-	if e.isLocal(nodeID) {
-		return e.localAdmin.Snapshot(ctx, nodeID)
+// Snapshot runs on the named member.
+func (a *forwardingAdmin) Snapshot(ctx context.Context, nodeID string) (*pb.ClusterSnapshotResponse, error) {
+	if a.isLocal(nodeID) {
+		return a.localAdmin.Snapshot(ctx, nodeID)
 	}
-	return callMember(e, nodeID, func(c graphgrpc.ClusterServiceClient) (*pb.ClusterSnapshotResponse, error) {
+	return callMember(a, nodeID, func(c graphgrpc.ClusterServiceClient) (*pb.ClusterSnapshotResponse, error) {
 		return c.Snapshot(ctx, &pb.ClusterSnapshotRequest{NodeId: nodeID})
 	})
 }
 
-// Digest is that of the member named, or the leader's where a mark is to be made.
-func (e *forwardingAdmin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
-	here := func() (*pb.ClusterDigestResponse, error) { return e.localAdmin.Digest(ctx, req) }
-	there := func(c graphgrpc.ClusterServiceClient) (*pb.ClusterDigestResponse, error) { return c.Digest(ctx, req) }
+// Digest runs on the named member, or on the leader if the request asks for a new consistency checkpoint (mark).
+func (a *forwardingAdmin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
+	local := func() (*pb.ClusterDigestResponse, error) { return a.localAdmin.Digest(ctx, req) }
+	remote := func(c graphgrpc.ClusterServiceClient) (*pb.ClusterDigestResponse, error) { return c.Digest(ctx, req) }
 	switch {
 	case req.GetMark():
-		return callLeader(ctx, e, here, there)
-	case e.isLocal(req.GetNodeId()):
-		return here()
+		return callLeader(ctx, a, local, remote)
+	case a.isLocal(req.GetNodeId()):
+		return local()
 	}
-	return callMember(e, req.GetNodeId(), there)
+	return callMember(a, req.GetNodeId(), remote)
 }
 
-// isLocal says whether an id is that of this node, which an empty one is.
-func (e *forwardingAdmin) isLocal(nodeID string) bool {
-	return nodeID == "" || nodeID == e.node.Identity().NodeID
+// isLocal reports whether nodeID names this node. An empty id does.
+func (a *forwardingAdmin) isLocal(nodeID string) bool {
+	return nodeID == "" || nodeID == a.node.Identity().NodeID
 }
 
-// callLeader has an order done by whoever leads, here or there. It waits for a leader, and for the next one when leadership moves
-// before the order was taken; one that may have been taken is not repeated.
-func callLeader[R any](ctx context.Context, e *forwardingAdmin, here func() (R, error), there func(graphgrpc.ClusterServiceClient) (R, error)) (R, error) {
+// callLeader runs local if this node is the leader, and otherwise remote against the leader. It waits for a leader, and
+// retries when the request was refused because leadership had moved. It never retries a request that may have taken
+// effect.
+func callLeader[R any](ctx context.Context, a *forwardingAdmin, local func() (R, error),
+	remote func(graphgrpc.ClusterServiceClient) (R, error)) (R, error) {
 	began := time.Now()
-	patience, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
+	wait, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
 	defer cancel()
 	for {
-		leader, changed := e.node.Leader()
+		leader, changed := a.node.Leader()
 		var reply R
 		err := notLeader()
 		switch leader.NodeID {
 		case "":
-		case e.node.Identity().NodeID:
-			reply, err = here()
+		case a.node.Identity().NodeID:
+			reply, err = local()
 		default:
-			reply, err = callMember(e, leader.NodeID, there)
+			reply, err = callMember(a, leader.NodeID, remote)
 			err = unknownLeaderAsNotLeader(err)
 		}
 		if !isNotLeader(err) {
@@ -121,19 +128,20 @@ func callLeader[R any](ctx context.Context, e *forwardingAdmin, here func() (R, 
 		select {
 		case <-changed:
 		case <-time.After(leaderRetryInterval):
-		case <-patience.Done():
+		case <-wait.Done():
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return reply, ctx.Err()
 			}
-			return reply, &rpc.LogError{Kind: rpc.NoLeader, NotProposed: true, Err: fmt.Errorf("no leader for %v", time.Since(began).Round(time.Millisecond))}
+			err := fmt.Errorf("no leader for %v", time.Since(began).Round(time.Millisecond))
+			return reply, &rpc.LogError{Kind: rpc.NoLeader, NotProposed: true, Err: err}
 		}
 	}
 }
 
-// leaderRetryInterval is how long to wait for a leader to become ready, which nobody tells the others.
+// leaderRetryInterval is the pause between retries. Followers get no notification when a new leader becomes ready.
 const leaderRetryInterval = 50 * time.Millisecond
 
-// isNotLeader says whether an order was turned away because the node asked does not lead.
+// isNotLeader reports whether a request was refused, without effect, because its receiver is not the leader.
 func isNotLeader(err error) bool {
 	var log *rpc.LogError
 	if errors.As(err, &log) {
@@ -143,7 +151,8 @@ func isNotLeader(err error) bool {
 	return err != nil && ok && s.Code() == codes.Unavailable && reasonOf(s) == "NO_LEADER"
 }
 
-// unknownLeaderAsNotLeader is what a node says that hears a leader and has not come to know the members: that passes, and the caller has not named the leader.
+// unknownLeaderAsNotLeader makes "unknown member" retryable. A joining node learns the leader's id before the cluster
+// configuration. That is transient, and the caller did not name that member.
 func unknownLeaderAsNotLeader(err error) error {
 	var member *rpc.MemberError
 	if errors.As(err, &member) && member.Reason == rpc.ReasonUnknownMember {
@@ -152,9 +161,10 @@ func unknownLeaderAsNotLeader(err error) error {
 	return err
 }
 
-// callMember has another member do something.
-func callMember[R any](e *forwardingAdmin, nodeID string, ask func(graphgrpc.ClusterServiceClient) (R, error)) (reply R, err error) {
-	c, err := e.node.Configuration()
+// callMember runs call against another member's ClusterService, over the peer port.
+func callMember[R any](a *forwardingAdmin, nodeID string,
+	call func(graphgrpc.ClusterServiceClient) (R, error)) (reply R, err error) {
+	c, err := a.node.Configuration()
 	if err != nil {
 		return reply, err
 	}
@@ -163,13 +173,14 @@ func callMember[R any](e *forwardingAdmin, nodeID string, ask func(graphgrpc.Clu
 		return reply, unknownMember(nodeID)
 	}
 	unreachable := func(err error) error {
-		return &rpc.MemberError{Reason: rpc.ReasonUnreachable, NodeID: nodeID, Err: fmt.Errorf("%s at %s does not answer %s: %w", nodeID, server.Address, e.node.Identity().NodeID, err)}
+		err = fmt.Errorf("%s at %s is unreachable from %s: %w", nodeID, server.Address, a.node.Identity().NodeID, err)
+		return &rpc.MemberError{Reason: rpc.ReasonUnreachable, NodeID: nodeID, Err: err}
 	}
-	conn, err := e.node.Connect(nodeID, server.Address)
+	conn, err := a.node.Connect(nodeID, server.Address)
 	if err != nil {
 		return reply, unreachable(err)
 	}
-	reply, err = ask(graphgrpc.NewClusterServiceClient(conn))
+	reply, err = call(graphgrpc.NewClusterServiceClient(conn))
 	if s := status.Convert(err); s.Code() == codes.Unavailable && reasonOf(s) == "" {
 		return reply, unreachable(errors.New(s.Message()))
 	}

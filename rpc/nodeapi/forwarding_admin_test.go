@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestALeaderThatIsNotKnownYetIsAskedAgain: a node that joins hears the leader before it knows the members. Its callers have not named that leader.
+// TestALeaderThatIsNotKnownYetIsAskedAgain: a joining node learns the leader's id before the members.
 func TestALeaderThatIsNotKnownYetIsAskedAgain(t *testing.T) {
 	if err := unknownLeaderAsNotLeader(unknownMember("n1")); !isNotLeader(err) {
 		t.Errorf("got %v", err)

@@ -17,31 +17,31 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
-// localAdmin answers ClusterService with what this node itself knows and can do. What only the leader can do it refuses elsewhere.
+// localAdmin serves ClusterService from this node alone. On a follower it refuses leader-only requests with NoLeader.
 type localAdmin struct {
 	node      *cluster.Node
 	retention fsm.Retention
-	// members looks after who belongs to the cluster; nil on a node without peers.
+	// members manages cluster membership. It is nil on a node without peers.
 	members *cluster.Members
-	// jobs follow events.
+	// jobs runs the leader's background jobs.
 	jobs    JobRunner
 	version string
 }
 
-// reconciler does what operators ask for; nil on a node without peers.
-func (h *localAdmin) reconciler() *membership.Keeper {
-	if h.members == nil {
+// reconciler returns the membership reconciler, which makes membership changes. It is nil on a node without peers.
+func (a *localAdmin) reconciler() *membership.Keeper {
+	if a.members == nil {
 		return nil
 	}
-	return h.members.Keeper()
+	return a.members.Keeper()
 }
 
-// errSingleNode is for orders that make no sense for a node without peers.
-var errSingleNode = errors.New("this server is a cluster of one node; start it with --peer-addr and let others join it")
+// errSingleNode refuses membership changes on a node without peers.
+var errSingleNode = errors.New("this server is a single-node cluster; start it with --peer-addr so that other nodes can join")
 
-// TransferLeader hands leadership to another voter.
-func (h *localAdmin) TransferLeader(ctx context.Context, nodeID string) (*pb.ClusterTransferLeaderResponse, error) {
-	before, err := h.node.Status()
+// TransferLeader transfers leadership to the named voter, or to any voter, and waits until there is a new leader.
+func (a *localAdmin) TransferLeader(ctx context.Context, nodeID string) (*pb.ClusterTransferLeaderResponse, error) {
+	before, err := a.node.Status()
 	if err != nil {
 		return nil, err
 	}
@@ -54,24 +54,25 @@ func (h *localAdmin) TransferLeader(ctx context.Context, nodeID string) (*pb.Clu
 		case !ok:
 			return nil, unknownMember(nodeID)
 		case !server.Voter:
-			return nil, &rpc.MemberError{Reason: rpc.ReasonMemberState, NodeID: nodeID, Err: fmt.Errorf("%s is no voter: only voters lead", nodeID)}
+			return nil, memberStateError(nodeID, fmt.Errorf("%s is not a voter: only a voter can be the leader", nodeID))
 		case nodeID == before.NodeID:
-			return nil, &rpc.MemberError{Reason: rpc.ReasonMemberState, NodeID: nodeID, Err: fmt.Errorf("%s leads already", nodeID)}
+			return nil, memberStateError(nodeID, fmt.Errorf("%s is already the leader", nodeID))
 		}
 	}
 	if before.Members.Voters() < 2 {
-		return nil, &rpc.MemberError{Reason: rpc.ReasonMemberState, NodeID: before.NodeID, Err: fmt.Errorf("%s is the only voter: nobody else can lead", before.NodeID)}
+		return nil, memberStateError(before.NodeID,
+			fmt.Errorf("%s is the only voter: no other node can be the leader", before.NodeID))
 	}
-	if err := h.node.TransferLeadership(ctx, nodeID); err != nil {
+	if err := a.node.TransferLeadership(ctx, nodeID); err != nil {
 		if ctx.Err() != nil {
 			return nil, LogError(err)
 		}
 		return nil, memberStateError(cmp.Or(nodeID, before.NodeID), err)
 	}
 	for {
-		now, changed := h.node.Leader()
+		now, changed := a.node.Leader()
 		if now.NodeID != "" && now.NodeID != before.NodeID {
-			after, err := h.node.Status()
+			after, err := a.node.Status()
 			return &pb.ClusterTransferLeaderResponse{Leader: now.NodeID, Term: after.Term}, err
 		}
 		select {
@@ -82,7 +83,8 @@ func (h *localAdmin) TransferLeader(ctx context.Context, nodeID string) (*pb.Clu
 	}
 }
 
-// memberStateError tells what Raft does not do now. Only what the log says of itself is an error of the log.
+// memberStateError reports an operation that the member's current state does not allow. A *cluster.Error stays a log
+// error.
 func memberStateError(nodeID string, err error) error {
 	var known *cluster.Error
 	if errors.As(err, &known) {
@@ -91,125 +93,131 @@ func memberStateError(nodeID string, err error) error {
 	return &rpc.MemberError{Reason: rpc.ReasonMemberState, NodeID: nodeID, Err: err}
 }
 
-// Snapshot makes the rows of this node durable and cuts its log.
-func (h *localAdmin) Snapshot(context.Context, string) (*pb.ClusterSnapshotResponse, error) {
-	if err := h.node.Snapshot(); err != nil {
-		return nil, memberStateError(h.node.Identity().NodeID, err)
+// Snapshot takes a Raft snapshot on this node: it flushes the store and compacts the log.
+func (a *localAdmin) Snapshot(context.Context, string) (*pb.ClusterSnapshotResponse, error) {
+	if err := a.node.Snapshot(); err != nil {
+		return nil, memberStateError(a.node.Identity().NodeID, err)
 	}
-	s, err := h.node.Status()
+	s, err := a.node.Status()
 	if err != nil {
 		return nil, err
 	}
 	return &pb.ClusterSnapshotResponse{NodeId: s.NodeID, Index: s.Durable, FirstLogIndex: s.FirstLog}, nil
 }
 
-// Digest is that of this node's state: after a mark that it makes, at a revision that has one, or as it is.
-func (h *localAdmin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
+// Digest returns a hash of this node's state: at a new consistency checkpoint (mark), at the revision of an existing
+// one, or as it is now.
+func (a *localAdmin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
 	var mark cluster.Mark
 	var err error
 	switch {
 	case req.GetMark():
-		mark, err = h.node.MarkState(ctx)
+		mark, err = a.node.MarkState(ctx)
 	case req.GetRevision() > 0:
-		mark, err = h.node.MarkAt(ctx, req.GetRevision())
+		mark, err = a.node.MarkAt(ctx, req.GetRevision())
 	default:
-		return h.currentDigest(ctx, req.GetMinRevision())
+		return a.currentDigest(ctx, req.GetMinRevision())
 	}
 	var none *cluster.ErrNoMark
 	if errors.As(err, &none) {
-		id := h.node.Identity().NodeID
-		return nil, &rpc.MemberError{Reason: rpc.ReasonMemberState, NodeID: id, Err: fmt.Errorf("%s does not know its digest at revision %d", id, req.GetRevision())}
+		id := a.node.Identity().NodeID
+		return nil, memberStateError(id, fmt.Errorf("%s has no digest for revision %d", id, req.GetRevision()))
 	}
 	if err != nil {
 		return nil, LogError(err)
 	}
-	return &pb.ClusterDigestResponse{NodeId: h.node.Identity().NodeID, Revision: mark.Revision, Digest: hex.EncodeToString(mark.Digest[:])}, nil
+	return &pb.ClusterDigestResponse{
+		NodeId: a.node.Identity().NodeID, Revision: mark.Revision, Digest: hex.EncodeToString(mark.Digest[:]),
+	}, nil
 }
 
-func (h *localAdmin) currentDigest(ctx context.Context, minRevision uint64) (*pb.ClusterDigestResponse, error) {
+func (a *localAdmin) currentDigest(ctx context.Context, minRevision uint64) (*pb.ClusterDigestResponse, error) {
 	if minRevision > 0 {
-		if err := h.node.Machine().WaitRevision(ctx, graph.Revision(minRevision)); err != nil {
+		if err := a.node.Machine().WaitRevision(ctx, graph.Revision(minRevision)); err != nil {
 			return nil, err
 		}
 	}
-	sys := h.node.Machine().Store().System()
+	sys := a.node.Machine().Store().System()
 	digest := fsm.Digest(sys)
-	return &pb.ClusterDigestResponse{NodeId: h.node.Identity().NodeID, Revision: uint64(fsm.Revision(sys)), Digest: hex.EncodeToString(digest[:])}, nil
+	return &pb.ClusterDigestResponse{
+		NodeId: a.node.Identity().NodeID, Revision: uint64(fsm.Revision(sys)), Digest: hex.EncodeToString(digest[:]),
+	}, nil
 }
 
-// Remove takes a member out of the cluster.
-func (h *localAdmin) Remove(ctx context.Context, nodeID string) (uint64, error) {
-	return h.changeMember(ctx, nodeID, (*membership.Keeper).Remove)
+// Remove removes a member from the cluster.
+func (a *localAdmin) Remove(ctx context.Context, nodeID string) (uint64, error) {
+	return a.changeMember(ctx, nodeID, (*membership.Keeper).Remove)
 }
 
 // Promote makes a member a voter.
-func (h *localAdmin) Promote(ctx context.Context, nodeID string) (uint64, error) {
-	return h.changeMember(ctx, nodeID, (*membership.Keeper).Promote)
+func (a *localAdmin) Promote(ctx context.Context, nodeID string) (uint64, error) {
+	return a.changeMember(ctx, nodeID, (*membership.Keeper).Promote)
 }
 
-// Demote takes a member's vote.
-func (h *localAdmin) Demote(ctx context.Context, nodeID string) (uint64, error) {
-	return h.changeMember(ctx, nodeID, (*membership.Keeper).Demote)
+// Demote makes a voter a non-voter.
+func (a *localAdmin) Demote(ctx context.Context, nodeID string) (uint64, error) {
+	return a.changeMember(ctx, nodeID, (*membership.Keeper).Demote)
 }
 
-// changeMember has a change of the members made, and returns the index of the configuration that it led to.
-func (h *localAdmin) changeMember(ctx context.Context, nodeID string, make func(*membership.Keeper, context.Context, membership.NodeID) error) (uint64, error) {
-	if err := h.requireLeader(); err != nil {
+// changeMember makes one membership change and returns the log index of the resulting configuration.
+func (a *localAdmin) changeMember(ctx context.Context, nodeID string,
+	change func(*membership.Keeper, context.Context, membership.NodeID) error) (uint64, error) {
+	if err := a.requireLeader(); err != nil {
 		return 0, err
 	}
-	before, err := h.node.Configuration()
+	before, err := a.node.Configuration()
 	if err != nil {
 		return 0, err
 	}
 	if _, ok := before.Find(nodeID); !ok {
 		return 0, unknownMember(nodeID)
 	}
-	keeper := h.reconciler()
-	if keeper == nil {
+	reconciler := a.reconciler()
+	if reconciler == nil {
 		return 0, &rpc.MemberError{Reason: rpc.ReasonMemberState, NodeID: nodeID, Err: errSingleNode}
 	}
-	err = make(keeper, ctx, membership.NodeID(nodeID))
+	err = change(reconciler, ctx, membership.NodeID(nodeID))
 	if errors.Is(err, membership.ErrSelf) {
-		// Whoever leads next can do it: the order goes there.
-		if err := h.node.TransferLeadership(ctx, ""); err != nil {
-			return 0, memberStateError(h.node.Identity().NodeID, err)
+		// The leader cannot remove or demote itself. It transfers leadership, and the caller retries on the new leader.
+		if err := a.node.TransferLeadership(ctx, ""); err != nil {
+			return 0, memberStateError(a.node.Identity().NodeID, err)
 		}
 		return 0, notLeader()
 	}
 	if err != nil {
 		return 0, memberError(nodeID, err)
 	}
-	c, err := h.node.Configuration()
+	c, err := a.node.Configuration()
 	return c.Index, err
 }
 
-// Finalize raises the feature level to what every member can do.
-func (h *localAdmin) Finalize(ctx context.Context) (*pb.ClusterFinalizeResponse, error) {
-	if err := h.requireLeader(); err != nil {
+// Finalize raises the feature level to the highest that every member supports.
+func (a *localAdmin) Finalize(ctx context.Context) (*pb.ClusterFinalizeResponse, error) {
+	if err := a.requireLeader(); err != nil {
 		return nil, err
 	}
-	before := h.node.Machine().Store().System().FeatureLevel
-	keeper := h.reconciler()
-	if keeper == nil {
-		if err := h.node.RaiseFeatureLevel(ctx, fsm.FeatureLevel); err != nil {
+	before := a.node.Machine().Store().System().FeatureLevel
+	reconciler := a.reconciler()
+	if reconciler == nil {
+		if err := a.node.RaiseFeatureLevel(ctx, fsm.FeatureLevel); err != nil {
 			return nil, LogError(err)
 		}
 		return &pb.ClusterFinalizeResponse{FeatureLevelBefore: before, FeatureLevel: max(before, fsm.FeatureLevel)}, nil
 	}
-	after, err := keeper.Finalize(ctx)
+	after, err := reconciler.Finalize(ctx)
 	if err != nil {
 		return nil, memberError("", err)
 	}
 	return &pb.ClusterFinalizeResponse{FeatureLevelBefore: before, FeatureLevel: after}, nil
 }
 
-// Jobs are what the leader does by itself.
-func (h *localAdmin) Jobs(context.Context) (*pb.ClusterJobsResponse, error) {
-	if err := h.requireLeader(); err != nil {
+// Jobs lists the leader's background jobs. The first, "chores", is garbage collection.
+func (a *localAdmin) Jobs(context.Context) (*pb.ClusterJobsResponse, error) {
+	if err := a.requireLeader(); err != nil {
 		return nil, err
 	}
-	chore := &pb.ClusterJob{Name: "chores", NodeId: h.node.Identity().NodeID, Detail: "nothing to sweep and nothing to trim"}
-	due, err := h.node.Machine().Chore(h.retention)
+	gc := &pb.ClusterJob{Name: "chores", NodeId: a.node.Identity().NodeID, Detail: "no garbage to collect"}
+	due, err := a.node.Machine().Chore(a.retention)
 	if err != nil {
 		return nil, err
 	}
@@ -218,29 +226,29 @@ func (h *localAdmin) Jobs(context.Context) (*pb.ClusterJobsResponse, error) {
 		if err != nil {
 			return nil, err
 		}
-		chore.Due, chore.Detail = true, "sweeps the rows of a deletion"
+		gc.Due, gc.Detail = true, "removing the rows of deleted data"
 		if _, trims := command.GetOperation().(*logpb.Command_TrimEvents); trims {
-			chore.Detail = "trims events that are past their retention"
+			gc.Detail = "trimming events that are past their retention"
 		}
 	}
-	following, err := h.pausableJobs()
+	pausable, err := a.pausableJobs()
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ClusterJobsResponse{Jobs: append([]*pb.ClusterJob{chore}, following...)}, nil
+	return &pb.ClusterJobsResponse{Jobs: append([]*pb.ClusterJob{gc}, pausable...)}, nil
 }
 
-// pausableJobs are those that can be paused: those that follow events, and duties.
-func (h *localAdmin) pausableJobs() (all []*pb.ClusterJob, err error) {
-	states, err := h.jobs.Status()
+// pausableJobs lists the consumers of the event feed and the periodic jobs (duties).
+func (a *localAdmin) pausableJobs() (all []*pb.ClusterJob, err error) {
+	states, err := a.jobs.Status()
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range states {
-		// The modes have the same numbers here and there.
+		// The two enums of job modes have the same numbers.
 		j := &pb.ClusterJob{Name: s.Name, Mode: pb.ClusterJob_Mode(s.Mode), Behind: s.Behind, Tries: uint32(s.Tries)}
 		if s.Configured {
-			j.NodeId = h.node.Identity().NodeID
+			j.NodeId = a.node.Identity().NodeID
 		}
 		if s.Since != 0 {
 			j.BehindSince = graph.Timestamp(s.Since)
@@ -249,17 +257,17 @@ func (h *localAdmin) pausableJobs() (all []*pb.ClusterJob, err error) {
 		case s.Duty && s.Name == jobs.ArchiveDeletion && s.Mode != logpb.JobMode_JOB_MODE_RUNNING:
 			j.Detail = ArchivesKeptMessage
 		case s.Duty && s.Mode != logpb.JobMode_JOB_MODE_RUNNING:
-			j.Detail = "does nothing until it is resumed"
+			j.Detail = "stopped until it is resumed"
 		case s.Duty:
-			j.Detail = "is at it when there is something to do"
+			j.Detail = "runs when there is work"
 		case !s.Configured:
-			j.Detail = "is not configured on this node; switch it off unless it is to come back: events are kept for it"
+			j.Detail = "not configured on this node; events are retained for it until it is switched off"
 		case s.Failed != nil:
-			j.Failure, j.Detail = s.Failed.Error(), "fails and is tried again: "+s.Failed.Error()
+			j.Failure, j.Detail = s.Failed.Error(), "failing, will be retried: "+s.Failed.Error()
 		case s.Mode == logpb.JobMode_JOB_MODE_PAUSED:
-			j.Detail = "is paused; events are kept for it"
+			j.Detail = "paused; events are retained for it"
 		case s.Mode == logpb.JobMode_JOB_MODE_OFF:
-			j.Detail = "is off; no events are kept for it"
+			j.Detail = "off; no events are retained for it"
 		default:
 			j.Detail = "follows events"
 		}
@@ -269,35 +277,37 @@ func (h *localAdmin) pausableJobs() (all []*pb.ClusterJob, err error) {
 	return all, nil
 }
 
-// SetJob changes the mode of a job that can be paused. Any node can.
-func (h *localAdmin) SetJob(ctx context.Context, req *pb.ClusterSetJobRequest) error {
-	if err := NewLog(h.node).Barrier(ctx, 0); err != nil {
+// SetJob changes the mode of a pausable job. It is a write to the log, so any node can do it.
+func (a *localAdmin) SetJob(ctx context.Context, req *pb.ClusterSetJobRequest) error {
+	if err := NewLog(a.node).Barrier(ctx, 0); err != nil {
 		return err
 	}
-	return h.jobs.SetMode(ctx, req.GetName(), logpb.JobMode(req.GetMode()), req.GetFromOldestEvent())
+	return a.jobs.SetMode(ctx, req.GetName(), logpb.JobMode(req.GetMode()), req.GetFromOldestEvent())
 }
 
-// requireLeader is nil when this node can do what only the leader can.
-func (h *localAdmin) requireLeader() error {
-	if term, _ := h.node.LeadingTerm(); term == 0 {
+// requireLeader returns a NoLeader error unless this node is the leader and ready.
+func (a *localAdmin) requireLeader() error {
+	if term, _ := a.node.LeadingTerm(); term == 0 {
 		return notLeader()
 	}
 	return nil
 }
 
 func notLeader() error {
-	return &rpc.LogError{Kind: rpc.NoLeader, NotProposed: true, Err: errors.New("this node does not lead")}
+	return &rpc.LogError{Kind: rpc.NoLeader, NotProposed: true, Err: errors.New("this node is not the leader")}
 }
 
 func unknownMember(nodeID string) error {
-	return &rpc.MemberError{Reason: rpc.ReasonUnknownMember, NodeID: nodeID, Err: fmt.Errorf("the cluster has no member %s", nodeID)}
+	err := fmt.Errorf("the cluster has no member %s", nodeID)
+	return &rpc.MemberError{Reason: rpc.ReasonUnknownMember, NodeID: nodeID, Err: err}
 }
 
-// ArchivesKeptMessage says why no archive is deleted.
-const ArchivesKeptMessage = "archives are kept, for this graph was restored from a backup and the cluster that it is of may need them, or because somebody has paused it; `memory-graph cluster jobs resume " +
-	jobs.ArchiveDeletion + "` has them be deleted again"
+// ArchivesKeptMessage explains why archives are not deleted, in the list of jobs and in the refusal of a deletion.
+const ArchivesKeptMessage = "archive deletion is paused, by an operator or because this graph was restored " +
+	"from a backup and the original cluster may still need the archives; " +
+	"resume it with `memory-graph cluster jobs resume " + jobs.ArchiveDeletion + "`"
 
-// memberError says in the API's words why a change of the members was not made.
+// memberError translates the error of a membership change into an error of package rpc.
 func memberError(nodeID string, err error) error {
 	var log *cluster.Error
 	reason := rpc.ReasonMemberState

@@ -19,28 +19,28 @@ import (
 // NewLog returns the replicated log of node as the service uses it.
 func NewLog(node *cluster.Node) rpc.Log { return &logAdapter{node: node} }
 
-// logAdapter makes the replicated log what the API writes through.
+// logAdapter implements rpc.Log. Each method calls the node's method of the same name and translates its error.
 type logAdapter struct{ node *cluster.Node }
 
-func (r *logAdapter) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
-	result, err := r.node.Propose(ctx, command)
+func (l *logAdapter) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
+	result, err := l.node.Propose(ctx, command)
 	return result, LogError(err)
 }
 
-func (r *logAdapter) Barrier(ctx context.Context, staleness time.Duration) error {
-	return LogError(r.node.Barrier(ctx, staleness))
+func (l *logAdapter) Barrier(ctx context.Context, staleness time.Duration) error {
+	return LogError(l.node.Barrier(ctx, staleness))
 }
 
-func (r *logAdapter) Ready() error { return LogError(r.node.Ready()) }
+func (l *logAdapter) Ready() error { return LogError(l.node.Ready()) }
 
-// LogError says in the API's words why the log gave no result.
+// LogError translates a [*cluster.Error] into an [*rpc.LogError]. It returns any other error, and nil, unchanged.
 func LogError(err error) error {
 	var failed *cluster.Error
 	if !errors.As(err, &failed) {
 		return err
 	}
 	if failed.Kind == cluster.Interrupted {
-		err = failed.Err // why the caller's time was not enough
+		err = failed.Err // the cause says what the call was waiting for when its context ended
 	}
 	return &rpc.LogError{Kind: logKind(failed.Kind), NotProposed: failed.NotProposed, RetryAfter: failed.RetryAfter, Err: err}
 }
@@ -62,5 +62,5 @@ func logKind(k cluster.Kind) rpc.LogKind {
 	case cluster.Interrupted:
 		return rpc.Interrupted
 	}
-	panic("a kind of log error has no name in the API: " + k.Error())
+	panic("cluster error kind has no rpc.LogKind: " + k.Error())
 }

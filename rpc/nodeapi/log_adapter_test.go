@@ -11,7 +11,7 @@ import (
 
 var errTest = errors.New("disk failed")
 
-func TestEveryReasonOfTheLogHasAKind(t *testing.T) {
+func TestEveryClusterErrorKindIsTranslated(t *testing.T) {
 	for k := cluster.NoLeader; k <= cluster.Removed; k++ {
 		var got *rpc.LogError
 		err := LogError(&cluster.Error{Kind: k, NotProposed: true, RetryAfter: time.Second, Err: errTest})
@@ -24,7 +24,7 @@ func TestEveryReasonOfTheLogHasAKind(t *testing.T) {
 	}
 	defer func() {
 		if recover() == nil {
-			t.Error("an unknown kind was taken for something")
+			t.Error("an unknown kind did not panic")
 		}
 	}()
 	logKind(0)

@@ -20,73 +20,77 @@ import (
 )
 
 const (
-	// memberStatusTimeout is how long a member may take to say how it is.
+	// memberStatusTimeout is how long a member may take to report its status.
 	memberStatusTimeout = 2 * time.Second
-	// maxLeaderSilence is how long ago a voter that is well has heard from the leader at most, and behind how many log entries it lacks.
+	// A member is unhealthy if its last contact with the leader is older than maxLeaderSilence, or if it is more than
+	// maxLag log entries behind.
 	maxLeaderSilence = 5 * time.Second
 	maxLag           = 20_000
 )
 
-// Status tells who leads and who belongs to the cluster, as this node knows it, with or without a leader.
-func (h *localAdmin) Status(ctx context.Context) (*pb.ClusterStatusResponse, error) {
-	s, err := h.node.Status()
+// Status returns this node's view of the leader and the members. It works without a leader.
+func (a *localAdmin) Status(ctx context.Context) (*pb.ClusterStatusResponse, error) {
+	s, err := a.node.Status()
 	if err != nil {
 		return nil, err
 	}
-	sys := h.node.Machine().Store().System()
+	sys := a.node.Machine().Store().System()
 	return &pb.ClusterStatusResponse{
 		ClusterId: s.ClusterID, Leader: s.Leader.NodeID, Term: s.Term, Revision: uint64(fsm.Revision(sys)),
-		Members: h.listMembers(ctx, s), AnsweredBy: s.NodeID, Lineage: fmt.Sprintf("%08x", sys.Lineage), FeatureLevel: sys.FeatureLevel,
+		Members: a.listMembers(ctx, s), AnsweredBy: s.NodeID,
+		Lineage: fmt.Sprintf("%08x", sys.Lineage), FeatureLevel: sys.FeatureLevel,
 	}, nil
 }
 
-// Members tells all that is known of each member.
-func (h *localAdmin) Members(ctx context.Context) (*pb.ClusterMembersResponse, error) {
-	s, err := h.node.Status()
+// Members returns the status of every member.
+func (a *localAdmin) Members(ctx context.Context) (*pb.ClusterMembersResponse, error) {
+	s, err := a.node.Status()
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ClusterMembersResponse{Members: h.listMembers(ctx, s)}, nil
+	return &pb.ClusterMembersResponse{Members: a.listMembers(ctx, s)}, nil
 }
 
-// Health says what is wrong with the cluster.
-func (h *localAdmin) Health(ctx context.Context) (*pb.ClusterHealthResponse, error) {
-	s, err := h.node.Status()
+// Health returns the problems of the cluster and its failure tolerance.
+func (a *localAdmin) Health(ctx context.Context) (*pb.ClusterHealthResponse, error) {
+	s, err := a.node.Status()
 	if err != nil {
 		return nil, err
 	}
-	if h.members != nil {
-		if why := h.members.Outside(); why != "" {
+	if a.members != nil {
+		if why := a.members.Outside(); why != "" {
 			return &pb.ClusterHealthResponse{Problems: []string{why}}, nil
 		}
 	}
-	return clusterHealth(s.Leader.NodeID, h.listMembers(ctx, s)), nil
+	return clusterHealth(s.Leader.NodeID, a.listMembers(ctx, s)), nil
 }
 
-// clusterHealth judges members.
+// clusterHealth derives the cluster's health from the status of its members.
 func clusterHealth(leader string, members []*pb.ClusterMember) *pb.ClusterHealthResponse {
 	r := &pb.ClusterHealthResponse{Leader: leader}
 	for _, m := range members {
-		well := m.Problem == ""
+		healthy := m.Problem == ""
 		if m.Role == pb.ClusterMember_ROLE_VOTER && m.State != pb.ClusterMember_STATE_JOINING {
 			r.Voters++
-			if well {
+			if healthy {
 				r.VotersWell++
 			}
 		}
-		if !well {
+		if !healthy {
 			r.Problems = append(r.Problems, fmt.Sprintf("%s at %s: %s", m.Id, m.Address, m.Problem))
 		}
 	}
 	r.FailureTolerance = r.VotersWell - (r.Voters/2 + 1)
 	if leader != "" && r.FailureTolerance >= 0 && slices.ContainsFunc(members, isUnreachableVoter) {
-		r.Problems = append(r.Problems, "for a voter that does not come back start a new node that joins, or take it out: memory-graph cluster remove NODE")
+		r.Problems = append(r.Problems, "if a voter is permanently lost, join a new node to replace it, "+
+			"or remove it: memory-graph cluster remove NODE")
 	}
 	if leader == "" {
-		r.Problems = append([]string{"nobody leads: writes and linearizable reads wait"}, r.Problems...)
+		r.Problems = append([]string{"no leader: writes and linearizable reads are blocked"}, r.Problems...)
 	}
 	if r.FailureTolerance < 0 {
-		r.Problems = append([]string{fmt.Sprintf("%d of %d voters are well, %d are needed", r.VotersWell, r.Voters, r.Voters/2+1)}, r.Problems...)
+		noQuorum := fmt.Sprintf("%d of %d voters are healthy, %d are needed", r.VotersWell, r.Voters, r.Voters/2+1)
+		r.Problems = append([]string{noQuorum}, r.Problems...)
 	}
 	r.Healthy = len(r.Problems) == 0
 	return r
@@ -96,17 +100,20 @@ func isUnreachableVoter(m *pb.ClusterMember) bool {
 	return m.Role == pb.ClusterMember_ROLE_VOTER && m.State == pb.ClusterMember_STATE_UNREACHABLE
 }
 
-// listMembers asks every member, and every node that is about to become one, how it is.
-func (h *localAdmin) listMembers(ctx context.Context, s cluster.Status) []*pb.ClusterMember {
+// listMembers returns the members, and the nodes that gossip reports as joining, each with its current status.
+func (a *localAdmin) listMembers(ctx context.Context, s cluster.Status) []*pb.ClusterMember {
 	live := map[string]membership.Server{}
-	if h.members != nil {
-		for _, server := range h.members.Servers() {
+	if a.members != nil {
+		for _, server := range a.members.Servers() {
 			live[string(server.ID)] = server
 		}
 	}
 	var members []*pb.ClusterMember
 	for _, server := range s.Members.Servers {
-		m := &pb.ClusterMember{Id: server.NodeID, Address: server.Address, Role: pb.ClusterMember_ROLE_NON_VOTER, ApiAddress: live[server.NodeID].API}
+		m := &pb.ClusterMember{
+			Id: server.NodeID, Address: server.Address, Role: pb.ClusterMember_ROLE_NON_VOTER,
+			ApiAddress: live[server.NodeID].API,
+		}
 		if server.Voter {
 			m.Role = pb.ClusterMember_ROLE_VOTER
 		}
@@ -116,17 +123,18 @@ func (h *localAdmin) listMembers(ctx context.Context, s cluster.Status) []*pb.Cl
 		ours := server.ClusterID == "" || server.ClusterID == s.ClusterID && server.Role != membership.RoleRemoved
 		if _, member := s.Members.Find(string(server.ID)); !member && ours {
 			members = append(members, &pb.ClusterMember{
-				Id: string(server.ID), Address: server.Address, Role: pb.ClusterMember_ROLE_NON_VOTER, State: pb.ClusterMember_STATE_JOINING, ApiAddress: server.API,
+				Id: string(server.ID), Address: server.Address, Role: pb.ClusterMember_ROLE_NON_VOTER,
+				State: pb.ClusterMember_STATE_JOINING, ApiAddress: server.API,
 			})
 		}
 	}
-	slices.SortFunc(members, func(a, b *pb.ClusterMember) int { return cmp.Compare(a.Id, b.Id) })
-	h.fillStatuses(ctx, s, members)
+	slices.SortFunc(members, func(x, y *pb.ClusterMember) int { return cmp.Compare(x.Id, y.Id) })
+	a.fillStatuses(ctx, s, members)
 	return members
 }
 
-// fillStatuses fills in what the members say of themselves.
-func (h *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members []*pb.ClusterMember) {
+// fillStatuses queries all members concurrently and fills in their status.
+func (a *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members []*pb.ClusterMember) {
 	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()
 	replies := make([]*peerpb.StatusReply, len(members))
@@ -134,7 +142,7 @@ func (h *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members
 	var waiting sync.WaitGroup
 	for i, m := range members {
 		if m.Id != s.NodeID {
-			waiting.Go(func() { replies[i], problems[i] = h.node.PeerStatus(ctx, m.Id, m.Address) })
+			waiting.Go(func() { replies[i], problems[i] = a.node.PeerStatus(ctx, m.Id, m.Address) })
 		}
 	}
 	waiting.Wait()
@@ -144,48 +152,50 @@ func (h *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members
 	}
 	for i, m := range members {
 		if m.Id == s.NodeID {
-			h.fillLocalStatus(s, m, leader)
+			a.fillLocalStatus(s, m, leader)
 		} else {
 			fillPeerStatus(m, replies[i], problems[i], leader)
 		}
-		// Of one that says nothing nobody knows what it has: it may be nothing.
+		// An unreachable member reports no applied index, so its lag is the worst case.
 		m.Lag = committed - min(committed, m.Applied)
 		if m.Problem == "" && m.Lag > maxLag {
-			m.Problem = fmt.Sprintf("it lags %d log entries behind", m.Lag)
+			m.Problem = fmt.Sprintf("lagging by %d log entries", m.Lag)
 		}
 	}
 }
 
-// quarantinedPrefix begins what is said of a member in quarantine.
-const quarantinedPrefix = "it is in quarantine: "
+// quarantinedPrefix begins the problem text of a quarantined member.
+const quarantinedPrefix = "quarantined: "
 
-// fillLocalStatus is what this node says of itself. leader is whom anybody follows, empty when nobody leads: then hearing from none is
-// nobody's own problem, and whoever answers can vote.
-func (h *localAdmin) fillLocalStatus(s cluster.Status, m *pb.ClusterMember, leader string) {
-	m.State, m.Applied, m.Version, m.MaxFeatureLevel = raftState(s.State), s.Applied, h.version, fsm.FeatureLevel
+// fillLocalStatus fills in the status of this node. leader is the leader according to any member, or empty if there is
+// none. Without a leader, lack of contact is not a member's own problem: any member that responds can vote.
+func (a *localAdmin) fillLocalStatus(s cluster.Status, m *pb.ClusterMember, leader string) {
+	m.State, m.Applied, m.Version, m.MaxFeatureLevel = raftState(s.State), s.Applied, a.version, fsm.FeatureLevel
 	m.LastContact = lastContact(s.LastContact)
-	if h.members == nil {
-		m.Address = "" // Raft's name for a node that nobody dials
+	if a.members == nil {
+		m.Address = "" // the Raft address of a single node is a placeholder that is never dialled
 	}
-	switch why := h.node.Unfit(); {
+	switch why := a.node.Unfit(); {
 	case errors.Is(why, cluster.Quarantined):
 		m.Problem = quarantinedPrefix + errors.Unwrap(why).Error()
 	case why != nil:
 		m.Problem = errors.Unwrap(why).Error()
 	case s.Disk.Refusing:
-		m.Problem = "its disk is too full for writes"
+		m.Problem = "disk too full for writes"
 	case leader != "" && leader != s.NodeID && s.LastContact > maxLeaderSilence:
-		m.Problem = fmt.Sprintf("it last heard from the leader %v ago", s.LastContact.Round(time.Millisecond))
+		m.Problem = fmt.Sprintf("last contact with the leader %v ago", s.LastContact.Round(time.Millisecond))
 	}
 }
 
-// fillPeerStatus is what another node says of itself, or that it says nothing.
+// fillPeerStatus fills in the status of another node from its reply, or marks it unreachable. See fillLocalStatus for
+// leader.
 func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leader string) {
 	if err != nil {
-		m.State, m.Problem = pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: "+trimGRPCPrefix(err)
+		m.State, m.Problem = pb.ClusterMember_STATE_UNREACHABLE, "unreachable: "+trimGRPCPrefix(err)
 		return
 	}
-	m.Applied, m.Version, m.ReadReplica, m.MaxFeatureLevel = r.GetApplied(), r.GetVersion(), r.GetReadReplica(), r.GetMaxFeatureLevel()
+	m.Applied, m.Version = r.GetApplied(), r.GetVersion()
+	m.ReadReplica, m.MaxFeatureLevel = r.GetReadReplica(), r.GetMaxFeatureLevel()
 	m.LastContact = lastContact(time.Duration(r.GetLastContact()))
 	if m.State == pb.ClusterMember_STATE_JOINING {
 		return
@@ -195,18 +205,18 @@ func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leade
 	case r.GetQuarantine() != "":
 		m.Problem = quarantinedPrefix + r.GetQuarantine()
 	case !r.GetHasRoom():
-		m.Problem = "its disk is too full for writes"
+		m.Problem = "disk too full for writes"
 	case leader == "":
 	case m.Id != leader && last < 0:
-		m.Problem = "it has not heard from the leader"
+		m.Problem = "no contact with the leader"
 	case m.Id != leader && last > maxLeaderSilence:
-		m.Problem = fmt.Sprintf("it last heard from the leader %v ago", last.Round(time.Millisecond))
+		m.Problem = fmt.Sprintf("last contact with the leader %v ago", last.Round(time.Millisecond))
 	case r.GetLeaderId() != "" && r.GetLeaderId() != leader:
-		m.Problem = "it follows " + r.GetLeaderId()
+		m.Problem = "follows a different leader: " + r.GetLeaderId()
 	}
 }
 
-// trimGRPCPrefix is an error without what gRPC puts around it, once or twice.
+// trimGRPCPrefix returns the text of err without the one or two layers of prefixes that gRPC adds.
 func trimGRPCPrefix(err error) string {
 	text := err.Error()
 	if at := strings.LastIndex(text, "desc = "); at >= 0 {

@@ -25,8 +25,8 @@ func TestHealthOfMembers(t *testing.T) {
 	}{
 		{"a", []*pb.ClusterMember{voter("a", ""), voter("b", ""), voter("c", "")}, true, 3, 1, ""},
 		{"a", []*pb.ClusterMember{voter("a", ""), voter("b", ""), voter("c", "gone")}, false, 2, 0, "gone"},
-		{"", []*pb.ClusterMember{voter("a", ""), voter("b", "gone"), voter("c", "gone")}, false, 1, -1, "1 of 3 voters are well, 2 are needed"},
-		{"", []*pb.ClusterMember{voter("a", "")}, false, 1, 0, "nobody leads"},
+		{"", []*pb.ClusterMember{voter("a", ""), voter("b", "gone"), voter("c", "gone")}, false, 1, -1, "1 of 3 voters are healthy, 2 are needed"},
+		{"", []*pb.ClusterMember{voter("a", "")}, false, 1, 0, "no leader"},
 		{"a", []*pb.ClusterMember{voter("a", ""), {Id: "r", Role: pb.ClusterMember_ROLE_NON_VOTER, Problem: "gone"}}, false, 1, 0, "gone"},
 	}
 	for i, tt := range tests {
@@ -41,11 +41,11 @@ func TestHealthOfMembers(t *testing.T) {
 	}
 }
 
-// TestHealthTellsHowToReplaceAVoter that does not answer, as long as the others can do without it.
-func TestHealthTellsHowToReplaceAVoter(t *testing.T) {
+// TestHealthExplainsHowToReplaceAVoter that is unreachable, as long as the others have a quorum.
+func TestHealthExplainsHowToReplaceAVoter(t *testing.T) {
 	members := []*pb.ClusterMember{
 		{Id: "a", Role: pb.ClusterMember_ROLE_VOTER}, {Id: "b", Role: pb.ClusterMember_ROLE_VOTER},
-		{Id: "c", Role: pb.ClusterMember_ROLE_VOTER, State: pb.ClusterMember_STATE_UNREACHABLE, Problem: "it does not answer"},
+		{Id: "c", Role: pb.ClusterMember_ROLE_VOTER, State: pb.ClusterMember_STATE_UNREACHABLE, Problem: "unreachable"},
 	}
 	tells := func(h *pb.ClusterHealthResponse) bool {
 		return strings.Contains(strings.Join(h.Problems, "\n"), "cluster remove NODE")
@@ -54,11 +54,11 @@ func TestHealthTellsHowToReplaceAVoter(t *testing.T) {
 		t.Errorf("got %v, want the command", h)
 	}
 	if h := clusterHealth("", members[1:]); tells(h) {
-		t.Errorf("nobody leads, and it would be refused: got %v", h)
+		t.Errorf("without a leader the removal would be refused: got %v", h)
 	}
 }
 
-func TestWhatAPeerTells(t *testing.T) {
+func TestFillPeerStatus(t *testing.T) {
 	good := func(change func(*peerpb.StatusReply)) *peerpb.StatusReply {
 		r := &peerpb.StatusReply{State: "Follower", LeaderId: "a", HasRoom: true, LastContact: 1e6, Applied: 5, Version: "v1"}
 		change(r)
@@ -71,15 +71,15 @@ func TestWhatAPeerTells(t *testing.T) {
 		want  string
 	}{
 		{good(func(*peerpb.StatusReply) {}), nil, pb.ClusterMember_STATE_FOLLOWER, ""},
-		{nil, status.Error(codes.Unavailable, "no route"), pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: no route"},
-		{nil, errors.New("plain"), pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: plain"},
-		{good(func(r *peerpb.StatusReply) { r.HasRoom = false }), nil, pb.ClusterMember_STATE_FOLLOWER, "disk is too full"},
-		{good(func(r *peerpb.StatusReply) { r.LastContact = -1 }), nil, pb.ClusterMember_STATE_FOLLOWER, "has not heard from the leader"},
-		{good(func(r *peerpb.StatusReply) { r.LastContact = 6e9 }), nil, pb.ClusterMember_STATE_FOLLOWER, "last heard from the leader 6s ago"},
-		{good(func(r *peerpb.StatusReply) { r.LeaderId = "c" }), nil, pb.ClusterMember_STATE_FOLLOWER, "it follows c"},
+		{nil, status.Error(codes.Unavailable, "no route"), pb.ClusterMember_STATE_UNREACHABLE, "unreachable: no route"},
+		{nil, errors.New("plain"), pb.ClusterMember_STATE_UNREACHABLE, "unreachable: plain"},
+		{good(func(r *peerpb.StatusReply) { r.HasRoom = false }), nil, pb.ClusterMember_STATE_FOLLOWER, "disk too full"},
+		{good(func(r *peerpb.StatusReply) { r.LastContact = -1 }), nil, pb.ClusterMember_STATE_FOLLOWER, "no contact with the leader"},
+		{good(func(r *peerpb.StatusReply) { r.LastContact = 6e9 }), nil, pb.ClusterMember_STATE_FOLLOWER, "last contact with the leader 6s ago"},
+		{good(func(r *peerpb.StatusReply) { r.LeaderId = "c" }), nil, pb.ClusterMember_STATE_FOLLOWER, "follows a different leader: c"},
 		{good(func(r *peerpb.StatusReply) { r.State = "Candidate" }), nil, pb.ClusterMember_STATE_CANDIDATE, ""},
 		{nil, errors.New(`rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing: dial tcp 10.0.0.1:50052: refused"`),
-			pb.ClusterMember_STATE_UNREACHABLE, "it does not answer: dial tcp 10.0.0.1:50052: refused"},
+			pb.ClusterMember_STATE_UNREACHABLE, "unreachable: dial tcp 10.0.0.1:50052: refused"},
 		{good(func(r *peerpb.StatusReply) { r.State = "Shutdown" }), nil, pb.ClusterMember_STATE_UNSPECIFIED, ""},
 	}
 	for i, tt := range tests {
@@ -91,6 +91,6 @@ func TestWhatAPeerTells(t *testing.T) {
 	}
 	silent := &pb.ClusterMember{Id: "b"}
 	if fillPeerStatus(silent, good(func(r *peerpb.StatusReply) { r.LeaderId, r.LastContact = "", 6e9 }), nil, ""); silent.Problem != "" {
-		t.Errorf("where nobody leads, one that answers could vote: %v", silent)
+		t.Errorf("without a leader, a member that responds can vote: %v", silent)
 	}
 }

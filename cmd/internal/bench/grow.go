@@ -15,14 +15,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
 
-// GrowOptions are what the command's flags are read into.
+// GrowOptions configure [Runner.Grow]. Small and Nodes are the two sizes of the graph, in prompts.
 type GrowOptions struct {
 	load.Options
 	Small, Nodes int64
 	DataDir      string
 }
 
-// A GrowReport is what grow prints.
+// A GrowReport is the result of [Runner.Grow].
 type GrowReport struct {
 	Server       ServerInfo  `json:"server"`
 	Acknowledged int64       `json:"acknowledged"`
@@ -30,7 +30,7 @@ type GrowReport struct {
 	Growth       GrowFigures `json:"growth"`
 }
 
-// GrowFigures is one server at two sizes.
+// GrowFigures are the measurements of one server at two sizes.
 type GrowFigures struct {
 	Small   int64      `json:"small_nodes"`
 	Large   int64      `json:"large_nodes"`
@@ -48,14 +48,14 @@ type GrowFigures struct {
 // diskBytes are the bytes on disk of each keyspace.
 type diskBytes map[string]int64
 
-// A GrowCost is the time of one call, at both sizes, milliseconds.
+// A GrowCost is the latency of one call at both sizes, in milliseconds.
 type GrowCost struct {
 	Call  string       `json:"call"`
 	Small load.Latency `json:"small_ms"`
 	Large load.Latency `json:"large_ms"`
 }
 
-// A growRun is one run of grow.
+// A growRun is the state of one run of Grow.
 type growRun struct {
 	*Runner
 	GrowOptions
@@ -71,8 +71,8 @@ func (b *Runner) Grow(ctx context.Context, f GrowOptions, serverFlags []string) 
 	if g.server, err = b.startServer(ctx, f.DataDir, serverFlags); err != nil {
 		return report, err
 	}
-	folder := g.server.dir
-	defer closing(&err, func() error { return os.RemoveAll(folder) })
+	dir := g.server.dir
+	defer closing(&err, func() error { return os.RemoveAll(dir) })
 	defer closing(&err, func() error {
 		if g.server == nil {
 			return nil
@@ -104,7 +104,7 @@ func (g *growRun) run(ctx context.Context) (err error) {
 	}
 	held := g.growth.Held()
 	if g.report.ReadBack, err = g.growth.ReadBack(ctx); err != nil {
-		return fmt.Errorf("no figure: %w", err)
+		return fmt.Errorf("read back, no result reported: %w", err)
 	}
 	g.report.Acknowledged = g.growth.Acknowledged()
 	figures.RSS, figures.Content, figures.IDs = g.growth.RSS(), held.Content, held.IDs
@@ -138,7 +138,7 @@ func (g *growRun) measure(ctx context.Context) (err error) {
 	return nil
 }
 
-// restart ends the server and starts it again. It returns how long the start took, milliseconds.
+// restart stops the server with end and starts it again. It returns the time to ready in milliseconds.
 func (g *growRun) restart(ctx context.Context, end func(*serverProcess) error) (float64, error) {
 	server := g.server
 	g.server = nil
@@ -156,9 +156,9 @@ func (g *growRun) restart(ctx context.Context, end func(*serverProcess) error) (
 	return took.Seconds() * 1000, g.growth.Connect(ctx, server.address, server.process)
 }
 
-// measureDisk compacts the store of the stopped server and adds up what it takes on disk.
-func (g *growRun) measureDisk(ctx context.Context, folder string) (err error) {
-	rows, err := store.OpenPebble(identity.Folder(folder).Store(), store.Options{})
+// measureDisk compacts the store of the stopped server and sums its size on disk.
+func (g *growRun) measureDisk(ctx context.Context, dir string) (err error) {
+	rows, err := store.OpenPebble(identity.Folder(dir).Store(), store.Options{})
 	if err != nil {
 		return err
 	}
@@ -181,21 +181,30 @@ func (g *growRun) measureDisk(ctx context.Context, folder string) (err error) {
 	return nil
 }
 
+// Text formats the report for a terminal.
 func (r GrowReport) Text() string {
 	f := r.Growth
 	rows := [][]string{}
 	for _, c := range f.Costs {
-		rows = append(rows, []string{c.Call, fmt.Sprintf("%.3f ms", c.Small.P50), fmt.Sprintf("%.3f ms", c.Large.P50), fmt.Sprintf("%.2f", c.Large.P50/c.Small.P50)})
+		rows = append(rows, []string{
+			c.Call, fmt.Sprintf("%.3f ms", c.Small.P50), fmt.Sprintf("%.3f ms", c.Large.P50),
+			fmt.Sprintf("%.2f", c.Large.P50/c.Small.P50),
+		})
 	}
-	costs := render.Table([]string{"p50 of", fmt.Sprintf("%d prompts", f.Small), fmt.Sprintf("%d prompts", f.Large), "times"}, rows)
+	heading := []string{"p50 of", fmt.Sprintf("%d prompts", f.Small), fmt.Sprintf("%d prompts", f.Large), "ratio"}
+	costs := render.Table(heading, rows)
 	var spaces []string
 	for name, bytes := range f.Spaces {
 		spaces = append(spaces, fmt.Sprintf("%s %.1f MiB", name, float64(bytes)/(1<<20)))
 	}
 	slices.Sort(spaces)
-	return costs + "\n\n" + render.Fields("server", r.Server.String(), "loaded at", fmt.Sprintf("%.0f prompts a second", f.Loaded),
-		"memory", fmt.Sprintf("server %d MiB at most", f.RSS>>20),
+	return costs + "\n\n" + render.Fields("server", r.Server.String(),
+		"loaded at", fmt.Sprintf("%.0f prompts/s", f.Loaded),
+		"memory", fmt.Sprintf("server %d MiB peak", f.RSS>>20),
 		"ready", fmt.Sprintf("%.0f ms after a kill, %.0f ms after a stop", f.Killed, f.Restart),
-		"graph on disk", fmt.Sprintf("%.1f MiB, %.2f × contents (%.1f MiB) and ids (%.1f MiB)", float64(f.OnDisk)/(1<<20), float64(f.OnDisk)/float64(f.Content+f.IDs), float64(f.Content)/(1<<20), float64(f.IDs)/(1<<20)),
-		"by keyspace", strings.Join(spaces, "\n"), "read back", fmt.Sprintf("%d of %d acknowledged writes", r.ReadBack, r.Acknowledged))
+		"graph on disk", fmt.Sprintf("%.1f MiB, %.2f × contents (%.1f MiB) and ids (%.1f MiB)",
+			float64(f.OnDisk)/(1<<20), float64(f.OnDisk)/float64(f.Content+f.IDs),
+			float64(f.Content)/(1<<20), float64(f.IDs)/(1<<20)),
+		"by keyspace", strings.Join(spaces, "\n"),
+		"read back", fmt.Sprintf("%d of %d acknowledged writes", r.ReadBack, r.Acknowledged))
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
 
-// A ServerInfo is what a figure has to say of its server. Empty fields are unknown.
+// ServerInfo describes the measured server in a report. An empty field is unknown.
 type ServerInfo struct {
 	Version string `json:"version,omitempty"`
 	Fsync   string `json:"fsync,omitempty"`
@@ -27,10 +27,10 @@ type ServerInfo struct {
 	Flags   string `json:"flags,omitempty"`
 }
 
-// String is one line.
+// String formats the description as one line.
 func (s ServerInfo) String() string {
 	if s.Fsync == "" {
-		return "not started here"
+		return "external"
 	}
 	text := fmt.Sprintf("%s, fsync %s, log %s, Raft timing %s", s.Version, s.Fsync, s.Log, s.Timing)
 	if s.Flags != "" {
@@ -39,38 +39,44 @@ func (s ServerInfo) String() string {
 	return text
 }
 
-// A serverProcess is a server in a process of its own.
+// A serverProcess is a server that runs as a child process.
 type serverProcess struct {
 	ServerInfo
 	address string
 	process load.Process
 	command *exec.Cmd
 	dir     string
-	// output is closed when the process has closed its own.
+	// output is closed when the child has closed its standard output.
 	output chan struct{}
 }
 
-// startServer starts this program as a server in a new folder and waits until it is ready.
+// startServer starts this program as a server in a new directory under parent, and waits until it is ready.
 func (b *Runner) startServer(ctx context.Context, parent string, flags []string) (*serverProcess, error) {
-	folder, err := os.MkdirTemp(parent, "memory-graph-bench-")
+	dir, err := os.MkdirTemp(parent, "memory-graph-bench-")
 	if err != nil {
 		return nil, err
 	}
-	s, err := b.startServerIn(ctx, folder, flags)
+	s, err := b.startServerIn(ctx, dir, flags)
 	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(folder))
+		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	return s, nil
 }
 
-// startServerIn starts this program as a server on a folder and waits until it is ready.
-func (b *Runner) startServerIn(ctx context.Context, folder string, flags []string) (*serverProcess, error) {
+// startServerIn starts this program as a server on the data directory dir, and waits until it is ready.
+func (b *Runner) startServerIn(ctx context.Context, dir string, flags []string) (*serverProcess, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	args := append([]string{"dev", "--data-dir", folder, "--grpc-port", "0", "--metrics-port", "0", "--log-level", "error", "--max-connections-per-address", "0"}, flags...)
-	s := &serverProcess{dir: folder, command: exec.Command(self, args...), output: make(chan struct{}), ServerInfo: describeServer(b.Version, flags)}
+	args := append([]string{
+		"dev", "--data-dir", dir, "--grpc-port", "0", "--metrics-port", "0", "--log-level", "error",
+		"--max-connections-per-address", "0",
+	}, flags...)
+	s := &serverProcess{
+		ServerInfo: describeServer(b.Version, flags),
+		dir:        dir, command: exec.Command(self, args...), output: make(chan struct{}),
+	}
 	s.command.Stderr = b.Stderr
 	process.KillWithParent(s.command)
 	stdout, err := s.command.StdoutPipe()
@@ -88,7 +94,7 @@ func (b *Runner) startServerIn(ctx context.Context, folder string, flags []strin
 	return s, nil
 }
 
-// describeServer says what the flags make of a server.
+// describeServer describes the server that the flags configure.
 func describeServer(version string, flags []string) ServerInfo {
 	t := cluster.LAN()
 	s := ServerInfo{
@@ -101,7 +107,7 @@ func describeServer(version string, flags []string) ServerInfo {
 	return s
 }
 
-// awaitReady reads the address from the line that the server prints when it serves.
+// awaitReady returns the API address from the server's ready line.
 func (s *serverProcess) awaitReady(ctx context.Context, stdout io.Reader) (string, error) {
 	addresses := make(chan string, 1)
 	go func() {
@@ -117,16 +123,16 @@ func (s *serverProcess) awaitReady(ctx context.Context, stdout io.Reader) (strin
 	case address := <-addresses:
 		return address, nil
 	case <-s.output:
-		return "", errors.New("the server that was started ended before it was ready")
+		return "", errors.New("the benchmark server exited before it was ready")
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
 }
 
-// stop ends the process and removes its folder.
+// stop terminates the process and removes its data directory.
 func (s *serverProcess) stop() error { return errors.Join(s.terminate(), os.RemoveAll(s.dir)) }
 
-// terminate asks the process to stop and waits until it has.
+// terminate sends SIGTERM and waits for the process to exit. It kills the process after process.StopTimeout.
 func (s *serverProcess) terminate() error {
 	err := s.command.Process.Signal(syscall.SIGTERM)
 	kill := time.AfterFunc(process.StopTimeout, func() { _ = s.command.Process.Kill() })
@@ -139,10 +145,10 @@ func (s *serverProcess) terminate() error {
 	return nil
 }
 
-// kill ends the process at once, as a crash does.
+// kill kills the process, which simulates a crash.
 func (s *serverProcess) kill() error {
 	err := s.command.Process.Kill()
 	<-s.output
-	_ = s.command.Wait() // it was killed
+	_ = s.command.Wait() // the error only says that it was killed
 	return err
 }

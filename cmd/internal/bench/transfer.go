@@ -13,14 +13,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
 
-// TransferOptions are what the command's flags are read into.
+// TransferOptions configure [Runner.Transfer].
 type TransferOptions struct {
 	load.Options
 	Nodes   int64
 	DataDir string
 }
 
-// A TransferReport is what transfer prints.
+// A TransferReport is the result of [Runner.Transfer].
 type TransferReport struct {
 	Server       ServerInfo `json:"server"`
 	Nodes        int64      `json:"nodes"`
@@ -34,21 +34,23 @@ type TransferReport struct {
 	ReadBack     int64      `json:"read_back"`
 }
 
+// Text formats the report for a terminal.
 func (r TransferReport) Text() string {
-	return render.Fields("server", r.Server.String(), "graph", fmt.Sprintf("%d nodes, %d edges, %d MiB of JSON Lines", r.Nodes, r.Edges, r.FileBytes>>20),
-		"export", fmt.Sprintf("%.0f nodes a second", r.Exported), "import", fmt.Sprintf("%.0f nodes a second", r.Imported),
-		"CPU", fmt.Sprintf("server %.2f cores while importing, %.1f µs a node", r.ServerCores, r.ServerCPU),
+	return render.Fields("server", r.Server.String(),
+		"graph", fmt.Sprintf("%d nodes, %d edges, %d MiB of JSON Lines", r.Nodes, r.Edges, r.FileBytes>>20),
+		"export", fmt.Sprintf("%.0f nodes/s", r.Exported), "import", fmt.Sprintf("%.0f nodes/s", r.Imported),
+		"CPU", fmt.Sprintf("server %.2f cores while importing, %.1f µs per node", r.ServerCores, r.ServerCPU),
 		"read back", fmt.Sprintf("%d of %d acknowledged writes", r.ReadBack, r.Acknowledged))
 }
 
 // Transfer measures an export from one server and the import into another. Both are started with serverFlags.
-func (b *Runner) Transfer(ctx context.Context, f TransferOptions, serverFlags []string) (report TransferReport, err error) {
-	folder, err := os.MkdirTemp(f.DataDir, "memory-graph-bench-")
+func (b *Runner) Transfer(ctx context.Context, opts TransferOptions, serverFlags []string) (report TransferReport, err error) {
+	dir, err := os.MkdirTemp(opts.DataDir, "memory-graph-bench-")
 	if err != nil {
 		return report, err
 	}
-	defer closing(&err, func() error { return os.RemoveAll(folder) })
-	report, err = b.transferThrough(ctx, f, filepath.Join(folder, "graph.jsonl"), serverFlags)
+	defer closing(&err, func() error { return os.RemoveAll(dir) })
+	report, err = b.transferThrough(ctx, opts, filepath.Join(dir, "graph.jsonl"), serverFlags)
 	if err != nil {
 		return report, err
 	}
@@ -56,26 +58,27 @@ func (b *Runner) Transfer(ctx context.Context, f TransferOptions, serverFlags []
 }
 
 // transferThrough fills one server, exports it to the file, and imports that into another.
-func (b *Runner) transferThrough(ctx context.Context, f TransferOptions, file string, args []string) (r TransferReport, err error) {
-	from, err := b.startServer(ctx, f.DataDir, args)
+func (b *Runner) transferThrough(ctx context.Context, opts TransferOptions, file string,
+	args []string) (r TransferReport, err error) {
+	from, err := b.startServer(ctx, opts.DataDir, args)
 	if err != nil {
 		return r, err
 	}
 	defer closing(&err, from.stop)
-	f.Address, f.Server = from.address, from.process
-	growth, err := load.NewGrowth(ctx, f.Options)
+	opts.Address, opts.Server = from.address, from.process
+	growth, err := load.NewGrowth(ctx, opts.Options)
 	if err != nil {
 		return r, err
 	}
 	defer growth.Close()
-	if _, err := growth.Fill(ctx, f.Nodes); err != nil {
+	if _, err := growth.Fill(ctx, opts.Nodes); err != nil {
 		return r, err
 	}
 	exported, err := b.timed(ctx, "export", "--address", from.address, "-o", file)
 	if err != nil {
 		return r, err
 	}
-	to, err := b.startServer(ctx, f.DataDir, args)
+	to, err := b.startServer(ctx, opts.DataDir, args)
 	if err != nil {
 		return r, err
 	}
@@ -91,7 +94,7 @@ func (b *Runner) transferThrough(ctx context.Context, f TransferOptions, file st
 		Server: to.ServerInfo, Nodes: held.Nodes, Edges: held.Edges, Acknowledged: growth.Acknowledged(),
 		Exported: float64(held.Nodes) / exported.Seconds(), Imported: float64(held.Nodes) / imported.Seconds(),
 	}
-	if err == nil && err3 == nil { // else nobody knows what it used
+	if err == nil && err3 == nil { // otherwise the CPU usage is unknown
 		used := (after.CPU - before.CPU).Seconds()
 		r.ServerCores, r.ServerCPU = used/imported.Seconds(), used*1e6/float64(held.Nodes)
 	}
@@ -101,12 +104,12 @@ func (b *Runner) transferThrough(ctx context.Context, f TransferOptions, file st
 	}
 	r.FileBytes = info.Size()
 	if r.ReadBack, err = growth.ReadBack(ctx); err != nil {
-		return r, fmt.Errorf("no figure: %w", err)
+		return r, fmt.Errorf("read back, no result reported: %w", err)
 	}
 	return r, nil
 }
 
-// timed runs this program as a process of its own and takes its time.
+// timed runs this program as a child process and returns the elapsed time.
 func (b *Runner) timed(ctx context.Context, args ...string) (time.Duration, error) {
 	self, err := os.Executable()
 	if err != nil {

@@ -31,7 +31,7 @@ type Runner struct {
 	Dial func(address string) (*client.Client, error)
 }
 
-// WorkloadOptions are what the command's flags are read into.
+// WorkloadOptions configure [Runner.Workload].
 type WorkloadOptions struct {
 	load.Options
 	DataDir    string
@@ -40,33 +40,33 @@ type WorkloadOptions struct {
 	Plugins    []string
 }
 
-// Workload runs one workload against f.Address or, if that is empty, against a server that it starts with serverFlags.
-func (b *Runner) Workload(ctx context.Context, f WorkloadOptions, serverFlags []string) (report WorkloadReport, err error) {
+// Workload runs one workload against opts.Address or, if that is empty, a server that it starts with serverFlags.
+func (b *Runner) Workload(ctx context.Context, opts WorkloadOptions, serverFlags []string) (report WorkloadReport, err error) {
 	server := ServerInfo{Version: b.Version}
-	f.Server = processMeter(f.PIDs)
+	opts.Server = processMeter(opts.PIDs)
 	var disk *load.Disk
-	if f.Address == "" {
-		started, err := b.startServer(ctx, f.DataDir, serverFlags)
+	if opts.Address == "" {
+		started, err := b.startServer(ctx, opts.DataDir, serverFlags)
 		if err != nil {
 			return report, err
 		}
 		defer closing(&err, started.stop)
-		f.Address, f.Server, server = started.address, started.process, started.ServerInfo
-		if err := b.enablePlugins(ctx, f.Address, f.Plugins); err != nil {
+		opts.Address, opts.Server, server = started.address, started.process, started.ServerInfo
+		if err := b.enablePlugins(ctx, opts.Address, opts.Plugins); err != nil {
 			return report, err
 		}
-		d, err := load.MeasureDisk(ctx, f.DataDir, f.Size, diskProbeDuration)
+		d, err := load.MeasureDisk(ctx, opts.DataDir, opts.Size, diskProbeDuration)
 		if err != nil {
 			return report, err
 		}
 		disk = &d
 	}
-	stop, err := startCPUProfile(f.CPUProfile)
+	stop, err := startCPUProfile(opts.CPUProfile)
 	if err != nil {
 		return report, err
 	}
 	defer closing(&err, stop)
-	result, err := load.Run(ctx, f.Options)
+	result, err := load.Run(ctx, opts.Options)
 	if err != nil {
 		return report, err
 	}
@@ -74,7 +74,7 @@ func (b *Runner) Workload(ctx context.Context, f WorkloadOptions, serverFlags []
 	return report, nil
 }
 
-// enablePlugins has a server run plugins, in the order of their priorities and names.
+// enablePlugins enables plugins on a server. They run in the order of their priorities and names.
 func (b *Runner) enablePlugins(ctx context.Context, address string, names []string) (err error) {
 	if len(names) == 0 {
 		return nil
@@ -92,7 +92,7 @@ func (b *Runner) enablePlugins(ctx context.Context, address string, names []stri
 	return nil
 }
 
-// processMeter measures processes of this machine; none: nobody measures.
+// processMeter returns a meter of the CPU and memory of local processes, or nil if there are none.
 func processMeter(pids []int) load.Meter {
 	var all load.Processes
 	for _, pid := range pids {
@@ -104,7 +104,7 @@ func processMeter(pids []int) load.Meter {
 	return all
 }
 
-// startCPUProfile starts a CPU profile; no name, no profile.
+// startCPUProfile starts writing a CPU profile to the named file. It does nothing if name is empty.
 func startCPUProfile(name string) (stop func() error, err error) {
 	if name == "" {
 		return func() error { return nil }, nil
@@ -122,16 +122,17 @@ func startCPUProfile(name string) (stop func() error, err error) {
 	}, nil
 }
 
-// A WorkloadReport is a result with the server that it is of.
+// A WorkloadReport is the result of [Runner.Workload], with a description of the server and its disk.
 type WorkloadReport struct {
 	Server ServerInfo `json:"server"`
 	Disk   *load.Disk `json:"disk,omitempty"`
 	load.Result
 }
 
-// diskProbeDuration is how long the log store, and a file, are written to before a run.
+// diskProbeDuration is how long the bare log store, and a plain file, are measured before a run.
 const diskProbeDuration = time.Second
 
+// Text formats the report for a terminal.
 func (r WorkloadReport) Text() string {
 	ms := func(v float64) string { return strconv.FormatFloat(v, 'f', 2, 64) + " ms" }
 	latency := func(l load.Latency) string {
@@ -139,25 +140,27 @@ func (r WorkloadReport) Text() string {
 	}
 	clients := fmt.Sprintf("%d on %d connections", r.Clients, r.Connections)
 	if r.Rate > 0 {
-		clients += fmt.Sprintf(", %g calls a second", r.Rate)
+		clients += fmt.Sprintf(", %g calls/s", r.Rate)
 	}
 	var refused, cpu, memory, above, disk string
 	if r.Disk != nil {
-		disk = fmt.Sprintf("one entry into the log store alone p50 %s; append and sync p50 %s", ms(r.Disk.Log.P50), ms(r.Disk.Sync.P50))
+		disk = fmt.Sprintf("log store append p50 %s; file append and fsync p50 %s", ms(r.Disk.Log.P50), ms(r.Disk.Sync.P50))
 	}
 	if r.Refused > 0 {
 		refused = strconv.FormatInt(r.Refused, 10)
 	}
 	if r.ServerRSS > 0 {
-		cpu = fmt.Sprintf("server %.2f cores, %.1f µs each; client %.2f cores", r.ServerCores, r.ServerCPU, r.ClientCores)
-		memory = fmt.Sprintf("server %d MiB at most, %d MiB more than at the start", r.ServerRSS>>20, r.ServerGrowth>>20)
+		cpu = fmt.Sprintf("server %.2f cores, %.1f µs per operation; client %.2f cores",
+			r.ServerCores, r.ServerCPU, r.ClientCores)
+		memory = fmt.Sprintf("server %d MiB peak, %d MiB above the start", r.ServerRSS>>20, r.ServerGrowth>>20)
 	}
 	if r.Above != nil {
 		above = latency(*r.Above)
 	}
 	return render.Fields("workload", r.Workload, "server", r.Server.String(), "clients", clients,
 		"per second", fmt.Sprintf("%.0f (%d in %.1f s)", r.PerSecond, r.Operations, r.Seconds),
-		"latency", latency(r.Latency), "event after write", above, "refused", refused, "CPU", cpu, "memory", memory, "disk", disk,
+		"latency", latency(r.Latency), "event after write", above, "refused", refused,
+		"CPU", cpu, "memory", memory, "disk", disk,
 		"read back", fmt.Sprintf("%d of %d acknowledged writes", r.ReadBack, r.Acknowledged))
 }
 

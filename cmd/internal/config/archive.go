@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
 
-// Variables that hold secrets themselves.
+// Environment variables that hold a key itself, not the path of a file.
 const (
 	VaultKeyVariable   = "VAULT_API_KEY"
 	ArchiveKeyVariable = "ARCHIVE_KEY"
@@ -29,10 +29,10 @@ const (
 	defaultRetentionDays   = 365
 )
 
-// Archive says where sessions go that leave the graph, and when.
+// Archive holds the settings of archival: the vault, its keys, and when idle sessions are archived.
 type Archive struct {
 	URL, secondURL, keyFile, archiveKeyFile string
-	// keyFromEnv and archiveKeyText are those of the variables.
+	// keyFromEnv and archiveKeyFromEnv are the values of VAULT_API_KEY and ARCHIVE_KEY.
 	keyFromEnv, archiveKeyFromEnv string
 	After, Interval               time.Duration
 	Keep                          bool
@@ -41,26 +41,34 @@ type Archive struct {
 
 func (c *Archive) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.URL, "vault-url", "", "vault for archives: https://host, s3://bucket/prefix or, one folder for all nodes, file:///folder; none if empty (VAULT_URL)")
-	f.StringVar(&c.secondURL, "second-vault-url", "", "vault that takes new archives while the first one has failed again and again; it has the same key")
-	f.StringVar(&c.keyFile, "vault-api-key-file", "", "file with the key for the vault ("+VaultKeyVariable+" holds the key itself)")
-	f.StringVar(&c.archiveKeyFile, "archive-key-file", "", "file with the keys that archives are encrypted with, one a line, the newest first ("+ArchiveKeyVariable+" holds a key itself)")
-	f.DurationVar(&c.After, "archive-after", DefaultArchiveAfter, "archive sessions that nobody has written to for so long, 0 for none")
-	f.DurationVar(&c.Interval, "archive-interval", defaultArchiveInterval, "how often to look for such sessions")
-	f.BoolVar(&c.Keep, "archive-keep", false, "keep sessions in the graph when they are archived")
-	f.IntVar(&c.RetentionDays, "archive-retention-days", defaultRetentionDays, "how long the vault is to keep an archive, 0 for as its policies say")
+	f.StringVar(&c.URL, "vault-url", "",
+		"archive vault: https://host, s3://bucket/prefix, or file:///dir shared by all nodes; "+
+			"empty disables archival (VAULT_URL)")
+	f.StringVar(&c.secondURL, "second-vault-url", "",
+		"failover vault for new archives while the first keeps failing; uses the same API key")
+	f.StringVar(&c.keyFile, "vault-api-key-file", "",
+		"file with the vault's API key (or set the key in "+VaultKeyVariable+")")
+	f.StringVar(&c.archiveKeyFile, "archive-key-file", "",
+		"file with the archive encryption keys, one per line, newest first (or set a key in "+ArchiveKeyVariable+")")
+	f.DurationVar(&c.After, "archive-after", DefaultArchiveAfter,
+		"archive sessions that have had no write for this long; 0 disables")
+	f.DurationVar(&c.Interval, "archive-interval", defaultArchiveInterval, "how often to check for idle sessions")
+	f.BoolVar(&c.Keep, "archive-keep", false, "keep sessions in the graph after archiving them")
+	f.IntVar(&c.RetentionDays, "archive-retention-days", defaultRetentionDays,
+		"how long the vault should retain an archive; 0 leaves it to the vault's policies")
 	_ = cmd.MarkFlagFilename("vault-api-key-file")
 	_ = cmd.MarkFlagFilename("archive-key-file")
 }
 
-// OpenVault opens the vault, nil for none. Nothing is sent yet. Archives on their way lie in the folder spool.
-func (c *Archive) OpenVault(spool string, attempted func(outbound.Attempt)) (vault.Vault, archive.Keys, error) {
+// OpenVault opens the vault and parses the encryption keys. It returns a nil vault if none is configured, and sends no
+// request. Archives in transit are buffered in the directory spool.
+func (c *Archive) OpenVault(spool string, onAttempt func(outbound.Attempt)) (vault.Vault, archive.Keys, error) {
 	if c.URL == "" {
 		if c.secondURL != "" {
-			return nil, nil, errors.New("--second-vault-url names a second vault, and there is no first: name one with --vault-url")
+			return nil, nil, errors.New("--second-vault-url is set without a first vault: set --vault-url")
 		}
 		if cmp.Or(c.keyFile, c.archiveKeyFile, c.keyFromEnv, c.archiveKeyFromEnv) != "" {
-			return nil, nil, errors.New("there is a key for archives, and no vault: name one with --vault-url")
+			return nil, nil, errors.New("a vault or archive key is set without a vault: set --vault-url")
 		}
 		return nil, nil, nil
 	}
@@ -70,19 +78,20 @@ func (c *Archive) OpenVault(spool string, attempted func(outbound.Attempt)) (vau
 	}
 	key, err := outbound.NewKey(text)
 	if err != nil {
-		return nil, nil, fmt.Errorf("key for the vault: %w", err)
+		return nil, nil, fmt.Errorf("vault API key: %w", err)
 	}
 	if text, err = readKey("archive-key-file", c.archiveKeyFile, c.archiveKeyFromEnv); err != nil {
 		return nil, nil, err
 	}
 	if strings.TrimSpace(text) == "" {
-		return nil, nil, errors.New("--vault-url needs a key that archives are encrypted with: `openssl rand -hex 32 > archive.key`, keep it safe, and name it with --archive-key-file on every node")
+		return nil, nil, errors.New("--vault-url requires an encryption key: create one with " +
+			"`openssl rand -hex 32 > archive.key`, keep it safe, and pass it to every node with --archive-key-file")
 	}
 	keys, err := archive.ParseKeyring([]byte(text))
 	if err != nil {
-		return nil, nil, fmt.Errorf("key for archives: %w", err)
+		return nil, nil, fmt.Errorf("archive encryption key: %w", err)
 	}
-	o := vault.Options{Key: key, Spool: spool, HTTP: outbound.Config{OnAttempt: attempted}, S3: S3Access()}
+	o := vault.Options{Key: key, Spool: spool, HTTP: outbound.Config{OnAttempt: onAttempt}, S3: S3Access()}
 	v, err := vault.Open(c.URL, o)
 	if err != nil {
 		return nil, nil, fmt.Errorf("--vault-url: %w", err)
@@ -97,12 +106,12 @@ func (c *Archive) OpenVault(spool string, attempted func(outbound.Attempt)) (vau
 	return v, keys, nil
 }
 
-// NeverExpires says that archives lie in folders, which delete nothing by themselves.
+// NeverExpires reports whether every vault is a directory. A directory never deletes an archive by itself.
 func (c *Archive) NeverExpires() bool {
 	return strings.HasPrefix(c.URL, "file:") && (c.secondURL == "" || strings.HasPrefix(c.secondURL, "file:"))
 }
 
-// S3Access is what the usual variables say of S3.
+// S3Access returns the S3 endpoint and credentials from the standard AWS environment variables.
 func S3Access() s3.Access {
 	return s3.Access{
 		Endpoint: os.Getenv("AWS_ENDPOINT_URL"), Region: os.Getenv("AWS_REGION"),
@@ -115,10 +124,13 @@ func S3Access() s3.Access {
 func (c *Archive) validate() error {
 	var problems []error
 	if c.After < 0 || c.Interval < time.Second {
-		problems = append(problems, fmt.Errorf("--archive-after is %v, at least 0; --archive-interval is %v, at least 1s", c.After, c.Interval))
+		problems = append(problems, fmt.Errorf(
+			"--archive-after is %v, must be at least 0; --archive-interval is %v, must be at least 1s",
+			c.After, c.Interval))
 	}
 	if c.RetentionDays < 0 || c.RetentionDays > vault.MaxRetentionDays {
-		problems = append(problems, fmt.Errorf("--archive-retention-days is %d, 0 to %d", c.RetentionDays, vault.MaxRetentionDays))
+		problems = append(problems,
+			fmt.Errorf("--archive-retention-days is %d, must be 0 to %d", c.RetentionDays, vault.MaxRetentionDays))
 	}
 	if c.URL != "" || c.keyFromEnv+c.archiveKeyFromEnv+c.keyFile+c.archiveKeyFile != "" {
 		v, _, err := c.OpenVault("", nil)

@@ -16,7 +16,7 @@ const (
 	defaultBackupKeep     = 7
 )
 
-// Backups says where the leader takes backups to, and how often.
+// Backups holds the settings of the backups that the leader takes on a schedule.
 type Backups struct {
 	To, Scratch       string
 	Interval, KeepAge time.Duration
@@ -25,27 +25,34 @@ type Backups struct {
 
 func (c *Backups) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.To, "backup-to", "", "where the leader takes backups to: s3://bucket/prefix or, one folder for all nodes, file:///folder; none if empty (BACKUP_TO)")
-	f.DurationVar(&c.Interval, "backup-interval", defaultBackupInterval, "how old the newest backup gets before the next one is taken (BACKUP_INTERVAL)")
-	f.IntVar(&c.Keep, "backup-keep", defaultBackupKeep, "how many backups to keep, 0 for all (BACKUP_KEEP)")
-	f.DurationVar(&c.KeepAge, "backup-keep-age", 0, "how long to keep a backup, 0 for ever; the newest good one always stays (BACKUP_KEEP_AGE)")
-	f.StringVar(&c.Scratch, "backup-scratch", "", "folder for what verifying a backup needs, about the size of the data; the data folder if empty (BACKUP_SCRATCH)")
+	f.StringVar(&c.To, "backup-to", "",
+		"destination of scheduled backups: s3://bucket/prefix, or file:///dir shared by all nodes; "+
+			"empty disables them (BACKUP_TO)")
+	f.DurationVar(&c.Interval, "backup-interval", defaultBackupInterval,
+		"take a backup when the newest one is this old (BACKUP_INTERVAL)")
+	f.IntVar(&c.Keep, "backup-keep", defaultBackupKeep, "number of backups to keep; 0 keeps all (BACKUP_KEEP)")
+	f.DurationVar(&c.KeepAge, "backup-keep-age", 0,
+		"maximum age of a backup; 0 is no limit; the newest verified backup is always kept (BACKUP_KEEP_AGE)")
+	f.StringVar(&c.Scratch, "backup-scratch", "",
+		"scratch directory for verifying backups, needs about the size of the data; defaults to the data directory "+
+			"(BACKUP_SCRATCH)")
 	_ = cmd.MarkFlagDirname("backup-scratch")
 }
 
 func (c *Backups) validate() error {
 	if c.To == "" {
 		if c.Interval != 0 && c.Interval != defaultBackupInterval {
-			return errors.New("--backup-interval is set, and there is no place for backups: name one with --backup-to")
+			return errors.New("--backup-interval is set without a backup destination: set --backup-to")
 		}
 		return nil
 	}
 	var problems []error
 	if c.Interval < time.Second {
-		problems = append(problems, fmt.Errorf("--backup-interval is %v, at least 1s", c.Interval))
+		problems = append(problems, fmt.Errorf("--backup-interval is %v, must be at least 1s", c.Interval))
 	}
 	if c.Keep < 0 || c.KeepAge < 0 {
-		problems = append(problems, fmt.Errorf("--backup-keep is %d and --backup-keep-age %v, at least 0", c.Keep, c.KeepAge))
+		problems = append(problems,
+			fmt.Errorf("--backup-keep is %d and --backup-keep-age %v, both must be at least 0", c.Keep, c.KeepAge))
 	}
 	d, err := depot.Open(c.To, S3Access())
 	if err != nil {

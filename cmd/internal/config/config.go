@@ -35,14 +35,14 @@ const (
 	defaultEventCount = 10_000_000
 )
 
-// Config is what the operator of a server may set: by flag, else by environment, else by file, else by default.
+// Config holds the settings of a server. AddFlags binds them to flags and sets the defaults; [Load] completes them.
 type Config struct {
 	// Version is the program's version. It is not a setting.
 	Version string
 
 	DataDir          string
 	InMemory, Sample bool
-	// AutoFinalize is for dev: nobody goes back to an older release there.
+	// AutoFinalize raises the feature level as soon as the node leads. `dev` sets it: it is never downgraded.
 	AutoFinalize               bool
 	GRPCHost, MetricsHost      string
 	GRPCPort, MetricsPort      int
@@ -64,19 +64,20 @@ type Config struct {
 	Observatory                Observatory
 }
 
-// logLevels are the levels of the log, the loudest first.
+// logLevels returns the log levels, the most verbose first.
 func logLevels() []string { return []string{"trace", "debug", "info", "warn", "error", "off"} }
 
-// AddFlags offers what every server has.
+// AddFlags adds the flags that every server has to cmd, and sets their defaults in c.
 func (c *Config) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.DataDir, "data-dir", DefaultDataDir, "folder that holds everything (DB_PATH)")
-	f.StringVar(&c.GRPCHost, "grpc-host", DefaultHost, "address that the API listens on (GRPC_HOST)")
-	f.IntVar(&c.GRPCPort, "grpc-port", DefaultGRPCPort, "port of the API, 0 for a free one (GRPC_PORT)")
-	f.StringVar(&c.MetricsHost, "metrics-host", DefaultHost, "address that metrics and health listen on")
-	f.IntVar(&c.MetricsPort, "metrics-port", DefaultMetricsPort, "port of metrics and health, 0 for a free one (METRICS_PORT)")
+	f.StringVar(&c.DataDir, "data-dir", DefaultDataDir, "data directory (DB_PATH)")
+	f.StringVar(&c.GRPCHost, "grpc-host", DefaultHost, "listen address of the gRPC API (GRPC_HOST)")
+	f.IntVar(&c.GRPCPort, "grpc-port", DefaultGRPCPort, "port of the gRPC API; 0 picks a free port (GRPC_PORT)")
+	f.StringVar(&c.MetricsHost, "metrics-host", DefaultHost, "listen address of the metrics and health endpoints")
+	f.IntVar(&c.MetricsPort, "metrics-port", DefaultMetricsPort,
+		"port of the metrics and health endpoints; 0 picks a free port (METRICS_PORT)")
 	f.StringVar(&c.logLevel, "log-level", "info", strings.Join(logLevels(), ", ")+" (LOG_LEVEL, RUST_LOG)")
-	f.BoolVar(&c.logJSON, "log-json", false, "log JSON, one object a line")
+	f.BoolVar(&c.logJSON, "log-json", false, "log as JSON, one object per line")
 	c.limits = defaultLimits()
 	c.limits.addFlags(cmd)
 	c.Plugins = defaultPlugins()
@@ -86,23 +87,29 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.Archive.addFlags(cmd)
 	c.Backups.addFlags(cmd)
 	c.Observatory.addFlags(cmd)
-	f.BoolVar(&c.reflection, "reflection", true, "offer gRPC server reflection (ENABLE_REFLECTION)")
-	f.BoolVar(&c.health, "health", true, "offer grpc.health.v1 (ENABLE_HEALTH)")
-	f.Uint64Var(&c.snapshotThreshold, "snapshot-threshold", cluster.DefaultSnapshotThreshold, "log entries after which the store is made durable and the log cut")
-	f.DurationVar(&c.snapshotInterval, "snapshot-interval", cluster.DefaultSnapshotInterval, "how often to look whether that is due")
-	f.Uint64Var(&c.trailingLogs, "trailing-logs", cluster.DefaultTrailingLogs, "log entries to keep after that, at least 1024")
-	f.Uint64Var(&c.retainEvents, "event-retention-count", defaultEventCount, "events to keep, 0 for all")
-	f.DurationVar(&c.retainAge, "event-retention-age", defaultEventAge, "how long to keep events, 0 for ever")
-	f.Var(&c.diskReserve, "disk-reserve", "room that stays free on the disk of the data folder, below which writes are refused: as 512MiB; "+
-		"auto for the larger of 1 GiB and 5 %, 0 for none (DISK_RESERVE)")
+	f.BoolVar(&c.reflection, "reflection", true, "enable gRPC server reflection (ENABLE_REFLECTION)")
+	f.BoolVar(&c.health, "health", true, "enable the grpc.health.v1 service (ENABLE_HEALTH)")
+	f.Uint64Var(&c.snapshotThreshold, "snapshot-threshold", cluster.DefaultSnapshotThreshold,
+		"number of new log entries that triggers a snapshot and log compaction")
+	f.DurationVar(&c.snapshotInterval, "snapshot-interval", cluster.DefaultSnapshotInterval,
+		"how often to check whether a snapshot is due")
+	f.Uint64Var(&c.trailingLogs, "trailing-logs", cluster.DefaultTrailingLogs,
+		"log entries to keep after a snapshot; at least 1024")
+	f.Uint64Var(&c.retainEvents, "event-retention-count", defaultEventCount,
+		"number of events to retain; 0 retains all")
+	f.DurationVar(&c.retainAge, "event-retention-age", defaultEventAge, "how long to retain events; 0 is no limit")
+	f.Var(&c.diskReserve, "disk-reserve", "refuse writes when the data directory's disk has less free space than this: "+
+		"a size such as 512MiB, auto for the larger of 1 GiB and 5%, or 0 for no reserve (DISK_RESERVE)")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(logLevels(), cobra.ShellCompDirectiveNoFileComp))
 }
 
-// keyVariables are the variables that hold a key themselves, and where it goes.
+// keyVariables maps each environment variable that holds a key to the field that stores its value.
 func (c *Config) keyVariables() map[string]*string {
 	return map[string]*string{
-		RegistryKeyVariable: &c.Registry.keyFromEnv, VaultKeyVariable: &c.Archive.keyFromEnv, ArchiveKeyVariable: &c.Archive.archiveKeyFromEnv,
+		RegistryKeyVariable:    &c.Registry.keyFromEnv,
+		VaultKeyVariable:       &c.Archive.keyFromEnv,
+		ArchiveKeyVariable:     &c.Archive.archiveKeyFromEnv,
 		ObservatoryKeyVariable: &c.Observatory.keyFromEnv,
 	}
 }
@@ -113,7 +120,7 @@ func (c *Config) readKeys(getenv func(string) string) {
 	}
 }
 
-// Validate reports every problem at once, of what the flags cannot know to be wrong.
+// Validate checks what parsing the flags cannot, and reports every problem at once.
 func (c *Config) Validate() error {
 	var problems []error
 	add := func(bad bool, format string, args ...any) {
@@ -127,37 +134,41 @@ func (c *Config) Validate() error {
 		what, host string
 		port       int
 	}{{"grpc", c.GRPCHost, c.GRPCPort}, {"metrics", c.MetricsHost, c.MetricsPort}} {
-		add(l.port < 0 || l.port > math.MaxUint16, "--%s-port: %d is no port: use 0 to 65535", l.what, l.port)
+		add(l.port < 0 || l.port > math.MaxUint16, "--%s-port: %d is not a valid port: use 0 to 65535", l.what, l.port)
 		add(l.host == "", "--%s-host is empty: use 0.0.0.0 to listen on every address", l.what)
 	}
-	same := c.GRPCPort == c.MetricsPort && (c.GRPCHost == c.MetricsHost || IsUnspecified(c.GRPCHost) || IsUnspecified(c.MetricsHost))
+	same := c.GRPCPort == c.MetricsPort &&
+		(c.GRPCHost == c.MetricsHost || IsUnspecified(c.GRPCHost) || IsUnspecified(c.MetricsHost))
 	add(c.GRPCPort != 0 && same, "--grpc-port and --metrics-port are both %d", c.GRPCPort)
-	// The room below takes 0 for its default.
-	add(c.snapshotThreshold == 0, "--snapshot-threshold is 0, at least 1")
-	add(c.snapshotInterval == 0, "--snapshot-interval is 0, at least 1ms")
-	add(c.limits.maxLogBytes == 0, "--max-log-bytes is 0, at least 1MiB")
-	add(c.trailingLogs == 0, "--trailing-logs is 0, at least 1024")
-	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(), c.Peers.validate(c), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
+	// Package cluster reads 0 as "use the default", which would silently ignore the setting.
+	add(c.snapshotThreshold == 0, "--snapshot-threshold is 0, must be at least 1")
+	add(c.snapshotInterval == 0, "--snapshot-interval is 0, must be at least 1ms")
+	add(c.limits.maxLogBytes == 0, "--max-log-bytes is 0, must be at least 1MiB")
+	add(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
+	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(),
+		c.Peers.validate(c), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
 		c.Backups.validate(), c.Observatory.validate())...)
 }
 
-// Node is the part of the configuration that is for the room below.
+// Node returns the configuration of the Raft node. The node calls fail when it cannot continue.
 func (c *Config) Node(logger hclog.Logger, fail context.CancelCauseFunc) cluster.Config {
 	return cluster.Config{
-		Folder: c.DataDir, InMemory: c.InMemory, Name: c.Peers.NodeID, Timing: c.Peers.timing.timing(), Version: c.Version, Random: rand.Reader, Logger: logger,
-		SnapshotThreshold: c.snapshotThreshold, SnapshotInterval: c.snapshotInterval, TrailingLogs: c.trailingLogs, MaxLogBytes: uint64(c.limits.maxLogBytes),
+		Folder: c.DataDir, InMemory: c.InMemory, Name: c.Peers.NodeID, Timing: c.Peers.timing.timing(),
+		Version: c.Version, Random: rand.Reader, Logger: logger,
+		SnapshotThreshold: c.snapshotThreshold, SnapshotInterval: c.snapshotInterval, TrailingLogs: c.trailingLogs,
+		MaxLogBytes: uint64(c.limits.maxLogBytes),
 		DiskReserve: int64(c.diskReserve), AutoFinalize: c.AutoFinalize,
 		Retention: c.Retention(),
 		Fatal:     func(err error) { fail(fmt.Errorf("the node failed: %w", err)) },
 	}
 }
 
-// Retention is how long events are kept.
+// Retention returns the retention limits of the event feed.
 func (c *Config) Retention() fsm.Retention {
 	return fsm.Retention{Count: c.retainEvents, Age: c.retainAge}
 }
 
-// API is the part of the configuration that is for the service.
+// API returns the configuration of the gRPC service. logger may be nil.
 func (c *Config) API(logger hclog.Logger) rpc.Config {
 	cfg := rpc.DefaultConfig()
 	cfg.Version = c.Version
@@ -169,13 +180,13 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	return cfg
 }
 
-// IsUnspecified says whether a server that listens on the host hears every address of the machine.
+// IsUnspecified reports whether host is a wildcard address: 0.0.0.0 or ::.
 func IsUnspecified(host string) bool {
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsUnspecified()
 }
 
-// DataLocation names where the data is.
+// DataLocation returns the data directory, or "memory", for the ready line.
 func (c *Config) DataLocation() string {
 	if c.InMemory {
 		return "memory"
@@ -186,13 +197,13 @@ func (c *Config) DataLocation() string {
 func parseLevel(name string) (hclog.Level, error) {
 	level := hclog.LevelFromString(strings.ToLower(name))
 	if level == hclog.NoLevel {
-		return level, fmt.Errorf("%q is no log level: use one of %s", name, strings.Join(logLevels(), ", "))
+		return level, fmt.Errorf("%q is not a log level: use one of %s", name, strings.Join(logLevels(), ", "))
 	}
 	return level, nil
 }
 
 // NewLogger returns the server's logger, which writes to w. The configuration must be valid.
 func (c *Config) NewLogger(w io.Writer) hclog.Logger {
-	level, _ := parseLevel(c.logLevel) // validated
+	level, _ := parseLevel(c.logLevel) // Validate has checked it
 	return hclog.New(&hclog.LoggerOptions{Name: "memory-graph", Level: level, Output: w, JSONFormat: c.logJSON})
 }

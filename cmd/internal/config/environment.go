@@ -11,14 +11,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// A envBinding is an environment variable that stands in for a flag of the server.
+// An envBinding binds an environment variable to a flag.
 type envBinding struct {
 	name, flag string
-	// convert turns the variable's value into the flag's; nil takes it as it is.
+	// convert translates the variable's value into the flag's syntax. Nil passes it unchanged.
 	convert func(string) (string, error)
 }
 
-// envBindings are all of them. Where two name one flag, the later wins.
+// envBindings lists all bindings. If two variables set the same flag, the later one wins.
 var envBindings = [...]envBinding{
 	{name: "DB_PATH", flag: "data-dir"},
 	{name: "GRPC_HOST", flag: "grpc-host"},
@@ -73,17 +73,18 @@ var envBindings = [...]envBinding{
 	{name: "OBSERVATORY_FORMAT", flag: "observatory-format"},
 }
 
-// unsupportedVariables are variables of features that this version does not have. Starting without what they ask for would be
-// worse than not starting: a server believed to be protected, or to archive, that does not.
+// unsupportedVariables configure features that this version lacks. Ignoring them would be worse than refusing to start:
+// the operator would believe that the server is protected.
 var unsupportedVariables = [...]string{
 	"TLS_CERT_PATH", "TLS_KEY_PATH", "TLS_CA_CERT_PATH", apiKeyRequired, "API_KEYS",
 }
 
-// apiKeyRequired is the one of them that can ask for what there is: no keys.
+// apiKeyRequired is the one unsupported variable with an acceptable value: false asks for what the server does anyway.
 const apiKeyRequired = "API_KEY_REQUIRED"
 
-// fromEnvironment fills flags that nobody has filled from variables that are not empty, and reports every problem at once. No
-// value of an unsupported variable is printed: it may be a secret. A command that lacks a flag is not asked for it.
+// fromEnvironment sets each flag that is still unset from its variable, if that is not empty, and reports every problem
+// at once. It skips variables whose flag the command lacks. It never prints the value of an unsupported variable, which
+// may be a secret.
 func fromEnvironment(cmd *cobra.Command, getenv func(string) string, from Origins) error {
 	problems := refusedVariables(cmd, getenv)
 	given := map[string]bool{}
@@ -103,7 +104,7 @@ func fromEnvironment(cmd *cobra.Command, getenv func(string) string, from Origin
 	return errors.Join(problems...)
 }
 
-// refusedVariables are a problem for each variable that asks for protection, or for a feature, that the command does not have.
+// refusedVariables returns an error for each variable that asks for protection or a feature that the command lacks.
 func refusedVariables(cmd *cobra.Command, getenv func(string) string) (problems []error) {
 	for _, name := range unsupportedVariables {
 		v := getenv(name)
@@ -111,12 +112,14 @@ func refusedVariables(cmd *cobra.Command, getenv func(string) string) (problems 
 			continue
 		}
 		if v != "" {
-			problems = append(problems, fmt.Errorf("%s is set, but this version has no such feature: unset it to start without", name))
+			problems = append(problems,
+				fmt.Errorf("%s is set, but this version does not support it: unset it to start without the feature", name))
 		}
 	}
 	for _, name := range []string{ClusterSecretVariable, ClusterSecretFileVariable} {
 		if getenv(name) != "" && !mayHavePeers(cmd) {
-			problems = append(problems, fmt.Errorf("%s is set, but this node has no peers: unset it, or start a node that has with: memory-graph server", name))
+			problems = append(problems,
+				fmt.Errorf("%s is set, but this node has no peers: unset it, or use `memory-graph server`", name))
 		}
 	}
 	return problems
@@ -131,15 +134,15 @@ func (s envBinding) set(cmd *cobra.Command, v string) (err error) {
 	return cmd.Flags().Set(s.flag, v)
 }
 
-// rustLog understands a level alone; a directive for a module is refused rather than ignored.
+// rustLog accepts a plain level in RUST_LOG. It refuses a per-module directive instead of ignoring it.
 func rustLog(v string) (string, error) {
 	if _, err := parseLevel(v); err != nil {
-		return "", fmt.Errorf("%q is not understood: use one of trace, debug, info, warn, error, off, for the whole program", v)
+		return "", fmt.Errorf("%q is not supported: use a single level (trace, debug, info, warn, error or off)", v)
 	}
 	return strings.TrimSpace(v), nil
 }
 
-// millisecondsOrNever takes 0 too.
+// millisecondsOrNever is like milliseconds, but also accepts 0.
 func millisecondsOrNever(v string) (string, error) {
 	if v == "0" {
 		return "0s", nil
@@ -150,7 +153,7 @@ func millisecondsOrNever(v string) (string, error) {
 func milliseconds(v string) (string, error) {
 	ms, err := strconv.ParseInt(v, 10, 64)
 	if err != nil || ms < 1 || ms > math.MaxInt64/int64(time.Millisecond) {
-		return "", fmt.Errorf("%q is no number of milliseconds above 0", v)
+		return "", fmt.Errorf("%q is not a positive number of milliseconds", v)
 	}
 	return (time.Duration(ms) * time.Millisecond).String(), nil
 }

@@ -10,28 +10,28 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// maxConfigBytes bounds a file with settings.
+// maxConfigBytes bounds the size of the configuration file.
 const maxConfigBytes = 1 << 20
 
-// An entry is one key of a file with settings.
+// An entry is one key of the configuration file.
 type entry struct {
 	key string
-	// values are one, or those of a list.
+	// values holds the scalar, or the items of the list.
 	values []string
-	// position is the file and the line.
+	// position is FILE:LINE.
 	position string
 }
 
-// readConfigFile reads the keys of a file, in their order. It returns those that it can read beside every problem.
+// readConfigFile returns the entries of a file in order. With an error it still returns those that it could parse.
 func readConfigFile(path string) ([]entry, error) {
 	text, err := readBounded(path, maxConfigBytes)
 	if err != nil {
-		return nil, fmt.Errorf("file with settings: %w", err)
+		return nil, fmt.Errorf("configuration file: %w", err)
 	}
 	var document yaml.Node
 	in := yaml.NewDecoder(strings.NewReader(text))
 	if err := in.Decode(&document); errors.Is(err, io.EOF) {
-		return nil, nil // nothing but comments
+		return nil, nil // empty, or only comments
 	} else if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -51,7 +51,8 @@ func configEntries(path string, settings *yaml.Node) (entries []entry, err error
 		key, value := settings.Content[i], settings.Content[i+1]
 		e := entry{key: key.Value, position: fmt.Sprintf("%s:%d", path, key.Line)}
 		if line, twice := seen[e.key]; twice {
-			problems = append(problems, fmt.Errorf("%s: %s: is set in line %d, too", e.position, e.key, line))
+			problems = append(problems,
+				fmt.Errorf("%s: %s: duplicate key, first set on line %d", e.position, e.key, line))
 			continue
 		}
 		seen[e.key] = key.Line
@@ -64,7 +65,7 @@ func configEntries(path string, settings *yaml.Node) (entries []entry, err error
 	return entries, errors.Join(problems...)
 }
 
-// configValues are the texts of a value: one, or those of a list.
+// configValues returns a scalar, or the items of a list of scalars.
 func configValues(n *yaml.Node) ([]string, error) {
 	switch {
 	case n.Kind == yaml.ScalarNode && n.Tag == "!!null":
@@ -84,19 +85,19 @@ func configValues(n *yaml.Node) ([]string, error) {
 	return nil, errors.New("want a value or a list of values")
 }
 
-// readBounded reads a file that must not have more than so many bytes.
-func readBounded(path string, most int64) (string, error) {
+// readBounded reads a file, and fails if it is larger than limit bytes.
+func readBounded(path string, limit int64) (string, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, most+1))
+	text, err := io.ReadAll(io.LimitReader(file, limit+1))
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}
-	if int64(len(text)) > most {
-		return "", fmt.Errorf("%s: has more than %d bytes", path, most)
+	if int64(len(text)) > limit {
+		return "", fmt.Errorf("%s: has more than %d bytes", path, limit)
 	}
 	return string(text), nil
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 )
 
-// HTTPServer is what an operator may set of a small HTTP server that is no node: the registry.
+// HTTPServer holds the settings of a standalone HTTP service: registry-server or vault-server.
 type HTTPServer struct {
 	Addr, DataDir, keyFile, FaultSpec, logLevel string
-	// KeyVariable stands in for the file of keys.
+	// KeyVariable is the environment variable that holds an API key when --api-key-file is not given.
 	KeyVariable string
 
 	// Load sets the remaining fields.
@@ -25,18 +25,21 @@ type HTTPServer struct {
 	level  hclog.Level
 }
 
+// AddFlags adds the flags to cmd. Addr and DataDir hold their defaults.
 func (s *HTTPServer) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&s.Addr, "addr", s.Addr, "host:port to listen on, port 0 for a free one")
-	f.StringVar(&s.DataDir, "data-dir", s.DataDir, "folder that holds everything")
-	f.StringVar(&s.keyFile, "api-key-file", "", "file with the keys that callers may have, one a line ("+s.KeyVariable+" holds a key itself)")
+	f.StringVar(&s.Addr, "addr", s.Addr, "host:port to listen on; port 0 picks a free port")
+	f.StringVar(&s.DataDir, "data-dir", s.DataDir, "data directory")
+	f.StringVar(&s.keyFile, "api-key-file", "",
+		"file with the accepted API keys, one per line (or set a key in "+s.KeyVariable+")")
 	f.StringVar(&s.logLevel, "log-level", "info", strings.Join(logLevels(), ", "))
-	f.StringVar(&s.FaultSpec, "faults", "", "misbehave, to test clients: latency=20ms,fail=0.1,lost=0.1,torn=0.1,twice=0.1,seed=7")
+	f.StringVar(&s.FaultSpec, "faults", "",
+		"inject faults, to test clients: latency=20ms,fail=0.1,lost=0.1,torn=0.1,twice=0.1,seed=7")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagFilename("api-key-file")
 }
 
-// readKeys are those of the file, else of the variable. Without any only this machine may call.
+// readKeys reads the API keys from the file, else from the variable. Without a key the server must listen on loopback.
 func (s *HTTPServer) readKeys(getenv func(string) string) (inbound.Keys, error) {
 	text, from := getenv(s.KeyVariable), s.KeyVariable
 	if s.keyFile != "" {
@@ -49,7 +52,8 @@ func (s *HTTPServer) readKeys(getenv func(string) string) (inbound.Keys, error) 
 	if text == "" && s.keyFile == "" {
 		host, _, err := net.SplitHostPort(s.Addr)
 		if ip := net.ParseIP(host); err == nil && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			return inbound.Keys{}, fmt.Errorf("others than this machine may connect to --addr %s, and there is no key: name a file of keys with --api-key-file, or set %s", s.Addr, s.KeyVariable)
+			return inbound.Keys{}, fmt.Errorf("--addr %s is reachable from other hosts, but no API key is set: "+
+				"use --api-key-file or set %s", s.Addr, s.KeyVariable)
 		}
 		return inbound.Keys{}, nil
 	}

@@ -9,22 +9,22 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Flags that are about the settings and no settings themselves.
+// Flags that control how settings are loaded or shown, and are not settings themselves.
 const (
 	flagConfig      = "config"
 	flagPrintConfig = "print-config"
 	flagHelp        = "help"
 )
 
-// FileVariable stands in for --config.
+// FileVariable names the configuration file when --config is not given.
 const FileVariable = "MEMORY_GRAPH_CONFIG"
 
-// IsSetting says whether a flag is a setting of the server.
+// IsSetting reports whether a flag is a setting, and so a valid key of the configuration file.
 func IsSetting(flag string) bool {
 	return flag != flagConfig && flag != flagPrintConfig && flag != flagHelp
 }
 
-// Origins say where the value of a flag comes from; defaults are not in it.
+// Origins maps the name of a flag to the source of its value. A flag that has its static default is absent.
 type Origins map[string]string
 
 // AddFileFlags adds --config and --print-config to cmd. It returns where the value of --print-config is stored.
@@ -48,8 +48,8 @@ func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, e
 	return from, err
 }
 
-// resolveFlags fills the flags that were not given on the command line from the environment, else from the file, and says where each
-// value comes from. It reports every problem at once.
+// resolveFlags sets each flag that was not given on the command line from the environment, else from the file, and
+// returns the source of each value. It reports every problem at once.
 func resolveFlags(cmd *cobra.Command, getenv func(string) string) (Origins, error) {
 	from := Origins{}
 	cmd.Flags().Visit(func(f *pflag.Flag) { from[f.Name] = "flag --" + f.Name })
@@ -57,7 +57,7 @@ func resolveFlags(cmd *cobra.Command, getenv func(string) string) (Origins, erro
 	return from, errors.Join(environment, fromFile(cmd, getenv, from))
 }
 
-// fromFile fills flags that nobody has filled from the file that --config names, if one is named.
+// fromFile sets each flag that is still unset from the configuration file, if there is one.
 func fromFile(cmd *cobra.Command, getenv func(string) string, from Origins) error {
 	path, err := cmd.Flags().GetString(flagConfig)
 	if err != nil {
@@ -88,7 +88,7 @@ func fromFile(cmd *cobra.Command, getenv func(string) string, from Origins) erro
 	return errors.Join(problems...)
 }
 
-// setAll gives a flag its values; only a list takes more than one, or none.
+// setAll sets a flag. Only a list flag accepts zero or several values.
 func setAll(flag *pflag.Flag, values []string) error {
 	if list, ok := flag.Value.(pflag.SliceValue); ok {
 		return list.Replace(values)
@@ -99,23 +99,23 @@ func setAll(flag *pflag.Flag, values []string) error {
 	return flag.Value.Set(values[0])
 }
 
-// unknownKeyHint is what an unknown key may have been meant to be.
+// unknownKeyHint returns a suggestion to append to the error for an unknown key.
 func unknownKeyHint(cmd *cobra.Command, key string) string {
 	plain := func(s string) string { return strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(s)) }
-	meant := ""
+	hint := ""
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if IsSetting(f.Name) && plain(f.Name) == plain(key) {
-			meant = "; did you mean " + f.Name + "?"
+			hint = "; did you mean " + f.Name + "?"
 		}
 	})
-	if meant == "" && strings.Contains(plain(key), "secret") {
-		return "; a secret has a file of its own: cluster-secret-file"
+	if hint == "" && strings.Contains(plain(key), "secret") {
+		return "; secrets go in a separate file: see cluster-secret-file"
 	}
-	if meant == "" {
+	if hint == "" {
 		return "; the keys are the names of the flags in: " + cmd.CommandPath() + " --help"
 	}
-	return meant
+	return hint
 }
 
-// mayHavePeers says whether a command starts nodes that have peers.
+// mayHavePeers reports whether cmd has the flags for peers: `server` does, `dev` does not.
 func mayHavePeers(cmd *cobra.Command) bool { return cmd.Flags().Lookup("peer-addr") != nil }

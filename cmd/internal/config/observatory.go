@@ -11,28 +11,35 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// ObservatoryKeyVariable holds the key for the observatory itself.
+// ObservatoryKeyVariable is the environment variable that holds the observatory's API key.
 const ObservatoryKeyVariable = "OBSERVATORY_API_KEY"
 
-// Observatory says to whom the leader sends events.
+// Observatory holds the settings of the event export: the collector or webhook to which the leader sends events.
 type Observatory struct {
 	url, format, keyFile string
-	// keyFromEnv is that of the variable.
+	// keyFromEnv is the value of OBSERVATORY_API_KEY.
 	keyFromEnv string
 }
 
 func (c *Observatory) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.url, "observatory-url", "", "OpenTelemetry collector or webhook that is sent every event, as http://localhost:4318; none if empty (OBSERVATORY_URL)")
-	f.StringVar(&c.format, "observatory-format", string(observatory.OTLP), "how events are sent there: otlp, webhook (OBSERVATORY_FORMAT)")
-	f.StringVar(&c.keyFile, "observatory-api-key-file", "", "file with the key for it, which a webhook is signed with ("+ObservatoryKeyVariable+" holds the key itself)")
+	f.StringVar(&c.url, "observatory-url", "",
+		"OpenTelemetry collector or webhook that receives every event, such as http://localhost:4318; "+
+			"empty disables the export (OBSERVATORY_URL)")
+	f.StringVar(&c.format, "observatory-format", string(observatory.OTLP),
+		"format of exported events: otlp or webhook (OBSERVATORY_FORMAT)")
+	f.StringVar(&c.keyFile, "observatory-api-key-file", "",
+		"file with the collector's API key or the webhook's signing key "+
+			"(or set the key in "+ObservatoryKeyVariable+")")
 	_ = cmd.MarkFlagFilename("observatory-api-key-file")
 	_ = cmd.RegisterFlagCompletionFunc("observatory-format",
-		cobra.FixedCompletions([]string{string(observatory.OTLP), string(observatory.Webhook)}, cobra.ShellCompDirectiveNoFileComp))
+		cobra.FixedCompletions([]string{string(observatory.OTLP), string(observatory.Webhook)},
+			cobra.ShellCompDirectiveNoFileComp))
 }
 
-// NewSender completes the configuration and makes what sends events, nil for nobody. It calls nobody yet.
-func (c *Observatory) NewSender(to observatory.Config) (*observatory.Sender, error) {
+// NewSender adds the settings to the given configuration and returns a sender, or nil if no observatory is configured.
+// It sends no request.
+func (c *Observatory) NewSender(cfg observatory.Config) (*observatory.Sender, error) {
 	format, err := observatory.ParseFormat(c.format)
 	if err != nil {
 		return nil, fmt.Errorf("--observatory-format: %w", err)
@@ -41,17 +48,17 @@ func (c *Observatory) NewSender(to observatory.Config) (*observatory.Sender, err
 	if err != nil {
 		return nil, err
 	}
-	if to.Host.Key, err = outbound.NewKey(text); err != nil {
-		return nil, fmt.Errorf("key for the observatory: %w", err)
+	if cfg.Host.Key, err = outbound.NewKey(text); err != nil {
+		return nil, fmt.Errorf("observatory API key: %w", err)
 	}
 	if c.url == "" {
-		if !to.Host.Key.IsZero() {
-			return nil, errors.New("there is a key for an observatory, and no observatory: name one with --observatory-url")
+		if !cfg.Host.Key.IsZero() {
+			return nil, errors.New("an observatory API key is set without an observatory: set --observatory-url")
 		}
 		return nil, nil
 	}
-	to.Host.URL, to.Format, to.JSON = c.url, format, render.EventJSON
-	sender, err := observatory.New(to)
+	cfg.Host.URL, cfg.Format, cfg.JSON = c.url, format, render.EventJSON
+	sender, err := observatory.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("--observatory-url: %w", err)
 	}

@@ -18,25 +18,25 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 )
 
-// Ports of a node for its peers.
+// Default ports for traffic between nodes.
 const (
 	DefaultPeerPort   = "50052"
 	DefaultGossipPort = "50053"
 )
 
-// Variables with the secret of a cluster, and with a file of them.
+// Environment variables that hold the cluster secrets, and the path of a file of them.
 const (
 	ClusterSecretVariable     = "CLUSTER_SECRET"
 	ClusterSecretFileVariable = "CLUSTER_SECRET_FILE"
 )
 
-// maxBootstrapExpect bounds the nodes that found a cluster together.
+// maxBootstrapExpect bounds the number of nodes that bootstrap a cluster together.
 const maxBootstrapExpect = 9
 
-// nodeNamePattern are the names that a node may have: labels of host names.
+// nodeNamePattern matches valid node names, which are DNS labels.
 var nodeNamePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-// Peers is what the operator of a node with peers may set.
+// Peers holds the settings of a node that is part of a multi-node cluster.
 type Peers struct {
 	NodeID                   string
 	PeerAddr, PeerListen     string
@@ -46,49 +46,73 @@ type Peers struct {
 	ReadReplica              bool
 	timing                   raftTiming
 	SecretFile               string
-	// certificates are the operator's own, for the port of peers; without them they are made of the secret.
+	// certificates are the operator's TLS files for the peer port. Without them, certificates are derived from the
+	// cluster secret.
 	certificates peer.Files
-	// Secrets are those of the file or the variable; the first signs. secretsError is why there are none.
+	// Secrets come from the file or the variable. The first one signs and all are accepted. secretsError is the error
+	// from reading them.
 	Secrets        []secret.Secret
 	secretsFromEnv bool
 	secretsError   error
 }
 
+// AddFlags adds the flags for peers to cmd.
 func (c *Peers) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.NodeID, "node-id", "", "first part of the node's id when its folder is new: a-z, 0-9 and hyphens; the host's name if empty (NODE_ID)")
-	f.StringVar(&c.PeerAddr, "peer-addr", "", "host:port under which peers reach this node, port "+DefaultPeerPort+" if left out; without one it has no peers (PEER_ADDR)")
-	f.StringVar(&c.PeerListen, "peer-listen", "", "host:port to listen on for peers; if empty the --peer-addr, on every address when that is a name (PEER_LISTEN)")
-	f.StringVar(&c.GossipAddr, "gossip-addr", "", "host:port of gossip, TCP and UDP; if empty the host of --peer-addr and port "+DefaultGossipPort+" (GOSSIP_ADDR)")
-	f.StringVar(&c.GossipListen, "gossip-listen", "", "host:port to listen on for gossip; if empty the --gossip-addr, on every address when that is a name (GOSSIP_LISTEN)")
-	f.StringSliceVar(&c.Join, "join", nil, "gossip addresses of other nodes, separated by commas, port "+DefaultGossipPort+" if left out; a name may have several addresses (JOIN)")
-	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "how many nodes found a new cluster together; 0 for joining one that is there (BOOTSTRAP_EXPECT)")
-	f.BoolVar(&c.ReadReplica, "read-replica", false, "have all data and serve reads, but never vote (READ_REPLICA)")
-	f.Var(&c.timing, "raft-timing", "lan for nodes in one place, wan for nodes far apart: how soon a silent leader is replaced (RAFT_TIMING)")
-	f.StringVar(&c.SecretFile, "cluster-secret-file", "", "file with the secrets of the cluster, one a line: the first is used, all are accepted ("+ClusterSecretFileVariable+", or "+ClusterSecretVariable+")")
-	f.StringVar(&c.certificates.Certificate, "peer-cert", "", "PEM file with this node's own certificate for the port of peers; it is made of the secret of the cluster if empty (PEER_CERT_PATH)")
-	f.StringVar(&c.certificates.Key, "peer-key", "", "PEM file with the key of --peer-cert (PEER_KEY_PATH)")
-	f.StringVar(&c.certificates.Authorities, "peer-ca", "", "PEM file with the authorities whose nodes are let in (PEER_CA_CERT_PATH)")
-	f.StringVar(&c.certificates.Role, "peer-role", peer.NodeRole, "URI in a certificate that makes it one of a node; one that ends in a slash is followed by any name (PEER_ROLE)")
+	f.StringVar(&c.NodeID, "node-id", "",
+		"prefix of the node id, used when the data directory is new: a-z, 0-9 and hyphens; "+
+			"defaults to the host name (NODE_ID)")
+	f.StringVar(&c.PeerAddr, "peer-addr", "",
+		"host:port advertised to peers, default port "+DefaultPeerPort+"; without it the node has no peers "+
+			"(PEER_ADDR)")
+	f.StringVar(&c.PeerListen, "peer-listen", "",
+		"host:port to listen on for peers; defaults to --peer-addr, or all interfaces if that is a host name "+
+			"(PEER_LISTEN)")
+	f.StringVar(&c.GossipAddr, "gossip-addr", "", "host:port advertised for gossip, TCP and UDP; "+
+		"defaults to the host of --peer-addr and port "+DefaultGossipPort+" (GOSSIP_ADDR)")
+	f.StringVar(&c.GossipListen, "gossip-listen", "",
+		"host:port to listen on for gossip; defaults to --gossip-addr, or all interfaces if that is a host name "+
+			"(GOSSIP_LISTEN)")
+	f.StringSliceVar(&c.Join, "join", nil,
+		"comma-separated gossip addresses of other nodes, default port "+DefaultGossipPort+"; "+
+			"a name may resolve to several addresses (JOIN)")
+	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0,
+		"number of nodes that bootstrap a new cluster together; 0 joins an existing cluster (BOOTSTRAP_EXPECT)")
+	f.BoolVar(&c.ReadReplica, "read-replica", false,
+		"replicate all data and serve reads, but never vote (READ_REPLICA)")
+	f.Var(&c.timing, "raft-timing",
+		"Raft timeouts: lan for nodes in one location, wan for distant nodes; "+
+			"sets how soon an unresponsive leader is replaced (RAFT_TIMING)")
+	f.StringVar(&c.SecretFile, "cluster-secret-file", "",
+		"file with the cluster secrets, one per line: the first is used, all are accepted "+
+			"("+ClusterSecretFileVariable+", or set the secrets in "+ClusterSecretVariable+")")
+	f.StringVar(&c.certificates.Certificate, "peer-cert", "",
+		"PEM certificate for the peer port; by default one is derived from the cluster secret (PEER_CERT_PATH)")
+	f.StringVar(&c.certificates.Key, "peer-key", "", "PEM private key of --peer-cert (PEER_KEY_PATH)")
+	f.StringVar(&c.certificates.Authorities, "peer-ca", "",
+		"PEM file with the CAs that sign the certificates of peers (PEER_CA_CERT_PATH)")
+	f.StringVar(&c.certificates.Role, "peer-role", peer.NodeRole,
+		"URI that a peer's certificate must carry; if it ends in a slash, any node name may follow (PEER_ROLE)")
 	for _, file := range []string{"cluster-secret-file", "peer-cert", "peer-key", "peer-ca"} {
 		_ = cmd.MarkFlagFilename(file)
 	}
-	_ = cmd.RegisterFlagCompletionFunc("raft-timing", cobra.FixedCompletions([]string{timingLAN, timingWAN}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("raft-timing",
+		cobra.FixedCompletions([]string{timingLAN, timingWAN}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// Enabled says whether the node has peers: whoever sets anything that is about them wants them.
+// Enabled reports whether the node has peers. Any peer setting enables them, so that none is silently ignored.
 func (c *Peers) Enabled() bool {
 	return c.PeerAddr != "" || c.PeerListen != "" || c.GossipAddr != "" || c.GossipListen != "" || len(c.Join) > 0 ||
 		c.BootstrapExpect != 0 || c.ReadReplica || c.SecretFile != "" || c.secretsFromEnv || c.HasCertificates()
 }
 
-// HasCertificates says whether the operator brings certificates for the port of peers.
+// HasCertificates reports whether the operator supplies certificates for the peer port.
 func (c *Peers) HasCertificates() bool {
 	f := c.certificates
 	return f.Certificate != "" || f.Key != "" || f.Authorities != ""
 }
 
-// Credentials open the port of peers.
+// Credentials returns the TLS credentials of the peer port.
 func (c *Peers) Credentials(nodeID string) (*peer.Credentials, error) {
 	if c.HasCertificates() {
 		return peer.FromFiles(c.certificates)
@@ -96,22 +120,24 @@ func (c *Peers) Credentials(nodeID string) (*peer.Credentials, error) {
 	return peer.FromSecrets(nodeID, c.Secrets)
 }
 
-// checkCertificates: all of the three files are there and fit, or none is named.
+// checkCertificates requires either none of the three TLS files, or all three and valid.
 func (c *Peers) checkCertificates() error {
 	if !c.HasCertificates() {
 		return nil
 	}
 	f := c.certificates
-	for _, file := range []struct{ flag, path string }{{"peer-cert", f.Certificate}, {"peer-key", f.Key}, {"peer-ca", f.Authorities}} {
+	for _, file := range []struct{ flag, path string }{
+		{"peer-cert", f.Certificate}, {"peer-key", f.Key}, {"peer-ca", f.Authorities},
+	} {
 		if file.path == "" {
-			return fmt.Errorf("--%s is missing: --peer-cert, --peer-key and --peer-ca go together", file.flag)
+			return fmt.Errorf("--%s is missing: --peer-cert, --peer-key and --peer-ca must be set together", file.flag)
 		}
 	}
 	_, err := peer.FromFiles(f)
 	return err
 }
 
-// derive fills what follows from other settings, and says so.
+// derive fills in the defaults that depend on other settings or on the host, and records their origin.
 func (c *Peers) derive(from Origins) {
 	if c.NodeID == "" {
 		c.NodeID, from["node-id"] = hostLabel(), "default, from the name of this host"
@@ -127,7 +153,10 @@ func (c *Peers) derive(from Origins) {
 	for _, a := range []struct {
 		value *string
 		port  string
-	}{{&c.PeerAddr, DefaultPeerPort}, {&c.PeerListen, DefaultPeerPort}, {&c.GossipAddr, DefaultGossipPort}, {&c.GossipListen, DefaultGossipPort}} {
+	}{
+		{&c.PeerAddr, DefaultPeerPort}, {&c.PeerListen, DefaultPeerPort},
+		{&c.GossipAddr, DefaultGossipPort}, {&c.GossipListen, DefaultGossipPort},
+	} {
 		if host, port, err := splitAddress(*a.value, a.port); err == nil {
 			*a.value = net.JoinHostPort(host, port)
 		}
@@ -139,9 +168,9 @@ func (c *Peers) derive(from Origins) {
 	}
 }
 
-// hostLabel is the name of this host as a node may have it, or a name for one that cannot be named so.
+// hostLabel returns the first label of the host name, or "node" if that is not a valid node name.
 func hostLabel() string {
-	host, _ := os.Hostname() // a host without a name has the same node name as any
+	host, _ := os.Hostname() // an error leaves host empty, which selects the fallback
 	label, _, _ := strings.Cut(strings.ToLower(host), ".")
 	if !nodeNamePattern.MatchString(label) {
 		return "node"
@@ -149,13 +178,14 @@ func hostLabel() string {
 	return label
 }
 
-// readSecrets takes in the secrets; validate reports what is wrong with them.
+// readSecrets reads the cluster secrets. It keeps any error for validate to report.
 func (c *Peers) readSecrets(getenv func(string) string) {
 	inline := getenv(ClusterSecretVariable)
 	c.secretsFromEnv = inline != ""
 	switch {
 	case c.secretsFromEnv && c.SecretFile != "":
-		c.secretsError = fmt.Errorf("%s and --cluster-secret-file (%s) are both set: keep one", ClusterSecretVariable, ClusterSecretFileVariable)
+		c.secretsError = fmt.Errorf("%s and --cluster-secret-file (%s) are both set: use only one",
+			ClusterSecretVariable, ClusterSecretFileVariable)
 	case c.secretsFromEnv:
 		if c.Secrets, c.secretsError = ParseSecrets(inline); c.secretsError != nil {
 			c.secretsError = fmt.Errorf("%s: %w", ClusterSecretVariable, c.secretsError)
@@ -165,7 +195,7 @@ func (c *Peers) readSecrets(getenv func(string) string) {
 	}
 }
 
-// validate reports every problem at once. Without peers there is none but with the name.
+// validate reports every problem at once. Without peers it checks only the node name.
 func (c *Peers) validate(server *Config) error {
 	var problems []error
 	add := func(bad bool, format string, args ...any) {
@@ -173,22 +203,26 @@ func (c *Peers) validate(server *Config) error {
 			problems = append(problems, fmt.Errorf(format, args...))
 		}
 	}
-	add(!nodeNamePattern.MatchString(c.NodeID), "--node-id %q is no name: want 1 to 63 of a-z, 0-9 and hyphens inside", c.NodeID)
+	add(!nodeNamePattern.MatchString(c.NodeID),
+		"--node-id %q is not a valid name: use 1 to 63 characters from a-z, 0-9 and inner hyphens", c.NodeID)
 	if !c.Enabled() {
 		return errors.Join(problems...)
 	}
-	add(c.PeerAddr == "", "--peer-addr (PEER_ADDR) is missing: name the address under which the other nodes reach this one, as in --peer-addr 10.0.0.1:%s", DefaultPeerPort)
-	add(c.BootstrapExpect < 0 || c.BootstrapExpect > maxBootstrapExpect, "--bootstrap-expect is %d, use 0 to %d", c.BootstrapExpect, maxBootstrapExpect)
-	add(c.BootstrapExpect > 0 && c.ReadReplica, "--bootstrap-expect and --read-replica exclude each other: a read replica founds no cluster")
+	add(c.PeerAddr == "", "--peer-addr (PEER_ADDR) is missing: set the address at which other nodes reach this node, "+
+		"such as --peer-addr 10.0.0.1:%s", DefaultPeerPort)
+	add(c.BootstrapExpect < 0 || c.BootstrapExpect > maxBootstrapExpect,
+		"--bootstrap-expect is %d, use 0 to %d", c.BootstrapExpect, maxBootstrapExpect)
+	add(c.BootstrapExpect > 0 && c.ReadReplica,
+		"--bootstrap-expect and --read-replica are mutually exclusive: a read replica cannot bootstrap a cluster")
 	for _, a := range []struct {
 		flag, value, port string
-		reached           bool
+		advertised        bool
 	}{
 		{"peer-addr", c.PeerAddr, DefaultPeerPort, true}, {"peer-listen", c.PeerListen, DefaultPeerPort, false},
 		{"gossip-addr", c.GossipAddr, DefaultGossipPort, true}, {"gossip-listen", c.GossipListen, DefaultGossipPort, false},
 	} {
 		if a.value != "" {
-			problems = append(problems, checkAddress(a.flag, a.value, a.port, a.reached))
+			problems = append(problems, checkAddress(a.flag, a.value, a.port, a.advertised))
 		}
 	}
 	for _, a := range c.Join {
@@ -198,7 +232,7 @@ func (c *Peers) validate(server *Config) error {
 	return errors.Join(problems...)
 }
 
-// checkSecrets: a node that has peers has a secret that all of them share.
+// checkSecrets requires a cluster secret.
 func (c *Peers) checkSecrets() error {
 	if c.secretsError != nil {
 		return c.secretsError
@@ -206,24 +240,27 @@ func (c *Peers) checkSecrets() error {
 	if len(c.Secrets) > 0 {
 		return nil
 	}
-	return fmt.Errorf("a node with peers needs the secret that all of them share: make one with `memory-graph cluster secret > cluster.secret` "+
-		"(or `openssl rand -base64 48 > cluster.secret`), copy it to every node, and name it with --cluster-secret-file, %s or %s", ClusterSecretFileVariable, ClusterSecretVariable)
+	return fmt.Errorf("a node with peers needs the cluster secret: "+
+		"create one with `memory-graph cluster secret > cluster.secret` "+
+		"(or `openssl rand -base64 48 > cluster.secret`), copy it to every node, "+
+		"and pass it with --cluster-secret-file, %s or %s", ClusterSecretFileVariable, ClusterSecretVariable)
 }
 
-// checkReachable: others cannot reach an address that every machine has.
+// checkReachable refuses a loopback peer address when a node to join is on another host.
 func (c *Peers) checkReachable() error {
 	if !isLoopback(c.PeerAddr) {
 		return nil
 	}
 	for _, a := range c.Join {
 		if !isLoopback(a) {
-			return fmt.Errorf("--peer-addr %s is on loopback, where %s cannot reach it: name the address of this machine", c.PeerAddr, a)
+			return fmt.Errorf("--peer-addr %s is on loopback, where %s cannot reach it: use a routable address",
+				c.PeerAddr, a)
 		}
 	}
 	return nil
 }
 
-// checkBootstrap: a new folder needs somebody to join, or nodes to found a cluster with.
+// checkBootstrap requires --join or --bootstrap-expect when the data directory is new.
 func (c *Peers) checkBootstrap(server *Config) error {
 	if c.BootstrapExpect != 0 || len(c.Join) > 0 {
 		return nil
@@ -231,14 +268,17 @@ func (c *Peers) checkBootstrap(server *Config) error {
 	meta, err := identity.Load(identity.Folder(server.DataDir))
 	isNew := errors.Is(err, identity.ErrNone) || errors.Is(err, fs.ErrNotExist) || err == nil && meta.Waits()
 	if !isNew {
-		return nil // it goes on as what it was, or says what is wrong with the folder
+		return nil // the node restarts from its data, or cluster.Open reports what is wrong with the directory
 	}
-	return errors.New("a new node with peers needs to know how to begin: --join with the gossip address of another node, " +
-		"--bootstrap-expect with how many nodes found the cluster together (3), or both; --bootstrap-expect 1 begins a cluster that others join (give it --join, too, when they have: should it lose its disk, it would begin another one)")
+	return errors.New("a new node with peers must join or bootstrap a cluster: " +
+		"set --join to the gossip address of another node, " +
+		"--bootstrap-expect to the number of nodes that bootstrap the cluster together (such as 3), or both; " +
+		"--bootstrap-expect 1 bootstraps a cluster that others join " +
+		"(add --join once they have: otherwise, after losing its disk, the node would bootstrap a second cluster)")
 }
 
-// checkAddress says what is wrong with host:port. One that is to be reached names a machine.
-func checkAddress(flag, value, port string, reached bool) error {
+// checkAddress validates host:port. An address that other nodes dial (advertised) must not be a wildcard.
+func checkAddress(flag, value, port string, advertised bool) error {
 	host, digits, err := splitAddress(value, port)
 	if err != nil {
 		return fmt.Errorf("--%s %q: %w", flag, value, err)
@@ -246,13 +286,14 @@ func checkAddress(flag, value, port string, reached bool) error {
 	if n, err := strconv.ParseUint(digits, 10, 16); err != nil || n == 0 && flag == "join" {
 		return fmt.Errorf("--%s %q: the port must be 1 to 65535", flag, value)
 	}
-	if reached && (host == "" || IsUnspecified(host)) {
-		return fmt.Errorf("--%s %q names no machine: give the name or address under which other nodes reach it; what to listen on has a flag of its own", flag, value)
+	if advertised && (host == "" || IsUnspecified(host)) {
+		return fmt.Errorf("--%s %q has no specific host: use a name or address that other nodes can dial; "+
+			"to listen on all interfaces use --peer-listen or --gossip-listen", flag, value)
 	}
 	return nil
 }
 
-// splitAddress reads host:port, or a host alone, which has the given port.
+// splitAddress parses host:port, or a bare host, which gets the given default port.
 func splitAddress(address, port string) (host, digits string, err error) {
 	switch {
 	case address == "":
@@ -268,20 +309,20 @@ func splitAddress(address, port string) (host, digits string, err error) {
 	return host, digits, nil
 }
 
-// isLoopback says whether only this machine reaches an address.
+// isLoopback reports whether the host of an address is localhost or a loopback IP.
 func isLoopback(address string) bool {
 	host, _, err := splitAddress(address, DefaultPeerPort)
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
 
-// Names of the timings of Raft.
+// Values of --raft-timing.
 const (
 	timingLAN = "lan"
 	timingWAN = "wan"
 )
 
-// raftTiming is the flag that says how far apart the nodes are; empty is lan.
+// raftTiming is the flag value that selects the Raft timeouts. Empty means lan.
 type raftTiming string
 
 func (t *raftTiming) Type() string { return "timing" }
@@ -293,7 +334,7 @@ func (t *raftTiming) String() string {
 	return string(*t)
 }
 
-// Set takes lan or wan.
+// Set accepts lan or wan.
 func (t *raftTiming) Set(v string) error {
 	if v != timingLAN && v != timingWAN {
 		return fmt.Errorf("%q is unknown: use %s or %s", v, timingLAN, timingWAN)

@@ -13,19 +13,19 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 )
 
-// Kinds of PEM blocks, which openssl and others write, too.
+// PEM block types of signing keys, as openssl writes them.
 const (
 	PEMPrivateKey = "PRIVATE KEY"
 	PEMPublicKey  = "PUBLIC KEY"
 )
 
-// PublicKeySuffix is what the file of a public key has behind the name of the private one.
+// PublicKeySuffix is appended to the name of a private key file to name its public key file.
 const PublicKeySuffix = ".pub"
 
-// FormatPublicKey is how a public key is told: as the end of the line that it takes in its file.
+// FormatPublicKey returns a key in base64, which is also how the key's line in its PEM file ends.
 func FormatPublicKey(key ed25519.PublicKey) string { return base64.StdEncoding.EncodeToString(key) }
 
-// readPublicKeys reads all keys of a file.
+// readPublicKeys reads all Ed25519 public keys in a PEM file.
 func readPublicKeys(file string) (keys []ed25519.PublicKey, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -33,17 +33,18 @@ func readPublicKeys(file string) (keys []ed25519.PublicKey, err error) {
 	}
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != PEMPublicKey {
-			return nil, fmt.Errorf("%s holds a %s: a server needs the public one alone, FILE%s", file, block.Type, PublicKeySuffix)
+			return nil, fmt.Errorf("%s holds a %s: a server needs only the public key, FILE%s",
+				file, block.Type, PublicKeySuffix)
 		}
 		key, err := x509.ParsePKIXPublicKey(block.Bytes)
 		public, ok := key.(ed25519.PublicKey)
 		if !ok {
-			return nil, errors.Join(fmt.Errorf("%s holds a key that is not of Ed25519", file), err)
+			return nil, errors.Join(fmt.Errorf("%s holds a key that is not Ed25519", file), err)
 		}
 		keys = append(keys, public)
 	}
 	if keys == nil {
-		return nil, fmt.Errorf("%s holds no public key in PEM; make one: memory-graph plugin key FILE", file)
+		return nil, fmt.Errorf("%s holds no public key in PEM format; create one with: memory-graph plugin key FILE", file)
 	}
 	return keys, nil
 }
@@ -62,15 +63,18 @@ func (c *Plugins) Trust() (PluginTrust, error) {
 	return PluginTrust{Pins: c.pinned(), signers: signers}, err
 }
 
-// Check refuses a module that nobody has signed whom the operator trusts. Whoever pins the bytes of a plugin needs no signature; whether they are
-// those the fleet sees.
+// Check refuses a module that no trusted key has signed. A pinned plugin needs no signature; package fleet compares its
+// digest with the pin.
 func (t PluginTrust) Check(m *module.Module) error {
 	name, signer := m.Manifest().Name, m.Signer()
 	switch {
-	case len(t.signers) == 0 || t.Pins[name] != "" || slices.ContainsFunc(t.signers, func(k ed25519.PublicKey) bool { return k.Equal(signer) }):
+	case len(t.signers) == 0 || t.Pins[name] != "" ||
+		slices.ContainsFunc(t.signers, func(k ed25519.PublicKey) bool { return k.Equal(signer) }):
 		return nil
 	case signer == nil:
-		return fmt.Errorf("plugin %s is not signed, and this node takes signed ones alone (--plugin-keys): see memory-graph plugin sign", name)
+		return fmt.Errorf("plugin %s is not signed, and this node requires signatures (--plugin-keys): "+
+			"see memory-graph plugin sign", name)
 	}
-	return fmt.Errorf("plugin %s is signed by the key %s, which is none of --plugin-keys of this node", name, FormatPublicKey(signer))
+	return fmt.Errorf("plugin %s is signed by key %s, which is not in this node's --plugin-keys",
+		name, FormatPublicKey(signer))
 }

@@ -16,16 +16,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 )
 
-// Plugins is what the operator of a node may set of plugins. Which of them run is the cluster's, see `memory-graph plugin`.
+// Plugins holds one node's plugin settings. Which plugins are enabled is replicated state: see `memory-graph plugin`.
 type Plugins struct {
 	Dirs []string
-	// Pins are name=sha256, grants are name=grant, keys are files with public keys.
+	// Pins are NAME=SHA256, grants are NAME=GRANT, and KeyFiles are paths of public keys.
 	Pins, grants, KeyFiles []string
 	Timeout                time.Duration
 	Memory                 Size
 }
 
-// Names and digests as flags have them.
+// The syntax of --plugin-sha256 and --plugin-allow.
 var (
 	pinPattern   = regexp.MustCompile(`^[a-z0-9_-]{1,64}=[0-9a-f]{64}$`)
 	grantPattern = regexp.MustCompile(`^[a-z0-9_-]{1,64}=(clock|random)$`)
@@ -33,20 +33,26 @@ var (
 
 const mebibyte = 1 << 20
 
-// defaultPlugins are the settings about which nobody has said anything.
+// defaultPlugins returns the default plugin settings.
 func defaultPlugins() Plugins {
 	return Plugins{Timeout: plugin.DefaultTimeout, Memory: module.DefaultMemoryMiB * mebibyte}
 }
 
-// addFlags offers them, with the values that they have as defaults.
+// addFlags adds the flags to cmd, with the current values as defaults.
 func (c *Plugins) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSliceVar(&c.Dirs, "plugin-dirs", nil, "folders with plugins, separated by commas: each a file, or a folder with plugin.json and plugin.wasm (PLUGIN_DIRS)")
-	f.StringSliceVar(&c.Pins, "plugin-sha256", nil, "NAME=SHA256, separated by commas: the one module that this node takes for a plugin of that name (PLUGIN_SHA256)")
-	f.StringSliceVar(&c.KeyFiles, "plugin-keys", nil, "files with public keys, separated by commas: this node takes only plugins that one of them has signed, or --plugin-sha256 names (PLUGIN_KEYS)")
-	f.StringSliceVar(&c.grants, "plugin-allow", nil, "NAME=clock or NAME=random, separated by commas: what a plugin gets that asks for it (PLUGIN_ALLOW)")
-	f.DurationVar(&c.Timeout, "plugin-timeout", c.Timeout, "how long a plugin may take for one call (PLUGIN_TIMEOUT_MS)")
-	f.Var(&c.Memory, "plugin-memory", "memory that one instance of a module may have, as 32MiB (PLUGIN_MEMORY)")
+	f.StringSliceVar(&c.Dirs, "plugin-dirs", nil,
+		"comma-separated directories of plugins; each plugin is a file, "+
+			"or a directory with plugin.json and plugin.wasm (PLUGIN_DIRS)")
+	f.StringSliceVar(&c.Pins, "plugin-sha256", nil,
+		"comma-separated NAME=SHA256: accept only this module for the named plugin (PLUGIN_SHA256)")
+	f.StringSliceVar(&c.KeyFiles, "plugin-keys", nil,
+		"comma-separated public key files: accept only plugins that one of the keys has signed, "+
+			"or that --plugin-sha256 pins (PLUGIN_KEYS)")
+	f.StringSliceVar(&c.grants, "plugin-allow", nil,
+		"comma-separated NAME=clock or NAME=random: grant a capability that a plugin requests (PLUGIN_ALLOW)")
+	f.DurationVar(&c.Timeout, "plugin-timeout", c.Timeout, "timeout of one plugin call (PLUGIN_TIMEOUT_MS)")
+	f.Var(&c.Memory, "plugin-memory", "memory limit of one module instance, such as 32MiB (PLUGIN_MEMORY)")
 	_ = cmd.MarkFlagDirname("plugin-dirs")
 }
 
@@ -55,12 +61,13 @@ func (c *Plugins) Validate() error {
 	var problems []error
 	for _, dir := range c.Dirs {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			problems = append(problems, fmt.Errorf("--plugin-dirs: %s is no folder that can be read", dir))
+			problems = append(problems, fmt.Errorf("--plugin-dirs: %s is not a readable directory", dir))
 		}
 	}
 	for _, pin := range c.Pins {
 		if !pinPattern.MatchString(pin) {
-			problems = append(problems, fmt.Errorf("--plugin-sha256 %q: want NAME=SHA256, 64 hex digits; see: memory-graph plugin validate FILE", pin))
+			problems = append(problems, fmt.Errorf(
+				"--plugin-sha256 %q: want NAME=SHA256, 64 hex digits; see: memory-graph plugin validate FILE", pin))
 		}
 	}
 	if _, err := c.signers(); err != nil {
@@ -72,32 +79,33 @@ func (c *Plugins) Validate() error {
 		}
 	}
 	if c.Timeout < time.Millisecond {
-		problems = append(problems, fmt.Errorf("--plugin-timeout is %v, at least 1ms", c.Timeout))
+		problems = append(problems, fmt.Errorf("--plugin-timeout is %v, must be at least 1ms", c.Timeout))
 	}
 	if c.Memory < mebibyte || c.Memory > module.MaxMemoryMiB*mebibyte {
-		problems = append(problems, fmt.Errorf("--plugin-memory is %v, 1MiB to %dMiB", &c.Memory, module.MaxMemoryMiB))
+		problems = append(problems,
+			fmt.Errorf("--plugin-memory is %v, must be 1MiB to %dMiB", &c.Memory, module.MaxMemoryMiB))
 	}
 	return errors.Join(problems...)
 }
 
-// Allows says whether the operator grants something to a plugin.
+// Allows reports whether the operator grants a capability to the named plugin.
 func (c *Plugins) Allows(name string, g module.Grant) bool {
 	return slices.Contains(c.grants, name+"="+string(g))
 }
 
-// signers are the keys one of which must have signed a plugin; none when nobody has to.
+// signers reads the trusted keys. It returns none if signatures are not required.
 func (c *Plugins) signers() (all []ed25519.PublicKey, err error) {
 	for _, file := range c.KeyFiles {
-		keys, wrong := readPublicKeys(file)
-		if wrong != nil {
-			err = errors.Join(err, fmt.Errorf("--plugin-keys: %w", wrong))
+		keys, readErr := readPublicKeys(file)
+		if readErr != nil {
+			err = errors.Join(err, fmt.Errorf("--plugin-keys: %w", readErr))
 		}
 		all = append(all, keys...)
 	}
 	return all, err
 }
 
-// pinned are the digests that plugins must have, by name.
+// pinned returns the required digests by plugin name.
 func (c *Plugins) pinned() map[string]string {
 	pins := map[string]string{}
 	for _, pin := range c.Pins {

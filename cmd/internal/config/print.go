@@ -17,7 +17,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
-// Print prints the settings in effect as a file that --config would take, with the origin of each.
+// Print writes the effective settings as a file that --config accepts, with the origin of each as a comment. Secrets
+// are redacted.
 func (c *Config) Print(w io.Writer, cmd *cobra.Command, from Origins) error {
 	var b strings.Builder
 	var problem error
@@ -46,7 +47,7 @@ func (c *Config) Print(w io.Writer, cmd *cobra.Command, from Origins) error {
 	return err
 }
 
-// settingLine writes a flag and its value as YAML, in one line.
+// settingLine formats a flag and its value as one line of YAML.
 func settingLine(f *pflag.Flag) (string, error) {
 	name := &yaml.Node{Kind: yaml.ScalarNode, Value: f.Name}
 	var value *yaml.Node
@@ -67,7 +68,7 @@ func settingLine(f *pflag.Flag) (string, error) {
 	return strings.TrimSuffix(string(render.EscapeUnsafeYAML(text)), "\n"), nil
 }
 
-// redactPassword is a setting as it may be shown: some are URLs, and people put passwords into those.
+// redactPassword hides the password in a setting that is a URL.
 func redactPassword(s string) string {
 	if !strings.Contains(s, "://") || !strings.Contains(s, "@") {
 		return s

@@ -10,40 +10,44 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/registry"
 )
 
-// RegistryKeyVariable holds the key for the registry itself.
+// RegistryKeyVariable is the environment variable that holds the model registry's API key.
 const RegistryKeyVariable = "REGISTRY_API_KEY"
 
-// Registry says which model registry the leader tells of sessions and tokens.
+// Registry holds the settings of the model registry, to which the leader reports sessions and token usage.
 type Registry struct {
 	url, keyFile string
-	// keyFromEnv is that of the variable.
+	// keyFromEnv is the value of REGISTRY_API_KEY.
 	keyFromEnv string
 }
 
 func (c *Registry) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.url, "registry-url", "", "model registry that is told of sessions and tokens, as https://registry.example.org; none if empty (REGISTRY_URL)")
-	f.StringVar(&c.keyFile, "registry-api-key-file", "", "file with the key for the registry ("+RegistryKeyVariable+" holds the key itself)")
+	f.StringVar(&c.url, "registry-url", "",
+		"model registry that receives sessions and token usage, such as https://registry.example.org; "+
+			"empty disables reporting (REGISTRY_URL)")
+	f.StringVar(&c.keyFile, "registry-api-key-file", "",
+		"file with the registry's API key (or set the key in "+RegistryKeyVariable+")")
 	_ = cmd.MarkFlagFilename("registry-api-key-file")
 }
 
-// NewClient makes the client of the registry, nil for none. It calls nobody yet. Calls are told to attempted.
-func (c *Registry) NewClient(attempted func(outbound.Attempt)) (*registry.Client, error) {
+// NewClient returns a client of the registry, or nil if none is configured. It sends no request. The client reports
+// each attempt to onAttempt.
+func (c *Registry) NewClient(onAttempt func(outbound.Attempt)) (*registry.Client, error) {
 	text, err := readKey("registry-api-key-file", c.keyFile, c.keyFromEnv)
 	if err != nil {
 		return nil, err
 	}
 	key, err := outbound.NewKey(text)
 	if err != nil {
-		return nil, fmt.Errorf("key for the registry: %w", err)
+		return nil, fmt.Errorf("registry API key: %w", err)
 	}
 	if c.url == "" {
 		if !key.IsZero() {
-			return nil, errors.New("there is a key for a model registry, and no registry: name one with --registry-url")
+			return nil, errors.New("a registry API key is set without a model registry: set --registry-url")
 		}
 		return nil, nil
 	}
-	client, err := registry.NewClient(outbound.Config{URL: c.url, Key: key, OnAttempt: attempted})
+	client, err := registry.NewClient(outbound.Config{URL: c.url, Key: key, OnAttempt: onAttempt})
 	if err != nil {
 		return nil, fmt.Errorf("--registry-url: %w", err)
 	}

@@ -8,47 +8,47 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 )
 
-// newSecretBytes is what a new secret is made of.
+// newSecretBytes is the number of random bytes in a new secret.
 const newSecretBytes = 48
 
-// maxSecretsBytes bounds a file of secrets.
+// maxSecretsBytes bounds the size of a file of secrets or keys.
 const maxSecretsBytes = 1 << 20
 
-// ParseSecrets reads one secret a line, the first being the one to use. Its errors never tell a secret.
+// ParseSecrets parses one cluster secret per line; the first is the active one. Its errors never contain a secret.
 func ParseSecrets(text string) ([]secret.Secret, error) {
 	all, err := secret.Parse([]byte(text))
 	if err != nil {
-		return nil, fmt.Errorf("%w; make one with `memory-graph cluster secret`", err)
+		return nil, fmt.Errorf("%w; create one with `memory-graph cluster secret`", err)
 	}
 	return all, nil
 }
 
-// ReadSecrets reads a file of secrets.
+// ReadSecrets reads a file of cluster secrets.
 func ReadSecrets(path string) ([]secret.Secret, error) {
 	text, err := readBounded(path, maxSecretsBytes)
 	if err != nil {
-		return nil, fmt.Errorf("secrets of the cluster: %w", err)
+		return nil, fmt.Errorf("cluster secrets: %w", err)
 	}
 	all, err := ParseSecrets(text)
 	if err != nil {
-		return nil, fmt.Errorf("secrets of the cluster: %s: %w", path, err)
+		return nil, fmt.Errorf("cluster secrets: %s: %w", path, err)
 	}
 	return all, nil
 }
 
-// NewSecret makes a secret of a line.
+// NewSecret returns a random cluster secret as one line of text.
 func NewSecret() (string, error) {
 	var b [newSecretBytes]byte
 	if _, err := rand.Read(b[:]); err != nil {
-		return "", fmt.Errorf("make a secret: %w", err)
+		return "", fmt.Errorf("generate a secret: %w", err)
 	}
 	return base64.RawURLEncoding.EncodeToString(b[:]), nil
 }
 
-// secret is what a file or, without one, a variable holds.
-func readKey(flag, file, variable string) (string, error) {
+// readKey returns the content of file or, if no file is named, fromEnv. flag names the file in errors.
+func readKey(flag, file, fromEnv string) (string, error) {
 	if file == "" {
-		return variable, nil
+		return fromEnv, nil
 	}
 	text, err := readBounded(file, maxSecretsBytes)
 	if err != nil {

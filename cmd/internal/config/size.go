@@ -9,13 +9,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 )
 
-// reserveSize is the flag that says how many bytes stay free on the disk: 0 in it is for the default, which is written auto,
-// and reserve.None for none, which is written 0.
+// reserveSize is the value of --disk-reserve. The flag's "auto" is stored as 0, which package cluster reads as its
+// default, and the flag's "0" as reserve.None.
 type reserveSize int64
 
 const autoSize = "auto"
 
-// sizeUnits are what a size may end with, the larger first; bytes have no unit.
+// sizeUnits returns the suffixes of a size, the largest first. Bytes have no suffix.
 func sizeUnits() []struct {
 	name  string
 	bytes int64
@@ -38,7 +38,7 @@ func (s *reserveSize) String() string {
 	return formatSize(int64(*s))
 }
 
-// formatSize writes a size in the largest unit that leaves no fraction.
+// formatSize formats a size in the largest unit that divides it.
 func formatSize(n int64) string {
 	for _, u := range sizeUnits() {
 		if n != 0 && n%u.bytes == 0 {
@@ -48,7 +48,7 @@ func formatSize(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// parseSize reads a whole number with or without a unit.
+// parseSize parses a non-negative integer with an optional unit.
 func parseSize(v string) (n int64, ok bool) {
 	digits, unit := v, int64(1)
 	for _, u := range sizeUnits() {
@@ -61,7 +61,7 @@ func parseSize(v string) (n int64, ok bool) {
 	return n * unit, err == nil && n >= 0 && n <= math.MaxInt64/unit
 }
 
-// Set takes auto, 0, or a whole number with or without a unit.
+// Set accepts auto, 0, or an integer with an optional unit.
 func (s *reserveSize) Set(v string) error {
 	if v == autoSize {
 		*s = 0
@@ -69,7 +69,7 @@ func (s *reserveSize) Set(v string) error {
 	}
 	n, ok := parseSize(v)
 	if !ok {
-		return fmt.Errorf("%q is no size: use auto, 0, or a whole number of bytes, KiB, MiB, GiB or TiB, as in 512MiB", v)
+		return fmt.Errorf("%q is not a size: use auto, 0, or an integer in bytes, KiB, MiB, GiB or TiB, such as 512MiB", v)
 	}
 	*s = reserveSize(n)
 	if n == 0 {
@@ -78,7 +78,7 @@ func (s *reserveSize) Set(v string) error {
 	return nil
 }
 
-// Size is a flag of bytes: a whole number with or without a unit.
+// Size is a flag value in bytes: an integer with an optional unit.
 type Size int64
 
 func (s *Size) Type() string { return "size" }
@@ -88,7 +88,7 @@ func (s *Size) String() string { return formatSize(int64(*s)) }
 func (s *Size) Set(v string) error {
 	n, ok := parseSize(v)
 	if !ok {
-		return fmt.Errorf("%q is no size: use a whole number of bytes, KiB, MiB, GiB or TiB, as in 512MiB", v)
+		return fmt.Errorf("%q is not a size: use an integer in bytes, KiB, MiB, GiB or TiB, such as 512MiB", v)
 	}
 	*s = Size(n)
 	return nil

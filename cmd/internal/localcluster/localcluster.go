@@ -22,16 +22,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
-// Bounds of a cluster on this machine.
+// Limits and defaults of a local cluster.
 const (
 	MaxNodes     = 9
 	DefaultNodes = 3
-	// ReadyTimeout is how long the nodes may take to become a cluster.
+	// ReadyTimeout is how long the nodes may take to form a cluster.
 	ReadyTimeout        = 2 * time.Minute
 	DefaultRestartDelay = 5 * time.Second
 )
 
-// Options are what the command's flags are read into.
+// Options configure a local cluster.
 type Options struct {
 	Dir          string
 	Nodes        int
@@ -43,21 +43,21 @@ type Options struct {
 	Stdout io.Writer
 }
 
-// A node is one node of a cluster on this machine.
+// A node is the name, directory and addresses of one node.
 type node struct {
 	name, dir                   string
 	grpc, metrics, peer, gossip string
 }
 
 // Run runs the nodes until ctx is done.
-func Run(ctx context.Context, f Options) error {
-	nodes, err := prepare(f)
+func Run(ctx context.Context, opts Options) error {
+	nodes, err := prepare(opts)
 	if err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	l := &supervisor{opts: f, ready: make(chan string, len(nodes))}
+	l := &supervisor{opts: opts, ready: make(chan string, len(nodes))}
 	var running sync.WaitGroup
 	failed := make(chan error, len(nodes))
 	for _, n := range nodes {
@@ -70,7 +70,7 @@ func Run(ctx context.Context, f Options) error {
 	}
 	err = l.awaitAll(ctx, nodes)
 	if err == nil {
-		l.print(nextSteps(f, nodes))
+		l.print(nextSteps(opts, nodes))
 		<-ctx.Done()
 		l.print("stopping\n")
 	}
@@ -87,9 +87,9 @@ func Run(ctx context.Context, f Options) error {
 	return err
 }
 
-// prepare makes the folders with settings, and the secret that the nodes share.
-func prepare(f Options) ([]*node, error) {
-	dir, err := filepath.Abs(f.Dir)
+// prepare creates each node's directory and configuration file, and the cluster secret.
+func prepare(opts Options) ([]*node, error) {
+	dir, err := filepath.Abs(opts.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -102,8 +102,8 @@ func prepare(f Options) ([]*node, error) {
 	}
 	var nodes []*node
 	var join []string
-	for i := range f.Nodes {
-		n, err := newNode(i, f.AnyPort)
+	for i := range opts.Nodes {
+		n, err := newNode(i, opts.AnyPort)
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func prepare(f Options) ([]*node, error) {
 	return nodes, nil
 }
 
-// ensureSecret makes a file with a secret, unless there is one.
+// ensureSecret creates the file of the cluster secret unless it exists.
 func ensureSecret(path string) error {
 	if _, err := config.ReadSecrets(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -133,11 +133,14 @@ func ensureSecret(path string) error {
 	return os.WriteFile(path, []byte(secret+"\n"), 0o600)
 }
 
-// newNode gives a node its addresses.
+// newNode picks the addresses of node number i, counted from 0.
 func newNode(i int, anyPort bool) (*node, error) {
 	host := fmt.Sprintf("127.0.0.%d", i+1)
 	n := &node{name: "n" + strconv.Itoa(i+1)}
-	ports := []int{config.DefaultGRPCPort, config.DefaultMetricsPort, portNumber(config.DefaultPeerPort), portNumber(config.DefaultGossipPort)}
+	ports := []int{
+		config.DefaultGRPCPort, config.DefaultMetricsPort,
+		portNumber(config.DefaultPeerPort), portNumber(config.DefaultGossipPort),
+	}
 	for k, address := range []*string{&n.grpc, &n.metrics, &n.peer, &n.gossip} {
 		port := ports[k]
 		if anyPort {
@@ -145,15 +148,15 @@ func newNode(i int, anyPort bool) (*node, error) {
 		}
 		l, err := net.Listen("tcp4", net.JoinHostPort(host, strconv.Itoa(port)))
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w; --any-port takes ports that are free", n.name, err)
+			return nil, fmt.Errorf("%s: %w; use --any-port to pick free ports", n.name, err)
 		}
-		defer l.Close() // all are held until the last is found, so that no two are the same
+		defer l.Close() // hold all four until the last is chosen, so that they differ
 		*address = l.Addr().String()
 	}
 	return n, nil
 }
 
-// portNumber reads one of our own ports.
+// portNumber parses one of the default ports, which are constants.
 func portNumber(digits string) int {
 	n, err := strconv.Atoi(digits)
 	if err != nil {
@@ -166,11 +169,11 @@ func (n *node) configPath() string { return filepath.Join(n.dir, "node.yaml") }
 func (n *node) logPath() string    { return filepath.Join(n.dir, "log") }
 func (n *node) pidPath() string    { return filepath.Join(n.dir, "pid") }
 
-// configYAML are the node's settings.
+// configYAML returns the node's configuration file.
 func (n *node) configYAML(secret string, join []string) string {
 	var b strings.Builder
 	set := func(key, value string) { fmt.Fprintf(&b, "%s: %s\n", key, value) }
-	host, grpcPort, _ := net.SplitHostPort(n.grpc) // of a listener
+	host, grpcPort, _ := net.SplitHostPort(n.grpc) // a listener's address always parses
 	_, metricsPort, _ := net.SplitHostPort(n.metrics)
 	set("node-id", n.name)
 	set("data-dir", strconv.Quote(filepath.Join(n.dir, "data")))
@@ -186,27 +189,29 @@ func (n *node) configYAML(secret string, join []string) string {
 	return b.String()
 }
 
-// nextSteps is what there is to try, a line each.
-func nextSteps(f Options, nodes []*node) string {
-	self, dir := render.ShellQuote(f.Program), render.ShellQuote(f.Dir)
+// nextSteps returns the ready line, followed by commands to try.
+func nextSteps(opts Options, nodes []*node) string {
+	self, dir := render.ShellQuote(opts.Program), render.ShellQuote(opts.Dir)
 	var all []string
 	for _, n := range nodes {
 		all = append(all, n.grpc)
 	}
 	addresses := strings.Join(all, ",")
 	last := nodes[len(nodes)-1]
-	text := fmt.Sprintf("ready grpc=%s data=%s\n\ntry, in another terminal:\n", addresses, render.QuoteValue(f.Dir))
+	text := fmt.Sprintf("ready grpc=%s data=%s\n\ntry, in another terminal:\n", addresses, render.QuoteValue(opts.Dir))
 	for _, step := range [][2]string{
-		{"see who leads", "cluster status --address " + nodes[0].grpc},
+		{"show the leader", "cluster status --address " + nodes[0].grpc},
 		{"write on one node", "session create --metadata user=ada --address " + nodes[0].grpc},
 		{"read it on another", "session list --address " + last.grpc},
-		{"follow what happens, wherever a node is", "events --follow --address " + addresses},
+		{"follow events from any node", "events --follow --address " + addresses},
 		{"write while you kill one", "session create --address " + addresses},
-		{"hand leadership over", "cluster transfer-leader --address " + nodes[0].grpc},
-		{"compare the state of all", "cluster digest --address " + nodes[0].grpc},
+		{"transfer leadership", "cluster transfer-leader --address " + nodes[0].grpc},
+		{"compare the state of all nodes", "cluster digest --address " + nodes[0].grpc},
 	} {
 		text += fmt.Sprintf("  %-41s %s %s\n", step[0]+":", self, step[1])
 	}
-	text += fmt.Sprintf("  %-41s kill -9 $(cat %s)   it is started again after %v\n", "kill a node:", filepath.Join(dir, nodes[0].name, "pid"), f.RestartAfter)
-	return text + fmt.Sprintf("the streams of events and the writes above go on by themselves on another node.\nstop with ctrl-c; the data stays in %s.\n", render.Sanitize(f.Dir))
+	text += fmt.Sprintf("  %-41s kill -9 $(cat %s)   it restarts after %v\n",
+		"kill a node:", filepath.Join(dir, nodes[0].name, "pid"), opts.RestartAfter)
+	return text + fmt.Sprintf("the event streams and writes above fail over to another node automatically.\n"+
+		"stop with ctrl-c; the data stays in %s.\n", render.Sanitize(opts.Dir))
 }

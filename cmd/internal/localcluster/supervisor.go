@@ -17,65 +17,66 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 )
 
-// supervisor is a cluster on this machine at work.
+// A supervisor runs the nodes' processes and restarts those that exit.
 type supervisor struct {
 	opts Options
-	// ready gets the name of a node each time that it becomes ready.
+	// ready receives the name of each node when it first becomes ready.
 	ready chan string
-	// mu guards printing.
+	// mu serializes writes to Stdout.
 	mu sync.Mutex
 }
 
-func (l *supervisor) print(text string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, _ = io.WriteString(l.opts.Stdout, text) // who does not read still gets a cluster
+func (s *supervisor) print(text string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, _ = io.WriteString(s.opts.Stdout, text) // a closed stdout must not stop the cluster
 }
 
 // awaitAll waits until every node has been ready once.
-func (l *supervisor) awaitAll(ctx context.Context, nodes []*node) error {
-	patience := time.NewTimer(ReadyTimeout)
-	defer patience.Stop()
+func (s *supervisor) awaitAll(ctx context.Context, nodes []*node) error {
+	timeout := time.NewTimer(ReadyTimeout)
+	defer timeout.Stop()
 	waiting := map[string]bool{}
 	for _, n := range nodes {
 		waiting[n.name] = true
 	}
 	for len(waiting) > 0 {
 		select {
-		case name := <-l.ready:
+		case name := <-s.ready:
 			delete(waiting, name)
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-patience.C:
-			return fmt.Errorf("the nodes are no cluster after %v; their logs are in %s", ReadyTimeout, l.opts.Dir)
+		case <-timeout.C:
+			return fmt.Errorf("the nodes did not form a cluster within %v; their logs are in %s", ReadyTimeout, s.opts.Dir)
 		}
 	}
 	return nil
 }
 
-// keepRunning runs a node, again and again, until ctx is done. A node that ends before it was ever ready is a failure.
-func (l *supervisor) keepRunning(ctx context.Context, n *node) error {
+// keepRunning runs a node and restarts it whenever it exits, until ctx is done. It fails if the node exits before it
+// was ever ready.
+func (s *supervisor) keepRunning(ctx context.Context, n *node) error {
 	for wasReady := false; ; {
-		became, err := l.runOnce(ctx, n, wasReady)
+		became, err := s.runOnce(ctx, n, wasReady)
 		wasReady = wasReady || became
 		switch {
 		case ctx.Err() != nil:
 			return err
 		case !wasReady:
-			return fmt.Errorf("it ended before it was ready: %w", errors.Join(err, errors.New("it was not asked to")))
+			return fmt.Errorf("exited before it was ready: %w", errors.Join(err, errors.New("no stop was requested")))
 		}
-		l.print(fmt.Sprintf("%s has ended (%v); it is started again in %v\n", n.name, err, l.opts.RestartAfter))
+		s.print(fmt.Sprintf("%s exited (%v); restarting in %v\n", n.name, err, s.opts.RestartAfter))
 		select {
-		case <-time.After(l.opts.RestartAfter):
+		case <-time.After(s.opts.RestartAfter):
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// runOnce runs a node once. It ends the process when ctx is done, and reports whether the node was ready. The error is how the process
-// ended, nil for as it should.
-func (l *supervisor) runOnce(ctx context.Context, n *node, again bool) (ready bool, err error) {
+// runOnce runs a node's process until it exits, and terminates it when ctx is done. It reports whether the node became
+// ready. The error is nil after a clean exit.
+func (s *supervisor) runOnce(ctx context.Context, n *node, again bool) (ready bool, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return false, err
@@ -99,15 +100,15 @@ func (l *supervisor) runOnce(ctx context.Context, n *node, again bool) (ready bo
 	pid := strconv.Itoa(cmd.Process.Pid)
 	err = os.WriteFile(n.pidPath(), []byte(pid+"\n"), 0o600)
 	ended := make(chan struct{})
-	defer context.AfterFunc(ctx, func() { l.terminate(cmd, ended) })()
+	defer context.AfterFunc(ctx, func() { s.terminate(cmd, ended) })()
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		fmt.Fprintln(log, lines.Text())
 		if strings.HasPrefix(lines.Text(), "ready ") {
 			ready = true
 			if again {
-				l.print(fmt.Sprintf("%s is back, process %s\n", n.name, pid))
+				s.print(fmt.Sprintf("%s is back, process %s\n", n.name, pid))
 			} else {
-				l.ready <- n.name
+				s.ready <- n.name
 			}
 		}
 	}
@@ -116,9 +117,9 @@ func (l *supervisor) runOnce(ctx context.Context, n *node, again bool) (ready bo
 	return ready, err
 }
 
-// terminate asks a process to stop, and kills it when it does not.
-func (l *supervisor) terminate(cmd *exec.Cmd, ended <-chan struct{}) {
-	_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended by itself
+// terminate sends SIGTERM, and kills the process if it has not exited after process.StopTimeout.
+func (s *supervisor) terminate(cmd *exec.Cmd, ended <-chan struct{}) {
+	_ = cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
 	select {
 	case <-ended:
 	case <-time.After(process.StopTimeout):

@@ -4,5 +4,5 @@ package process
 
 import "os/exec"
 
-// NewGroup does nothing here.
+// NewGroup does nothing on this system.
 func NewGroup(*exec.Cmd) {}

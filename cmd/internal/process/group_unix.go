@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// NewGroup keeps what is typed at the terminal from a process: whoever started it stops it.
+// NewGroup puts the child in its own process group, so that ctrl-c reaches only the parent, which then stops it.
 func NewGroup(cmd *exec.Cmd) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}

@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// KillWithParent makes the kernel kill the server when this process dies, however it dies.
+// KillWithParent makes the kernel kill the child when this process exits for any reason.
 func KillWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

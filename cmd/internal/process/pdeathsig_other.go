@@ -4,5 +4,5 @@ package process
 
 import "os/exec"
 
-// KillWithParent does nothing here: a server outlives a client that is killed.
+// KillWithParent does nothing on this system: the child outlives a parent that is killed.
 func KillWithParent(*exec.Cmd) {}

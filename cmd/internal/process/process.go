@@ -4,5 +4,5 @@ package process
 
 import "time"
 
-// StopTimeout is how long a server may take to end before it is killed.
+// StopTimeout is how long a child server may take to exit after SIGTERM before it is killed.
 const StopTimeout = 30 * time.Second

@@ -2,5 +2,5 @@
 
 package process
 
-// RestrictUmask does nothing here: folders inherit who may read them.
+// RestrictUmask does nothing on this system: files inherit the permissions of their directory.
 func RestrictUmask() {}

@@ -4,5 +4,5 @@ package process
 
 import "syscall"
 
-// RestrictUmask makes what this process creates readable by its user alone, whatever a library asks for.
+// RestrictUmask makes every file that this process creates private to its user, whatever mode a library asks for.
 func RestrictUmask() { syscall.Umask(0o077) }

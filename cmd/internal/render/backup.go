@@ -6,11 +6,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// BackupFile is what `backup list -o json` prints of a file.
+// BackupFile describes one backup file, as `backup list -o json` prints it.
 type BackupFile struct {
 	File string `json:"file"`
 	Kind string `json:"kind"`
-	// After is the revision that an increment begins after; Revision where a file ends, Instant the moment of that.
+	// After is the revision after which an increment begins. Revision is the file's last revision, and Instant its
+	// commit timestamp.
 	After     uint64 `json:"after,omitempty"`
 	Revision  uint64 `json:"revision"`
 	Instant   string `json:"instant,omitempty"`
@@ -20,25 +21,26 @@ type BackupFile struct {
 	Edges     uint64 `json:"edges,omitempty"`
 	Commands  uint64 `json:"commands,omitempty"`
 	Created   string `json:"created,omitempty"`
-	// Bytes and State are told of backups that a leader has taken: "verified", "not verified", "not good".
+	// Bytes and State are set for scheduled backups. State is "verified", "not verified" or "not good".
 	Bytes int64  `json:"bytes,omitempty"`
 	State string `json:"state,omitempty"`
-	// Damage is why nothing else is known.
+	// Damage describes the corruption that left the other fields unknown.
 	Damage string `json:"damage,omitempty"`
 }
 
-// BackupVerification is what the command prints of a file.
+// BackupVerification is the result of `backup verify` for one file. The leader parses it from its child process.
 type BackupVerification struct {
 	BackupFile
 	Good    bool   `json:"good"`
 	Problem string `json:"problem,omitempty"`
-	// Damaged: the problem is one of the file, not of reading it.
+	// Damaged is true if the file is corrupt, and false if the problem was in reading it.
 	Damaged  bool            `json:"damaged,omitempty"`
 	Rows     *store.Checked  `json:"rows,omitempty"`
 	Total    int             `json:"total_findings"`
 	Findings []store.Finding `json:"findings,omitempty"`
 }
 
+// VerificationText formats the result of a verification: the findings, then a summary line.
 func VerificationText(v BackupVerification) string {
 	if v.Problem != "" {
 		return fmt.Sprintf("%s: NOT GOOD: %s", Sanitize(v.File), Sanitize(v.Problem))
@@ -52,7 +54,8 @@ func VerificationText(v BackupVerification) string {
 		word = fmt.Sprintf("NOT GOOD: %d findings", v.Total)
 	}
 	if v.Kind == "increment" {
-		return text + fmt.Sprintf("%s: %s: increment, revisions %d to %d, up to %s, %d commands", Sanitize(v.File), word, v.After+1, v.Revision, v.Instant, v.Commands)
+		return text + fmt.Sprintf("%s: %s: increment, revisions %d to %d, up to %s, %d commands",
+			Sanitize(v.File), word, v.After+1, v.Revision, v.Instant, v.Commands)
 	}
 	return text + fmt.Sprintf("%s: %s: full backup of revision %d, of %s: %d nodes, %d edges, %d events, %d outcomes",
 		Sanitize(v.File), word, v.Revision, v.Instant, v.Rows.Nodes, v.Rows.Edges, v.Rows.Events, v.Rows.Outcomes)

@@ -13,7 +13,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Timestamp writes a time in UTC, to the second; an unset one is empty.
+// Timestamp formats a time in UTC, to the second. It returns "" for nil.
 func Timestamp(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return ""
@@ -21,16 +21,18 @@ func Timestamp(t *timestamppb.Timestamp) string {
 	return t.AsTime().Format(time.DateTime) + "Z"
 }
 
-// NodeTypeName is the short name of a node's type: prompt, tool_invocation.
+// NodeTypeName returns the short name of a node type, such as prompt or tool_invocation.
 func NodeTypeName(t pb.NodeType) string {
 	return strings.ToLower(strings.TrimPrefix(t.String(), "NODE_TYPE_"))
 }
 
+// EdgeTypeName returns the name of an edge type without its prefix.
 func EdgeTypeName(t pb.EdgeType) string { return strings.TrimPrefix(t.String(), "EDGE_TYPE_") }
 
+// EventTypeName returns the name of an event type without its prefix.
 func EventTypeName(t pb.EventType) string { return strings.TrimPrefix(t.String(), "EVENT_TYPE_") }
 
-// KeyValues writes a map as key=value, sorted.
+// KeyValues formats a map as key=value pairs, sorted by key.
 func KeyValues(m map[string]string) string {
 	var all []string
 	for _, k := range slices.Sorted(maps.Keys(m)) {
@@ -39,10 +41,12 @@ func KeyValues(m map[string]string) string {
 	return strings.Join(all, "  ")
 }
 
-// nodeTime is a record's own time, else the time at which it was made.
+// nodeTime returns the timestamp in a node's record, or else the node's creation time.
 func nodeTime(n *pb.Node) *timestamppb.Timestamp {
 	own := n.GetCreatedAt()
-	for _, t := range []*timestamppb.Timestamp{n.GetPrompt().GetTimestamp(), n.GetResponse().GetTimestamp(), n.GetToolInvocation().GetTimestamp()} {
+	for _, t := range []*timestamppb.Timestamp{
+		n.GetPrompt().GetTimestamp(), n.GetResponse().GetTimestamp(), n.GetToolInvocation().GetTimestamp(),
+	} {
 		if t != nil {
 			own = t
 		}
@@ -50,7 +54,7 @@ func nodeTime(n *pb.Node) *timestamppb.Timestamp {
 	return own
 }
 
-// summary says in one text what a node holds.
+// summary returns the main content of a node as one string.
 func summary(n *pb.Node) string {
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Session:
@@ -73,9 +77,10 @@ func summary(n *pb.Node) string {
 	}
 }
 
-// noText stands for an empty answer, as of one that only calls tools.
+// noText is shown for an empty response, such as one that only calls tools.
 const noText = "(no text)"
 
+// SessionState returns "active" or "closed".
 func SessionState(s *pb.Session) string {
 	if s.GetIsActive() {
 		return "active"
@@ -83,6 +88,7 @@ func SessionState(s *pb.Session) string {
 	return "closed"
 }
 
+// NodeTable formats nodes as a table, one row each.
 func NodeTable(nodes []*pb.Node) string {
 	rows := make([][]string, 0, len(nodes))
 	for _, n := range nodes {
@@ -91,33 +97,45 @@ func NodeTable(nodes []*pb.Node) string {
 	return Table([]string{"id", "type", "time", "content"}, rows)
 }
 
-// NodeLine is a node as one line of a stream.
+// NodeLine formats a node as one line of at most width columns.
 func NodeLine(n *pb.Node, width int) string {
-	return Truncate(fmt.Sprintf("%-36s  %-15s  %-20s  %s", Sanitize(n.GetId()), NodeTypeName(n.GetType()), Timestamp(nodeTime(n)), oneLine(summary(n))), width)
+	line := fmt.Sprintf("%-36s  %-15s  %-20s  %s",
+		Sanitize(n.GetId()), NodeTypeName(n.GetType()), Timestamp(nodeTime(n)), oneLine(summary(n)))
+	return Truncate(line, width)
 }
 
-// NodeFields draws all of a node.
+// NodeFields formats all fields of a node.
 func NodeFields(n *pb.Node) string {
-	pairs := []string{"id", n.GetId(), "type", NodeTypeName(n.GetType()), "session", n.GetSessionId(), "created", Timestamp(n.GetCreatedAt())}
+	pairs := []string{
+		"id", n.GetId(), "type", NodeTypeName(n.GetType()), "session", n.GetSessionId(),
+		"created", Timestamp(n.GetCreatedAt()),
+	}
 	if n.GetRevision() > 0 {
 		pairs = append(pairs, "revision", strconv.FormatUint(n.GetRevision(), 10))
 	}
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Session:
-		pairs = append(pairs, "state", SessionState(d.Session), "updated", Timestamp(d.Session.GetUpdatedAt()), "metadata", KeyValues(d.Session.GetMetadata()))
+		pairs = append(pairs, "state", SessionState(d.Session), "updated", Timestamp(d.Session.GetUpdatedAt()),
+			"metadata", KeyValues(d.Session.GetMetadata()))
 	case *pb.Node_Prompt:
 		m := d.Prompt.GetMetadata()
-		pairs = append(pairs, "time", Timestamp(d.Prompt.GetTimestamp()), "model", m.GetModel(), "temperature", fmt.Sprintf("%g", m.GetTemperature()),
-			"tools", strings.Join(m.GetToolsAvailable(), ", "), "custom", KeyValues(m.GetCustom()), "content", d.Prompt.GetContent())
+		pairs = append(pairs, "time", Timestamp(d.Prompt.GetTimestamp()), "model", m.GetModel(),
+			"temperature", fmt.Sprintf("%g", m.GetTemperature()),
+			"tools", strings.Join(m.GetToolsAvailable(), ", "), "custom", KeyValues(m.GetCustom()),
+			"content", d.Prompt.GetContent())
 	case *pb.Node_Response:
 		m := d.Response.GetMetadata()
-		pairs = append(pairs, "prompt", d.Response.GetPromptId(), "time", Timestamp(d.Response.GetTimestamp()), "model", m.GetModel(),
-			"finish reason", m.GetFinishReason(), "latency", millis(m.GetLatencyMs()), "tokens", tokens(d.Response.GetTokenUsage()),
+		pairs = append(pairs, "prompt", d.Response.GetPromptId(), "time", Timestamp(d.Response.GetTimestamp()),
+			"model", m.GetModel(),
+			"finish reason", m.GetFinishReason(), "latency", millis(m.GetLatencyMs()),
+			"tokens", tokens(d.Response.GetTokenUsage()),
 			"custom", KeyValues(m.GetCustom()), "content", d.Response.GetContent())
 	case *pb.Node_ToolInvocation:
 		v := d.ToolInvocation
-		pairs = append(pairs, "response", v.GetResponseId(), "time", Timestamp(v.GetTimestamp()), "tool", v.GetToolName(), "status", v.GetStatus(),
-			"duration", millis(v.GetDurationMs()), "retries", strconv.Itoa(int(v.GetRetryCount())), "metadata", KeyValues(v.GetMetadata()),
+		pairs = append(pairs, "response", v.GetResponseId(), "time", Timestamp(v.GetTimestamp()),
+			"tool", v.GetToolName(), "status", v.GetStatus(),
+			"duration", millis(v.GetDurationMs()), "retries", strconv.Itoa(int(v.GetRetryCount())),
+			"metadata", KeyValues(v.GetMetadata()),
 			"parameters", v.GetParameters(), "result", v.GetResult(), "error", v.GetError())
 	case *pb.Node_Agent:
 		a := d.Agent
@@ -129,6 +147,7 @@ func NodeFields(n *pb.Node) string {
 	return Fields(pairs...)
 }
 
+// TemplatePairs returns the fields of a template as alternating names and values, for [Fields].
 func TemplatePairs(t *pb.TemplateNode) []string {
 	var variables []string
 	for _, v := range t.GetVariables() {
@@ -142,7 +161,7 @@ func TemplatePairs(t *pb.TemplateNode) []string {
 		"variables", strings.Join(variables, ", "), "metadata", KeyValues(t.GetMetadata()), "text", t.GetTemplateText()}
 }
 
-// millis writes a duration that is given in milliseconds; 0, which means unknown, is empty.
+// millis formats a duration given in milliseconds. It returns "" for 0, which means unknown.
 func millis(ms int64) string {
 	if ms == 0 {
 		return ""
@@ -150,7 +169,7 @@ func millis(ms int64) string {
 	return (time.Duration(min(ms, int64(1<<62)/int64(time.Millisecond))) * time.Millisecond).String()
 }
 
-// tokens writes a usage; one of zeros, which means unknown, is empty.
+// tokens formats token usage. It returns "" if all counts are 0, which means unknown.
 func tokens(u *pb.TokenUsage) string {
 	if u.GetTotalTokens() == 0 && u.GetPromptTokens() == 0 && u.GetCompletionTokens() == 0 {
 		return ""

@@ -18,26 +18,27 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Format is how results are printed.
+// Format is an output format: the value of --output.
 type Format string
 
+// The output formats.
 const (
 	FormatTable Format = "table"
 	FormatJSON  Format = "json"
 	FormatYAML  Format = "yaml"
 )
 
-// DefaultWidth is how many columns a line has where there is no terminal to ask.
+// DefaultWidth is the line width when the output is not a terminal.
 const DefaultWidth = 100
 
-// An Printer prints results in the format asked for. JSON has the names of the contract's fields, defaults included.
+// A Printer writes results in one format. JSON and YAML use the proto field names and include default values.
 type Printer struct {
 	W      io.Writer
 	Format Format
 	Width  int
 }
 
-// Show prints one result as one document: as a table, drawn by the function, or as JSON or YAML of the message.
+// Show prints one result: the text that draw returns in table format, otherwise m as a JSON or YAML document.
 func (o *Printer) Show(m proto.Message, draw func() string) error {
 	if o.Format == FormatTable {
 		return o.Text(draw())
@@ -49,7 +50,7 @@ func (o *Printer) Show(m proto.Message, draw func() string) error {
 	return o.document(raw)
 }
 
-// ShowValue is show for what is no message of the contract.
+// ShowValue is like Show for a value that is not a protobuf message.
 func (o *Printer) ShowValue(v any, draw func() string) error {
 	if o.Format == FormatTable {
 		return o.Text(draw())
@@ -94,6 +95,7 @@ func (o *Printer) document(raw []byte) error {
 	return o.Text(b.String())
 }
 
+// Text prints s as it is, and ends it with a line break.
 func (o *Printer) Text(s string) error {
 	if s != "" && !strings.HasSuffix(s, "\n") {
 		s += "\n"
@@ -102,13 +104,13 @@ func (o *Printer) Text(s string) error {
 	return err
 }
 
-// Marshal returns a message as one line of JSON, always the same for the same message.
+// Marshal returns a message as one line of JSON. The output is deterministic.
 func Marshal(m proto.Message) ([]byte, error) {
 	raw, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 	if err != nil {
 		return nil, err
 	}
-	// protojson varies its white space on purpose.
+	// protojson deliberately randomizes its whitespace.
 	var b bytes.Buffer
 	if err := json.Compact(&b, raw); err != nil {
 		return nil, err
@@ -116,6 +118,7 @@ func Marshal(m proto.Message) ([]byte, error) {
 	return escapeUnsafeJSON(b.Bytes()), nil
 }
 
+// MarshalValue is like Marshal for a value that is not a protobuf message.
 func MarshalValue(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -126,7 +129,7 @@ func MarshalValue(v any) ([]byte, error) {
 	return escapeUnsafeJSON(bytes.TrimSpace(b.Bytes())), nil
 }
 
-// marshalList returns messages as an array.
+// marshalList returns messages as a JSON array.
 func marshalList[M proto.Message](list []M) (json.RawMessage, error) {
 	all := make([]json.RawMessage, 0, len(list))
 	for _, m := range list {
@@ -139,7 +142,7 @@ func marshalList[M proto.Message](list []M) (json.RawMessage, error) {
 	return MarshalValue(all)
 }
 
-// toYAML turns JSON into YAML with the keys in the same order.
+// toYAML converts JSON to YAML and preserves the order of keys.
 func toYAML(raw []byte) (string, error) {
 	in := json.NewDecoder(bytes.NewReader(raw))
 	in.UseNumber()
@@ -156,7 +159,8 @@ func toYAML(raw []byte) (string, error) {
 	return string(EscapeUnsafeYAML(b.Bytes())), e.Close()
 }
 
-// yamlNode reads the next JSON value as a YAML node. Unsafe text is quoted, so that escapes inside it mean characters.
+// yamlNode reads the next JSON value as a YAML node. A string with unsafe characters is double-quoted, because only
+// that style interprets escapes.
 func yamlNode(in *json.Decoder) (*yaml.Node, error) {
 	token, err := in.Token()
 	if err != nil {
@@ -192,7 +196,7 @@ func yamlNode(in *json.Decoder) (*yaml.Node, error) {
 	}
 }
 
-// isYAML11Bool says that readers of YAML 1.1 take the word for a truth value unless it is quoted.
+// isYAML11Bool reports whether a YAML 1.1 parser reads s as a boolean unless it is quoted.
 func isYAML11Bool(s string) bool {
 	switch strings.ToLower(s) {
 	case "y", "n", "yes", "no", "on", "off":
@@ -201,7 +205,7 @@ func isYAML11Bool(s string) bool {
 	return false
 }
 
-// EventJSON is an event as one line of JSON, its payload as the object that it is.
+// EventJSON returns an event as one line of JSON, with its payload embedded as an object instead of a string.
 func EventJSON(e *pb.Event) ([]byte, error) {
 	raw, err := Marshal(e)
 	if err != nil || !json.Valid([]byte(e.GetPayload())) {
@@ -223,7 +227,7 @@ func EventJSON(e *pb.Event) ([]byte, error) {
 	return MarshalValue(v)
 }
 
-// YAMLString is a text in YAML: in quotes unless it is plain.
+// YAMLString returns a YAML string node, double-quoted if s has unsafe characters or looks like a boolean.
 func YAMLString(s string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
 	if strings.ContainsFunc(s, IsUnsafe) || isYAML11Bool(s) {

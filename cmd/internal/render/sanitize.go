@@ -9,18 +9,18 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 )
 
-// Stored texts come from models, tools and strangers. A terminal obeys what it is sent, so nothing that could move its
-// cursor, change its colours, reorder its letters or hide among them leaves this program unescaped.
+// Stored text comes from models, tools and users, and is untrusted. A terminal interprets control characters, so every
+// character that could move the cursor, change colours, reorder text or be invisible is escaped before it is printed.
 
-// zeroWidthJoiner holds emoji together and changes nothing else.
+// zeroWidthJoiner is invisible but allowed: it joins emoji and has no other effect.
 const zeroWidthJoiner = '\u200d'
 
-// IsUnsafe says that a terminal might obey the character, or show nothing of it.
+// IsUnsafe reports whether a terminal might interpret r as a control, or not display it.
 func IsUnsafe(r rune) bool {
 	return !unicode.IsPrint(r) && !unicode.Is(unicode.Zs, r) && r != zeroWidthJoiner
 }
 
-// Sanitize escapes what a terminal might obey, line breaks and tabs included.
+// Sanitize escapes every unsafe character, including line breaks and tabs.
 func Sanitize(s string) string {
 	if !strings.ContainsFunc(s, IsUnsafe) {
 		return s
@@ -47,10 +47,10 @@ func Sanitize(s string) string {
 	return b.String()
 }
 
-// oneLine makes one line of a text: runs of white space become one space, what is unsafe is escaped.
+// oneLine collapses each run of whitespace into one space and sanitizes the result.
 func oneLine(s string) string { return Sanitize(strings.Join(strings.Fields(s), " ")) }
 
-// sanitizeLines splits a text into lines that are printable, each for itself.
+// sanitizeLines splits s into lines and sanitizes each.
 func sanitizeLines(s string) []string {
 	s = strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\t", "    ")
 	lines := strings.Split(strings.TrimRight(s, "\n"), "\n")
@@ -60,7 +60,7 @@ func sanitizeLines(s string) []string {
 	return lines
 }
 
-// Truncate shortens a printable line to a number of columns; what is missing shows as an ellipsis.
+// Truncate shortens a sanitized line to the given number of columns, and marks the cut with an ellipsis.
 func Truncate(s string, columns int) string {
 	if len(s) <= columns {
 		return s
@@ -79,10 +79,10 @@ func Truncate(s string, columns int) string {
 	return s
 }
 
-// DisplayWidth is how many columns a printable line takes.
+// DisplayWidth returns the number of terminal columns that a sanitized line takes.
 func DisplayWidth(s string) int { return text.StringWidthWithoutEscSequences(s) }
 
-// escapeUnsafeJSON escapes, inside JSON text, what JSON allows and a terminal might obey. The text means the same afterwards.
+// escapeUnsafeJSON escapes the unsafe characters that JSON allows unescaped. The JSON value does not change.
 func escapeUnsafeJSON(raw []byte) []byte {
 	return escapeHidden(raw, func(r rune) string {
 		r -= 0x10000
@@ -90,7 +90,7 @@ func escapeUnsafeJSON(raw []byte) []byte {
 	})
 }
 
-// EscapeUnsafeYAML is escapeUnsafe for YAML, whose escapes beyond four digits are others.
+// EscapeUnsafeYAML is escapeUnsafeJSON for YAML, which writes \U escapes instead of surrogate pairs.
 func EscapeUnsafeYAML(raw []byte) []byte {
 	return escapeHidden(raw, func(r rune) string { return fmt.Sprintf(`\U%08x`, r) })
 }
@@ -115,7 +115,8 @@ func escapeHidden(raw []byte, large func(rune) string) []byte {
 	return []byte(b.String())
 }
 
-// QuoteValue is a value of the ready line: as it stands, or quoted as in Go when it would not end where it ends.
+// QuoteValue formats a value of the ready line. It uses Go quoting if the value is empty or contains whitespace, a
+// quote or an unsafe character.
 func QuoteValue(s string) string {
 	if s == "" || strings.ContainsFunc(s, func(r rune) bool { return IsUnsafe(r) || unicode.IsSpace(r) || r == '"' }) {
 		return strconv.QuoteToGraphic(s)
@@ -123,7 +124,7 @@ func QuoteValue(s string) string {
 	return s
 }
 
-// ShellQuote makes one word for a shell of a text.
+// ShellQuote quotes s, if necessary, so that a POSIX shell reads it as one word.
 func ShellQuote(s string) string {
 	plain := func(r rune) bool {
 		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("/._-+@%:=,", r)

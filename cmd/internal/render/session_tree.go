@@ -13,26 +13,27 @@ import (
 )
 
 const (
-	// maxTreeNodes bounds what one tree holds in memory.
+	// maxTreeNodes bounds the nodes that one tree holds in memory.
 	maxTreeNodes = 100_000
-	// PageSize is how many nodes a page asks for, edgeWorkers how many calls run at once.
+	// PageSize is the number of items that a paged request asks for. edgeWorkers is the number of concurrent GetEdges
+	// calls.
 	PageSize    = 1000
 	edgeWorkers = 8
 )
 
-// A SessionTree is a session with all that its tree shows.
+// A SessionTree is a session with everything that `session show` prints.
 type SessionTree struct {
 	session *pb.Session
 	// nodes are the prompts, responses and tool invocations, oldest first.
 	nodes []*pb.Node
-	// edges are those from prompts and responses to agents, templates and references, by the node that they start from.
+	// edges lead from prompts and responses to agents, templates and references. The key is the source node's id.
 	edges map[string][]*pb.Edge
-	// related are the nodes that the edges end in.
+	// related are the target nodes of those edges, by id.
 	related map[string]*pb.Node
 }
 
-// FetchSessionTree reads a session. Parents stand in the records, so only agents, templates and references need edges: one
-// call for each prompt and response.
+// FetchSessionTree reads a session from the server. Each record names its parent, so edges are needed only for agents,
+// templates and references: one call per prompt and response.
 func FetchSessionTree(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id string) (*SessionTree, error) {
 	session, err := graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
 	if err != nil {
@@ -51,7 +52,8 @@ func FetchSessionTree(ctx context.Context, graph graphgrpc.MemoryGraphServiceCli
 			}
 		}
 		if len(s.nodes) > maxTreeNodes {
-			return nil, fmt.Errorf("session %s has more than %d nodes; read it in parts with: memory-graph query --session %s --stream", id, maxTreeNodes, id)
+			return nil, fmt.Errorf("session %s has more than %d nodes; stream it with: "+
+				"memory-graph query --session %s --stream", id, maxTreeNodes, id)
 		}
 		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
 			break
@@ -64,7 +66,7 @@ func FetchSessionTree(ctx context.Context, graph graphgrpc.MemoryGraphServiceCli
 	return s, s.fetchRelated(ctx, graph)
 }
 
-// fetchEdges asks for the edges of all prompts and responses, a few at a time.
+// fetchEdges reads the edges of all prompts and responses, edgeWorkers at a time.
 func (s *SessionTree) fetchEdges(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -98,7 +100,7 @@ func (s *SessionTree) fetchEdges(ctx context.Context, graph graphgrpc.MemoryGrap
 	return context.Cause(ctx)
 }
 
-// shownEdges returns the outgoing edges of a node that its tree shows.
+// shownEdges returns those outgoing edges of a node that the tree shows.
 func shownEdges(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id string) ([]*pb.Edge, error) {
 	var edges []*pb.Edge
 	req := &pb.GetEdgesRequest{NodeId: id, PageSize: PageSize}
@@ -143,7 +145,7 @@ func (s *SessionTree) fetchRelated(ctx context.Context, graph graphgrpc.MemoryGr
 	return nil
 }
 
-// BatchGetNodes reads at most 1000 nodes, in as many pages as their size needs. Unknown ids are left out.
+// BatchGetNodes reads at most 1000 nodes, following pagination. It omits unknown ids.
 func BatchGetNodes(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, ids []string) ([]*pb.Node, error) {
 	var nodes []*pb.Node
 	req := &pb.BatchGetNodesRequest{NodeIds: ids, PageSize: int32(len(ids))}
@@ -159,7 +161,7 @@ func BatchGetNodes(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient
 	}
 }
 
-// Totals sum up a story.
+// Totals summarize a session.
 type Totals struct {
 	Prompts          int   `json:"prompts"`
 	Responses        int   `json:"responses"`
@@ -168,7 +170,7 @@ type Totals struct {
 	PromptTokens     int64 `json:"prompt_tokens"`
 	CompletionTokens int64 `json:"completion_tokens"`
 	TotalTokens      int64 `json:"total_tokens"`
-	// DurationMs is from the first to the last of its times, the length of a last tool call included.
+	// DurationMs spans the earliest to the latest timestamp, including the duration of a final tool call.
 	DurationMs int64 `json:"duration_ms"`
 }
 
@@ -218,6 +220,7 @@ type SessionDocument struct {
 	Totals  Totals          `json:"totals"`
 }
 
+// NewSessionDocument returns the JSON form of a session tree.
 func NewSessionDocument(s *SessionTree) (SessionDocument, error) {
 	d := SessionDocument{Totals: s.totals()}
 	var err error

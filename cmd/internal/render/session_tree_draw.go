@@ -8,19 +8,19 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// TreeOptions say how a story is drawn.
+// TreeOptions control how a session tree is drawn.
 type TreeOptions struct {
-	// Full shows texts whole instead of one line.
+	// Full shows complete texts instead of one line each.
 	Full bool
 	IDs  bool
-	// Width is the columns of a line.
+	// Width is the line width in columns.
 	Width int
 }
 
-// minTextWidth is how many columns a text keeps when prefix and notes leave less.
+// minTextWidth is the number of columns that a text keeps even if its prefix and notes leave fewer.
 const minTextWidth = 20
 
-// A treeNode is one node of the tree with those below it.
+// A treeNode is a node with its children.
 type treeNode struct {
 	node     *pb.Node
 	children []*treeNode
@@ -36,7 +36,8 @@ type treeDrawer struct {
 // DrawSessionTree draws a session: a heading, the tree, and totals.
 func DrawSessionTree(s *SessionTree, o TreeOptions) string {
 	d := &treeDrawer{TreeOptions: o, tree: s}
-	d.lines = append(d.lines, fmt.Sprintf("session %s  %s  %s", Sanitize(s.session.GetId()), SessionState(s.session), Timestamp(s.session.GetCreatedAt())))
+	d.lines = append(d.lines, fmt.Sprintf("session %s  %s  %s",
+		Sanitize(s.session.GetId()), SessionState(s.session), Timestamp(s.session.GetCreatedAt())))
 	if m := s.session.GetMetadata(); len(m) > 0 {
 		d.lines = append(d.lines, Truncate(oneLine(metadataLine(m)), d.Width))
 	}
@@ -51,7 +52,7 @@ func DrawSessionTree(s *SessionTree, o TreeOptions) string {
 	return strings.Join(d.lines, "\n")
 }
 
-// metadataLine writes metadata with what an import added, which says the least, behind the rest.
+// metadataLine formats metadata. The keys that an import added are the least informative, so they come last.
 func metadataLine(m map[string]string) string {
 	own, added := make(map[string]string), make(map[string]string)
 	for k, v := range m {
@@ -64,14 +65,15 @@ func metadataLine(m map[string]string) string {
 	return strings.TrimSpace(KeyValues(own) + "  " + KeyValues(added))
 }
 
-// String is the totals as one line.
+// String formats the totals as one line.
 func (t Totals) String() string {
 	tools := plural(t.ToolInvocations, "tool call")
 	if t.FailedTools > 0 {
 		tools += fmt.Sprintf(" (%d failed)", t.FailedTools)
 	}
 	line := fmt.Sprintf("%s, %s, %s", plural(t.Prompts, "prompt"), plural(t.Responses, "response"), tools)
-	if used := tokens(&pb.TokenUsage{PromptTokens: t.PromptTokens, CompletionTokens: t.CompletionTokens, TotalTokens: t.TotalTokens}); used != "" {
+	usage := &pb.TokenUsage{PromptTokens: t.PromptTokens, CompletionTokens: t.CompletionTokens, TotalTokens: t.TotalTokens}
+	if used := tokens(usage); used != "" {
 		line += ", " + strings.Replace(used, " (", " tokens (", 1)
 	}
 	if t.DurationMs > 0 {
@@ -87,8 +89,7 @@ func plural(n int, what string) string {
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// buildTree puts each node under the one that its record names; one whose parent is not there, because it was deleted,
-// stands at the root.
+// buildTree attaches each node to the parent that its record names. A node whose parent was deleted becomes a root.
 func buildTree(nodes []*pb.Node) []*treeNode {
 	leaves := make(map[string]*treeNode, len(nodes))
 	for _, n := range nodes {
@@ -129,7 +130,7 @@ func (d *treeDrawer) draw(l *treeNode, indent string, last bool) {
 	}
 }
 
-// message draws a prompt or a response: what it is, when, its text, and notes in brackets.
+// message draws a prompt or a response: its type, time, text, and notes in brackets.
 func (d *treeDrawer) message(n *pb.Node, branch, trunk string) {
 	text, name := n.GetPrompt().GetContent(), "prompt"
 	if n.GetType() == pb.NodeType_NODE_TYPE_RESPONSE {
@@ -148,7 +149,7 @@ func (d *treeDrawer) message(n *pb.Node, branch, trunk string) {
 	d.block(trunk, "", text)
 }
 
-// tool draws a tool call: name, parameters, and what came of it.
+// tool draws a tool call: its name, parameters and result.
 func (d *treeDrawer) tool(n *pb.Node, branch, trunk string) {
 	v := n.GetToolInvocation()
 	outcome := Sanitize(v.GetStatus())
@@ -166,9 +167,9 @@ func (d *treeDrawer) tool(n *pb.Node, branch, trunk string) {
 	answer := v.GetResult() + v.GetError()
 	if !d.Full {
 		text := oneLine(v.GetParameters())
-		room := max(minTextWidth, (d.Width-DisplayWidth(head)-DisplayWidth(outcome)-DisplayWidth(id)-6)/2)
+		width := max(minTextWidth, (d.Width-DisplayWidth(head)-DisplayWidth(outcome)-DisplayWidth(id)-6)/2)
 		if text != "" {
-			text = Truncate(text, room) + "  "
+			text = Truncate(text, width) + "  "
 		}
 		text += "→ " + outcome
 		if answer != "" {
@@ -182,16 +183,16 @@ func (d *treeDrawer) tool(n *pb.Node, branch, trunk string) {
 	d.block(trunk, "out: ", answer)
 }
 
-// line joins head, text and notes; the text gives way when the line is too long.
+// line joins head, text and notes, and truncates the text if the line is too long.
 func (d *treeDrawer) line(head, text, notes string) string {
 	if notes != "" {
 		notes = "  " + notes
 	}
-	room := max(minTextWidth, d.Width-DisplayWidth(head)-DisplayWidth(notes))
-	return head + Truncate(text, room) + notes
+	width := max(minTextWidth, d.Width-DisplayWidth(head)-DisplayWidth(notes))
+	return head + Truncate(text, width) + notes
 }
 
-// block draws a text whole, each of its lines behind the trunk.
+// block draws a complete text, each line prefixed with trunk.
 func (d *treeDrawer) block(trunk, label, text string) {
 	if text == "" {
 		return
@@ -211,7 +212,7 @@ func timeOfDay(n *pb.Node) string {
 	return "  " + nodeTime(n).AsTime().Format(time.TimeOnly)
 }
 
-// notes are what stands in brackets behind a message.
+// notes returns the bracketed details that follow a message.
 func (d *treeDrawer) notes(n *pb.Node) string {
 	var notes []string
 	add := func(s string) {
@@ -243,7 +244,7 @@ func (d *treeDrawer) notes(n *pb.Node) string {
 	return "[" + strings.Join(notes, " · ") + "]"
 }
 
-// inherited says that the agent of a response is the only one of its prompt, where the tree has just named it.
+// inherited reports whether e leads to the only agent of the response's prompt, which the tree has already shown.
 func (d *treeDrawer) inherited(n *pb.Node, e *pb.Edge) bool {
 	agents, same := 0, false
 	for _, p := range d.tree.edges[n.GetResponse().GetPromptId()] {
@@ -262,7 +263,7 @@ func modelName(model string) string {
 	return model
 }
 
-// relation says where an edge leads.
+// relation describes the target of an edge.
 func (d *treeDrawer) relation(e *pb.Edge) string {
 	to := e.GetToNodeId()
 	switch n := d.tree.related[to].GetNodeData().(type) {

@@ -8,25 +8,25 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 )
 
-// MaxCellWidth is how many columns one cell of a table may take.
+// MaxCellWidth is the default limit on the width of a table cell, in columns.
 const MaxCellWidth = 60
 
-// Table draws a table with a heading. Cells are made printable and cut.
+// Table formats a table with a heading. Cells are sanitized and truncated to MaxCellWidth.
 func Table(heading []string, rows [][]string) string {
 	return TableWithCellWidth(heading, rows, MaxCellWidth)
 }
 
-// TableWithCellWidth draws a table whose cells are cut at so many columns.
-func TableWithCellWidth(heading []string, rows [][]string, most int) string {
+// TableWithCellWidth is like Table with another limit on the width of a cell.
+func TableWithCellWidth(heading []string, rows [][]string, maxWidth int) string {
 	t := table.NewWriter()
 	style := table.StyleLight
 	style.Options = table.OptionsNoBordersAndSeparators
 	style.Format.Header = text.FormatUpper
 	style.Box.PaddingLeft, style.Box.PaddingRight = "", "  "
 	t.SetStyle(style)
-	t.AppendHeader(tableRow(heading, most))
+	t.AppendHeader(tableRow(heading, maxWidth))
 	for _, r := range rows {
-		t.AppendRow(tableRow(r, most))
+		t.AppendRow(tableRow(r, maxWidth))
 	}
 	lines := strings.Split(t.Render(), "\n")
 	for i, l := range lines {
@@ -35,15 +35,15 @@ func TableWithCellWidth(heading []string, rows [][]string, most int) string {
 	return strings.Join(lines, "\n")
 }
 
-func tableRow(cells []string, most int) table.Row {
+func tableRow(cells []string, maxWidth int) table.Row {
 	row := make(table.Row, len(cells))
 	for i, c := range cells {
-		row[i] = Truncate(oneLine(c), most)
+		row[i] = Truncate(oneLine(c), maxWidth)
 	}
 	return row
 }
 
-// Fields draws names and values below each other, values of several lines as such; empty ones are left out.
+// Fields formats alternating names and values as an aligned list. It omits empty values and keeps line breaks.
 func Fields(pairs ...string) string {
 	width := 0
 	for i := 0; i < len(pairs); i += 2 {

@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 )
 
-// A HTTPService is such a server on its folder.
+// An HTTPService is a standalone HTTP service that is not a node: the model registry or the vault.
 type HTTPService interface {
 	http.Handler
 	Serve(ctx context.Context, l net.Listener, h http.Handler) error
@@ -43,10 +43,10 @@ func RunHTTP(ctx context.Context, s *config.HTTPServer, open OpenHTTPFunc, stdou
 	}
 	defer func() { err = errors.Join(err, server.Close()) }()
 	if s.Faults != (inbound.Faults{}) {
-		logger.Warn("this server misbehaves because --faults asks for it", "faults", s.FaultSpec)
+		logger.Warn("fault injection is enabled by --faults", "faults", s.FaultSpec)
 	}
 	if s.Keys.IsZero() {
-		logger.Warn("no key is asked for: everybody on this machine may call")
+		logger.Warn("no API key is set: every user of this machine has access")
 	}
 	_, _ = fmt.Fprintf(stdout, "ready http=%s data=%s\n", l.Addr(), render.QuoteValue(s.DataDir))
 	return server.Serve(ctx, l, s.Faults.Wrap(server))

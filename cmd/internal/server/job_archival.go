@@ -21,14 +21,16 @@ import (
 // keepOldArchives is how long a superseded archive is kept: older backups still refer to it.
 const keepOldArchives = 35 * 24 * time.Hour
 
-// newArchiver makes what moves sessions, nil without a vault. A folder for archives on their way is made below that of the data: there is room, and an image
-// has no other.
-func newArchiver(c *config.Archive, server *rpc.Server, dataDir string, mayDelete func() error, logger hclog.Logger) (*archival.Archiver, vault.Vault, error) {
+// newArchiver opens the vault, creates the archiver and installs it in the service. It returns nil without a vault.
+// Archives in transit are spooled in the data directory: it has free space, and a container has no other writable
+// directory.
+func newArchiver(c *config.Archive, server *rpc.Server, dataDir string,
+	mayDelete func() error, logger hclog.Logger) (*archival.Archiver, vault.Vault, error) {
 	spool := ""
 	if dataDir != "" && c.URL != "" {
 		spool = filepath.Join(dataDir, "spool")
 		if err := os.MkdirAll(spool, 0o700); err != nil {
-			return nil, nil, fmt.Errorf("folder for archives on their way: %w", err)
+			return nil, nil, fmt.Errorf("create the archive spool directory: %w", err)
 		}
 	}
 	v, keys, err := c.OpenVault(spool, nil)
@@ -36,7 +38,8 @@ func newArchiver(c *config.Archive, server *rpc.Server, dataDir string, mayDelet
 		return nil, nil, err
 	}
 	a := archival.New(archival.Config{
-		Graph: server.Archives(), Vault: v, Lasting: c.NeverExpires(), Keys: keys, Keep: c.Keep, RetentionDays: c.RetentionDays, KeepOld: keepOldArchives, Spool: spool,
+		Graph: server.Archives(), Vault: v, Lasting: c.NeverExpires(), Keys: keys, Keep: c.Keep,
+		RetentionDays: c.RetentionDays, KeepOld: keepOldArchives, Spool: spool,
 		Idle: c.After, Interval: c.Interval, MayDelete: mayDelete, Logger: logger, Done: server.Metrics().VaultAsked,
 		Swept: func(archived int, took time.Duration, err error) {
 			server.Metrics().JobRan("archival", archived, took, err)
@@ -46,22 +49,23 @@ func newArchiver(c *config.Archive, server *rpc.Server, dataDir string, mayDelet
 	return a, v, nil
 }
 
-// runArchival archives idle sessions for as long as this node leads.
+// runArchival archives idle sessions until ctx is done, which is when this node stops leading or the job is paused.
 func (j *leaderJobs) runArchival(ctx context.Context) {
 	if a := j.archiver.Load(); a != nil {
 		a.Run(ctx)
 	}
 }
 
-// runRetention deletes sessions that have been kept for long enough, for as long as this node leads.
+// runRetention deletes sessions that are past their retention period, until ctx is done.
 func (j *leaderJobs) runRetention(ctx context.Context) {
 	(&archival.Retention{
-		Sessions: j.sessions, Archiver: j.archiver.Load(), Interval: j.config.Archive.Interval, Logger: j.logger.Named("retention"),
-		Swept: func(deleted int, took time.Duration, err error) { j.metrics.JobRan("retention", deleted, took, err) },
+		Sessions: j.sessions, Archiver: j.archiver.Load(), Interval: j.config.Archive.Interval,
+		Logger: j.logger.Named("retention"),
+		Swept:  func(deleted int, took time.Duration, err error) { j.metrics.JobRan("retention", deleted, took, err) },
 	}).Run(ctx)
 }
 
-// mayDeleteArchives refuses to delete archives while that is paused.
+// mayDeleteArchives returns an error while archive deletion is paused.
 func (j *leaderJobs) mayDeleteArchives() error {
 	if j.Paused(jobs.ArchiveDeletion) {
 		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonArchivesKept, Message: nodeapi.ArchivesKeptMessage}

@@ -26,7 +26,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
-// backupJob is that of the leader to take backups. It does nothing without a place for them.
+// backupJob takes scheduled backups on the leader. It does nothing unless a destination is configured.
 type backupJob struct {
 	node      *cluster.Node
 	version   string
@@ -34,7 +34,7 @@ type backupJob struct {
 	scheduler *depot.Keeper
 }
 
-// open prepares it, before the node may lead.
+// open connects to the backup repository and creates the scheduler. It must be called before run.
 func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger hclog.Logger) (err error) {
 	d.version = cfg.Version
 	c := cfg.Backups
@@ -46,7 +46,7 @@ func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger 
 	}
 	v := backupVerifier{checkSpace: func() error { return nil }}
 	if v.program, err = os.Executable(); err != nil {
-		return fmt.Errorf("find this program, which verifies backups: %w", err)
+		return fmt.Errorf("locate this executable, which verifies backups: %w", err)
 	}
 	switch {
 	case c.Scratch != "":
@@ -57,19 +57,20 @@ func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger 
 		v.dir, v.checkSpace = cfg.DataDir, d.checkFreeSpace
 	}
 	v.dir = filepath.Join(v.dir, "verify-"+d.node.Identity().NodeID)
-	// A process that was killed in the middle has left it.
+	// A process that was killed during a verification leaves the directory behind.
 	if err := os.RemoveAll(v.dir); err != nil {
-		return fmt.Errorf("folder for verifying backups: %w", err)
+		return fmt.Errorf("clear the scratch directory for backup verification: %w", err)
 	}
 	metrics.BackupsTaken(c.Interval)
 	d.scheduler = depot.New(depot.Config{
-		Depot: d.depot, Freeze: d.snapshot, Verify: v.verify, Interval: c.Interval, Keep: c.Keep, KeepAge: c.KeepAge, Logger: logger,
+		Depot: d.depot, Freeze: d.snapshot, Verify: v.verify,
+		Interval: c.Interval, Keep: c.Keep, KeepAge: c.KeepAge, Logger: logger,
 		Verified: func(b depot.Backup) { metrics.BackupVerified(b.Taken, b.Bytes) }, Failed: metrics.BackupFailed,
 	})
 	return nil
 }
 
-// run takes backups for as long as this node leads.
+// run takes backups until ctx is done, which is when this node stops leading or the job is paused.
 func (d *backupJob) run(ctx context.Context) {
 	if d.scheduler != nil {
 		d.scheduler.Run(ctx)
@@ -83,7 +84,7 @@ func (d *backupJob) close() error {
 	return d.depot.Close()
 }
 
-// snapshot gives the graph with all that was acknowledged before.
+// snapshot returns a snapshot of the store that includes every write acknowledged before the call.
 func (d *backupJob) snapshot(ctx context.Context) (depot.State, error) {
 	if err := d.node.Barrier(ctx, 0); err != nil {
 		return depot.State{}, err
@@ -97,46 +98,49 @@ func (d *backupJob) snapshot(ctx context.Context) (depot.State, error) {
 	return depot.State{
 		Lineage: fmt.Sprintf("%08x", sys.Lineage), Revision: uint64(fsm.Revision(sys)), Close: snap.Close,
 		Write: func(w io.Writer) error {
-			_, err := backup.Full(w, snap, backup.About{NodeID: d.node.Identity().NodeID, CreatedBy: d.version, Created: time.Now()})
+			about := backup.About{NodeID: d.node.Identity().NodeID, CreatedBy: d.version, Created: time.Now()}
+			_, err := backup.Full(w, snap, about)
 			return err
 		},
 	}, nil
 }
 
-// checkFreeSpace says whether the disk of the data folder has any to spare: verifying a backup must not stop writes.
+// checkFreeSpace fails when the data directory's disk is close to its reserve: verifying a backup must not stop writes.
 func (d *backupJob) checkFreeSpace() error {
 	if disk := d.node.Disk(); disk.Free < disk.Resume {
-		return fmt.Errorf("the disk of the data folder has %d bytes free, and %d are to stay free: give it more room, or name another folder with --backup-scratch", disk.Free, disk.Resume)
+		return fmt.Errorf("the data directory's disk has %d bytes free, and %d must stay free: "+
+			"free some space, or choose another directory with --backup-scratch", disk.Free, disk.Resume)
 	}
 	return nil
 }
 
-// A backupVerifier has `backup verify` read backups, in a process of its own: a store that finds no room or no memory ends its process, and that must
-// not be the leader.
+// A backupVerifier runs `backup verify` in a child process. A store that runs out of disk or memory terminates its
+// process, and that must not be the leader's.
 type backupVerifier struct {
-	// program is this one.
+	// program is the path of this executable.
 	program string
-	// dir is made for each backup, and removed.
+	// dir is the scratch directory. It is created for each backup and removed afterwards.
 	dir        string
 	checkSpace func() error
 }
 
-// verifierStopTimeout is how long the process may take to end when it is asked to.
+// verifierStopTimeout is how long the child may take to exit after an interrupt.
 const verifierStopTimeout = 5 * time.Second
 
 func (v backupVerifier) verify(ctx context.Context, in io.Reader) (text string, err error) {
 	if err := os.MkdirAll(filepath.Dir(v.dir), 0o700); err != nil {
 		return "", err
 	}
-	if err := os.Mkdir(v.dir, 0o700); err != nil { // one that is there may be somebody else's
+	if err := os.Mkdir(v.dir, 0o700); err != nil { // fails if it exists: another process may own it
 		return "", err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(v.dir)) }()
-	cmd := exec.CommandContext(ctx, v.program, "backup", "verify", "--scratch", v.dir, "--output", string(render.FormatJSON), "-")
+	cmd := exec.CommandContext(ctx, v.program, "backup", "verify",
+		"--scratch", v.dir, "--output", string(render.FormatJSON), "-")
 	from := &spaceCheckingReader{in: in, checkSpace: v.checkSpace}
 	var out, errs bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = from, &out, &errs
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the others are for requests
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // leave the other cores to requests
 	cmd.WaitDelay = verifierStopTimeout
 	cmd.Cancel = func() error {
 		if cmd.Process.Signal(os.Interrupt) == nil {
@@ -144,30 +148,30 @@ func (v backupVerifier) verify(ctx context.Context, in io.Reader) (text string, 
 		}
 		return cmd.Process.Kill()
 	}
-	ended := cmd.Run()
-	broke := from.failed.Load()
-	var said render.BackupVerification
+	runErr := cmd.Run()
+	readErr := from.failed.Load()
+	var report render.BackupVerification
 	switch {
 	case ctx.Err() != nil:
 		return "", context.Cause(ctx)
-	case broke != nil: // what the process says of half a file means nothing
-		return "", *broke
-	case json.Unmarshal(out.Bytes(), &said) != nil:
-		return "", fmt.Errorf("backup verify: %w: %.1000s", cmp.Or(ended, errNoOutput), strings.TrimSpace(errs.String()))
+	case readErr != nil: // the child saw only part of the file, so its result is meaningless
+		return "", *readErr
+	case json.Unmarshal(out.Bytes(), &report) != nil:
+		return "", fmt.Errorf("backup verify: %w: %.1000s", cmp.Or(runErr, errNoOutput), strings.TrimSpace(errs.String()))
 	}
-	text = strings.TrimPrefix(render.VerificationText(said), "-: ")
+	text = strings.TrimPrefix(render.VerificationText(report), "-: ")
 	switch {
-	case said.Good:
+	case report.Good:
 		return text, nil
-	case said.Damaged:
+	case report.Damaged:
 		return "", fmt.Errorf("%s: %w", text, depot.ErrFaulty)
 	}
 	return "", errors.New(text)
 }
 
-var errNoOutput = errors.New("it says nothing")
+var errNoOutput = errors.New("no output")
 
-// spaceCheckingReader reads for as long as there is room for what comes of it, and keeps the error that ended it.
+// spaceCheckingReader reads as long as checkSpace succeeds, and records the error that ended the reading.
 type spaceCheckingReader struct {
 	in         io.Reader
 	checkSpace func() error

@@ -11,25 +11,27 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
 
-// runErasure goes on with erasures for as long as this node leads.
+// runErasure advances pending erasures until ctx is done, which is when this node stops leading or the job is paused.
 func (j *leaderJobs) runErasure(ctx context.Context) { j.eraser.Run(ctx) }
 
-// erasureBackups is the place of backups, as an erasure needs it.
+// erasureBackups adapts the backup repository to the erasure worker.
 type erasureBackups struct{ *depot.Depot }
 
-// Backups are those that are there.
-func (b erasureBackups) Backups(ctx context.Context) (some []erasure.Backup, err error) {
+// Backups lists the stored backups.
+func (b erasureBackups) Backups(ctx context.Context) (backups []erasure.Backup, err error) {
 	all, err := b.List(ctx)
 	for _, one := range all {
-		some = append(some, erasure.Backup{Name: one.Name, Lineage: one.Lineage, Revision: one.Revision})
+		backups = append(backups, erasure.Backup{Name: one.Name, Lineage: one.Lineage, Revision: one.Revision})
 	}
-	return some, err
+	return backups, err
 }
 
-// erasureListeners are those who are told of sessions.
+// erasureListeners returns the external systems that have received data about sessions.
 func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
 	if j.registry != nil {
-		all = append(all, erasure.Listener{Name: registryJob, Settle: func() { j.Settle(registryJob) }, Forget: j.registry.ForgetSession})
+		all = append(all, erasure.Listener{
+			Name: registryJob, Settle: func() { j.Settle(registryJob) }, Forget: j.registry.ForgetSession,
+		})
 	}
 	if j.observatory != nil {
 		all = append(all, erasure.Listener{Name: observatoryJob})
@@ -40,11 +42,12 @@ func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
 	return all
 }
 
-// canList says whether a vault can be searched. One that cannot may have an archive that nobody knows, whose leader died before it was told of it.
+// canList returns a function that reports whether the vault supports listing, and caches the answer. A vault that does
+// not may hold an orphaned archive: one whose leader crashed after the upload and before recording it.
 func canList(v vault.Vault) func(context.Context, string) (bool, error) {
-	asked, can := false, false
+	probed, can := false, false
 	return func(ctx context.Context, _ string) (bool, error) {
-		if asked {
+		if probed {
 			return can, nil
 		}
 		can = true
@@ -54,12 +57,12 @@ func canList(v vault.Vault) func(context.Context, string) (bool, error) {
 			}
 			break
 		}
-		asked = true
+		probed = true
 		return can, nil
 	}
 }
 
-// erasureMembers are those of the cluster, as an erasure asks them.
+// erasureMembers adapts the cluster's members to the erasure worker.
 type erasureMembers struct{ node *cluster.Node }
 
 func (m erasureMembers) Members() (all []erasure.Member, err error) {
@@ -76,15 +79,15 @@ func (m erasureMembers) Purge(ctx context.Context, to erasure.Member, index uint
 	return m.node.PurgeMember(ctx, to.ID, to.Address, index)
 }
 
-// oldestErasure is when the oldest erasure was begun that is not done, zero when there is none.
+// oldestErasure returns the start time of the oldest unfinished erasure, or the zero time.
 func (j *leaderJobs) oldestErasure() (oldest time.Time) {
 	all, err := j.eraser.Graph.All()
 	if err != nil {
-		return oldest // the log says so: the leader reads them, too
+		return oldest // the leader's worker reads the same records and logs the error
 	}
 	for _, e := range all {
-		if begun := time.Unix(0, e.Started); e.Finished == 0 && (oldest.IsZero() || begun.Before(oldest)) {
-			oldest = begun
+		if started := time.Unix(0, e.Started); e.Finished == 0 && (oldest.IsZero() || started.Before(oldest)) {
+			oldest = started
 		}
 	}
 	return oldest

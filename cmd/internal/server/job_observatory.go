@@ -9,17 +9,17 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/observatory"
 )
 
-// observatoryJob is the name of the job that sends events, in the replicated state: never change it.
+// observatoryJob names the job that exports events. The name is replicated state: never change it.
 const observatoryJob = "observatory"
 
-// newObservatoryJob sends the events of a node's cluster as callers see them.
+// newObservatoryJob returns the job that sends every event to the observatory, in the form that clients see.
 func newObservatoryJob(node *cluster.Node, sender *observatory.Sender) jobs.Job {
 	sender.Cluster = func() string { return node.Identity().ClusterID }
 	return jobs.Job{Name: observatoryJob, Deliver: func(ctx context.Context, events []jobs.Event) error {
-		told := make([]observatory.Event, len(events))
+		converted := make([]observatory.Event, len(events))
 		for i, e := range events {
-			told[i] = observatory.Event{Event: rpc.EventOf(e.Lineage, e.Key, e.Stored), Tenant: rpc.TenantName(e.Tenant)}
+			converted[i] = observatory.Event{Event: rpc.EventOf(e.Lineage, e.Key, e.Stored), Tenant: rpc.TenantName(e.Tenant)}
 		}
-		return sender.Deliver(ctx, told)
+		return sender.Deliver(ctx, converted)
 	}}
 }

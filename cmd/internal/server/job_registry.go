@@ -18,22 +18,23 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
 )
 
-// registryJob is the name of the job that tells the registry, in the replicated state: never change it.
+// registryJob names the job that reports to the model registry. The name is replicated state: never change it.
 const registryJob = "registry"
 
-// newRegistryJob tells the registry what happens.
+// newRegistryJob returns the job that reports sessions and token usage to the model registry.
 func newRegistryJob(node *cluster.Node, client *registry.Client, logger hclog.Logger) jobs.Job {
 	sync := registry.NewSync(client, registrySessions{node.Machine(), nodeapi.NewLog(node)}, logger)
 	return jobs.Job{Name: registryJob, Deliver: func(ctx context.Context, events []jobs.Event) error {
-		told := make([]*pb.Event, len(events))
+		converted := make([]*pb.Event, len(events))
 		for i, e := range events {
-			told[i] = rpc.EventOf(e.Lineage, e.Key, e.Stored)
+			converted[i] = rpc.EventOf(e.Lineage, e.Key, e.Stored)
 		}
-		return sync.Deliver(ctx, told)
+		return sync.Deliver(ctx, converted)
 	}}
 }
 
-// registrySessions reads how sessions began. The leader has applied what its events say.
+// registrySessions gives the registry job access to sessions. A local read is fresh enough: the leader has applied
+// every event that it delivers.
 type registrySessions struct {
 	machine *fsm.Machine
 	log     jobs.Log
@@ -45,12 +46,15 @@ func (b registrySessions) Beginning(_ context.Context, sessionID string) (*regis
 	return registry.ReadBeginning(snap.View(graph.DefaultTenant), sessionID)
 }
 
-// Annotate adds metadata to a session. One that is gone, archived, held or full goes without.
+// Annotate adds metadata to a session. It ignores a refusal: a session that is deleted, archived, on legal hold or at
+// its metadata limit stays as it is.
 func (b registrySessions) Annotate(ctx context.Context, sessionID string, metadata map[string]string) error {
 	id := fsm.MintRequestID(time.Now(), rand.Reader)
-	command, err := fsm.EncodeCommand(&logpb.Command{Tenant: uint32(graph.DefaultTenant), RequestId: id, Fingerprint: id, Operation: &logpb.Command_AnnotateSession{
-		AnnotateSession: &logpb.AnnotateSession{SessionId: sessionID, Metadata: metadata},
-	}})
+	annotate := &logpb.AnnotateSession{SessionId: sessionID, Metadata: metadata}
+	command, err := fsm.EncodeCommand(&logpb.Command{
+		Tenant: uint32(graph.DefaultTenant), RequestId: id, Fingerprint: id,
+		Operation: &logpb.Command_AnnotateSession{AnnotateSession: annotate},
+	})
 	if err == nil {
 		_, err = b.log.Propose(ctx, command)
 	}

@@ -24,20 +24,22 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
-// leaderJobs are what the leader does about events. Members ask for them as soon as the port for peers is open.
+// leaderJobs are the background jobs that run on the leader: the consumers of the event feed (registry, observatory)
+// and the periodic jobs (archival, retention, erasure, backups). Peers may ask for their status as soon as the peer
+// port is open, so open runs earlier than start.
 type leaderJobs struct {
 	config *config.Config
 	logger hclog.Logger
-	// registry is nil without one.
+	// registry is nil unless configured.
 	registry *registry.Client
 
-	// observatory is nil without one.
+	// observatory is nil unless configured.
 	observatory *observatory.Sender
 
-	// archiver is nil without a vault, which is closed at the end.
+	// archiver and vault are nil unless a vault is configured.
 	archiver atomic.Pointer[archival.Archiver]
 	vault    vault.Vault
-	// sessions and forgetting are there before a job runs.
+	// sessions and eraser are set by start, before any job runs.
 	sessions archival.Sessions
 	eraser   *erasure.Worker
 	backups  backupJob
@@ -51,19 +53,21 @@ type leaderJobs struct {
 	metrics *telemetry.Metrics
 }
 
-// prepare makes what the jobs call.
+// prepare creates the clients of external services.
 func (j *leaderJobs) prepare() (err error) {
-	if j.registry, err = j.config.Registry.NewClient(func(a outbound.Attempt) { j.metrics.RegistryCalled(a.Operation, a.Status) }); err != nil {
+	onRegistryAttempt := func(a outbound.Attempt) { j.metrics.RegistryCalled(a.Operation, a.Status) }
+	if j.registry, err = j.config.Registry.NewClient(onRegistryAttempt); err != nil {
 		return err
 	}
 	j.observatory, err = j.config.Observatory.NewSender(observatory.Config{
-		Host: outbound.Config{OnAttempt: func(a outbound.Attempt) { j.metrics.ObservatoryCalled(a.Status) }}, Logger: j.logger.With("job", observatoryJob),
+		Host:    outbound.Config{OnAttempt: func(a outbound.Attempt) { j.metrics.ObservatoryCalled(a.Status) }},
+		Logger:  j.logger.With("job", observatoryJob),
 		Version: j.config.Version, Refused: func(events int) { j.metrics.ObservatoryRefused(events) },
 	})
 	return err
 }
 
-// open prepares the jobs of a node, once. None runs before start.
+// open creates the job runner of node. Only the first call has an effect. No job runs before start.
 func (j *leaderJobs) open(node *cluster.Node) {
 	j.opening.Do(func() {
 		j.node, j.backups.node = node, node
@@ -76,13 +80,20 @@ func (j *leaderJobs) open(node *cluster.Node) {
 		}
 		j.Runner = jobs.New(jobs.Config{
 			Jobs: all, Machine: node.Machine(), Log: nodeapi.NewLog(node), LeadingTerm: node.LeadingTerm, Logger: j.logger,
-			Duties:    []jobs.Duty{{Name: "archival", Run: j.runArchival}, {Name: "retention", Run: j.runRetention}, {Name: "erasure", Run: j.runErasure}, {Name: "backups", Run: j.backups.run}, {Name: jobs.ArchiveDeletion}},
+			Duties: []jobs.Duty{
+				{Name: "archival", Run: j.runArchival},
+				{Name: "retention", Run: j.runRetention},
+				{Name: "erasure", Run: j.runErasure},
+				{Name: "backups", Run: j.backups.run},
+				{Name: jobs.ArchiveDeletion},
+			},
 			Delivered: func(job string, events int, took time.Duration, err error) { j.metrics.JobRan(job, events, took, err) },
 		})
 	})
 }
 
-// start runs the jobs whenever the node leads, until leave.
+// start opens the vault and the backup repository, and starts the runner. From then until stop, the jobs run whenever
+// this node is the leader.
 func (j *leaderJobs) start(server *rpc.Server) error {
 	j.metrics = server.Metrics()
 	dataDir := j.config.DataDir
@@ -94,7 +105,10 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 		return err
 	}
 	j.vault, j.sessions = v, server.Archives()
-	j.eraser = &erasure.Worker{Graph: server.Erasures(), Members: erasureMembers{j.node}, Interval: time.Second, Now: time.Now, Listeners: j.erasureListeners(), Logger: j.logger.Named("erasure")}
+	j.eraser = &erasure.Worker{
+		Graph: server.Erasures(), Members: erasureMembers{j.node}, Interval: time.Second, Now: time.Now,
+		Listeners: j.erasureListeners(), Logger: j.logger.Named("erasure"),
+	}
 	j.archiver.Store(archiver)
 	if err := j.backups.open(j.config, j.metrics, j.logger.Named("backups")); err != nil {
 		return err
@@ -109,7 +123,7 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 		server.Metrics().Registry().Register(telemetry.NewErasureGauge(j.oldestErasure)))
 }
 
-// registryService is the registry as callers may ask it, nil without one.
+// registryService returns the backend of RegistryService, or nil if no registry is configured.
 func (j *leaderJobs) registryService() *rpc.Registry {
 	if j.registry == nil {
 		return nil
@@ -120,7 +134,7 @@ func (j *leaderJobs) registryService() *rpc.Registry {
 	}}
 }
 
-// backlog is how many events each job has still to see. None waits for one that is off.
+// backlog returns the number of undelivered events of each feed consumer. A job that is off has no backlog.
 func (j *leaderJobs) backlog() (map[string]uint64, error) {
 	all, err := j.Status()
 	events := map[string]uint64{}
@@ -132,7 +146,7 @@ func (j *leaderJobs) backlog() (map[string]uint64, error) {
 	return events, err
 }
 
-// stop ends the jobs: the node goes.
+// stop stops the jobs, waits for them, and closes their clients.
 func (j *leaderJobs) stop() {
 	if j.cancel != nil {
 		j.cancel()
@@ -145,11 +159,11 @@ func (j *leaderJobs) stop() {
 		j.observatory.Close()
 	}
 	if err := j.backups.close(); err != nil {
-		j.logger.Warn("the place for backups is not closed well", "error", err)
+		j.logger.Warn("closing the backup repository failed", "error", err)
 	}
 	if j.vault != nil {
 		if err := j.vault.Close(); err != nil {
-			j.logger.Warn("the vault is not closed well", "error", err)
+			j.logger.Warn("closing the vault failed", "error", err)
 		}
 	}
 }

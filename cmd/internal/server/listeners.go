@@ -16,14 +16,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
-// listeners are the listeners for clients and for metrics.
+// listeners holds the listening sockets of the gRPC API and of the metrics endpoint.
 type listeners struct {
 	config       *config.Config
 	api, metrics net.Listener
 	released     bool
 }
 
-// open opens both or none. Opening them again does nothing.
+// open opens both sockets or neither. A second call does nothing.
 func (p *listeners) open() (err error) {
 	if p.api != nil {
 		return nil
@@ -38,13 +38,13 @@ func (p *listeners) open() (err error) {
 	return err
 }
 
-// release hands them to who closes them.
+// release transfers ownership of the sockets to the caller, which must close them.
 func (p *listeners) release() (api, metrics net.Listener) {
 	p.released = true
 	return p.api, p.metrics
 }
 
-// close closes those that nobody has taken.
+// close closes the sockets unless they were released.
 func (p *listeners) close() error {
 	if p.api == nil || p.released {
 		return nil
@@ -52,11 +52,11 @@ func (p *listeners) close() error {
 	return errors.Join(p.api.Close(), p.metrics.Close())
 }
 
-// listen opens a port; its error says which flag would help.
+// listen opens a TCP port. Its error names the flag that would fix the problem.
 func listen(what, host string, port int) (net.Listener, error) {
 	network := "tcp"
 	if net.ParseIP(host).To4() != nil {
-		network = "tcp4" // or 0.0.0.0 would listen on IPv6, too
+		network = "tcp4" // otherwise 0.0.0.0 would also listen on IPv6
 	}
 	l, err := net.Listen(network, net.JoinHostPort(host, strconv.Itoa(port)))
 	switch {
@@ -70,19 +70,21 @@ func listen(what, host string, port int) (net.Listener, error) {
 	return l, nil
 }
 
-// acceptLoops is the goroutines that answer the two ports.
+// acceptLoops are the two goroutines that serve the API port and the metrics port.
 type acceptLoops struct {
 	server *rpc.Server
 	http   *http.Server
 	done   chan struct{}
-	// failedDrainTimeout is that, but in tests.
+	// failedDrainTimeout is the constant of that name, except in tests.
 	failedDrainTimeout time.Duration
 }
 
-// startAcceptLoops begins to answer. The listeners are the server's from then on.
+// startAcceptLoops takes over the listeners and starts serving. An error of either loop is reported to failed.
 func startAcceptLoops(server *rpc.Server, ports *listeners, failed *failure) *acceptLoops {
 	api, metrics := ports.release()
-	s := &acceptLoops{server: server, http: server.MetricsServer(), done: make(chan struct{}, 2), failedDrainTimeout: failedDrainTimeout}
+	s := &acceptLoops{
+		server: server, http: server.MetricsServer(), done: make(chan struct{}, 2), failedDrainTimeout: failedDrainTimeout,
+	}
 	run := func(what string, serve func() error) {
 		if err := serve(); err != nil {
 			failed.report(fmt.Errorf("%s: %w", what, err))
@@ -100,16 +102,16 @@ func (s *acceptLoops) wait() {
 	}
 }
 
-// shutDown lets calls finish and ends streams, then closes the metrics port, which tells meanwhile that this node is not
-// ready. A server that has failed has little to say any more.
+// shutDown drains calls and ends streams, then closes the metrics port, whose /ready reports the shutdown meanwhile.
+// After a failure the drain is cut short.
 func (s *acceptLoops) shutDown(logger hclog.Logger, failed *failure) {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	defer context.AfterFunc(failed.ctx, func() { time.AfterFunc(s.failedDrainTimeout, cancel) })()
 	if err := s.server.Shutdown(ctx); err != nil {
-		logger.Warn("calls were cut off", "error", err)
+		logger.Warn("calls were aborted at shutdown", "error", err)
 	}
 	if err := s.http.Shutdown(ctx); err != nil {
-		logger.Debug("scrapes were cut off", "error", err, "close", s.http.Close())
+		logger.Debug("metrics requests were aborted at shutdown", "error", err, "close", s.http.Close())
 	}
 }

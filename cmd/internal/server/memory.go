@@ -7,15 +7,14 @@ import (
 )
 
 const (
-	// gcPercent is how far the heap of a server grows between two collections, percent of what is live: little is, besides
-	// the cache, and collecting ever so little ever so often costs a fifth of the processor. memoryTarget is how far it grows
-	// at all before collections become frequent: the cache, the memtables and 176 MiB for requests and replies.
+	// gcPercent is the server's GOGC. The live heap is small apart from the cache, so collections would otherwise be
+	// frequent and cost a fifth of the CPU. softMemoryLimit is its GOMEMLIMIT: the cache, the memtables, and 176 MiB
+	// for requests and replies.
 	gcPercent       = 300
 	softMemoryLimit = 560 << 20
 )
 
-// tuneGC tells the runtime how much memory a server may trade for speed. GOGC and GOMEMLIMIT, the runtime's own
-// settings, win.
+// tuneGC sets how much memory the runtime may trade for speed. GOGC and GOMEMLIMIT in the environment take precedence.
 func tuneGC() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)

@@ -9,8 +9,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
-// newRaftCollector makes Raft and its log report what they measure, and returns it for the metrics of a server. Raft reports to one
-// place in a process, and from its start: this comes before a node is opened.
+// newRaftCollector installs the sink for the metrics of Raft and its log store, and returns their collector. The sink
+// is global to the process and Raft uses it from its start, so this must run before the node is opened.
 func newRaftCollector() (prometheus.Collector, error) {
 	registry := prometheus.NewRegistry()
 	sink, err := telemetry.NewRaftSink(registry)
@@ -20,15 +20,17 @@ func newRaftCollector() (prometheus.Collector, error) {
 	return registry, telemetry.MeasureRaft(sink)
 }
 
-// diskMetrics tells the metrics how full the disk of a node is.
+// diskMetrics returns the source of the node's disk gauges.
 func diskMetrics(node *cluster.Node) func() telemetry.Disk {
 	return func() telemetry.Disk {
 		d := node.Disk()
-		return telemetry.Disk{Free: d.Free, Reserve: d.Reserve, Ballast: d.Ballast, Refusing: d.Refusing, DamagedStores: node.DamagedStores()}
+		return telemetry.Disk{
+			Free: d.Free, Reserve: d.Reserve, Ballast: d.Ballast, Refusing: d.Refusing, DamagedStores: node.DamagedStores(),
+		}
 	}
 }
 
-// eventCounters counts what a node tells.
+// eventCounters returns the node callbacks that update count.
 func eventCounters(count *telemetry.NodeEvents) cluster.Events {
 	return cluster.Events{
 		LeaderChanged: func(string) { count.LeaderChanged() },
@@ -40,18 +42,21 @@ func eventCounters(count *telemetry.NodeEvents) cluster.Events {
 	}
 }
 
-// memberMetrics tells the metrics where a node stands in its cluster.
+// memberMetrics returns the source of the node's Raft and membership gauges.
 func memberMetrics(node *cluster.Node, expires func() time.Time) func() (telemetry.Members, error) {
 	return func() (telemetry.Members, error) {
 		s, err := node.Status()
 		voters := s.Members.Voters()
 		var others []telemetry.Member
 		for _, p := range node.Progress() {
-			others = append(others, telemetry.Member{ID: p.NodeID, Lag: s.LastLog - min(s.LastLog, p.Match), Silence: p.Silence})
+			lag := s.LastLog - min(s.LastLog, p.Match)
+			others = append(others, telemetry.Member{ID: p.NodeID, Lag: lag, Silence: p.Silence})
 		}
 		return telemetry.Members{
-			Forwarded: s.CommandsForwarded, ReadIndexes: s.ReadIndexesAnswered, Quarantined: node.Quarantine() != nil, Others: others, CertificateExpires: expires(),
-			Leads: s.Leader.NodeID == s.NodeID, HasLeader: s.Leader.NodeID != "", Term: s.Term, Committed: s.Committed, Applied: s.Applied,
+			Forwarded: s.CommandsForwarded, ReadIndexes: s.ReadIndexesAnswered, Quarantined: node.Quarantine() != nil,
+			Others: others, CertificateExpires: expires(),
+			Leads: s.Leader.NodeID == s.NodeID, HasLeader: s.Leader.NodeID != "", Term: s.Term,
+			Committed: s.Committed, Applied: s.Applied,
 			Contact: s.LastContact, Voters: voters, NonVoters: len(s.Members.Servers) - voters,
 		}, err
 	}

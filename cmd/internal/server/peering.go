@@ -27,14 +27,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
-// secretsPollInterval is how often the file of secrets is looked at.
+// secretsPollInterval is how often the file of cluster secrets is checked for changes.
 const secretsPollInterval = 2 * time.Second
 
-// peering is what a node with peers has besides: its port, gossip, and who looks after the members.
+// peering holds the parts that only a node with peers has: the peer port, gossip and the membership reconciler. A nil
+// *peering stands for a node without peers.
 type peering struct {
 	config *config.Peers
 	logger hclog.Logger
-	// admin is filled in by whoever has the node.
+	// admin, jobs and plugins are set by configure.
 	admin   *nodeapi.Admin
 	jobs    *leaderJobs
 	plugins *pluginRuntime
@@ -42,15 +43,15 @@ type peering struct {
 	counts  *telemetry.NodeEvents
 	port    *peer.Port
 	gossip  *gossip.Gossip
-	// credentials are what this node shows to peers.
+	// credentials are the TLS credentials that this node presents to peers.
 	credentials *peer.Credentials
 
 	stop     context.CancelFunc
 	watching sync.WaitGroup
 }
 
-// newPeering prepares what a node with peers needs; it is nil for a node without. No port for peers is open yet, but that for
-// clients is when only that tells where it is.
+// newPeering returns nil for a node without peers. It does not open the peer port. With --grpc-port 0 it opens the
+// client listeners early, because gossip must advertise the port that the system picks.
 func newPeering(c *config.Config, logger hclog.Logger, ports *listeners, counts *telemetry.NodeEvents) (*peering, error) {
 	if !c.Peers.Enabled() {
 		return nil, nil
@@ -61,7 +62,8 @@ func newPeering(c *config.Config, logger hclog.Logger, ports *listeners, counts 
 		}
 	}
 	members, err := cluster.NewMembers(cluster.MembersConfig{
-		Expect: c.Peers.BootstrapExpect, Joins: len(c.Peers.Join) > 0, ReadReplica: c.Peers.ReadReplica, APIAddress: apiAddress(c, ports),
+		Expect: c.Peers.BootstrapExpect, Joins: len(c.Peers.Join) > 0, ReadReplica: c.Peers.ReadReplica,
+		APIAddress: apiAddress(c, ports),
 		Events: membership.Events{Changed: func(kind membership.ChangeKind, _ membership.NodeID, err error) {
 			counts.MemberChange(kind.String(), err)
 		}},
@@ -72,7 +74,8 @@ func newPeering(c *config.Config, logger hclog.Logger, ports *listeners, counts 
 	return &peering{config: &c.Peers, logger: logger, members: members, counts: counts}, nil
 }
 
-// apiAddress is where clients reach this node: where it listens or, where that is every address, at the host that peers reach.
+// apiAddress returns the address at which clients reach this node. For a wildcard listen address it uses the host of
+// --peer-addr.
 func apiAddress(c *config.Config, ports *listeners) string {
 	host, port := c.GRPCHost, strconv.Itoa(c.GRPCPort)
 	if ports.api != nil {
@@ -80,13 +83,13 @@ func apiAddress(c *config.Config, ports *listeners) string {
 			port = chosen
 		}
 	}
-	if reached, _, err := net.SplitHostPort(c.Peers.PeerAddr); err == nil && config.IsUnspecified(host) {
-		host = reached
+	if advertised, _, err := net.SplitHostPort(c.Peers.PeerAddr); err == nil && config.IsUnspecified(host) {
+		host = advertised
 	}
 	return net.JoinHostPort(host, port)
 }
 
-// configure adds the peers to what the node is told. Members ask each other for what admin does here.
+// configure adds the peer settings to the node's configuration. admin, jobs and plugins will serve requests from peers.
 func (p *peering) configure(c cluster.Config, admin *nodeapi.Admin, jobs *leaderJobs, plugins *pluginRuntime) cluster.Config {
 	if p != nil {
 		p.admin, p.jobs, p.plugins = admin, jobs, plugins
@@ -95,7 +98,7 @@ func (p *peering) configure(c cluster.Config, admin *nodeapi.Admin, jobs *leader
 	return c
 }
 
-// openPort opens the port for peers, once the node knows its id.
+// openPort opens the peer port. cluster.Open calls it once the node id is known.
 func (p *peering) openPort(nodeID string) (cluster.Port, error) {
 	credentials, err := p.config.Credentials(nodeID)
 	if err != nil {
@@ -107,7 +110,8 @@ func (p *peering) openPort(nodeID string) (cluster.Port, error) {
 		return nil, portError(err, "peer")
 	}
 	p.port, err = peer.Open(peer.Config{
-		NodeID: nodeID, Credentials: credentials, Listener: listener, Advertise: advertisedAddress(p.config.PeerAddr, listener.Addr()), Logger: p.logger,
+		NodeID: nodeID, Credentials: credentials, Listener: listener,
+		Advertise: advertisedAddress(p.config.PeerAddr, listener.Addr()), Logger: p.logger,
 		Events: peer.Events{Refused: func(error) { p.counts.PeerRefused() }, Reloaded: p.counts.Certificates},
 	})
 	if err != nil {
@@ -116,34 +120,38 @@ func (p *peering) openPort(nodeID string) (cluster.Port, error) {
 	return p.port, nil
 }
 
-// register adds what members ask each other for to the port.
+// register adds the services that peers call to the peer port. cluster.Open calls it before the port serves.
 func (p *peering) register(node *cluster.Node, to grpc.ServiceRegistrar) {
 	p.members.Register(node, to)
 	p.admin.SetNode(node)
 	p.jobs.open(node)
 	graphgrpc.RegisterClusterServiceServer(to, rpc.PeerClusterService(p.admin.Local()))
-	if p.plugins.open(node) == nil { // whoever opens the node asks again, and fails
+	if p.plugins.open(node) == nil { // run calls open again and returns the error
 		p.plugins.fleet.Register(to)
 	}
 }
 
-// checkMembership refuses to run a member of a cluster of several without a way to the others: it would wait for them for ever.
+// checkMembership refuses to start a member of a multi-node cluster without peers: it would wait for a quorum forever.
 func (p *peering) checkMembership(node *cluster.Node) error {
 	c, err := node.Configuration()
 	if err != nil || p != nil || len(c.Servers) < 2 {
 		return err
 	}
-	return fmt.Errorf("the data folder is that of %s, one of %d members of a cluster: start it with memory-graph server, --peer-addr and the secret of the cluster; "+
-		"if most of the others are lost for good, see memory-graph cluster recover --help", node.Identity().NodeID, len(c.Servers))
+	return fmt.Errorf("the data directory belongs to %s, one of %d members of a cluster: "+
+		"start it with memory-graph server, --peer-addr and the cluster secret; "+
+		"if a majority is permanently lost, see memory-graph cluster recover --help",
+		node.Identity().NodeID, len(c.Servers))
 }
 
-// start begins to gossip and to look after the members.
+// start starts gossip, the membership reconciler and the reloading of secrets.
 func (p *peering) start(node *cluster.Node) error {
 	if p == nil {
 		return nil
 	}
-	if c, err := node.Configuration(); err == nil && len(c.Servers) > 1 && len(p.config.Join) == 0 && p.config.BootstrapExpect > 0 {
-		p.logger.Warn("this node names nobody in --join: should it lose its disk, it would begin a second cluster; name the other members", "members", len(c.Servers))
+	if c, err := node.Configuration(); err == nil && len(c.Servers) > 1 &&
+		len(p.config.Join) == 0 && p.config.BootstrapExpect > 0 {
+		p.logger.Warn("--join is empty: if this node loses its disk, it will bootstrap a second cluster; "+
+			"list the other members in --join", "members", len(c.Servers))
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
@@ -170,7 +178,7 @@ func (p *peering) start(node *cluster.Node) error {
 	return nil
 }
 
-// close ends all but the port, which is the node's. Members hear that this node goes.
+// close stops everything but the peer port, which the node owns, and announces over gossip that this node leaves.
 func (p *peering) close() error {
 	if p == nil {
 		return nil
@@ -184,44 +192,44 @@ func (p *peering) close() error {
 		return nil
 	}
 	if err := p.gossip.Leave(); err != nil {
-		p.logger.Info("not every other node has heard that this one goes; they find out", "error", err)
+		p.logger.Info("the gossip leave did not reach every node; the others will detect it", "error", err)
 	}
 	return p.gossip.Close()
 }
 
-// watchSecrets reads the file of secrets again when it changes, and when the process is told to (SIGHUP). What cannot be used
-// changes nothing.
+// watchSecrets reloads the cluster secrets when their file changes and on SIGHUP. An invalid file changes nothing.
 func (p *peering) watchSecrets(ctx context.Context) {
 	hangup, release := notifySIGHUP()
 	defer release()
 	tick := time.NewTicker(secretsPollInterval)
 	defer tick.Stop()
-	told := ""
+	lastErr := ""
 	for {
-		asked := false
+		signalled := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		case <-hangup:
-			asked = true
+			signalled = true
 		}
 		switch changed, err := p.reloadSecrets(); {
-		case err != nil && (asked || err.Error() != told):
-			told = err.Error()
+		case err != nil && (signalled || err.Error() != lastErr):
+			lastErr = err.Error()
 			p.counts.Secrets(err)
-			p.logger.Warn("the secrets of the cluster stay as they are", "error", err)
+			p.logger.Warn("cannot reload the cluster secrets; keeping the current ones", "error", err)
 		case changed:
-			told = ""
+			lastErr = ""
 			p.counts.Secrets(nil)
+			// Operators wait for this exact message when they rotate the secret (docs/CLUSTER.md).
 			p.logger.Info("secrets of the cluster were read again", "accepted", len(p.config.Secrets))
-		case asked:
-			p.logger.Info("the secrets of the cluster have not changed")
+		case signalled:
+			p.logger.Info("cluster secrets unchanged")
 		}
 	}
 }
 
-// reloadSecrets takes the file's secrets into use when they are others.
+// reloadSecrets reads the file and installs its secrets if they differ from the current ones.
 func (p *peering) reloadSecrets() (changed bool, err error) {
 	if p.config.SecretFile == "" {
 		return false, nil
@@ -231,7 +239,7 @@ func (p *peering) reloadSecrets() (changed bool, err error) {
 		return false, err
 	}
 	err = p.gossip.SetSecrets(secrets)
-	if !p.config.HasCertificates() { // those are read again by the port itself
+	if !p.config.HasCertificates() { // the port reloads the operator's certificates itself
 		err = errors.Join(err, p.port.SetSecrets(secrets))
 	}
 	if err != nil {
@@ -241,7 +249,8 @@ func (p *peering) reloadSecrets() (changed bool, err error) {
 	return true, nil
 }
 
-// certificateExpiry is when the certificate that this node shows to peers ends; zero for one made of a secret, and without peers.
+// certificateExpiry returns when the operator's peer certificate expires. It returns the zero time for a certificate
+// derived from the secret, and without peers.
 func (p *peering) certificateExpiry() time.Time {
 	if p == nil || p.credentials == nil || !p.config.HasCertificates() {
 		return time.Time{}
@@ -249,7 +258,7 @@ func (p *peering) certificateExpiry() time.Time {
 	return p.credentials.Expires()
 }
 
-// awaitsVote says that this node is to vote and does not yet.
+// awaitsVote returns an error while this node is meant to be a voter and has not been promoted yet.
 func (p *peering) awaitsVote() error {
 	if p == nil {
 		return nil
@@ -257,7 +266,7 @@ func (p *peering) awaitsVote() error {
 	return p.members.AwaitsVote()
 }
 
-// readyFields is what the ready line tells of the peers.
+// readyFields returns the peer and gossip fields of the ready line.
 func (p *peering) readyFields() string {
 	if p == nil {
 		return ""
@@ -265,33 +274,33 @@ func (p *peering) readyFields() string {
 	return fmt.Sprintf("peer=%s gossip=%s ", p.port.Address(), p.gossip.Address())
 }
 
-// listenAddress is what to listen on for an address under which a node is reached: on it, when it is one of a machine; on every
-// address, when it is a name, which may not be known yet.
-func listenAddress(reached, listen string) string {
+// listenAddress returns listen if it is set. Otherwise it returns the advertised address if that is an IP address or
+// localhost, and all interfaces if it is a host name, which may not resolve yet.
+func listenAddress(advertised, listen string) string {
 	if listen != "" {
 		return listen
 	}
-	host, port, err := net.SplitHostPort(reached)
+	host, port, err := net.SplitHostPort(advertised)
 	if err == nil && net.ParseIP(host) == nil && host != "localhost" {
 		return net.JoinHostPort("", port)
 	}
-	return reached
+	return advertised
 }
 
-// advertisedAddress is the address to tell others: as configured, but for a port that the system has chosen.
-func advertisedAddress(reached string, listening net.Addr) string {
-	host, port, err := net.SplitHostPort(reached)
+// advertisedAddress returns the configured address, with port 0 replaced by the port that the system picked.
+func advertisedAddress(advertised string, listening net.Addr) string {
+	host, port, err := net.SplitHostPort(advertised)
 	if err != nil || port != "0" {
-		return reached
+		return advertised
 	}
 	_, port, err = net.SplitHostPort(listening.String())
 	if err != nil {
-		return reached
+		return advertised
 	}
 	return net.JoinHostPort(host, port)
 }
 
-// portError says which flag would help.
+// portError adds to a listen error the flag that would fix the problem.
 func portError(err error, what string) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
@@ -299,5 +308,5 @@ func portError(err error, what string) error {
 	case errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("%w; choose a port above 1023 with --%s-addr or --%s-listen", err, what, what)
 	}
-	return fmt.Errorf("%w; name an address of this machine with --%s-listen", err, what)
+	return fmt.Errorf("%w; choose a local address with --%s-listen", err, what)
 }

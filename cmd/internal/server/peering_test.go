@@ -23,10 +23,10 @@ func TestWhereANodeListens(t *testing.T) {
 	}
 	c := &config.Config{GRPCHost: "0.0.0.0", GRPCPort: 50051, Peers: config.Peers{PeerAddr: "n1.example:50052"}}
 	if got := apiAddress(c, &listeners{}); got != "n1.example:50051" {
-		t.Errorf("clients are told %s", got)
+		t.Errorf("advertised API address is %s", got)
 	}
 	c.GRPCHost = "10.0.0.1"
 	if got := apiAddress(c, &listeners{}); got != "10.0.0.1:50051" {
-		t.Errorf("clients are told %s", got)
+		t.Errorf("advertised API address is %s", got)
 	}
 }

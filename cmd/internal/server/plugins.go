@@ -24,13 +24,14 @@ import (
 // pluginCloseTimeout is how long plugins may take to shut down.
 const pluginCloseTimeout = 10 * time.Second
 
-// Folders of the data folder: the modules that were installed, and what was compiled of them.
+// Subdirectories of the data directory: the installed modules, and their compilation cache.
 const (
 	modulesDir  = "plugins"
 	compiledDir = "plugins-compiled"
 )
 
-// pluginRuntime are what a server has of them. Members ask each other for modules as soon as the port for peers is open.
+// pluginRuntime holds what runs plugins on a node: the sandbox, the host, the module store and cluster-wide
+// distribution. Peers may fetch modules as soon as the peer port is open, so open runs earlier than start.
 type pluginRuntime struct {
 	config     *config.Config
 	logger     hclog.Logger
@@ -49,16 +50,17 @@ type pluginRuntime struct {
 	running sync.WaitGroup
 }
 
-// open prepares what runs the plugins of a node, once. Nothing runs before follow.
+// open creates the runtime of node. Only the first call has an effect, and all return its error. No plugin runs before
+// start.
 func (p *pluginRuntime) open(node *cluster.Node) error {
 	p.opening.Do(func() { p.openErr = p.prepare(node) })
 	return p.openErr
 }
 
 func (p *pluginRuntime) prepare(node *cluster.Node) (err error) {
-	folder, cache := "", ""
+	dir, cache := "", ""
 	if !p.config.InMemory {
-		folder, cache = filepath.Join(p.config.DataDir, modulesDir), filepath.Join(p.config.DataDir, compiledDir)
+		dir, cache = filepath.Join(p.config.DataDir, modulesDir), filepath.Join(p.config.DataDir, compiledDir)
 	}
 	c, nodeID := p.config.Plugins, node.Identity().NodeID
 	if p.trust, err = c.Trust(); err != nil {
@@ -71,18 +73,19 @@ func (p *pluginRuntime) prepare(node *cluster.Node) (err error) {
 	if p.host, err = plugin.New(plugin.Options{Node: nodeID, Timeout: c.Timeout, Logger: p.logger}); err != nil {
 		return err
 	}
-	if p.modules, err = fleet.OpenShelf(folder); err != nil {
+	if p.modules, err = fleet.OpenShelf(dir); err != nil {
 		return err
 	}
 	p.fleet = fleet.New(fleet.Config{
-		NodeID: nodeID, Host: p.host, BuiltIn: builtIn(p.compiledIn), Folders: c.Dirs, Read: p.readDir, Load: p.load, Pins: p.trust.Pins, Shelf: p.modules, Logger: p.logger,
+		NodeID: nodeID, Host: p.host, BuiltIn: builtIn(p.compiledIn), Folders: c.Dirs,
+		Read: p.readDir, Load: p.load, Pins: p.trust.Pins, Shelf: p.modules, Logger: p.logger,
 		Machine: node.Machine(), Log: nodeapi.NewLog(node), Members: fleetMembers{node},
 		Permit: func(next *logpb.PluginSetting) error { return rpc.PermitPlugin(node.Machine().Store(), next) },
 	})
 	return nil
 }
 
-// builtIn are the plugins that come with the server.
+// builtIn returns the sources of the compiled-in plugins.
 func builtIn(compiledIn []func() sdk.Plugin) (all []plugin.Source) {
 	for _, open := range compiledIn {
 		all = append(all, plugin.BuiltIn(open))
@@ -90,13 +93,13 @@ func builtIn(compiledIn []func() sdk.Plugin) (all []plugin.Source) {
 	return all
 }
 
-// readDir makes plugins of a folder.
-func (p *pluginRuntime) readDir(folder string) ([]plugin.Source, error) {
-	modules, err := module.ReadDir(folder)
+// readDir returns the trusted plugins in a directory, and an error for each of the others.
+func (p *pluginRuntime) readDir(dir string) ([]plugin.Source, error) {
+	modules, err := module.ReadDir(dir)
 	var all []plugin.Source
 	for _, m := range modules {
-		if wrong := p.trust.Check(m); wrong != nil {
-			err = errors.Join(err, wrong)
+		if untrusted := p.trust.Check(m); untrusted != nil {
+			err = errors.Join(err, untrusted)
 			continue
 		}
 		all = append(all, p.sandbox.Source(m))
@@ -104,7 +107,7 @@ func (p *pluginRuntime) readDir(folder string) ([]plugin.Source, error) {
 	return all, err
 }
 
-// load makes a plugin of a module in one piece.
+// load returns the plugin in a packed module, if it is trusted.
 func (p *pluginRuntime) load(packed []byte) (plugin.Source, error) {
 	m, err := module.Decode(packed)
 	if err == nil {
@@ -116,14 +119,14 @@ func (p *pluginRuntime) load(packed []byte) (plugin.Source, error) {
 	return p.sandbox.Source(m), nil
 }
 
-// start has the plugins that run be those that the cluster wants, until leave.
+// start keeps the running plugins in line with the replicated plugin settings, until stop.
 func (p *pluginRuntime) start() {
 	ctx, stop := context.WithCancel(context.Background())
 	p.cancel = stop
 	p.running.Go(func() { p.fleet.Run(ctx) })
 }
 
-// stop ends following: the node goes.
+// stop ends what start began, and waits for it.
 func (p *pluginRuntime) stop() {
 	if p.cancel != nil {
 		p.cancel()
@@ -131,7 +134,7 @@ func (p *pluginRuntime) stop() {
 	}
 }
 
-// close shuts plugins down behind their last hooks.
+// close shuts the plugins down after their last hooks have run.
 func (p *pluginRuntime) close() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), pluginCloseTimeout)
 	defer cancel()
@@ -147,7 +150,7 @@ func (p *pluginRuntime) close() (err error) {
 	return err
 }
 
-// fleetMembers is the cluster as its plugins need it.
+// fleetMembers adapts the cluster's members to plugin distribution.
 type fleetMembers struct{ node *cluster.Node }
 
 func (c fleetMembers) Members() ([]fleet.Member, error) {

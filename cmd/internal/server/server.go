@@ -24,14 +24,15 @@ import (
 )
 
 const (
-	// drainTimeout is how long calls that have begun may go on after a signal to stop.
+	// drainTimeout is how long calls in flight may continue after a request to stop.
 	drainTimeout = 10 * time.Second
-	// failedDrainTimeout is how long a server that has failed may take to answer the calls that have begun: those who met the failure are
-	// to hear of it.
+	// failedDrainTimeout replaces drainTimeout after a failure. It is long enough for the calls that hit the failure to
+	// return their errors.
 	failedDrainTimeout = 500 * time.Millisecond
-	// failedCloseTimeout is how long a server that has failed may take to close. The disk that made it fail may never answer.
+	// failedCloseTimeout is how long a failed server may take to close. The disk that caused the failure may never
+	// respond.
 	failedCloseTimeout = 5 * time.Second
-	// notReadyLogInterval is how often a server that is not ready yet says so.
+	// notReadyLogInterval is how often a server logs that it is not ready yet.
 	notReadyLogInterval = 5 * time.Second
 )
 
@@ -99,7 +100,8 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	defer plugins.stop()
 
 	api := apiConfig(cfg, node, plugins, jobs, logger)
-	api.Cluster, api.Members, api.Events, api.Awaits = admin.Forwarding(), memberMetrics(node, peers.certificateExpiry), counts, peers.awaitsVote
+	api.Cluster, api.Members = admin.Forwarding(), memberMetrics(node, peers.certificateExpiry)
+	api.Events, api.Awaits = counts, peers.awaitsVote
 	if api.Tracing, err = openTracing(ctx, cfg, api.NodeID); err != nil {
 		return err
 	}
@@ -110,7 +112,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	}
 	defer closing(&err, server.Close)
 	if err := server.Metrics().Registry().Register(raftMetrics); err != nil {
-		return fmt.Errorf("metrics of raft: %w", err)
+		return fmt.Errorf("register the Raft metrics: %w", err)
 	}
 
 	plugins.start()
@@ -132,17 +134,18 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 
 	err = awaitReady(ctx, node, logger, func() string { return notReadyReason(node) })
 	if err == nil && node.Unfit() == nil {
-		err = opts.OnReady(ctx, Endpoints{API: ports.api.Addr(), Metrics: ports.metrics.Addr(), PeerFields: peers.readyFields()})
+		at := Endpoints{API: ports.api.Addr(), Metrics: ports.metrics.Addr(), PeerFields: peers.readyFields()}
+		err = opts.OnReady(ctx, at)
 	}
 	if err != nil && ctx.Err() == nil {
 		return err
 	}
 	<-ctx.Done()
-	logger.Info("stopping; another signal stops at once", "calls_may_take", drainTimeout.String())
+	logger.Info("stopping; a second signal exits immediately", "calls_may_take", drainTimeout.String())
 	return nil
 }
 
-// apiConfig is the configuration of the service, with what it asks its node, the plugins and the jobs for.
+// apiConfig returns the configuration of the gRPC service, connected to the node, the plugins and the jobs.
 func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, jobs *leaderJobs, logger hclog.Logger) rpc.Config {
 	api := c.API(logger)
 	if !c.InMemory {
@@ -156,42 +159,45 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	return api
 }
 
-// transferLeadership gives leadership away, so that writers need not wait for an election. Reads and writes go on meanwhile.
+// transferLeadership runs first at shutdown, so that writers need not wait for an election. The node keeps serving
+// meanwhile.
 func transferLeadership(node *cluster.Node, logger hclog.Logger, failed *failure) {
 	if err := node.HandOver(failed.ctx); err != nil {
-		logger.Warn("leadership was not handed over; the others elect", "error", err)
+		logger.Warn("leadership transfer failed; the remaining nodes will hold an election", "error", err)
 	}
 }
 
-// notReadyReason is what a node that is not ready waits for.
+// notReadyReason returns what a node that is not ready is waiting for.
 func notReadyReason(node *cluster.Node) string {
 	s, err := node.Status()
 	switch {
 	case err != nil:
 		return err.Error()
 	case len(s.Members.Servers) == 0:
-		return "waiting for other nodes: this one belongs to no cluster yet"
+		return "waiting for other nodes: this node is not a member of a cluster yet"
 	case len(s.Members.Servers) > 1 && s.Leader == (cluster.Leader{}):
-		return fmt.Sprintf("waiting for a leader: %d of the %d voters have to be there", s.Members.Voters()/2+1, s.Members.Voters())
+		return fmt.Sprintf("waiting for a leader: %d of %d voters must be up",
+			s.Members.Voters()/2+1, s.Members.Voters())
 	}
-	return "reading the log"
+	return "replaying the log"
 }
 
 // closing runs closeFn in a deferred call and joins its error to the function's result.
 func closing(err *error, closeFn func() error) { *err = errors.Join(*err, closeFn()) }
 
-// A readinessWaiter gets ready.
+// A readinessWaiter is the part of cluster.Node that awaitReady uses.
 type readinessWaiter interface {
 	WaitReady(context.Context) error
-	// Limit says what the node lacks, nil for nothing.
+	// Limit returns why the node refuses writes, such as low disk space, or nil.
 	Limit() error
-	// Unfit says why its state is no answer to anybody, nil while it is one.
+	// Unfit returns an error if the node is quarantined or removed.
 	Unfit() error
 }
 
-// awaitReady waits until the node reads and writes: somebody leads, and it has applied its log. However long that takes, it is no failure: what has been
-// applied stays applied, and giving up would only begin anew. A node in quarantine, or one that was removed, is not waited for: it says so to whoever asks.
-func awaitReady(ctx context.Context, node readinessWaiter, logger hclog.Logger, waitsFor func() string) error {
+// awaitReady waits until the node serves reads and writes: there is a leader and the log is applied. It has no timeout,
+// because giving up would only restart the same replay. It does not wait for a quarantined or removed node, which stays
+// up to report its state.
+func awaitReady(ctx context.Context, node readinessWaiter, logger hclog.Logger, reason func() string) error {
 	for start := time.Now(); ; {
 		wait, cancel := context.WithTimeout(ctx, notReadyLogInterval)
 		err := node.WaitReady(wait)
@@ -207,7 +213,7 @@ func awaitReady(ctx context.Context, node readinessWaiter, logger hclog.Logger, 
 		if limit := node.Limit(); limit != nil {
 			logger.Warn("not ready yet", "waited", waited, "error", limit)
 		} else {
-			logger.Info("not ready yet: "+waitsFor(), "waited", waited)
+			logger.Info("not ready yet: "+reason(), "waited", waited)
 		}
 	}
 }

@@ -67,8 +67,8 @@ func TestSupervise(t *testing.T) {
 	}
 }
 
-// TestFailedServerThatHangsIsLeftBehind: closing waits for the disk that made the server fail, also after a request to stop.
-func TestFailedServerThatHangsIsLeftBehind(t *testing.T) {
+// TestFailedServerThatHangsIsAbandoned: closing waits for the disk that made the server fail, also after a request to stop.
+func TestFailedServerThatHangsIsAbandoned(t *testing.T) {
 	for _, asked := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
@@ -98,15 +98,15 @@ type slowNode struct {
 	err   error
 	limit error
 	from  time.Time
-	// wrong is why it is in quarantine once it is ready.
-	wrong error
+	// quarantine is what Unfit returns once the node is ready.
+	quarantine error
 }
 
 func (n *slowNode) Unfit() error {
 	if time.Since(n.from) < n.after {
 		return nil
 	}
-	return n.wrong
+	return n.quarantine
 }
 
 func (n *slowNode) Limit() error { return n.limit }
@@ -132,7 +132,7 @@ func TestLongLogIsWaitedFor(t *testing.T) {
 		{slowNode{after: time.Hour}, 12 * time.Second, context.DeadlineExceeded, 2},
 		{slowNode{after: 7 * time.Second, err: errTest}, time.Hour, errTest, 1},
 		{slowNode{after: 7 * time.Second, limit: errTest}, time.Hour, nil, 1},
-		{slowNode{after: 7 * time.Second, err: errTest, wrong: errTest}, time.Hour, nil, 1},
+		{slowNode{after: 7 * time.Second, err: errTest, quarantine: errTest}, time.Hour, nil, 1},
 	}
 	for _, tt := range tests {
 		synctest.Test(t, func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestLongLogIsWaitedFor(t *testing.T) {
 	}
 }
 
-// TestFailureOfANodeEndsTheServer: the node reports to whoever can end the process, and the process says why it ended.
+// TestFailureOfANodeEndsTheServer: the node's Fatal callback stops the server, which returns the cause.
 func TestFailureOfANodeEndsTheServer(t *testing.T) {
 	cfg := &config.Config{}
 	err := supervise(t.Context(), func(ctx context.Context, f *failure) error {
@@ -213,8 +213,8 @@ func TestPortThatFailsEndsTheServer(t *testing.T) {
 	}
 }
 
-// TestWhoMetAFailureHearsOfIt: a server that has failed answers the calls that have begun, and then ends.
-func TestWhoMetAFailureHearsOfIt(t *testing.T) {
+// TestFailedServerAnswersCallsInFlight before it exits.
+func TestFailedServerAnswersCallsInFlight(t *testing.T) {
 	var opened [2]net.Listener
 	for i := range opened {
 		l, err := listen("grpc", config.DefaultHost, 0)
@@ -241,7 +241,7 @@ func TestWhoMetAFailureHearsOfIt(t *testing.T) {
 	if err := errors.Join(late.SendMsg(&pb.GetSessionRequest{SessionId: "11111111-2222-4333-8444-555555555555"}), late.CloseSend()); err != nil {
 		t.Fatal(err)
 	}
-	// When the call behind it is answered, the server has begun the one before.
+	// Once this later call is answered, the server has started the earlier one.
 	if _, err := graphgrpc.NewMemoryGraphServiceClient(conn).GetSession(t.Context(), &pb.GetSessionRequest{}); status.Code(err) != codes.InvalidArgument {
 		t.Fatal(err)
 	}

@@ -4,5 +4,5 @@ package server
 
 import "os"
 
-// notifySIGHUP tells of nothing: this system has no such signal.
-func notifySIGHUP() (asked <-chan os.Signal, release func()) { return nil, func() {} }
+// notifySIGHUP returns a channel that never delivers: this system has no SIGHUP.
+func notifySIGHUP() (signals <-chan os.Signal, release func()) { return nil, func() {} }

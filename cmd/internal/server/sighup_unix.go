@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// notifySIGHUP tells of each request to read files again.
-func notifySIGHUP() (asked <-chan os.Signal, release func()) {
+// notifySIGHUP returns a channel that receives each SIGHUP until release is called.
+func notifySIGHUP() (signals <-chan os.Signal, release func()) {
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, syscall.SIGHUP)
 	return c, func() { signal.Stop(c) }

@@ -6,17 +6,18 @@ import (
 	"time"
 )
 
-// A failure is that a server cannot go on. The first report counts.
+// A failure records the first fatal error of a server. ctx is cancelled when one is reported.
 type failure struct {
 	ctx    context.Context
 	report context.CancelCauseFunc
 }
 
-// cause is what was reported, nil so far.
+// cause returns the reported error, or nil.
 func (f *failure) cause() error { return context.Cause(f.ctx) }
 
-// supervise runs a server and says how it did. The context that it hands on ends when the server is asked to stop, and
-// when it has failed. A server that has failed and does not end is left behind: the process is about to.
+// supervise calls run and returns its error, or the reported failure, which takes precedence. The context of run is
+// cancelled on a request to stop and on a failure. If run does not return within failedCloseTimeout of a failure,
+// supervise abandons it: the process is about to exit.
 func supervise(ctx context.Context, run func(context.Context, *failure) error) error {
 	failed := &failure{}
 	failed.ctx, failed.report = context.WithCancelCause(context.Background())

@@ -13,7 +13,7 @@ import (
 // tracingFlushTimeout bounds the export of the last spans at shutdown.
 const tracingFlushTimeout = 3 * time.Second
 
-// openTracing starts to send spans of a node; nil when nobody wants them.
+// openTracing starts the span exporter of a node. It returns nil if tracing is off.
 func openTracing(ctx context.Context, cfg *config.Config, node string) (*tracing.Exporter, error) {
 	t := cfg.Tracing
 	if t.Endpoint == "" {
@@ -22,7 +22,7 @@ func openTracing(ctx context.Context, cfg *config.Config, node string) (*tracing
 	return tracing.Open(ctx, tracing.Config{Endpoint: t.Endpoint, Share: t.Share, Version: cfg.Version, Node: node})
 }
 
-// closeTracing sends what is left. A collector that has gone is no fault of the server.
+// closeTracing flushes the remaining spans. An unreachable collector is logged and does not fail the shutdown.
 func closeTracing(e *tracing.Exporter, logger hclog.Logger) {
 	if e == nil {
 		return
@@ -30,6 +30,6 @@ func closeTracing(e *tracing.Exporter, logger hclog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), tracingFlushTimeout)
 	defer cancel()
 	if err := e.Close(ctx); err != nil {
-		logger.Warn("the last traces were not sent", "error", err)
+		logger.Warn("flushing traces failed", "error", err)
 	}
 }
