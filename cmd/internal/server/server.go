@@ -132,16 +132,21 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	defer running.shutDown(logger, failed)
 	defer transferLeadership(node, logger, failed)
 
-	err = awaitReady(ctx, node, logger, func() string { return notReadyReason(node) })
+	at := Endpoints{API: ports.api.Addr(), Metrics: ports.metrics.Addr(), PeerFields: peers.readyFields()}
+	return serveUntilStopped(ctx, node, at, opts)
+}
+
+// serveUntilStopped waits until the node is ready, calls OnReady, and then waits until ctx is done.
+func serveUntilStopped(ctx context.Context, node *cluster.Node, at Endpoints, opts Options) error {
+	err := awaitReady(ctx, node, opts.Logger, func() string { return notReadyReason(node) })
 	if err == nil && node.Unfit() == nil {
-		at := Endpoints{API: ports.api.Addr(), Metrics: ports.metrics.Addr(), PeerFields: peers.readyFields()}
 		err = opts.OnReady(ctx, at)
 	}
 	if err != nil && ctx.Err() == nil {
 		return err
 	}
 	<-ctx.Done()
-	logger.Info("stopping; a second signal exits immediately", "calls_may_take", drainTimeout.String())
+	opts.Logger.Info("stopping; a second signal exits immediately", "calls_may_take", drainTimeout.String())
 	return nil
 }
 
