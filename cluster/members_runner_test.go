@@ -52,7 +52,7 @@ func TestNodesStartOneAfterAnother(t *testing.T) {
 			w := c.hire(testConfig(t), MembersConfig{Expect: 3, Joins: true})
 			w.start()
 			time.Sleep(time.Minute)
-			if here := fmt.Sprintf("%d are here", i+1); i < 2 && !strings.Contains(w.works.Outside(), here) {
+			if here := fmt.Sprintf("%d found", i+1); i < 2 && !strings.Contains(w.works.Outside(), here) {
 				t.Errorf("node %d says that it waits for %q, want that %s", i, w.works.Outside(), here)
 			}
 		}
@@ -336,6 +336,9 @@ func (c *tally) Write(line []byte) (int, error) {
 
 // TestARemovedMemberIsLeftAlone: Raft sends it no heartbeats any more, though its entries could not be sent when it was removed.
 func TestARemovedMemberIsLeftAlone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		c, failed := newCompany(t), &tally{text: "failed to heartbeat"}
 		for range 4 {

@@ -152,8 +152,8 @@ func TestImageIsBuiltAsTheMakefileBuilds(t *testing.T) {
 			t.Errorf("%s stands not in both, the Dockerfile's build and the Makefile", part)
 		}
 	}
-	if tag := regexp.MustCompile(`(?m)^TAGS := (\S+)$`).FindSubmatch(makefile); tag == nil || !strings.Contains(compile, "-tags="+string(tag[1])) {
-		t.Errorf("the image is not built with the tags of the Makefile, %q", tag)
+	if strings.Contains(compile, "-tags") || strings.Contains(string(makefile), "-tags") {
+		t.Error("the Dockerfile or the Makefile uses a build tag, so `go install` would give a different program")
 	}
 	module, err := os.ReadFile("../go.mod")
 	if err != nil {

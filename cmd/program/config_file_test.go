@@ -205,8 +205,8 @@ func TestEveryWrongSettingIsReportedAtOnce(t *testing.T) {
 		"--snapshot-threshold", "0", "--snapshot-interval", "0", "--event-retention-age", "-1h")
 	for _, want := range []string{
 		"API_KEYS is set", `GRPC_PORT: invalid argument "http"`, "--metrics-port: -1 is not a valid port", `REQUEST_TIMEOUT_MS: "soon"`, "ENABLE_HEALTH: ",
-		`--log-level: "loud"`, "--grpc-host is empty", "trailing logs are 5, at least 1024", "max connections is 0", "--snapshot-threshold is 0", "--snapshot-interval is 0",
-		"retention of events is -1h", "see: memory-graph dev --help",
+		`--log-level: "loud"`, "--grpc-host is empty", "trailing logs are 5, must be at least 1024", "max connections is 0", "--snapshot-threshold is 0", "--snapshot-interval is 0",
+		"event retention is -1h", "see: memory-graph dev --help",
 	} {
 		if !strings.Contains(r.err, want) {
 			t.Errorf("%q is missing in\n%s", want, r.err)

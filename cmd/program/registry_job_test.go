@@ -136,7 +136,7 @@ func TestTheRegistryHearsOfSessionsAndTokens(t *testing.T) {
 	if _, page := get(t, s.metrics, "/metrics"); strings.Contains(page, "memory_graph_job_behind_events") {
 		t.Error("events still wait for a job that is off")
 	}
-	if e := execute(t, "", "registry", "model", "gpt-5", "--address", s.api); e.code != exitFailed || !strings.Contains(e.err, `no model "gpt-5"`) {
+	if e := execute(t, "", "registry", "model", "gpt-5", "--address", s.api); e.code != exitFailed || !strings.Contains(e.err, `model "gpt-5" not found`) {
 		t.Errorf("a model that nobody knows: %+v", e)
 	}
 	if strings.Contains(s.err.String()+s.out.String(), keyForTests) {
