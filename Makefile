@@ -1,12 +1,14 @@
-# Everything that people and CI do with this repository. `make` alone lists it.
+# Every task of this repository, for people and for CI. `make` alone lists the targets.
 
 GO      ?= go
 MODULE  := github.com/globalbusinessadvisors/llm-memory-graph
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 COMMIT  ?= $(shell git rev-parse HEAD 2>/dev/null)
 
-# The linker stamps the version, so that a build does not need git.
-export GOFLAGS := $(strip $(GOFLAGS) -buildvcs=false)
+# The binary, the tests and the linters use the same flags, so each package is compiled once. The linker stamps the
+# version, so a build does not need git.
+export GOFLAGS     := $(strip $(filter-out -buildvcs=false -trimpath,$(GOFLAGS)) -buildvcs=false -trimpath)
+export CGO_ENABLED=0
 
 BIN      := $(CURDIR)/bin
 COVER    := $(BIN)/cover
@@ -15,55 +17,80 @@ LDFLAGS  := -X main.version=$(VERSION) -X $(MODULE)/cmd/program.commit=$(COMMIT)
 CONTRACT := proto/testdata/contract.proto
 GOFMT     = "$$($(GO) env GOROOT)/bin/gofmt"
 
-# Percent of statements, without generated code, that tests and the servers that they start must run.
+# The least percentage of statements, generated code aside, that the tests and the servers they start must run.
 COVER_MIN := 85
-# The rooms that must build for wasip1, so that a simulation can run them.
+# The packages that must build for wasip1, so that a simulation can be replayed.
 WASM_PACKAGES := ./graph/... ./fsm ./cluster
-# Tests that start no process: everything but these two.
+# The packages whose tests start no server process.
 UNIT_PACKAGES = $$($(GO) list ./... | grep -vE '^$(MODULE)/(cmd|jepsen)(/|$$)')
-TEST_TIMEOUT := 30m
-# Tests whose program is the one that works: the race detector does not see into the processes that others start.
-RACE_PACKAGES = $$($(GO) list ./... | grep -vE '^$(MODULE)($$|/(deploy|jepsen)(/|$$))') ./jepsen/client ./jepsen/sim ./jepsen/workload
-# How long each fuzz target runs, which of them, and what else go test is told.
+# The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
+CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
+	rpc rpc/(backups|client|internal/.*|load|nodeapi|plugin|plugin/fleet|telemetry) \
+	rpc/integration/(depot|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
+CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
+
+# Tests take the server that they start from MEMORY_GRAPH_BINARY. Most of their time is waiting, so more packages run at
+# once than a small machine has cores.
+TEST_TIMEOUT  := 30m
+TEST_PACKAGES := 3
+GOTEST         = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -count=1 -p $(TEST_PACKAGES) -timeout $(TEST_TIMEOUT)
+RACE          :=
+
+# How long each fuzz target runs, which targets run, and further arguments for go test.
 FUZZTIME := 30s
 FUZZ     :=
 FUZZARGS :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help build run cluster crash crash-archives conformance metamorphic sim sim-replay test test-unit test-integration test-e2e test-s3 cover race check jepsen jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded fuzz bench bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-go datasets gen clean \
-	check-format check-vet check-lint check-gen check-modules check-wasm check-tools
+.PHONY: help build run cluster test test-long test-unit test-integration test-e2e test-npm test-s3 cover race fuzz gen clean \
+	check check-long lint check-format check-vet check-lint check-gen check-modules check-wasm check-tools check-install \
+	crash crash-archives conformance faults metamorphic sim sim-replay datasets \
+	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
+	bench bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-go
 
 help: ## list the targets
 	@sed -n 's/^\([a-z][a-z0-9-]*\):[^#]*## /  make \1\t/p' $(MAKEFILE_LIST) | expand -t 28
 
 build: ## build bin/memory-graph, one static binary
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w $(LDFLAGS)' -o bin/memory-graph ./cmd/memory-graph
+	$(GO) build -ldflags '-s -w $(LDFLAGS)' -o bin/memory-graph ./cmd/memory-graph
 
 run: build ## build and start the dev server; an empty store gets a small sample (ARGS="--in-memory" …)
 	exec bin/memory-graph dev --sample $(ARGS)
 
-cluster: build ## run three nodes on 127.0.0.1, .2 and .3 and say what to try (ARGS="--nodes 5", --any-port)
+cluster: build ## run three nodes on 127.0.0.1, .2 and .3 and print what to try (ARGS="--nodes 5", --any-port)
 	exec bin/memory-graph cluster local --dir bin/cluster $(ARGS)
 
-test: ## run all tests
-	$(GO) test -timeout $(TEST_TIMEOUT) ./...
+test: build ## run the tests but the slow ones, each once (RACE=1: concurrent packages under the race detector, which needs gcc)
+ifeq ($(RACE),1)
+	$(GOTEST) -short $$($(GO) list ./... | grep -vxE $(CONCURRENT_PATTERNS))
+	CGO_ENABLED=1 $(GOTEST) -short -race $$($(GO) list ./... | grep -xE $(CONCURRENT_PATTERNS))
+else
+	$(GOTEST) -short ./...
+endif
 
-test-unit: ## run the tests that start no process
-	$(GO) test -timeout $(TEST_TIMEOUT) $(UNIT_PACKAGES)
+test-long: TEST_PACKAGES := 2
+test-long: build ## run all tests, the slow ones included
+	$(GOTEST) ./...
 
-test-integration: ## run the tests of the program and its commands
-	$(GO) test -timeout $(TEST_TIMEOUT) ./cmd/...
+test-unit: build ## run all tests that start no server process
+	$(GOTEST) $(UNIT_PACKAGES)
 
-test-e2e: ## run the black-box tests against real server processes
-	$(GO) test -timeout $(TEST_TIMEOUT) ./jepsen/...
+test-integration: build ## run all tests of the program and its commands
+	$(GOTEST) ./cmd/...
+
+test-e2e: TEST_PACKAGES := 2
+test-e2e: build ## run all black-box tests against real server processes
+	$(GOTEST) ./jepsen/...
+
+test-npm: build ## test the published npm client (needs Node.js and npm)
+	$(GOTEST) ./jepsen/npm
 
 test-s3: ## run the tests of vaults against a real S3 server, which is built for that
 	GOBIN=$(BIN) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
 	MEMORY_GRAPH_VERSITYGW=$(BIN)/versitygw $(GO) test -count=1 -v -run '^TestAVaultInARealBucket$$' ./rpc/integration/vault
 
-# Tests take the server that they start from MEMORY_GRAPH_BINARY. The one built here writes what it ran to GOCOVERDIR, which go
-# test sets and counts.
+# The server built here writes its counters to GOCOVERDIR, which go test sets and merges.
 cover: ## run all tests and measure coverage, servers included; writes cover.out
 	rm -rf $(COVER)
 	mkdir -p $(COVER)
@@ -72,13 +99,22 @@ cover: ## run all tests and measure coverage, servers included; writes cover.out
 		$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -coverpkg=./... -coverprofile=$(COVER)/tests.out ./...
 	$(GO) -C $(TOOLS) run ./coverage -min $(COVER_MIN) -module $(MODULE) -out $(CURDIR)/cover.out $(COVER)/tests.out
 
-# By itself: counting statements makes it three times as slow.
-race: ## run the tests that start no process with the race detector
-	CGO_ENABLED=1 $(GO) test -race -short -count=1 -timeout $(TEST_TIMEOUT) -skip '^TestProcess$$' $(RACE_PACKAGES)
+# Separate from cover: counting statements under the race detector is three times as slow.
+race: build ## run the race detector on every package whose tests work in their own process (needs gcc)
+	CGO_ENABLED=1 $(GOTEST) -p 2 -short -race -skip '^TestProcess$$' \
+		$$($(GO) list ./... | grep -vE '^$(MODULE)($$|/(deploy|jepsen)(/|$$))') ./jepsen/client ./jepsen/sim ./jepsen/workload
 
-# The quick checks come first, the long ones last.
-check: check-format check-modules check-gen check-vet check-lint build check-wasm check-tools race cover ## run what CI runs, but for fuzz
+lint: check-format check-modules check-gen check-vet check-lint check-api check-tools ## check format, modules, generated code, vet, staticcheck and the released Go API
+
+check: ## run what CI runs: lint, the tests with RACE=1, and two fault runs
+	$(MAKE) lint
+	$(MAKE) test RACE=1
+	$(MAKE) jepsen-short
 	@echo 'make check: passed'
+
+check-long: check-wasm check-install cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: slow tests, coverage, upgrade, faults, replay, fuzzing (about an hour, as root)
+	$(MAKE) jepsen-seeded ARGS='-bugs S9'
+	@echo 'make check-long: passed'
 
 check-format:
 	@unformatted=$$($(GOFMT) -l .) && test -z "$$unformatted" || { echo "not formatted by gofmt: $$unformatted"; exit 1; }
@@ -88,7 +124,7 @@ check-modules:
 	$(GO) mod tidy -diff
 	$(GO) -C $(TOOLS) mod tidy -diff
 
-# Generates into a copy without generated code, so that a file whose source is gone is noticed too.
+# Generates into a copy without generated code, so that a file whose source was deleted is detected too.
 check-gen:
 	rm -rf $(BIN)/.gen
 	mkdir -p $(BIN)/.gen
@@ -106,7 +142,17 @@ check-lint:
 	$(BIN)/staticcheck ./...
 
 check-wasm:
-	CGO_ENABLED=0 GOOS=wasip1 GOARCH=wasm $(GO) build $(WASM_PACKAGES)
+	GOOS=wasip1 GOARCH=wasm $(GO) build $(WASM_PACKAGES)
+
+# Installs the checked-out commit as a user would, with none of this file's flags; git serves the module from this clone.
+# The installed binary must know its commit and have every released command, flag and metric.
+INSTALLED := $(BIN)/installed
+check-install:
+	env -u GOFLAGS -u CGO_ENABLED GOBIN=$(INSTALLED) GOPRIVATE=$(MODULE) GIT_CONFIG_COUNT=1 \
+		GIT_CONFIG_KEY_0=url.file://$(CURDIR).insteadOf GIT_CONFIG_VALUE_0=https://$(MODULE) \
+		$(GO) install $(MODULE)/cmd/memory-graph@$(COMMIT)
+	$(INSTALLED)/memory-graph version | grep "$$(echo $(COMMIT) | cut -c1-12)"
+	MEMORY_GRAPH_BINARY=$(INSTALLED)/memory-graph $(GO) test -count=1 $(COMPAT)
 
 check-tools:
 	$(GO) -C $(TOOLS) vet ./...
@@ -148,47 +194,50 @@ datasets: ## import the published data sets (MEMORY_GRAPH_DATA) and print what w
 	@$(GO) test -count=1 -run '^TestDataSets$$' ./rpc/importer -table $(BIN)/datasets.txt >$(BIN)/datasets.log || { cat $(BIN)/datasets.log; exit 1; }
 	@cat $(BIN)/datasets.txt
 
-# A run tells the figures of each fault in a line of this file; what a failed one leaves behind is beside it.
+# A run writes one row per fault to this file, and keeps the artefacts of a failed run beside it.
 FAULTS_TABLE := $(BIN)/faults/table.md
-faults: ## hurt clusters of three nodes under load, the long form: about half an hour, as root (ARGS='-run Kill', MEMORY_GRAPH_FAULTS_ROUNDS=50)
+faults: ## inject every fault into three-node clusters under load: about half an hour, as root (ARGS='-run Kill', MEMORY_GRAPH_FAULTS_ROUNDS=50)
 	@mkdir -p $(dir $(FAULTS_TABLE))
 	@printf '| fault | rounds | nobody could write: p50 | p99 | writes | reads | events | calls retried | slowest call |\n|---|---|---|---|---|---|---|---|---|\n' >$(FAULTS_TABLE)
 	@MEMORY_GRAPH_FAULTS=long MEMORY_GRAPH_FAULTS_TABLE=$(FAULTS_TABLE) MEMORY_GRAPH_ARTEFACTS=$(BIN)/faults \
 		$(GO) test -count=1 -timeout 4h -v $(ARGS) ./jepsen/faults >$(BIN)/faults/log || { tail -n 200 $(BIN)/faults/log; exit 1; }
 	@cat $(FAULTS_TABLE)
 
-# A cell that failed leaves its folder in bin/jepsen.
+# A cell is one run of the workloads under one fault. A failed cell leaves its directory in bin/jepsen.
 JEPSEN = $(GO) run ./jepsen/cmd/jepsen
 CELLS  = -binary $(BIN)/jepsen-server -dir $(BIN)/jepsen
-# The same program for the same sources, whatever the commit: so runs of different days add up.
+# The same sources give the same binary at any commit, so that the results of separate runs can be added up.
 jepsen-server:
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=jepsen' -o $(BIN)/jepsen-server ./cmd/memory-graph
+	$(GO) build -ldflags '-s -w -X main.version=jepsen' -o $(BIN)/jepsen-server ./cmd/memory-graph
 
-jepsen: jepsen-server ## hurt clusters and judge what their clients were told: eight cells, about 5 minutes and at most 9, as root (ARGS='-faults N3,all-killed')
+jepsen: jepsen-server ## inject faults into clusters and check the clients' histories: eight cells, about 5 minutes and at most 9, as root (ARGS='-faults N3,all-killed')
 	$(JEPSEN) matrix $(CELLS) $(SHARED) -for 8m30s $(ARGS)
-# Most of a cell is waiting, so several share the machine; they rest longer between calls then.
+# A cell mostly waits, so several share the machine, with a longer pause between calls.
 SHARED = -together 3 -pace 15ms
 
+jepsen-short: build ## two of those cells at once, about a minute; CI runs it
+	$(JEPSEN) matrix -binary $(BIN)/memory-graph -dir $(BIN)/jepsen $(SHARED) -faults leader-killed,leader-isolated $(ARGS)
+
 PASSES := 3
-jepsen-long: jepsen-server ## the same with every fault, entered into jepsen/RESULTS.md: about 40 minutes for each of three passes; goes on where it ended (PASSES=3, ARGS='-for 2h')
+jepsen-long: jepsen-server ## the same with every fault, entered into jepsen/RESULTS.md: about 40 minutes for each of three passes; resumes an interrupted run (PASSES=3, ARGS='-for 2h')
 	$(JEPSEN) matrix $(CELLS) -faults none,all,swarm -seeds $(PASSES) -missing $(SHARED) -ledger jepsen/results $(ARGS)
 
-jepsen-noise: ## hurt clusters whose servers pause between any two statements, about five minutes, as root (ARGS='-faults all -seeds 3 -for 3h')
+jepsen-noise: ## inject faults into clusters whose servers pause at random statements, about five minutes, as root (ARGS='-faults all -seeds 3 -for 3h')
 	$(JEPSEN) matrix -noise -dir $(BIN)/jepsen -faults leader-paused,leader-isolated,leader-killed,leader-transferred $(SHARED) $(ARGS)
 
-jepsen-seeded: ## hunt the bugs that can be built into the server, each until something notices: up to an hour, as root (ARGS='-bugs S1,S9 -ledger jepsen/results')
+jepsen-seeded: ## build each seeded bug into the server and run until a checker finds it: up to an hour, as root (ARGS='-bugs S1,S9 -ledger jepsen/results')
 	$(JEPSEN) seeded -dir $(BIN)/jepsen $(ARGS)
 
-# Faults last longer than an election may take, so that most of the time in which one is in force says how available the cluster is.
+# Each fault outlasts an election, so that the time under a fault measures availability.
 SOAK := 45m
-jepsen-soak: jepsen-server ## one cluster whose processes live on under random faults, entered into jepsen/RESULTS.md: does anything grow, is it always there? (SOAK=45m: how long at least)
+jepsen-soak: jepsen-server ## run one cluster under random faults without restarts, checking for leaks and availability; updates jepsen/RESULTS.md (SOAK=45m: how long at least)
 	$(JEPSEN) soak $(CELLS) -for $(SOAK) -pace 50ms -hold 10s -every 25s -ledger jepsen/results $(ARGS)
 
 SEEDS        := 1000
 SIM_DURATION := 3m
 SIM_FIRST    :=
 SIM_FOR      := 1h
-sim: jepsen-server ## run simulated clusters in virtual time, hurt as seeds say, the long form, entered into jepsen/RESULTS.md: an hour (SIM_FOR=2h, SEEDS=1000, SIM_DURATION=3m, SIM_FIRST=1000 for seeds that were run before)
+sim: jepsen-server ## run simulated clusters in virtual time under seeded faults, recorded in jepsen/RESULTS.md: an hour (SIM_FOR=2h, SEEDS=1000, SIM_DURATION=3m, SIM_FIRST=1000 for seeds that were run before)
 	@MEMORY_GRAPH_SIM_SEEDS=$(SEEDS) MEMORY_GRAPH_SIM_FIRST=$(SIM_FIRST) MEMORY_GRAPH_SIM_DURATION=$(SIM_DURATION) MEMORY_GRAPH_SIM_FOR=$(SIM_FOR) \
 		MEMORY_GRAPH_SIM_LEDGER=$(CURDIR)/jepsen/results MEMORY_GRAPH_SIM_PROGRAM=$(BIN)/jepsen-server \
 		$(GO) test -count=1 -timeout 24h -run '^TestManySeeds$$' -v ./jepsen/sim >$(BIN)/sim.log || { tail -n 200 $(BIN)/sim.log; exit 1; }
@@ -204,7 +253,7 @@ crash: ## kill -9 a server during imports and single writes, again and again (CR
 crash-archives: build ## kill the leader 200 times while sessions are archived, restored and erased (about 3 minutes)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 4h -v -run '^TestLeadersDie' ./jepsen/workflow
 
-conformance: build ## hold the whole contract against three nodes, each case by itself (about 8 minutes)
+conformance: build ## run the whole conformance suite against three nodes, each case in isolation (about 8 minutes)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 2h -v -run '^TestAClusterConforms$$' ./jepsen
 
 CHECKS := 10000

@@ -91,9 +91,15 @@ func walk(t *testing.T, visit func(name string)) {
 	}
 }
 
+// parsed caches the result of goFiles. The tests of this package do not run in parallel.
+var parsed []*goFile
+
 // goFiles parses every Go file of the module, whatever its build tags. Tools in modules of their own are left out.
 func goFiles(t *testing.T) []*goFile {
 	t.Helper()
+	if parsed != nil {
+		return parsed
+	}
 	var files []*goFile
 	walk(t, func(name string) {
 		if strings.HasSuffix(name, ".go") && !strings.HasPrefix(name, ".") {
@@ -103,6 +109,7 @@ func goFiles(t *testing.T) []*goFile {
 	if len(files) < 10 {
 		t.Fatalf("found %d Go files: this test no longer looks at the repository", len(files))
 	}
+	parsed = files
 	return files
 }
 

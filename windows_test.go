@@ -5,8 +5,10 @@ import (
 	"go/build"
 	"go/parser"
 	"go/token"
+	"os/exec"
 	"path"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -15,6 +17,12 @@ import (
 func TestTheClientBuildsForWindows(t *testing.T) {
 	windows := build.Default
 	windows.GOOS, windows.CgoEnabled = "windows", false
+	// A test binary built with -trimpath does not know GOROOT.
+	root, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	windows.GOROOT = strings.TrimSpace(string(root))
 	there := namesOf(t, windows, "syscall")
 	for _, f := range goFiles(t) {
 		if f.test || f.inside("jepsen") || f.inside(".ci") {

@@ -367,6 +367,9 @@ func TestLeadershipIsNotGivenToWhoNeedsASnapshot(t *testing.T) {
 
 // TestTheLogGrowsForWhoIsSentASnapshot: more is written meanwhile than it keeps otherwise, and the disk has room.
 func TestTheLogGrowsForWhoIsSentASnapshot(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		installed := make([]int, 3)
 		c := newTrio(t, 3, func(i int, config *Config) {
@@ -392,6 +395,9 @@ func TestTheLogGrowsForWhoIsSentASnapshot(t *testing.T) {
 
 // TestALogThatIsMostlyFreeGetsASmallerFile within ten minutes, by itself, as after an import.
 func TestALogThatIsMostlyFreeGetsASmallerFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 1, func(i int, config *Config) {
 			small(i, config)

@@ -46,6 +46,9 @@ func fillLarge(t testing.TB, n *Node, from, to int) {
 
 // TestLogStaysWithinItsBytes: the entries allowed would have three times as many bytes.
 func TestLogStaysWithinItsBytes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	for name, change := range map[string]func(*Config){
 		"by bytes": func(c *Config) { c.SnapshotThreshold = 1 << 30 },
 		"by Raft":  func(c *Config) { c.SnapshotInterval, c.SnapshotThreshold, c.TickInterval = time.Second, 100, time.Hour },
@@ -115,6 +118,9 @@ func TestAtLeast1024EntriesAreKeptWhateverTheyHave(t *testing.T) {
 
 // TestLogOnDiskIsCutAndStartsAgain: what a node with the old bound left is cut at the next start, and starts rightly.
 func TestLogOnDiskIsCutAndStartsAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	c := diskConfig(t)
 	n := start(t, c)
 	const many = 1500

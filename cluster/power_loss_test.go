@@ -152,6 +152,9 @@ type powerRun struct {
 // transaction, from the seed MEMORY_GRAPH_POWER_SEED or a new one. Every acknowledged write is there afterwards, none half,
 // none twice; the rows agree with each other, and replaying the log into an empty store gives the same digest.
 func TestPowerCuts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	rounds := uint64(10)
 	if underRace {
 		rounds = 4

@@ -378,6 +378,9 @@ func TestStoreThatLostItsEndIsMadeGood(t *testing.T) {
 // There are few rows, so that blocks are small: where a checksum is wrong Pebble looks for the bit that would put it right, which takes
 // a time that grows with the square of the block, and under the race detector half a minute for a full one.
 func TestRotAnywhereInADataFolder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	const each, atOnce = 5, 8 // starts wait for the disk most of the time
 	c, want := sown(t, 10, false)
 	seed := uint64(time.Now().UnixNano())

@@ -290,6 +290,9 @@ func TestALargeSessionIsArchived(t *testing.T) {
 // TestArchivingIsClean checks the state after each command of a random history in which sessions are archived and restored; forgetting the
 // archives and deleting the rest leaves nothing.
 func TestArchivingIsClean(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	rapid.Check(t, func(t *rapid.T) {
 		s := newStory(t)
 		for _, line := range archiving(40).Draw(t, "script") {

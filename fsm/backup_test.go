@@ -322,6 +322,9 @@ func TestARestoreEndsAtAnyRevision(t *testing.T) {
 
 // TestARestoreEndsAtAnyMoment: also between the commands of one entry, where the state is that of a log whose last entry ends there.
 func TestARestoreEndsAtAnyMoment(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	w, digests, full := history(t)
 	log := w.increment(1, digests)
 	whole := newWorld(t)

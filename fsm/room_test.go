@@ -12,6 +12,9 @@ import (
 // TestTheGraphTakesLittleRoom: compacted, the keyspaces of the graph take at most 1.5 times the bytes of the content and of
 // the ids of nodes and edges. The content is 6 bits a byte: language takes a third of that.
 func TestTheGraphTakesLittleRoom(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	const prompts, perEntry, contentBytes, idBytes = 16_384, 256, 256, 36
 	s, err := store.OpenPebble(t.TempDir(), store.Options{MemTableBytes: 4 << 20})
 	if err != nil {

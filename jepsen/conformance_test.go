@@ -43,6 +43,9 @@ func TestAClusterConforms(t *testing.T) {
 		"through the leader": conformance.Leader, "through a follower": conformance.Follower, "through any node": conformance.Random,
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && through != conformance.Random {
+				t.Skip("slow: make test-long runs it")
+			}
 			t.Parallel()
 			target := conformance.StartCluster(t, binary, through)
 			target.Brief = os.Getenv("MEMORY_GRAPH_FAULTS") != "long"

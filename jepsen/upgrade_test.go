@@ -114,6 +114,9 @@ func (u *upgrade) level(node *cluster.Node) uint32 {
 // TestRollingUpgradeAndBack: an old and a new release in one cluster, which serves all the time; back, as long as nobody has
 // finalized; afterwards the new one uses what it brings, and the old one refuses to start.
 func TestRollingUpgradeAndBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	u := &upgrade{t: t}
 	var err error
 	if u.old, err = cluster.Binary(t.Context(), t.TempDir()); err != nil {

@@ -216,6 +216,9 @@ func withStore(t *testing.T, folder string, change func(b *store.Batch)) {
 
 // TestEveryDamageOfAFolderIsFound damages one thing of a folder each time.
 func TestEveryDamageOfAFolderIsFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	whole := ran(t, 5, nil)
 	sane, _ := look(t, whole, inspect.Options{})
 	last := sane.Log.Last

@@ -77,6 +77,9 @@ func readAll(folder string) (entries []*raft.Log, term uint64, vote string, err 
 // TestFlippedBytesAreNeverServed flips bytes of both files: every one that belongs to a value, every one of the meta
 // pages, and a sample of the rest. Each time the node either refuses, naming the file, or reads what was written.
 func TestFlippedBytesAreNeverServed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	folder, want := writtenFolder(t)
 	refused := 0
 	for _, name := range []string{FirstLog, StableFile} {

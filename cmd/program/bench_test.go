@@ -39,6 +39,9 @@ func parseReport(t *testing.T, text string) bench.WorkloadReport {
 }
 
 func TestBenchEveryWorkload(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	s := startDev(t, on(t.TempDir())...)
 	for _, w := range load.Workloads() {
 		var r bench.WorkloadReport

@@ -15,6 +15,9 @@ import (
 
 // pluginInTenMinutes runs the commands of docs/PLUGIN_DEVELOPMENT.md in an empty folder, as they stand there.
 func pluginInTenMinutes(t *testing.T, binary string) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip(err)

@@ -15,6 +15,9 @@ import (
 // pluginsOfACluster writes a plugin, installs and enables it on one node, and wants it to run on all: before and after a restart, and on a node
 // whose disk has lost its bytes.
 func pluginsOfACluster(t *testing.T, binary string) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	c, err := server.NewCluster(server.Config{Binary: binary, Dir: t.TempDir(), Size: 3})
 	if err != nil {
 		t.Fatal(err)

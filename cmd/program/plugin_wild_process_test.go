@@ -85,6 +85,9 @@ func deeper(n int) error {
 
 // wildPlugins runs a plugin on a server that works, and has it do the worst it can, and then another version take its place: nobody else notices.
 func wildPlugins(t *testing.T, binary string) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	// A hook may take long here, so that none of the others is cut off on a busy machine.
 	n := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir(), Args: []string{"--plugin-timeout", "5s"}})
 	folder := filepath.Join(t.TempDir(), "wild")

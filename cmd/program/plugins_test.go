@@ -12,6 +12,9 @@ import (
 
 // TestANewPlugin writes one, and does with it what its author would, without a server.
 func TestANewPlugin(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	t.Chdir(t.TempDir())
 	if r := execute(t, "", "plugin", "new", "My Guard"); r.code != exitUsage {
 		t.Errorf("a name with a blank: %+v", r)

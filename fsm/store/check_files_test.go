@@ -54,6 +54,9 @@ func fileFindings(t *testing.T, fs vfs.FS) []string {
 
 // TestEveryChangedByteOfAFileIsFound turns each byte of each file round, of a large file some. What carries no checksum is listed here.
 func TestEveryChangedByteOfAFileIsFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	fs := checkedFolder(t)
 	if got := fileFindings(t, fs); len(got) > 0 {
 		t.Fatalf("findings in a whole store: %q", got)

@@ -150,6 +150,9 @@ func TestCutOffCheckpointsAreRefused(t *testing.T) {
 }
 
 func TestChangedCheckpointsAreRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	eachEngine(t, func(t *testing.T, s *Store) {
 		work(t, s, 1)
 		stream := streamOf(t, s)

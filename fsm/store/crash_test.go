@@ -35,6 +35,9 @@ func crash(fs *vfs.MemFS, rng *rand.Rand) *vfs.MemFS {
 
 // TestCrashLeavesAPrefix: the reopened store is what it was after some batch, not one before the last flush.
 func TestCrashLeavesAPrefix(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	want := newAfter(t)
 	lost := 0
 	for seed := range uint64(60) {

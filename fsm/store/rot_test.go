@@ -78,6 +78,9 @@ func allRows(s *Store) (rows []string, err error) {
 // Pebble takes a wrong entry at the end of MANIFEST for one that a crash cut short, and the store is what it was at an earlier
 // flush. That is no other content: the log is replayed from there, and a node whose log begins later refuses (cluster).
 func TestRotIsNeverServed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	disk := vfs.NewMem()
 	s, err := openPebble(disk, crashDir, rotOptions(nil))
 	if err != nil {

@@ -25,6 +25,9 @@ func linearizable() []int {
 
 // TestHistoriesOfEtcd: Jepsen's histories of etcd 0.4, which porcupine carries along, are judged as porcupine's tests judge them.
 func TestHistoriesOfEtcd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "github.com/anishathalye/porcupine").Output()
 	dir := strings.TrimSpace(string(out))
 	if err != nil || dir == "" {

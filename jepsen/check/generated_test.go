@@ -172,6 +172,9 @@ func (g generated) history(t *testing.T) []history.Op {
 
 // TestManyTransactionsAreJudged: a large history that is good passes, and one stale read in it is found.
 func TestManyTransactionsAreJudged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	const n = 20_000 / everyNth
 	good := generated{seed: 1, transactions: n, steps: 4, clients: 20, keys: 5, perKey: 500, fail: 0.05, info: 0.05}
 	ops := good.history(t)

@@ -78,6 +78,9 @@ func each[T any](t *testing.T, in io.Reader, visit func(T)) {
 // TestElleAgrees: our verdict is Elle's on every history that it judged, and most of the rules are needed for that. What the others are needed
 // for, TestEveryRuleIsNeeded shows.
 func TestElleAgrees(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	all := vectors(t)
 	wrong := 0
 	slips := map[string]int{}

@@ -15,6 +15,9 @@ import (
 // TestKilledImports kills a server with SIGKILL while it imports and takes single writes, in five imports or as many as
 // MEMORY_GRAPH_CRASH_ROUNDS says, from the seed MEMORY_GRAPH_CRASH_SEED or a new one. `make crash` runs a hundred.
 func TestKilledImports(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	binary, err := cluster.Binary(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -39,6 +39,9 @@ func small(t *testing.T) string {
 // a new one: under a server with a reserve; under one without whose store is written all the time, so that it has to end; and
 // under one whose log is the first to find no room, so that it must not.
 func TestDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	binary, err := cluster.Binary(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

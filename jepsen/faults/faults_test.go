@@ -196,6 +196,9 @@ func named(t *testing.T, names ...string) []faults.Fault {
 
 // TestAFewFaults is the short form: those of a line are done to one cluster, one after the other.
 func TestAFewFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	f := formOf(t)
 	if f.long {
 		t.Skip("TestEveryFault does them all")

@@ -71,6 +71,9 @@ type abuse struct {
 // TestAbuse does each of them to one server, while a client that means well is served, and looks at what the server holds
 // during it and after it.
 func TestAbuse(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	node := start(t, "--request-memory", "32MiB", "--partial-request-memory", "32MiB", "--request-timeout", "5s", "--stall-timeout", "2s")
 	conn, err := node.Dial()
 	if err != nil {

@@ -103,6 +103,9 @@ func node(t *testing.T, dir string, args ...string) (string, error) {
 }
 
 func TestThePublishedClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	program, dir := binary(t), project(t)
 	t.Run("does not start as it is published", func(t *testing.T) {
 		if out, err := node(t, dir, "calls.js", "127.0.0.1:1"); err == nil || !strings.Contains(out, "memory_graph.proto") {

@@ -38,6 +38,9 @@ func (s *stage) archivesOf(call func(context.Context, graphgrpc.ArchiveServiceCl
 // TestLeadersDieWhileSessionsComeAndGo kills whoever leads while sessions are archived, restored and erased: none is lost, none is half there, and what was to be
 // forgotten is.
 func TestLeadersDieWhileSessionsComeAndGo(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	kills, sessions := fewKills, fewSessions
 	if os.Getenv("MEMORY_GRAPH_FAULTS") == "long" {
 		kills, sessions = manyKills, manySessions

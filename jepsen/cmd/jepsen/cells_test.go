@@ -20,6 +20,9 @@ import (
 // TestACell hurts a real cluster for a moment. Other tests keep the machine busy, so how fast it gets well is not looked at here, and a workload
 // that did nothing in that moment leaves its checker nothing to judge by.
 func TestACell(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	dir := t.TempDir()
 	results := filepath.Join(dir, "results")
 	if err := os.Mkdir(results, 0o700); err != nil {
