@@ -30,10 +30,10 @@ CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memn
 CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
 
 # Tests take the server that they start from MEMORY_GRAPH_BINARY. Most of their time is waiting, so more packages run at
-# once than a small machine has cores.
+# once than a small machine has cores. `make lint` runs vet.
 TEST_TIMEOUT  := 30m
 TEST_PACKAGES := 3
-GOTEST         = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -count=1 -p $(TEST_PACKAGES) -timeout $(TEST_TIMEOUT)
+GOTEST         = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -vet=off -count=1 -p $(TEST_PACKAGES) -timeout $(TEST_TIMEOUT)
 RACE          :=
 
 # How long each fuzz target runs, which targets run, and further arguments for go test.
@@ -43,7 +43,7 @@ FUZZARGS :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help build run cluster test test-long test-unit test-integration test-e2e test-npm test-s3 cover race fuzz gen clean \
+.PHONY: help build run cluster test test-long test-unit test-integration test-e2e test-npm test-s3 test-tools cover race fuzz gen clean \
 	check check-long lint check-format check-vet check-lint check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay datasets \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
@@ -112,7 +112,7 @@ check: ## run what CI runs: lint, the tests with RACE=1, and two fault runs
 	$(MAKE) jepsen-short
 	@echo 'make check: passed'
 
-check-long: check-wasm check-install cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: slow tests, coverage, upgrade, faults, replay, fuzzing (about an hour, as root)
+check-long: check-wasm check-install test-tools cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: slow tests, coverage, upgrade, faults, replay, fuzzing (about an hour, as root)
 	$(MAKE) jepsen-seeded ARGS='-bugs S9'
 	@echo 'make check-long: passed'
 
@@ -156,7 +156,10 @@ check-install:
 
 check-tools:
 	$(GO) -C $(TOOLS) vet ./...
-	$(GO) -C $(TOOLS) test ./...
+	$(GO) -C $(TOOLS) test -count=1 ./apicheck
+
+test-tools: ## run the tests of all development tools in .ci/tools
+	$(GO) -C $(TOOLS) test -count=1 ./...
 
 fuzz: ## run each fuzz target for FUZZTIME; a finding is left in testdata/fuzz of its package, to be committed
 	@$(GO) -C $(TOOLS) run ./fuzz -root $(CURDIR) -go $(GO) -time $(FUZZTIME) -match '$(FUZZ)' -- $(FUZZARGS)

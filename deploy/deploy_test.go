@@ -152,7 +152,7 @@ func TestImageIsBuiltAsTheMakefileBuilds(t *testing.T) {
 			t.Errorf("%s stands not in both, the Dockerfile's build and the Makefile", part)
 		}
 	}
-	if strings.Contains(compile, "-tags") || strings.Contains(string(makefile), "-tags") {
+	if strings.Contains(compile, " -tags") || strings.Contains(string(makefile), " -tags") {
 		t.Error("the Dockerfile or the Makefile uses a build tag, so `go install` would give a different program")
 	}
 	module, err := os.ReadFile("../go.mod")

@@ -16,6 +16,9 @@ func TestConformance(t *testing.T) {
 	}
 	for name, inMemory := range map[string]bool{"durable": false, "in-memory": true} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && inMemory {
+				t.Skip("slow: make test-long runs it")
+			}
 			t.Parallel()
 			conformance.Run(t, conformance.Start(t, binary, inMemory))
 		})

@@ -125,7 +125,7 @@ func TestWhatIsAdvertised(t *testing.T) {
 func TestOpenSaysWhatIsMissing(t *testing.T) {
 	for want, change := range map[string]func(*Config){
 		"node id":             func(c *Config) { c.NodeID = "" },
-		"none given":       func(c *Config) { c.Secrets = nil },
+		"none given":          func(c *Config) { c.Secrets = nil },
 		"seeds, at most":      func(c *Config) { c.Seeds = make([]string, MaxSeeds+1) },
 		"at most 512":         func(c *Config) { c.Metadata.PeerAddr = strings.Repeat("x", 600) },
 		"no such host":        func(c *Config) { c.Advertise = "nowhere.example:1" },

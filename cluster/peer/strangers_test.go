@@ -80,9 +80,9 @@ func TestStrangersCanDoNothing(t *testing.T) {
 // TestOnlyTheNewestTLS: neither TLS 1.2 nor a connection that names no protocol, of whoever has the secret.
 func TestOnlyTheNewestTLS(t *testing.T) {
 	for want, change := range map[string]func(*tls.Config){
-		"unsupported versions":      func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 },
+		"unsupported versions":    func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 },
 		`unsupported protocol ""`: func(c *tls.Config) { c.NextProtos = nil },
-		"unsupported application":   func(c *tls.Config) { c.NextProtos = []string{"mg-raft/2"} },
+		"unsupported application": func(c *tls.Config) { c.NextProtos = []string{"mg-raft/2"} },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()

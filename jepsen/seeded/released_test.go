@@ -31,7 +31,7 @@ func TestAServerHasNoBugUnlessOneIsAskedFor(t *testing.T) {
 		t.Fatalf("only %d branches were found: this test no longer looks at the bugs", len(branches))
 	}
 	path := filepath.Join(t.TempDir(), "memory-graph")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-w", "-o", path, modulePath+"/cmd/memory-graph")
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-w", "-o", path, modulePath+"/cmd/memory-graph")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
@@ -113,10 +113,7 @@ func branchesOf(t *testing.T, path string) (all []branch) {
 		t.Fatal(err)
 	}
 	line := func(p token.Pos) int { return positions.Position(p).Line }
-	name, err := filepath.Abs(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	name := modulePath + strings.TrimPrefix(path, "../..") // as -trimpath records it
 	for _, declared := range syntax.Decls {
 		ast.Inspect(declared, func(n ast.Node) bool {
 			choice, ok := n.(*ast.IfStmt)

@@ -31,6 +31,9 @@ func hostileValues() []json.RawMessage {
 // sample, leaves each one out, and puts each element of a list there twice. Whatever comes out must be records that the
 // graph accepts. Without -hostile each place gets one of these, another one than the place before.
 func TestHostileShapes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
 	samples, _, err := Sources([]string{filepath.Join("testdata", "shapes")}, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -101,7 +101,7 @@ func observeFlag(command, line string) []string {
 func altered(t *testing.T, script string) program {
 	path := writeFile(t, filepath.Join(t.TempDir(), "memory-graph"), "#!/bin/sh\nreal='"+current.path+"'\n"+script+"\n")
 	must(t, os.Chmod(path, 0o700))
-	return program{path: path}.with("PATH="+os.Getenv("PATH"))
+	return program{path: path}.with("PATH=" + os.Getenv("PATH"))
 }
 
 func TestCommandGuardReportsChanges(t *testing.T) {

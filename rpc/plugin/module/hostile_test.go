@@ -98,16 +98,16 @@ func TestHostileHooksAreContained(t *testing.T) {
 
 func TestHostileModulesDoNotStart(t *testing.T) {
 	for want, w := range map[string]wat{
-		"ABI version 2":     {hook: pass, version: 2},
-		"timed out":          {hook: pass, functions: [][]byte{forever}, start: firstFunction},
-		"crashed":                  {hook: pass, functions: [][]byte{crash}, start: firstFunction},
-		"tables of more than":      {hook: pass, entries: 1 << 26},
-		"initial memory is 262144 KiB":     {hook: pass, pages: 4096},
-		"a function of 1":          {hook: append(bytes.Repeat([]byte{1}, 1<<20), pass...)},
-		"more than 4096 blocks":    {hook: append(bytes.Repeat([]byte{0x02, 0x40, 0x0b}, 30_000), pass...)},
-		"unknown variable 1":       {hook: slices.Concat(i32(0), []byte{0x24, 1}, pass)},
-		"instruction 0x12":         {hook: []byte{0x12, 2}},
-		"is not exported in modul": {hook: pass, imports: []string{"open_sesame"}},
+		"ABI version 2":                {hook: pass, version: 2},
+		"timed out":                    {hook: pass, functions: [][]byte{forever}, start: firstFunction},
+		"crashed":                      {hook: pass, functions: [][]byte{crash}, start: firstFunction},
+		"tables of more than":          {hook: pass, entries: 1 << 26},
+		"initial memory is 262144 KiB": {hook: pass, pages: 4096},
+		"a function of 1":              {hook: append(bytes.Repeat([]byte{1}, 1<<20), pass...)},
+		"more than 4096 blocks":        {hook: append(bytes.Repeat([]byte{0x02, 0x40, 0x0b}, 30_000), pass...)},
+		"unknown variable 1":           {hook: slices.Concat(i32(0), []byte{0x24, 1}, pass)},
+		"instruction 0x12":             {hook: []byte{0x12, 2}},
+		"is not exported in modul":     {hook: pass, imports: []string{"open_sesame"}},
 	} {
 		s, err := module.NewSandbox(t.Context(), module.Options{})
 		if err != nil {

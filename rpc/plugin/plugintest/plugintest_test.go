@@ -62,7 +62,7 @@ func TestBadPluginsAreFound(t *testing.T) {
 			return nil
 		},
 		"in an after-hook": func(c *sdk.Call) error { c.Set("content", "other"); return nil },
-		"repeats the":       func(c *sdk.Call) error { return sdk.Refuse("", "no %s", c.Value("content")) },
+		"repeats the":      func(c *sdk.Call) error { return sdk.Refuse("", "no %s", c.Value("content")) },
 		"invalid UTF-8": func(c *sdk.Call) error {
 			c.Set("content", (c.Value("content") + "ü")[:1+len(c.Value("content"))])
 			return nil
