@@ -61,6 +61,7 @@ func (p *pluginRuntime) prepare(node *cluster.Node) (err error) {
 	dir, cache := "", ""
 	if !p.config.InMemory {
 		dir, cache = filepath.Join(p.config.DataDir, modulesDir), filepath.Join(p.config.DataDir, compiledDir)
+		cache = preparePluginCache(cache, p.logger)
 	}
 	c, nodeID := p.config.Plugins, node.Identity().NodeID
 	if p.trust, err = c.Trust(); err != nil {
