@@ -203,6 +203,22 @@ func TestTheManifestIsWhatTheProgramKnows(t *testing.T) {
 	}
 }
 
+func TestTheManifestWorksOnIPv6(t *testing.T) {
+	set := readManifest(t)["StatefulSet/memory-graph"]
+	container := object(set.at(t, "spec", "template", "spec", "containers", "memory-graph").(map[string]any))
+	args := container.at(t, "args").([]any)
+	for _, flag := range []any{"--grpc-host", "--metrics-host"} {
+		if i := slices.Index(args, flag); i < 0 || args[i+1] != "::" {
+			t.Errorf("%s does not listen on both address families: %v", flag, args)
+		}
+	}
+	for _, e := range container.at(t, "env").([]any) {
+		if value, _ := e.(map[string]any)["value"].(string); strings.Contains(value, "$(POD_IP):") {
+			t.Errorf("%q appends a port to an IPv6 address without brackets", value)
+		}
+	}
+}
+
 func toText(v any) string {
 	text, err := yaml.Marshal(v)
 	if err != nil {

@@ -73,18 +73,26 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: { app: memory-graph }
-      securityContext: { runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        # Otherwise every mount makes all files group-writable, and the server discards its compiled plugins.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       containers:
         - name: memory-graph
           image: llm-memory-graph:dev
-          args: ["server", "--data-dir", "/data", "--grpc-host", "0.0.0.0", "--metrics-host", "0.0.0.0", "--bootstrap-expect", "3"]
+          # "::" is every IPv4 and IPv6 address. With 0.0.0.0 the probes of an IPv6 pod would fail.
+          args: ["server", "--data-dir", "/data", "--grpc-host", "::", "--metrics-host", "::", "--bootstrap-expect", "3"]
           env:
             - { name: NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             # A name, looked up at every connection: a pod that comes back with another address is the same node.
             - { name: PEER_ADDR, value: "$(NODE_ID).memory-graph-peers.$(POD_NAMESPACE).svc:50052" }
-            - { name: GOSSIP_ADDR, value: "$(POD_IP):50053" }
+            - { name: GOSSIP_ADDR, value: "$(POD_IP)" } # the default port, 50053
             - { name: JOIN, value: "memory-graph-peers.$(POD_NAMESPACE).svc:50053" }
             - { name: CLUSTER_SECRET_FILE, value: /etc/memory-graph/cluster.secret }
           ports:

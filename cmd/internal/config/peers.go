@@ -303,10 +303,15 @@ func splitAddress(address, port string) (host, digits string, err error) {
 	case !strings.Contains(address, ":"):
 		return address, port, nil
 	}
-	if host, digits, err = net.SplitHostPort(address); err != nil {
-		return "", "", errors.New("want host:port")
+	if host, digits, err = net.SplitHostPort(address); err == nil {
+		return host, digits, nil
 	}
-	return host, digits, nil
+	// A template such as $(POD_IP):50053 leaves an IPv6 address without brackets. The whole is not an address (see
+	// above), so the last group can only be a port.
+	if i := strings.LastIndexByte(address, ':'); net.ParseIP(address[:i]) != nil {
+		return address[:i], address[i+1:], nil
+	}
+	return "", "", errors.New("want host:port, or [address]:port for IPv6")
 }
 
 // isLoopback reports whether the host of an address is localhost or a loopback IP.

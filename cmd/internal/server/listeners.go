@@ -57,6 +57,8 @@ func listen(what, host string, port int) (net.Listener, error) {
 	network := "tcp"
 	if net.ParseIP(host).To4() != nil {
 		network = "tcp4" // otherwise 0.0.0.0 would also listen on IPv6
+	} else if config.IsUnspecified(host) {
+		host = "" // like "::" it listens on both families, but it also works on a kernel without IPv6
 	}
 	l, err := net.Listen(network, net.JoinHostPort(host, strconv.Itoa(port)))
 	switch {
