@@ -47,6 +47,9 @@ type Config struct {
 	Timeout time.Duration
 	// Retries is how often a call is repeated at most, below 0 never.
 	Retries int
+	// Retryable, if set, narrows the HTTP statuses that a [Client] retries. The others do not count as failures for
+	// the circuit breaker.
+	Retryable func(status int) bool
 	// MaxCalls is how many are under way at once; more wait.
 	MaxCalls int
 	// MaxReplyBytes bounds a reply, unpacked.
@@ -91,11 +94,12 @@ type Request struct {
 
 // Client calls one host.
 type Client struct {
-	config  Config
-	base    string
-	http    *http.Client
-	calls   chan struct{}
-	breaker *gobreaker.CircuitBreaker[int]
+	config   Config
+	base     string
+	http     *http.Client
+	calls    chan struct{}
+	breaker  *gobreaker.CircuitBreaker[int]
+	throttle throttle
 }
 
 // New makes a client. It calls nobody yet.
@@ -125,7 +129,7 @@ func New(c Config) (*Client, error) {
 		http: &http.Client{Transport: c.Transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 		breaker: gobreaker.NewCircuitBreaker[int](gobreaker.Settings{
 			Timeout: openFor, ReadyToTrip: func(n gobreaker.Counts) bool { return n.ConsecutiveFailures >= maxFailures },
-			IsSuccessful: alive, IsExcluded: isOurs,
+			IsSuccessful: func(err error) bool { return alive(err) || c.final(err) }, IsExcluded: isOurs,
 		}),
 	}, nil
 }
@@ -137,8 +141,10 @@ func orDefault[T int | int64 | time.Duration](value, normal T) T {
 	return value
 }
 
-// Open says whether the host is left in peace now because it has failed too often.
-func (c *Client) Open() bool { return c.breaker.State() == gobreaker.StateOpen }
+// Open reports whether calls currently fail with [ErrOpen].
+func (c *Client) Open() bool {
+	return c.breaker.State() == gobreaker.StateOpen || errors.Is(c.throttle.current(), ErrOpen)
+}
 
 // Close closes the connections that no call uses.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
@@ -151,7 +157,8 @@ func (c *Client) Do(ctx context.Context, r Request) error {
 			return nil
 		}
 		pause, again := pause(repeated, err)
-		if !again || !r.repeatable() || repeated >= c.config.Retries || !inTime(ctx, pause) || wait(ctx, pause) != nil {
+		again = again && r.repeatable() && !c.config.final(err)
+		if !again || repeated >= c.config.Retries || !inTime(ctx, pause) || wait(ctx, pause) != nil {
 			return fmt.Errorf("%s: %s: %w", c.config.Name, r.Operation, err)
 		}
 	}
@@ -178,13 +185,16 @@ func inTime(ctx context.Context, pause time.Duration) bool {
 	return !bounded || time.Until(end) > pause
 }
 
-// attempt sends the request once, unless the host is left in peace.
+// attempt sends the request once, unless the circuit breaker or a Retry-After delay prevents it.
 func (c *Client) attempt(ctx context.Context, r Request) error {
 	select {
 	case c.calls <- struct{}{}:
 		defer func() { <-c.calls }()
 	case <-ctx.Done():
 		return ours{context.Cause(ctx)}
+	}
+	if err := c.throttle.await(ctx); err != nil { // after the queue, where a call may have waited for long
+		return ours{err}
 	}
 	began, status := time.Now(), 0
 	_, err := c.breaker.Execute(func() (_ int, err error) {
@@ -211,6 +221,7 @@ func (c *Client) send(caller context.Context, r Request) (status int, err error)
 	if err != nil {
 		return 0, c.unanswered(caller, err)
 	}
+	c.throttle.observe(res)
 	body := &reply{body: res.Body, left: c.config.MaxReplyBytes}
 	defer body.finish()
 	if res.StatusCode/100 != 2 {

@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 )
 
 // Errors that callers ask for.
 var (
-	// ErrOpen: the host has failed again and again and is left in peace for now; nothing was sent.
+	// ErrOpen: nothing was sent, because the circuit breaker is open or a Retry-After delay has over 30 s left.
 	ErrOpen = errors.New("circuit breaker is open after repeated failures")
 	// ErrForbidden: the address is one that this client must not call.
 	ErrForbidden = errors.New("address not allowed")
@@ -29,12 +28,15 @@ type StatusError struct {
 	Status int
 	// Text is the beginning of what the host said, without the key.
 	Text string
-	// RetryAfter is the pause that the host asked for, 0 for none.
+	// RetryAfter is the delay that the host asked for, capped at one hour; 0 for none.
 	RetryAfter time.Duration
 }
 
 func (e *StatusError) Error() string {
 	text := fmt.Sprintf("status %d %s", e.Status, http.StatusText(e.Status))
+	if e.RetryAfter > 0 {
+		text += fmt.Sprintf(" (Retry-After %s)", e.RetryAfter.Round(time.Second))
+	}
 	if e.Text != "" {
 		text += fmt.Sprintf(": %q", e.Text)
 	}
@@ -65,18 +67,7 @@ func (c *Client) refusal(res *http.Response, body io.Reader) error {
 	if len(said) > maxStatusText {
 		said = strings.ToValidUTF8(said[:maxStatusText], "")
 	}
-	return &StatusError{res.StatusCode, said, retryAfter(res.Header.Get("Retry-After"), time.Now())}
-}
-
-// retryAfter reads seconds or a date (RFC 9110, 10.2.3).
-func retryAfter(value string, now time.Time) time.Duration {
-	if seconds, err := strconv.ParseInt(value, 10, 32); err == nil {
-		return time.Duration(max(0, seconds)) * time.Second
-	}
-	if at, err := http.ParseTime(value); err == nil {
-		return max(0, at.Sub(now))
-	}
-	return 0
+	return &StatusError{res.StatusCode, said, retryAfter(res.Header)}
 }
 
 // ours is an error that says nothing about whether the host works: the caller has given up, could not give a body or make use of the reply.
@@ -101,10 +92,21 @@ func passing(err error) bool {
 	case isOurs(err), errors.Is(err, ErrOpen):
 		return false
 	case errors.As(err, &s):
-		return s.Status/100 == 5 && s.Status != http.StatusNotImplemented ||
-			s.Status == http.StatusRequestTimeout || s.Status == http.StatusTooEarly || s.Status == http.StatusTooManyRequests
+		return retryableStatus(s.Status)
 	}
 	return true
+}
+
+// retryableStatus reports whether an HTTP status indicates a transient failure.
+func retryableStatus(status int) bool {
+	return status/100 == 5 && status != http.StatusNotImplemented ||
+		status == http.StatusRequestTimeout || status == http.StatusTooEarly || status == http.StatusTooManyRequests
+}
+
+// final reports whether err is a response that Config.Retryable excludes from retries.
+func (c Config) final(err error) bool {
+	var s *StatusError
+	return c.Retryable != nil && errors.As(err, &s) && !c.Retryable(s.Status)
 }
 
 // wait ends after the pause or with the context.

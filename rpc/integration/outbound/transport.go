@@ -14,9 +14,10 @@ import (
 // Transport is for clients with a protocol of their own, as that of S3, which make and repeat their requests themselves. It has the rules
 // about addresses, the bounds and the breaker of a [Client], and its errors.
 type Transport struct {
-	config  Config
-	next    http.RoundTripper
-	breaker *gobreaker.TwoStepCircuitBreaker[any]
+	config   Config
+	next     http.RoundTripper
+	breaker  *gobreaker.TwoStepCircuitBreaker[any]
+	throttle throttle
 }
 
 // NewTransport makes one for the host of c.URL. Timeout is how long a connection may stand still.
@@ -49,15 +50,15 @@ func NewTransport(c Config) (*Transport, error) {
 	return t, nil
 }
 
-// RoundTrip sends a request, unless the host is left in peace.
+// RoundTrip sends a request, unless the circuit breaker or a Retry-After delay prevents it.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := t.throttle.await(r.Context()); err != nil {
+		return nil, t.notSent(r, err)
+	}
 	done, err := t.breaker.Allow()
 	if err != nil {
-		if r.Body != nil {
-			_ = r.Body.Close() // nobody has read it
-		}
 		t.config.OnAttempt(Attempt{Operation: r.Method, Err: ErrOpen})
-		return nil, fmt.Errorf("%s: %w", t.config.Name, ErrOpen)
+		return nil, t.notSent(r, ErrOpen)
 	}
 	began, status := time.Now(), 0
 	res, err := t.next.RoundTrip(r)
@@ -65,6 +66,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case err == nil:
 		status = res.StatusCode
+		t.throttle.observe(res)
 		if status/100 == 5 {
 			judged = &StatusError{Status: status}
 		}
@@ -74,6 +76,14 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	done(judged)
 	t.config.OnAttempt(Attempt{r.Method, status, time.Since(began), judged})
 	return res, err
+}
+
+// notSent closes the request body, as a RoundTripper must, and returns the cause.
+func (t *Transport) notSent(r *http.Request, cause error) error {
+	if r.Body != nil {
+		_ = r.Body.Close() // it was never read
+	}
+	return fmt.Errorf("%s: %w", t.config.Name, cause)
 }
 
 // CloseIdleConnections closes the connections that no request uses.
