@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -25,7 +26,10 @@ const (
 const failed = "failed"
 
 // logs is the form of OpenTelemetry: one log record for each event.
-type logs struct{ version string }
+type logs struct {
+	service, version string
+	header           http.Header
+}
 
 // write names the cluster as the instance, not the node that leads: a repetition by another leader is the same record.
 func (l *logs) write(cluster string, events []Event) ([]byte, error) {
@@ -36,7 +40,7 @@ func (l *logs) write(cluster string, events []Event) ([]byte, error) {
 			records[i] = record(e)
 		}
 		req.ResourceLogs = []*logpb.ResourceLogs{{
-			Resource: &resource.Resource{Attributes: attributes("service.name", service, "service.version", l.version, "service.instance.id", cluster)},
+			Resource: &resource.Resource{Attributes: attributes("service.name", l.service, "service.version", l.version, "service.instance.id", cluster)},
 			ScopeLogs: []*logpb.ScopeLogs{{
 				Scope: &common.InstrumentationScope{Name: scope, Version: l.version}, LogRecords: records,
 			}},
@@ -81,7 +85,12 @@ func text(s string) *common.AnyValue {
 	return &common.AnyValue{Value: &common.AnyValue_StringValue{StringValue: s}}
 }
 
-func (*logs) head([]byte) http.Header { return http.Header{"Content-Type": {"application/x-protobuf"}} }
+func (l *logs) head([]byte) http.Header {
+	header := http.Header{}
+	maps.Copy(header, l.header)
+	header.Set("Content-Type", "application/x-protobuf")
+	return header
+}
 
 // read reads the answer of a collector. Some answer in JSON whatever they were asked in, some not at all; what is neither is of no collector.
 func (*logs) read(reply []byte) (refused int, why string, err error) {

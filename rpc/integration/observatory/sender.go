@@ -2,11 +2,13 @@ package observatory
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -31,6 +33,10 @@ type Config struct {
 	Format Format
 	// Version is that of this program.
 	Version string
+	// ServiceName replaces memory-graph as the service.name of OTLP records.
+	ServiceName string
+	// Header is added to every OTLP request. Its values are treated as secrets.
+	Header http.Header
 	// JSON writes an event for a webhook.
 	JSON   func(*pb.Event) ([]byte, error)
 	Logger hclog.Logger
@@ -47,7 +53,8 @@ type Sender struct {
 	// Cluster tells the id of the cluster that the events are of. It must be set before the first delivery.
 	Cluster func() string
 	// listens: the receiver has accepted something, or has shown that it looks at what it is sent.
-	listens bool
+	listens   bool
+	rejection rejection
 }
 
 // A form is how events are written, and how their receiver answers.
@@ -67,7 +74,8 @@ func New(c Config) (*Sender, error) {
 	host.Name, host.PrivateNetworks = "observatory", true
 	switch c.Format {
 	case OTLP:
-		s.form = &logs{version: c.Version}
+		s.form = &logs{service: cmp.Or(c.ServiceName, service), version: c.Version, header: c.Header}
+		host.Retryable = otlpRetryable
 	case Webhook:
 		// The key signs, so it is not sent: who reads a request could else write others.
 		s.form, host.Key = &hook{json: c.JSON, key: c.Host.Key}, outbound.Key{}
@@ -86,11 +94,15 @@ func New(c Config) (*Sender, error) {
 // Close closes the connections that no delivery uses.
 func (s *Sender) Close() { s.host.Close() }
 
-// Deliver sends events: all of them when it returns nil. After an error the same events are to come again, and some of them arrive twice. What
-// the receiver refuses for good is logged, counted and passed over.
+// Deliver sends events in order. If it returns nil, each event was either accepted, or permanently rejected and then
+// logged and counted. After an error the caller must deliver the same events again, so some may arrive twice.
 func (s *Sender) Deliver(ctx context.Context, events []Event) error {
 	b := &batch{Sender: s, cluster: s.Cluster()}
-	if err := b.send(ctx, events); err != nil {
+	send := b.send
+	if s.config.Format == OTLP {
+		send = b.export
+	}
+	if err := send(ctx, events); err != nil {
 		return err
 	}
 	if b.refused > 0 {
@@ -108,6 +120,10 @@ type batch struct {
 	cluster string
 	refused int
 	first   error
+	// done is the number of leading events that were accepted or dropped.
+	done int
+	// endpointWorks is set if a probe has shown that the URL and key are right, so a rejection is caused by an event.
+	endpointWorks bool
 }
 
 // send sends events in their order. A request that is too large, or that is refused, is made again in halves, until the events at fault are alone.
@@ -119,7 +135,7 @@ func (b *batch) send(ctx context.Context, events []Event) error {
 	several := len(events) > 1
 	if !several || len(body) <= maxRequestBytes {
 		err := b.post(ctx, events, body)
-		if !unwanted(err) {
+		if !b.eventsAtFault(err) {
 			return err
 		}
 		if !several {
@@ -150,10 +166,18 @@ func (b *batch) post(ctx context.Context, events []Event, body []byte) error {
 	if len(body) > 0 {
 		r.Body, r.Size = func() (io.Reader, error) { return bytes.NewReader(body), nil }, int64(len(body))
 	}
-	if err := b.host.Do(ctx, r); err != nil {
+	err := b.redact(b.host.Do(ctx, r))
+	if b.config.Format == OTLP && nonRetryable(err) && statusOf(err)/100 == 5 {
+		// The collector may have processed part of the request, so not even its halves are sent again.
+		b.done += len(events)
+		b.refuse(len(events), fmt.Errorf("events %s: %w", keyOf(events), err))
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 	b.listens = true
+	b.done += len(events)
 	switch {
 	case refused > 0:
 		b.refuse(refused, fmt.Errorf("of %s: %q", keyOf(events), why))
@@ -163,9 +187,41 @@ func (b *batch) post(ctx context.Context, events []Event, body []byte) error {
 	return nil
 }
 
+// minSecretBytes is the length below which a header value is not redacted: "1" would match unrelated text.
+const minSecretBytes = 8
+
+// redact removes the values of the configured headers from the response text in err.
+func (b *batch) redact(err error) error {
+	var s *outbound.StatusError
+	if !errors.As(err, &s) {
+		return err
+	}
+	clean := *s
+	for name := range b.config.Header {
+		for word := range strings.FieldsSeq(b.config.Header.Get(name)) { // the token of "Bearer token"
+			if len(word) >= minSecretBytes {
+				clean.Text = strings.ReplaceAll(clean.Text, word, "[redacted]")
+			}
+		}
+	}
+	if clean == *s {
+		return err
+	}
+	return fmt.Errorf("observatory: %w", &clean)
+}
+
+// probe sends a request without events.
+func (b *batch) probe(ctx context.Context) error {
+	body, err := b.form.write(b.cluster, nil)
+	if err != nil {
+		return fmt.Errorf("observatory: writing an empty batch: %w", err)
+	}
+	return b.post(ctx, nil, body)
+}
+
 func (b *batch) refuse(events int, why error) {
 	b.refused += events
-	if b.first == nil {
+	if b.first == nil && events > 0 {
 		b.first = why
 	}
 }
@@ -174,12 +230,7 @@ func (b *batch) refuse(events int, why error) {
 // a wrong address, and who believes it loses all that happens until somebody notices.
 func (b *batch) pass(ctx context.Context, e Event, refusal error) error {
 	if !b.listens {
-		body, err := b.form.write(b.cluster, nil)
-		if err != nil {
-			return fmt.Errorf("observatory: writing an empty batch: %w", err)
-		}
-		err = b.post(ctx, nil, body)
-		switch {
+		switch err := b.probe(ctx); {
 		case err != nil && !unwanted(err):
 			return err
 		case err != nil && statusOf(err) == statusOf(refusal):
@@ -187,6 +238,7 @@ func (b *batch) pass(ctx context.Context, e Event, refusal error) error {
 		}
 		b.listens = true
 	}
+	b.done++
 	b.refuse(1, fmt.Errorf("event %s: %w", e.GetId(), refusal))
 	return nil
 }

@@ -272,6 +272,9 @@ func TestWhatBecomesOfARefusal(t *testing.T) {
 			400: true, 413: true, 422: true,
 			302: false, 401: false, 403: false, 404: false, 405: false, 408: false, 409: false, 410: false, 415: false, 429: false, 500: false, 501: false, 503: false, 0: false,
 		} {
+			if format == observatory.OTLP && (status == 500 || status == 501) {
+				continue // see TestOTLPServerErrorDropsTheRequest
+			}
 			synctest.Test(t, func(t *testing.T) {
 				r := &receiver{answer: func(w http.ResponseWriter, ids []string) bool {
 					if !slices.Contains(ids, id(3)) {
