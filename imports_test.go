@@ -54,6 +54,7 @@ const (
 	jsonSchema = "github.com/google/jsonschema-go"
 	porcupine  = "github.com/anishathalye/porcupine"
 	otel       = "go.opentelemetry.io/otel"
+	logr       = "github.com/go-logr/logr"
 	otelGRPC   = "go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
 	otelProto  = "go.opentelemetry.io/proto/otlp"
 	goFuse     = "github.com/hanwen/go-fuse/v2"
@@ -95,7 +96,10 @@ var layers = []layer{
 	{dir: "rpc/importer", dirs: []string{"rpc/importer", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
-		modules: []string{grpcModule, otel, otel + "/sdk", otel + "/trace", otel + "/exporters/otlp/otlptrace/otlptracegrpc", otelGRPC},
+		modules: []string{
+			grpcModule, otel, otel + "/sdk", otel + "/trace", otelGRPC,
+			otel + "/exporters/otlp/otlptrace/otlptracegrpc", otel + "/exporters/otlp/otlptrace/otlptracehttp",
+		},
 	},
 	// Plugins are third-party code: they depend on their interface, not on the server.
 	{dir: "rpc/plugin", dirs: []string{"rpc/plugin", "graph", "proto"}, modules: []string{protobuf, hclog, jsonSchema}},
@@ -137,7 +141,7 @@ var layers = []layer{
 	{dir: "rpc/load", dirs: []string{"rpc/load", "cluster/raftlog", "proto"}, modules: []string{protobuf, hdr, xnet, raft}},
 	{
 		dir: "cmd", dirs: []string{"cmd", "rpc", "cluster", "fsm", "graph", "proto", "deploy"},
-		modules: []string{protobuf, grpcModule, googleRPC, prometheus, hclog, cobra, pflag, goPretty, progress, yaml, term},
+		modules: []string{protobuf, grpcModule, googleRPC, prometheus, hclog, cobra, pflag, goPretty, progress, yaml, term, xnet, otel, logr},
 	},
 	{dir: "jepsen", dirs: []string{"jepsen", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid}},
 	// Histories and their checkers are pure functions.

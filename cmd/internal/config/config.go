@@ -62,6 +62,8 @@ type Config struct {
 	Archive                    Archive
 	Backups                    Backups
 	Observatory                Observatory
+	// Warnings describe settings that [Load] ignored or found suspicious. The server logs them at startup.
+	Warnings []string
 }
 
 // logLevels returns the log levels, the most verbose first.

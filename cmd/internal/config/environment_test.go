@@ -73,6 +73,7 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"PEER_CA_CERT_PATH":                {"ca", "ca", "other", "other"},
 		"PEER_ROLE":                        {"spiffe://a/", "spiffe://a/", "spiffe://b", "spiffe://b"},
 		"OTEL_EXPORTER_OTLP_ENDPOINT":      {"http://a:4317", "http://a:4317", "https://b", "https://b"},
+		otelTracesEndpoint:                 {"http://a:4317", "http://a:4317", "https://b", "https://b"},
 		"OTEL_TRACES_SAMPLER_ARG":          {"0.5", "0.5", "1", "1"},
 	}
 	if len(tests) != len(envBindings) {

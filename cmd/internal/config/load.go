@@ -39,7 +39,11 @@ func AddFileFlags(cmd *cobra.Command) (printConfig *bool) {
 // configuration file, reads the secrets, and derives the defaults that depend on other settings. It reports every
 // problem at once. The origins are valid even with an error, so that --print-config can show what was understood.
 func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, error) {
-	from, err := resolveFlags(cmd, getenv)
+	otel := &otelEnv{getenv: getenv}
+	from, err := resolveFlags(cmd, otel.lookup)
+	c.Tracing.resolve(otel, from)
+	c.Observatory.resolve(otel)
+	c.Warnings = otel.warnings
 	c.readKeys(getenv)
 	if mayHavePeers(cmd) {
 		c.Peers.readSecrets(getenv)

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"net/http"
 
 	"github.com/spf13/cobra"
 
@@ -19,6 +20,9 @@ type Observatory struct {
 	url, format, keyFile string
 	// keyFromEnv is the value of OBSERVATORY_API_KEY.
 	keyFromEnv string
+	// serviceName and header come from OTEL_* variables.
+	serviceName string
+	header      http.Header
 }
 
 func (c *Observatory) addFlags(cmd *cobra.Command) {
@@ -35,6 +39,14 @@ func (c *Observatory) addFlags(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("observatory-format",
 		cobra.FixedCompletions([]string{string(observatory.OTLP), string(observatory.Webhook)},
 			cobra.ShellCompDirectiveNoFileComp))
+}
+
+// resolve reads the OTEL_* variables that apply to the observatory. OTEL_EXPORTER_OTLP_HEADERS does not: it holds the
+// credentials for OTEL_EXPORTER_OTLP_ENDPOINT, which may be another host.
+func (c *Observatory) resolve(env *otelEnv) {
+	if c.url != "" && c.format == string(observatory.OTLP) {
+		c.serviceName, c.header = env.serviceName(), env.headers("OTEL_EXPORTER_OTLP_LOGS_HEADERS")
+	}
 }
 
 // NewSender adds the settings to the given configuration and returns a sender, or nil if no observatory is configured.
@@ -58,6 +70,7 @@ func (c *Observatory) NewSender(cfg observatory.Config) (*observatory.Sender, er
 		return nil, nil
 	}
 	cfg.Host.URL, cfg.Format, cfg.JSON = c.url, format, render.EventJSON
+	cfg.ServiceName, cfg.Header = c.serviceName, c.header
 	sender, err := observatory.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("--observatory-url: %w", err)

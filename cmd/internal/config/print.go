@@ -70,7 +70,14 @@ func settingLine(f *pflag.Flag) (string, error) {
 
 // redactPassword hides the password in a setting that is a URL.
 func redactPassword(s string) string {
-	if !strings.Contains(s, "://") || !strings.Contains(s, "@") {
+	userinfo, _, found := strings.Cut(s, "@")
+	if !found || !strings.Contains(userinfo, ":") {
+		return s
+	}
+	if !strings.Contains(s, "://") { // user:password@host:port
+		if u, err := url.Parse("//" + s); err == nil && u.User != nil {
+			return strings.TrimPrefix(u.Redacted(), "//")
+		}
 		return s
 	}
 	u, err := url.Parse(s)

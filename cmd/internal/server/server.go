@@ -58,6 +58,9 @@ type Endpoints struct {
 func Run(ctx context.Context, cfg config.Config, opts Options) error {
 	process.RestrictUmask()
 	tuneGC()
+	for _, warning := range cfg.Warnings {
+		opts.Logger.Warn(warning)
+	}
 	return supervise(ctx, func(ctx context.Context, failed *failure) error { return run(ctx, &cfg, opts, failed) })
 }
 
@@ -102,7 +105,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	api := apiConfig(cfg, node, plugins, jobs, logger)
 	api.Cluster, api.Members = admin.Forwarding(), memberMetrics(node, peers.certificateExpiry)
 	api.Events, api.Awaits = counts, peers.awaitsVote
-	if api.Tracing, err = openTracing(ctx, cfg, api.NodeID); err != nil {
+	if api.Tracing, err = openTracing(ctx, cfg, api.NodeID, logger); err != nil {
 		return err
 	}
 	defer closeTracing(api.Tracing, logger)

@@ -12,7 +12,6 @@ import (
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/sdk/resource"
 	"go.opentelemetry.io/otel/sdk/trace"
@@ -26,31 +25,46 @@ const scope = "github.com/globalbusinessadvisors/llm-memory-graph"
 
 // Config says where spans go.
 type Config struct {
-	// Endpoint is the URL of a collector that takes OTLP over gRPC: http://localhost:4317. http is for no TLS.
+	// Endpoint is the URL of an OTLP collector, such as http://localhost:4317. The scheme https selects TLS. For the
+	// HTTP protocols it includes the path, usually /v1/traces.
 	Endpoint string
-	// Share is that of the calls that are traced when their caller does not say: 0 to 1.
+	// Protocol is grpc (the default), http/protobuf or http/json.
+	Protocol string
+	// Share is the sampling ratio, 0 to 1, for calls without a sampling decision from the caller.
 	Share float64
+	// IgnoreParent applies Share to all calls, whatever the caller has decided.
+	IgnoreParent bool
 	// Version and Node say which program it is, and which one of them.
 	Version, Node string
 }
 
 // An Exporter sends spans until it is closed.
-type Exporter struct{ provider *trace.TracerProvider }
+type Exporter struct {
+	provider *trace.TracerProvider
+	out      trace.SpanExporter
+}
 
-// Open starts to send. A collector that does not answer is no error: it may come.
+// Open starts the export. An unreachable collector is not an error. OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES
+// override the default resource attributes.
 func Open(ctx context.Context, cfg Config) (*Exporter, error) {
-	out, err := otlptracegrpc.New(ctx, otlptracegrpc.WithEndpointURL(cfg.Endpoint))
+	attributes, err := resource.Merge(resource.NewSchemaless(
+		attribute.String("service.name", "memory-graph"),
+		attribute.String("service.version", cfg.Version),
+		attribute.String("service.instance.id", cfg.Node),
+	), resource.Environment())
+	if err != nil {
+		return nil, fmt.Errorf("trace resource attributes: %w", err)
+	}
+	out, batching, err := newExporter(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("traces to %s: %w", cfg.Endpoint, err)
 	}
-	return &Exporter{trace.NewTracerProvider(
-		trace.WithBatcher(out),
-		trace.WithSampler(trace.ParentBased(trace.TraceIDRatioBased(cfg.Share))),
-		trace.WithResource(resource.NewSchemaless(
-			attribute.String("service.name", "memory-graph"),
-			attribute.String("service.version", cfg.Version),
-			attribute.String("service.instance.id", cfg.Node),
-		)),
+	sampler := trace.TraceIDRatioBased(cfg.Share)
+	if !cfg.IgnoreParent {
+		sampler = trace.ParentBased(sampler)
+	}
+	return &Exporter{out: out, provider: trace.NewTracerProvider(
+		trace.WithBatcher(out, batching...), trace.WithSampler(sampler), trace.WithResource(attributes),
 	)}, nil
 }
 
@@ -64,7 +78,13 @@ func (e *Exporter) Server() grpc.ServerOption {
 }
 
 // Close sends what is left, as long as ctx lasts.
-func (e *Exporter) Close(ctx context.Context) error { return e.provider.Shutdown(ctx) }
+func (e *Exporter) Close(ctx context.Context) error {
+	err := e.provider.Shutdown(ctx)
+	if err != nil {
+		_ = e.out.Shutdown(ctx) // cancels an export that is waiting to retry
+	}
+	return err
+}
 
 // Hook is [Span] for a hook of a plugin.
 func Hook(ctx context.Context, plugin, hook string) (_ context.Context, end func(error)) {
