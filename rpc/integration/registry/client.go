@@ -92,7 +92,7 @@ func (c *Client) ForgetSession(ctx context.Context, id string) (can bool, err er
 	return true, err
 }
 
-// ReportUsage tells what a response has used. The id of the response keeps it from being counted twice.
+// ReportUsage reports the tokens of a response, at least once. The registry must deduplicate by Idempotency-Key.
 func (c *Client) ReportUsage(ctx context.Context, responseID string, u Usage) error {
 	r := outbound.Request{Operation: "report_usage", Method: http.MethodPost, Path: "/api/v1/usage", IdempotencyKey: "usage-" + responseID}
 	return c.host.JSON(ctx, r, u, nil)
