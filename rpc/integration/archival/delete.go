@@ -85,7 +85,8 @@ func (a *Archiver) deleteFromVault(ctx context.Context, sessionID, vaultID strin
 		a.config.Logger.Warn("not deleting an archive: it belongs to another session", "session", sessionID, "archive", vaultID, "of", m.SessionID)
 		return nil
 	}
-	if err == nil || errors.Is(err, archive.ErrFormat) || errors.Is(err, archive.ErrDamaged) {
+	// Delete runs for a missing archive too: a bucket may hold a payload or old versions without a current record.
+	if err == nil || errors.Is(err, vault.ErrNotFound) || errors.Is(err, archive.ErrFormat) || errors.Is(err, archive.ErrDamaged) {
 		err = a.config.Vault.Delete(ctx, vaultID)
 	}
 	if errors.Is(err, vault.ErrNotFound) {

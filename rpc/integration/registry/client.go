@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -87,9 +88,33 @@ func (c *Client) ForgetSession(ctx context.Context, id string) (can bool, err er
 	err = c.host.Do(ctx, outbound.Request{Operation: "forget_session", Method: http.MethodDelete, Path: "/api/v1/sessions/" + url.PathEscape(id)})
 	var said *outbound.StatusError
 	if errors.As(err, &said) && (said.Status == http.StatusNotFound || said.Status == http.StatusMethodNotAllowed || said.Status == http.StatusNotImplemented) {
-		return false, nil
+		if err = c.confirm(ctx, err); err == nil {
+			return false, nil
+		}
 	}
 	return true, err
+}
+
+// confirm returns nil if a response that denies a route or a resource came from the registry. A proxy without a backend
+// sends the same response, but fails the health check. The error does not wrap the response, so no caller acts on it.
+func (c *Client) confirm(ctx context.Context, response error) error {
+	err := c.Health(ctx)
+	if err == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return errors.New(response.Error() + "; this may be the response of a proxy, because the health check failed: " + err.Error())
+}
+
+// confirmNotFound returns err, but replaces a 404 that may not have come from the registry.
+func (c *Client) confirmNotFound(ctx context.Context, err error) error {
+	var status *outbound.StatusError
+	if errors.As(err, &status) && status.Status == http.StatusNotFound {
+		return cmp.Or(c.confirm(ctx, err), err)
+	}
+	return err
 }
 
 // ReportUsage reports the tokens of a response, at least once. The registry must deduplicate by Idempotency-Key.
@@ -102,5 +127,6 @@ func (c *Client) ReportUsage(ctx context.Context, responseID string, u Usage) er
 func (c *Client) Usage(ctx context.Context, sessionID string) (Usage, error) {
 	var u Usage
 	r := outbound.Request{Operation: "get_usage", Method: http.MethodGet, Path: "/api/v1/usage/" + url.PathEscape(sessionID)}
-	return u, c.host.JSON(ctx, r, nil, &u)
+	err := c.confirmNotFound(ctx, c.host.JSON(ctx, r, nil, &u))
+	return u, err
 }

@@ -53,7 +53,10 @@ func (m models) put(k KnownModel, id string) {
 
 // Model tells of a model: what was heard in the last minutes, else what the registry says, else, marked as stale, what it said within
 // the last day.
-func (c *Client) Model(ctx context.Context, id string) (KnownModel, error) {
+func (c *Client) Model(ctx context.Context, id string) (KnownModel, error) { return c.model(ctx, id, false) }
+
+// model is Model. If the registry has just accepted a request, a 404 needs no confirmation.
+func (c *Client) model(ctx context.Context, id string, justAccepted bool) (KnownModel, error) {
 	// A dot or two would be another route.
 	if id == "" || id == "." || id == ".." || len(id) > maxModelIDBytes {
 		return KnownModel{}, fmt.Errorf("model %.32q: %w", id, ErrNoModel)
@@ -69,6 +72,9 @@ func (c *Client) Model(ctx context.Context, id string) (KnownModel, error) {
 		asking, done = context.WithTimeout(ctx, staleAfter)
 	}
 	err := c.host.JSON(asking, r, nil, &said)
+	if !justAccepted {
+		err = c.confirmNotFound(asking, err)
+	}
 	done()
 	var status *outbound.StatusError
 	switch {

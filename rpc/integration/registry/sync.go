@@ -162,7 +162,7 @@ func (b *batch) annotate(ctx context.Context, id, model string) (known bool, err
 	if b.isUnknown(model) {
 		return true, nil
 	}
-	m, err := b.registry.Model(ctx, model)
+	m, err := b.registry.model(ctx, model, true) // it has just registered the session
 	if errors.Is(err, ErrNoModel) {
 		b.noteUnknown(model)
 		return true, nil

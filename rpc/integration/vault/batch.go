@@ -91,7 +91,7 @@ func (v *remote) storeBatch(ctx context.Context, items []Item) []Result {
 		func() (io.Reader, int64, error) { return entries(items) },
 		func(body io.Reader) error { return decode(body, &said) })
 	if err != nil {
-		return fail(heard(err, kinds))
+		return fail(classify(err))
 	}
 	said.sort(items, results)
 	return results

@@ -169,6 +169,12 @@ func (d *directory) Delete(_ context.Context, id string) error {
 		err = d.archives.Remove(id)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
+		for _, err := range d.archives.Names("") { // an unmounted volume has no archive either
+			if err != nil {
+				return fmt.Errorf("vault: delete %s: check that the directory is mounted: %w", id, err)
+			}
+			break
+		}
 		return nil
 	}
 	return told("delete", id, err)

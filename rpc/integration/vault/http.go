@@ -35,6 +35,7 @@ const (
 type remote struct {
 	client *outbound.Client
 	spool  string
+	recent recentIDs
 }
 
 func openHTTP(where string, o Options) (Vault, error) {
@@ -49,7 +50,7 @@ func openHTTP(where string, o Options) (Vault, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &together{remote: &remote{client, o.Spool}, requests: make(chan struct{}, storing)}, nil
+	return &together{remote: &remote{client: client, spool: o.Spool}, requests: make(chan struct{}, storing)}, nil
 }
 
 func (v *remote) Close() error {
@@ -57,23 +58,16 @@ func (v *remote) Close() error {
 	return nil
 }
 
-// heard gives a refusal the kind that it is. Which status means what depends on the route.
-func heard(err error, kinds map[int]error) error {
-	var s *outbound.StatusError
-	if errors.As(err, &s) && kinds[s.Status] != nil {
-		return fmt.Errorf("%w: %w", kinds[s.Status], err)
+// classify adds the error kind of a 409 or 423. A 404 needs confirmation: see http_absence.go.
+func classify(err error) error {
+	switch {
+	case hasStatus(err, http.StatusConflict):
+		return fmt.Errorf("%w: %w", ErrConflict, err)
+	case hasStatus(err, http.StatusLocked):
+		return fmt.Errorf("%w: %w", ErrHeld, err)
 	}
 	return err
 }
-
-var (
-	kinds = map[int]error{http.StatusNotFound: ErrNotFound, http.StatusGone: ErrNotFound, http.StatusConflict: ErrConflict, http.StatusLocked: ErrHeld}
-	// Of routes that a vault of others may lack.
-	kindsOfOurs = map[int]error{
-		http.StatusNotFound: ErrUnsupported, http.StatusMethodNotAllowed: ErrUnsupported, http.StatusNotImplemented: ErrUnsupported,
-		http.StatusConflict: ErrConflict, http.StatusGone: ErrNotFound,
-	}
-)
 
 // small makes a call whose body and reply are small JSON; either may be nil.
 func (v *remote) small(ctx context.Context, r outbound.Request, send, receive any) error {
@@ -118,7 +112,7 @@ func (v *remote) Store(ctx context.Context, item Item) (string, error) {
 		func() (io.Reader, int64, error) { return entry(item) },
 		func(body io.Reader) error { return decode(body, &reply) })
 	id := reply.id(item.Manifest.ArchiveID)
-	if err = heard(err, kinds); errors.Is(err, ErrConflict) {
+	if err = classify(err); errors.Is(err, ErrConflict) {
 		// The same archive, made a second time, has other bytes, and a vault that compares them calls it another one.
 		if there, lookErr := v.Stat(ctx, id); lookErr == nil && sameExport(there, item.Manifest) {
 			return id, nil
@@ -160,12 +154,33 @@ func (n named) id(told string) string {
 
 func pathOf(id string) string { return routeArchive + "/" + url.PathEscape(id) }
 
-// fetch gets an archive and shows its manifest and payload to read.
+// addressable reports whether pathOf(id) is the path of an archive, and not of another route.
+func addressable(id string) bool { return id != "" && id != "." && id != ".." }
+
+// fetch gets an archive and passes its manifest and payload to read. It returns ErrNotFound only for a confirmed 404.
 func (v *remote) fetch(ctx context.Context, operation, id string, read func(archive.Manifest, io.Reader) error) error {
-	if id == "" || id == "." || id == ".." {
+	if !addressable(id) {
 		return fmt.Errorf("vault: %s %q: %w", operation, id, ErrNotFound)
 	}
-	return heard(v.client.Do(ctx, outbound.Request{
+	err := v.get(ctx, operation, id, read)
+	if claimsAbsence(err) && !provesAbsence(err) {
+		if cause := v.confirmAbsent(ctx, id); cause != nil {
+			return unconfirmed(err, cause)
+		}
+		err = v.get(ctx, operation, id, read) // the vault may have come back after the first request
+	}
+	switch {
+	case err == nil:
+		v.recent.add(id)
+	case claimsAbsence(err):
+		return notFound(err)
+	}
+	return classify(err)
+}
+
+// get sends the request for an archive, and does not interpret its error.
+func (v *remote) get(ctx context.Context, operation, id string, read func(archive.Manifest, io.Reader) error) error {
+	return v.client.Do(ctx, outbound.Request{
 		Operation: operation, Method: http.MethodGet, Path: pathOf(id), Header: http.Header{"Accept": {"application/json"}}, Large: true,
 		Read: func(body io.Reader) error {
 			from := jsonstream.NewReader(body)
@@ -193,7 +208,7 @@ func (v *remote) fetch(ctx context.Context, operation, id string, read func(arch
 				return read(m, payload)
 			}
 		},
-	}), kinds)
+	})
 }
 
 func (v *remote) Stat(ctx context.Context, id string) (found archive.Manifest, err error) {
@@ -223,38 +238,43 @@ func (v *remote) Open(ctx context.Context, id string) (found archive.Manifest, _
 }
 
 func (v *remote) SetManifest(ctx context.Context, id string, m archive.Manifest) error {
-	err := heard(v.small(ctx, outbound.Request{Operation: "set_manifest", Method: http.MethodPut, Path: pathOf(id) + "/manifest"}, m, nil), kindsOfOurs)
-	if errors.Is(err, ErrUnsupported) { // or it is the archive that is not there
-		if _, there := v.Stat(ctx, id); errors.Is(there, ErrNotFound) {
-			return there
-		}
+	err := v.small(ctx, outbound.Request{Operation: "set_manifest", Method: http.MethodPut, Path: pathOf(id) + "/manifest"}, m, nil)
+	if !claimsAbsence(err) && !lacksRoute(err) {
+		return classify(err)
 	}
-	return err
+	if _, statErr := v.Stat(ctx, id); statErr != nil { // the archive or the vault is missing, not the route
+		return statErr
+	}
+	return fmt.Errorf("%w: %w", ErrUnsupported, err)
 }
 
 func (v *remote) Delete(ctx context.Context, id string) error {
-	err := heard(v.small(ctx, outbound.Request{Operation: "delete", Method: http.MethodDelete, Path: pathOf(id)}, nil, nil), kinds)
-	if errors.Is(err, ErrNotFound) {
+	if !addressable(id) {
 		return nil
 	}
-	return err
+	err := v.small(ctx, outbound.Request{Operation: "delete", Method: http.MethodDelete, Path: pathOf(id)}, nil, nil)
+	if claimsAbsence(err) {
+		if err = v.explainAbsence(ctx, id, err); errors.Is(err, ErrNotFound) {
+			return nil
+		}
+	}
+	return classify(err)
 }
 
-// List asks our own vault: the six routes have no list.
+// List uses a route that third-party vaults may lack. It yields ErrUnsupported only if the vault has identified itself.
 func (v *remote) List(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for after := ""; ; {
-			var page struct {
-				Archives []named `json:"archives"`
-				Next     string  `json:"next"`
+			page, err := v.listPage(ctx, after)
+			if after == "" && lacksList(err) {
+				if cause := v.identify(ctx); cause != nil {
+					err = unconfirmed(err, cause)
+				} else if page, err = v.listPage(ctx, after); lacksList(err) { // the vault may have come back meanwhile
+					err = fmt.Errorf("%w: %w", ErrUnsupported, err)
+				}
 			}
-			query := url.Values{"limit": {strconv.Itoa(listAtOnce)}}
-			if after != "" {
-				query.Set("after", after)
-			}
-			err := v.small(ctx, outbound.Request{Operation: "list", Method: http.MethodGet, Path: routeArchive + "?" + query.Encode()}, nil, &page)
 			if err != nil {
-				yield("", heard(err, kindsOfOurs))
+				yield("", err)
 				return
 			}
 			for _, a := range page.Archives {
@@ -268,6 +288,28 @@ func (v *remote) List(ctx context.Context) iter.Seq2[string, error] {
 			after = page.Next
 		}
 	}
+}
+
+// page is one response of the list route.
+type page struct {
+	Archives []named `json:"archives"`
+	Next     string  `json:"next"`
+}
+
+var errNotAList = errors.New(`vault: list: the response has no "archives" array`)
+
+func lacksList(err error) bool { return lacksRoute(err) || errors.Is(err, errNotAList) }
+
+func (v *remote) listPage(ctx context.Context, after string) (p page, err error) {
+	query := url.Values{"limit": {strconv.Itoa(listAtOnce)}}
+	if after != "" {
+		query.Set("after", after)
+	}
+	err = v.small(ctx, outbound.Request{Operation: "list", Method: http.MethodGet, Path: routeArchive + "?" + query.Encode()}, nil, &p)
+	if err == nil && p.Archives == nil || errors.As(err, new(*json.UnmarshalTypeError)) {
+		err = errNotAList
+	}
+	return p, err
 }
 
 func (v *remote) CreatePolicy(ctx context.Context, p Policy) (string, error) {
@@ -285,6 +327,10 @@ func (v *remote) CreatePolicy(ctx context.Context, p Policy) (string, error) {
 }
 
 func (v *remote) ApplyPolicy(ctx context.Context, id, policyID string) error {
-	return heard(v.small(ctx, outbound.Request{Operation: "apply_policy", Method: http.MethodPut, Path: pathOf(id) + "/policy"},
-		map[string]string{"policy_id": policyID}, nil), kinds)
+	err := v.small(ctx, outbound.Request{Operation: "apply_policy", Method: http.MethodPut, Path: pathOf(id) + "/policy"},
+		map[string]string{"policy_id": policyID}, nil)
+	if claimsAbsence(err) {
+		return v.explainAbsence(ctx, id, err)
+	}
+	return classify(err)
 }

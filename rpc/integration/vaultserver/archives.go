@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -36,7 +37,7 @@ func (s *Server) setRecord(rec record) error {
 	return s.archives.SetRecord(rec.ID, text)
 }
 
-// known is the record that a caller asks for.
+// known returns the record of an archive. Clients recognize this server's 404 by how its message begins.
 func (s *Server) known(id string) (record, error) {
 	rec, err := s.record(id)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, shelf.ErrName) {
@@ -144,6 +145,12 @@ func (s *Server) remove(r *http.Request) (int, any, error) {
 	defer s.mu.Unlock()
 	rec, err := s.known(r.PathValue("id"))
 	if err != nil {
+		for _, err := range s.archives.Names("") { // an unmounted volume has no archive either
+			if err != nil {
+				return 0, nil, fmt.Errorf("check that the data directory is mounted: %w", err)
+			}
+			break
+		}
 		return 0, nil, err
 	}
 	if err := s.discard(rec); err != nil {
