@@ -19,8 +19,6 @@ const partBytes = 32 << 20
 type bucket struct{ *s3.Bucket }
 
 func (b bucket) list(ctx context.Context) (map[string]int64, error) {
-	ctx, cancel := context.WithCancel(ctx) // ends the listing
-	defer cancel()
 	names := map[string]int64{}
 	for o := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: b.Prefix}) {
 		if o.Err != nil {
@@ -28,7 +26,7 @@ func (b bucket) list(ctx context.Context) (map[string]int64, error) {
 		}
 		names[strings.TrimPrefix(o.Key, b.Prefix)] = o.Size
 	}
-	return names, ctx.Err()
+	return names, nil
 }
 
 // put sends a body of unknown size in parts; the object is there when the last call has put them together.
@@ -56,5 +54,5 @@ func (b bucket) tidy(ctx context.Context, before time.Time) (err error) {
 			err = errors.Join(err, b.RemoveIncompleteUpload(ctx, b.Name, u.Key))
 		}
 	}
-	return err
+	return errors.Join(err, context.Cause(ctx)) // a cancelled listing ends without an error
 }

@@ -67,7 +67,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	case err == nil:
 		status = res.StatusCode
 		t.throttle.observe(res)
-		if status/100 == 5 {
+		if status/100 == 5 && status != http.StatusNotImplemented { // a healthy service answers 501 to an optional feature
 			judged = &StatusError{Status: status}
 		}
 	case r.Context().Err() != nil:

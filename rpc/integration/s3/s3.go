@@ -1,31 +1,38 @@
-// Package s3 makes clients of S3 buckets for those who keep things in one.
+// Package s3 opens the S3 buckets of the vault and the backup repository.
 //
-// A client has the bounds, the breaker and the rules about addresses of every call to servers of others. It does not know what the objects
-// are, and promises nothing about them.
+// A client has the timeouts, circuit breaker and address rules of package outbound. It never takes a response that did not
+// come from an S3 service for a missing object or an empty listing. It does not know what the objects contain.
 package s3
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-// Access is what a bucket needs besides its name.
+// Access says where a bucket is and how to authenticate.
 type Access struct {
-	// Endpoint is the URL of the service, "" for that of AWS in the region.
+	// Endpoint is the URL of the service, "" for that of AWS in the region. It may have a path.
 	Endpoint string
 	// Region is us-east-1 when it is empty.
 	Region string
-	// Credentials gives access key, secret key and, of temporary ones, the session token. It is a function so that nothing prints them.
+	// Credentials returns a static access key, secret key and optional session token. It is a function so that nothing
+	// prints them.
 	Credentials func() (id, secret, token string)
+	// Provider supplies credentials that are refreshed. It takes precedence over Credentials.
+	Provider *credentials.Credentials
 }
 
 const (
@@ -41,34 +48,36 @@ type Bucket struct {
 	transport    *outbound.Transport
 }
 
-// Open makes a client of s3://bucket/prefix. Nothing is sent yet. Of c the URL is not used; its name begins all errors.
+// Open returns a client of s3://bucket/prefix. It sends no request. It ignores c.URL, and prefixes errors with c.Name.
 func Open(u *url.URL, a Access, c outbound.Config) (*Bucket, error) {
 	if u.Scheme != "s3" || u.Host == "" || u.User != nil || u.RawQuery != "" {
 		return nil, fmt.Errorf("%s: a bucket URL has the form s3://bucket/prefix", c.Name)
 	}
-	if a.Credentials == nil {
-		return nil, fmt.Errorf("%s: the credentials of the bucket are missing", c.Name)
+	if a.Provider == nil {
+		if a.Credentials == nil {
+			return nil, fmt.Errorf("%s: the credentials of the bucket are missing", c.Name)
+		}
+		a.Provider = credentials.NewStaticV4(a.Credentials())
 	}
-	if a.Region == "" {
-		a.Region = defaultRegion
-	}
-	if a.Endpoint == "" {
-		a.Endpoint = "https://s3." + a.Region + ".amazonaws.com"
-	}
-	c.URL, c.PrivateNetworks = a.Endpoint, true // the operator names it, nobody else
+	a.Region = cmp.Or(a.Region, defaultRegion)
+	a.Endpoint = cmp.Or(a.Endpoint, "https://s3."+a.Region+".amazonaws.com")
+	c.URL, c.PrivateNetworks = a.Endpoint, true // only the operator sets the endpoint
 	transport, err := outbound.NewTransport(c)
 	if err != nil {
 		return nil, err
 	}
-	host, err := url.Parse(a.Endpoint)
+	endpoint, err := url.Parse(a.Endpoint)
 	if err != nil {
 		return nil, errors.New(c.Name + ": invalid endpoint")
 	}
-	id, secret, token := a.Credentials()
-	client, err := minio.New(host.Host, &minio.Options{
-		Creds: credentials.NewStaticV4(id, secret, token), Secure: host.Scheme == "https", Region: a.Region,
-		Transport: transport, MaxRetries: attempts,
-	})
+	o := minio.Options{Creds: a.Provider, Secure: endpoint.Scheme == "https", Region: a.Region, MaxRetries: attempts}
+	var next http.RoundTripper = transport
+	// An endpoint whose path is the bucket's name is the URL of the bucket itself, and needs no prefix.
+	if path := strings.Trim(endpoint.Path, "/"); path != "" && path != u.Host {
+		next, o.BucketLookup = pathPrefix{next, endpoint, a.Region, a.Provider}, minio.BucketLookupPath
+	}
+	o.Transport = responseCheck{next}
+	client, err := minio.New(endpoint.Host, &o)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.Name, err)
 	}
@@ -79,14 +88,32 @@ func Open(u *url.URL, a Access, c outbound.Config) (*Bucket, error) {
 	return &Bucket{Client: client, Name: u.Host, Prefix: prefix, transport: transport}, nil
 }
 
-// Put writes an object. The library's own way to sign a body in pieces is left out: some servers store the signatures with it.
+// Put writes an object. Every request carries Content-MD5, which buckets with Object Lock require. Chunked signing is off,
+// because some servers store the chunk signatures as part of the object.
 func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o minio.PutObjectOptions) error {
 	o.DisableContentSha256 = true
+	// For Google Cloud Storage minio-go streams a body of unknown size in one request, and cannot hash it first.
+	o.SendContentMd5 = size >= 0 || !s3utils.IsGoogleEndpoint(*b.EndpointURL())
 	_, err := b.PutObject(ctx, b.Name, name, body, size, o)
 	return err
 }
 
-// Close lets go of connections.
+// ListObjectsIter is [minio.Client.ListObjectsIter], except that a cancelled listing ends with an error instead of
+// appearing complete. Nothing follows an error.
+func (b *Bucket) ListObjectsIter(ctx context.Context, bucket string, o minio.ListObjectsOptions) iter.Seq[minio.ObjectInfo] {
+	return func(yield func(minio.ObjectInfo) bool) {
+		for object := range b.Client.ListObjectsIter(ctx, bucket, o) {
+			if !yield(object) || object.Err != nil {
+				return
+			}
+		}
+		if ctx.Err() != nil {
+			yield(minio.ObjectInfo{Err: context.Cause(ctx)})
+		}
+	}
+}
+
+// Close closes idle connections.
 func (b *Bucket) Close() error {
 	b.transport.CloseIdleConnections()
 	return nil

@@ -66,13 +66,39 @@ func answered(operation, id string, err error) error {
 	_ = errors.As(err, &reply)
 	switch reply.StatusCode {
 	case http.StatusNotFound:
-		if reply.Code != minio.NoSuchBucket {
+		if reply.Code == minio.NoSuchKey {
 			err = fmt.Errorf("%w: %w", ErrNotFound, err)
 		}
 	case http.StatusPreconditionFailed, http.StatusConflict:
 		err = fmt.Errorf("%w: %w", ErrConflict, err)
 	}
 	return fmt.Errorf("vault: %s %s: %w", operation, id, err)
+}
+
+func notImplemented(err error) bool {
+	return minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented
+}
+
+// putRecord writes a record if its ETag is still tag or, for an empty tag, if there is none. Where the service does not
+// implement conditional writes (Backblaze B2), it checks the condition with a read just before the write.
+func (b *bucket) putRecord(ctx context.Context, id string, r record, tag string) error {
+	var conditional minio.PutObjectOptions
+	if tag == "" {
+		conditional.SetMatchETagExcept("*")
+	} else {
+		conditional.SetMatchETag(tag)
+	}
+	if err := b.putJSON(ctx, b.recordOf(id), r, conditional); !notImplemented(err) {
+		return err
+	}
+	current, err := b.getJSON(ctx, b.recordOf(id), new(record))
+	if err != nil && (tag != "" || !errors.Is(answered("read", id, err), ErrNotFound)) {
+		return err
+	}
+	if current != tag {
+		return ErrConflict
+	}
+	return b.putJSON(ctx, b.recordOf(id), r, minio.PutObjectOptions{})
 }
 
 func (b *bucket) putJSON(ctx context.Context, name string, value any, o minio.PutObjectOptions) error {
@@ -118,9 +144,8 @@ func (b *bucket) Store(ctx context.Context, item Item) (string, error) {
 	if err := b.Put(ctx, payload, item.payload(), item.Payload.Size(), minio.PutObjectOptions{}); err != nil {
 		return "", answered("store", id, err)
 	}
-	first := minio.PutObjectOptions{}
-	first.SetMatchETagExcept("*")
-	err = answered("store", id, b.putJSON(ctx, b.recordOf(id), record{Manifest: item.Manifest, RetentionDays: item.RetentionDays, Tags: item.tags()}, first))
+	r := record{Manifest: item.Manifest, RetentionDays: item.RetentionDays, Tags: item.tags()}
+	err = answered("store", id, b.putRecord(ctx, id, r, ""))
 	if !errors.Is(err, ErrConflict) {
 		return id, err
 	}
@@ -180,13 +205,7 @@ func (b *bucket) change(ctx context.Context, operation, id string, change func(*
 		if err != nil {
 			return answered(operation, id, err)
 		}
-		same := minio.PutObjectOptions{}
-		same.SetMatchETag(tag)
-		err = b.putJSON(ctx, b.recordOf(id), r, same)
-		if minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented { // it knows no such condition
-			err = b.putJSON(ctx, b.recordOf(id), r, minio.PutObjectOptions{})
-		}
-		if err = answered(operation, id, err); !errors.Is(err, ErrConflict) {
+		if err = answered(operation, id, b.putRecord(ctx, id, r, tag)); !errors.Is(err, ErrConflict) {
 			return err
 		}
 	}
@@ -203,49 +222,8 @@ func (b *bucket) SetManifest(ctx context.Context, id string, m archive.Manifest)
 	})
 }
 
-func (b *bucket) Delete(ctx context.Context, id string) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	r, err := b.record(ctx, id)
-	err = answered("delete", id, err)
-	if err == nil && r.PolicyID != "" {
-		var p Policy
-		if _, err := b.getJSON(ctx, b.policyOf(r.PolicyID), &p); err != nil {
-			return fmt.Errorf("vault: delete %s: check whether policy %s is a legal hold: %w", id, r.PolicyID, err)
-		}
-		if p.LegalHold {
-			err = fmt.Errorf("vault: delete %s: %w", id, ErrHeld)
-		}
-	}
-	if err != nil && !errors.Is(err, ErrNotFound) {
-		return err
-	}
-	// Also without a record: what an attempt has left that did not end goes, too.
-	return answered("delete", id, errors.Join(b.removeAll(ctx, b.recordOf(id), true), b.removeAll(ctx, b.payloadsOf(id), false)))
-}
-
-// removeAll removes objects with all their versions: in a bucket that keeps old ones, what was only deleted is still there.
-func (b *bucket) removeAll(ctx context.Context, prefix string, one bool) error {
-	ctx, cancel := context.WithCancel(ctx) // ends the listing
-	defer cancel()
-	for o := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true, WithVersions: true}) {
-		if o.Err != nil {
-			return o.Err
-		}
-		if one && o.Key != prefix {
-			continue // a longer id that begins like this one
-		}
-		if err := b.RemoveObject(ctx, b.Name, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (b *bucket) List(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		ctx, cancel := context.WithCancel(ctx) // ends the listing
-		defer cancel()
 		prefix := b.Prefix + "records/"
 		for o := range b.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
 			if o.Err != nil {
