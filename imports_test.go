@@ -143,6 +143,7 @@ var layers = []layer{
 		dir: "cmd", dirs: []string{"cmd", "rpc", "cluster", "fsm", "graph", "proto", "deploy"},
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, hclog, cobra, pflag, goPretty, progress, yaml, term, xnet, otel, logr},
 	},
+	{dir: "cmd/internal/awsenv", dirs: []string{"rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, "gopkg.in/ini.v1"}},
 	{dir: "jepsen", dirs: []string{"jepsen", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid}},
 	// Histories and their checkers are pure functions.
 	{dir: "jepsen/history", dirs: []string{"jepsen/history"}, modules: []string{grpcModule, googleRPC}, forbidden: impure[1:]},

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/awsenv"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
@@ -111,15 +111,8 @@ func (c *Archive) NeverExpires() bool {
 	return strings.HasPrefix(c.URL, "file:") && (c.secondURL == "" || strings.HasPrefix(c.secondURL, "file:"))
 }
 
-// S3Access returns the S3 endpoint and credentials from the standard AWS environment variables.
-func S3Access() s3.Access {
-	return s3.Access{
-		Endpoint: os.Getenv("AWS_ENDPOINT_URL"), Region: os.Getenv("AWS_REGION"),
-		Credentials: func() (id, secret, token string) {
-			return os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")
-		},
-	}
-}
+// S3Access returns the S3 endpoint, region and credentials from the standard AWS variables and files.
+func S3Access() s3.Access { return awsenv.Access() }
 
 func (c *Archive) validate() error {
 	var problems []error

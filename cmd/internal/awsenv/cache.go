@@ -1,0 +1,54 @@
+package awsenv
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+const (
+	// rereadInterval is how long credentials without an expiry are cached, so that rotated keys in a file take effect.
+	rereadInterval = 5 * time.Minute
+	// retryInterval is the longest wait after a failed refresh.
+	retryInterval = 10 * time.Second
+)
+
+// cache is a [credentials.Provider] that refreshes credentials after four fifths of their lifetime. If a refresh fails, it
+// serves the old ones until they expire. The [credentials.Credentials] around it serializes all calls.
+type cache struct {
+	source    source
+	now       func() time.Time
+	value     credentials.Value
+	refreshAt time.Time
+}
+
+func (c *cache) IsExpired() bool { return !c.now().Before(c.refreshAt) }
+
+func (c *cache) Retrieve() (credentials.Value, error) { return c.RetrieveWithCredContext(nil) }
+
+func (c *cache) RetrieveWithCredContext(caller *credentials.CredContext) (credentials.Value, error) {
+	cc := &credentials.CredContext{Client: newClient(requestTimeout)}
+	if caller != nil {
+		cc.Context = caller.Context
+	}
+	v, err := c.source.fetch(cc)
+	if err == nil && !v.SignerType.IsAnonymous() && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
+		err = errors.New("it returned no access key")
+	}
+	now := c.now()
+	switch {
+	case err == nil && v.Expiration.IsZero():
+		c.value, c.refreshAt = v, now.Add(rereadInterval)
+	case err == nil:
+		c.value, c.refreshAt = v, now.Add(v.Expiration.Sub(now)/5*4)
+	case now.Before(c.value.Expiration):
+		c.refreshAt = now.Add(min(retryInterval, c.value.Expiration.Sub(now)))
+	case c.source.optional && c.value.AccessKeyID == "":
+		c.value, c.refreshAt = credentials.Value{SignerType: credentials.SignatureAnonymous}, now.Add(retryInterval)
+	default:
+		return credentials.Value{}, fmt.Errorf("get AWS credentials from %s: %w", c.source.name, err)
+	}
+	return c.value, nil
+}
