@@ -41,9 +41,14 @@ func provesAbsence(err error) bool {
 
 func notFound(err error) error { return fmt.Errorf("%w: %w", ErrNotFound, err) }
 
+var errMaybeProxy = errors.New("this may be the response of a proxy, so check the vault URL and the route to it")
+
 // unconfirmed is the error for a response that could not be attributed to the vault.
 func unconfirmed(response, cause error) error {
-	return fmt.Errorf("%w; this may be the response of a proxy, so check the vault URL and the route to it: %w", response, cause)
+	if errors.Is(cause, errMaybeProxy) {
+		return fmt.Errorf("%w; %w", response, cause)
+	}
+	return fmt.Errorf("%w; %w: %w", response, errMaybeProxy, cause)
 }
 
 // confirmAbsent returns nil if the vault's list lacks the archive or, for a vault without a list, if the vault responds.
