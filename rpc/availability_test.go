@@ -167,3 +167,21 @@ func TestScansLeaveProcessorsToOthers(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A removed node has no leader either, but its removal is what the caller has to know.
+func TestAStreamOnARemovedNodeNamesTheRemoval(t *testing.T) {
+	ended, end := context.WithCancel(context.Background())
+	defer end()
+	r := start(t, func(c *Config) {
+		c.Fit, c.InTouch = func() context.Context { return ended }, func() context.Context { return ended }
+		c.Unfit = func() error { return &LogError{Kind: Removed, NotProposed: true, Err: errors.New("removed")} }
+	})
+	end()
+	events, err := r.StreamEvents(r.ctx(), &pb.StreamEventsRequest{})
+	if err == nil {
+		_, err = events.Recv()
+	}
+	if reason := infoOf(err).GetReason(); reason != "NODE_REMOVED" {
+		t.Errorf("got %v (%s), want NODE_REMOVED", err, reason)
+	}
+}

@@ -234,9 +234,9 @@ func (s *Server) checkAvailability(ctx context.Context, c *call, next chain) err
 	}
 	if s.cfg.InTouch != nil && isSubscription(c.fullMethod) && c.consistency != local {
 		contact := s.cfg.InTouch()
-		defer context.AfterFunc(contact, func() { cancel(errNoLeaderContact) })()
+		defer context.AfterFunc(contact, func() { cancel(cmp.Or(s.fenced(c.fullMethod), errNoLeaderContact)) })()
 		if contact.Err() != nil {
-			return errNoLeaderContact
+			return cmp.Or(s.fenced(c.fullMethod), errNoLeaderContact) // a removed node has no leader either
 		}
 	}
 	if err := s.fenced(c.fullMethod); err != nil {
