@@ -82,8 +82,7 @@ func clusterHealth(leader string, members []*pb.ClusterMember) *pb.ClusterHealth
 	}
 	r.FailureTolerance = r.VotersWell - (r.Voters/2 + 1)
 	if leader != "" && r.FailureTolerance >= 0 && slices.ContainsFunc(members, isUnreachableVoter) {
-		r.Problems = append(r.Problems, "if a voter is permanently lost, join a new node to replace it, "+
-			"or remove it: memory-graph cluster remove NODE")
+		r.Problems = append(r.Problems, unreachableVoterAdvice(r, members)...)
 	}
 	if leader == "" {
 		r.Problems = append([]string{"no leader: writes and linearizable reads are blocked"}, r.Problems...)
@@ -94,6 +93,46 @@ func clusterHealth(leader string, members []*pb.ClusterMember) *pb.ClusterHealth
 	}
 	r.Healthy = len(r.Problems) == 0
 	return r
+}
+
+// unreachableVoterAdvice says what to do about unreachable voters. Clusters have an odd size, so a replacement that
+// already votes shows as an even number of voters with one unhealthy, or as a healthy voter with the lost one's name.
+func unreachableVoterAdvice(r *pb.ClusterHealthResponse, members []*pb.ClusterMember) (advice []string) {
+	oneExtraVoter := r.Voters%2 == 0 && r.VotersWell == r.Voters-1
+	needsNode := false
+	for _, lost := range members {
+		if !isUnreachableVoter(lost) {
+			continue
+		}
+		if replaced := oneExtraVoter || hasNamesake(lost, members); !replaced || r.VotersWell < membership.DefaultMinQuorum {
+			needsNode = true
+			continue
+		}
+		advice = append(advice, fmt.Sprintf("%d healthy voters are enough without %s; the leader removes a replaced voter "+
+			"after %v of downtime, or remove it now: memory-graph cluster remove %[2]s", r.VotersWell, lost.Id, membership.DefaultGrace))
+	}
+	if needsNode {
+		advice = append(advice, "if a voter is permanently lost, join a new node to replace it, "+
+			"or remove it: memory-graph cluster remove NODE")
+	}
+	return advice
+}
+
+// hasNamesake reports whether exactly one other member has the name of lost, and is a healthy voter. More than one means
+// that the nodes share a host, whose name is their default.
+func hasNamesake(lost *pb.ClusterMember, members []*pb.ClusterMember) bool {
+	same := slices.DeleteFunc(slices.Clone(members), func(m *pb.ClusterMember) bool {
+		return m == lost || memberName(m.Id) != memberName(lost.Id)
+	})
+	return len(same) == 1 && same[0].Role == pb.ClusterMember_ROLE_VOTER && same[0].Problem == ""
+}
+
+// memberName returns a member id without its random suffix.
+func memberName(id string) string {
+	if at := strings.LastIndex(id, "-"); at > 0 {
+		return id[:at]
+	}
+	return id
 }
 
 func isUnreachableVoter(m *pb.ClusterMember) bool {

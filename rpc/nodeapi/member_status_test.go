@@ -94,3 +94,32 @@ func TestFillPeerStatus(t *testing.T) {
 		t.Errorf("without a leader, a member that responds can vote: %v", silent)
 	}
 }
+
+func TestHealthAsksForANewNodeOnlyUntilTheReplacementVotes(t *testing.T) {
+	for _, tt := range []struct {
+		healthy, lost string
+		asks          bool
+	}{
+		{"a-1 b-1", "c-1", true},
+		{"a-1 b-1 d-1", "c-1", false},
+		{"a-1 b-1 d-1 e-1", "c-1", true},
+		{"h-1 h-2 h-3 h-4", "h-5", true},
+		{"a-1 b-1 d-1 e-1 f-1", "c-1", false},
+		{"a-1 b-1 d-1 e-2", "c-1 e-1", true},
+		{"a-1 b-1 c-2 d-1 e-2", "c-1 e-1", false},
+	} {
+		var members []*pb.ClusterMember
+		for _, id := range strings.Fields(tt.healthy) {
+			members = append(members, &pb.ClusterMember{Id: id, Role: pb.ClusterMember_ROLE_VOTER})
+		}
+		for _, id := range strings.Fields(tt.lost) {
+			members = append(members, &pb.ClusterMember{
+				Id: id, Role: pb.ClusterMember_ROLE_VOTER, State: pb.ClusterMember_STATE_UNREACHABLE, Problem: "unreachable",
+			})
+		}
+		got := strings.Join(clusterHealth("a-1", members).Problems, "\n")
+		if strings.Contains(got, "new node") != tt.asks || !tt.asks && !strings.Contains(got, "cluster remove c-1") {
+			t.Errorf("%+v: got %s", tt, got)
+		}
+	}
+}
