@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
 )
 
 // Files are an operator's own certificates, PEM all of them.
@@ -73,7 +75,14 @@ func readFile(name string) ([]byte, error) {
 	if info.Size() > maxFileBytes {
 		return nil, fmt.Errorf("%s has %d bytes, at most %d", name, info.Size(), maxFileBytes)
 	}
-	return os.ReadFile(name)
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	if text, err = textfile.Decode(text); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return text, nil
 }
 
 func fromPEM(certificate, key, authorities []byte, role string) (*material, error) {

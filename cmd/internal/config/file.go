@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
 )
 
 // maxConfigBytes bounds the size of the configuration file.
@@ -24,7 +26,7 @@ type entry struct {
 
 // readConfigFile returns the entries of a file in order. With an error it still returns those that it could parse.
 func readConfigFile(path string) ([]entry, error) {
-	text, err := readBounded(path, maxConfigBytes)
+	text, err := readText(path, maxConfigBytes)
 	if err != nil {
 		return nil, fmt.Errorf("configuration file: %w", err)
 	}
@@ -83,6 +85,19 @@ func configValues(n *yaml.Node) ([]string, error) {
 		return all, nil
 	}
 	return nil, errors.New("want a value or a list of values")
+}
+
+// readText is readBounded for text, which it converts to UTF-8 without a byte order mark.
+func readText(path string, limit int64) (string, error) {
+	raw, err := readBounded(path, limit)
+	if err != nil {
+		return "", err
+	}
+	text, err := textfile.Decode([]byte(raw))
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
+	}
+	return string(text), nil
 }
 
 // readBounded reads a file, and fails if it is larger than limit bytes.

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 )
 
@@ -41,11 +42,11 @@ func (s *HTTPServer) AddFlags(cmd *cobra.Command) {
 
 // readKeys reads the API keys from the file, else from the variable. Without a key the server must listen on loopback.
 func (s *HTTPServer) readKeys(getenv func(string) string) (inbound.Keys, error) {
-	text, from := getenv(s.KeyVariable), s.KeyVariable
+	text, from := strings.TrimPrefix(getenv(s.KeyVariable), textfile.BOM), s.KeyVariable
 	if s.keyFile != "" {
 		from = "--api-key-file"
 		var err error
-		if text, err = readBounded(s.keyFile, maxSecretsBytes); err != nil {
+		if text, err = readText(s.keyFile, maxSecretsBytes); err != nil {
 			return inbound.Keys{}, fmt.Errorf("--api-key-file: %w", err)
 		}
 	}

@@ -63,13 +63,13 @@ func resolveFlags(cmd *cobra.Command, getenv func(string) string) (Origins, erro
 
 // fromFile sets each flag that is still unset from the configuration file, if there is one.
 func fromFile(cmd *cobra.Command, getenv func(string) string, from Origins) error {
-	path, err := cmd.Flags().GetString(flagConfig)
-	if err != nil {
-		return err
+	file := cmd.Flags().Lookup(flagConfig).Value
+	if file.String() == "" {
+		if err := file.Set(getenv(FileVariable)); err != nil { // through the flag, which expands ~
+			return fmt.Errorf("%s: %w", FileVariable, err)
+		}
 	}
-	if path == "" {
-		path = getenv(FileVariable)
-	}
+	path := file.String()
 	if path == "" {
 		return nil
 	}

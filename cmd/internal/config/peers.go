@@ -15,7 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 )
 
 // Default ports for traffic between nodes.
@@ -51,7 +50,7 @@ type Peers struct {
 	certificates peer.Files
 	// Secrets come from the file or the variable. The first one signs and all are accepted. secretsError is the error
 	// from reading them.
-	Secrets        []secret.Secret
+	Secrets        ClusterSecrets
 	secretsFromEnv bool
 	secretsError   error
 }
@@ -117,7 +116,7 @@ func (c *Peers) Credentials(nodeID string) (*peer.Credentials, error) {
 	if c.HasCertificates() {
 		return peer.FromFiles(c.certificates)
 	}
-	return peer.FromSecrets(nodeID, c.Secrets)
+	return peer.FromSecrets(nodeID, c.Secrets.Accepted)
 }
 
 // checkCertificates requires either none of the three TLS files, or all three and valid.
@@ -237,7 +236,7 @@ func (c *Peers) checkSecrets() error {
 	if c.secretsError != nil {
 		return c.secretsError
 	}
-	if len(c.Secrets) > 0 {
+	if c.Secrets.Configured > 0 {
 		return nil
 	}
 	return fmt.Errorf("a node with peers needs the cluster secret: "+

@@ -7,7 +7,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
@@ -27,11 +26,11 @@ func FormatPublicKey(key ed25519.PublicKey) string { return base64.StdEncoding.E
 
 // readPublicKeys reads all Ed25519 public keys in a PEM file.
 func readPublicKeys(file string) (keys []ed25519.PublicKey, err error) {
-	text, err := os.ReadFile(file)
+	text, err := readText(file, maxSecretsBytes)
 	if err != nil {
 		return nil, err
 	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != PEMPublicKey {
 			return nil, fmt.Errorf("%s holds a %s: a server needs only the public key, FILE%s",
 				file, block.Type, PublicKeySuffix)

@@ -54,6 +54,7 @@ func (c *Plugins) addFlags(cmd *cobra.Command) {
 	f.DurationVar(&c.Timeout, "plugin-timeout", c.Timeout, "timeout of one plugin call (PLUGIN_TIMEOUT_MS)")
 	f.Var(&c.Memory, "plugin-memory", "memory limit of one module instance, such as 32MiB (PLUGIN_MEMORY)")
 	_ = cmd.MarkFlagDirname("plugin-dirs")
+	_ = cmd.MarkFlagFilename("plugin-keys")
 }
 
 // Validate reports every problem at once.

@@ -1,11 +1,15 @@
 package config
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
 )
 
 // newSecretBytes is the number of random bytes in a new secret.
@@ -14,26 +18,58 @@ const newSecretBytes = 48
 // maxSecretsBytes bounds the size of a file of secrets or keys.
 const maxSecretsBytes = 1 << 20
 
+// ClusterSecrets are the contents of a file or variable of cluster secrets.
+type ClusterSecrets struct {
+	// Accepted starts with the configured secrets, of which the first signs. Then, up to [secret.MaxSecrets], comes each
+	// of them with a byte order mark added or removed, so that a node whose file has one and a node whose file has none
+	// accept each other.
+	Accepted []secret.Secret
+	// Configured is the number of secrets in the text.
+	Configured int
+	// RawUTF16 means that the text looks like UTF-16, but its bytes are used unconverted.
+	RawUTF16 bool
+}
+
 // ParseSecrets parses one cluster secret per line; the first is the active one. Its errors never contain a secret.
-func ParseSecrets(text string) ([]secret.Secret, error) {
-	all, err := secret.Parse([]byte(text))
+//
+// A secret is arbitrary bytes, and nodes of earlier releases include a byte order mark in it. To interoperate with them,
+// text is decoded only if it is invalid as it is.
+func ParseSecrets(text string) (ClusterSecrets, error) {
+	raw := []byte(text)
+	all, err := secret.Parse(raw)
 	if err != nil {
-		return nil, fmt.Errorf("%w; create one with `memory-graph cluster secret`", err)
+		if raw, err = textfile.Decode(raw); err != nil {
+			return ClusterSecrets{}, err
+		}
+		if all, err = secret.Parse(raw); err != nil {
+			return ClusterSecrets{}, fmt.Errorf("%w; create one with `memory-graph cluster secret`", err)
+		}
 	}
-	return all, nil
+	s := ClusterSecrets{Accepted: all, Configured: len(all), RawUTF16: textfile.IsUTF16(raw)}
+	for line := range bytes.Lines(raw) {
+		other, hadBOM := bytes.CutPrefix(bytes.TrimSpace(line), []byte(textfile.BOM))
+		if other = bytes.TrimSpace(other); !hadBOM {
+			other = append([]byte(textfile.BOM), other...)
+		}
+		alias, err := secret.New(other)
+		if err == nil && len(s.Accepted) < secret.MaxSecrets && !slices.ContainsFunc(s.Accepted, alias.Equal) {
+			s.Accepted = append(s.Accepted, alias)
+		}
+	}
+	return s, nil
 }
 
 // ReadSecrets reads a file of cluster secrets.
-func ReadSecrets(path string) ([]secret.Secret, error) {
+func ReadSecrets(path string) (ClusterSecrets, error) {
 	text, err := readBounded(path, maxSecretsBytes)
 	if err != nil {
-		return nil, fmt.Errorf("cluster secrets: %w", err)
+		return ClusterSecrets{}, fmt.Errorf("cluster secrets: %w", err)
 	}
-	all, err := ParseSecrets(text)
+	s, err := ParseSecrets(text)
 	if err != nil {
-		return nil, fmt.Errorf("cluster secrets: %s: %w", path, err)
+		return s, fmt.Errorf("cluster secrets: %s: %w", path, err)
 	}
-	return all, nil
+	return s, nil
 }
 
 // NewSecret returns a random cluster secret as one line of text.
@@ -48,9 +84,9 @@ func NewSecret() (string, error) {
 // readKey returns the content of file or, if no file is named, fromEnv. flag names the file in errors.
 func readKey(flag, file, fromEnv string) (string, error) {
 	if file == "" {
-		return fromEnv, nil
+		return strings.TrimPrefix(fromEnv, textfile.BOM), nil // KEY=$(cat file) keeps the mark
 	}
-	text, err := readBounded(file, maxSecretsBytes)
+	text, err := readText(file, maxSecretsBytes)
 	if err != nil {
 		return "", fmt.Errorf("--%s: %w", flag, err)
 	}

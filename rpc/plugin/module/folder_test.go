@@ -137,3 +137,14 @@ func FuzzModules(f *testing.F) {
 		}
 	})
 }
+
+func TestAByteOrderMarkDoesNotChangeTheModule(t *testing.T) {
+	code := wat{hook: pass}.code()
+	plain, err := module.New([]byte(manifest), code)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if marked, err := module.New([]byte("\ufeff"+manifest), code); err != nil || marked.Digest() != plain.Digest() {
+		t.Errorf("got another module, or %v", err)
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
 )
 
 // ErrInvalid is the kind of errors about modules that no sandbox runs: their form or their manifest is wrong.
@@ -34,6 +35,10 @@ type Module struct {
 
 // New makes a module of the content of a plugin.json and of a plugin.wasm. It has no signature: those are of both together, see [Module.Sign].
 func New(manifest, code []byte) (*Module, error) {
+	manifest, err := textfile.Decode(manifest)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s %w", ErrInvalid, manifestFile, err)
+	}
 	m, err := parseManifest(manifest)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,25 @@
+package textfile
+
+import "testing"
+
+func TestDecode(t *testing.T) {
+	for given, want := range map[string]string{
+		"":                              "",
+		"a\r\n\xff":                     "a\r\n\xff",
+		BOM + "a\n" + BOM + "b":         "a\nb",
+		"a" + BOM:                       "a" + BOM,
+		"\xff\xfea\x00\xe9\x00\n\x00":   "aé\n",
+		"\xfe\xff\x00a\xd8\x3d\xde\x00": "a😀",
+		"a\x00b\x00":                    "ab",
+		"\x00a\x00b":                    "ab",
+	} {
+		if got, err := Decode([]byte(given)); string(got) != want || err != nil {
+			t.Errorf("%q: got %q, %v, want %q", given, got, err, want)
+		}
+	}
+	for _, given := range []string{"\xff\xfea\x00b", "\xff\xfe\x00\x00a\x00\x00\x00"} {
+		if got, err := Decode([]byte(given)); err == nil {
+			t.Errorf("%q: got %q, want an error", given, got)
+		}
+	}
+}
