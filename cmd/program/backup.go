@@ -57,6 +57,9 @@ node backs up its own state, even if it is partitioned from the others.`,
 }
 
 func (c *call) backupCreate(ctx context.Context, file string) error {
+	if isDirectory(file) {
+		return usagef("--output %s is a directory: name a file in it, or use: memory-graph backup follow --once --dir DIR", file)
+	}
 	process.RestrictUmask()
 	bar, finish := c.byteBar("backup", -1)
 	var done backup.File
@@ -131,9 +134,9 @@ func (p *program) newBackupListCommand() *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
 		Use: "list DIR|URL", Short: "List the backups in a directory or a bucket", Args: cobra.ExactArgs(1),
-		Long: `List the backup files in a directory. Only their headers and trailers are read; verify reads everything. A gap
-between the last full backup and its increments is reported. For scheduled backups (--backup-to), the list
-shows whether they were verified. Backups in a bucket are listed from their names alone.`,
+		Long: `List the backup files in a directory, whatever their names. Only their headers and trailers are read; verify
+reads everything. A gap between the last full backup and its increments is reported. For scheduled backups
+(--backup-to), the list shows whether they were verified. Backups in a bucket are listed from their names alone.`,
 		Example: "  memory-graph backup list ./backups\n  memory-graph backup list s3://bucket/prefix -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := parseOutput(format)
@@ -159,23 +162,30 @@ func listBackups(ctx context.Context, where string) (backupList, error) {
 	}
 	list := backupList{Files: []render.BackupFile{}}
 	dir := localPath(where)
-	files, damaged, err := backups.Folder(dir).Files()
-	if err != nil || len(files)+len(damaged) == 0 {
+	if exists(dir) && !isDirectory(dir) {
+		f, err := backups.Look(dir)
+		if err != nil {
+			return list, err
+		}
+		return backupList{Files: []render.BackupFile{describeFile(f)}}, nil
+	}
+	found, err := readBackupDirectory(dir)
+	if err != nil {
 		return list, err
 	}
 	states, err := statesIn(ctx, dir)
 	if err != nil {
 		return list, err
 	}
-	for _, f := range files {
+	for _, f := range found.files {
 		described := describeFile(f)
 		described.State = states[described.File]
 		list.Files = append(list.Files, described)
 	}
-	for _, d := range damaged {
+	for _, d := range found.damaged {
 		list.Files = append(list.Files, render.BackupFile{File: d.Name, Kind: "damaged", Damage: d.Err.Error()})
 	}
-	if _, err := backup.Choose(files, nil, backup.Until{}); err != nil && len(files) > 0 {
+	if err := found.gap(); err != nil {
 		list.Gap = err.Error()
 	}
 	return list, nil

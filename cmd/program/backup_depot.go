@@ -54,7 +54,7 @@ func statesIn(ctx context.Context, dir string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := backupsAt(ctx, (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String())
+	all, err := backupsAt(ctx, fileURL(dir))
 	states := map[string]string{}
 	for _, b := range all {
 		states[b.Name] = string(b.Verdict)

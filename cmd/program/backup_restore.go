@@ -33,13 +33,14 @@ type restoreFlags struct {
 func (p *program) newBackupRestoreCommand() *cobra.Command {
 	var f restoreFlags
 	cmd := &cobra.Command{
-		Use:   "restore [FILE|URL]",
+		Use:   "restore [FILE|DIR|URL]",
 		Short: "Restore a backup into the data directory of a new cluster",
 		Long: `Restore a full backup into an empty directory, which becomes the data directory of a new cluster. With
 --follow, also replay the increments in that backup directory; without FILE, its latest suitable full backup
 is used. --until stops at a revision, or at the last command at or before a time. The command works offline:
 afterwards, start a server on the directory and let other nodes join it.
 
+For a directory, its latest full backup and the increments after it are used, whatever the backup is named.
 For s3://bucket/prefix or file:///path, the destinations of scheduled backups, the newest verified backup is
 used; s3://bucket/prefix/FILE names a specific one. A backup in a bucket is first downloaded into the new
 directory, which needs space for it.
@@ -65,21 +66,13 @@ interrupted, no server starts on the directory, and running the command again st
 			}
 			r := backups.Restore{Folder: backups.Folder(f.follow), Until: until}
 			if len(args) == 0 && r.Folder == "" {
-				return usagef("name the FILE of a full backup, or a backup directory with --follow")
+				return usagef("name the FILE of a full backup, or a backup directory")
 			}
 			p.started = true
 			process.RestrictUmask()
 			if len(args) > 0 {
-				where, err := located(cmd.Context(), args[0])
-				if err != nil {
+				if f.from, err = locateSource(cmd.Context(), args[0], &r); err != nil {
 					return err
-				}
-				r.Full = where
-				if inBucket(where) {
-					r.Fetch = func(folder string) (string, error) { return fetch(cmd.Context(), where, folder) }
-				}
-				if inBucket(args[0]) || strings.HasPrefix(args[0], "file://") {
-					f.from, _ = splitBackup(args[0])
 				}
 			}
 			return p.restore(cmd.Context(), r, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
@@ -87,13 +80,37 @@ interrupted, no server starts on the directory, and running the command again st
 	}
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory to create; must be empty or missing; required")
 	cmd.Flags().StringVar(&f.follow, "follow", "", "backup directory written by backup follow")
-	cmd.Flags().StringVar(&f.until, "until", "", "stop at a revision or a time: RFC 3339, a date, or a duration ago such as 90m")
+	cmd.Flags().StringVar(&f.until, "until", "", "stop at a revision or a time: RFC 3339, a date, or a duration ago such as 90m or 7d")
 	cmd.Flags().StringVar(&f.node, "node-id", "", "prefix of the node id: 1 to 63 of a-z, 0-9 and hyphens (default node)")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	_ = cmd.MarkFlagRequired("data-dir")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("follow")
 	return cmd
+}
+
+// locateSource points r at the backup that an argument names. It returns the destination of scheduled backups that the
+// backup is in, or "".
+func locateSource(ctx context.Context, arg string, r *backups.Restore) (scheduledAt string, err error) {
+	if isDirectory(arg) {
+		dir, err := readBackupDirectory(arg)
+		if err != nil {
+			return "", err
+		}
+		return dir.planRestore(ctx, r)
+	}
+	where, err := located(ctx, arg)
+	if err != nil {
+		return "", err
+	}
+	r.Full = where
+	if inBucket(where) {
+		r.Fetch = func(folder string) (string, error) { return fetch(ctx, where, folder) }
+	}
+	if inBucket(arg) || strings.HasPrefix(arg, "file://") {
+		scheduledAt, _ = splitBackup(arg)
+	}
+	return scheduledAt, nil
 }
 
 // parseUntil reads a revision, a moment, or neither.
@@ -104,6 +121,9 @@ func parseUntil(s string, now time.Time) (backup.Until, error) {
 	t, err := parseTime("until", s, now)
 	if err != nil || t == nil {
 		return backup.Until{}, err
+	}
+	if at := t.AsTime(); at.Unix() <= 0 || at.Year() > 2261 { // the range of positive Unix nanoseconds
+		return backup.Until{}, usagef("--until %q: want a time between 1970 and 2261", s)
 	}
 	return backup.Until{Instant: t.AsTime().UnixNano()}, nil
 }

@@ -119,17 +119,20 @@ func filesOf(ctx context.Context, paths []string) (names, gaps []string, err err
 			}
 			continue
 		}
-		files, damaged, err := backups.Folder(path).Files()
+		found, err := readBackupDirectory(path)
 		if err != nil {
 			return nil, nil, err
 		}
-		for _, f := range files {
+		for _, f := range found.files {
 			names = append(names, f.Name)
 		}
-		for _, d := range damaged {
+		for _, d := range found.damaged {
 			names = append(names, filepath.Join(path, d.Name))
 		}
-		if _, err := backup.Choose(files, nil, backup.Until{}); err != nil {
+		if len(found.files) == 0 {
+			gaps = append(gaps, fmt.Sprintf("%s: %v: none found", path, backup.ErrNoFull))
+		}
+		if err := found.gap(); err != nil {
 			gaps = append(gaps, fmt.Sprintf("%s: %v", path, err))
 		}
 	}

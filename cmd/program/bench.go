@@ -76,6 +76,7 @@ func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions, output *string)
 	flags.IntVar(&f.Preload, "preload", load.DefaultPreload, "prompts to load before measuring, for read workloads")
 	flags.StringVarP(output, "output", "o", string(render.FormatTable), "table, json or yaml")
 	flags.StringVar(&f.CPUProfile, "cpu-profile", "", "write a CPU profile of this client to this file")
+	_ = cmd.MarkFlagFilename("cpu-profile")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
 }
@@ -97,6 +98,7 @@ directory is removed at the end.`,
 	flags.Int64Var(&f.Small, "small", 10_000, "prompts in the small graph, in complete sessions of 1000")
 	flags.Int64Var(&f.Nodes, "nodes", 10_000_000, "prompts in the large graph")
 	flags.StringVar(&f.DataDir, "data-dir", "", "parent directory for the server's data (default: the temporary directory)")
+	_ = cmd.MarkFlagDirname("data-dir")
 	flags.DurationVar(&f.WarmUp, "warm-up", load.DefaultWarmUp, "how long to run each call before measuring it")
 	flags.DurationVar(&f.Duration, "duration", load.DefaultDuration, "how long to measure each call")
 	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
@@ -119,6 +121,7 @@ server.`,
 	flags := cmd.Flags()
 	flags.Int64Var(&f.Nodes, "nodes", 100_000, "prompts to export and import")
 	flags.StringVar(&f.DataDir, "data-dir", "", "parent directory for the servers' data and the file (default: the temporary directory)")
+	_ = cmd.MarkFlagDirname("data-dir")
 	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
 	flags.StringVarP(&output, "output", "o", string(render.FormatTable), "table, json or yaml")
 	return cmd

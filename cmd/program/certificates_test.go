@@ -22,7 +22,14 @@ func certified(t *testing.T, uris ...string) (flags [][]string) {
 	folder := t.TempDir()
 	file := func(name, kind string, der []byte) string {
 		path := filepath.Join(folder, name)
-		writeFile(t, path, string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})))
+		text := string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+		switch name { // as Windows programs save them
+		case "ca.pem":
+			text = "\ufeff" + text
+		case "b.pem", "b.key":
+			text = asUTF16(strings.ReplaceAll(text, "\n", "\r\n"))
+		}
+		writeFile(t, path, text)
 		return path
 	}
 	template := func(n int64) *x509.Certificate {

@@ -44,7 +44,9 @@ directory).`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if v := p.getenv("DB_PATH"); v != "" && !cmd.Flags().Changed("data-dir") {
-				f.dataDir = v
+				if err := cmd.Flags().Set("data-dir", v); err != nil {
+					return fmt.Errorf("DB_PATH: %w", err)
+				}
 			}
 			format, err := parseOutput(f.format)
 			if err != nil {

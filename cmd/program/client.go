@@ -199,9 +199,7 @@ func (p *program) dial(addresses string, verbose bool) (*client.Client, error) {
 	}
 	cfg := client.Config{
 		FailFast: true, Timeout: longestCall, Patience: reconnecting, MaxReplyBytes: maxReplyBytes,
-		Watch: client.Watch{Lost: func(_, address string, _ error) {
-			fmt.Fprintf(p.stderr, "lost the connection to %s; resuming as soon as a server answers\n", render.Sanitize(address))
-		}},
+		Watch: client.Watch{Lost: p.reportLostStream},
 	}
 	if report := p.revisionTo(verbose); report != nil {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
@@ -212,6 +210,15 @@ func (p *program) dial(addresses string, verbose bool) (*client.Client, error) {
 		}))
 	}
 	return cfg.Dial(list...)
+}
+
+// reportLostStream says why an event stream was interrupted. A node that ended it on purpose gives a reason.
+func (p *program) reportLostStream(_, address string, err error) {
+	cause := "lost the connection to " + address
+	if s, _, ok := remote(err); ok && reasonOf(s) != "" {
+		cause = address + " ended the stream: " + s.Message()
+	}
+	fmt.Fprintf(p.stderr, "%s; resuming as soon as a server answers\n", render.Sanitize(cause))
 }
 
 // parsePairs reads key=value flags.

@@ -26,7 +26,7 @@ func (p *program) newClusterCommand() *cobra.Command {
 	cmd.Long = `cluster inspects and manages a cluster. You can send any command to any member; it forwards the request to the
 leader or to another member if necessary.
 
-Members are named by their id, NAME-8HEX, which status prints.`
+Name a member by its id, NAME-8HEX, which status prints, or by NAME alone if only one member has that name.`
 	return cmd
 }
 
@@ -223,12 +223,16 @@ func (p *program) newClusterChangeCommand(m memberChange) *cobra.Command {
 		use: m.use + " NODE", short: m.short, long: m.long, args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph cluster " + m.use + " n3-1f0c9a7b",
 		run: func(ctx context.Context, c *call, args []string) error {
-			r, err := m.ask(ctx, c, args[0])
+			id, err := c.resolveMember(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			r, err := m.ask(ctx, c, id)
 			if err != nil {
 				return err
 			}
 			return c.out.Show(r, func() string {
-				return render.Fields("member", args[0], "now", m.done, "log index", whole(r.GetIndex()))
+				return render.Fields("member", id, "now", m.done, "log index", whole(r.GetIndex()))
 			})
 		},
 	})
@@ -239,7 +243,11 @@ func (p *program) newTransferLeaderCommand() *cobra.Command {
 		use: "transfer-leader [NODE]", short: "Transfer leadership to another voter", args: cobra.MaximumNArgs(1), kind: plain,
 		example: "  memory-graph cluster transfer-leader\n  memory-graph cluster transfer-leader n2-1f0c9a7b",
 		run: func(ctx context.Context, c *call, args []string) error {
-			r, err := c.cluster.TransferLeader(ctx, &pb.ClusterTransferLeaderRequest{NodeId: strings.Join(args, "")})
+			id, err := c.resolveMember(ctx, strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			r, err := c.cluster.TransferLeader(ctx, &pb.ClusterTransferLeaderRequest{NodeId: id})
 			if err != nil {
 				return err
 			}
@@ -253,7 +261,11 @@ func (p *program) newClusterSnapshotCommand() *cobra.Command {
 		use: "snapshot [NODE]", short: "Take a snapshot on a member and compact its log", args: cobra.MaximumNArgs(1), kind: plain,
 		example: "  memory-graph cluster snapshot\n  memory-graph cluster snapshot n2-1f0c9a7b",
 		run: func(ctx context.Context, c *call, args []string) error {
-			r, err := c.cluster.Snapshot(ctx, &pb.ClusterSnapshotRequest{NodeId: strings.Join(args, "")})
+			id, err := c.resolveMember(ctx, strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			r, err := c.cluster.Snapshot(ctx, &pb.ClusterSnapshotRequest{NodeId: id})
 			if err != nil {
 				return err
 			}

@@ -42,7 +42,9 @@ the new one. If recover is interrupted, run it again to resume.`,
   memory-graph cluster recover --data-dir /var/lib/memory-graph --yes`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if v := p.getenv("DB_PATH"); v != "" && !cmd.Flags().Changed("data-dir") {
-				f.dataDir = v
+				if err := cmd.Flags().Set("data-dir", v); err != nil {
+					return fmt.Errorf("DB_PATH: %w", err)
+				}
 			}
 			format, err := parseOutput(f.format)
 			if err != nil {

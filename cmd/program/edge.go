@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -55,6 +57,9 @@ func (p *program) newEdgeCreateCommand() *cobra.Command {
 			if e.Properties, err = parsePairs("property", properties); err != nil {
 				return err
 			}
+			if err := c.resolveNodeIDs(ctx, &e.FromNodeId, &e.ToNodeId); err != nil {
+				return err
+			}
 			made, err := c.graph.CreateEdge(ctx, &pb.CreateEdgeRequest{Edge: e})
 			if err != nil {
 				return err
@@ -77,6 +82,9 @@ func (p *program) newEdgeListCommand() *cobra.Command {
 		run: func(ctx context.Context, c *call, args []string) error {
 			d, err := parseEnum[pb.EdgeDirection]("direction", "EDGE_DIRECTION_", pb.EdgeDirection_name, direction)
 			if err != nil {
+				return err
+			}
+			if err := c.resolveNodeIDs(ctx, &args[0]); err != nil {
 				return err
 			}
 			req := &pb.GetEdgesRequest{NodeId: args[0], Direction: &d, PageSize: render.PageSize}
@@ -108,10 +116,16 @@ func (p *program) newEdgeDeleteCommand() *cobra.Command {
 		use: "delete ID", short: "Delete an edge", args: cobra.ExactArgs(1), kind: write,
 		example: "  memory-graph edge delete 0196fd1e-8c32-7d44-b0a1-5e6f7a8b9c0d",
 		run: func(ctx context.Context, c *call, args []string) error {
-			if _, err := c.graph.DeleteEdge(ctx, &pb.DeleteEdgeRequest{EdgeId: args[0]}); err != nil {
+			id := args[0]
+			_, err := c.graph.DeleteEdge(ctx, &pb.DeleteEdgeRequest{EdgeId: id})
+			if status.Code(err) == codes.NotFound && lowerUUID(id) != id { // generated ids are lower case
+				id = lowerUUID(id)
+				_, err = c.graph.DeleteEdge(ctx, &pb.DeleteEdgeRequest{EdgeId: id})
+			}
+			if err != nil {
 				return err
 			}
-			return c.deleted("edge", args[0])
+			return c.deleted("edge", id)
 		},
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 )
@@ -54,6 +55,7 @@ disks of all members. This cannot be undone. The command waits until every membe
 including members that are down now. If you interrupt it, the erasure continues in the cluster.`,
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&receipt, "receipt", "", "write the signed receipt to this file")
+			_ = cmd.MarkFlagFilename("receipt")
 			cmd.Flags().BoolVar(&wait, "wait", true, "wait until the erasure is complete")
 			cmd.Flags().BoolVar(&deleted, "deleted", false, "also purge previously deleted data from the disks, even if no session matches")
 		},
@@ -152,7 +154,7 @@ func (p *program) newEraseShowCommand() *cobra.Command {
 			cmd.Flags().BoolVar(&receipt, "receipt", false, "print only the signed receipt")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
-			e, err := c.erasures.Show(ctx, &pb.ShowErasureRequest{ErasureId: args[0]})
+			e, err := c.erasures.Show(ctx, &pb.ShowErasureRequest{ErasureId: lowerUUID(args[0])})
 			if err != nil {
 				return err
 			}
@@ -182,6 +184,9 @@ exists in the graph.`,
 			text, err := os.ReadFile(args[0])
 			if err != nil {
 				return err
+			}
+			if text, err = textfile.Decode(text); err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
 			}
 			r, signed, err := erasure.Open(text)
 			if err != nil {
@@ -231,7 +236,7 @@ func isSubject(r erasure.Receipt, subject string) bool {
 	if strings.Contains(subject, "=") {
 		kind = "subject "
 	}
-	return bytes.Equal(r.Subject, erasure.Subject(r.Salt, kind+subject))
+	return bytes.Equal(r.Subject, erasure.Subject(r.Salt, kind+lowerUUID(subject)))
 }
 
 // verifyErasure holds a receipt against the cluster.

@@ -8,12 +8,14 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -30,19 +32,20 @@ func (p *program) newEventsCommand() *cobra.Command {
 		use: "events", short: "Print past events, or follow new ones", args: cobra.NoArgs, kind: streaming,
 		long: `Print all retained events in order, up to now. With --follow, print new events until interrupted; if the
 server becomes unavailable, the command reconnects without missing or repeating an event. --after starts after
-an event that is still retained.`,
+an event that is still retained, or at a time: RFC 3339, "2026-03-01 09:00:00Z", a date, or a duration ago such
+as 7d.`,
 		example: `  memory-graph events --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph events --follow --type node-created -o json`,
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "print new events as they occur")
 			cmd.Flags().BoolVar(&f.fromBeginning, "from-beginning", false, "with --follow, start from the oldest retained event")
 			cmd.Flags().StringVar(&f.session, "session", "", "only events of this session")
-			cmd.Flags().StringVar(&f.after, "after", "", "only events after the one with this id")
+			cmd.Flags().StringVar(&f.after, "after", "", "only events after the one with this id, or at or after this time")
 			cmd.Flags().StringArrayVar(&f.types, "type", nil, "only events of this type, such as node-created; may be repeated")
 			cmd.MarkFlagsMutuallyExclusive("from-beginning", "after")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
-			req, err := f.request()
+			req, err := f.request(p.now())
 			if err != nil {
 				return err
 			}
@@ -56,10 +59,25 @@ an event that is still retained.`,
 	return cmd
 }
 
-func (f *eventFlags) request() (*pb.StreamEventsRequest, error) {
-	req := &pb.StreamEventsRequest{AfterEventId: f.after, FromBeginning: f.after == "" && (f.fromBeginning || !f.follow)}
+// An eventQuery is a request, and the time before which the client drops events; the API has no such filter.
+type eventQuery struct {
+	*pb.StreamEventsRequest
+	since time.Time
+}
+
+func (f *eventFlags) request(now time.Time) (*eventQuery, error) {
+	req := &eventQuery{StreamEventsRequest: &pb.StreamEventsRequest{FromBeginning: f.fromBeginning || !f.follow}}
+	if since, err := parseTime("after", f.after, now); err != nil {
+		req.AfterEventId, req.FromBeginning = strings.ToLower(f.after), false
+	} else if since != nil {
+		req.since, req.FromBeginning = since.AsTime(), true
+	}
 	if f.session != "" {
-		req.SessionId = &f.session
+		id, err := graph.CheckSessionID("--session", f.session)
+		if err != nil {
+			return nil, usageError{err}
+		}
+		req.SessionId = &id
 	}
 	for _, name := range f.types {
 		t, err := parseEnum[pb.EventType]("event type", "EVENT_TYPE_", pb.EventType_name, name)
@@ -83,7 +101,7 @@ func lastEvent(header metadata.MD) (id string, ok bool) {
 
 // pastEvents prints events up to the one that was the newest at the call. The stream itself never ends, and a filter could
 // hide that event, so everything is asked for and filtered here.
-func (c *call) pastEvents(ctx context.Context, req *pb.StreamEventsRequest) error {
+func (c *call) pastEvents(ctx context.Context, req *eventQuery) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := c.graph.StreamEvents(ctx, &pb.StreamEventsRequest{AfterEventId: req.GetAfterEventId(), FromBeginning: req.GetFromBeginning()})
@@ -102,6 +120,8 @@ func (c *call) pastEvents(ctx context.Context, req *pb.StreamEventsRequest) erro
 		}
 		return errors.New("the server did not report its latest event; use --follow")
 	}
+	// A deleted session still has events, so a session is unknown only if it has no event and does not exist.
+	known := req.SessionId == nil || req.GetAfterEventId() != ""
 	// Ids of one history sort as text.
 	for at := req.GetAfterEventId(); at < last; {
 		e, err := stream.Recv()
@@ -113,28 +133,35 @@ func (c *call) pastEvents(ctx context.Context, req *pb.StreamEventsRequest) erro
 		}
 		at = e.GetId()
 		if at > last {
-			return nil
+			break
 		}
+		known = known || payloadOf(e).SessionID == req.GetSessionId()
 		if wanted(e, req) {
 			if err := c.event(e); err != nil {
 				return err
 			}
 		}
 	}
-	return nil
+	if !known {
+		_, err = c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: req.GetSessionId()})
+	}
+	return err
 }
 
+// tooEarly reports whether an event is before the time of --after.
+func (q *eventQuery) tooEarly(e *pb.Event) bool { return e.GetTimestamp().AsTime().Before(q.since) }
+
 // wanted says whether an event passes the filters of the request.
-func wanted(e *pb.Event, req *pb.StreamEventsRequest) bool {
-	if len(req.GetEventTypes()) > 0 && !slices.Contains(req.GetEventTypes(), e.GetType()) {
+func wanted(e *pb.Event, req *eventQuery) bool {
+	if req.tooEarly(e) || len(req.GetEventTypes()) > 0 && !slices.Contains(req.GetEventTypes(), e.GetType()) {
 		return false
 	}
 	return req.SessionId == nil || payloadOf(e).SessionID == req.GetSessionId()
 }
 
 // follow prints events as they happen, across restarts of the servers, until it is interrupted or time is up.
-func (c *call) follow(ctx context.Context, req *pb.StreamEventsRequest) error {
-	stream, err := c.graph.StreamEvents(ctx, req)
+func (c *call) follow(ctx context.Context, req *eventQuery) error {
+	stream, err := c.graph.StreamEvents(ctx, req.StreamEventsRequest)
 	if err != nil {
 		return err
 	}
@@ -151,6 +178,9 @@ func (c *call) follow(ctx context.Context, req *pb.StreamEventsRequest) error {
 		}
 		if err != nil {
 			return err
+		}
+		if req.tooEarly(e) {
+			continue
 		}
 		if err := c.event(e); err != nil {
 			return err

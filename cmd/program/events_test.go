@@ -34,13 +34,17 @@ func TestPastEventsEnd(t *testing.T) {
 	ids := history(f)
 	f.happen(pb.EventType_EVENT_TYPE_NODE_DELETED, `no JSON`)
 	golden(t, "events.txt", f.must(t, "events")+f.must(t, "events", "-o", "json"))
+	f.happen(pb.EventType_EVENT_TYPE_SESSION_CREATED, `{"session_id":"`+storySession+`"}`)
+	f.happen(pb.EventType_EVENT_TYPE_SESSION_CLOSED, `{"session_id":"`+storySession+`","reason":"deleted"}`)
 	tests := []struct {
 		args []string
 		want int
 	}{
-		{[]string{"--session", "s1"}, 3}, {[]string{"--session", "s2"}, 1}, {[]string{"--session", "s3"}, 0},
+		{[]string{"--session", storySession}, 2}, {[]string{"--session", strings.ToUpper(storySession)}, 2},
+		{[]string{"--session", storySession, "--type", "edge-created"}, 0},
+		{[]string{"--after", "2026-03-01 09:00:04Z"}, 4}, {[]string{"--after", "5000w"}, 7}, {[]string{"--after", strings.ToUpper(ids[3])}, 3},
 		{[]string{"--type", "node-created", "--type", "EVENT_TYPE_EDGE_CREATED"}, 2},
-		{[]string{"--after", ids[2]}, 2}, {[]string{"--after", "0000abcd-ffffffffffffffff-00000000"}, 0},
+		{[]string{"--after", ids[2]}, 4}, {[]string{"--after", "0000abcd-ffffffffffffffff-00000000"}, 0},
 	}
 	for _, tt := range tests {
 		if got := strings.Count(f.must(t, append([]string{"events"}, tt.args...)...), "\n"); got != tt.want {

@@ -42,9 +42,10 @@ whole export.`,
   memory-graph export --since 24h | ssh backup 'cat >today.jsonl'`,
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringSliceVar(&f.sessions, "session", nil, "only this session, with the agents and templates that it uses; repeat for several")
-			cmd.Flags().StringVar(&f.since, "since", "", "only sessions written to since this time: RFC 3339, a date, or a duration ago such as 24h")
+			cmd.Flags().StringVar(&f.since, "since", "", "only sessions written to since this time: RFC 3339, a date, or a duration ago such as 7d")
 			cmd.Flags().StringVar(&f.subject, "subject", "", "only sessions whose metadata contain `KEY=VALUE`, for example all data about one person")
 			cmd.Flags().StringVarP(&f.file, "output", "o", "", "write to this file (default: standard output)")
+			_ = cmd.MarkFlagFilename("output")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error { return c.export(ctx, f) },
 	})
@@ -57,6 +58,7 @@ func (c *call) export(ctx context.Context, f exportFlags) error {
 	if err != nil {
 		return err
 	}
+	c.warnIfFuture("since", since)
 	req := &pb.ExportRequest{SessionIds: f.sessions, UpdatedSince: since, SelfContained: true}
 	if f.subject != "" {
 		about, err := subjectRequest(f.subject)
@@ -160,6 +162,9 @@ func (c *call) exportTo(ctx context.Context, req *pb.ExportRequest, w io.Writer)
 		if m.SessionsArchived > 0 {
 			fmt.Fprintf(c.stderr, "omitted: the contents of %d archived sessions; restore one with `memory-graph archive restore SESSION`\n", m.SessionsArchived)
 		}
+	}
+	if done.Nodes == 0 && (req.MetadataKey != "" || req.UpdatedSince != nil) {
+		fmt.Fprintln(c.stderr, "warning: no session matches; the export is empty")
 	}
 	if _, err := out.Write(jsonl.AppendTrailer(line[:0], done)); err != nil {
 		return done, fmt.Errorf("write the export: %w", err)

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
 )
 
 // maxInputBytes bounds what is read from a file or standard input: more than a request may have.
@@ -41,6 +43,18 @@ func (p *program) readInput(name string) (raw []byte, err error) {
 	return raw, nil
 }
 
+// readText is readInput for JSON and PEM, which it converts to UTF-8 without a byte order mark.
+func (p *program) readText(name string) ([]byte, error) {
+	raw, err := p.readInput(name)
+	if err != nil {
+		return nil, err
+	}
+	if raw, err = textfile.Decode(raw); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return raw, nil
+}
+
 // textOrInput is the value of a text flag; "-" reads it from standard input.
 func (p *program) textOrInput(value string) (string, error) {
 	if value == standardInput {
@@ -58,7 +72,7 @@ func (p *program) textOrInput(value string) (string, error) {
 
 // readMessages reads one JSON object, or an array of them, as messages of the contract. list tells which it was.
 func readMessages[M proto.Message](p *program, file string, fresh func() M) (messages []M, list bool, err error) {
-	raw, err := p.readInput(file)
+	raw, err := p.readText(file)
 	if err != nil {
 		return nil, false, err
 	}
@@ -98,6 +112,7 @@ func readOne[M proto.Message](p *program, file string, fresh func() M) (M, error
 // addFileFlag adds --file.
 func addFileFlag(cmd *cobra.Command, file *string, what string) {
 	cmd.Flags().StringVarP(file, "file", "f", standardInput, "JSON file with "+what+"; - is standard input")
+	_ = cmd.MarkFlagFilename("file")
 }
 
 // require marks flags that a command cannot do without.

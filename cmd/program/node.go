@@ -2,6 +2,7 @@ package program
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -57,6 +58,13 @@ list the nodes that exist.`,
 		example: `  memory-graph node get 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph node get one two three -o json`,
 		run: func(ctx context.Context, c *call, args []string) error {
+			ids := make([]*string, len(args))
+			for i := range args {
+				ids[i] = &args[i]
+			}
+			if err := c.resolveNodeIDs(ctx, ids...); err != nil {
+				return err
+			}
 			if len(args) == 1 {
 				n, err := c.graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: args[0]})
 				if err != nil {
@@ -72,9 +80,23 @@ list the nodes that exist.`,
 				}
 				found.Nodes = append(found.Nodes, nodes...)
 			}
+			c.reportMissing(args, found.Nodes)
 			return c.out.Show(found, func() string { return render.NodeTable(found.GetNodes()) })
 		},
 	})
+}
+
+// reportMissing names the requested ids that are not among the nodes.
+func (c *call) reportMissing(ids []string, nodes []*pb.Node) {
+	found := make(map[string]bool, len(nodes))
+	for _, n := range nodes {
+		found[n.GetId()] = true
+	}
+	for _, id := range ids {
+		if !found[id] {
+			fmt.Fprintf(c.stderr, "not found: %s\n", render.Sanitize(id))
+		}
+	}
 }
 
 func (p *program) newNodeUpdateCommand() *cobra.Command {
@@ -115,6 +137,9 @@ func (p *program) newNodeDeleteCommand() *cobra.Command {
 			cmd.Flags().BoolVar(&cascade, "cascade", false, "also delete its responses and tool calls")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
+			if err := c.resolveNodeIDs(ctx, &args[0]); err != nil {
+				return err
+			}
 			if cascade {
 				ctx = metadata.AppendToOutgoingContext(ctx, keyCascade, "true")
 			}
@@ -191,6 +216,9 @@ func (p *program) newAddResponseCommand() *cobra.Command {
 			if req.Content, err = p.textOrInput(req.Content); err != nil {
 				return err
 			}
+			if err := c.resolveNodeIDs(ctx, &req.PromptId); err != nil {
+				return err
+			}
 			req.Metadata = meta
 			made, err := c.graph.AddResponse(ctx, req)
 			if err != nil {
@@ -236,6 +264,9 @@ func (p *program) newAddToolCommand() *cobra.Command {
 			}
 			if failure != "" {
 				tool.Error = &failure
+			}
+			if err := c.resolveNodeIDs(ctx, &tool.ResponseId); err != nil {
+				return err
 			}
 			made, err := c.graph.AddToolInvocation(ctx, &pb.AddToolInvocationRequest{ToolInvocation: tool})
 			if err != nil {

@@ -136,7 +136,7 @@ func (p *program) readConfig(given string) ([]byte, error) {
 	if strings.HasPrefix(strings.TrimSpace(given), "{") {
 		return []byte(given), nil
 	}
-	return p.readInput(given)
+	return p.readText(given)
 }
 
 // given are those that are set.

@@ -78,10 +78,11 @@ only signed plugins. The signature is part of the file, so every member receives
 	}
 	cmd.Flags().StringVar(&key, "key", "", "private key file")
 	cmd.Flags().StringVar(&file, "file", "", "output file (default: NAME.wasm)")
+	_ = cmd.MarkFlagFilename("file")
 	_ = cmd.MarkFlagRequired("key")
 	_ = cmd.MarkFlagFilename("key")
 	return p.local(cmd, func(_ context.Context, m *module.Module, out *render.Printer, _ string) error {
-		private, err := readPrivateKey(key)
+		private, err := p.readPrivateKey(key)
 		if err != nil {
 			return fmt.Errorf("--key: %w", err)
 		}
@@ -108,8 +109,8 @@ func writeModule(m *module.Module, file string, out *render.Printer) error {
 	})
 }
 
-func readPrivateKey(file string) (ed25519.PrivateKey, error) {
-	text, err := os.ReadFile(file)
+func (p *program) readPrivateKey(file string) (ed25519.PrivateKey, error) {
+	text, err := p.readText(file)
 	if err != nil {
 		return nil, err
 	}

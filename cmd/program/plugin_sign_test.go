@@ -81,7 +81,7 @@ func TestKeysOfPlugins(t *testing.T) {
 			t.Errorf("%s: got %v", file, err)
 		}
 	}
-	if _, err := readPrivateKey("k.pub"); err == nil || !strings.Contains(err.Error(), "no PEM private key") {
+	if _, err := (&program{}).readPrivateKey("k.pub"); err == nil || !strings.Contains(err.Error(), "no PEM private key") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/plugintest"
@@ -110,6 +111,7 @@ plugin install PATH`,
 		Example: "  memory-graph plugin build my_guard --file plugins/my_guard.wasm",
 	}
 	cmd.Flags().StringVar(&file, "file", "", "output file (default: NAME.wasm)")
+	_ = cmd.MarkFlagFilename("file")
 	return p.local(cmd, func(_ context.Context, m *module.Module, out *render.Printer, _ string) error {
 		return writeModule(m, cmp.Or(file, m.Manifest().Name+".wasm"), out)
 	})
@@ -190,6 +192,9 @@ func readCases(path string) (cases []plugintest.Case, err error) {
 		return nil, nil
 	}
 	if err == nil {
+		text, err = textfile.Decode(text)
+	}
+	if err == nil {
 		err = json.Unmarshal(text, &cases)
 	}
 	if err != nil {
@@ -210,6 +215,7 @@ keep it below a millisecond.`,
 	cmd.Flags().IntVar(&calls, "calls", 10_000, "number of calls")
 	cmd.Flags().IntVar(&size, "bytes", 1024, "size of the prompt, in bytes")
 	cmd.Flags().StringVar(&config, "config", "", configUsage)
+	_ = cmd.MarkFlagFilename("config")
 	return p.local(cmd, func(ctx context.Context, m *module.Module, out *render.Printer, _ string) error {
 		if calls < 1 || size < 0 || size > maxInputBytes {
 			return usagef("--calls is %d, must be at least 1; --bytes is %d, must be 0 to %d", calls, size, maxInputBytes)

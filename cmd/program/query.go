@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -35,7 +33,9 @@ Filter keys:
   content                                                        contains
   latency_ms, duration_ms, total_tokens                          key=N, key>N or key<N
 
-A time is RFC 3339, a date, or a duration ago such as 90m.`,
+A time is RFC 3339, the form that tables print ("2026-03-01 09:00:00Z"), a date, or a duration ago such as 90m
+or 7d. Without a zone it is UTC. A date is the start of that day; the same date for --after and --before selects
+the whole day. Conditions that no node could match are a usage error.`,
 		example: `  memory-graph query --type tool --filter status=failed
   memory-graph query --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --all -o json
   memory-graph query --type response --after 24h --filter 'total_tokens>1000' --stream`,
@@ -45,6 +45,7 @@ A time is RFC 3339, a date, or a duration ago such as 90m.`,
 			if err != nil {
 				return err
 			}
+			p.warnIfFuture("after", req.After)
 			switch {
 			case q.stream && q.all:
 				return usagef("--stream and --all are mutually exclusive: each prints all matches")
@@ -91,50 +92,13 @@ func (q *queryFlags) request(now time.Time) (*pb.QueryRequest, error) {
 		req.NodeType = &t
 	}
 	var err error
-	if req.After, err = parseTime("after", q.after, now); err != nil {
+	if req.After, req.Before, err = parseTimeRange(q.after, q.before, now); err != nil {
 		return nil, err
 	}
-	if req.Before, err = parseTime("before", q.before, now); err != nil {
+	if req.Filters, err = parseFilters(q.filters); err != nil {
 		return nil, err
 	}
-	req.Filters, err = parseFilters(q.filters)
-	return req, err
-}
-
-// parseFilters reads key=value, and key>value or key<value for the keys with that suffix.
-func parseFilters(filters []string) (map[string]string, error) {
-	m := make(map[string]string, len(filters))
-	for _, f := range filters {
-		i := strings.IndexAny(f, "=<>")
-		if i <= 0 {
-			return nil, usagef("--filter %q: want key=value, key>value or key<value", f)
-		}
-		key, value := f[:i], f[i+1:]
-		if f[i] != '=' {
-			key = f[:i+1]
-			if strings.HasPrefix(value, "=") {
-				return nil, usagef("--filter %q: %c= is not supported, only %c", f, f[i], f[i])
-			}
-		}
-		m[key] = value
-	}
-	return m, nil
-}
-
-// parseTime reads RFC 3339, a date (UTC), or a duration that has passed since. Empty is unset.
-func parseTime(flag, s string, now time.Time) (*timestamppb.Timestamp, error) {
-	if s == "" {
-		return nil, nil
-	}
-	for _, layout := range []string{time.RFC3339Nano, time.DateOnly} {
-		if t, err := time.Parse(layout, s); err == nil {
-			return timestamppb.New(t), nil
-		}
-	}
-	if ago, err := time.ParseDuration(s); err == nil && ago >= 0 {
-		return timestamppb.New(now.Add(-ago)), nil
-	}
-	return nil, usagef("--%s %q: want RFC 3339 such as 2026-03-01T09:00:00Z, a date, or a duration such as 90m", flag, s)
+	return req, checkSatisfiable(req)
 }
 
 func (c *call) queryPage(ctx context.Context, req *pb.QueryRequest) error {

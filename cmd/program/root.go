@@ -96,6 +96,7 @@ Exit codes: 0 success, 1 failure, 2 usage error.`,
 	for _, c := range p.commands() {
 		root.AddCommand(c)
 	}
+	p.normalizeInput(root)
 	return root
 }
 

@@ -51,7 +51,7 @@ func loadSample(ctx context.Context, conn grpc.ClientConnInterface, out io.Write
 	}
 	graph := graphgrpc.NewMemoryGraphServiceClient(conn)
 	for _, id := range sessions {
-		s, err := render.FetchSessionTree(ctx, graph, id)
+		s, err := render.FetchSessionTree(ctx, graph, graphgrpc.NewGraphTransferServiceClient(conn), id)
 		if err != nil {
 			return sessions, fmt.Errorf("show the sample: %w", err)
 		}

@@ -49,7 +49,11 @@ func (p *program) newSessionGetCommand() *cobra.Command {
 		use: "get ID", short: "Show a session's state and metadata, without its content", args: cobra.ExactArgs(1),
 		example: "  memory-graph session get 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 -o json",
 		run: func(ctx context.Context, c *call, args []string) error {
-			s, err := c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: args[0]})
+			id, err := c.resolveSession(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			s, err := c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
 			if err != nil {
 				return err
 			}
@@ -137,7 +141,9 @@ func (p *program) newSessionShowCommand() *cobra.Command {
 	return p.client(verb{
 		use: "show ID", short: "Show a session as a tree", args: cobra.ExactArgs(1),
 		long: `Show a session as a tree of prompts, responses and tool calls, with status, duration, agents, templates, token
-counts and timestamps. Long texts are truncated to one line unless --full is set.`,
+counts and timestamps. Long texts are truncated to one line unless --full is set.
+
+ID is a session id, or a prefix of at least 4 characters that only one session has.`,
 		example: `  memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --full | less`,
 		flags: func(cmd *cobra.Command) {
@@ -146,7 +152,11 @@ counts and timestamps. Long texts are truncated to one line unless --full is set
 			cmd.Flags().IntVar(&draw.Width, "width", 0, "line width in columns; 0 means the terminal's width")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
-			story, err := render.FetchSessionTree(ctx, c.graph, args[0])
+			id, err := c.resolveSession(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			story, err := render.FetchSessionTree(ctx, c.graph, c.transfer, id)
 			if err != nil {
 				return err
 			}

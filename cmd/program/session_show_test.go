@@ -111,19 +111,43 @@ func TestEmptySession(t *testing.T) {
 	}
 }
 
-// TestEdgesThatFailEndTheStory: with more nodes than workers, so that work waits when the first call fails.
-func TestEdgesThatFailEndTheStory(t *testing.T) {
+func TestSessionShowReportsEveryFailedCall(t *testing.T) {
 	f := startFake(t)
 	tell(f)
-	for i := range 100 {
-		f.nodes = append(f.nodes, &pb.Node{Id: fmt.Sprintf("more-%d", i), Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: storySession,
-			NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: "x"}}})
-	}
-	for _, method := range []string{"Query", "GetEdges", "BatchGetNodes"} {
+	for _, method := range []string{"GetSession", "Export", "BatchGetNodes"} {
 		f.refusing(method, status.Error(codes.PermissionDenied, "not you"))
 		r := execute(t, "", "session", "show", storySession, "--address", f.address)
 		if r.code != exitFailed || !strings.Contains(r.err, "not you") {
 			t.Errorf("%s: %+v", method, r)
+		}
+	}
+}
+
+func TestSessionShowMakesNoCallPerNode(t *testing.T) {
+	f := startFake(t)
+	tell(f)
+	for i := range 2000 {
+		f.nodes = append(f.nodes, &pb.Node{Id: fmt.Sprintf("more-%d", i), Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: storySession,
+			NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: "x"}}})
+	}
+	if out := f.must(t, "session", "show", storySession); !strings.Contains(out, "2002 prompts") || len(f.calls) > 3 {
+		t.Errorf("got %d calls and %d lines, want 3 calls and every prompt", len(f.calls), strings.Count(out, "\n"))
+	}
+}
+
+func TestSessionPrefixes(t *testing.T) {
+	f := startFake(t)
+	tell(f)
+	f.pageSize = 1
+	f.sessions = append(f.sessions, &pb.Session{Id: "0196fd1e-9999-7a3b-9c55-0d2f4b1c7e11"})
+	for _, verb := range []string{"show", "get"} {
+		if out := f.must(t, "session", verb, "0196FD1E-8"); !strings.Contains(out, storySession) {
+			t.Errorf("%s: got %s", verb, out)
+		}
+	}
+	for prefix, want := range map[string]string{"0196fd1e": storySession, "ffff": "no session id starts with ffff"} {
+		if r := execute(t, "", "session", "show", prefix); r.code != exitFailed || !strings.Contains(r.err, want) {
+			t.Errorf("%s: got %+v, want %q", prefix, r, want)
 		}
 	}
 }
@@ -145,7 +169,7 @@ func TestLoadSample(t *testing.T) {
 	if _, err := loadSample(t.Context(), conn, &out); err != nil || len(f.nodes)+len(f.edges) != records {
 		t.Errorf("the second time: %v, %d records, before %d", err, len(f.nodes)+len(f.edges), records)
 	}
-	f.refusing("GetEdges", status.Error(codes.Internal, "broken"))
+	f.refusing("Export", status.Error(codes.Internal, "broken"))
 	if _, err := loadSample(t.Context(), conn, &out); err == nil || !strings.Contains(err.Error(), "show the sample") {
 		t.Errorf("got %v", err)
 	}

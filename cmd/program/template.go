@@ -32,6 +32,7 @@ func (p *program) newTemplateCreateCommand() *cobra.Command {
 		flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.StringVarP(&file, "file", "f", "", "JSON file with the template; - is standard input; cannot be combined with the other flags")
+			_ = cmd.MarkFlagFilename("file")
 			f.StringVar(&t.Name, "name", "", "name of the template")
 			f.StringVar(&t.TemplateText, "text", "", "the text; - reads standard input")
 			f.StringVar(&t.Version, "template-version", "", "MAJOR.MINOR.PATCH; the server's default is 1.0.0")
@@ -51,6 +52,9 @@ func (p *program) newTemplateCreateCommand() *cobra.Command {
 			}
 			for _, v := range variables {
 				t.Variables = append(t.Variables, &pb.VariableSpec{Name: v, Required: true})
+			}
+			if err := c.resolveNodeIDs(ctx, &parent); err != nil {
+				return err
 			}
 			if parent != "" {
 				t.Metadata = map[string]string{"parent_id": parent}
@@ -88,6 +92,9 @@ func (p *program) newTemplateGetCommand() *cobra.Command {
 		use: "get ID", short: "Show a template", args: cobra.ExactArgs(1),
 		example: "  memory-graph template get 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e",
 		run: func(ctx context.Context, c *call, args []string) error {
+			if err := c.resolveNodeIDs(ctx, &args[0]); err != nil {
+				return err
+			}
 			n, err := c.graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: args[0]})
 			if err != nil {
 				return err
@@ -114,6 +121,9 @@ func (p *program) newTemplateInstantiateCommand() *cobra.Command {
 		},
 		run: func(ctx context.Context, c *call, args []string) (err error) {
 			if req.VariableValues, err = parsePairs("var", values); err != nil {
+				return err
+			}
+			if err := c.resolveNodeIDs(ctx, &args[0]); err != nil {
 				return err
 			}
 			req.TemplateId = args[0]

@@ -69,10 +69,10 @@ func TestVerbs(t *testing.T) {
 func TestQueryRequest(t *testing.T) {
 	f := startFake(t)
 	f.must(t, "query", "--session", "s", "--type", "response", "--after", "2026-03-01", "--before", "2026-03-01T10:00:00+01:00", "--limit", "7", "--offset", "3",
-		"--filter", "model=gpt=4", "--filter", "latency_ms>5", "--filter", "metadata.k=")
+		"--filter", "model=gpt=4", "--filter", "latency_ms>5", "--filter", "custom.k=")
 	session, nodeType := "s", pb.NodeType_NODE_TYPE_RESPONSE
 	want := &pb.QueryRequest{SessionId: &session, NodeType: &nodeType, Limit: 7, Offset: 3,
-		Filters: map[string]string{"model": "gpt=4", "latency_ms>": "5", "metadata.k": ""}}
+		Filters: map[string]string{"model": "gpt=4", "latency_ms>": "5", "custom.k": ""}}
 	times := &pb.QueryRequest{}
 	if err := protojson.Unmarshal([]byte(`{"after":"2026-03-01T00:00:00Z","before":"2026-03-01T09:00:00Z"}`), times); err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -80,10 +81,13 @@ func summary(n *pb.Node) string {
 // noText is shown for an empty response, such as one that only calls tools.
 const noText = "(no text)"
 
-// SessionState returns "active" or "closed".
+// SessionState returns "active", "closed" or "archived". The server marks an archived session only by a metadata key.
 func SessionState(s *pb.Session) string {
 	if s.GetIsActive() {
 		return "active"
+	}
+	if s.GetMetadata()[graph.ArchiveKey] != "" {
+		return "archived"
 	}
 	return "closed"
 }

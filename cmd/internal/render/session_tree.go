@@ -3,9 +3,10 @@ package render
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
-	"sync"
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -15,15 +16,15 @@ import (
 const (
 	// maxTreeNodes bounds the nodes that one tree holds in memory.
 	maxTreeNodes = 100_000
-	// PageSize is the number of items that a paged request asks for. edgeWorkers is the number of concurrent GetEdges
-	// calls.
-	PageSize    = 1000
-	edgeWorkers = 8
+	// PageSize is the number of items that a paged request asks for.
+	PageSize = 1000
 )
 
 // A SessionTree is a session with everything that `session show` prints.
 type SessionTree struct {
 	session *pb.Session
+	// archived means that the content of the session is in the vault, not in the graph.
+	archived bool
 	// nodes are the prompts, responses and tool invocations, oldest first.
 	nodes []*pb.Node
 	// edges lead from prompts and responses to agents, templates and references. The key is the source node's id.
@@ -32,92 +33,55 @@ type SessionTree struct {
 	related map[string]*pb.Node
 }
 
-// FetchSessionTree reads a session from the server. Each record names its parent, so edges are needed only for agents,
-// templates and references: one call per prompt and response.
-func FetchSessionTree(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id string) (*SessionTree, error) {
+// FetchSessionTree reads a session as one export, which is a consistent snapshot of its nodes and edges.
+func FetchSessionTree(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient,
+	transfer graphgrpc.GraphTransferServiceClient, id string,
+) (*SessionTree, error) {
 	session, err := graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := transfer.Export(ctx, &pb.ExportRequest{SessionIds: []string{session.GetId()}})
+	if err != nil {
+		return nil, err
+	}
 	s := &SessionTree{session: session, edges: make(map[string][]*pb.Edge), related: make(map[string]*pb.Node)}
-	req := &pb.QueryRequest{SessionId: &id, Limit: PageSize, SkipTotal: true}
 	for {
-		page, err := graph.Query(ctx, req)
+		part, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
+		}
 		if err != nil {
 			return nil, err
 		}
-		for _, n := range page.GetNodes() {
-			if n.GetType() != pb.NodeType_NODE_TYPE_SESSION {
-				s.nodes = append(s.nodes, n)
-			}
-		}
+		s.add(part)
 		if len(s.nodes) > maxTreeNodes {
 			return nil, fmt.Errorf("session %s has more than %d nodes; stream it with: "+
 				"memory-graph query --session %s --stream", id, maxTreeNodes, id)
 		}
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
-			break
-		}
 	}
-	slices.Reverse(s.nodes)
-	if err := s.fetchEdges(ctx, graph); err != nil {
-		return nil, err
-	}
+	// An export is in creation order, which breaks the ties.
+	slices.SortStableFunc(s.nodes, func(a, b *pb.Node) int { return nodeTime(a).AsTime().Compare(nodeTime(b).AsTime()) })
 	return s, s.fetchRelated(ctx, graph)
 }
 
-// fetchEdges reads the edges of all prompts and responses, edgeWorkers at a time.
-func (s *SessionTree) fetchEdges(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var (
-		workers sync.WaitGroup
-		mu      sync.Mutex // guards s.edges
-		work    = make(chan string)
-	)
-	for range edgeWorkers {
-		workers.Go(func() {
-			for id := range work {
-				edges, err := shownEdges(ctx, graph, id)
-				if err != nil {
-					cancel(err)
-					continue
-				}
-				mu.Lock()
-				s.edges[id] = edges
-				mu.Unlock()
-			}
-		})
+// add keeps what the tree shows. Each record names its parent, so edges are needed only for agents, templates and
+// references.
+func (s *SessionTree) add(part *pb.ExportResponse) {
+	s.archived = s.archived || part.GetSessionsArchived() > 0
+	for _, n := range part.GetNodes() {
+		switch n.GetType() {
+		case pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE, pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
+			s.nodes = append(s.nodes, n)
+		}
 	}
-	for _, n := range s.nodes {
-		if n.GetType() == pb.NodeType_NODE_TYPE_TOOL_INVOCATION || ctx.Err() != nil {
-			continue
-		}
-		work <- n.GetId()
-	}
-	close(work)
-	workers.Wait()
-	return context.Cause(ctx)
-}
-
-// shownEdges returns those outgoing edges of a node that the tree shows.
-func shownEdges(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, id string) ([]*pb.Edge, error) {
-	var edges []*pb.Edge
-	req := &pb.GetEdgesRequest{NodeId: id, PageSize: PageSize}
-	for {
-		page, err := graph.GetEdges(ctx, req)
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range page.GetEdges() {
-			switch e.GetType() {
-			case pb.EdgeType_EDGE_TYPE_HANDLED_BY, pb.EdgeType_EDGE_TYPE_INSTANTIATES,
-				pb.EdgeType_EDGE_TYPE_TRANSFERS_TO, pb.EdgeType_EDGE_TYPE_REFERENCES:
-				edges = append(edges, e)
-			}
-		}
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
-			return edges, nil
+	for _, e := range part.GetEdges() {
+		switch e.GetType() {
+		case pb.EdgeType_EDGE_TYPE_HANDLED_BY, pb.EdgeType_EDGE_TYPE_INSTANTIATES,
+			pb.EdgeType_EDGE_TYPE_TRANSFERS_TO, pb.EdgeType_EDGE_TYPE_REFERENCES:
+			s.edges[e.GetFromNodeId()] = append(s.edges[e.GetFromNodeId()], e)
 		}
 	}
 }
@@ -126,6 +90,9 @@ func (s *SessionTree) fetchRelated(ctx context.Context, graph graphgrpc.MemoryGr
 	var ids []string
 	seen := make(map[string]bool)
 	for _, n := range s.nodes {
+		if n.GetType() == pb.NodeType_NODE_TYPE_TOOL_INVOCATION {
+			delete(s.edges, n.GetId()) // the tree does not show them
+		}
 		for _, e := range s.edges[n.GetId()] {
 			if !seen[e.GetToNodeId()] {
 				seen[e.GetToNodeId()] = true
@@ -218,11 +185,13 @@ type SessionDocument struct {
 	Edges   json.RawMessage `json:"edges"`
 	Related json.RawMessage `json:"related"`
 	Totals  Totals          `json:"totals"`
+	// Archived means that Nodes is empty because the content is in the vault.
+	Archived bool `json:"archived,omitempty"`
 }
 
 // NewSessionDocument returns the JSON form of a session tree.
 func NewSessionDocument(s *SessionTree) (SessionDocument, error) {
-	d := SessionDocument{Totals: s.totals()}
+	d := SessionDocument{Totals: s.totals(), Archived: s.archived}
 	var err error
 	if d.Session, err = Marshal(s.session); err != nil {
 		return d, err

@@ -41,6 +41,10 @@ func DrawSessionTree(s *SessionTree, o TreeOptions) string {
 	if m := s.session.GetMetadata(); len(m) > 0 {
 		d.lines = append(d.lines, Truncate(oneLine(metadataLine(m)), d.Width))
 	}
+	if s.archived {
+		return strings.Join(append(d.lines, "└─ the content is in the vault; restore it with: memory-graph archive restore "+
+			Sanitize(s.session.GetId())), "\n")
+	}
 	roots := buildTree(s.nodes)
 	for i, r := range roots {
 		d.draw(r, "", i == len(roots)-1)

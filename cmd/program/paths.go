@@ -1,0 +1,93 @@
+package program
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+)
+
+// expandPath replaces a leading ~, ~USER or $HOME with the home directory. No shell does that for a configuration file,
+// an environment file or --flag=~/path.
+//
+// Earlier releases took such a path literally, so data may be in a directory named ~. That directory stays in use:
+// switching to the home directory would start an empty server.
+func (p *program) expandPath(path string) (string, error) {
+	if strings.HasPrefix(path, "file://") {
+		return p.expandFileURL(path)
+	}
+	first, rest, nested := strings.Cut(filepath.ToSlash(path), "/")
+	if !namesHome(first) {
+		return path, nil
+	}
+	home, err := p.homeDirectory(first)
+	expanded, literal := filepath.Join(home, rest), "./"+path
+	switch {
+	case err != nil && (exists(literal) || !nested && first != "~" && first[0] == '~'):
+		return literal, nil // a file name such as ~draft.json
+	case err != nil:
+		return "", fmt.Errorf("expand %s: %w; use an absolute path", path, err)
+	case !exists(literal):
+		return expanded, nil
+	case exists(expanded):
+		return "", fmt.Errorf("%s is ambiguous: both %s and %s exist; name one of them", path, expanded, literal)
+	}
+	fmt.Fprintln(p.stderr, render.Sanitize(fmt.Sprintf(
+		"warning: using the existing %s in the working directory; move it to %s to use the home directory", literal, expanded)))
+	return literal, nil
+}
+
+// expandFileURL expands the home directory in file://~/path, and returns any other value unchanged.
+func (p *program) expandFileURL(s string) (string, error) {
+	path, isFile := strings.CutPrefix(s, "file://")
+	first, rest, _ := strings.Cut(path, "/")
+	if !isFile || !namesHome(first) {
+		return s, nil
+	}
+	home, err := p.homeDirectory(first)
+	if err != nil {
+		return "", fmt.Errorf("expand %s: %w; use an absolute path", s, err)
+	}
+	return strings.TrimSuffix(fileURL(home), "/") + "/" + rest, nil
+}
+
+// fileURL returns the URL of an absolute path.
+func fileURL(path string) string {
+	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(path)}).String()
+}
+
+func namesHome(element string) bool {
+	return strings.HasPrefix(element, "~") || element == "$HOME" || element == "${HOME}"
+}
+
+// homeDirectory resolves a path element for which namesHome is true.
+func (p *program) homeDirectory(element string) (string, error) {
+	lookup := user.Current
+	if name, ok := strings.CutPrefix(element, "~"); ok && name != "" {
+		lookup = func() (*user.User, error) { return user.Lookup(name) }
+	} else if home := p.getenv("HOME"); home != "" {
+		return home, nil
+	}
+	u, err := lookup()
+	if err != nil {
+		return "", err
+	}
+	if u.HomeDir == "" {
+		return "", fmt.Errorf("user %s has no home directory", u.Username)
+	}
+	return u.HomeDir, nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}

@@ -1,0 +1,97 @@
+package program
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+const day = 24 * time.Hour
+
+var daysOrWeeks = regexp.MustCompile(`[0-9.]+[dw]`)
+
+// parseDuration is [time.ParseDuration] with two more units: d is 24 hours and w is 7 days.
+func parseDuration(s string) (time.Duration, error) {
+	d, err := time.ParseDuration(daysOrWeeks.ReplaceAllStringFunc(strings.TrimSpace(s), func(term string) string {
+		n, err := strconv.ParseFloat(term[:len(term)-1], 64)
+		if err != nil {
+			return term
+		}
+		if strings.HasSuffix(term, "w") {
+			n *= 7
+		}
+		return strconv.FormatFloat(n*24, 'f', -1, 64) + "h"
+	}))
+	if err != nil {
+		return 0, fmt.Errorf("invalid duration %q: want a number with a unit, such as 500ms, 30s, 90m, 12h, 7d or 2w, up to 292 years", s)
+	}
+	return d, nil
+}
+
+// parseAbsoluteTime reads a date, optionally followed by T or a space, a time of day and a zone (default UTC). unit is
+// the smallest unit that s spells out: a day, a minute or a second, or 0 if s has a fraction of a second.
+func parseAbsoluteTime(s string) (t time.Time, unit time.Duration, ok bool) {
+	s = strings.Replace(strings.ToUpper(strings.TrimSpace(s)), " ", "T", 1)
+	if t, err := time.Parse(time.DateOnly, s); err == nil {
+		return t, day, true
+	}
+	for clock, unit := range map[string]time.Duration{"T15:04:05": time.Second, "T15:04": time.Minute} {
+		for _, zone := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC", ""} {
+			if t, err := time.Parse(time.DateOnly+clock+zone, s); err == nil {
+				if strings.ContainsAny(s, ".,") {
+					unit = 0
+				}
+				return t, unit, true
+			}
+		}
+	}
+	return time.Time{}, 0, false
+}
+
+// parseTime reads an absolute time, or a duration before now. It returns nil for an empty value.
+func parseTime(flag, s string, now time.Time) (*timestamppb.Timestamp, error) {
+	if s == "" {
+		return nil, nil
+	}
+	if t, _, ok := parseAbsoluteTime(s); ok {
+		return timestamppb.New(t), nil
+	}
+	if ago, err := parseDuration(s); err == nil && ago >= 0 {
+		return timestamppb.New(now.Add(-ago)), nil
+	}
+	return nil, usagef(`--%s %q: want RFC 3339 such as 2026-03-01T09:00:00Z, "2026-03-01 09:00:00Z", a date, or a duration ago such as 90m or 7d`, flag, s)
+}
+
+// parseTimeRange reads the inclusive bounds --after and --before, and refuses a range that cannot contain anything.
+//
+// Equal bounds select the whole day, minute or second that they spell out. Tables truncate times to the second, so
+// --before in their form includes that whole second, and with it the row that it was copied from.
+func parseTimeRange(afterFlag, beforeFlag string, now time.Time) (after, before *timestamppb.Timestamp, err error) {
+	if after, err = parseTime("after", afterFlag, now); err != nil {
+		return nil, nil, err
+	}
+	if before, err = parseTime("before", beforeFlag, now); err != nil || before == nil {
+		return after, nil, err
+	}
+	equal := after != nil && after.AsTime().Equal(before.AsTime())
+	end, unit, absolute := parseAbsoluteTime(beforeFlag)
+	if unit > 0 && (equal || unit == time.Second && strings.Contains(beforeFlag, " ")) {
+		before = timestamppb.New(end.Add(unit - 1))
+	}
+	if after != nil && after.AsTime().After(before.AsTime()) || equal && !absolute {
+		return nil, nil, usagef("the time range is empty: --after %s (%s) must be earlier than --before %s (%s)",
+			afterFlag, after.AsTime().Format(time.RFC3339), beforeFlag, before.AsTime().Format(time.RFC3339))
+	}
+	return after, before, nil
+}
+
+// warnIfFuture explains an empty result in advance. It is not an error, because imported records can have any time.
+func (p *program) warnIfFuture(flag string, from *timestamppb.Timestamp) {
+	if from != nil && from.AsTime().After(p.now()) {
+		fmt.Fprintf(p.stderr, "warning: --%s %s is in the future; a time without a zone is UTC\n", flag, from.AsTime().Format(time.RFC3339))
+	}
+}
