@@ -158,17 +158,17 @@ var layers = []layer{
 		modules: []string{protobuf, grpcModule, googleRPC, raft, hclog},
 	},
 	{dir: "jepsen/sim/replay", modules: []string{wazero}},
-	// Leaf packages that every layer may import.
-	{dir: sharedPackages, forbidden: impure},
+	// A leaf package that every layer may import.
+	{dir: textfile, forbidden: impure},
 	{dir: "deploy"},
 	{dir: "docs"},
 	{dir: "."},
 }
 
 const (
-	sharedPackages = "internal"
-	logMessages    = "proto/llm/memory/graph/log"
-	peerMessages   = "proto/llm/memory/graph/peer"
+	textfile     = "graph/textfile"
+	logMessages  = "proto/llm/memory/graph/log"
+	peerMessages = "proto/llm/memory/graph/peer"
 )
 
 // Additional imports that tests may use; all of jepsen counts as tests. The black-box tests of the upper layers start the
@@ -237,7 +237,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			t.Errorf("%s belongs to no layer", f.name)
 			continue
 		}
-		dirs := slices.Concat(r.dirs, []string{sharedPackages})
+		dirs := slices.Concat(r.dirs, []string{textfile})
 		if f.test {
 			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir})
 		}

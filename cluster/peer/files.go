@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
 // Files are an operator's own certificates, PEM all of them.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 )

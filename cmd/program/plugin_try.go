@@ -18,7 +18,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/plugintest"

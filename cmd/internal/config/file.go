@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
 // maxConfigBytes bounds the size of the configuration file.

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
 // newSecretBytes is the number of random bytes in a new secret.

@@ -16,7 +16,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 )
 
 // ErrInvalid is the kind of errors about modules that no sandbox runs: their form or their manifest is wrong.
