@@ -106,13 +106,13 @@ race: build ## run the race detector on every package whose tests work in their 
 
 lint: check-format check-modules check-gen check-vet check-lint check-api check-tools ## check format, modules, generated code, vet, staticcheck and the released Go API
 
-check: ## run what CI runs: lint, the tests with RACE=1, and two fault runs
+check: ## run what CI runs: lint, the tests with RACE=1, and two fault cells
 	$(MAKE) lint
 	$(MAKE) test RACE=1
 	$(MAKE) jepsen-short
 	@echo 'make check: passed'
 
-check-long: check-wasm check-install test-tools cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: slow tests, coverage, upgrade, faults, replay, fuzzing (about an hour, as root)
+check-long: check-wasm check-install test-tools cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: slow tests, coverage, all race tests, go install, upgrade, faults, replay, fuzzing (as root)
 	$(MAKE) jepsen-seeded ARGS='-bugs S9'
 	@echo 'make check-long: passed'
 

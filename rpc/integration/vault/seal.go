@@ -38,9 +38,9 @@ func Seal(ctx context.Context, folder string, keys archive.Keys, export Export) 
 	return s, err
 }
 
-// ReadBack fetches an archive by a request of its own, opens it and compares it with what was to be stored: only when it answers nil
-// may what was archived be removed elsewhere. What it reads is also written to check, which may be nil; so a caller can compare the graph
-// in it, not only the digest.
+// ReadBack downloads an archive, decrypts it and compares it with the expected manifest. The archived data may be deleted
+// elsewhere only after it has returned nil. It also copies the plaintext to check, if that is not nil, so that the caller
+// can compare the records and not only the digest.
 func ReadBack(ctx context.Context, v Vault, id string, want archive.Manifest, keys archive.Keys, check io.Writer) (err error) {
 	m, payload, err := v.Open(ctx, id)
 	if err != nil {
