@@ -306,8 +306,9 @@ func TestAClusterOfOne(t *testing.T) {
 }
 
 func TestErrorsOfMembersSayWhatToDo(t *testing.T) {
-	for _, reason := range []string{"QUORUM_AT_RISK", "MEMBER_UNREACHABLE", "UNKNOWN_MEMBER", "MEMBER_STATE", "CHANGE_UNDER_WAY", "NO_LEADER"} {
-		if memberAdvice(reason) == "" {
+	for _, reason := range []string{"QUORUM_AT_RISK", "MEMBER_UNREACHABLE", "UNKNOWN_MEMBER", "MEMBER_STATE", "CHANGE_UNDER_WAY", "NO_LEADER",
+		"NO_VAULT", "VAULT_UNAVAILABLE", "REGISTRY_UNAVAILABLE"} {
+		if reasonAdvice(reason) == "" {
 			t.Errorf("no advice about %s", reason)
 		}
 	}

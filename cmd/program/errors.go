@@ -54,7 +54,8 @@ func detail(d any) string {
 	switch d := d.(type) {
 	case *errdetails.BadRequest:
 		for _, v := range d.GetFieldViolations() {
-			fmt.Fprintf(&b, "\n  %s: %s", render.Sanitize(v.GetField()), render.Sanitize(v.GetDescription()))
+			description := strings.TrimPrefix(v.GetDescription(), v.GetField()+": ")
+			fmt.Fprintf(&b, "\n  %s: %s", render.Sanitize(v.GetField()), render.Sanitize(description))
 		}
 	case *errdetails.ErrorInfo:
 		fmt.Fprintf(&b, "\n  reason: %s", render.Sanitize(d.GetReason()))
@@ -100,8 +101,8 @@ func exhausted(reason string) string {
 	}
 }
 
-// memberAdvice is what to do when something was not done with a member.
-func memberAdvice(reason string) string {
+// reasonAdvice is the next step for a reason code, or "" if the status code decides it.
+func reasonAdvice(reason string) string {
 	switch reason {
 	case "QUORUM_AT_RISK", "MEMBER_UNREACHABLE":
 		return "check the cluster with: memory-graph cluster health"
@@ -125,6 +126,12 @@ func memberAdvice(reason string) string {
 		return "list the jobs with: memory-graph cluster jobs; a job without a mode cannot be paused"
 	case "JOB_CHANGED":
 		return "it was changed concurrently; see its current state with: memory-graph cluster jobs"
+	case "NO_VAULT":
+		return "restart the server with --vault-url (docs/ARCHIVES.md)"
+	case "VAULT_UNAVAILABLE":
+		return "the server cannot reach its vault; see the server's log"
+	case "REGISTRY_UNAVAILABLE":
+		return "the server cannot reach its registry; see: memory-graph registry status"
 	case "NO_LEADER":
 		return "check the voters with: memory-graph cluster health"
 	}
@@ -133,7 +140,7 @@ func memberAdvice(reason string) string {
 
 // advice is what to do about an error of that kind.
 func advice(s *status.Status) string {
-	if next := memberAdvice(reasonOf(s)); next != "" {
+	if next := reasonAdvice(reasonOf(s)); next != "" {
 		return next
 	}
 	switch s.Code() {

@@ -203,9 +203,9 @@ func TestANodeThatWaitsForOthersSaysSo(t *testing.T) {
 		return r.code == exitFailed && strings.Contains(r.out, "waiting for 2 nodes to bootstrap a cluster, 1 found")
 	})
 	for _, line := range []string{"session list", "session create", "cluster transfer-leader"} {
-		eventually(t, line+" says that nobody leads", func() bool {
+		eventually(t, line+" reports that there is no leader", func() bool {
 			r := execute(t, "", append(strings.Fields(line), "--timeout", "3s", "--address", api)...)
-			return r.code == exitFailed && (strings.Contains(r.err, "nobody leads") || strings.Contains(r.err, "no leader"))
+			return r.code == exitFailed && strings.Contains(r.err, "no leader")
 		})
 	}
 	stop()

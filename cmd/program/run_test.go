@@ -172,11 +172,19 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The server starts a description with its field, which must not be printed twice.
+	prefixed, err := status.New(codes.InvalidArgument, "bad limit").WithDetails(&errdetails.BadRequest{
+		FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: "limit", Description: "limit: at most 10000"}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	tests := []struct {
 		refusal error
 		want    []string
 	}{
 		{detailed.Err(), []string{"bad limit (InvalidArgument)", "limit: at most 10000", "reason: LIMIT", "retry after: 2s", "resource: Session s-1"}},
+		{prefixed.Err(), []string{"\n  limit: at most 10000"}},
 		{status.Error(codes.NotFound, "\x1b[31mgone"), []string{`\x1b[31mgone (NotFound)`, "session list"}},
 		{status.Error(codes.AlreadyExists, "x"), []string{"node get"}},
 		{status.Error(codes.Aborted, "x"), []string{"repeat the change"}},

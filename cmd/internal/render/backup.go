@@ -57,6 +57,6 @@ func VerificationText(v BackupVerification) string {
 		return text + fmt.Sprintf("%s: %s: increment, revisions %d to %d, up to %s, %d commands",
 			Sanitize(v.File), word, v.After+1, v.Revision, v.Instant, v.Commands)
 	}
-	return text + fmt.Sprintf("%s: %s: full backup of revision %d, of %s: %d nodes, %d edges, %d events, %d outcomes",
+	return text + fmt.Sprintf("%s: %s: full backup of revision %d, at %s: %d nodes, %d edges, %d events, %d idempotency records",
 		Sanitize(v.File), word, v.Revision, v.Instant, v.Rows.Nodes, v.Rows.Edges, v.Rows.Events, v.Rows.Outcomes)
 }
