@@ -43,6 +43,7 @@ func TestProcess(t *testing.T) {
 		{"a restart keeps everything", restartKeepsEverything},
 		{"raft is measured", raftIsMeasured},
 		{"files are private", filesArePrivate},
+		{"idle connections leave files for the store", idleConnectionsLeaveFilesForTheStore},
 		{"two servers", twoServers},
 		{"a second signal stops at once", secondSignal},
 		{"an interrupt stops while calls run", interruptDrains},

@@ -4,6 +4,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -112,7 +113,7 @@ func (o pebbleOptions) pebble(fs vfs.FS) *pebble.Options {
 		L0StopWritesThreshold:       stopWritesFiles,
 		LBaseMaxBytes:               baseBytes,
 		BytesPerSync:                bytesPerSync,
-		MaxOpenFiles:                maxOpenFiles,
+		MaxOpenFiles:                cmp.Or(o.MaxOpenFiles, maxOpenFiles),
 		FormatMajorVersion:          pebbleFormat,
 		ReadOnly:                    o.readOnly,
 		Logger:                      pebbleLogger{o.Options},

@@ -23,6 +23,8 @@ type Options struct {
 	// MemTableBytes is the size of each of the two memtables; 0 means DefaultMemTableBytes. It bounds what a crash
 	// loses, and so what Raft must replay.
 	MemTableBytes uint64
+	// MaxOpenFiles is about how many tables each generation of the store keeps open, at least 64; 0 means 4096.
+	MaxOpenFiles int
 	// OnMessage receives the engine's log messages, such as flushes and compactions. It must not block and may be nil.
 	OnMessage func(text string)
 	// OnError receives failures, mainly from background work: a failed write or sync, a corrupt file. A failure may be

@@ -1,5 +1,6 @@
-// Package process holds the operating-system specifics of running a server and its child processes: the umask,
-// process groups and the parent-death signal. Each function does nothing on a system that lacks the feature.
+// Package process holds the operating-system specifics of running a server and its child processes: the umask, the
+// limit on open files, process groups and the parent-death signal. Each function does nothing on a system
+// that lacks the feature.
 package process
 
 import "time"

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/net/netutil"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
@@ -21,6 +22,8 @@ type listeners struct {
 	config       *config.Config
 	api, metrics net.Listener
 	released     bool
+	// maxMetrics bounds the open connections of the metrics port.
+	maxMetrics int
 }
 
 // open opens both sockets or neither. A second call does nothing.
@@ -41,7 +44,7 @@ func (p *listeners) open() (err error) {
 // release transfers ownership of the sockets to the caller, which must close them.
 func (p *listeners) release() (api, metrics net.Listener) {
 	p.released = true
-	return p.api, p.metrics
+	return p.api, netutil.LimitListener(p.metrics, p.maxMetrics)
 }
 
 // close closes the sockets unless they were released.

@@ -67,12 +67,16 @@ func Run(ctx context.Context, cfg config.Config, opts Options) error {
 // run opens the parts of a server, serves, and closes them. Its defers, read backwards, are the shutdown sequence.
 func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure) (err error) {
 	logger := opts.Logger
+	files, err := newDescriptorBudget(process.OpenFileLimit(), cfg.Peers.Enabled())
+	if err != nil {
+		return err
+	}
 	raftMetrics, err := newRaftCollector()
 	if err != nil {
 		return err
 	}
 	counts := telemetry.NewNodeEvents()
-	ports := &listeners{config: cfg}
+	ports := &listeners{config: cfg, maxMetrics: files.metrics}
 	defer closing(&err, ports.close)
 	plugins := &pluginRuntime{config: cfg, compiledIn: opts.Plugins, logger: logger.Named("plugins")}
 	defer closing(&err, plugins.close)
@@ -86,7 +90,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	}
 	admin := nodeapi.NewAdmin(cfg.Version, cfg.Retention(), jobs)
 	nodeConfig := cfg.Node(logger, failed.report)
-	nodeConfig.Events = eventCounters(counts)
+	nodeConfig.Events, nodeConfig.Store.MaxOpenFiles = eventCounters(counts), files.tables
 	node, err := cluster.Open(peers.configure(nodeConfig, admin, jobs, plugins))
 	if err != nil {
 		return err
@@ -105,6 +109,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	api := apiConfig(cfg, node, plugins, jobs, logger)
 	api.Cluster, api.Members = admin.Forwarding(), memberMetrics(node, peers.certificateExpiry)
 	api.Events, api.Awaits = counts, peers.awaitsVote
+	files.limitClients(&api, logger)
 	if api.Tracing, err = openTracing(ctx, cfg, api.NodeID, logger); err != nil {
 		return err
 	}

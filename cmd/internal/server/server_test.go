@@ -201,7 +201,7 @@ func TestPortThatFailsEndsTheServer(t *testing.T) {
 		}
 		s := openServer(t)
 		err := supervise(t.Context(), func(ctx context.Context, failed *failure) error {
-			running := startAcceptLoops(s, &listeners{api: opened[0], metrics: opened[1]}, failed)
+			running := startAcceptLoops(s, &listeners{api: opened[0], metrics: opened[1], maxMetrics: maxMetricsConnections}, failed)
 			<-ctx.Done()
 			running.shutDown(hclog.NewNullLogger(), failed)
 			running.wait()
@@ -225,7 +225,7 @@ func TestFailedServerAnswersCallsInFlight(t *testing.T) {
 	}
 	failed := &failure{}
 	failed.ctx, failed.report = context.WithCancelCause(t.Context())
-	running := startAcceptLoops(openServer(t), &listeners{api: opened[0], metrics: opened[1]}, failed)
+	running := startAcceptLoops(openServer(t), &listeners{api: opened[0], metrics: opened[1], maxMetrics: maxMetricsConnections}, failed)
 	running.failedDrainTimeout = time.Minute
 
 	conn, err := grpc.NewClient("passthrough:///"+opened[0].Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
