@@ -34,12 +34,15 @@ const (
 	Quarantined
 	// Removed: this node is no longer a member and receives no updates. Use another node.
 	Removed
+	// ClusterMismatch: this node was restored as a new cluster, and a node that it should join belongs to another one.
+	// It refuses writes until an operator has resolved that.
+	ClusterMismatch
 )
 
 // Error makes a Kind usable as the target of errors.Is.
 func (k Kind) Error() string {
 	return [...]string{"", "no leader", "overloaded", "stopping", "interrupted", "disk full", "node has failed",
-		"node is quarantined", "node was removed"}[k]
+		"node is quarantined", "node was removed", "cluster id mismatch"}[k]
 }
 
 // Error is the error of a write or read that did not complete.

@@ -20,6 +20,7 @@ type health struct {
 	quarantine *quarantine
 	serving    *servingState
 	contact    *leaderContact
+	joinCheck  joinCheck
 }
 
 func newHealth(base *raftNode, life *lifecycle, queue *queue) *health {

@@ -33,7 +33,8 @@ type Gossip interface {
 	Departed() []gossip.Member
 	// Elsewhere returns the peer address of another process that claims this node's id, or "".
 	Elsewhere() string
-	// Unjoined returns why a node that should be joined could not be reached, or nil.
+	// Unjoined returns why a node that should be joined could not be reached, or nil. The error has a method
+	// Untried before the first attempt, and a method OtherCluster if the node belongs to another cluster.
 	Unjoined() error
 	// Address returns this node's gossip address. Join makes one attempt to join another node's.
 	Address() string
@@ -171,6 +172,7 @@ func (m *Members) Start(n *Node, g Gossip) error {
 			return fmt.Errorf("members: %w", err)
 		}
 	}
+	w.beginJoinCheck()
 	ctx, stop := context.WithCancel(context.Background())
 	w.stop = stop
 	m.running.Store(w)
@@ -252,6 +254,7 @@ func (w *memberRunner) syncWithGossip(ctx context.Context) {
 		w.updateAddresses()
 		w.publish()
 		w.checkMembership()
+		w.updateJoinCheck()
 		select {
 		case <-ctx.Done():
 			return

@@ -64,6 +64,9 @@ func (n *Node) Propose(ctx context.Context, command []byte) (fsm.Result, error) 
 	if err := n.health.space.Refusal(); err != nil {
 		return fsm.Result{}, definite(NoRoom, err)
 	}
+	if err := n.health.joinCheck.wait(ctx, n.life.done); err != nil {
+		return fsm.Result{}, err
+	}
 	return n.writes.submit(ctx, command)
 }
 

@@ -166,7 +166,12 @@ func (n *Node) WaitReady(ctx context.Context) error { return n.Barrier(ctx, 0) }
 
 // Ready returns nil if this node serves reads and, unless Limit says otherwise, writes. Otherwise it returns an
 // [*Error] with the reason. A follower is ready if it knows the leader and has recently applied a read index.
-func (n *Node) Ready() error { return n.reads.ready() }
+func (n *Node) Ready() error {
+	if err := n.reads.ready(); err != nil {
+		return err
+	}
+	return n.health.joinCheck.refusal()
+}
 
 // ready implements [Node.Ready].
 func (r *readPath) ready() error {

@@ -167,6 +167,7 @@ func TestErrorsThatAreNoRefusals(t *testing.T) {
 		{&LogError{Kind: DiskReserve, NotProposed: true, Err: bad}, codes.ResourceExhausted, 30 * time.Second, "DISK_RESERVE", "true", false},
 		{&LogError{Kind: Quarantined, NotProposed: true, Err: bad}, codes.Unavailable, time.Second, "NODE_QUARANTINED", "true", false},
 		{&LogError{Kind: Removed, NotProposed: true, Err: bad}, codes.Unavailable, time.Second, "NODE_REMOVED", "true", false},
+		{&LogError{Kind: ClusterMismatch, NotProposed: true, Err: bad}, codes.Unavailable, time.Second, "CLUSTER_MISMATCH", "true", false},
 		{&LogError{Kind: Stopping, Err: bad}, codes.Unavailable, time.Second, "STOPPING", "false", false},
 		{&LogError{Kind: Interrupted, Err: context.DeadlineExceeded}, codes.DeadlineExceeded, 0, "DEADLINE_EXCEEDED", "false", false},
 		{context.Canceled, codes.Canceled, 0, "CANCELLED", "", false},

@@ -41,6 +41,8 @@ const (
 	Removed
 	// Interrupted means that the caller's context ended. Err wraps the context's error.
 	Interrupted
+	// ClusterMismatch means that this node was restored as a new cluster but is configured to join another one.
+	ClusterMismatch
 )
 
 // LogError says why the log returned no result.

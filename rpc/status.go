@@ -68,6 +68,8 @@ func logRow(k LogKind) statusRow {
 		return statusRow{codes.Unavailable, "NODE_QUARANTINED", time.Second}
 	case Removed:
 		return statusRow{codes.Unavailable, "NODE_REMOVED", time.Second}
+	case ClusterMismatch:
+		return statusRow{codes.Unavailable, "CLUSTER_MISMATCH", time.Second}
 	default:
 		panic("rpc: no code for a LogKind")
 	}

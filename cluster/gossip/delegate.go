@@ -47,7 +47,7 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 		delete(d.members, n.Name)
 		d.gossip().tellLocked()
 	}
-	return d.refuse(n.Name, "it belongs to cluster "+a.ClusterID+", not "+d.saying.ClusterID)
+	return d.refuse(n.Name, otherClusterText+a.ClusterID+", not "+d.saying.ClusterID)
 }
 
 // NotifyMerge ends a join between two clusters, before either hears of the other's members.
@@ -59,7 +59,7 @@ func (d *delegate) NotifyMerge(others []*memberlist.Node) error {
 			continue
 		}
 		if a, err := decode(n.Meta); err == nil && !d.gossip().oursLocked(a.Metadata) {
-			return d.refuse(n.Name, "it belongs to cluster "+a.ClusterID+", not "+d.saying.ClusterID)
+			return d.refuse(n.Name, otherClusterText+a.ClusterID+", not "+d.saying.ClusterID)
 		}
 	}
 	return nil

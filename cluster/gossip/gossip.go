@@ -249,7 +249,7 @@ func (g *Gossip) oursLocked(m Metadata) bool {
 	return m.ClusterID == "" || g.saying.ClusterID == "" || m.ClusterID == g.saying.ClusterID
 }
 
-// Changed is closed when Members or Departed may have changed since the call, and when Unjoined has become nil.
+// Changed is closed when Members or Departed may have changed since the call, and when Unjoined has changed.
 func (g *Gossip) Changed() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()

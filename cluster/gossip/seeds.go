@@ -37,14 +37,31 @@ func (g *Gossip) noteUnjoined(err error) (news bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	news = err != nil && (g.unjoined == nil || err.Error() != g.unjoined.Error())
-	if err == nil && g.unjoined != nil {
+	if news || err == nil && g.unjoined != nil {
 		g.tellLocked()
 	}
 	g.unjoined = err
 	return news
 }
 
-var errUntried = errors.New("no seed has been tried yet")
+var errUntried error = untriedError{}
+
+// An untriedError is what Unjoined returns until every seed has been tried once.
+type untriedError struct{}
+
+func (untriedError) Error() string { return "no seed has been tried yet" }
+
+// Untried identifies the error.
+func (untriedError) Untried() bool { return true }
+
+// otherClusterText is in the error with which the delegate refuses a node. memberlist passes on only the text.
+const otherClusterText = "it belongs to cluster "
+
+// An otherClusterError means that a seed answered for another cluster.
+type otherClusterError struct{ error }
+
+// OtherCluster identifies the error.
+func (otherClusterError) OtherCluster() bool { return true }
 
 // Unjoined says why the last of those could not be reached who should be there; nil when all could.
 func (g *Gossip) Unjoined() error {
@@ -63,6 +80,9 @@ func (refusedError) Refused() bool { return true }
 
 // worse is the error that says more of whether somebody is there, the later one of two that say the same.
 func worse(before, err error) error {
+	if _, other := before.(otherClusterError); other {
+		return before
+	}
 	if _, refused := err.(refusedError); refused && before != nil {
 		return before
 	}
@@ -129,6 +149,9 @@ func unwrapped(err error) error {
 	}
 	if strings.Contains(err.Error(), "no installed keys") {
 		return fmt.Errorf("%w (do both nodes have the same secret?)", err)
+	}
+	if strings.Contains(err.Error(), otherClusterText) {
+		return otherClusterError{err}
 	}
 	if strings.Contains(err.Error(), "connection refused") {
 		return refusedError{err}

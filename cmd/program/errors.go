@@ -112,6 +112,8 @@ func reasonAdvice(reason string) string {
 		return "another membership change is in progress; try again later"
 	case "NODE_QUARANTINED":
 		return "this node must be rebuilt (docs/CHECK.md); use another node with --address"
+	case "CLUSTER_MISMATCH":
+		return "restore a backup on one node only, and let the others join it (docs/BACKUP.md)"
 	case "NODE_REMOVED":
 		return "use another node with --address; this one can be stopped"
 	case "PLUGIN_MISSING", "PLUGIN_NOT_STARTED":

@@ -59,6 +59,8 @@ func logKind(k cluster.Kind) rpc.LogKind {
 		return rpc.Quarantined
 	case cluster.Removed:
 		return rpc.Removed
+	case cluster.ClusterMismatch:
+		return rpc.ClusterMismatch
 	case cluster.Interrupted:
 		return rpc.Interrupted
 	}

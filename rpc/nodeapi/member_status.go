@@ -214,11 +214,13 @@ func (a *localAdmin) fillLocalStatus(s cluster.Status, m *pb.ClusterMember, lead
 	if a.members == nil {
 		m.Address = "" // the Raft address of a single node is a placeholder that is never dialled
 	}
-	switch why := a.node.Unfit(); {
+	switch why, notReady := a.node.Unfit(), a.node.Ready(); {
 	case errors.Is(why, cluster.Quarantined):
 		m.Problem = quarantinedPrefix + errors.Unwrap(why).Error()
 	case why != nil:
 		m.Problem = errors.Unwrap(why).Error()
+	case errors.Is(notReady, cluster.ClusterMismatch):
+		m.Problem = errors.Unwrap(notReady).Error()
 	case s.Disk.Refusing:
 		m.Problem = "disk too full for writes"
 	case leader != "" && leader != s.NodeID && s.LastContact > maxLeaderSilence:

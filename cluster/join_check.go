@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+)
+
+// Every restore or recovery creates a new cluster. Restoring one backup on three machines and starting them with each
+// other in --join would therefore give three leaders whose data diverges. So a restored node that is still the only
+// member of its cluster accepts no writes until it has tried its --join addresses once, and none after one of them has
+// answered for another cluster. Only a second member or a restart lifts that: silence may be a partition.
+
+// joinCheck holds the result of that check. The zero value allows writes.
+type joinCheck struct {
+	mu sync.Mutex
+	// pending is open until the addresses have been tried once. It is nil if the check does not apply.
+	pending chan struct{}
+	// mismatch is why writes are refused, or nil.
+	mismatch error
+}
+
+// begin holds writes back until update has a result.
+func (c *joinCheck) begin() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending = make(chan struct{})
+}
+
+// update takes the number of members and the result of [Gossip.Unjoined]. It returns a mismatch that is new.
+func (c *joinCheck) update(members int, unjoined error) (mismatch error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	pending := c.pending
+	var untried interface{ Untried() bool }
+	var other interface{ OtherCluster() bool }
+	switch {
+	case pending == nil:
+		return nil
+	case members > 1:
+		c.pending, c.mismatch = nil, nil
+	case errors.As(unjoined, &untried):
+		return nil
+	case c.mismatch == nil && errors.As(unjoined, &other):
+		c.mismatch = definite(ClusterMismatch, fmt.Errorf("this node was restored or recovered as a new cluster, "+
+			"but --join reaches another (%v), so it accepts no writes. Restore on one node only: choose the cluster to keep, "+
+			"stop all nodes outside it, move their data directories away, and start them empty with --join. "+
+			"To run this node as a separate cluster, restart it without --join", unjoined))
+		mismatch = c.mismatch
+	}
+	select {
+	case <-pending:
+	default:
+		close(pending)
+	}
+	return mismatch
+}
+
+// refusal returns why writes are refused, or nil. It does not wait.
+func (c *joinCheck) refusal() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mismatch
+}
+
+// wait is like refusal, but first waits for the check to have a result.
+func (c *joinCheck) wait(ctx context.Context, closed <-chan struct{}) error {
+	c.mu.Lock()
+	pending := c.pending
+	c.mu.Unlock()
+	if pending == nil {
+		return nil
+	}
+	select {
+	case <-pending:
+		return c.refusal()
+	case <-ctx.Done():
+		return interrupted(ctx, true)
+	case <-closed:
+		return definite(Stopping, errClosed)
+	}
+}
+
+// beginJoinCheck starts the check on a node to which it applies. Only a restore or a recovery sets a base revision.
+func (w *memberRunner) beginJoinCheck() {
+	if n := w.node; w.config.Joins && n.machine.Store().System().Base > 0 && n.isSoleMember() {
+		n.health.joinCheck.begin()
+	}
+}
+
+// updateJoinCheck passes on what gossip has found, and logs a mismatch once.
+func (w *memberRunner) updateJoinCheck() {
+	if err := w.node.health.joinCheck.update(len(w.node.members().Servers), w.gossip.Unjoined()); err != nil {
+		w.node.logger.Error("refusing writes", "error", err)
+	}
+}
