@@ -149,6 +149,11 @@ func (p *program) bench(ctx context.Context, f bench.WorkloadOptions, output str
 		return usagef("--plugins is for a server that bench starts, and cannot be used with --address")
 	}
 	p.started = true
+	if strings.Contains(f.Address, ",") && !strings.HasPrefix(f.Workload, "etcd-") {
+		if err := p.checkSameCluster(ctx, f.Address); err != nil {
+			return err
+		}
+	}
 	report, err := p.benchRunner().Workload(ctx, f, args[1:])
 	if err != nil {
 		return err

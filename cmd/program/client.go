@@ -114,6 +114,9 @@ func (p *program) client(v verb) *cobra.Command {
 		}
 		p.started = true
 		defer func() { err = cmp.Or(err, conn.Close()) }()
+		if err := p.checkSameCluster(cmd.Context(), address); err != nil {
+			return err
+		}
 		ctx, cancel := c.context(cmd.Context())
 		defer cancel()
 		return v.run(ctx, &call{
