@@ -53,7 +53,9 @@ func (m models) put(k KnownModel, id string) {
 
 // Model tells of a model: what was heard in the last minutes, else what the registry says, else, marked as stale, what it said within
 // the last day.
-func (c *Client) Model(ctx context.Context, id string) (KnownModel, error) { return c.model(ctx, id, false) }
+func (c *Client) Model(ctx context.Context, id string) (KnownModel, error) {
+	return c.model(ctx, id, false)
+}
 
 // model is Model. If the registry has just accepted a request, a 404 needs no confirmation.
 func (c *Client) model(ctx context.Context, id string, justAccepted bool) (KnownModel, error) {
