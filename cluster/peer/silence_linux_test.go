@@ -35,7 +35,11 @@ func deafen(t *testing.T, c *net.TCPConn) {
 	}
 	nothing := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
 	//lint:ignore SA1019 what is to be used instead attaches to packet sockets alone
-	if controlled := raw.Control(func(fd uintptr) { err = syscall.AttachLsf(int(fd), nothing) }); err != nil || controlled != nil {
+	controlled := raw.Control(func(fd uintptr) { err = syscall.AttachLsf(int(fd), nothing) })
+	if errors.Is(err, syscall.EPERM) {
+		t.Skip("this kernel lets only a privileged process attach a filter to a TCP socket")
+	}
+	if err != nil || controlled != nil {
 		t.Fatal(err, controlled)
 	}
 }
