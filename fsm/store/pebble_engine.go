@@ -40,8 +40,6 @@ type pebbleEngine struct {
 	fs        vfs.FS
 	o         pebbleOptions
 	unflushed unflushedIDs // of the one who applies
-	dir       string
-	purge     purgeProgress
 }
 
 // openEngine opens the database in dir. fresh makes one where none is; else a missing one is damage.
@@ -64,7 +62,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 		}
 		return nil, fmt.Errorf("generation in %s: %w", dir, err)
 	}
-	return &pebbleEngine{db: db, fs: fs, o: o, unflushed: newUnflushedIDs(), dir: dir}, nil
+	return &pebbleEngine{db, fs, o, newUnflushedIDs()}, nil
 }
 
 // wrongOptions says what is wrong with the OPTIONS of a database. They have no checksum, and what Pebble makes sure of in them never
@@ -116,7 +114,6 @@ func (o pebbleOptions) pebble(fs vfs.FS) *pebble.Options {
 		LBaseMaxBytes:               baseBytes,
 		BytesPerSync:                bytesPerSync,
 		MaxOpenFiles:                cmp.Or(o.MaxOpenFiles, maxOpenFiles),
-		MaxManifestFileSize:         maxManifestBytes,
 		FormatMajorVersion:          pebbleFormat,
 		ReadOnly:                    o.readOnly,
 		Logger:                      pebbleLogger{o.Options},
