@@ -10,10 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestALeaderWhoseProcessHasEndedIsSucceededAtOnce, and not after a timeout: virtual time passes only while all goroutines
-// wait. Elections are randomised, and about one failover in 1,500 does wait for a timeout, so one of the ten may.
+// TestALeaderWhoseProcessHasEndedIsSucceededAtOnce, and not after timeouts: in a bubble time only passes where everybody waits.
 func TestALeaderWhoseProcessHasEndedIsSucceededAtOnce(t *testing.T) {
-	var slow []time.Duration
 	for range 5 {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTrio(t, 5, nil)
@@ -24,7 +22,7 @@ func TestALeaderWhoseProcessHasEndedIsSucceededAtOnce(t *testing.T) {
 				killed := time.Now()
 				c.leader(old)
 				if took := time.Since(killed); took >= LAN().Heartbeat {
-					slow = append(slow, took)
+					t.Errorf("another leads after %v", took)
 				}
 				for _, n := range c.nodes {
 					if n != nil {
@@ -33,9 +31,6 @@ func TestALeaderWhoseProcessHasEndedIsSucceededAtOnce(t *testing.T) {
 				}
 			}
 		})
-	}
-	if len(slow) > 1 {
-		t.Errorf("failovers took %v, want at most one as long as the heartbeat timeout", slow)
 	}
 }
 
