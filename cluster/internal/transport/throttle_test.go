@@ -53,11 +53,11 @@ func TestSnapshotsAreSentInTurnAndNotTooFast(t *testing.T) {
 		}
 		leads = false
 		if _, err := slow.Read(make([]byte, 1)); !errors.Is(err, raft.ErrNotLeader) {
-			t.Errorf("read when somebody else leads: %v", err)
+			t.Errorf("read when another node leads: %v", err)
 		}
 		hold, _ := th.acquire(1)
 		if _, err := th.acquire(1); !errors.Is(err, raft.ErrNotLeader) {
-			t.Errorf("turn when somebody else leads: %v", err)
+			t.Errorf("turn when another node leads: %v", err)
 		}
 		hold()
 		cancel()
