@@ -22,8 +22,8 @@ const (
 	// MinFeatureLevel is the lowest feature level of the replicated state that this program supports
 	// (docs/DECISIONS.md, D1).
 	MinFeatureLevel = 1
-	// firstFeatureLevel is the level of a new cluster. The bootstrapping node does not know what the others support.
-	firstFeatureLevel = 1
+	// firstFeatureLevel is the level of a new cluster. A node of a release below it cannot join.
+	firstFeatureLevel = 2
 )
 
 // Gossip is the node discovery that Members uses. gossip.Gossip implements it.

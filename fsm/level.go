@@ -8,9 +8,9 @@ import (
 )
 
 // FeatureLevel is the highest level of replicated state that this program can apply (docs/DECISIONS.md, D1).
-const FeatureLevel = 1
+const FeatureLevel = 2
 
-// isProbe and probe are those of the release that tests of upgrades make up (level_next.go). This one knows no such command.
+// isProbe and probe belong to the simulated next release of the upgrade tests (level_next.go). This one has no probe.
 func isProbe(*logpb.Command) bool { return false }
 
 func probe(store.System) *logpb.Command { return nil }

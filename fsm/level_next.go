@@ -11,11 +11,11 @@ import (
 
 // FeatureLevel is one more than that of this release: the program built with the tag nextlevel plays the release after it, which
 // brings a command. It is for tests of upgrades and shipped to nobody.
-const FeatureLevel = 2
+const FeatureLevel = 3
 
 const (
 	// probeLevel is the feature level from which the command is proposed.
-	probeLevel = 2
+	probeLevel = FeatureLevel
 	// probeField is a number that no field of a command has, probeEvery how many commands come between two probes.
 	probeField protowire.Number = 100_000
 	probeEvery                  = 16

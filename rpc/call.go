@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 )
 
 // Metadata that callers send.
@@ -51,6 +52,8 @@ type call struct {
 	// fullMethod is the gRPC name, `/package.Service/Method`; method is its [shortName].
 	fullMethod, method string
 	tenant             graph.Tenant
+	// identity is the authenticated caller. It is set also when the caller lacks the method's role.
+	identity auth.Identity
 	// idempotencyKey is empty if the caller gave none. A shortLived key only covers the retries of one call: it is kept
 	// as long as a request id that a node generates, and does not count towards the limit on keys.
 	idempotencyKey string
@@ -89,35 +92,16 @@ func newCall(fullMethod string) *call {
 // ownServices is the prefix of the full names of this product's methods.
 const ownServices = "/llm.memory.graph.v1."
 
-// Services whose method names also occur in other services.
-const (
-	clusterCalls  = ownServices + "ClusterService/"
-	backupCalls   = ownServices + "BackupService/"
-	pluginCalls   = ownServices + "PluginService/"
-	registryCalls = ownServices + "RegistryService/"
-	archiveCalls  = ownServices + "ArchiveService/"
-	erasureCalls  = ownServices + "ErasureService/"
-)
+const clusterCalls = ownServices + "ClusterService/"
 
 // shortName returns the name of a method in metrics and logs: `AddPrompt`, `ClusterStatus`.
 func shortName(fullMethod string) string {
 	last := strings.LastIndexByte(fullMethod, '/') + 1
-	switch fullMethod[:last] {
-	case clusterCalls:
-		return "Cluster" + fullMethod[last:]
-	case backupCalls:
-		return "Backup" + fullMethod[last:]
-	case pluginCalls:
-		return "Plugin" + fullMethod[last:]
-	case registryCalls:
-		return "Registry" + fullMethod[last:]
-	case erasureCalls:
-		return "Erasure" + fullMethod[last:]
-	case archiveCalls:
-		return "Archive" + fullMethod[last:]
-	default:
+	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
+	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" {
 		return fullMethod[last:]
 	}
+	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]
 }
 
 // setRevision sets the revision that the reply reports.

@@ -30,6 +30,7 @@ func (s *Server) newChain() chain {
 		{"status", s.mapErrors},
 		{"recover", s.recoverPanics},
 		{"admission", s.admit},
+		{"identity", s.identify},
 		{"headers", s.setReplyHeaders},
 		{"metadata", parseMetadata},
 		{"messages", accountMessages},

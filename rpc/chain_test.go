@@ -25,7 +25,9 @@ func TestChainOrder(t *testing.T) {
 		got = append(got, st.name)
 	}
 	want := []string{
-		"metrics", "status", "recover", "admission", "headers", "metadata", "messages", "availability", "snapshot", "handler",
+		"metrics", "status", "recover",
+		"admission", "identity",
+		"headers", "metadata", "messages", "availability", "snapshot", "handler",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got stages %v, want %v", got, want)

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -129,6 +132,9 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if cfg.Reflection {
 		reflection.Register(services)
 	}
+	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	s.logger.Debug("serving", "compression", admission.Compression)
 	return s, nil
 }
@@ -136,14 +142,9 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 // methods returns the short names of all methods, so that their metrics exist from the start.
 func methods() []string {
 	var names []string
-	for _, service := range []grpc.ServiceDesc{graphgrpc.MemoryGraphService_ServiceDesc, graphgrpc.GraphTransferService_ServiceDesc, graphgrpc.BackupService_ServiceDesc,
-		graphgrpc.ClusterService_ServiceDesc, graphgrpc.PluginService_ServiceDesc, graphgrpc.RegistryService_ServiceDesc, graphgrpc.ArchiveService_ServiceDesc,
-		graphgrpc.ErasureService_ServiceDesc} {
-		for _, m := range service.Methods {
-			names = append(names, shortName("/"+service.ServiceName+"/"+m.MethodName))
-		}
-		for _, m := range service.Streams {
-			names = append(names, shortName("/"+service.ServiceName+"/"+m.StreamName))
+	for _, fullMethod := range slices.Sorted(maps.Keys(methodRoles)) {
+		if strings.HasPrefix(fullMethod, ownServices) {
+			names = append(names, shortName(fullMethod))
 		}
 	}
 	return names

@@ -1,0 +1,119 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+)
+
+// methodRoles gives every method the lowest role that may call it. A server does not start with a method that has no
+// row. Methods with auth.None need no credential.
+var methodRoles = map[string]auth.Role{
+	grpc_health_v1.Health_Check_FullMethodName: auth.None,
+	grpc_health_v1.Health_List_FullMethodName:  auth.None,
+	grpc_health_v1.Health_Watch_FullMethodName: auth.None,
+
+	"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      auth.Reader,
+	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": auth.Reader,
+
+	graphgrpc.MemoryGraphService_CreateSession_FullMethodName:       auth.Writer,
+	graphgrpc.MemoryGraphService_GetSession_FullMethodName:          auth.Reader,
+	graphgrpc.MemoryGraphService_DeleteSession_FullMethodName:       auth.Writer,
+	graphgrpc.MemoryGraphService_ListSessions_FullMethodName:        auth.Reader,
+	graphgrpc.MemoryGraphService_CreateNode_FullMethodName:          auth.Writer,
+	graphgrpc.MemoryGraphService_GetNode_FullMethodName:             auth.Reader,
+	graphgrpc.MemoryGraphService_UpdateNode_FullMethodName:          auth.Writer,
+	graphgrpc.MemoryGraphService_DeleteNode_FullMethodName:          auth.Writer,
+	graphgrpc.MemoryGraphService_BatchCreateNodes_FullMethodName:    auth.Writer,
+	graphgrpc.MemoryGraphService_BatchGetNodes_FullMethodName:       auth.Reader,
+	graphgrpc.MemoryGraphService_CreateEdge_FullMethodName:          auth.Writer,
+	graphgrpc.MemoryGraphService_GetEdges_FullMethodName:            auth.Reader,
+	graphgrpc.MemoryGraphService_DeleteEdge_FullMethodName:          auth.Writer,
+	graphgrpc.MemoryGraphService_Query_FullMethodName:               auth.Reader,
+	graphgrpc.MemoryGraphService_StreamQuery_FullMethodName:         auth.Reader,
+	graphgrpc.MemoryGraphService_AddPrompt_FullMethodName:           auth.Writer,
+	graphgrpc.MemoryGraphService_AddResponse_FullMethodName:         auth.Writer,
+	graphgrpc.MemoryGraphService_AddToolInvocation_FullMethodName:   auth.Writer,
+	graphgrpc.MemoryGraphService_CreateTemplate_FullMethodName:      auth.Writer,
+	graphgrpc.MemoryGraphService_InstantiateTemplate_FullMethodName: auth.Writer,
+	graphgrpc.MemoryGraphService_StreamEvents_FullMethodName:        auth.Reader,
+	graphgrpc.MemoryGraphService_SubscribeToSession_FullMethodName:  auth.Reader,
+	graphgrpc.MemoryGraphService_Health_FullMethodName:              auth.None,
+	graphgrpc.MemoryGraphService_GetMetrics_FullMethodName:          auth.Reader,
+	graphgrpc.MemoryGraphService_CloseSession_FullMethodName:        auth.Writer,
+
+	graphgrpc.GraphTransferService_Import_FullMethodName: auth.Admin,
+	graphgrpc.GraphTransferService_Export_FullMethodName: auth.Admin,
+
+	graphgrpc.ArchiveService_Archive_FullMethodName:      auth.Admin,
+	graphgrpc.ArchiveService_ArchiveIdle_FullMethodName:  auth.Admin,
+	graphgrpc.ArchiveService_Verify_FullMethodName:       auth.Admin,
+	graphgrpc.ArchiveService_Rekey_FullMethodName:        auth.Admin,
+	graphgrpc.ArchiveService_Restore_FullMethodName:      auth.Admin,
+	graphgrpc.ArchiveService_Show_FullMethodName:         auth.Admin,
+	graphgrpc.ArchiveService_List_FullMethodName:         auth.Admin,
+	graphgrpc.ArchiveService_Delete_FullMethodName:       auth.Admin,
+	graphgrpc.ArchiveService_Hold_FullMethodName:         auth.Admin,
+	graphgrpc.ArchiveService_ListPolicies_FullMethodName: auth.Admin,
+	graphgrpc.ArchiveService_SetPolicy_FullMethodName:    auth.Admin,
+	graphgrpc.ArchiveService_RemovePolicy_FullMethodName: auth.Admin,
+	graphgrpc.ArchiveService_ListDue_FullMethodName:      auth.Admin,
+
+	graphgrpc.ErasureService_Erase_FullMethodName: auth.Admin,
+	graphgrpc.ErasureService_Show_FullMethodName:  auth.Admin,
+	graphgrpc.ErasureService_List_FullMethodName:  auth.Admin,
+	graphgrpc.ErasureService_Key_FullMethodName:   auth.Admin,
+
+	graphgrpc.BackupService_Create_FullMethodName: auth.Operator,
+	graphgrpc.BackupService_Follow_FullMethodName: auth.Operator,
+
+	graphgrpc.ClusterService_Status_FullMethodName:         auth.Operator,
+	graphgrpc.ClusterService_Members_FullMethodName:        auth.Operator,
+	graphgrpc.ClusterService_Health_FullMethodName:         auth.Operator,
+	graphgrpc.ClusterService_Remove_FullMethodName:         auth.Operator,
+	graphgrpc.ClusterService_Promote_FullMethodName:        auth.Operator,
+	graphgrpc.ClusterService_Demote_FullMethodName:         auth.Operator,
+	graphgrpc.ClusterService_TransferLeader_FullMethodName: auth.Operator,
+	graphgrpc.ClusterService_Snapshot_FullMethodName:       auth.Operator,
+	graphgrpc.ClusterService_Digest_FullMethodName:         auth.Operator,
+	graphgrpc.ClusterService_Finalize_FullMethodName:       auth.Operator,
+	graphgrpc.ClusterService_Jobs_FullMethodName:           auth.Operator,
+	graphgrpc.ClusterService_SetJob_FullMethodName:         auth.Operator,
+
+	graphgrpc.PluginService_List_FullMethodName:      auth.Operator,
+	graphgrpc.PluginService_Show_FullMethodName:      auth.Operator,
+	graphgrpc.PluginService_Enable_FullMethodName:    auth.Operator,
+	graphgrpc.PluginService_Disable_FullMethodName:   auth.Operator,
+	graphgrpc.PluginService_Configure_FullMethodName: auth.Operator,
+	graphgrpc.PluginService_Reload_FullMethodName:    auth.Operator,
+	graphgrpc.PluginService_Install_FullMethodName:   auth.Operator,
+	graphgrpc.PluginService_Remove_FullMethodName:    auth.Operator,
+
+	graphgrpc.RegistryService_Status_FullMethodName: auth.Operator,
+	graphgrpc.RegistryService_Model_FullMethodName:  auth.Operator,
+	graphgrpc.RegistryService_Usage_FullMethodName:  auth.Operator,
+}
+
+// checkRoleTable returns an error that names the methods without a row in methodRoles.
+func checkRoleTable(services map[string]grpc.ServiceInfo) error {
+	var missing []string
+	for service, info := range services {
+		for _, m := range info.Methods {
+			name := "/" + service + "/" + m.Name
+			if _, ok := methodRoles[name]; !ok {
+				missing = append(missing, name)
+			}
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	slices.Sort(missing)
+	return fmt.Errorf("the role table has no row for %s", strings.Join(missing, ", "))
+}
