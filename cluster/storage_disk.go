@@ -95,10 +95,9 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 		func() (bool, error) { return st.OldestRead() >= index, nil }); err != nil {
 		return err
 	}
-	if err := m.raftFSM.exclusive(st.Stir); err != nil {
-		return err
-	}
-	if err := st.CompactAll(ctx); err != nil {
+	poll := time.NewTicker(purgePollInterval)
+	defer poll.Stop()
+	if err := st.Purge(ctx, m.raftFSM.exclusive, poll.C); err != nil {
 		return err
 	}
 	return pollUntil(ctx, "obsolete store files to be deleted", func() (bool, error) {
@@ -110,9 +109,12 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 // purgeStepTimeout is how long a purge waits for readers or file deletion before it fails. It is then retried.
 const purgeStepTimeout = time.Minute
 
+// purgePollInterval is how often a purge checks what it is waiting for.
+const purgePollInterval = 10 * time.Millisecond
+
 // pollUntil polls until done reports true, for at most purgeStepTimeout.
 func pollUntil(ctx context.Context, what string, done func() (bool, error)) error {
-	poll := time.NewTicker(10 * time.Millisecond)
+	poll := time.NewTicker(purgePollInterval)
 	defer poll.Stop()
 	timeout := time.After(purgeStepTimeout)
 	for {

@@ -40,6 +40,8 @@ type pebbleEngine struct {
 	fs        vfs.FS
 	o         pebbleOptions
 	unflushed unflushedIDs // of the one who applies
+	dir       string
+	purge     purgeProgress
 }
 
 // openEngine opens the database in dir. fresh makes one where none is; else a missing one is damage.
@@ -62,7 +64,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 		}
 		return nil, fmt.Errorf("generation in %s: %w", dir, err)
 	}
-	return &pebbleEngine{db, fs, o, newUnflushedIDs()}, nil
+	return &pebbleEngine{db: db, fs: fs, o: o, unflushed: newUnflushedIDs(), dir: dir}, nil
 }
 
 // wrongOptions says what is wrong with the OPTIONS of a database. They have no checksum, and what Pebble makes sure of in them never
@@ -105,7 +107,7 @@ type pebbleOptions struct {
 
 func (o pebbleOptions) pebble(fs vfs.FS) *pebble.Options {
 	p := &pebble.Options{
-		FS:                          fs,
+		FS:                          markerFS{fs},
 		Cache:                       o.cache,
 		DisableWAL:                  true,
 		MemTableSize:                o.MemTableBytes,
@@ -114,6 +116,7 @@ func (o pebbleOptions) pebble(fs vfs.FS) *pebble.Options {
 		LBaseMaxBytes:               baseBytes,
 		BytesPerSync:                bytesPerSync,
 		MaxOpenFiles:                cmp.Or(o.MaxOpenFiles, maxOpenFiles),
+		MaxManifestFileSize:         maxManifestBytes,
 		FormatMajorVersion:          pebbleFormat,
 		ReadOnly:                    o.readOnly,
 		Logger:                      pebbleLogger{o.Options},

@@ -1,0 +1,281 @@
+//go:build !wasip1
+
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// Keys hold text that callers choose, so a purge must remove deleted keys as well as values: from tables, from
+// tombstones, and from the MANIFEST, which records the smallest and largest key of every table that was ever added.
+
+// maxManifestBytes is the size from which Pebble starts a new MANIFEST, once the edits in it also name more tables than
+// the store has. Pebble has no call that forces a new one, so the limit is low enough for renewManifest to reach.
+const maxManifestBytes = 128 << 10
+
+// Limits of dropTombstones.
+const (
+	pollsPerTombstoneRetry = 50
+	maxTombstoneRetries    = 10
+)
+
+// purgeProgress is the state of a purge that outlasts a call of Purge.
+type purgeProgress struct {
+	// staleManifest is the number of the newest MANIFEST that may name keys which Purge has removed.
+	staleManifest atomic.Uint64
+
+	mu sync.Mutex
+	// tombstones are the deleted keys that a purge wrote again and that may still be in a table. They are visible as
+	// deleted from the sequence number tombstoneSeqNum on.
+	tombstones      []string
+	tombstoneSeqNum pebble.SeqNum
+}
+
+var errTombstonePinned = errors.New("a backup, export or long query still pins a deleted key")
+
+// Purge rewrites the store without the keys and values that were deleted before the oldest state that is still read.
+// The old files are gone once [Store.Outdated] returns 0. exclusive must run its argument while no Batch is open; Purge
+// uses it only briefly. poll paces its waits for background compactions and should tick about every 10 ms. If a
+// long-running reader is in the way, Purge fails and can be retried.
+func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, poll <-chan time.Time) error {
+	return s.withPebble(func(e *pebbleEngine) error {
+		write := func(do func() error) error {
+			defer s.dropReadState() // a read state from before the writes would pin them
+			return exclusive(do)
+		}
+		s.dropReadState()
+		if e.tombstonesPinned() { // fail early, or every retry would rewrite the store
+			return errTombstonePinned
+		}
+		if err := e.flush(); err != nil { // stir reaches only tables
+			return err
+		}
+		if err := write(e.stir); err != nil {
+			return err
+		}
+		if err := s.compactAll(ctx, e); err != nil {
+			return err
+		}
+		if err := e.dropTombstones(ctx, write, poll); err != nil {
+			return fmt.Errorf("drop tombstones: %w", err)
+		}
+		if err := e.renewManifest(ctx); err != nil {
+			return fmt.Errorf("renew the MANIFEST: %w", err)
+		}
+		return nil
+	})
+}
+
+// CompactAll rewrites the whole store, so that it holds no row twice and none that was deleted before the oldest state
+// that is still read. It takes as long as reading and writing everything, needs as much free space, and works only on
+// disk.
+func (s *Store) CompactAll(ctx context.Context) error {
+	return s.withPebble(func(e *pebbleEngine) error { return s.compactAll(ctx, e) })
+}
+
+func (s *Store) compactAll(ctx context.Context, e *pebbleEngine) error {
+	if err := e.flush(); err != nil {
+		return fmt.Errorf("compact: %w", err)
+	}
+	if err := e.db.Compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {
+		return fmt.Errorf("compact: %w", err)
+	}
+	s.dropReadState()
+	return nil
+}
+
+// Stir rewrites one row of each table unchanged, so that the next CompactAll reaches every table. A compaction skips
+// tables that nothing newer overlaps, and those may hold rows that were deleted while a reader pinned them. Like a
+// Batch, it is for the store's single writer.
+func (s *Store) Stir() error { return s.withPebble((*pebbleEngine).stir) }
+
+func (e *pebbleEngine) stir() error {
+	levels, err := e.db.SSTables()
+	if err != nil {
+		return fmt.Errorf("files of the store: %w", err)
+	}
+	var ranges []keyRange
+	for _, t := range slices.Concat(levels...) {
+		ranges = append(ranges, keyRange{lower: t.Smallest.UserKey, upper: extend(t.Largest.UserKey, 0)})
+	}
+	return e.overlap(ranges)
+}
+
+// overlap writes one key in each range without changing any row. It rewrites a live row if there is one. Otherwise it
+// has to delete the first key again, and notes that in purgeProgress.
+func (e *pebbleEngine) overlap(ranges []keyRange) (err error) {
+	it, err := e.db.NewIter(nil)
+	if err != nil {
+		return err
+	}
+	b := e.db.NewBatch()
+	defer func() { err = errors.Join(err, it.Close(), b.Close()) }()
+	var tombstones []string
+	for _, r := range ranges {
+		if it.SetBounds(r.lower, r.upper); it.First() {
+			err = b.Set(it.Key(), it.Value(), nil)
+		} else {
+			tombstones = append(tombstones, string(r.lower))
+			err = b.Delete(r.lower, nil)
+		}
+		if err = errors.Join(err, it.Error()); err != nil {
+			return fmt.Errorf("row %s: %w", Describe(r.lower), kindOf(err))
+		}
+	}
+	if err := b.Commit(pebble.NoSync); err != nil || len(tombstones) == 0 {
+		return err
+	}
+	p := &e.purge
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.tombstones = slices.Compact(slices.Sorted(slices.Values(append(tombstones, p.tombstones...))))
+	p.tombstoneSeqNum = b.SeqNum() + pebble.SeqNum(b.Count())
+	return nil
+}
+
+// tombstonesPinned reports whether a snapshot is older than the noted tombstones. No compaction drops them then.
+func (e *pebbleEngine) tombstonesPinned() bool {
+	p := &e.purge
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	open := e.db.Metrics().Snapshots
+	return len(p.tombstones) > 0 && open.Count > 0 && open.EarliestSeqNum < p.tombstoneSeqNum
+}
+
+// dropTombstones makes sure that the noted tombstones are gone. One survives a compaction if a snapshot pinned it, or
+// if its table overlapped no other and was moved instead of rewritten. Pebble usually rewrites such a table by itself
+// within moments. If it does not, the key is deleted and compacted again.
+func (e *pebbleEngine) dropTombstones(ctx context.Context, write func(func() error) error, poll <-chan time.Time) error {
+	for polls := 1; ; polls++ {
+		left, err := e.storedTombstones()
+		switch {
+		case err != nil || len(left) == 0:
+			return err
+		case polls%pollsPerTombstoneRetry != 0:
+			select {
+			case <-poll:
+				continue
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		case e.tombstonesPinned() || polls > maxTombstoneRetries*pollsPerTombstoneRetry:
+			return errTombstonePinned
+		}
+		if err := write(func() error { return e.overlap(left) }); err != nil {
+			return err
+		}
+		for _, r := range left {
+			if err := e.db.Compact(ctx, r.lower, r.upper, false); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// storedTombstones forgets the noted tombstones that are gone, and returns the others as ranges of one key.
+func (e *pebbleEngine) storedTombstones() (left []keyRange, err error) {
+	p := &e.purge
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	it, err := e.db.NewIter(nil)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	var stored []string
+	for _, key := range p.tombstones {
+		r := keyRange{lower: []byte(key), upper: extend([]byte(key), 0)}
+		it.SetBounds(r.lower, r.upper)
+		it.ResetStats()
+		// An iterator hides tombstones, but its statistics count them.
+		if !it.First() && it.Stats().InternalStats.PointCount > 0 {
+			stored, left = append(stored, key), append(left, r)
+		}
+		if err := it.Error(); err != nil {
+			return nil, kindOf(err)
+		}
+	}
+	p.tombstones = stored
+	return left, nil
+}
+
+// renewManifest flushes until Pebble has started two new MANIFEST files, which takes at most about two flushes per
+// table. The first new one names only the tables in use. The second makes Pebble delete the original, because it always
+// keeps one predecessor.
+func (e *pebbleEngine) renewManifest(ctx context.Context) error {
+	numbers, err := e.manifests()
+	if err != nil {
+		return err
+	}
+	if len(numbers) == 0 {
+		return fmt.Errorf("%s has no MANIFEST: %w", e.dir, ErrDamaged)
+	}
+	stale := numbers[len(numbers)-1]
+	e.purge.staleManifest.Store(stale)
+	for len(numbers) < 2 || numbers[len(numbers)-2] <= stale {
+		if err := errors.Join(ctx.Err(), e.growManifest(numbers[len(numbers)-1])); err != nil {
+			return err
+		}
+		if numbers, err = e.manifests(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// growManifest adds one edit to the current MANIFEST, large enough to take it to maxManifestBytes. It flushes the
+// deletion of a key that no row has, which changes nothing and needs no coordination with the writer. The edit holds
+// that key twice, as the smallest and the largest of the new table.
+func (e *pebbleEngine) growManifest(current uint64) error {
+	missing := int64(0)
+	info, err := e.fs.Stat(e.fs.PathJoin(e.dir, fmt.Sprintf("%s%06d", manifestPrefix, current)))
+	if err == nil {
+		missing = max(0, maxManifestBytes-info.Size())
+	} else if !errors.Is(err, fs.ErrNotExist) { // background compactions may have rotated it away
+		return err
+	}
+	if err := e.db.Delete(extend(systemKey, make([]byte, missing/2+1)...), pebble.NoSync); err != nil {
+		return err
+	}
+	return e.flush()
+}
+
+const manifestPrefix = "MANIFEST-"
+
+// manifests returns the numbers of the MANIFEST files on disk, in ascending order.
+func (e *pebbleEngine) manifests() (numbers []uint64, err error) {
+	names, err := e.fs.List(e.dir)
+	for _, name := range names {
+		digits, ok := strings.CutPrefix(name, manifestPrefix)
+		if n, err := strconv.ParseUint(digits, 10, 64); ok && err == nil {
+			numbers = append(numbers, n)
+		}
+	}
+	slices.Sort(numbers)
+	return numbers, err
+}
+
+// Outdated returns how many obsolete files are still on disk: tables that compactions have replaced, and MANIFEST files
+// from before the last Purge. Pebble deletes them shortly, or once the readers of older states have finished.
+func (s *Store) Outdated() (files uint64, err error) {
+	s.dropReadState() // Pebble may have compacted by itself since the state was made
+	err = s.withPebble(func(e *pebbleEngine) error {
+		t := e.db.Metrics().Table
+		numbers, err := e.manifests()
+		stale, _ := slices.BinarySearch(numbers, e.purge.staleManifest.Load()+1)
+		files = uint64(t.ObsoleteCount) + uint64(t.ZombieCount) + uint64(stale)
+		return err
+	})
+	return files, err
+}

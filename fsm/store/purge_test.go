@@ -1,0 +1,207 @@
+//go:build !wasip1
+
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+)
+
+const canary = "Zq8xCanaryKey7Wv"
+
+// purgeFixture is a store on disk in which a canary is the boundary key of a table.
+type purgeFixture struct {
+	*testing.T
+	dir string
+	s   *Store
+}
+
+func newPurgeFixture(t *testing.T) *purgeFixture {
+	f := &purgeFixture{T: t, dir: t.TempDir()}
+	f.open()
+	t.Cleanup(func() { f.must(f.s.Close()) })
+	f.commit(func(db *pebble.DB) error { return db.Set(canaryKey(), nil, pebble.NoSync) })
+	if !slices.ContainsFunc(f.filesWithCanary(), func(name string) bool { return strings.HasPrefix(name, "MANIFEST") }) {
+		t.Fatal("the canary is not a boundary key")
+	}
+	return f
+}
+
+// canaryKey is in a span that gets tables of its own.
+func canaryKey() []byte { return append(tenantKey(graph.DefaultTenant, kindNode, 0), canary...) }
+
+func (f *purgeFixture) must(err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f *purgeFixture) open() {
+	var err error
+	f.s, err = OpenPebble(f.dir, Options{})
+	f.must(err)
+}
+
+func deleteCanary(db *pebble.DB) error { return db.Delete(canaryKey(), pebble.NoSync) }
+
+// commit makes a change as the next entry, and flushes it.
+func (f *purgeFixture) commit(change func(*pebble.DB) error) {
+	f.must(f.s.withPebble(func(e *pebbleEngine) error { return change(e.db) }))
+	b := f.s.Begin()
+	b.System().Applied++
+	f.must(errors.Join(b.Commit(), f.s.Flush()))
+}
+
+// deletePinned deletes the canary under a reader, so that a compaction keeps it in the last level.
+func (f *purgeFixture) deletePinned() {
+	reader := f.s.Snapshot()
+	defer reader.Close()
+	f.commit(deleteCanary)
+	f.must(f.s.CompactAll(f.Context()))
+}
+
+func (f *purgeFixture) filesWithCanary() (names []string) {
+	f.must(filepath.WalkDir(f.dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		if bytes.Contains(content, []byte(canary)) {
+			names = append(names, entry.Name())
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	}))
+	return names
+}
+
+func polls() <-chan time.Time { return time.Tick(10 * time.Millisecond) }
+
+func noWriter(do func() error) error { return do() }
+
+// purge does what a node does, and checks the files while the store is still open.
+func (f *purgeFixture) purge() {
+	f.Helper()
+	want := f.s.System()
+	f.must(f.s.Purge(f.Context(), noWriter, polls()))
+	for began := time.Now(); ; runtime.Gosched() {
+		files, err := f.s.Outdated()
+		f.must(err)
+		if files == 0 {
+			break
+		}
+		if time.Since(began) > time.Minute {
+			f.Fatalf("%d obsolete files remain", files)
+		}
+	}
+	if names := f.filesWithCanary(); len(names) > 0 {
+		f.Errorf("the deleted key is still in %v", names)
+	}
+	f.must(f.s.Close())
+	f.open()
+	if got := f.s.System(); got.Applied != want.Applied {
+		f.Errorf("reopened at entry %d, want %d", got.Applied, want.Applied)
+	}
+}
+
+func TestPurgeRemovesABoundaryKey(t *testing.T) {
+	remove := func(f *purgeFixture) { f.commit(deleteCanary) }
+	for name, prepare := range map[string]func(*purgeFixture){
+		"deleted":                remove,
+		"deleted under a reader": (*purgeFixture).deletePinned,
+		"with a cached read state": func(f *purgeFixture) {
+			f.deletePinned()
+			f.s.Snapshot().Close()
+		},
+		"after a restart": func(f *purgeFixture) {
+			remove(f)
+			f.must(f.s.Close())
+			f.open()
+		},
+		"among many tables": func(f *purgeFixture) {
+			for i := range 12 {
+				key := fmt.Appendf([]byte{spaceOutcome}, "%02d", i)
+				f.must(f.s.withPebble(func(e *pebbleEngine) error {
+					return errors.Join(e.db.Set(key, nil, pebble.NoSync), e.db.Compact(f.Context(), key, extend(key, 0), false))
+				}))
+			}
+			remove(f)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newPurgeFixture(t)
+			prepare(f)
+			f.purge()
+		})
+	}
+}
+
+// A reader that started after the deletion cannot see the key, but it pins the tombstone that the purge writes.
+func TestPurgeFailsWhileAReaderPinsItsTombstone(t *testing.T) {
+	t.Parallel()
+	f := newPurgeFixture(t)
+	older := f.s.Snapshot() // keeps Pebble from dropping the table before the purge has seen it
+	f.deletePinned()
+	newer := f.s.Snapshot()
+	err := f.s.Purge(t.Context(), func(do func() error) error {
+		defer older.Close()
+		return do()
+	}, polls())
+	if !errors.Is(err, errTombstonePinned) {
+		t.Errorf("got %v, with the key in %v", err, f.filesWithCanary())
+	}
+	inVain := func(func() error) error { return errors.New("rewriting the store in vain") }
+	if err := f.s.Purge(t.Context(), inVain, polls()); !errors.Is(err, errTombstonePinned) {
+		t.Errorf("a retry: got %v", err)
+	}
+	newer.Close()
+	f.purge()
+}
+
+// Pebble does not rewrite a table of the last level by itself for one tombstone among many rows.
+func TestPurgeDropsATombstoneThatPebbleLeaves(t *testing.T) {
+	t.Parallel()
+	f := newPurgeFixture(t)
+	f.commit(func(db *pebble.DB) (err error) {
+		for i := range 200 {
+			err = errors.Join(err, db.Set(extend(tenantKey(graph.DefaultTenant, kindNode, 0), 0xf0, byte(i)), nil, pebble.NoSync))
+		}
+		return err
+	})
+	f.deletePinned()
+	f.must(f.s.withPebble(func(e *pebbleEngine) error {
+		e.purge.tombstones = []string{string(canaryKey())}
+		return e.dropTombstones(t.Context(), noWriter, polls())
+	}))
+	f.purge()
+}
+
+// If a table has a live row, the purge does not write the deleted key again, and newer readers do not delay the purge.
+func TestPurgeIgnoresReadersNewerThanTheDeletion(t *testing.T) {
+	f := newPurgeFixture(t)
+	live := extend(tenantKey(graph.DefaultTenant, kindNode, 0), 0xf0)
+	f.commit(func(db *pebble.DB) error { return db.Set(live, nil, pebble.NoSync) })
+	f.deletePinned()
+	reader := f.s.Snapshot()
+	err := f.s.Purge(t.Context(), noWriter, polls())
+	reader.Close()
+	f.must(err)
+	f.purge()
+}
