@@ -105,7 +105,8 @@ type Config struct {
 	// DiskReserve is how many bytes must stay free on the disk of the data directory. Below that, commands are refused.
 	// 0 means the larger of 1 GiB and 5% of the disk; [reserve.None] means no reserve.
 	DiskReserve int64
-	// Store holds the options of the on-disk store. Its OnError is called before the node's own handling.
+	// Store holds the options of the on-disk store. Its OnError is called before the node's own handling. Its Keys
+	// encrypt the Raft log too, and the node re-encrypts existing data under the active key in the background.
 	Store store.Options
 	// Peers gives the node a peer port. Nil means a single-node cluster without a port, whose data directory can be
 	// given one later. With Peers and an empty data directory, the node waits for [Node.Found] or [Node.Adopt].

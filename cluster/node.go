@@ -31,7 +31,9 @@ type Node struct {
 	duplicates  *duplicateDetector
 	maintenance *maintenance
 
-	// joinMu serializes Found and Adopt.
+	encryption encryptionState
+
+	// joinMu serializes changes of the identity: Found, Adopt and the end of a re-encryption.
 	joinMu sync.Mutex
 }
 
@@ -111,6 +113,7 @@ func (n *Node) open() error {
 	n.life.background.Go(func() { n.leadership.watchLeadership(ctx) })
 	n.life.background.Go(func() { n.maintenance.runGC(ctx) })
 	n.life.background.Go(func() { n.maintenance.runCompaction(ctx) })
+	n.life.background.Go(func() { n.runReencryption(ctx) })
 	if n.health.space != nil {
 		n.life.background.Go(func() { n.health.space.Run(ctx) })
 	}

@@ -19,7 +19,7 @@ import (
 type raftNode struct {
 	config Config
 	logger hclog.Logger
-	// meta changes once, under Node.joinMu, when a node without a cluster joins one.
+	// meta changes under Node.joinMu: when a node without a cluster joins one, and when a re-encryption ends.
 	meta atomic.Pointer[identity.Meta]
 
 	machine *fsm.Machine

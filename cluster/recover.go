@@ -77,7 +77,7 @@ type RecoveredMember struct {
 // Plan inspects the data directory and returns what Run would do, without changing anything.
 func (r Recovery) Plan() (RecoveryRecord, error) {
 	var record RecoveryRecord
-	err := r.locked(func(f identity.Folder) (err error) {
+	err := r.locked(func(r Recovery, f identity.Folder) (err error) {
 		_, record, err = r.plan(f)
 		return err
 	})
@@ -88,7 +88,7 @@ func (r Recovery) Plan() (RecoveryRecord, error) {
 // then.
 func (r Recovery) Run() (RecoveryRecord, error) {
 	var record RecoveryRecord
-	err := r.locked(func(f identity.Folder) (err error) {
+	err := r.locked(func(r Recovery, f identity.Folder) (err error) {
 		var name string
 		if name, record, err = r.plan(f); err != nil {
 			return err
@@ -98,17 +98,25 @@ func (r Recovery) Run() (RecoveryRecord, error) {
 	return record, err
 }
 
-func (r Recovery) locked(do func(identity.Folder) error) (err error) {
+// locked calls do with the directory locked. The Recovery that it passes writes under the directory's current key:
+// only a node changes the active key.
+func (r Recovery) locked(do func(Recovery, identity.Folder) error) (err error) {
 	folder := identity.Folder(r.Folder)
 	if _, err := os.Stat(folder.Meta()); err != nil {
 		return fmt.Errorf("recover: %s is not the data directory of a node: %w", r.Folder, err)
+	}
+	if err := identity.CheckKeys(folder, r.Store.Keys); err != nil {
+		return fmt.Errorf("recover: %w", err)
 	}
 	lock, err := identity.Acquire(folder)
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
 	defer func() { err = errors.Join(err, lock.Release()) }()
-	if err := do(folder); err != nil {
+	if meta, err := identity.Load(folder); err == nil { // do reports the error
+		r.Store.Keys = r.Store.Keys.WithActive(meta.Keys()[0])
+	}
+	if err := do(r, folder); err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
 	return nil
@@ -217,6 +225,7 @@ func (r Recovery) with(f identity.Folder, meta identity.Meta, do func(storage) e
 	if err != nil {
 		return fmt.Errorf("raft log: %w", err)
 	}
+	opened.logs.SetKeys(r.Store.Keys)
 	defer func() { err = errors.Join(err, opened.logs.Close(), opened.stable.Close()) }()
 	if opened.store, err = store.OpenPebble(f.Store(), r.Store); err != nil {
 		return fmt.Errorf("store: %w: start the node once, so that it rebuilds its store from the log", err)

@@ -82,6 +82,7 @@ func (r Restore) into(folder identity.Folder) (done Restored, err error) {
 	if err != nil {
 		return done, err
 	}
+	meta = meta.WithKeys(r.Store.Keys.Active())
 	if err := folder.Make(); err != nil {
 		return done, err
 	}

@@ -17,6 +17,10 @@ import (
 // openDisk opens the data directory, or initializes it for a new node.
 func (n *Node) openDisk() (storage, error) {
 	dir := identity.Folder(n.config.Folder)
+	// Check before taking the lock, which writes to its file: a refusal must leave the directory unchanged.
+	if err := identity.CheckKeys(dir, n.config.Store.Keys); err != nil {
+		return storage{}, err
+	}
 	if err := dir.Make(); err != nil {
 		return storage{}, err
 	}
@@ -30,6 +34,9 @@ func (n *Node) openDisk() (storage, error) {
 	}
 	meta, err := identity.Load(dir)
 	fresh := errors.Is(err, identity.ErrNone)
+	if err == nil {
+		meta, err = n.activateKey(dir, meta)
+	}
 	if err != nil && !fresh {
 		return storage{}, err
 	}
@@ -57,9 +64,10 @@ func (n *Node) openLogs(dir identity.Folder, fresh bool) (f storage, err error) 
 	}
 	f.logs, f.stable, err = open(dir.Raft(), n.fatal)
 	if err != nil {
-		err = fmt.Errorf("raft log: %w", err)
+		return f, fmt.Errorf("raft log: %w", err)
 	}
-	return f, err
+	f.logs.SetKeys(n.config.Store.Keys)
+	return f, nil
 }
 
 // initIdentity writes the identity of an empty data directory. That is the last step, so an interrupted first start is
@@ -73,6 +81,7 @@ func (n *Node) initIdentity(dir identity.Folder, st *store.Store) (identity.Meta
 	if err != nil {
 		return identity.Meta{}, err
 	}
+	meta = meta.WithKeys(n.config.Store.Keys.Active())
 	return meta, identity.Save(dir, meta)
 }
 

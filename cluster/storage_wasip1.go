@@ -13,6 +13,10 @@ func (*maintenance) compactStore(context.Context, uint64) error { return nil }
 
 func (*maintenance) checkNoOldCopies() error { return nil }
 
+func (*Node) runReencryption(context.Context) {}
+
+func (*Node) countBytesByKey(*EncryptionStatus) error { return nil }
+
 // openDisk fails: bbolt, Pebble and file locks are not available on this platform.
 func (*Node) openDisk() (storage, error) {
 	return storage{}, errors.New("this platform does not support a data directory: run in memory")

@@ -120,7 +120,11 @@ func (n *Node) recordCorruption(err error) {
 	if n.config.InMemory || !errors.Is(err, store.ErrDamaged) {
 		return
 	}
-	text := n.config.Clock().UTC().Format(time.RFC3339) + " " + err.Error()
+	cause := err.Error()
+	if n.config.Store.Keys.Encrypts() { // the marker is plaintext, and the error may quote a row's key
+		cause = "see the server's log"
+	}
+	text := n.config.Clock().UTC().Format(time.RFC3339) + " " + cause
 	if err := identity.Folder(n.config.Folder).NoteDamage(text); err != nil {
 		n.logger.Error("saving the store corruption marker failed", "error", err)
 	}

@@ -71,6 +71,8 @@ type Config struct {
 	// NodeID is written into the backups of this node. History is its log, for BackupService.Follow; it may be nil.
 	NodeID  string
 	History History
+	// EncryptedAtRest reports that this node encrypts what it writes to disk. Other members may not.
+	EncryptedAtRest bool
 	// Cluster implements ClusterService; nil disables that service.
 	Cluster Cluster
 	// Fleet implements PluginService; nil disables that service.

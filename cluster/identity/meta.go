@@ -12,8 +12,11 @@ import (
 	"time"
 )
 
-// Format is the version of meta.json and of the folder that this release writes and the latest that it reads.
+// Format is the version of meta.json and of a data directory in plaintext.
 const Format = 1
+
+// encryptedFormat is the version while KeyIDs is not empty. Releases without encryption refuse it.
+const encryptedFormat = 2
 
 // maxMetaBytes bounds meta.json.
 const maxMetaBytes = 1 << 20
@@ -37,7 +40,7 @@ type Meta struct {
 	NodeID string `json:"node_id"`
 	// Lineage is the one that the node was last in; new at bootstrap, restore and recover. It is never 0 in a cluster.
 	Lineage uint32 `json:"lineage"`
-	// KeyIDs are the keys that values of this folder may be encrypted with, none so far.
+	// KeyIDs are the keys that values of this folder may be encrypted with; see [Meta.Keys].
 	KeyIDs []uint32 `json:"key_ids"`
 	// Created is when the folder was first used.
 	Created time.Time `json:"created"`
@@ -97,9 +100,9 @@ func decode(text []byte) (Meta, error) {
 		return Meta{}, fmt.Errorf("%v: %w", err, ErrDamaged)
 	}
 	// What a later release writes need not follow the rules below, so its version is looked at first.
-	if file.Format > Format {
-		return Meta{}, fmt.Errorf("format %d, this release reads up to %d: start the release that wrote it, or a later one: %w",
-			file.Format, Format, ErrFormat)
+	if file.Format > encryptedFormat || file.Format == encryptedFormat && len(file.KeyIDs) == 0 {
+		return Meta{}, fmt.Errorf("format %d, this release reads %d, and %d with key ids: start the release that wrote it, or a later one: %w",
+			file.Format, Format, encryptedFormat, ErrFormat)
 	}
 	want, err := file.Meta.encode()
 	if err != nil {
@@ -119,7 +122,7 @@ func (m Meta) Waits() bool { return m.ClusterID == "" }
 
 func (m Meta) check() error {
 	switch {
-	case m.Format != Format:
+	case m.Format != Format && (m.Format != encryptedFormat || len(m.KeyIDs) == 0):
 		return fmt.Errorf("format %d", m.Format)
 	case m.NodeID == "":
 		return errors.New("node id is empty")

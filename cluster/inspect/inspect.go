@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
 // The faults that come on top of those of a state.
@@ -58,6 +59,8 @@ type Options struct {
 	Scratch string
 	// CacheBytes bounds the cache of blocks, 0 for a small one.
 	CacheBytes int64
+	// Keys decrypt an encrypted directory. The store of a replay is then encrypted too, under a random key.
+	Keys *keyring.Keyring
 }
 
 // Log is what an inspection has read of the Raft log.
@@ -104,10 +107,13 @@ type Report struct {
 	Leftovers []string `json:"leftovers,omitempty"`
 }
 
-// Folder inspects a data folder. The error is that of Progress, or wraps [ErrNotChecked]: the folder is in use or is none.
+// Folder inspects a data folder. The error is that of Progress, or wraps [ErrNotChecked]: the folder is in use, is none, or needs a missing key.
 func Folder(path string, o Options) (Report, error) {
 	folder := identity.Folder(path)
 	if err := isNode(folder); err != nil {
+		return Report{}, fmt.Errorf("%w: %w", err, ErrNotChecked)
+	}
+	if err := identity.CheckKeys(folder, o.Keys); err != nil {
 		return Report{}, fmt.Errorf("%w: %w", err, ErrNotChecked)
 	}
 	lock, err := identity.Acquire(folder)
@@ -165,6 +171,9 @@ func (i *inspection) all() (err error) {
 	i.identify()
 	logs, stable, logErr, stableErr := raftlog.OpenReadOnly(i.folder.Raft())
 	i.logs, i.stable = logs, stable
+	if logs != nil {
+		logs.SetKeys(i.o.Keys)
+	}
 	for _, err := range []error{logErr, stableErr} {
 		if err != nil {
 			i.broken = true
@@ -213,7 +222,7 @@ func (i *inspection) identify() {
 const cacheBytes = 64 << 20
 
 func (i *inspection) storeOptions() store.Options {
-	o := store.Options{CacheBytes: i.o.CacheBytes, MemTableBytes: 1 << 20}
+	o := store.Options{CacheBytes: i.o.CacheBytes, MemTableBytes: 1 << 20, Keys: i.o.Keys}
 	if o.CacheBytes == 0 {
 		o.CacheBytes = cacheBytes
 	}

@@ -36,7 +36,7 @@ func (i *inspection) replay(sys store.System) (err error) {
 		return fmt.Errorf("directory for the replay: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	rows, err := store.OpenPebble(filepath.Join(dir, "store"), store.Options{CacheBytes: cacheBytes})
+	rows, err := store.OpenPebble(filepath.Join(dir, "store"), store.Options{CacheBytes: cacheBytes, Keys: i.o.Keys.Temporary()})
 	if err != nil {
 		return fmt.Errorf("store for the replay: %w", err)
 	}

@@ -289,7 +289,7 @@ func TestFileHeldByAnotherSaysSo(t *testing.T) {
 // TestDamageUnderTheSeal writes through raft-boltdb itself what bit rot in its own encoding would leave behind.
 func TestDamageUnderTheSeal(t *testing.T) {
 	sealed := func(index, term uint64, data string) *raft.Log {
-		s, err := seal(entry(index, term, data))
+		s, err := seal(nil, entry(index, term, data))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -299,7 +299,7 @@ func TestDamageUnderTheSeal(t *testing.T) {
 	moved.Index = 2
 	otherTerm.Term = 2
 	lost.Extensions = []byte("x")
-	lost, err := seal(lost)
+	lost, err := seal(nil, lost)
 	if err != nil {
 		t.Fatal(err)
 	}

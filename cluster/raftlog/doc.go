@@ -5,6 +5,8 @@
 // the file, never an answer. Opening a damaged bbolt file is an error too, whatever bbolt itself does with it (panic,
 // fault, or a silent step back to the transaction before).
 //
+// With [Logs.SetKeys], the data of entries is also encrypted and authenticated. The term and the vote never are.
+//
 // The stores are stacked: [Cache] (recent entries, bounded in bytes) over [WatchLogs] (reports a disk that hangs) over
 // [Logs] (seals and verifies) over bbolt or memory. [Stable] is the same for the vote, in a file of its own.
 //

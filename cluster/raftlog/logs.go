@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 )
 
@@ -52,6 +53,7 @@ type Logs struct {
 	// fileBytes is how large the file is; 0 without renew.
 	fileBytes func() uint64
 	options   Options
+	keys      *keyring.Keyring
 	guard     guard
 	appended  atomic.Uint64
 	sizes     sizes
@@ -110,7 +112,7 @@ func (l *Logs) GetLog(index uint64, log *raft.Log) error {
 	case stored.Index != index:
 		return l.report(fmt.Errorf("%s: %s: the entry has index %d: %w", l.options.File, what, stored.Index, ErrDamaged))
 	}
-	opened, err := open(&stored)
+	opened, err := open(l.keys, &stored)
 	if err != nil {
 		return l.report(fmt.Errorf("%s: %s: %w", l.options.File, what, err))
 	}
@@ -142,7 +144,7 @@ func (l *Logs) storeLogs(logs []*raft.Log) error {
 	sealed := make([]*raft.Log, len(logs))
 	bytes, lowest := uint64(0), uint64(unchanged)
 	for i, log := range logs {
-		s, err := seal(log)
+		s, err := seal(l.keys, log)
 		if err != nil {
 			return fmt.Errorf("%s: encode log entry %d: %w", l.options.File, log.Index, err)
 		}
@@ -262,33 +264,33 @@ func (l *Logs) named(what string, err error) error {
 	return fmt.Errorf("%s: %s: %w", l.options.File, what, err)
 }
 
-func seal(log *raft.Log) (*raft.Log, error) {
+func seal(keys *keyring.Keyring, log *raft.Log) (*raft.Log, error) {
 	out := *log
 	data, extensions := places(log, len(log.Extensions) > 0)
 	var err error
-	if out.Data, err = Seal(Header{}, data, log.Data); err != nil {
+	if out.Data, err = sealValue(keys, data, log.Data); err != nil {
 		return nil, err
 	}
 	if len(log.Extensions) == 0 {
 		out.Extensions = nil
 		return &out, nil
 	}
-	out.Extensions, err = Seal(Header{}, extensions, log.Extensions)
+	out.Extensions, err = sealValue(keys, extensions, log.Extensions)
 	return &out, err
 }
 
-func open(log *raft.Log) (*raft.Log, error) {
+func open(keys *keyring.Keyring, log *raft.Log) (*raft.Log, error) {
 	out := *log
 	data, extensions := places(log, len(log.Extensions) > 0)
 	var err error
-	if out.Data, err = Open(data, log.Data); err != nil {
+	if out.Data, err = openValue(keys, data, log.Data); err != nil {
 		return nil, err
 	}
 	if len(log.Extensions) == 0 {
 		out.Extensions = nil
 		return &out, nil
 	}
-	if out.Extensions, err = Open(extensions, log.Extensions); err != nil {
+	if out.Extensions, err = openValue(keys, extensions, log.Extensions); err != nil {
 		return nil, fmt.Errorf("extensions: %w", err)
 	}
 	return &out, nil

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
 // Layout of a sealed value, all integers big-endian:
@@ -23,7 +25,7 @@ const (
 
 // Key ids and codecs of a [Header].
 const (
-	// PlainKey is the key id of a body that is not encrypted. No other one is understood yet.
+	// PlainKey is the key id of a body that is not encrypted. For the others see [Logs.SetKeys].
 	PlainKey uint32 = 0
 	// NoCodec marks a body that is stored as it is. 1 is reserved for zstd.
 	NoCodec uint8 = 0
@@ -54,17 +56,29 @@ func Seal(h Header, at Place, body []byte) ([]byte, error) {
 	if err := h.check(); err != nil {
 		return nil, err
 	}
-	out := make([]byte, 0, len(body)+SealOverheadBytes)
+	return sealValue(nil, at, body)
+}
+
+// sealValue is Seal under the active key.
+func sealValue(keys *keyring.Keyring, at Place, body []byte) (out []byte, err error) {
+	out = make([]byte, 0, len(body)+SealOverheadBytes+encryptionOverheadBytes)
 	out = append(out, sealVersion)
-	out = binary.BigEndian.AppendUint32(out, h.KeyID)
-	out = append(out, h.Codec)
-	out = append(out, body...)
+	out = binary.BigEndian.AppendUint32(out, uint32(keys.Active()))
+	out = append(out, NoCodec)
+	if !keys.Encrypts() {
+		out = append(out, body...)
+	} else if out, err = appendEncrypted(out, keys, at, body); err != nil {
+		return nil, err
+	}
 	return binary.BigEndian.AppendUint32(out, sum(at, out)), nil
 }
 
 // Open returns the body of a sealed value; it shares the memory of sealed. The error is [ErrDamaged] when the value is
 // not what was sealed for the place, [ErrUnsupported] when it is but this release cannot read it.
-func Open(at Place, sealed []byte) ([]byte, error) {
+func Open(at Place, sealed []byte) ([]byte, error) { return openValue(nil, at, sealed) }
+
+// openValue is Open for a value that is in plaintext or under one of the keys.
+func openValue(keys *keyring.Keyring, at Place, sealed []byte) ([]byte, error) {
 	if len(sealed) < SealOverheadBytes {
 		return nil, fmt.Errorf("%d bytes are too few for a checksummed value: %w", len(sealed), ErrDamaged)
 	}
@@ -76,28 +90,39 @@ func Open(at Place, sealed []byte) ([]byte, error) {
 	if got, want := sum(at, sealed[:end]), binary.BigEndian.Uint32(sealed[end:]); got != want {
 		return nil, fmt.Errorf("checksum is %08x, want %08x: %w", got, want, ErrDamaged)
 	}
-	h := Header{KeyID: binary.BigEndian.Uint32(sealed[1:5]), Codec: sealed[5]}
+	h := headerOf(sealed)
+	if h.KeyID != PlainKey && h.Codec == NoCodec {
+		return decrypt(keys, keyring.ID(h.KeyID), at, sealed[headerBytes:end])
+	}
 	if err := h.check(); err != nil {
 		return nil, err
 	}
 	return sealed[headerBytes:end:end], nil
 }
 
+func headerOf(sealed []byte) Header {
+	return Header{KeyID: binary.BigEndian.Uint32(sealed[1:5]), Codec: sealed[5]}
+}
+
 func (h Header) check() error {
-	if h.KeyID != PlainKey {
-		return fmt.Errorf("value is encrypted with key %d: encryption at rest is %w", h.KeyID, ErrUnsupported)
-	}
 	if h.Codec != NoCodec {
 		return fmt.Errorf("value has codec %d: %w", h.Codec, ErrUnsupported)
+	}
+	if h.KeyID != PlainKey {
+		return fmt.Errorf("key %d: encrypting a single value is %w", h.KeyID, ErrUnsupported)
 	}
 	return nil
 }
 
-func sum(at Place, headerAndBody []byte) uint32 {
-	var place [17]byte
+func (at Place) encode() (place [17]byte) {
 	binary.BigEndian.PutUint64(place[0:], at.Index)
 	binary.BigEndian.PutUint64(place[8:], at.Term)
 	place[16] = at.Type
+	return place
+}
+
+func sum(at Place, headerAndBody []byte) uint32 {
+	place := at.encode()
 	table := crc32.MakeTable(crc32.Castagnoli)
 	return crc32.Update(crc32.Checksum(place[:], table), table, headerAndBody)
 }

@@ -12,11 +12,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
 // checkFlags are what the command's flags are read into.
 type checkFlags struct {
 	dataDir, scratch, format string
+	keys                     *keyring.Keyring
 	replay                   bool
 	most                     int
 }
@@ -37,8 +39,8 @@ The server must be stopped.
 With --replay it also applies the log to an empty store, compares the resulting digest with the stored one,
 and checks the state that the server would start with. This requires a log that has not been compacted yet.
 
-Exit codes: 0 no findings, 1 findings, 2 nothing was checked (the directory is in use or is not a data
-directory).`,
+Exit codes: 0 no findings, 1 findings, 2 nothing was checked (the directory is in use, is not a data
+directory, or needs an encryption key that was not given).`,
 		Example: `  memory-graph check --data-dir ./data
   memory-graph check --data-dir ./data --replay -o json`,
 		Args: cobra.NoArgs,
@@ -55,6 +57,9 @@ directory).`,
 			if f.most < 0 {
 				return usagef("--max-findings is %d, must be at least 0", f.most)
 			}
+			if f.keys, err = p.encryptionKeys(cmd); err != nil {
+				return err
+			}
 			p.started = true
 			return p.check(cmd, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
@@ -64,6 +69,7 @@ directory).`,
 	cmd.Flags().StringVar(&f.scratch, "scratch", "", "directory for the --replay store, which is about as large as the data (default: the temporary directory)")
 	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "maximum number of findings to print; all are counted")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
+	addEncryptionFlag(cmd, "decrypt the data directory")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("scratch")
 	return cmd
@@ -82,7 +88,7 @@ func (p *program) check(cmd *cobra.Command, f checkFlags, out *render.Printer) e
 	var printing error
 	progress, finish := p.checkProgress(cmd)
 	report, err := inspect.Folder(f.dataDir, inspect.Options{
-		Replay: f.replay, Scratch: f.scratch, Progress: progress,
+		Replay: f.replay, Scratch: f.scratch, Progress: progress, Keys: f.keys,
 		Report: func(found store.Finding) {
 			if result.Total++; result.Total > f.most {
 				return

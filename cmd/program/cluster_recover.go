@@ -14,12 +14,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
 // recoverFlags are what the command's flags are read into.
 type recoverFlags struct {
 	dataDir, format string
 	yes, dryRun     bool
+	keys            *keyring.Keyring
 }
 
 func (p *program) newClusterRecoverCommand() *cobra.Command {
@@ -50,6 +53,9 @@ the new one. If recover is interrupted, run it again to resume.`,
 			if err != nil {
 				return err
 			}
+			if f.keys, err = p.encryptionKeys(cmd); err != nil {
+				return err
+			}
 			p.started = true
 			return p.recoverCluster(f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
 		},
@@ -58,12 +64,13 @@ the new one. If recover is interrupted, run it again to resume.`,
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print what would be done")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
+	addEncryptionFlag(cmd, "decrypt the data directory")
 	_ = cmd.MarkFlagDirname("data-dir")
 	return cmd
 }
 
 func (p *program) recoverCluster(f recoverFlags, out *render.Printer) error {
-	recovery := cluster.Recovery{Folder: f.dataDir, Version: version, Random: rand.Reader, Clock: p.clock}
+	recovery := cluster.Recovery{Folder: f.dataDir, Version: version, Random: rand.Reader, Clock: p.clock, Store: store.Options{Keys: f.keys}}
 	plan, err := recovery.Plan()
 	if err != nil {
 		return err

@@ -46,6 +46,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newVaultServerCommand(),
 		p.newClusterCommand(),
 		p.newCheckCommand(),
+		p.newEncryptionCommand(),
 		p.newSessionCommand(),
 		p.newNodeCommand(),
 		p.newEdgeCommand(),

@@ -200,6 +200,9 @@ func (f *fileCheck) manifest(file vfs.File) error {
 			return errors.Join(err, file.Close())
 		}
 		if at, ok := chunks(block[:n], last); !ok {
+			if zeroFilledFrom(file, offset+int64(at)) {
+				return file.Close()
+			}
 			err := fmt.Errorf("chunk at offset %d: wrong checksum: %w", offset+int64(at)+fileHeader, ErrDamaged)
 			return errors.Join(err, file.Close())
 		}

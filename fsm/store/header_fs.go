@@ -4,7 +4,6 @@ package store
 
 import (
 	"bytes"
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,15 +12,16 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
-// Every file begins with a header: magic, version u32, key id u32, nonce. Key id 0 is plain; others are for encryption.
+// Every file begins with a header: magic, version u32, key id u32, nonce. Key id 0 is plaintext; for others see encryptedFS.
 const (
 	fileMagic      = "MGSTORE\x00"
 	fileVersion    = 1
-	nonceBytes     = 16
+	nonceBytes     = keyring.SaltBytes
 	fileHeader     = int64(len(fileMagic) + 4 + 4 + nonceBytes)
-	plainKey       = 0
 	folderMode     = os.FileMode(0o700)
 	storeFileMode  = os.FileMode(0o600)
 	headerCategory = vfs.WriteCategoryUnspecified
@@ -34,20 +34,26 @@ type headerFS struct{ vfs.FS }
 func (f headerFS) Unwrap() vfs.FS { return f.FS }
 
 func (f headerFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return f.create(name, c, nil)
+}
+
+// create creates a file under the active key.
+func (f headerFS) create(name string, c vfs.DiskWriteCategory, keys *keyring.Keyring) (vfs.File, error) {
 	base, err := f.FS.Create(name, c)
 	if err != nil {
 		return nil, err
 	}
-	return f.begin(name, base, false)
+	return f.begin(name, &headerFile{File: base}, keys)
 }
 
 // begin writes the header of a new file.
-func (f headerFS) begin(name string, base vfs.File, positional bool) (vfs.File, error) {
-	h, err := newHeader()
+func (f headerFS) begin(name string, empty *headerFile, keys *keyring.Keyring) (vfs.File, error) {
+	base, h := empty.File, newHeader(keys.Active())
+	file, err := withCipher(empty, h, keys)
 	if err == nil {
 		err = restrict(base)
 	}
-	if err == nil && positional {
+	if err == nil && empty.positional {
 		_, err = base.WriteAt(h, 0)
 	} else if err == nil {
 		_, err = base.Write(h)
@@ -55,17 +61,25 @@ func (f headerFS) begin(name string, base vfs.File, positional bool) (vfs.File, 
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("header of %s: %w", name, err), base.Close())
 	}
-	return &headerFile{File: base, positional: positional}, nil
+	return file, nil
 }
 
-func newHeader() ([]byte, error) {
+func newHeader(key keyring.ID) []byte {
 	h := append(make([]byte, 0, fileHeader), fileMagic...)
 	h = binary.BigEndian.AppendUint32(h, fileVersion)
-	h = binary.BigEndian.AppendUint32(h, plainKey)
-	h = h[:fileHeader]
-	_, err := rand.Read(h[fileHeader-nonceBytes:])
-	return h, err
+	h = binary.BigEndian.AppendUint32(h, uint32(key))
+	return append(h, keyring.NewSalt()...)
 }
+
+// keyOf returns the key that a header names. A file that ends within its header has none.
+func keyOf(h []byte) keyring.ID {
+	if int64(len(h)) < fileHeader {
+		return keyring.Plaintext
+	}
+	return keyring.ID(binary.BigEndian.Uint32(h[len(fileMagic)+4:]))
+}
+
+func allZero(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
 
 func checkHeader(h []byte) error {
 	n := len(fileMagic)
@@ -77,13 +91,15 @@ func checkHeader(h []byte) error {
 	} else if v != fileVersion {
 		return fmt.Errorf("version %d: %w", v, ErrDamaged)
 	}
-	if id := binary.BigEndian.Uint32(h[n+4:]); id != plainKey {
-		return fmt.Errorf("encrypted with unknown key %d: %w", id, ErrVersion)
-	}
 	return nil
 }
 
 func (f headerFS) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
+	return f.open(name, nil, o...)
+}
+
+// open opens a file that is in plaintext or under one of the keys.
+func (f headerFS) open(name string, keys *keyring.Keyring, o ...vfs.OpenOption) (vfs.File, error) {
 	base, err := f.FS.Open(name, o...)
 	if err != nil {
 		return nil, err
@@ -93,10 +109,14 @@ func (f headerFS) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = f.check(base, h[:n])
 	}
+	var file vfs.File
+	if err == nil {
+		file, err = withCipher(&headerFile{File: base}, h[:n], keys)
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("file %s: %w", name, err), base.Close())
 	}
-	return &headerFile{File: base}, nil
+	return file, nil
 }
 
 // check refuses a file with another header than ours. One that a crash left before its header reached the disk is an
@@ -107,7 +127,7 @@ func (f headerFS) check(base vfs.File, h []byte) error {
 		return err
 	}
 	short := int64(len(h)) < fileHeader && strings.HasPrefix(fileMagic, string(h[:min(len(h), len(fileMagic))]))
-	if info.Size() <= fileHeader && (short || len(bytes.Trim(h, "\x00")) == 0) {
+	if info.Size() <= fileHeader && (short || allZero(h)) {
 		return nil
 	}
 	return checkHeader(h)
@@ -121,10 +141,13 @@ func (f headerFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.O
 	h := make([]byte, fileHeader)
 	n, err := base.ReadAt(h, 0)
 	if n == 0 && errors.Is(err, io.EOF) {
-		return f.begin(name, base, true)
+		return f.begin(name, &headerFile{File: base, positional: true}, nil)
 	}
 	if err == nil || errors.Is(err, io.EOF) {
 		err = f.check(base, h[:n])
+	}
+	if err == nil && keyOf(h[:n]) != keyring.Plaintext {
+		err = errOverwrite
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("file %s: %w", name, err), base.Close())

@@ -44,7 +44,7 @@ func OpenPebbleOn(fs vfs.FS, dir string, o Options) (*Store, error) { return ope
 
 func openPebble(base vfs.FS, dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
-	h := &pebbleHome{fs: headerFS{newFaultFS(base, o)}, dir: dir, o: pebbleOptions{Options: o}}
+	h := &pebbleHome{fs: newStoreFS(newFaultFS(base, o), o.Keys), dir: dir, o: pebbleOptions{Options: o}}
 	s, err := h.open()
 	if err != nil {
 		return nil, fmt.Errorf("store in %s: %w", dir, err)
@@ -102,6 +102,9 @@ func (h *pebbleHome) openCurrent() (*generation, error) {
 		return nil, err
 	}
 	if err := h.removeLeftovers(names, name, state); err != nil {
+		return nil, err
+	}
+	if err := h.reencryptMetadata(name); err != nil {
 		return nil, err
 	}
 	fresh := state == stateCreating

@@ -19,7 +19,7 @@ func OpenReadOnly(dir string, o Options) (*Store, error) {
 
 func openReadOnly(base vfs.FS, dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
-	h := &pebbleHome{fs: headerFS{base}, dir: dir, o: pebbleOptions{Options: o, readOnly: true}}
+	h := &pebbleHome{fs: newStoreFS(base, o.Keys), dir: dir, o: pebbleOptions{Options: o, readOnly: true}}
 	s, err := h.look()
 	if err != nil {
 		return nil, fmt.Errorf("store in %s: %w", dir, err)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 )
 
@@ -25,6 +26,9 @@ type Options struct {
 	MemTableBytes uint64
 	// MaxOpenFiles is about how many tables each generation of the store keeps open, at least 64; 0 means 4096.
 	MaxOpenFiles int
+	// Keys encrypts new files under its active key, and decrypts existing ones. With nil, files are in plaintext, and an
+	// encrypted store is refused with an error that wraps keyring.ErrMissingKey.
+	Keys *keyring.Keyring
 	// OnMessage receives the engine's log messages, such as flushes and compactions. It must not block and may be nil.
 	OnMessage func(text string)
 	// OnError receives failures, mainly from background work: a failed write or sync, a corrupt file. A failure may be

@@ -21,6 +21,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
@@ -62,6 +63,7 @@ type Config struct {
 	Archive                    Archive
 	Backups                    Backups
 	Observatory                Observatory
+	Encryption                 Encryption
 	// Warnings describe settings that [Load] ignored or found suspicious. The server logs them at startup.
 	Warnings []string
 }
@@ -89,6 +91,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.Archive.addFlags(cmd)
 	c.Backups.addFlags(cmd)
 	c.Observatory.addFlags(cmd)
+	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "encrypt the data directory and backups")
 	f.BoolVar(&c.reflection, "reflection", true, "enable gRPC server reflection (ENABLE_REFLECTION)")
 	f.BoolVar(&c.health, "health", true, "enable the grpc.health.v1 service (ENABLE_HEALTH)")
 	f.Uint64Var(&c.snapshotThreshold, "snapshot-threshold", cluster.DefaultSnapshotThreshold,
@@ -110,6 +113,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 func (c *Config) keyVariables() map[string]*string {
 	return map[string]*string{
 		RegistryKeyVariable:    &c.Registry.keyFromEnv,
+		EncryptionKeyVariable:  &c.Encryption.keysFromEnv,
 		VaultKeyVariable:       &c.Archive.keyFromEnv,
 		ArchiveKeyVariable:     &c.Archive.archiveKeyFromEnv,
 		ObservatoryKeyVariable: &c.Observatory.keyFromEnv,
@@ -161,6 +165,7 @@ func (c *Config) Node(logger hclog.Logger, fail context.CancelCauseFunc) cluster
 		MaxLogBytes: uint64(c.limits.maxLogBytes),
 		DiskReserve: int64(c.diskReserve), AutoFinalize: c.AutoFinalize,
 		Retention: c.Retention(),
+		Store:     store.Options{Keys: c.Encryption.Keys},
 		Fatal:     func(err error) { fail(fmt.Errorf("the node failed: %w", err)) },
 	}
 }
@@ -178,6 +183,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 		cfg.Logger = logger.Named("rpc")
 	}
 	c.limits.apply(&cfg)
+	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
 	cfg.Reflection, cfg.Health = c.reflection, c.health
 	return cfg
 }

@@ -65,6 +65,7 @@ var envBindings = [...]envBinding{
 	{name: otelSamplerArg, flag: "trace-share"},
 	{name: "REGISTRY_URL", flag: "registry-url"},
 	{name: "VAULT_URL", flag: "vault-url"},
+	{name: EncryptionKeyFileVariable, flag: EncryptionKeyFileFlag},
 	{name: "BACKUP_TO", flag: "backup-to"},
 	{name: "BACKUP_INTERVAL", flag: "backup-interval"},
 	{name: "BACKUP_KEEP", flag: "backup-keep"},

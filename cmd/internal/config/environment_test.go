@@ -49,6 +49,7 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"PLUGIN_ALLOW":                     {"a=clock", "[a=clock]", "b=random", "[b=random]"},
 		"PLUGIN_TIMEOUT_MS":                {"1500", "1.5s", "30s", "30s"},
 		"VAULT_URL":                        {"http://a", "http://a", "http://b", "http://b"},
+		"ENCRYPTION_KEY_FILE":              {"/a", "/a", "/b", "/b"},
 		"BACKUP_TO":                        {"file:///a", "file:///a", "s3://b", "s3://b"},
 		"BACKUP_INTERVAL":                  {"6h", "6h0m0s", "1h", "1h0m0s"},
 		"BACKUP_KEEP":                      {"30", "30", "0", "0"},

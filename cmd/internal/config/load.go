@@ -45,6 +45,7 @@ func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, e
 	c.Observatory.resolve(otel)
 	c.Warnings = otel.warnings
 	c.readKeys(getenv)
+	err = errors.Join(err, c.Encryption.load())
 	if mayHavePeers(cmd) {
 		c.Peers.readSecrets(getenv)
 		c.Peers.derive(from)

@@ -1,0 +1,59 @@
+package program
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
+)
+
+func (p *program) newEncryptionCommand() *cobra.Command {
+	return p.group("encryption", "Generate keys for encryption at rest, and follow a key rotation",
+		`  (umask 077; memory-graph encryption keygen > data.key)
+  memory-graph dev --encryption-key-file data.key`,
+		p.newEncryptionKeygenCommand())
+}
+
+func (p *program) newEncryptionKeygenCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "keygen", Short: "Generate an encryption key", Args: cobra.NoArgs,
+		Long: `keygen prints a random 256-bit key for --encryption-key-file, after a comment line with its id. Keep a copy
+apart from the data: without the key, neither a data directory nor a backup can be read.
+
+To rotate, put the new key above the old one in the same file; see docs/ENCRYPTION.md.`,
+		Example: "  (umask 077; memory-graph encryption keygen > data.key)",
+		RunE: func(*cobra.Command, []string) error {
+			p.started = true
+			key := keyring.Generate()
+			keys, err := keyring.Parse(key)
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(p.stdout, "# key %v\n%s\n", keys.Active(), key)
+			return err
+		},
+	}
+}
+
+// addEncryptionFlag adds --encryption-key-file to a command that is not a server. purpose completes "file with the keys
+// that".
+func addEncryptionFlag(cmd *cobra.Command, purpose string) {
+	config.AddEncryptionFlag(cmd, new(string), purpose)
+}
+
+// encryptionKeys reads the keys that cmd's --encryption-key-file or the environment names, or returns nil.
+func (p *program) encryptionKeys(cmd *cobra.Command) (*keyring.Keyring, error) {
+	file := cmd.Flags().Lookup(config.EncryptionKeyFileFlag)
+	if !file.Changed {
+		if err := file.Value.Set(p.getenv(config.EncryptionKeyFileVariable)); err != nil { // the flag expands ~
+			return nil, usagef("%s: %w", config.EncryptionKeyFileVariable, err)
+		}
+	}
+	keys, err := config.ReadEncryptionKeys(file.Value.String(), p.getenv(config.EncryptionKeyVariable))
+	if err != nil {
+		return nil, usageError{err}
+	}
+	return keys, nil
+}
