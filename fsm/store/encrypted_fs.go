@@ -63,7 +63,7 @@ func withCipher(file vfs.File, header []byte, keys *keyring.Keyring) (vfs.File, 
 	}
 	block, err := keys.Block(id, keyring.StoreFile, header[fileHeader-nonceBytes:])
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", err, ErrVersion)
+		return nil, fmt.Errorf("encrypted with unknown key %x: %w: %w", uint32(id), err, ErrVersion)
 	}
 	return &encryptedFile{File: file, block: block}, nil
 }
