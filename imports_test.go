@@ -50,6 +50,7 @@ const (
 	hdr        = "github.com/HdrHistogram/hdrhistogram-go"
 	xnet       = "golang.org/x/net"
 	xtext      = "golang.org/x/text"
+	xtime      = "golang.org/x/time"
 	wazero     = "github.com/tetratelabs/wazero"
 	jsonSchema = "github.com/google/jsonschema-go"
 	porcupine  = "github.com/anishathalye/porcupine"
@@ -93,6 +94,7 @@ var layers = []layer{
 		dir: "rpc", dirs: []string{"rpc", "cluster", "fsm", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid},
 	},
+	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/importer", dirs: []string{"rpc/importer", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},

@@ -41,6 +41,8 @@ type applier struct {
 	// baseChange holds the callbacks that all commands share. change and tenant belong to the current command.
 	baseChange, change graph.Change
 	tenant             graph.Tenant
+	// tenantRows caches the rows of tenants.
+	tenantRows map[graph.Tenant]*logpb.Tenant
 }
 
 // newApplier returns an applier that writes to batch.
@@ -77,7 +79,7 @@ func (a *applier) applyCommand(c *logpb.Command, stamp int64) Result {
 	}
 	a.batch.Mark()
 	first := a.ordinal
-	result, err := a.dispatch(c)
+	result, err := a.dispatchForTenant(c)
 	var refusal *graph.Error
 	switch {
 	case errors.As(err, &refusal):
@@ -165,6 +167,12 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 		return Result{}, a.setPolicy(op.SetPolicy.Policy)
 	case *logpb.Command_RemovePolicy:
 		return Result{}, a.removePolicy(op.RemovePolicy)
+	case *logpb.Command_CreateTenant:
+		return Result{}, a.createTenant(op.CreateTenant)
+	case *logpb.Command_UpdateTenant:
+		return Result{}, a.updateTenant(op.UpdateTenant)
+	case *logpb.Command_DeleteTenant:
+		return Result{}, a.deleteTenant(op.DeleteTenant)
 	default:
 		return Result{}, fmt.Errorf("command %T is not supported by this release", op)
 	}
@@ -175,6 +183,8 @@ func isSystemCommand(c *logpb.Command) bool {
 	switch c.Operation.(type) {
 	case *logpb.Command_Bootstrap, *logpb.Command_TrimEvents, *logpb.Command_RaiseFeatureLevel, *logpb.Command_SetPlugin, *logpb.Command_RemovePlugin,
 		*logpb.Command_SetJob, *logpb.Command_SetPolicy, *logpb.Command_RemovePolicy, *logpb.Command_SetErasure:
+		return true
+	case *logpb.Command_CreateTenant, *logpb.Command_UpdateTenant, *logpb.Command_DeleteTenant:
 		return true
 	default:
 		return false
@@ -215,6 +225,9 @@ func sessionResult(s *pb.Session, err error) (Result, error) {
 func (a *applier) newChange(c *logpb.Command) *graph.Change {
 	a.tenant, a.change = tenantOf(c), a.baseChange
 	a.change.Tx, a.change.Instant, a.change.Revision = a.batch.Tx(a.tenant), a.batch.System().Instant, a.revision
+	if a.isErasing(a.tenant) {
+		a.change.Emit = emitNothing
+	}
 	return &a.change
 }
 

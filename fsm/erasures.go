@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"iter"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -32,8 +33,8 @@ func CheckErasure(e *logpb.Erasure) error {
 	return nil
 }
 
-// setErasure notes how far an erasure is, or begins one. The oldest that is done makes room for it.
-func (a *applier) setErasure(e *logpb.Erasure) error {
+// saveErasure stores the progress of an erasure, or starts one. At the limit it evicts the tenant's oldest finished one.
+func (a *applier) saveErasure(e *logpb.Erasure) error {
 	if err := CheckErasure(e); err != nil {
 		return err
 	}
@@ -45,6 +46,7 @@ func (a *applier) setErasure(e *logpb.Erasure) error {
 	if err != nil {
 		return err
 	}
+	all = slices.DeleteFunc(all, func(other *logpb.Erasure) bool { return erasureGroup(other) != erasureGroup(e) })
 	if !found && len(all) >= graph.MaxErasures {
 		var oldest *logpb.Erasure
 		for _, other := range all {
@@ -123,6 +125,9 @@ const errErased = "what the request was about has been erased since"
 
 // blank leaves of an outcome what a retry needs to be told.
 func (a *applier) blank(id [RequestIDBytes]byte) error {
+	if a.isErasing(a.tenant) {
+		return a.batch.RemoveOutcome(a.tenant, id)
+	}
 	body, ok, err := a.batch.Outcome(a.tenant, id)
 	if err != nil || !ok {
 		return err
@@ -225,9 +230,14 @@ func (m *Machine) FormerPositions(t graph.Tenant, ids map[string]bool) (map[stri
 func outcomesOfGone(snap *store.Snapshot, t graph.Tenant) iter.Seq2[[RequestIDBytes]byte, error] {
 	return func(yield func([RequestIDBytes]byte, error) bool) {
 		view := snap.Whole(t)
+		tenant, err := snap.Tenant(t)
+		if err != nil {
+			yield([RequestIDBytes]byte{}, err)
+			return
+		}
 		for row, err := range snap.Outcomes(t, [RequestIDBytes]byte{}) {
-			tells := false
-			if err == nil {
+			tells := tenant.GetState() >= tenantDeleting // all records of a deleted tenant go
+			if err == nil && !tells {
 				tells, err = tellsOfGone(view, row.Body)
 			}
 			if (tells || err != nil) && (!yield(row.ID, err) || err != nil) {

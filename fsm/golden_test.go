@@ -193,6 +193,13 @@ func goldenLogs() map[string][]*logpb.Command {
 		"erase_traces": with(minted(deleteSession("s1"), "gone", "deleted"), eraseTraces(&logpb.EraseTraces{
 			Events: []*logpb.EventPlace{{Revision: 2}, {Revision: 99}}, Outcomes: [][]byte{minted(deleteSession("s1"), "gone", "deleted").RequestId, make([]byte, 16)},
 		})),
+		"create_tenant": with(aTenant("acme")),
+		"update_tenant": with(aTenant("acme"), updateTenant(&logpb.UpdateTenant{
+			Id: goldenTenant, Suspended: proto.Bool(true), MaxStoredBytes: proto.Int64(0), MaxRequestsPerSecond: proto.Int64(5), MaxStreams: proto.Int64(6),
+		})),
+		"delete_tenant": with(aTenant("acme"), ofTenant(goldenTenant, createSession("s1")),
+			setPolicy(&logpb.RetentionPolicy{Name: "a", Days: 30, Level: "standard", Tenant: goldenTenant}),
+			deleteTenant(goldenTenant, 4), ofTenant(goldenTenant, deleteSession("s1"))),
 		"set_hold":      with(setHold("s1", "case 12"), setHold("s1", "")),
 		"remove_plugin": with(setPlugin(module), setPlugin(aPlugin("a")), removePlugin("a", 5)),
 	}

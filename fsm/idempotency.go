@@ -211,6 +211,9 @@ func (a *applier) saveIdempotencyRecord(c *logpb.Command, r Result) {
 	if len(c.RequestId) == 0 || stale {
 		return // the proposer renders the template again and retries under the same id
 	}
+	if a.skipsIdempotencyRecord(c, refusal) {
+		return
+	}
 	ttl := generatedIDTTL
 	if c.Keyed {
 		ttl = clientKeyTTL

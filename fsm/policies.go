@@ -23,7 +23,12 @@ func (a *applier) setPolicy(p *logpb.RetentionPolicy) error {
 	if err := CheckPolicy(p); err != nil {
 		return err
 	}
-	all := a.policies()
+	if p.Tenant != 0 {
+		if _, err := a.liveTenant(p.Tenant); err != nil {
+			return err
+		}
+	}
+	all := a.policies(graph.Tenant(p.Tenant))
 	found, err := known(all, p, "retention policy", reasonPolicyChanged)
 	switch {
 	case err != nil:
@@ -45,18 +50,18 @@ func (a *applier) setPolicy(p *logpb.RetentionPolicy) error {
 
 // removePolicy forgets a retention policy.
 func (a *applier) removePolicy(r *logpb.RemovePolicy) error {
-	found, err := known(a.policies(), r, "retention policy", reasonPolicyChanged)
+	found, err := known(a.policies(graph.Tenant(r.Tenant)), r, "retention policy", reasonPolicyChanged)
 	if !found {
 		return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("there is no retention policy %q", r.Name), ResourceType: "policy", ResourceName: r.Name}
 	}
 	if err == nil {
-		a.batch.RemovePolicy(r.Name)
+		a.batch.RemoveTenantPolicy(graph.Tenant(r.Tenant), r.Name)
 	}
 	return err
 }
 
-func (a *applier) policies() []*logpb.RetentionPolicy {
-	all, err := a.batch.Policies()
+func (a *applier) policies(t graph.Tenant) []*logpb.RetentionPolicy {
+	all, err := a.batch.TenantPolicies(t)
 	if err != nil {
 		panic(fmt.Errorf("retention policies: %w", err))
 	}
@@ -77,7 +82,7 @@ func (a *applier) checkSessionPolicy(p *logpb.RetentionPolicy, sessionID string)
 	if err != nil {
 		return err
 	}
-	if now := retention.Of(a.policies(), n.GetSession().GetMetadata()); now.GetName() != p.Name || now.GetChange() != p.Change {
+	if now := retention.Of(a.policies(a.tenant), n.GetSession().GetMetadata()); now.GetName() != p.Name || now.GetChange() != p.Change {
 		return &graph.Error{Kind: graph.Stale, Reason: reasonPolicyChanged, ResourceType: "session", ResourceName: sessionID,
 			Message: fmt.Sprintf("session %s is no longer under retention policy %s as it was", sessionID, p.Name)}
 	}

@@ -10,8 +10,11 @@ import (
 // Tenant separates the graphs of different customers. Inside it is a number; 1 is `default`.
 type Tenant uint32
 
-// DefaultTenant is the tenant of every caller until credentials exist.
-const DefaultTenant Tenant = 1
+// DefaultTenant always exists. It owns what was stored before there were tenants, and serves anonymous callers.
+const (
+	DefaultTenant     Tenant = 1
+	DefaultTenantName        = "default"
+)
 
 // Revision numbers commits: it is the index of the log entry plus a replicated base (docs/DECISIONS.md, D5).
 type Revision uint64

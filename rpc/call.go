@@ -25,6 +25,7 @@ const (
 	keyMaxStaleness = "memory-graph-max-staleness"
 	keyMinRevision  = "memory-graph-min-revision"
 	keyCascade      = "memory-graph-cascade"
+	keyTenant       = "memory-graph-tenant"
 )
 
 // Headers of replies.
@@ -52,6 +53,9 @@ type call struct {
 	// fullMethod is the gRPC name, `/package.Service/Method`; method is its [shortName].
 	fullMethod, method string
 	tenant             graph.Tenant
+	// tenantName goes with tenant. namesTenant is true if the caller sent the tenant header.
+	tenantName  string
+	namesTenant bool
 	// identity is the authenticated caller. It is set also when the caller lacks the method's role.
 	identity auth.Identity
 	// idempotencyKey is empty if the caller gave none. A shortLived key only covers the retries of one call: it is kept
@@ -82,7 +86,7 @@ type unaryCall struct {
 
 // newCall returns a call with the default options.
 func newCall(fullMethod string) *call {
-	c := &call{fullMethod: fullMethod, method: shortName(fullMethod), tenant: graph.DefaultTenant}
+	c := &call{fullMethod: fullMethod, method: shortName(fullMethod), tenant: graph.DefaultTenant, tenantName: graph.DefaultTenantName}
 	if c.method == "StreamQuery" {
 		c.progress = &progress{}
 	}
@@ -148,11 +152,12 @@ func withCall(ctx context.Context, c *call) context.Context {
 	return context.WithValue(ctx, callKey{}, c)
 }
 
-// callOf returns the call that ctx belongs to. Outside a call, as in a background job, it returns the defaults.
+// callOf returns the call that ctx belongs to. Outside a call it returns the defaults; background work on the graph of a
+// tenant uses [forTenant].
 func callOf(ctx context.Context) *call {
 	c, ok := ctx.Value(callKey{}).(*call)
 	if !ok {
-		return &call{tenant: graph.DefaultTenant}
+		return &call{tenant: graph.DefaultTenant, tenantName: graph.DefaultTenantName}
 	}
 	return c
 }
@@ -160,10 +165,11 @@ func callOf(ctx context.Context) *call {
 // tenantOf returns the tenant whose graph a call works on. It is the only place that decides this.
 func tenantOf(ctx context.Context) graph.Tenant { return callOf(ctx).tenant }
 
-// TenantName returns the name by which plugins and external servers know a tenant.
+// TenantName returns "default" for the default tenant, and the id in decimal for any other. The names that operators
+// give to tenants are in the replicated state.
 func TenantName(t graph.Tenant) string {
 	if t == graph.DefaultTenant {
-		return "default"
+		return graph.DefaultTenantName
 	}
 	return strconv.FormatUint(uint64(t), 10)
 }

@@ -35,6 +35,7 @@ func (s *Server) newChain() chain {
 		{"metadata", parseMetadata},
 		{"messages", accountMessages},
 		{"availability", s.checkAvailability},
+		{"tenant", s.enterTenant},
 		{"snapshot", leaseSnapshot},
 		{"handler", s.runHandler},
 	}

@@ -27,7 +27,7 @@ func TestChainOrder(t *testing.T) {
 	want := []string{
 		"metrics", "status", "recover",
 		"admission", "identity",
-		"headers", "metadata", "messages", "availability", "snapshot", "handler",
+		"headers", "metadata", "messages", "availability", "tenant", "snapshot", "handler",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got stages %v, want %v", got, want)

@@ -26,6 +26,7 @@ type transferService struct {
 // An importStream is the state of one Import call: what it has committed, and what its resume token is made of.
 type importStream struct {
 	server *Server
+	tenant graph.Tenant
 	// skip is the number of chunks that an earlier stream committed. After them, seen must equal expected.
 	skip     uint64
 	expected [tokenPartSize]byte
@@ -41,7 +42,7 @@ type importStream struct {
 // and validated.
 func (t *transferService) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
 	ctx := stream.Context()
-	im := &importStream{server: t.Server}
+	im := &importStream{server: t.Server, tenant: tenantOf(ctx)}
 	defer func() { _ = im.wait() }() // also after a panic; on other paths the error has been returned
 	for {
 		req, err := stream.Recv()
@@ -83,7 +84,7 @@ func (im *importStream) withResumeToken(err error) error {
 // this chunk or of the previous one.
 func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error {
 	if req.ResumeToken != "" {
-		if err := cmp.Or(im.wait(), im.resume(ctx, req.ResumeToken)); err != nil {
+		if err := cmp.Or(im.wait(), im.resume(req.ResumeToken)); err != nil {
 			return err
 		}
 		req.ResumeToken = ""
@@ -208,22 +209,22 @@ func (im *importStream) wait() error {
 }
 
 // tokens returns the codec of resume tokens. Their request hash is the digest of the committed chunks.
-func (im *importStream) tokens(ctx context.Context) tokenCodec {
-	return tokenCodec{system: im.server.machine.Store().System(), tenant: tenantOf(ctx), field: "resume_token"}
+func (im *importStream) tokens() tokenCodec {
+	return tokenCodec{system: im.server.machine.Store().System(), tenant: im.tenant, field: "resume_token"}
 }
 
 func (im *importStream) token() string {
-	t := im.tokens(context.Background())
+	t := im.tokens()
 	copy(t.selection[:], im.seen[:])
 	return t.sign(im.chunks, 0)
 }
 
 // resume verifies the token of an earlier stream. Only the first message may carry one.
-func (im *importStream) resume(ctx context.Context, token string) error {
+func (im *importStream) resume(token string) error {
 	if im.chunks > 0 {
 		return graph.Invalidf("resume_token", "is allowed only in the first message")
 	}
-	t := im.tokens(ctx)
+	t := im.tokens()
 	selection, err := t.peek(token)
 	if err != nil {
 		return err

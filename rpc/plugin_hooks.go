@@ -231,7 +231,7 @@ func (s *Server) runQueryHooks(ctx context.Context, req *pb.QueryRequest) (after
 
 // callerOf returns the caller as plugins see it. Without credentials, a caller is known only by its address.
 func callerOf(ctx context.Context) *plugin.Caller {
-	caller := &plugin.Caller{Tenant: TenantName(tenantOf(ctx))}
+	caller := &plugin.Caller{Tenant: callOf(ctx).tenantName}
 	if p, ok := peer.FromContext(ctx); ok {
 		caller.Name = admission.Host(p.Addr)
 	}

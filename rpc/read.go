@@ -7,6 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
@@ -18,7 +19,14 @@ const sessionType = pb.NodeType_NODE_TYPE_SESSION
 type readState struct {
 	*store.Snapshot
 	view     graph.View
+	tenant   graph.Tenant
 	revision graph.Revision
+}
+
+// Policies returns the retention policies of the call's tenant. It hides the snapshot's method, which returns those of
+// `default`.
+func (st *readState) Policies() ([]*logpb.RetentionPolicy, error) {
+	return st.TenantPolicies(st.tenant)
 }
 
 // beginRead is the read path: it waits for the consistency that the call asks for, then opens a snapshot.
@@ -36,9 +44,13 @@ func (s *Server) openSnapshot(ctx context.Context) (*readState, error) {
 		snap.Close()
 		return nil, err
 	}
+	if err := s.recheckTenant(callOf(ctx)); err != nil {
+		snap.Close()
+		return nil, err
+	}
 	view := snap.View(tenantOf(ctx))
 	view.Watch(ctx.Err)
-	st := &readState{Snapshot: snap, view: view, revision: fsm.Revision(snap.System())}
+	st := &readState{Snapshot: snap, view: view, tenant: tenantOf(ctx), revision: fsm.Revision(snap.System())}
 	callOf(ctx).setRevision(st.revision)
 	return st, nil
 }

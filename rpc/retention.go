@@ -16,6 +16,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 )
 
 var _ archival.Sessions = Archives{}
@@ -62,14 +63,22 @@ func PermitPlugin(rows *store.Store, next *logpb.PluginSetting) error {
 	}
 	snap := rows.Snapshot()
 	defer snap.Close()
-	all, err := snap.Policies()
-	for _, p := range all {
-		if p.Level == retention.PCI {
+	tenants, err := snap.Tenants()
+	if err != nil {
+		return err
+	}
+	for _, t := range append(tenants, tenancy.Default()) {
+		all, err := snap.TenantPolicies(graph.Tenant(t.Id))
+		if err != nil {
+			return err
+		}
+		if at := slices.IndexFunc(all, func(p *logpb.RetentionPolicy) bool { return p.Level == retention.PCI }); at >= 0 {
 			return &graph.Error{Kind: graph.Precondition, Reason: reasonUnmet, ResourceType: "plugin", ResourceName: next.Name, Message: fmt.Sprintf(
-				"retention policy %s has level pci, which requires %s to mask card numbers: remove the policy first, or change its level", p.Name, cardPlugin)}
+				"retention policy %s has level pci, which requires %s to mask card numbers: remove the policy of tenant %s first, or change its level",
+				all[at].Name, cardPlugin, t.Name)}
 		}
 	}
-	return err
+	return nil
 }
 
 // checkRetentionPolicy refuses a new session whose metadata names a retention policy that does not exist, or whose
@@ -127,6 +136,7 @@ func policyOf(p *logpb.RetentionPolicy) *pb.RetentionPolicy {
 
 func (a *archiveService) SetPolicy(ctx context.Context, req *pb.RetentionPolicy) (*pb.RetentionPolicy, error) {
 	p := &logpb.RetentionPolicy{Name: req.GetName(), Level: strings.ToLower(req.GetLevel()), AutoDelete: req.GetAutoDelete(), IsDefault: req.GetIsDefault()}
+	p.Tenant = policyTenant(ctx)
 	if p.Level == "" {
 		p.Level = retention.Standard
 	}
@@ -151,9 +161,18 @@ func (a *archiveService) SetPolicy(ctx context.Context, req *pb.RetentionPolicy)
 
 func (a *archiveService) RemovePolicy(ctx context.Context, req *pb.RemoveRetentionPolicyRequest) (*pb.RemoveRetentionPolicyResponse, error) {
 	err := a.replacePolicy(ctx, req.GetName(), func(st *readState, change uint64) (*logpb.Command, error) {
-		return &logpb.Command{Operation: &logpb.Command_RemovePolicy{RemovePolicy: &logpb.RemovePolicy{Name: req.GetName(), Change: change}}}, keepsLonger(st, req.GetName())
+		remove := &logpb.RemovePolicy{Name: req.GetName(), Change: change, Tenant: policyTenant(ctx)}
+		return &logpb.Command{Operation: &logpb.Command_RemovePolicy{RemovePolicy: remove}}, keepsLonger(st, req.GetName())
 	})
 	return &pb.RemoveRetentionPolicyResponse{}, err
+}
+
+// policyTenant returns the tenant of a call as a policy stores it: 0 for `default`.
+func policyTenant(ctx context.Context) uint32 {
+	if t := tenantOf(ctx); t != graph.DefaultTenant {
+		return uint32(t)
+	}
+	return 0
 }
 
 // keepsLonger refuses to remove a policy whose sessions would fall to a default that deletes them sooner.

@@ -70,6 +70,12 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.ErasureService_List_FullMethodName:  auth.Admin,
 	graphgrpc.ErasureService_Key_FullMethodName:   auth.Admin,
 
+	graphgrpc.TenantService_Create_FullMethodName: auth.Operator,
+	graphgrpc.TenantService_List_FullMethodName:   auth.Operator,
+	graphgrpc.TenantService_Update_FullMethodName: auth.Operator,
+	graphgrpc.TenantService_Delete_FullMethodName: auth.Operator,
+	graphgrpc.TenantService_Usage_FullMethodName:  auth.Admin,
+
 	graphgrpc.BackupService_Create_FullMethodName: auth.Operator,
 	graphgrpc.BackupService_Follow_FullMethodName: auth.Operator,
 

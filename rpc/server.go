@@ -23,6 +23,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
@@ -66,6 +67,8 @@ type Server struct {
 	lostLeader atomic.Int64
 	// archiver implements ArchiveService. It is nil if no vault is configured.
 	archiver atomic.Pointer[Archiver]
+	// tenants caches the rows of tenants, and holds their load on this node.
+	tenants *tenancy.Directory
 
 	// stop is cancelled when shutdown begins, which ends streams. streams counts the goroutines of their handlers.
 	stop      context.Context
@@ -80,6 +83,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
 	}
 	s := &Server{cfg: cfg, log: log, machine: machine, logger: cfg.Logger, started: time.Now()}
+	s.tenants = tenancy.NewDirectory(machine.Store())
 	s.scanning = make(chan struct{}, scansPerProcessor*runtime.GOMAXPROCS(0))
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
@@ -96,6 +100,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	})
 	s.chain = s.newChain()
 	s.stop, s.beginStop = context.WithCancel(context.Background())
+	s.streams.Go(func() { s.tenants.Run(s.stop) })
 	options := []grpc.ServerOption{
 		grpc.MaxConcurrentStreams(maxConcurrentStreams),
 		grpc.MaxHeaderListSize(maxHeaderListBytes),
@@ -125,6 +130,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	}
 	graphgrpc.RegisterArchiveServiceServer(services, &archiveService{Server: s})
 	graphgrpc.RegisterErasureServiceServer(services, &erasureService{Server: s})
+	graphgrpc.RegisterTenantServiceServer(services, &tenantService{Server: s})
 	graphgrpc.RegisterRegistryServiceServer(services, &registryService{Registry: cfg.Registry})
 	if cfg.Health {
 		grpc_health_v1.RegisterHealthServer(services, &healthService{server: s})

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -51,6 +52,17 @@ func kindRow(k graph.Kind) statusRow {
 	default:
 		panic("rpc: no code for " + k.Error())
 	}
+}
+
+// refusalRow returns the row for a refusal: that of its kind, unless its reason has one.
+func refusalRow(r *graph.Error) statusRow {
+	switch r.Reason {
+	case tenancy.ReasonSuspended, tenancy.ReasonUnknown, tenancy.ReasonDenied:
+		return statusRow{codes.PermissionDenied, r.Reason, 0}
+	case tenancy.ReasonRequestQuota:
+		return statusRow{codes.ResourceExhausted, r.Reason, 250 * time.Millisecond}
+	}
+	return kindRow(r.Kind)
 }
 
 // logRow returns the row for an error of the log.
@@ -245,7 +257,7 @@ func (e *metadataError) Error() string { return e.err.Error() }
 func (e *metadataError) Unwrap() error { return e.err }
 
 func graphStatus(r *graph.Error, meta map[string]string) error {
-	a := kindRow(r.Kind)
+	a := refusalRow(r)
 	reason := r.Reason
 	if reason == "" {
 		reason = a.reason

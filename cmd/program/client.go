@@ -25,6 +25,8 @@ const (
 	defaultTimeout = 30 * time.Second
 	// addressVariable stands in for --address.
 	addressVariable = "MEMORY_GRAPH_ADDRESS"
+	// tenantVariable stands in for --tenant.
+	tenantVariable = "MEMORY_GRAPH_TENANT"
 	// maxReplyBytes is what the client takes in one message: a reply of 4 MiB and some framing.
 	maxReplyBytes = 8 << 20
 )
@@ -38,6 +40,7 @@ const (
 	keyCascade     = "memory-graph-cascade"
 	keyLastEvent   = "memory-graph-last-event"
 	keyLineage     = "memory-graph-lineage"
+	keyTenant      = "memory-graph-tenant"
 )
 
 // A kind of call decides which flags a client command has.
@@ -61,6 +64,7 @@ const (
 // connection is what the flags that every client command has are read into.
 type connection struct {
 	address        string
+	tenant         string
 	timeout        time.Duration
 	output         string
 	verbose        bool
@@ -91,6 +95,7 @@ type call struct {
 	registry graphgrpc.RegistryServiceClient
 	archives graphgrpc.ArchiveServiceClient
 	erasures graphgrpc.ErasureServiceClient
+	tenants  graphgrpc.TenantServiceClient
 	out      *render.Printer
 }
 
@@ -105,6 +110,9 @@ func (p *program) client(v verb) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		format, err := parseOutput(c.output)
 		if err != nil {
+			return err
+		}
+		if c.tenant, err = p.tenantName(cmd, c.tenant); err != nil {
 			return err
 		}
 		address := cmp.Or(c.address, p.getenv(addressVariable), defaultAddress)
@@ -125,6 +133,7 @@ func (p *program) client(v verb) *cobra.Command {
 			cluster: graphgrpc.NewClusterServiceClient(conn), backup: graphgrpc.NewBackupServiceClient(conn),
 			plugins: graphgrpc.NewPluginServiceClient(conn), registry: graphgrpc.NewRegistryServiceClient(conn),
 			archives: graphgrpc.NewArchiveServiceClient(conn), erasures: graphgrpc.NewErasureServiceClient(conn),
+			tenants: graphgrpc.NewTenantServiceClient(conn),
 		}, args)
 	}
 	return cmd
@@ -137,6 +146,7 @@ func (c *connection) addFlags(cmd *cobra.Command, k kind) {
 		timeout = 0
 	}
 	f.StringVar(&c.address, "address", "", "server address, or several separated by commas (environment "+addressVariable+"; default "+defaultAddress+")")
+	f.StringVar(&c.tenant, "tenant", "", "tenant to act for; only an operator may name another than its own (environment "+tenantVariable+")")
 	f.DurationVar(&c.timeout, "timeout", timeout, "time limit for the command; 0 means no limit")
 	f.BoolVarP(&c.verbose, "verbose", "v", false, "print the revision of each reply to standard error")
 	c.output = string(render.FormatTable)
@@ -157,6 +167,9 @@ func (c *connection) addFlags(cmd *cobra.Command, k kind) {
 // context puts the time limit and the request metadata of the flags into the context.
 func (c *connection) context(ctx context.Context) (context.Context, context.CancelFunc) {
 	var pairs []string
+	if c.tenant != "" {
+		pairs = append(pairs, keyTenant, c.tenant)
+	}
 	if c.idempotencyKey != "" {
 		pairs = append(pairs, keyIdempotency, c.idempotencyKey)
 	}

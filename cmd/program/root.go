@@ -60,6 +60,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newRegistryCommand(),
 		p.newArchiveCommand(),
 		p.newEraseCommand(),
+		p.newTenantCommand(),
 		p.newBenchCommand(),
 		p.newStatsCommand(),
 		p.newHealthCommand(),

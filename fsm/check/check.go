@@ -50,6 +50,8 @@ const (
 	FaultErasure store.Fault = "erasure"
 	// FaultPolicy: a retention policy that no command would have made.
 	FaultPolicy store.Fault = "policy"
+	// FaultTenant: the row of a tenant that no command would have made.
+	FaultTenant store.Fault = "tenant"
 )
 
 // Options of a check.
@@ -157,7 +159,10 @@ func (r *rules) visit(row store.Row) {
 	case store.ErasureRow:
 		r.setting(FaultErasure, store.ErasureKey(row.Erasure.Name), fsm.CheckErasure(row.Erasure), row.Erasure.Change)
 	case store.PolicyRow:
-		r.setting(FaultPolicy, store.PolicyKey(row.Policy.Name), fsm.CheckPolicy(row.Policy), row.Policy.Change)
+		key := store.TenantPolicyKey(graph.Tenant(row.Policy.Tenant), row.Policy.Name)
+		r.setting(FaultPolicy, key, fsm.CheckPolicy(row.Policy), row.Policy.Change)
+	case store.TenantRow:
+		r.setting(FaultTenant, store.TenantKey(graph.Tenant(row.Tenant.Id)), fsm.CheckTenant(row.Tenant), row.Tenant.Change)
 	default:
 		panic(fmt.Sprintf("check: no rule for %T", row))
 	}

@@ -26,6 +26,7 @@ type Batch struct {
 	savedEvents int    // len(events) at the savepoint
 	txs         map[graph.Tenant]*Tx
 	committed   bool
+	recordBytes int64 // see RecordBytes
 	*batchBuffers
 }
 
@@ -89,12 +90,14 @@ func (b *Batch) Commit() error {
 	b.flushEvents()
 	digest := b.system.Digest
 	writes, plugins, erasures := b.rows.all(), false, false
+	tenants := false
 	for _, w := range writes {
 		if !covered(w.key) {
 			continue
 		}
 		plugins = plugins || bytes.HasPrefix(w.key, pluginPrefix)
 		erasures = erasures || bytes.HasPrefix(w.key, erasurePrefix)
+		tenants = tenants || bytes.HasPrefix(w.key, tenantRowPrefix)
 		err := b.loadPrevious(w)
 		if err == nil {
 			digest, err = digestChange(digest, w)
@@ -116,6 +119,9 @@ func (b *Batch) Commit() error {
 	b.store.system, b.store.expiry = b.system, b.expiry
 	if erasures {
 		b.store.erasures++
+	}
+	if tenants {
+		b.store.notifyTenantsLocked()
 	}
 	if plugins {
 		b.store.plugins++

@@ -100,7 +100,7 @@ func (sn *Snapshot) Check(o CheckOptions) (Checked, error) {
 	if o.Report == nil {
 		o.Report = func(Finding) {}
 	}
-	c := &check{o: o, sn: sn, books: ledger.New(o.Room)}
+	c := &check{o: o, sn: sn, books: ledger.New(o.Room), metered: map[graph.Tenant]bool{}}
 	for range passes {
 		if err := c.pass(); err != nil {
 			return c.done, err
@@ -132,6 +132,8 @@ type check struct {
 	last EventKey
 	// doomed are the deletions of a tenant so far in this pass.
 	doomed map[doomedMark]bool
+	// metered holds the tenants that have a row, and so a counter of stored bytes.
+	metered map[graph.Tenant]bool
 }
 
 type doomedMark struct {

@@ -82,7 +82,7 @@ type (
 	ErasureRow struct {
 		Erasure *logpb.Erasure
 	}
-	// PolicyRow is a retention policy, of no tenant.
+	// PolicyRow is a retention policy.
 	PolicyRow struct {
 		Policy *logpb.RetentionPolicy
 	}
@@ -150,10 +150,10 @@ func (c *check) ofSystem(key, value []byte) {
 		if e := checkSetting[logpb.Erasure](c, key, value, erasureKey); e != nil {
 			c.show(ErasureRow{e})
 		}
-	case bytes.HasPrefix(key, policyPrefix):
-		if p := checkSetting[logpb.RetentionPolicy](c, key, value, policyKey); p != nil {
-			c.show(PolicyRow{p})
-		}
+	case bytes.HasPrefix(key, policyPrefix), bytes.HasPrefix(key, tenantPolicyPrefix):
+		c.policy(key, value)
+	case bytes.HasPrefix(key, tenantRowPrefix):
+		c.tenant(key, value)
 	case !bytes.Equal(key, systemKey):
 		c.fault(FaultKey, key, "is not a valid key")
 	}
@@ -291,6 +291,7 @@ func (c *check) node(t graph.Tenant, at graph.Position, key, value []byte) {
 		c.due(k, nil)
 	}
 	c.counts(nodesKey(t, typ))
+	c.countsBytes(t, r.Wire)
 	if r.Session != 0 {
 		c.counts(membersKey(t, r.Session, typ))
 	}
@@ -324,6 +325,7 @@ func (c *check) edge(t graph.Tenant, at graph.Position, key, value []byte) {
 	c.due(adjacencyKey(t, kindOut, r.From, r.Type, at), nil)
 	c.due(adjacencyKey(t, kindIn, r.To, r.Type, at), nil)
 	c.counts(counterKey(t, countEdges, 0))
+	c.countsBytes(t, r.Wire)
 	if r.FromSession != 0 {
 		c.counts(touchingKey(t, r.FromSession))
 	}

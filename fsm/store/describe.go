@@ -33,6 +33,10 @@ func (d *describer) key() string {
 			text = fmt.Sprintf("retention policy %q", d.text())
 		case kindErasure:
 			text = fmt.Sprintf("erasure %q", d.text())
+		case kindTenant:
+			text = fmt.Sprintf("row of tenant %d", d.be32())
+		case kindTenantPolicy:
+			text = fmt.Sprintf("tenant %d, retention policy %q", d.be32(), d.text())
 		}
 	case spaceFeed:
 		text = "feed, event " + d.event()
@@ -104,6 +108,8 @@ func (d *describer) counter() string {
 		return "count of active sessions"
 	case countOutcomes:
 		return "count of outcomes"
+	case countBytes:
+		return "count of stored bytes"
 	default:
 		d.fail("counter")
 		return ""

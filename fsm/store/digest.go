@@ -12,7 +12,7 @@ import (
 func covered(key []byte) bool {
 	switch {
 	case key[0] == spaceSystem:
-		return len(key) > 1 && key[1] > kindSystem && key[1] <= kindErasure
+		return len(key) > 1 && key[1] > kindSystem
 	case key[0] == spaceOutcome, key[0] == spaceDoomed:
 		return true
 	case key[0] == spaceTenant && len(key) >= tenantPrefixBytes:

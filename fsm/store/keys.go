@@ -47,6 +47,7 @@ const (
 	countBetween  = 0x05 // lower session position, higher one: edges from one into the other
 	countActive   = 0x06 // active sessions
 	countOutcomes = 0x07
+	countBytes    = 0x08 // encoded size of nodes and edges, for tenants that have a row
 )
 
 // Lengths of parts of keys, bytes.

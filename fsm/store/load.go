@@ -124,7 +124,9 @@ func (l *Load) put(r *logpb.StateRecord) error {
 	case *logpb.StateRecord_Job:
 		return loadSetting[logpb.JobState](l, r.Job.State, jobKey)
 	case *logpb.StateRecord_Policy:
-		return loadSetting[logpb.RetentionPolicy](l, r.Policy.Policy, policyKey)
+		return l.policy(r.Policy.Policy)
+	case *logpb.StateRecord_Tenant:
+		return l.tenant(r.Tenant.Tenant)
 	case *logpb.StateRecord_Erasure:
 		return loadSetting[logpb.Erasure](l, r.Erasure.Erasure, erasureKey)
 	case *logpb.StateRecord_Archive:
@@ -207,7 +209,7 @@ func loadSetting[M any, P named[M]](l *Load, encoded []byte, keyOf func(name str
 }
 
 func (l *Load) counter(c *logpb.StateCounter) error {
-	if c.Kind < countNodes || c.Kind > countOutcomes || c.Type > math.MaxUint8 || c.Count == 0 {
+	if c.Kind < countNodes || c.Kind > countBytes || c.Type > math.MaxUint8 || c.Count == 0 {
 		return fmt.Errorf("counter %v of tenant %d, type %d, count %d: %w", c.Kind, c.Tenant, c.Type, c.Count, ErrDamaged)
 	}
 	key := counterKey(graph.Tenant(c.Tenant), byte(c.Kind), 17)
@@ -350,6 +352,7 @@ func (l *Load) Commit() error {
 	s.system, s.flushed, s.expiry = l.system, l.system, nil
 	s.plugins++
 	s.erasures++
+	s.notifyTenantsLocked()
 	l.gen.cache = newWriteCache()
 	stale := s.invalidateReadStateLocked()
 	s.mu.Unlock()

@@ -35,6 +35,9 @@ func (sn *Snapshot) Records(fn func(*logpb.StateRecord) error) error {
 	if err := w.each(prefixRange(erasurePrefix), w.erasure); err != nil {
 		return err
 	}
+	if err := w.tenants(); err != nil {
+		return err
+	}
 	if err := w.events(); err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func (b *Batch) Jobs() ([]*logpb.JobState, error) {
 // PutJob stores the state of a job, in place of an older one of that name.
 func (b *Batch) PutJob(j *logpb.JobState) { b.rows.set(jobKey(j.Name), encodeSetting(j)) }
 
-// Policies are all retention policies, in the order of names.
+// Policies returns the retention policies of `default`, by name.
 func (sn *Snapshot) Policies() ([]*logpb.RetentionPolicy, error) {
 	return settings[logpb.RetentionPolicy](sn.reader(), policyPrefix)
 }
@@ -74,9 +74,11 @@ func (b *Batch) Policies() ([]*logpb.RetentionPolicy, error) {
 }
 
 // PutPolicy stores a retention policy, in place of an older one of that name.
-func (b *Batch) PutPolicy(p *logpb.RetentionPolicy) { b.rows.set(policyKey(p.Name), encodeSetting(p)) }
+func (b *Batch) PutPolicy(p *logpb.RetentionPolicy) {
+	b.rows.set(policyKeyOf(p)(p.Name), encodeSetting(p))
+}
 
-// RemovePolicy removes a retention policy, which must be there.
+// RemovePolicy removes a retention policy of `default`, which must exist.
 func (b *Batch) RemovePolicy(name string) { b.removeSetting(policyKey(name)) }
 
 // Erasures are all erasures, in the order of names.

@@ -122,6 +122,8 @@ type Store struct {
 	plugins     uint64 // guarded by mu: see PluginsVersion
 	erasures    uint64 // guarded by mu: see ErasuresVersion
 	readStateMu sync.Mutex
+	// tenantsChanged is the channel that TenantsChanged returns, or nil. Guarded by mu.
+	tenantsChanged chan struct{}
 
 	recent recent
 }
@@ -321,6 +323,7 @@ func (s *Store) install(st *Staged, index, term uint64) error {
 	s.epoch++
 	s.plugins++
 	s.erasures++
+	s.notifyTenantsLocked()
 	s.open++
 	stale := s.invalidateReadStateLocked()
 	s.mu.Unlock()

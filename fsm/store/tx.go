@@ -75,7 +75,9 @@ func (x *Tx) PutNode(rec graph.NodeRecord, node *pb.Node) {
 		node.Revision = 0
 	}
 	t, typ, rows, buf := x.tenant, node.Type, x.batch.rows, &x.batch.buf
-	row := buf.reuse(graph.Append(appendNodeHead(buf.value, rec, typ), node))
+	head := appendNodeHead(buf.value, rec, typ)
+	row := buf.reuse(graph.Append(head, node))
+	x.batch.recordBytes += int64(len(row) - len(head))
 	rows.set(buf.position(t, kindNode, rec.Position), row)
 	rows.set(buf.id(t, kindNodeID, node.Id), appendNumber(buf.value, uint64(rec.Position)))
 	place := graph.Place{Time: graph.Time(node), Position: rec.Position}
@@ -111,9 +113,11 @@ func (x *Tx) ReplaceNode(old graph.NodeRecord, modified graph.Revision, node *pb
 	rec := old
 	rec.Modified, rec.Wire = modified, wireOfNode(node)
 	key := positionKey(x.tenant, kindNode, old.Position)
-	if x.batch.replace(key, encodeNode(rec, node.Type)) == nil {
+	before := x.batch.replace(key, encodeNode(rec, node.Type))
+	if before == nil {
 		panic("store: replace a missing row: " + Describe(key))
 	}
+	x.batch.recordBytes += int64(len(rec.Wire)) - recordSize(key, before)
 	next := indexKeys(x.tenant, rec, node)
 	kept := make(map[string]bool, len(next))
 	for _, k := range next {
@@ -148,11 +152,13 @@ func (x *Tx) RemoveNode(rec graph.NodeRecord) {
 	}
 }
 
-// removeRow removes a row and panics if it is missing, because the counters would otherwise stay wrong.
+// removeRow removes the row of a node or an edge, and panics if it is missing, because the counters would otherwise stay wrong.
 func (x *Tx) removeRow(key []byte) {
-	if x.batch.take(key) == nil {
+	before := x.batch.take(key)
+	if before == nil {
 		panic("store: remove a missing row: " + Describe(key))
 	}
+	x.batch.recordBytes -= recordSize(key, before)
 }
 
 // PutEdge stores a new edge with its adjacency entries and counters.
@@ -163,7 +169,9 @@ func (x *Tx) PutEdge(rec graph.EdgeRecord, edge *pb.Edge) {
 	}
 	rec.Type = edge.Type
 	rows, buf := x.batch.rows, &x.batch.buf
-	row := buf.reuse(graph.Append(appendEdgeHead(buf.value, rec), edge))
+	head := appendEdgeHead(buf.value, rec)
+	row := buf.reuse(graph.Append(head, edge))
+	x.batch.recordBytes += int64(len(row) - len(head))
 	rows.set(buf.position(x.tenant, kindEdge, rec.Position), row)
 	rows.set(buf.id(x.tenant, kindEdgeID, edge.Id), appendNumber(buf.value, uint64(rec.Position)))
 	rows.set(buf.adjacency(x.tenant, kindOut, rec.From, rec.Type, rec.Position), nil)

@@ -41,6 +41,9 @@ type Config struct {
 	APIKey func() (string, error)
 	// PlaintextAPIKey lets APIKey travel without TLS, where the network is trusted.
 	PlaintextAPIKey bool
+	// Tenant is the tenant that all calls act for; only an operator may name another one than that of its credential.
+	// Empty means the tenant of the credential.
+	Tenant string
 
 	// Timeout bounds unary calls whose context has no deadline; 0 is 30 s, the server's own bound.
 	Timeout time.Duration
@@ -222,6 +225,7 @@ const (
 	keyMaxStaleness = "memory-graph-max-staleness"
 	keyMinRevision  = "memory-graph-min-revision"
 	keyCascade      = "memory-graph-cascade"
+	keyTenant       = "memory-graph-tenant"
 
 	headerRevision  = "memory-graph-revision"
 	headerLineage   = "memory-graph-lineage"

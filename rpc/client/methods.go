@@ -33,6 +33,7 @@ const (
 	registryService = "llm.memory.graph.v1.RegistryService"
 	archiveService  = "llm.memory.graph.v1.ArchiveService"
 	erasureService  = "llm.memory.graph.v1.ErasureService"
+	tenantService   = "llm.memory.graph.v1.TenantService"
 )
 
 // kindOf tells the kind of a call by its full name, `/package.Service/Method`.
@@ -60,6 +61,10 @@ func kindOf(fullMethod string) kind {
 		return reads
 	case erasureService:
 		if method != "Erase" {
+			return reads
+		}
+	case tenantService:
+		if method == "List" || method == "Usage" {
 			return reads
 		}
 	case archiveService:

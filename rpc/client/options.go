@@ -19,6 +19,7 @@ type option struct {
 // settings are the conditions of one call.
 type settings struct {
 	key          string
+	tenant       string
 	reads        Level
 	maxStaleness time.Duration
 	minRevision  uint64
@@ -33,6 +34,9 @@ type settings struct {
 func IdempotencyKey(key string) grpc.CallOption {
 	return option{set: func(s *settings) { s.key = key }}
 }
+
+// Tenant makes one call act for a tenant, in place of [Config.Tenant].
+func Tenant(name string) grpc.CallOption { return option{set: func(s *settings) { s.tenant = name }} }
 
 // Reads says how fresh one read, or the start of one stream, must be.
 func Reads(level Level) grpc.CallOption { return option{set: func(s *settings) { s.reads = level }} }
@@ -55,7 +59,7 @@ func Once() grpc.CallOption { return option{set: func(s *settings) { s.once = tr
 
 // split takes our options out of those of a call.
 func (c Config) split(options []grpc.CallOption) (settings, []grpc.CallOption) {
-	s := settings{reads: c.Reads, maxStaleness: c.MaxStaleness}
+	s := settings{tenant: c.Tenant, reads: c.Reads, maxStaleness: c.MaxStaleness}
 	var rest []grpc.CallOption
 	for _, o := range options {
 		if ours, ok := o.(option); ok {
@@ -98,6 +102,9 @@ func (s settings) outgoing(ctx context.Context, k kind) (_ context.Context, key 
 	}
 	if s.minRevision > 0 {
 		add(keyMinRevision, strconv.FormatUint(s.minRevision, 10))
+	}
+	if s.tenant != "" {
+		add(keyTenant, s.tenant)
 	}
 	if s.cascade {
 		add(keyCascade, "true")

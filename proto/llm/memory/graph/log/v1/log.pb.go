@@ -352,6 +352,9 @@ type Command struct {
 	//	*Command_SetErasure
 	//	*Command_EraseTraces
 	//	*Command_AnnotateSession
+	//	*Command_CreateTenant
+	//	*Command_UpdateTenant
+	//	*Command_DeleteTenant
 	Operation     isCommand_Operation `protobuf_oneof:"operation"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -638,6 +641,33 @@ func (x *Command) GetAnnotateSession() *AnnotateSession {
 	return nil
 }
 
+func (x *Command) GetCreateTenant() *CreateTenant {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_CreateTenant); ok {
+			return x.CreateTenant
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUpdateTenant() *UpdateTenant {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_UpdateTenant); ok {
+			return x.UpdateTenant
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteTenant() *DeleteTenant {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_DeleteTenant); ok {
+			return x.DeleteTenant
+		}
+	}
+	return nil
+}
+
 type isCommand_Operation interface {
 	isCommand_Operation()
 }
@@ -738,6 +768,18 @@ type Command_AnnotateSession struct {
 	AnnotateSession *AnnotateSession `protobuf:"bytes,33,opt,name=annotate_session,json=annotateSession,proto3,oneof"`
 }
 
+type Command_CreateTenant struct {
+	CreateTenant *CreateTenant `protobuf:"bytes,38,opt,name=create_tenant,json=createTenant,proto3,oneof"`
+}
+
+type Command_UpdateTenant struct {
+	UpdateTenant *UpdateTenant `protobuf:"bytes,39,opt,name=update_tenant,json=updateTenant,proto3,oneof"`
+}
+
+type Command_DeleteTenant struct {
+	DeleteTenant *DeleteTenant `protobuf:"bytes,40,opt,name=delete_tenant,json=deleteTenant,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Operation() {}
 
 func (*Command_CreateSession) isCommand_Operation() {}
@@ -785,6 +827,12 @@ func (*Command_SetErasure) isCommand_Operation() {}
 func (*Command_EraseTraces) isCommand_Operation() {}
 
 func (*Command_AnnotateSession) isCommand_Operation() {}
+
+func (*Command_CreateTenant) isCommand_Operation() {}
+
+func (*Command_UpdateTenant) isCommand_Operation() {}
+
+func (*Command_DeleteTenant) isCommand_Operation() {}
 
 // Bootstrap is the first command of a cluster.
 type Bootstrap struct {
@@ -2419,7 +2467,9 @@ type RemovePolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// As in SetPolicy.
-	Change        uint64 `protobuf:"varint,2,opt,name=change,proto3" json:"change,omitempty"`
+	Change uint64 `protobuf:"varint,2,opt,name=change,proto3" json:"change,omitempty"`
+	// As in RetentionPolicy.
+	Tenant        uint32 `protobuf:"varint,38,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2468,6 +2518,13 @@ func (x *RemovePolicy) GetChange() uint64 {
 	return 0
 }
 
+func (x *RemovePolicy) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
 // RetentionPolicy says for how long sessions are kept, and its row.
 type RetentionPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2481,7 +2538,9 @@ type RetentionPolicy struct {
 	// It is for sessions that name no policy. One policy is, at the most.
 	IsDefault bool `protobuf:"varint,5,opt,name=is_default,json=isDefault,proto3" json:"is_default,omitempty"`
 	// The number of the command that made the policy what it is, as counted by the graph.
-	Change        uint64 `protobuf:"varint,6,opt,name=change,proto3" json:"change,omitempty"`
+	Change uint64 `protobuf:"varint,6,opt,name=change,proto3" json:"change,omitempty"`
+	// The tenant that it belongs to; 0 for `default`.
+	Tenant        uint32 `protobuf:"varint,38,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2554,6 +2613,13 @@ func (x *RetentionPolicy) GetIsDefault() bool {
 func (x *RetentionPolicy) GetChange() uint64 {
 	if x != nil {
 		return x.Change
+	}
+	return 0
+}
+
+func (x *RetentionPolicy) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
 	}
 	return 0
 }
@@ -2748,9 +2814,14 @@ type Erasure struct {
 	// The revision that the graph had reached at the start.
 	BeganAt uint64 `protobuf:"varint,20,opt,name=began_at,json=beganAt,proto3" json:"began_at,omitempty"`
 	// It is of everything that was deleted before, too: nobody knows any more what was the subject's.
-	AllDeleted    bool `protobuf:"varint,21,opt,name=all_deleted,json=allDeleted,proto3" json:"all_deleted,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AllDeleted bool `protobuf:"varint,21,opt,name=all_deleted,json=allDeleted,proto3" json:"all_deleted,omitempty"`
+	// The name of the tenant; empty for `default`.
+	TenantName string `protobuf:"bytes,38,opt,name=tenant_name,json=tenantName,proto3" json:"tenant_name,omitempty"`
+	// It deletes the tenant. `sessions` is then empty, and `tenant_sessions` is their number at the start.
+	WholeTenant    bool  `protobuf:"varint,39,opt,name=whole_tenant,json=wholeTenant,proto3" json:"whole_tenant,omitempty"`
+	TenantSessions int64 `protobuf:"varint,40,opt,name=tenant_sessions,json=tenantSessions,proto3" json:"tenant_sessions,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Erasure) Reset() {
@@ -2930,6 +3001,81 @@ func (x *Erasure) GetAllDeleted() bool {
 	return false
 }
 
+func (x *Erasure) GetTenantName() string {
+	if x != nil {
+		return x.TenantName
+	}
+	return ""
+}
+
+func (x *Erasure) GetWholeTenant() bool {
+	if x != nil {
+		return x.WholeTenant
+	}
+	return false
+}
+
+func (x *Erasure) GetTenantSessions() int64 {
+	if x != nil {
+		return x.TenantSessions
+	}
+	return 0
+}
+
+// DeleteTenant starts the erasure of a whole tenant.
+type DeleteTenant struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Erasure *Erasure               `protobuf:"bytes,1,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	// The `change` of the tenant's row in the state where the proposer found no legal hold. Another one is refused.
+	Change        uint64 `protobuf:"varint,2,opt,name=change,proto3" json:"change,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteTenant) Reset() {
+	*x = DeleteTenant{}
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteTenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteTenant) ProtoMessage() {}
+
+func (x *DeleteTenant) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteTenant.ProtoReflect.Descriptor instead.
+func (*DeleteTenant) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *DeleteTenant) GetErasure() *Erasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+func (x *DeleteTenant) GetChange() uint64 {
+	if x != nil {
+		return x.Change
+	}
+	return 0
+}
+
 // ErasedSession is a session that is erased.
 type ErasedSession struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2942,7 +3088,7 @@ type ErasedSession struct {
 
 func (x *ErasedSession) Reset() {
 	*x = ErasedSession{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[35]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3100,7 @@ func (x *ErasedSession) String() string {
 func (*ErasedSession) ProtoMessage() {}
 
 func (x *ErasedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[35]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3113,7 @@ func (x *ErasedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasedSession.ProtoReflect.Descriptor instead.
 func (*ErasedSession) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ErasedSession) GetId() string {
@@ -2996,7 +3142,7 @@ type ErasureMember struct {
 
 func (x *ErasureMember) Reset() {
 	*x = ErasureMember{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[36]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3154,7 @@ func (x *ErasureMember) String() string {
 func (*ErasureMember) ProtoMessage() {}
 
 func (x *ErasureMember) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[36]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3167,7 @@ func (x *ErasureMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureMember.ProtoReflect.Descriptor instead.
 func (*ErasureMember) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ErasureMember) GetNodeId() string {
@@ -3066,7 +3212,7 @@ type StoredEvent struct {
 
 func (x *StoredEvent) Reset() {
 	*x = StoredEvent{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[37]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3078,7 +3224,7 @@ func (x *StoredEvent) String() string {
 func (*StoredEvent) ProtoMessage() {}
 
 func (x *StoredEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[37]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3091,7 +3237,7 @@ func (x *StoredEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredEvent.ProtoReflect.Descriptor instead.
 func (*StoredEvent) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StoredEvent) GetType() v1.EventType {
@@ -3210,7 +3356,7 @@ type EventDetail struct {
 
 func (x *EventDetail) Reset() {
 	*x = EventDetail{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[38]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3368,7 @@ func (x *EventDetail) String() string {
 func (*EventDetail) ProtoMessage() {}
 
 func (x *EventDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[38]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3381,7 @@ func (x *EventDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventDetail.ProtoReflect.Descriptor instead.
 func (*EventDetail) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *EventDetail) GetContentLength() int64 {
@@ -3329,7 +3475,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[39]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3341,7 +3487,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[39]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3354,7 +3500,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Outcome) GetFingerprint() []byte {
@@ -3454,7 +3600,7 @@ type ImportCounts struct {
 
 func (x *ImportCounts) Reset() {
 	*x = ImportCounts{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3612,7 @@ func (x *ImportCounts) String() string {
 func (*ImportCounts) ProtoMessage() {}
 
 func (x *ImportCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3625,7 @@ func (x *ImportCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportCounts.ProtoReflect.Descriptor instead.
 func (*ImportCounts) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ImportCounts) GetNodesCreated() int64 {
@@ -3521,12 +3667,12 @@ var File_llm_memory_graph_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
+	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a$llm/memory/graph/log/v1/tenant.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
 	"\x05Entry\x12<\n" +
 	"\bcommands\x18\x01 \x03(\v2 .llm.memory.graph.log.v1.StampedR\bcommands\"9\n" +
 	"\aStamped\x12\x14\n" +
 	"\x05stamp\x18\x01 \x01(\x03R\x05stamp\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\xda\x0e\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\"\xc4\x10\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1d\n" +
 	"\n" +
@@ -3566,7 +3712,10 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\vset_erasure\x18\x1f \x01(\v2#.llm.memory.graph.log.v1.SetErasureH\x00R\n" +
 	"setErasure\x12I\n" +
 	"\ferase_traces\x18  \x01(\v2$.llm.memory.graph.log.v1.EraseTracesH\x00R\veraseTraces\x12U\n" +
-	"\x10annotate_session\x18! \x01(\v2(.llm.memory.graph.log.v1.AnnotateSessionH\x00R\x0fannotateSessionB\v\n" +
+	"\x10annotate_session\x18! \x01(\v2(.llm.memory.graph.log.v1.AnnotateSessionH\x00R\x0fannotateSession\x12L\n" +
+	"\rcreate_tenant\x18& \x01(\v2%.llm.memory.graph.log.v1.CreateTenantH\x00R\fcreateTenant\x12L\n" +
+	"\rupdate_tenant\x18' \x01(\v2%.llm.memory.graph.log.v1.UpdateTenantH\x00R\fupdateTenant\x12L\n" +
+	"\rdelete_tenant\x18( \x01(\v2%.llm.memory.graph.log.v1.DeleteTenantH\x00R\fdeleteTenantB\v\n" +
 	"\toperation\"{\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -3691,10 +3840,11 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"M\n" +
 	"\tSetPolicy\x12@\n" +
-	"\x06policy\x18\x01 \x01(\v2(.llm.memory.graph.log.v1.RetentionPolicyR\x06policy\":\n" +
+	"\x06policy\x18\x01 \x01(\v2(.llm.memory.graph.log.v1.RetentionPolicyR\x06policy\"R\n" +
 	"\fRemovePolicy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06change\x18\x02 \x01(\x04R\x06change\"\xa7\x01\n" +
+	"\x06change\x18\x02 \x01(\x04R\x06change\x12\x16\n" +
+	"\x06tenant\x18& \x01(\rR\x06tenant\"\xbf\x01\n" +
 	"\x0fRetentionPolicy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04days\x18\x02 \x01(\rR\x04days\x12\x14\n" +
@@ -3703,7 +3853,8 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"autoDelete\x12\x1d\n" +
 	"\n" +
 	"is_default\x18\x05 \x01(\bR\tisDefault\x12\x16\n" +
-	"\x06change\x18\x06 \x01(\x04R\x06change\"H\n" +
+	"\x06change\x18\x06 \x01(\x04R\x06change\x12\x16\n" +
+	"\x06tenant\x18& \x01(\rR\x06tenant\"H\n" +
 	"\n" +
 	"SetErasure\x12:\n" +
 	"\aerasure\x18\x01 \x01(\v2 .llm.memory.graph.log.v1.ErasureR\aerasure\"f\n" +
@@ -3713,7 +3864,7 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"EventPlace\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
-	"\aordinal\x18\x02 \x01(\rR\aordinal\"\xa8\x05\n" +
+	"\aordinal\x18\x02 \x01(\rR\aordinal\"\x95\x06\n" +
 	"\aErasure\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tof_tenant\x18\x02 \x01(\rR\bofTenant\x128\n" +
@@ -3737,7 +3888,14 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\aordered\x18\x13 \x01(\bR\aordered\x12\x19\n" +
 	"\bbegan_at\x18\x14 \x01(\x04R\abeganAt\x12\x1f\n" +
 	"\vall_deleted\x18\x15 \x01(\bR\n" +
-	"allDeleted\";\n" +
+	"allDeleted\x12\x1f\n" +
+	"\vtenant_name\x18& \x01(\tR\n" +
+	"tenantName\x12!\n" +
+	"\fwhole_tenant\x18' \x01(\bR\vwholeTenant\x12'\n" +
+	"\x0ftenant_sessions\x18( \x01(\x03R\x0etenantSessions\"b\n" +
+	"\fDeleteTenant\x12:\n" +
+	"\aerasure\x18\x01 \x01(\v2 .llm.memory.graph.log.v1.ErasureR\aerasure\x12\x16\n" +
+	"\x06change\x18\x02 \x01(\x04R\x06change\";\n" +
 	"\rErasedSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\"@\n" +
@@ -3834,7 +3992,7 @@ func file_llm_memory_graph_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_llm_memory_graph_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_llm_memory_graph_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(JobMode)(0),              // 0: llm.memory.graph.log.v1.JobMode
 	(ArchiveStep)(0),          // 1: llm.memory.graph.log.v1.ArchiveStep
@@ -3874,21 +4032,24 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*EraseTraces)(nil),       // 35: llm.memory.graph.log.v1.EraseTraces
 	(*EventPlace)(nil),        // 36: llm.memory.graph.log.v1.EventPlace
 	(*Erasure)(nil),           // 37: llm.memory.graph.log.v1.Erasure
-	(*ErasedSession)(nil),     // 38: llm.memory.graph.log.v1.ErasedSession
-	(*ErasureMember)(nil),     // 39: llm.memory.graph.log.v1.ErasureMember
-	(*StoredEvent)(nil),       // 40: llm.memory.graph.log.v1.StoredEvent
-	(*EventDetail)(nil),       // 41: llm.memory.graph.log.v1.EventDetail
-	(*Outcome)(nil),           // 42: llm.memory.graph.log.v1.Outcome
-	(*ImportCounts)(nil),      // 43: llm.memory.graph.log.v1.ImportCounts
-	nil,                       // 44: llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	nil,                       // 45: llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	(*v1.Session)(nil),        // 46: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 47: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 48: llm.memory.graph.v1.Edge
-	(v1.EventType)(0),         // 49: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 50: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 51: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 52: llm.memory.graph.v1.TokenUsage
+	(*DeleteTenant)(nil),      // 38: llm.memory.graph.log.v1.DeleteTenant
+	(*ErasedSession)(nil),     // 39: llm.memory.graph.log.v1.ErasedSession
+	(*ErasureMember)(nil),     // 40: llm.memory.graph.log.v1.ErasureMember
+	(*StoredEvent)(nil),       // 41: llm.memory.graph.log.v1.StoredEvent
+	(*EventDetail)(nil),       // 42: llm.memory.graph.log.v1.EventDetail
+	(*Outcome)(nil),           // 43: llm.memory.graph.log.v1.Outcome
+	(*ImportCounts)(nil),      // 44: llm.memory.graph.log.v1.ImportCounts
+	nil,                       // 45: llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	nil,                       // 46: llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	(*CreateTenant)(nil),      // 47: llm.memory.graph.log.v1.CreateTenant
+	(*UpdateTenant)(nil),      // 48: llm.memory.graph.log.v1.UpdateTenant
+	(*v1.Session)(nil),        // 49: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 50: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 51: llm.memory.graph.v1.Edge
+	(v1.EventType)(0),         // 52: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 53: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 54: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 55: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
@@ -3916,42 +4077,46 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	34, // 22: llm.memory.graph.log.v1.Command.set_erasure:type_name -> llm.memory.graph.log.v1.SetErasure
 	35, // 23: llm.memory.graph.log.v1.Command.erase_traces:type_name -> llm.memory.graph.log.v1.EraseTraces
 	8,  // 24: llm.memory.graph.log.v1.Command.annotate_session:type_name -> llm.memory.graph.log.v1.AnnotateSession
-	46, // 25: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
-	44, // 26: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	33, // 27: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	47, // 28: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	47, // 29: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	48, // 30: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	47, // 31: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	47, // 32: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	48, // 33: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	23, // 34: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
-	25, // 35: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
-	0,  // 36: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
-	27, // 37: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
-	33, // 38: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	1,  // 39: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	46, // 40: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
-	29, // 41: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
-	28, // 42: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
-	33, // 43: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	37, // 44: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	36, // 45: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
-	2,  // 46: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
-	38, // 47: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
-	39, // 48: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
-	49, // 49: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	50, // 50: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	51, // 51: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	41, // 52: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	52, // 53: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	45, // 54: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	43, // 55: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	47, // 25: llm.memory.graph.log.v1.Command.create_tenant:type_name -> llm.memory.graph.log.v1.CreateTenant
+	48, // 26: llm.memory.graph.log.v1.Command.update_tenant:type_name -> llm.memory.graph.log.v1.UpdateTenant
+	38, // 27: llm.memory.graph.log.v1.Command.delete_tenant:type_name -> llm.memory.graph.log.v1.DeleteTenant
+	49, // 28: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	45, // 29: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	33, // 30: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	50, // 31: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	50, // 32: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	51, // 33: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	50, // 34: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	50, // 35: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	51, // 36: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	23, // 37: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
+	25, // 38: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
+	0,  // 39: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
+	27, // 40: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
+	33, // 41: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	1,  // 42: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
+	49, // 43: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	29, // 44: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
+	28, // 45: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
+	33, // 46: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	37, // 47: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	36, // 48: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
+	2,  // 49: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
+	39, // 50: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
+	40, // 51: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
+	37, // 52: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	52, // 53: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	53, // 54: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	54, // 55: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	42, // 56: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	55, // 57: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	46, // 58: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	44, // 59: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -3959,6 +4124,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 	if File_llm_memory_graph_log_v1_log_proto != nil {
 		return
 	}
+	file_llm_memory_graph_log_v1_tenant_proto_init()
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[2].OneofWrappers = []any{
 		(*Command_Bootstrap)(nil),
 		(*Command_CreateSession)(nil),
@@ -3984,6 +4150,9 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_SetErasure)(nil),
 		(*Command_EraseTraces)(nil),
 		(*Command_AnnotateSession)(nil),
+		(*Command_CreateTenant)(nil),
+		(*Command_UpdateTenant)(nil),
+		(*Command_DeleteTenant)(nil),
 	}
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
@@ -3992,7 +4161,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_log_proto_rawDesc), len(file_llm_memory_graph_log_v1_log_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   43,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -39,6 +39,8 @@ const (
 	StateCounter_KIND_BETWEEN         StateCounter_Kind = 5
 	StateCounter_KIND_ACTIVE_SESSIONS StateCounter_Kind = 6
 	StateCounter_KIND_OUTCOMES        StateCounter_Kind = 7
+	// The encoded size of the nodes and edges of a tenant other than `default`.
+	StateCounter_KIND_BYTES StateCounter_Kind = 8
 )
 
 // Enum value maps for StateCounter_Kind.
@@ -52,6 +54,7 @@ var (
 		5: "KIND_BETWEEN",
 		6: "KIND_ACTIVE_SESSIONS",
 		7: "KIND_OUTCOMES",
+		8: "KIND_BYTES",
 	}
 	StateCounter_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":     0,
@@ -62,6 +65,7 @@ var (
 		"KIND_BETWEEN":         5,
 		"KIND_ACTIVE_SESSIONS": 6,
 		"KIND_OUTCOMES":        7,
+		"KIND_BYTES":           8,
 	}
 )
 
@@ -111,6 +115,7 @@ type StateRecord struct {
 	//	*StateRecord_Archive
 	//	*StateRecord_Policy
 	//	*StateRecord_Erasure
+	//	*StateRecord_Tenant
 	Record        isStateRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -279,6 +284,15 @@ func (x *StateRecord) GetErasure() *StateErasure {
 	return nil
 }
 
+func (x *StateRecord) GetTenant() *StateTenant {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_Tenant); ok {
+			return x.Tenant
+		}
+	}
+	return nil
+}
+
 type isStateRecord_Record interface {
 	isStateRecord_Record()
 }
@@ -339,6 +353,10 @@ type StateRecord_Erasure struct {
 	Erasure *StateErasure `protobuf:"bytes,14,opt,name=erasure,proto3,oneof"`
 }
 
+type StateRecord_Tenant struct {
+	Tenant *StateTenant `protobuf:"bytes,38,opt,name=tenant,proto3,oneof"`
+}
+
 func (*StateRecord_System) isStateRecord_Record() {}
 
 func (*StateRecord_Events) isStateRecord_Record() {}
@@ -366,6 +384,8 @@ func (*StateRecord_Archive) isStateRecord_Record() {}
 func (*StateRecord_Policy) isStateRecord_Record() {}
 
 func (*StateRecord_Erasure) isStateRecord_Record() {}
+
+func (*StateRecord_Tenant) isStateRecord_Record() {}
 
 // StateSystem is what a replica knows besides the graph, without what is of its Raft.
 type StateSystem struct {
@@ -1481,6 +1501,52 @@ func (x *StatePolicy) GetPolicy() []byte {
 	return nil
 }
 
+// StateTenant is the row of a tenant.
+type StateTenant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An encoded Tenant.
+	Tenant        []byte `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateTenant) Reset() {
+	*x = StateTenant{}
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateTenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateTenant) ProtoMessage() {}
+
+func (x *StateTenant) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateTenant.ProtoReflect.Descriptor instead.
+func (*StateTenant) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *StateTenant) GetTenant() []byte {
+	if x != nil {
+		return x.Tenant
+	}
+	return nil
+}
+
 // StateErasure is how far an erasure is.
 type StateErasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1492,7 +1558,7 @@ type StateErasure struct {
 
 func (x *StateErasure) Reset() {
 	*x = StateErasure{}
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1570,7 @@ func (x *StateErasure) String() string {
 func (*StateErasure) ProtoMessage() {}
 
 func (x *StateErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1583,7 @@ func (x *StateErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateErasure.ProtoReflect.Descriptor instead.
 func (*StateErasure) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StateErasure) GetErasure() []byte {
@@ -1541,7 +1607,7 @@ type StateArchive struct {
 
 func (x *StateArchive) Reset() {
 	*x = StateArchive{}
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1619,7 @@ func (x *StateArchive) String() string {
 func (*StateArchive) ProtoMessage() {}
 
 func (x *StateArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1632,7 @@ func (x *StateArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateArchive.ProtoReflect.Descriptor instead.
 func (*StateArchive) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StateArchive) GetTenant() uint32 {
@@ -1594,7 +1660,7 @@ var File_llm_memory_graph_log_v1_state_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xa6\a\n" +
+	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xe6\a\n" +
 	"\vStateRecord\x12>\n" +
 	"\x06system\x18\x01 \x01(\v2$.llm.memory.graph.log.v1.StateSystemH\x00R\x06system\x12>\n" +
 	"\x06events\x18\x02 \x01(\v2$.llm.memory.graph.log.v1.StateEventsH\x00R\x06events\x12A\n" +
@@ -1610,7 +1676,8 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\x03job\x18\v \x01(\v2!.llm.memory.graph.log.v1.StateJobH\x00R\x03job\x12A\n" +
 	"\aarchive\x18\f \x01(\v2%.llm.memory.graph.log.v1.StateArchiveH\x00R\aarchive\x12>\n" +
 	"\x06policy\x18\r \x01(\v2$.llm.memory.graph.log.v1.StatePolicyH\x00R\x06policy\x12A\n" +
-	"\aerasure\x18\x0e \x01(\v2%.llm.memory.graph.log.v1.StateErasureH\x00R\aerasureB\b\n" +
+	"\aerasure\x18\x0e \x01(\v2%.llm.memory.graph.log.v1.StateErasureH\x00R\aerasure\x12>\n" +
+	"\x06tenant\x18& \x01(\v2$.llm.memory.graph.log.v1.StateTenantH\x00R\x06tenantB\b\n" +
 	"\x06record\"\x90\x04\n" +
 	"\vStateSystem\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x12\n" +
@@ -1687,14 +1754,14 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\rR\x05state\x12\x18\n" +
 	"\aupdated\x18\x04 \x01(\x03R\aupdated\x12\x12\n" +
-	"\x04tail\x18\x05 \x01(\x04R\x04tail\"\xe3\x02\n" +
+	"\x04tail\x18\x05 \x01(\x04R\x04tail\"\xf3\x02\n" +
 	"\fStateCounter\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12>\n" +
 	"\x04kind\x18\x02 \x01(\x0e2*.llm.memory.graph.log.v1.StateCounter.KindR\x04kind\x12\x12\n" +
 	"\x04type\x18\x03 \x01(\rR\x04type\x12\x18\n" +
 	"\asession\x18\x04 \x01(\x04R\asession\x12\x14\n" +
 	"\x05other\x18\x05 \x01(\x04R\x05other\x12\x14\n" +
-	"\x05count\x18\x06 \x01(\x04R\x05count\"\xa0\x01\n" +
+	"\x05count\x18\x06 \x01(\x04R\x05count\"\xb0\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1705,7 +1772,9 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\rKIND_TOUCHING\x10\x04\x12\x10\n" +
 	"\fKIND_BETWEEN\x10\x05\x12\x18\n" +
 	"\x14KIND_ACTIVE_SESSIONS\x10\x06\x12\x11\n" +
-	"\rKIND_OUTCOMES\x10\a\"Z\n" +
+	"\rKIND_OUTCOMES\x10\a\x12\x0e\n" +
+	"\n" +
+	"KIND_BYTES\x10\b\"Z\n" +
 	"\x10StateInvocations\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +
@@ -1715,7 +1784,9 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\bStateJob\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\fR\x05state\"%\n" +
 	"\vStatePolicy\x12\x16\n" +
-	"\x06policy\x18\x01 \x01(\fR\x06policy\"(\n" +
+	"\x06policy\x18\x01 \x01(\fR\x06policy\"%\n" +
+	"\vStateTenant\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\fR\x06tenant\"(\n" +
 	"\fStateErasure\x12\x18\n" +
 	"\aerasure\x18\x01 \x01(\fR\aerasure\"X\n" +
 	"\fStateArchive\x12\x16\n" +
@@ -1736,7 +1807,7 @@ func file_llm_memory_graph_log_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_log_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_llm_memory_graph_log_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_llm_memory_graph_log_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_llm_memory_graph_log_v1_state_proto_goTypes = []any{
 	(StateCounter_Kind)(0),   // 0: llm.memory.graph.log.v1.StateCounter.Kind
 	(*StateRecord)(nil),      // 1: llm.memory.graph.log.v1.StateRecord
@@ -1754,8 +1825,9 @@ var file_llm_memory_graph_log_v1_state_proto_goTypes = []any{
 	(*StatePlugin)(nil),      // 13: llm.memory.graph.log.v1.StatePlugin
 	(*StateJob)(nil),         // 14: llm.memory.graph.log.v1.StateJob
 	(*StatePolicy)(nil),      // 15: llm.memory.graph.log.v1.StatePolicy
-	(*StateErasure)(nil),     // 16: llm.memory.graph.log.v1.StateErasure
-	(*StateArchive)(nil),     // 17: llm.memory.graph.log.v1.StateArchive
+	(*StateTenant)(nil),      // 16: llm.memory.graph.log.v1.StateTenant
+	(*StateErasure)(nil),     // 17: llm.memory.graph.log.v1.StateErasure
+	(*StateArchive)(nil),     // 18: llm.memory.graph.log.v1.StateArchive
 }
 var file_llm_memory_graph_log_v1_state_proto_depIdxs = []int32{
 	2,  // 0: llm.memory.graph.log.v1.StateRecord.system:type_name -> llm.memory.graph.log.v1.StateSystem
@@ -1769,19 +1841,20 @@ var file_llm_memory_graph_log_v1_state_proto_depIdxs = []int32{
 	12, // 8: llm.memory.graph.log.v1.StateRecord.invocations:type_name -> llm.memory.graph.log.v1.StateInvocations
 	13, // 9: llm.memory.graph.log.v1.StateRecord.plugin:type_name -> llm.memory.graph.log.v1.StatePlugin
 	14, // 10: llm.memory.graph.log.v1.StateRecord.job:type_name -> llm.memory.graph.log.v1.StateJob
-	17, // 11: llm.memory.graph.log.v1.StateRecord.archive:type_name -> llm.memory.graph.log.v1.StateArchive
+	18, // 11: llm.memory.graph.log.v1.StateRecord.archive:type_name -> llm.memory.graph.log.v1.StateArchive
 	15, // 12: llm.memory.graph.log.v1.StateRecord.policy:type_name -> llm.memory.graph.log.v1.StatePolicy
-	16, // 13: llm.memory.graph.log.v1.StateRecord.erasure:type_name -> llm.memory.graph.log.v1.StateErasure
-	3,  // 14: llm.memory.graph.log.v1.StateSystem.last_event:type_name -> llm.memory.graph.log.v1.StateEventKey
-	3,  // 15: llm.memory.graph.log.v1.StateSystem.trimmed:type_name -> llm.memory.graph.log.v1.StateEventKey
-	3,  // 16: llm.memory.graph.log.v1.StateEvents.first:type_name -> llm.memory.graph.log.v1.StateEventKey
-	5,  // 17: llm.memory.graph.log.v1.StateEvents.events:type_name -> llm.memory.graph.log.v1.StateEvent
-	0,  // 18: llm.memory.graph.log.v1.StateCounter.kind:type_name -> llm.memory.graph.log.v1.StateCounter.Kind
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	17, // 13: llm.memory.graph.log.v1.StateRecord.erasure:type_name -> llm.memory.graph.log.v1.StateErasure
+	16, // 14: llm.memory.graph.log.v1.StateRecord.tenant:type_name -> llm.memory.graph.log.v1.StateTenant
+	3,  // 15: llm.memory.graph.log.v1.StateSystem.last_event:type_name -> llm.memory.graph.log.v1.StateEventKey
+	3,  // 16: llm.memory.graph.log.v1.StateSystem.trimmed:type_name -> llm.memory.graph.log.v1.StateEventKey
+	3,  // 17: llm.memory.graph.log.v1.StateEvents.first:type_name -> llm.memory.graph.log.v1.StateEventKey
+	5,  // 18: llm.memory.graph.log.v1.StateEvents.events:type_name -> llm.memory.graph.log.v1.StateEvent
+	0,  // 19: llm.memory.graph.log.v1.StateCounter.kind:type_name -> llm.memory.graph.log.v1.StateCounter.Kind
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_state_proto_init() }
@@ -1804,6 +1877,7 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 		(*StateRecord_Archive)(nil),
 		(*StateRecord_Policy)(nil),
 		(*StateRecord_Erasure)(nil),
+		(*StateRecord_Tenant)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1811,7 +1885,7 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_state_proto_rawDesc), len(file_llm_memory_graph_log_v1_state_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,131 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
+)
+
+// tenantService implements TenantService.
+type tenantService struct {
+	graphgrpc.UnimplementedTenantServiceServer
+	*Server
+}
+
+func (s *tenantService) Create(ctx context.Context, req *pb.CreateTenantRequest) (*pb.Tenant, error) {
+	q := req.GetQuotas()
+	create := &logpb.CreateTenant{
+		Name: req.GetName(), MaxStoredBytes: q.GetStoredBytes(), MaxRequestsPerSecond: q.GetRequestsPerSecond(), MaxStreams: q.GetStreams(),
+	}
+	if err := fsm.CheckTenant(&logpb.Tenant{Name: create.Name, State: tenancy.Active}); err != nil { // keeps long names out of the log
+		return nil, err
+	}
+	if err := s.requireLevel2(ctx, "creating a tenant"); err != nil {
+		return nil, err
+	}
+	return s.commitTenant(ctx, create.Name, &logpb.Command{Operation: &logpb.Command_CreateTenant{CreateTenant: create}})
+}
+
+func (s *tenantService) Update(ctx context.Context, req *pb.UpdateTenantRequest) (*pb.Tenant, error) {
+	t, err := s.managedTenant(ctx, req.GetName(), "suspended or given quotas")
+	if err != nil {
+		return nil, err
+	}
+	q := cmp.Or(req.GetQuotas(), &pb.TenantQuotas{})
+	update := &logpb.UpdateTenant{
+		Id: t.Id, Suspended: req.Suspended, MaxStoredBytes: q.StoredBytes, MaxRequestsPerSecond: q.RequestsPerSecond, MaxStreams: q.Streams,
+	}
+	return s.commitTenant(ctx, t.Name, &logpb.Command{Operation: &logpb.Command_UpdateTenant{UpdateTenant: update}})
+}
+
+// managedTenant returns the current row of a tenant other than `default`. action completes "cannot be".
+func (s *tenantService) managedTenant(ctx context.Context, name, action string) (*logpb.Tenant, error) {
+	switch name {
+	case "":
+		return nil, graph.Invalidf("name", "is required")
+	case graph.DefaultTenantName:
+		return nil, graph.Invalidf("name", "the tenant default cannot be %s", action)
+	}
+	if err := s.awaitConsistency(ctx); err != nil {
+		return nil, err
+	}
+	return s.tenantByName(name)
+}
+
+// commitTenant commits a command and returns the tenant as it then is.
+func (s *tenantService) commitTenant(ctx context.Context, name string, c *logpb.Command) (*pb.Tenant, error) {
+	if _, err := s.proposeInternal(ctx, 0, c); err != nil {
+		return nil, err
+	}
+	t, err := s.tenantByName(name)
+	if err != nil {
+		return nil, err
+	}
+	return tenantMessage(t), nil
+}
+
+func (s *tenantService) List(ctx context.Context, _ *pb.ListTenantsRequest) (*pb.ListTenantsResponse, error) {
+	if err := s.awaitConsistency(ctx); err != nil {
+		return nil, err
+	}
+	all, err := s.tenants.Get()
+	if err != nil {
+		return nil, err
+	}
+	reply := &pb.ListTenantsResponse{}
+	for _, t := range all.All() {
+		reply.Tenants = append(reply.Tenants, tenantMessage(t.Row))
+	}
+	return reply, nil
+}
+
+func (s *tenantService) Usage(ctx context.Context, req *pb.TenantUsageRequest) (*pb.TenantUsage, error) {
+	c := callOf(ctx)
+	name := cmp.Or(req.GetName(), c.tenantName)
+	if name != c.tenantName && c.identity.Role < auth.Operator {
+		return nil, errOtherTenant
+	}
+	st, err := s.beginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	t, err := s.findTenant(ctx, tenantNamed("name", name))
+	if err != nil {
+		return nil, err
+	}
+	view := st.View(graph.Tenant(t.Row.Id))
+	view.Watch(ctx.Err)
+	counts, err := countsOf(view)
+	if err != nil {
+		return nil, err
+	}
+	usage := &pb.TenantUsage{Tenant: tenantMessage(t.Row), Nodes: counts.Nodes, Edges: counts.Edges, Sessions: counts.Sessions}
+	usage.RequestsPerSecond, usage.Streams = t.Current(time.Now())
+	usage.StoredBytes, err = view.StoredBytes()
+	return usage, err
+}
+
+func tenantMessage(t *logpb.Tenant) *pb.Tenant {
+	m := &pb.Tenant{
+		Name: t.Name, Id: t.Id, State: strings.ToLower(strings.TrimPrefix(t.State.String(), "TENANT_STATE_")), ErasureId: t.Erasure,
+		Quotas: &pb.TenantQuotas{
+			StoredBytes: proto.Int64(t.MaxStoredBytes), RequestsPerSecond: proto.Int64(t.MaxRequestsPerSecond), Streams: proto.Int64(t.MaxStreams),
+		},
+	}
+	if t.Created != 0 {
+		m.CreatedAt = graph.Timestamp(t.Created)
+	}
+	return m
+}
