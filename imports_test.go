@@ -119,7 +119,8 @@ var layers = []layer{
 	// Generic outbound HTTP: it depends on no particular service and not on the graph.
 	{dir: "rpc/integration/outbound", modules: []string{breaker}},
 	// The public client depends on the API definition, not on the server.
-	{dir: "rpc/client", dirs: []string{"rpc/client", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
+	{dir: "rpc/client", dirs: []string{"rpc/client", "rpc/internal/tlsconfig", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
+	{dir: "rpc/internal/tlsconfig"},
 	// A client that takes backups and restores data directories from them.
 	{dir: "rpc/backups", dirs: []string{"rpc/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
 	// Archive formats and storage clients, which do not depend on the graph.
@@ -192,7 +193,7 @@ var (
 		".":                   {"proto"},
 	}
 	blackBoxModules = map[string][]string{
-		"rpc":                   {promCommon, otelProto},
+		"rpc":                   {promCommon, otelProto, xnet},
 		"rpc/load":              {grpcModule},
 		"rpc/plugin/examples":   {grpcModule},
 		"rpc/integration/vault": {gofakes3},

@@ -18,6 +18,8 @@ import (
 type Config struct {
 	// Version of the program, for Health and the metrics port.
 	Version string
+	// TLS secures the API port; the zero value is plaintext.
+	TLS TLSConfig
 	// MaxConnections bounds open connections; more wait to be accepted.
 	MaxConnections int
 	// MaxPerAddress bounds the open connections from one address, so that one peer cannot lock out the others; more are
@@ -144,5 +146,6 @@ func (c Config) Validate() error {
 			problems = append(problems, fmt.Errorf("%s is %v, must be at least 1ms", d.name, d.value))
 		}
 	}
-	return errors.Join(problems...)
+	_, err := c.TLS.load()
+	return errors.Join(append(problems, err)...)
 }

@@ -9,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
@@ -26,7 +30,9 @@ func read(t *testing.T, path ...string) string {
 func TestEveryMetricIsDocumented(t *testing.T) {
 	fails := on("a", func(context.Context, *sdk.Call) error { return errDisk }, sdk.Hooks()[2:]...)
 	fails.meta.OnError = sdk.OnErrorAllow
-	r := start(t, with(plugged(t, fails)))
+	security, secure := withTLS(t)
+	r := start(t, with(plugged(t, fails)), secure)
+	r.MemoryGraphServiceClient = graphgrpc.NewMemoryGraphServiceClient(r.dial(grpc.WithTransportCredentials(credentials.NewTLS(security.ClientTLS()))))
 	r.session()
 	m := r.server.Metrics()
 	m.JobRan("registry", 1, time.Second, nil)

@@ -1,13 +1,12 @@
 package rpc
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
 	"time"
-
-	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 )
@@ -37,16 +36,19 @@ func (s *Server) MetricsServer() *http.Server {
 	mux.HandleFunc("/health", s.serveHealth)
 	mux.HandleFunc("/ready", s.serveReady)
 	mux.HandleFunc("/{$}", servePage)
-	return &http.Server{
-		Handler: readOnly(mux), ReadHeaderTimeout: httpHeaderTimeout, ReadTimeout: httpReadTimeout,
-		WriteTimeout: httpWriteTimeout, IdleTimeout: httpIdleTimeout, MaxHeaderBytes: maxHTTPHeader,
-		ErrorLog: s.logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
+	server := s.newHTTPServer(readOnly(mux))
+	if s.cfg.TLS.Metrics {
+		server.TLSConfig = s.tls.certs.Config("http/1.1")
 	}
+	return server
 }
 
-// ServeMetrics serves on lis until server is shut down, and then returns nil.
+// ServeMetrics serves on lis until server is shut down, and then returns nil. It uses TLS if server has a TLSConfig.
 func ServeMetrics(server *http.Server, lis net.Listener) error {
 	limited := admission.LimitListener(lis, maxHTTPConnections, maxHTTPPerAddress, func(int) {}, func() {})
+	if server.TLSConfig != nil {
+		limited = tls.NewListener(limited, server.TLSConfig)
+	}
 	if err := server.Serve(limited); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}

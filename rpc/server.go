@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"runtime"
 	"slices"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
@@ -60,6 +60,7 @@ type Server struct {
 	// eventStreams counts the open event streams.
 	eventStreams atomic.Int64
 	grpc         *admission.GRPCServer
+	tls          *serverTLS
 	started      time.Time
 	// served is true once the node has been seen ready. lostLeader is when it was first seen without a leader, in
 	// nanoseconds since started, and 0 while it has one.
@@ -82,6 +83,10 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
 	}
+	certs, err := cfg.TLS.load()
+	if err != nil {
+		return nil, fmt.Errorf("rpc configuration: %w", err)
+	}
 	s := &Server{cfg: cfg, log: log, machine: machine, logger: cfg.Logger, started: time.Now()}
 	s.tenants = tenancy.NewDirectory(machine.Store())
 	s.scanning = make(chan struct{}, scansPerProcessor*runtime.GOMAXPROCS(0))
@@ -98,6 +103,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		OnPartialClose: func() { s.metrics.Closed(telemetry.PartialRequests) },
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
+	s.tls = newServerTLS(certs, s.logger, s.metrics.Registry())
 	s.chain = s.newChain()
 	s.stop, s.beginStop = context.WithCancel(context.Background())
 	s.streams.Go(func() { s.tenants.Run(s.stop) })
@@ -113,6 +119,9 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		grpc.WaitForHandlers(true),
 		grpc.UnaryInterceptor(s.interceptUnary),
 		grpc.StreamInterceptor(s.serveStream),
+	}
+	if certs != nil {
+		options = append(options, grpc.Creds(portmux.Credentials{}))
 	}
 	if cfg.Tracing != nil {
 		options = append(options, cfg.Tracing.Server())
@@ -141,6 +150,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	s.tls.start(s.stop)
 	s.logger.Debug("serving", "compression", admission.Compression)
 	return s, nil
 }
@@ -158,17 +168,6 @@ func methods() []string {
 
 // Metrics returns the server's metrics. The program may register more with them.
 func (s *Server) Metrics() *telemetry.Metrics { return s.metrics }
-
-// Serve serves calls on lis until Shutdown or Close, and then returns nil. It closes lis.
-func (s *Server) Serve(lis net.Listener) error {
-	limited := admission.LimitListener(lis, s.cfg.MaxConnections, s.cfg.MaxPerAddress,
-		s.metrics.Connections, func() { s.metrics.Closed(telemetry.AddressShare) })
-	err := s.grpc.Serve(s.admission.TrackConnections(limited))
-	if errors.Is(err, grpc.ErrServerStopped) {
-		return nil
-	}
-	return err
-}
 
 // Shutdown reports NOT_SERVING, ends streams with UNAVAILABLE, and lets other calls in flight finish until ctx is done;
 // then it cancels them and returns the error of ctx. No handler is running when it returns.
@@ -188,6 +187,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		<-done
 	}
 	s.streams.Wait()
+	s.tls.watching.Wait()
 	return err
 }
 
@@ -196,6 +196,7 @@ func (s *Server) Close() error {
 	s.beginStop()
 	s.grpc.Stop()
 	s.streams.Wait()
+	s.tls.watching.Wait()
 	return nil
 }
 

@@ -47,15 +47,35 @@ Workloads for a running etcd, for comparison with the same client:
   memory-graph bench write --clients 1024 --duration 30s -o json
   memory-graph bench mixed --rate 2000 --address 127.0.0.1:50051
   memory-graph bench write --address 10.0.0.1:50051,10.0.0.2:50051,10.0.0.3:50051
+  memory-graph bench write --tls-ca tls/ca.pem -- --tls-cert tls/server.pem --tls-key tls/server.key
   memory-graph bench etcd-put --address 127.0.0.1:2379
   memory-graph bench read --data-dir /var/tmp -- --snapshot-threshold 100000`,
 		Args:      cobra.MinimumNArgs(1),
 		ValidArgs: names,
 		RunE:      func(cmd *cobra.Command, args []string) error { return p.bench(cmd.Context(), f, output, args) },
 	}
+	p.secureBench(cmd, &f.Options)
 	addBenchFlags(cmd, &f, &output)
 	cmd.AddCommand(p.newBenchGrowCommand(), p.newBenchTransferCommand())
 	return cmd
+}
+
+// secureBench adds the security flags to a bench command, and passes their result to the load generator. Their variables
+// describe a running server, so they apply only with --address.
+func (p *program) secureBench(cmd *cobra.Command, o *load.Options) {
+	p.addSecurityFlags(cmd)
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		getenv := p.getenv
+		if o.Address == "" {
+			getenv = func(string) string { return "" }
+		}
+		if err := p.loadSecurity(cmd, getenv); err != nil {
+			return err
+		}
+		o.TLS = p.tls.config
+		return run(cmd, args)
+	}
 }
 
 func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions, output *string) {
@@ -94,6 +114,7 @@ directory is removed at the end.`,
   memory-graph bench grow --nodes 10000000 --data-dir /var/tmp -o json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return p.benchGrow(cmd.Context(), f, output, args) },
 	}
+	p.secureBench(cmd, &f.Options)
 	flags := cmd.Flags()
 	flags.Int64Var(&f.Small, "small", 10_000, "prompts in the small graph, in complete sessions of 1000")
 	flags.Int64Var(&f.Nodes, "nodes", 10_000_000, "prompts in the large graph")
@@ -118,6 +139,7 @@ server.`,
   memory-graph bench transfer --nodes 1000000 -o json`,
 		RunE: func(cmd *cobra.Command, args []string) error { return p.benchTransfer(cmd.Context(), f, output, args) },
 	}
+	p.secureBench(cmd, &f.Options)
 	flags := cmd.Flags()
 	flags.Int64Var(&f.Nodes, "nodes", 100_000, "prompts to export and import")
 	flags.StringVar(&f.DataDir, "data-dir", "", "parent directory for the servers' data and the file (default: the temporary directory)")
@@ -195,7 +217,7 @@ func (p *program) benchTransfer(ctx context.Context, f bench.TransferOptions, ou
 
 func (p *program) benchRunner() *bench.Runner {
 	dial := func(address string) (*client.Client, error) { return p.dial(address, false) }
-	return &bench.Runner{Version: version, Stderr: p.stderr, Dial: dial}
+	return &bench.Runner{Version: version, Stderr: p.stderr, Dial: dial, ClientFlags: p.tls.args()}
 }
 
 func (p *program) benchPrinter(format render.Format) *render.Printer {

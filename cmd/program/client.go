@@ -104,6 +104,7 @@ func (p *program) client(v verb) *cobra.Command {
 	var c connection
 	cmd := &cobra.Command{Use: v.use, Short: v.short, Long: v.long, Example: v.example, Args: v.args}
 	c.addFlags(cmd, v.kind)
+	p.addSecurityFlags(cmd)
 	if v.flags != nil {
 		v.flags(cmd)
 	}
@@ -116,6 +117,14 @@ func (p *program) client(v verb) *cobra.Command {
 			return err
 		}
 		address := cmp.Or(c.address, p.getenv(addressVariable), defaultAddress)
+		if p.tls.probe {
+			err = p.tls.loadForProbe(cmd.Context(), address)
+		} else {
+			err = p.loadSecurity(cmd, p.getenv)
+		}
+		if err != nil {
+			return err
+		}
 		conn, err := p.dial(address, c.verbose)
 		if err != nil {
 			return err
@@ -137,6 +146,14 @@ func (p *program) client(v verb) *cobra.Command {
 		}, args)
 	}
 	return cmd
+}
+
+// addSecurityFlags adds the flags that secure a connection. Every command that connects to a server has them.
+func (p *program) addSecurityFlags(cmd *cobra.Command) { p.tls.addFlags(cmd) }
+
+// loadSecurity completes those flags from the environment and reads their files, for dial.
+func (p *program) loadSecurity(cmd *cobra.Command, getenv func(string) string) error {
+	return p.tls.load(cmd, getenv)
 }
 
 func (c *connection) addFlags(cmd *cobra.Command, k kind) {
@@ -215,7 +232,7 @@ func (p *program) dial(addresses string, verbose bool) (*client.Client, error) {
 	}
 	cfg := client.Config{
 		FailFast: true, Timeout: longestCall, Patience: reconnecting, MaxReplyBytes: maxReplyBytes,
-		Watch: client.Watch{Lost: p.reportLostStream},
+		Watch: client.Watch{Lost: p.reportLostStream}, TLS: p.tls.config,
 	}
 	if report := p.revisionTo(verbose); report != nil {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {

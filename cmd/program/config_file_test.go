@@ -168,7 +168,7 @@ func TestDevReadsTheFileToo(t *testing.T) {
 }
 
 func TestVariablesOfFeaturesThatAreNotThereRefuse(t *testing.T) {
-	unsupported := []string{"TLS_CERT_PATH", "TLS_KEY_PATH", "TLS_CA_CERT_PATH", "API_KEY_REQUIRED", "API_KEYS"}
+	unsupported := []string{"API_KEY_REQUIRED", "API_KEYS"}
 	all := map[string]string{}
 	for _, name := range unsupported {
 		all[name] = "canary"

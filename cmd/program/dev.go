@@ -16,9 +16,9 @@ func (p *program) newDevCommand() *cobra.Command {
 the Raft log before it is acknowledged. Its data directory can later become the first node of a cluster; see
 memory-graph server.
 
-It listens on loopback, without authentication or encryption. Once it is serving, it prints a line that starts
-with "ready" and lists its addresses. An interrupt stops it gracefully, after calls in progress have finished.
-A second interrupt stops it immediately; acknowledged writes are not lost.
+By default it listens on loopback, without authentication or encryption. Once it is serving, it prints a line
+that starts with "ready" and lists its addresses. An interrupt stops it gracefully, after calls in progress have
+finished. A second interrupt stops it immediately; acknowledged writes are not lost.
 
 ` + whereSettingsComeFrom,
 		Example: `  memory-graph dev

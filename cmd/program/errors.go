@@ -147,6 +147,9 @@ func advice(s *status.Status) string {
 	}
 	switch s.Code() {
 	case codes.Unavailable:
+		if next := tlsAdvice(s.Message()); next != "" {
+			return next
+		}
 		return "is the server running? start one with: memory-graph dev, or name another with --address"
 	case codes.DeadlineExceeded:
 		return "the call timed out; raise --timeout, or check the server with: memory-graph health"

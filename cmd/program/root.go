@@ -29,6 +29,8 @@ type program struct {
 	now  func() time.Time
 	// started is set when a command's own work begins: errors before are errors of usage.
 	started bool
+	// tls holds the TLS settings of a command that connects.
+	tls clientTLS
 }
 
 // Groups of commands in the help.
@@ -44,6 +46,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newServerCommand(),
 		p.newRegistryServerCommand(),
 		p.newVaultServerCommand(),
+		p.newTLSCommand(),
 		p.newClusterCommand(),
 		p.newCheckCommand(),
 		p.newEncryptionCommand(),

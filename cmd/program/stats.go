@@ -40,6 +40,10 @@ func (p *program) newHealthCommand() *cobra.Command {
 	cmd := p.client(verb{
 		use: "health", short: "Check the server's health; exit code 0 if it is serving, else 1", args: cobra.NoArgs,
 		example: "  memory-graph health --address 127.0.0.1:50051 --timeout 2s",
+		flags: func(cmd *cobra.Command) {
+			cmd.Flags().BoolVar(&p.tls.probe, "probe", false, "for container health checks: use TLS if the server at the loopback "+
+				"--address does, without verifying its certificate or sending credentials")
+		},
 		run: func(ctx context.Context, c *call, _ []string) error {
 			h, err := c.graph.Health(ctx, &emptypb.Empty{})
 			if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
@@ -17,15 +18,12 @@ import (
 // welcome says that the server serves and, with the sample, what there is to see. Of peers the ready line tells what it is given.
 func (p *program) welcome(ctx context.Context, cfg config.Config, logger hclog.Logger, api, metrics net.Addr, peers string) error {
 	if cfg.Sample {
-		if err := p.showSample(ctx, reachable(api)); err != nil {
+		if err := p.showSample(ctx, reachable(api), cfg.UsesTLS()); err != nil {
 			return err
 		}
 	}
-	for _, a := range []net.Addr{api, metrics} {
-		if tcp, ok := a.(*net.TCPAddr); !ok || !tcp.IP.IsLoopback() {
-			logger.Warn("listening on a non-loopback address without authentication or encryption", "address", a.String())
-		}
-	}
+	warnIfExposed(logger, api, cfg.UsesTLS())
+	warnIfExposed(logger, metrics, cfg.TLS.Metrics)
 	text := fmt.Sprintf("ready grpc=%s metrics=%s %sdata=%s\n", api, metrics, peers, render.QuoteValue(cfg.DataLocation()))
 	if cfg.Sample {
 		text += p.nextSteps(cfg, reachable(api), reachable(metrics))
@@ -33,6 +31,18 @@ func (p *program) welcome(ctx context.Context, cfg config.Config, logger hclog.L
 	// In one piece: whoever reads only the first line may then go. Who reads nothing at all still gets a server.
 	_, _ = fmt.Fprint(p.stdout, text)
 	return nil
+}
+
+// warnIfExposed logs what a listener beyond loopback lacks.
+func warnIfExposed(logger hclog.Logger, a net.Addr, encrypted bool) {
+	if tcp, ok := a.(*net.TCPAddr); ok && tcp.IP.IsLoopback() {
+		return
+	}
+	lacks := "authentication"
+	if !encrypted {
+		lacks += " or encryption"
+	}
+	logger.Warn("listening on a non-loopback address without "+lacks, "address", a.String())
 }
 
 // reachable is an address under which this machine reaches a listener: one on every address is on loopback, too.
@@ -49,8 +59,12 @@ func reachable(a net.Addr) string {
 }
 
 // showSample loads the sample into a graph without nodes, and prints it.
-func (p *program) showSample(ctx context.Context, address string) error {
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+func (p *program) showSample(ctx context.Context, address string, useTLS bool) error {
+	transport := insecure.NewCredentials()
+	if useTLS {
+		transport = credentials.NewTLS(unverifiedTLS())
+	}
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(transport), grpc.WithNoProxy())
 	if err != nil {
 		return err
 	}
@@ -68,6 +82,13 @@ func (p *program) nextSteps(cfg config.Config, api, metrics string) string {
 	if api == defaultAddress && p.getenv(addressVariable) == "" {
 		address = ""
 	}
+	if cfg.UsesTLS() {
+		address += " --tls-ca CA_FILE"
+	}
+	scheme := "http"
+	if cfg.TLS.Metrics {
+		scheme = "https"
+	}
 	if cfg.InMemory {
 		end = "the in-memory data is then lost"
 	}
@@ -77,7 +98,7 @@ try, in another terminal:
   %[1]s query%[2]s --type tool_invocation --filter status=failed
   %[1]s events --follow%[2]s
   %[1]s import PATH%[2]s      your own chats: JSON or JSONL
-  open http://%[3]s/
+  open %[5]s://%[3]s/
 stop with ctrl-c; %[4]s.
-`, self, address, metrics, end)
+`, self, address, metrics, end, scheme)
 }

@@ -23,9 +23,10 @@ COPY --from=build --chown=65532:65532 /out/owned/ /
 USER 65532:65532
 VOLUME ["/data"]
 EXPOSE 50051 9090
+# --probe works with and without TLS and credentials.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10s --retries=3 \
-  CMD ["/memory-graph", "health", "--address", "127.0.0.1:50051"]
+  CMD ["/memory-graph", "health", "--probe", "--address", "127.0.0.1:50051"]
 ENTRYPOINT ["/memory-graph"]
-# Inside a container every address is as private as the ports that are published. Publish them to loopback: there are no
-# credentials yet.
+# Inside a container every address is as private as the ports that are published. Publish them to loopback unless TLS
+# and credentials are configured (docs/TLS.md).
 CMD ["server", "--data-dir", "/data", "--grpc-host", "0.0.0.0", "--metrics-host", "0.0.0.0"]

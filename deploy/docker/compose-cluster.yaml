@@ -3,7 +3,7 @@
 #   docker compose -f deploy/docker/compose-cluster.yaml up --build --wait
 #   memory-graph cluster status --address 127.0.0.1:50051,127.0.0.1:50061,127.0.0.1:50071
 # All three are on one disk: for safety put each node on a machine of its own, with the same settings.
-# Ports are published to this machine only: clients' traffic is plaintext and there are no credentials yet. Between the nodes
+# Ports are published to this machine only: the API has no TLS and no credentials (see docs/TLS.md). Between the nodes
 # all is encrypted; whoever has the file with the secret may join. The container's user, 65532, must be able to read it.
 name: memory-graph-cluster
 
@@ -12,7 +12,7 @@ x-node: &node
   command: ["server", "--data-dir", "/data", "--grpc-host", "0.0.0.0", "--metrics-host", "0.0.0.0", "--join", "n1,n2,n3", "--bootstrap-expect", "3"]
   secrets: [cluster]
   healthcheck:
-    test: ["CMD", "/memory-graph", "health", "--address", "127.0.0.1:50051"]
+    test: ["CMD", "/memory-graph", "health", "--probe", "--address", "127.0.0.1:50051"]
     interval: 10s
     timeout: 5s
     retries: 3

@@ -1,5 +1,5 @@
 # One durable node:  docker compose -f deploy/docker/compose.yaml up --build --wait
-# Its ports are published to this machine only: traffic is plaintext and there are no credentials yet.
+# Its ports are published to this machine only: it has no TLS and no credentials (docs/TLS.md adds TLS).
 name: memory-graph
 
 services:
@@ -17,7 +17,7 @@ services:
     volumes:
       - memory-graph-data:/data
     healthcheck:
-      test: ["CMD", "/memory-graph", "health", "--address", "127.0.0.1:50051"]
+      test: ["CMD", "/memory-graph", "health", "--probe", "--address", "127.0.0.1:50051"]
       interval: 10s
       timeout: 5s
       retries: 3

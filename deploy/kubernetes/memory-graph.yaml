@@ -4,7 +4,7 @@
 #   kubectl apply -f deploy/kubernetes/memory-graph.yaml
 #   kubectl port-forward service/memory-graph 50051 & memory-graph cluster status
 # Clients inside reach memory-graph:50051; give the Go client the names of the pods, memory-graph-0.memory-graph-peers:50051 and so
-# on, so that it can move between them. Their traffic is plaintext and there are no credentials yet: add a NetworkPolicy.
+# on, so that it can move between them. As given, the API has no TLS and no credentials: see docs/TLS.md, or add a NetworkPolicy.
 #
 # To replace the secret: two lines in the Secret, the new one last; when all pods have read it, the new one first; then alone.
 # To take a node away for good: memory-graph cluster remove NODE first, then fewer replicas, then delete its claim.

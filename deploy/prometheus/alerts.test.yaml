@@ -98,6 +98,7 @@ tests:
       - { series: 'memory_graph_cluster_digest_comparisons_total{job="mg",instance="a",result="differ"}', values: 0x9 1x110 }
       - { series: 'memory_graph_cluster_clock_alarms_total{job="mg",instance="a"}', values: 0x9 1x110 }
       - { series: 'memory_graph_peer_certificate_expiry_timestamp_seconds{job="mg",instance="a"}', values: 500000x120 }
+      - { series: 'memory_graph_tls_certificate_expiry_timestamp_seconds{job="mg",instance="a"}', values: 500000x120 }
       - { series: 'memory_graph_cluster_member_lag{job="mg",instance="a",member="n2"}', values: 200000x120 }
       - { series: 'memory_graph_damaged_stores{job="mg",instance="a"}', values: 1x120 }
     promql_expr_test:
@@ -111,6 +112,9 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing",alertname="MemoryGraphCertificateEnds"})
         eval_time: 90m
         exp_samples: [{ labels: '{alertname="MemoryGraphCertificateEnds"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS{alertstate="firing",alertname="MemoryGraphAPICertificateExpires"})
+        eval_time: 90m
+        exp_samples: [{ labels: '{alertname="MemoryGraphAPICertificateExpires"}', value: 1 }]
 
   - name: an erasure that waits for a day
     interval: 1h

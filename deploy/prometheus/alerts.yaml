@@ -58,6 +58,13 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.instance }} for the other members ends in {{ $value | humanizeDuration }}.
           description: Without a new one the node leaves the cluster then. Replace the file; no restart is needed.
+      - alert: MemoryGraphAPICertificateExpires
+        expr: min by (job, namespace, instance) (memory_graph_tls_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The API certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          description: Clients cannot connect after that, and the node cannot restart. Replace the files; the node reloads them.
 
   - name: memory-graph-disk
     rules:

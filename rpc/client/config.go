@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 	backoffs "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 )
@@ -34,7 +33,7 @@ const (
 // Config is how a client behaves. The zero value is a good one: plaintext, 30 s a call, linearizable reads.
 type Config struct {
 	// TLS encrypts, and authenticates the servers by the host names of their addresses unless it names one; nil is plaintext. It
-	// is copied.
+	// is copied. [TLSFiles.Load] builds one from PEM files.
 	TLS *tls.Config
 	// APIKey returns the key that is sent with every call, as `authorization: Bearer <key>`; nil sends none. It is asked each
 	// time, so a key can be changed while the client runs. It must not block. Dial refuses it without TLS.
@@ -148,7 +147,7 @@ func (c Config) validate() error {
 	return errors.Join(all...)
 }
 
-// dialOptions are those of every connection; credentialsFor adds what depends on the host.
+// dialOptions are those of every connection; transportOptions adds what depends on the host.
 func (c Config) dialOptions() []grpc.DialOption {
 	options := []grpc.DialOption{
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(c.MaxReplyBytes)),
@@ -176,15 +175,6 @@ func (c Config) dialOptions() []grpc.DialOption {
 // pingAfter is after how long a silent connection is pinged by gRPC, and given up if that is not answered: one whose other end is
 // gone without a word would be kept for as long as TCP tries. Servers of ours allow a ping every 10 s.
 const pingAfter = 20 * time.Second
-
-func (c Config) credentialsFor(e endpoint) grpc.DialOption {
-	if c.TLS == nil {
-		return grpc.WithTransportCredentials(insecure.NewCredentials())
-	}
-	tls := c.TLS.Clone()
-	tls.ServerName = cmp.Or(tls.ServerName, e.host)
-	return grpc.WithTransportCredentials(credentials.NewTLS(tls))
-}
 
 // apiKey sends the key of a Config with each call.
 type apiKey struct {

@@ -93,7 +93,7 @@ func (p *pool) startLocked(e endpoint) (*node, error) {
 	if p.cfg.Dialer != nil || !strings.HasPrefix(target, "unix:") {
 		target = "passthrough:///" + target
 	}
-	conn, err := grpc.NewClient(target, append(slices.Clone(p.options), p.cfg.credentialsFor(e), grpc.WithAuthority(e.host))...)
+	conn, err := grpc.NewClient(target, slices.Concat(p.options, p.cfg.transportOptions(e))...)
 	if err != nil {
 		return nil, err
 	}

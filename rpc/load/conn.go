@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ type conn struct {
 	net       net.Conn
 	in        *bufio.Reader
 	authority string
+	scheme    string
 	// ready is closed when the server has said how many streams it takes.
 	ready      chan struct{}
 	maxStreams uint32
@@ -69,15 +71,20 @@ type conn struct {
 type header struct{ status, grpcStatus, grpcMessage, lastEvent string }
 
 // connect opens a connection and waits for the server's settings. readBuffer is how much it reads at once, bytes.
-func connect(ctx context.Context, address string, readBuffer int) (*conn, error) {
-	var d net.Dialer
-	nc, err := d.DialContext(ctx, "tcp", address)
+func connect(ctx context.Context, address string, readBuffer int, o Options) (*conn, error) {
+	dial, scheme := new(net.Dialer).DialContext, "http"
+	if o.TLS != nil {
+		config := o.TLS.Clone()
+		config.NextProtos = []string{"h2"}
+		dial, scheme = (&tls.Dialer{Config: config}).DialContext, "https"
+	}
+	nc, err := dial(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	c := &conn{
 		net: nc, in: bufio.NewReaderSize(nc, readBuffer), authority: address, ready: make(chan struct{}), done: make(chan struct{}),
-		maxStreams: 1<<32 - 1, next: 1, streams: map[uint32]*stream{}, window: defaultWindow, initial: defaultWindow,
+		scheme: scheme, maxStreams: 1<<32 - 1, next: 1, streams: map[uint32]*stream{}, window: defaultWindow, initial: defaultWindow,
 	}
 	c.room = sync.NewCond(&c.mu)
 	c.encode = hpack.NewEncoder(&c.encoded)
@@ -142,6 +149,9 @@ func (c *conn) readFrames() error {
 			}
 		}
 		b, err := c.in.Peek(frameHeaderBytes)
+		if !c.greeted && len(b) > 0 && b[0] == tlsAlertRecord {
+			return errors.New("the server requires TLS, but the client sent plaintext")
+		}
 		if err != nil {
 			return err
 		}
@@ -287,6 +297,9 @@ func closeAll(conns []*conn) {
 		<-c.done
 	}
 }
+
+// tlsAlertRecord is the first byte of a TLS alert.
+const tlsAlertRecord = 0x15
 
 // connectTimeout is how long a server may take to accept a connection.
 const connectTimeout = 30 * time.Second

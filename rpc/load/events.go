@@ -112,7 +112,7 @@ func (s *subscriber) finishLocked() {
 // subscribe subscribes on a connection of its own. It returns when the server has begun to answer, with the id of the newest
 // event before, empty when there is none.
 func (b *bench) subscribe(ctx context.Context, address string, s *subscriber) (_ *conn, last string, err error) {
-	line, err := connect(ctx, address, readBuffer)
+	line, err := connect(ctx, address, readBuffer, b.Options)
 	if err != nil {
 		return nil, "", err
 	}

@@ -3,6 +3,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -39,6 +40,8 @@ type Options struct {
 	Local bool
 	// Server measures the server's process, or those of several nodes (see [Processes]); nil: nobody does.
 	Server Meter
+	// TLS secures the connections; nil is plaintext.
+	TLS *tls.Config
 }
 
 // Bounds and defaults of Options.
@@ -208,7 +211,7 @@ func Run(ctx context.Context, o Options) (_ Result, err error) {
 		return Result{}, err
 	}
 	b := &bench{Options: o}
-	if b.target, err = dialTarget(ctx, o.addresses(), o.Connections); err != nil {
+	if b.target, err = dialTarget(ctx, o, o.Connections); err != nil {
 		return Result{}, err
 	}
 	defer b.target.close()

@@ -103,7 +103,7 @@ func (c *conn) openLocked(m method, to receiver) (*stream, error) {
 	c.encoded.Reset()
 	for _, f := range [...]hpack.HeaderField{
 		{Name: ":method", Value: "POST"},
-		{Name: ":scheme", Value: "http"},
+		{Name: ":scheme", Value: c.scheme},
 		{Name: ":path", Value: string(m)},
 		{Name: ":authority", Value: c.authority},
 		{Name: "content-type", Value: "application/grpc"},

@@ -19,7 +19,8 @@ const (
 type target struct{ conns []*conn }
 
 // dialTarget opens connections, to each address in turn.
-func dialTarget(ctx context.Context, addresses []string, connections int) (*target, error) {
+func dialTarget(ctx context.Context, o Options, connections int) (*target, error) {
+	addresses := o.addresses()
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	size := readBuffer
@@ -28,7 +29,7 @@ func dialTarget(ctx context.Context, addresses []string, connections int) (*targ
 	}
 	t := &target{}
 	for i := range connections {
-		c, err := connect(ctx, addresses[i%len(addresses)], size)
+		c, err := connect(ctx, addresses[i%len(addresses)], size, o)
 		if err != nil {
 			t.close()
 			return nil, fmt.Errorf("connection %d of %d: %w", len(t.conns)+1, connections, err)

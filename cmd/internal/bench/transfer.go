@@ -115,7 +115,7 @@ func (b *Runner) timed(ctx context.Context, args ...string) (time.Duration, erro
 	if err != nil {
 		return 0, err
 	}
-	cmd := exec.CommandContext(ctx, self, args...)
+	cmd := exec.CommandContext(ctx, self, append(args, b.ClientFlags...)...)
 	cmd.Stderr = b.Stderr
 	start := time.Now()
 	if err := cmd.Run(); err != nil {

@@ -29,6 +29,8 @@ type Runner struct {
 	Stderr io.Writer
 	// Dial connects to a server that the Runner has started.
 	Dial func(address string) (*client.Client, error)
+	// ClientFlags are added to the client commands that run as child processes.
+	ClientFlags []string
 }
 
 // WorkloadOptions configure [Runner.Workload].

@@ -56,6 +56,7 @@ type Config struct {
 	trailingLogs, retainEvents uint64
 	retainAge                  time.Duration
 	diskReserve                reserveSize
+	TLS                        rpc.TLSConfig
 	Peers                      Peers
 	Plugins                    Plugins
 	Tracing                    Tracing
@@ -82,6 +83,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 		"port of the metrics and health endpoints; 0 picks a free port (METRICS_PORT)")
 	f.StringVar(&c.logLevel, "log-level", "info", strings.Join(logLevels(), ", ")+" (LOG_LEVEL, RUST_LOG)")
 	f.BoolVar(&c.logJSON, "log-json", false, "log as JSON, one object per line")
+	c.addTLSFlags(cmd)
 	c.limits = defaultLimits()
 	c.limits.addFlags(cmd)
 	c.Plugins = defaultPlugins()
@@ -182,6 +184,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	if logger != nil {
 		cfg.Logger = logger.Named("rpc")
 	}
+	cfg.TLS = c.TLS
 	c.limits.apply(&cfg)
 	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
 	cfg.Reflection, cfg.Health = c.reflection, c.health

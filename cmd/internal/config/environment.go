@@ -24,6 +24,10 @@ var envBindings = [...]envBinding{
 	{name: "GRPC_HOST", flag: "grpc-host"},
 	{name: "GRPC_PORT", flag: "grpc-port"},
 	{name: "METRICS_PORT", flag: "metrics-port"},
+	{name: "TLS_CERT_PATH", flag: "tls-cert"},
+	{name: "TLS_KEY_PATH", flag: "tls-key"},
+	{name: "TLS_CA_CERT_PATH", flag: "tls-ca"},
+	{name: "METRICS_TLS", flag: "metrics-tls"},
 	{name: "RUST_LOG", flag: "log-level", convert: rustLog},
 	{name: "LOG_LEVEL", flag: "log-level"},
 	{name: "GRPC_MAX_CONNECTIONS", flag: "max-connections"},
@@ -78,7 +82,7 @@ var envBindings = [...]envBinding{
 // unsupportedVariables configure features that this version lacks. Ignoring them would be worse than refusing to start:
 // the operator would believe that the server is protected.
 var unsupportedVariables = [...]string{
-	"TLS_CERT_PATH", "TLS_KEY_PATH", "TLS_CA_CERT_PATH", apiKeyRequired, "API_KEYS",
+	apiKeyRequired, "API_KEYS",
 }
 
 // apiKeyRequired is the one unsupported variable with an acceptable value: false asks for what the server does anyway.

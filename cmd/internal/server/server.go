@@ -119,6 +119,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 		return err
 	}
 	defer closing(&err, server.Close)
+	defer reloadTLSOnSIGHUP(cfg, server)()
 	if err := server.Metrics().Registry().Register(raftMetrics); err != nil {
 		return fmt.Errorf("register the Raft metrics: %w", err)
 	}

@@ -88,7 +88,7 @@ func (p *connTracker) evict(now time.Time) {
 			return
 		}
 		p.onPartialClose(h.conn.RemoteAddr(), h.conn.releaseAll())
-		_ = h.conn.Conn.Close() // gRPC handles it like any broken connection
+		h.conn.abort()
 	}
 }
 
@@ -119,6 +119,19 @@ type partialMessage struct {
 	have   int
 	// left is the number of bytes still expected, held the number counted so far.
 	left, held int64
+}
+
+// NetConn returns the wrapped connection.
+func (c *trackedConn) NetConn() net.Conn { return c.Conn }
+
+// abort closes the wrapped connection without blocking, because its callers hold the tracker's lock. Close on a TLS
+// connection would first send an alert to a peer that may not read. gRPC handles it like any broken connection.
+func (c *trackedConn) abort() {
+	if secure, ok := c.Conn.(interface{ Abort() error }); ok {
+		_ = secure.Abort()
+		return
+	}
+	_ = c.Conn.Close()
 }
 
 // Read accounts for incoming frames.

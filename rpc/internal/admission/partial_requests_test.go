@@ -3,6 +3,7 @@ package admission
 import (
 	"bytes"
 	"encoding/binary"
+	"io"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -187,3 +188,35 @@ func TestTheHeaviestConnectionIsClosedFirst(t *testing.T) {
 		t.Errorf("closed %d", closed)
 	}
 }
+
+// secureConn is a connection whose Close would block, as that of a TLS connection can.
+type secureConn struct {
+	net.Conn
+	closes, aborts int
+}
+
+func (c *secureConn) Close() error { c.closes++; return nil }
+func (c *secureConn) Abort() error { c.aborts++; return nil }
+
+func TestTheTrackerAbortsTLSConnections(t *testing.T) {
+	in := append(twoOpenStreams(), http2Frame(frameData, 0, 1, message(100)[:60])...)
+	pipe, _ := net.Pipe()
+	secure := &secureConn{Conn: struct {
+		io.Reader
+		addressed
+	}{bytes.NewReader(in), addressed{pipe}}}
+	tracker := newConnTracker(1, func(net.Addr, int64) {})
+	tracker.onUnreadClose = func(net.Addr) {}
+	conn := tracker.wrap(secure).(*trackedConn)
+	if _, err := conn.Read(make([]byte, len(in))); err != nil {
+		t.Fatal(err)
+	}
+	conn.addUnsent(&unsentReply{})
+	tracker.closeUnread(time.Now())
+	if secure.aborts != 2 || secure.closes != 0 {
+		t.Errorf("got %d aborts and %d closes under the tracker's lock, want 2 and 0", secure.aborts, secure.closes)
+	}
+}
+
+// addressed supplies the methods of a connection that a struct beside it does not override.
+type addressed struct{ net.Conn }

@@ -131,7 +131,7 @@ func (p *connTracker) closeUnread(before time.Time) {
 	for c := range p.conns {
 		if c.hasUnsentSince(before) {
 			p.onUnreadClose(c.RemoteAddr())
-			_ = c.Conn.Close() // gRPC handles it like any broken connection
+			c.abort()
 		}
 	}
 }
