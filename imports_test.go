@@ -113,6 +113,10 @@ var layers = []layer{
 	{dir: "rpc/plugin/examples", dirs: []string{"rpc/plugin/sdk", "rpc/plugin/examples"}},
 	// Clients of external services, and small reference servers. They learn of the graph through its events.
 	{dir: "rpc/integration", dirs: []string{"rpc/integration", "graph", "proto"}, modules: []string{hclog, bbolt}},
+	{
+		dir: "rpc/internal/auth", dirs: []string{"rpc/integration/outbound", "graph", "proto"},
+		modules: []string{hclog, "github.com/coreos/go-oidc/v3", "golang.org/x/time"},
+	},
 	{dir: "rpc/integration/inbound", modules: []string{hclog, prometheus}},
 	// It writes events as log records of OpenTelemetry, and knows no graph.
 	{dir: "rpc/integration/observatory", dirs: []string{"rpc/integration", "proto"}, modules: []string{protobuf, hclog, otelProto}},

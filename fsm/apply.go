@@ -163,6 +163,10 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 		return Result{}, a.setErasure(op.SetErasure.Erasure)
 	case *logpb.Command_EraseTraces:
 		return Result{}, a.eraseTraces(op.EraseTraces)
+	case *logpb.Command_CreateApiKey:
+		return Result{}, a.createAPIKey(op.CreateApiKey.Key)
+	case *logpb.Command_RevokeApiKey:
+		return Result{}, a.revokeAPIKey(op.RevokeApiKey.Name)
 	case *logpb.Command_SetPolicy:
 		return Result{}, a.setPolicy(op.SetPolicy.Policy)
 	case *logpb.Command_RemovePolicy:

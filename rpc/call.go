@@ -132,7 +132,7 @@ func (c *call) holdsSnapshot() bool {
 // needsState reports whether a method reads or writes the graph. The others report on the node and the cluster.
 func needsState(fullMethod string) bool {
 	return strings.HasPrefix(fullMethod, ownServices) && fullMethod != graphgrpc.MemoryGraphService_Health_FullMethodName &&
-		!strings.HasPrefix(fullMethod, clusterCalls)
+		fullMethod != graphgrpc.KeyService_WhoAmI_FullMethodName && !strings.HasPrefix(fullMethod, clusterCalls)
 }
 
 // isSubscription reports whether a method streams new commits for as long as its caller wants.

@@ -30,6 +30,8 @@ type serverStream struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	lease  *admission.SnapshotLease
+	// checkCredential is nil for an anonymous caller.
+	checkCredential func() error
 
 	headersSent atomic.Bool
 	// receiving is true from the first RecvMsg on. Only one goroutine receives.
@@ -77,13 +79,21 @@ func (st *serverStream) sendHeaders(extra metadata.MD) error {
 
 // SendMsg sends a message. If the stream holds a snapshot, the time spent waiting for the reader is measured.
 func (st *serverStream) SendMsg(m any) error {
-	if err := st.sendHeaders(nil); err != nil {
+	if err := cmp.Or(st.credentialError(), st.sendHeaders(nil)); err != nil {
 		return err
 	}
 	if st.lease == nil {
 		return st.ServerStream.SendMsg(m)
 	}
 	return st.lease.Send(st.ServerStream, m)
+}
+
+// credentialError returns an error once the caller's credential has expired or been revoked. No message passes then.
+func (st *serverStream) credentialError() error {
+	if st.checkCredential == nil {
+		return nil
+	}
+	return st.checkCredential()
 }
 
 // errNoRequest ends a stream whose caller opened it and sent nothing.
@@ -107,7 +117,7 @@ func (st *serverStream) RecvMsg(m any) error {
 	}()
 	select {
 	case err := <-received:
-		return err
+		return cmp.Or(st.credentialError(), err)
 	case <-st.ctx.Done():
 		return context.Cause(st.ctx)
 	}

@@ -46,6 +46,8 @@ type Config struct {
 	StallTimeout time.Duration
 	// MaxSnapshots bounds the streams that hold a store snapshot; more are refused.
 	MaxSnapshots int
+	// Credentials configures authentication.
+	Credentials Credentials
 	// Reflection and Health offer server reflection and grpc.health.v1.
 	Reflection, Health bool
 	// Disk returns this node's disk usage, for metrics; nil for a node without a disk.
@@ -116,7 +118,7 @@ func DefaultConfig() Config {
 
 // Validate reports every problem at once.
 func (c Config) Validate() error {
-	var problems []error
+	problems := []error{c.Credentials.validate()}
 	if c.Version == "" {
 		problems = append(problems, errors.New("version is empty"))
 	}

@@ -2,20 +2,119 @@ package rpc
 
 import (
 	"context"
+	"crypto/x509"
+	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 )
 
+// Credentials configures authentication. The zero value is an open server, where a caller without a credential is an
+// operator. Keys that KeyService created, and verified client certificates that name a role, are always accepted.
+type Credentials struct {
+	// Required refuses callers without a credential, except for health checks.
+	Required bool
+	// StaticKeys returns keys with the role operator; nil for none. The server calls it at startup, and again every
+	// second while keys are in use.
+	StaticKeys func() ([]string, error)
+	// OIDCIssuer and OIDCAudience accept the tokens that an OpenID Connect provider issues for this service.
+	OIDCIssuer, OIDCAudience string
+	// OIDCTenantClaim names the claim with the tenant, which every token must then have. If it is empty, the claim
+	// `tenant` is used, and a token without it belongs to the default tenant.
+	OIDCTenantClaim string
+	// OIDCRoleClaim names the claim with the role or a list of roles. If it is empty, the claim `role` is used.
+	OIDCRoleClaim string
+}
+
+func (c Credentials) oidc() auth.OIDCConfig {
+	return auth.OIDCConfig{Issuer: c.OIDCIssuer, Audience: c.OIDCAudience, TenantClaim: c.OIDCTenantClaim, RoleClaim: c.OIDCRoleClaim}
+}
+
+func (c Credentials) validate() error {
+	var err error
+	if c.StaticKeys != nil {
+		var keys []string
+		if keys, err = c.StaticKeys(); err == nil {
+			err = auth.CheckStaticKeys(keys)
+		}
+	}
+	return errors.Join(err, c.oidc().Validate())
+}
+
+func (s *Server) newAuthenticator() (*auth.Authenticator, error) {
+	c := s.cfg.Credentials
+	return auth.New(auth.Config{
+		Required: c.Required, StaticKeys: c.StaticKeys, OIDC: c.oidc(), Keys: &keyCache{server: s}, Now: s.cfg.Clock, Logger: s.logger,
+	})
+}
+
 // identify authenticates the caller and checks that it has the role that the method needs.
 func (s *Server) identify(ctx context.Context, c *call, next chain) error {
-	c.identity = auth.Anonymous()
-	if err := c.requireRole(methodRoles[c.fullMethod], c.method); err != nil {
+	role, known := methodRoles[c.fullMethod]
+	if !known {
+		role = auth.Operator
+	}
+	if role == auth.None {
+		return next.run(ctx, c)
+	}
+	credential, err := s.authenticator.Authenticate(ctx, metadata.ValueFromIncomingContext(ctx, "authorization"), clientCertificate(ctx))
+	c.identity = credential.Identity
+	if err != nil {
 		return err
 	}
-	return next.run(ctx, c)
+	if err := c.requireRole(role, c.method); err != nil {
+		return err
+	}
+	if c.stream == nil || credential.Check == nil {
+		return next.run(ctx, c)
+	}
+	c.stream.checkCredential = credential.Check
+	ctx, stop := cancelOnLapse(ctx, credential.Check)
+	defer stop()
+	return withCancelCause(ctx, next.run(ctx, c))
+}
+
+// clientCertificate returns the caller's certificate if TLS has verified one.
+func clientCertificate(ctx context.Context) *x509.Certificate {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return nil
+	}
+	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
+		return info.State.VerifiedChains[0][0]
+	}
+	return nil
+}
+
+// lapseInterval is how often the credential of an idle stream is checked. It is also checked for every message.
+const lapseInterval = 250 * time.Millisecond
+
+// cancelOnLapse returns a context that is cancelled with the first error of check. stop must be called.
+func cancelOnLapse(parent context.Context, check func() error) (ctx context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(parent)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		ticker := time.NewTicker(lapseInterval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+				if err := check(); err != nil {
+					cancel(err)
+				}
+			}
+		}
+	})
+	return ctx, func() { cancel(nil); watcher.Wait() }
 }
 
 // requireRole returns PERMISSION_DENIED unless the caller has the role. action is the subject of the message.
@@ -25,4 +124,16 @@ func (c *call) requireRole(role auth.Role, action string) error {
 	}
 	message := fmt.Sprintf("%s needs the role %s; this credential has the role %s", action, role, c.identity.Role)
 	return newStatus(statusRow{code: codes.PermissionDenied}, message, "ROLE_REQUIRED", map[string]string{"required_role": role.String()})
+}
+
+// unauthenticatedStatus returns the status for a caller without a valid credential.
+func unauthenticatedStatus(e *auth.Error, meta map[string]string) error {
+	row := statusRow{codes.Unauthenticated, "INVALID_CREDENTIAL", 0}
+	if e.Missing {
+		row = statusRow{codes.Unauthenticated, "MISSING_CREDENTIAL", 0}
+	}
+	if e.Cause != "" {
+		meta["cause"] = e.Cause
+	}
+	return newStatus(row, e.Error(), row.reason, meta)
 }

@@ -69,6 +69,8 @@ func hookRecords(c *logpb.Command) ([]hookRecord, error) {
 			return nil, fmt.Errorf("bindings of template %s: %w", op.Instantiate.TemplateId, err)
 		}
 		return singleRecord(sdk.BeforeCreateNode, sdk.AfterCreateNode, plugin.Record{Message: op.Instantiate.Prompt, Bindings: values}, ""), nil
+	case *logpb.Command_CreateApiKey, *logpb.Command_RevokeApiKey:
+		return nil, nil
 	case *logpb.Command_Import:
 		return importHookRecords(op.Import), nil
 	case *logpb.Command_Bootstrap, *logpb.Command_Sweep, *logpb.Command_TrimEvents, *logpb.Command_RaiseFeatureLevel,

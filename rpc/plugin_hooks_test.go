@@ -93,8 +93,9 @@ var unseen = map[string]string{
 	"takes or brings a copy as it is":       "Export BackupCreate BackupFollow",
 	"is about members and their jobs": "ClusterStatus ClusterMembers ClusterHealth ClusterRemove ClusterPromote ClusterDemote ClusterTransferLeader ClusterSnapshot ClusterDigest " +
 		"ClusterFinalize ClusterJobs ClusterSetJob",
-	"is about plugins": "PluginList PluginShow PluginEnable PluginDisable PluginConfigure PluginReload PluginInstall PluginRemove",
-	"is about models":  "RegistryStatus RegistryModel RegistryUsage",
+	"manages credentials": "KeyCreate KeyList KeyRevoke KeyWhoAmI",
+	"is about plugins":    "PluginList PluginShow PluginEnable PluginDisable PluginConfigure PluginReload PluginInstall PluginRemove",
+	"is about models":     "RegistryStatus RegistryModel RegistryUsage",
 	"moves what has passed plugins when it was written": "ArchiveArchive ArchiveArchiveIdle ArchiveVerify ArchiveRekey ArchiveRestore ArchiveShow ArchiveList ArchiveDelete",
 	"says how long something is kept":                   "ArchiveHold ArchiveListPolicies ArchiveSetPolicy ArchiveRemovePolicy ArchiveListDue",
 	"forgets what no plugin may keep":                   "ErasureErase ErasureShow ErasureList ErasureKey",

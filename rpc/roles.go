@@ -75,6 +75,10 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.TenantService_Update_FullMethodName: auth.Operator,
 	graphgrpc.TenantService_Delete_FullMethodName: auth.Operator,
 	graphgrpc.TenantService_Usage_FullMethodName:  auth.Admin,
+	graphgrpc.KeyService_WhoAmI_FullMethodName:    auth.Reader,
+	graphgrpc.KeyService_Create_FullMethodName:    auth.Admin,
+	graphgrpc.KeyService_List_FullMethodName:      auth.Admin,
+	graphgrpc.KeyService_Revoke_FullMethodName:    auth.Admin,
 
 	graphgrpc.BackupService_Create_FullMethodName: auth.Operator,
 	graphgrpc.BackupService_Follow_FullMethodName: auth.Operator,

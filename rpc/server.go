@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
@@ -53,6 +54,8 @@ type Server struct {
 	metrics *telemetry.Metrics
 	logger  hclog.Logger
 	chain   chain
+	// authenticator identifies callers.
+	authenticator *auth.Authenticator
 	// admission enforces the limits on calls, memory and snapshots.
 	admission *admission.Controller
 	// scanning is a semaphore for the queries that scan records one by one.
@@ -93,6 +96,9 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
 	}
+	if s.authenticator, err = s.newAuthenticator(); err != nil {
+		return nil, fmt.Errorf("credentials: %w", err)
+	}
 	s.metrics = telemetry.New(telemetry.Options{Methods: methods(), Counts: s.counts, Cache: s.cache, Disk: cfg.Disk, Members: cfg.Members, Events: cfg.Events})
 	if cfg.Plugins != nil {
 		cfg.Plugins.Watch(plugin.Events{Begin: tracing.Hook, Ran: s.metrics.PluginRan, Failed: s.metrics.PluginFailed})
@@ -130,6 +136,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	services := s.grpc
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
+	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
 	graphgrpc.RegisterBackupServiceServer(services, &backupService{Server: s})
 	if cfg.Cluster != nil {
 		graphgrpc.RegisterClusterServiceServer(services, &clusterService{cluster: cfg.Cluster})
@@ -188,6 +195,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	s.streams.Wait()
 	s.tls.watching.Wait()
+	s.authenticator.Close()
 	return err
 }
 
@@ -197,6 +205,7 @@ func (s *Server) Close() error {
 	s.grpc.Stop()
 	s.streams.Wait()
 	s.tls.watching.Wait()
+	s.authenticator.Close()
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -155,6 +156,7 @@ func sentinelRows() []struct {
 		{admission.ErrOverBudget, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{admission.ErrTooManyCalls, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{admission.ErrTooManySnapshots, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
+		{auth.ErrIssuerUnavailable, statusRow{codes.Unavailable, "OIDC_UNAVAILABLE", time.Second}, ""},
 		{errNoVault, statusRow{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
 		{errVault, statusRow{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
 		{errNoRegistry, statusRow{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},
@@ -182,6 +184,10 @@ func toStatus(err error) (st error, corrupt bool) {
 		return nil, false
 	}
 	meta := metadataOf(err)
+	var unauthenticated *auth.Error
+	if errors.As(err, &unauthenticated) {
+		return unauthenticatedStatus(unauthenticated, meta), false
+	}
 	var stopped *plugin.Error
 	if errors.As(err, &stopped) {
 		return pluginStatus(stopped, meta), false

@@ -73,7 +73,8 @@ func (p *program) secureBench(cmd *cobra.Command, o *load.Options) {
 		if err := p.loadSecurity(cmd, getenv); err != nil {
 			return err
 		}
-		o.TLS = p.tls.config
+		o.TLS, o.APIKey = p.tls.config, p.apiKey.key
+		p.warnIfKeyExposed(o.Address)
 		return run(cmd, args)
 	}
 }
@@ -217,7 +218,7 @@ func (p *program) benchTransfer(ctx context.Context, f bench.TransferOptions, ou
 
 func (p *program) benchRunner() *bench.Runner {
 	dial := func(address string) (*client.Client, error) { return p.dial(address, false) }
-	return &bench.Runner{Version: version, Stderr: p.stderr, Dial: dial, ClientFlags: p.tls.args()}
+	return &bench.Runner{Version: version, Stderr: p.stderr, Dial: dial, ClientFlags: append(p.tls.args(), p.apiKey.args()...)}
 }
 
 func (p *program) benchPrinter(format render.Format) *render.Printer {

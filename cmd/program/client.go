@@ -96,6 +96,7 @@ type call struct {
 	archives graphgrpc.ArchiveServiceClient
 	erasures graphgrpc.ErasureServiceClient
 	tenants  graphgrpc.TenantServiceClient
+	keys     graphgrpc.KeyServiceClient
 	out      *render.Printer
 }
 
@@ -125,6 +126,7 @@ func (p *program) client(v verb) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		p.warnIfKeyExposed(address)
 		conn, err := p.dial(address, c.verbose)
 		if err != nil {
 			return err
@@ -142,18 +144,21 @@ func (p *program) client(v verb) *cobra.Command {
 			cluster: graphgrpc.NewClusterServiceClient(conn), backup: graphgrpc.NewBackupServiceClient(conn),
 			plugins: graphgrpc.NewPluginServiceClient(conn), registry: graphgrpc.NewRegistryServiceClient(conn),
 			archives: graphgrpc.NewArchiveServiceClient(conn), erasures: graphgrpc.NewErasureServiceClient(conn),
-			tenants: graphgrpc.NewTenantServiceClient(conn),
+			tenants: graphgrpc.NewTenantServiceClient(conn), keys: graphgrpc.NewKeyServiceClient(conn),
 		}, args)
 	}
 	return cmd
 }
 
 // addSecurityFlags adds the flags that secure a connection. Every command that connects to a server has them.
-func (p *program) addSecurityFlags(cmd *cobra.Command) { p.tls.addFlags(cmd) }
+func (p *program) addSecurityFlags(cmd *cobra.Command) {
+	p.tls.addFlags(cmd)
+	p.apiKey.addFlags(cmd)
+}
 
 // loadSecurity completes those flags from the environment and reads their files, for dial.
 func (p *program) loadSecurity(cmd *cobra.Command, getenv func(string) string) error {
-	return p.tls.load(cmd, getenv)
+	return cmp.Or(p.tls.load(cmd, getenv), p.apiKey.load(cmd, getenv))
 }
 
 func (c *connection) addFlags(cmd *cobra.Command, k kind) {
@@ -234,6 +239,7 @@ func (p *program) dial(addresses string, verbose bool) (*client.Client, error) {
 		FailFast: true, Timeout: longestCall, Patience: reconnecting, MaxReplyBytes: maxReplyBytes,
 		Watch: client.Watch{Lost: p.reportLostStream}, TLS: p.tls.config,
 	}
+	p.apiKey.apply(&cfg)
 	if report := p.revisionTo(verbose); report != nil {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			var md metadata.MD

@@ -167,44 +167,15 @@ func TestDevReadsTheFileToo(t *testing.T) {
 	}
 }
 
-func TestVariablesOfFeaturesThatAreNotThereRefuse(t *testing.T) {
-	unsupported := []string{"API_KEY_REQUIRED", "API_KEYS"}
-	all := map[string]string{}
-	for _, name := range unsupported {
-		all[name] = "canary"
-		folder := filepath.Join(t.TempDir(), "data")
-		r := dev(t, map[string]string{name: "canary"}, on(folder)...)
-		if r.code != exitUsage || !strings.Contains(r.err, name+" is set") || !strings.Contains(r.err, "unset it") {
-			t.Errorf("%s: %+v", name, r)
-		}
-		if strings.Contains(r.err+r.out, "canary") {
-			t.Errorf("%s: its value, which may be a secret, is printed: %s", name, r.err)
-		}
-		if matches, err := filepath.Glob(folder); err != nil || len(matches) > 0 {
-			t.Errorf("%s: a folder was made: %v, %v", name, matches, err)
-		}
-	}
-	r := dev(t, all, on(t.TempDir())...)
-	for _, name := range unsupported {
-		if !strings.Contains(r.err, name+" is set") {
-			t.Errorf("not every problem at once: %s is missing in\n%s", name, r.err)
-		}
-	}
-	// A path, or a key, of that name is not a switch.
-	if r := dev(t, map[string]string{"TLS_CERT_PATH": "false", "API_KEYS": "0"}, on(t.TempDir())...); r.code != exitUsage {
-		t.Errorf("got %+v", r)
-	}
-}
-
 func TestEveryWrongSettingIsReportedAtOnce(t *testing.T) {
 	env := map[string]string{
-		"API_KEYS": "secret", "GRPC_PORT": "http", "METRICS_PORT": "-1", "REQUEST_TIMEOUT_MS": "soon", "ENABLE_HEALTH": "perhaps",
+		"API_KEYS": " , ", "GRPC_PORT": "http", "METRICS_PORT": "-1", "REQUEST_TIMEOUT_MS": "soon", "ENABLE_HEALTH": "perhaps",
 	}
 	folder := filepath.Join(t.TempDir(), "data")
 	r := dev(t, env, "--data-dir", folder, "--log-level", "loud", "--grpc-host", "", "--trailing-logs", "5", "--max-connections", "0",
 		"--snapshot-threshold", "0", "--snapshot-interval", "0", "--event-retention-age", "-1h")
 	for _, want := range []string{
-		"API_KEYS is set", `GRPC_PORT: invalid argument "http"`, "--metrics-port: -1 is not a valid port", `REQUEST_TIMEOUT_MS: "soon"`, "ENABLE_HEALTH: ",
+		"API_KEYS or --api-keys-file is set, but holds no key", `GRPC_PORT: invalid argument "http"`, "--metrics-port: -1 is not a valid port", `REQUEST_TIMEOUT_MS: "soon"`, "ENABLE_HEALTH: ",
 		`--log-level: "loud"`, "--grpc-host is empty", "trailing logs are 5, must be at least 1024", "max connections is 0", "--snapshot-threshold is 0", "--snapshot-interval is 0",
 		"event retention is -1h", "see: memory-graph dev --help",
 	} {

@@ -59,6 +59,9 @@ func detail(d any) string {
 		}
 	case *errdetails.ErrorInfo:
 		fmt.Fprintf(&b, "\n  reason: %s", render.Sanitize(d.GetReason()))
+		if cause := d.GetMetadata()["cause"]; cause != "" {
+			fmt.Fprintf(&b, "\n  cause: %s", render.Sanitize(cause))
+		}
 	case *errdetails.RetryInfo:
 		fmt.Fprintf(&b, "\n  retry after: %s", d.GetRetryDelay().AsDuration())
 	case *errdetails.ResourceInfo:
@@ -128,6 +131,18 @@ func reasonAdvice(reason string) string {
 		return "list the jobs with: memory-graph cluster jobs; a job without a mode cannot be paused"
 	case "JOB_CHANGED":
 		return "it was changed concurrently; see its current state with: memory-graph cluster jobs"
+	case "MISSING_CREDENTIAL":
+		return "set " + apiKeyVariable + ", or give --api-key-file (docs/ACCESS.md)"
+	case "INVALID_CREDENTIAL":
+		return "check the key in " + apiKeyVariable + " or --api-key-file; an admin sees its state with: memory-graph key list"
+	case "ROLE_REQUIRED":
+		return "use a credential with that role; see the current one with: memory-graph key whoami"
+	case "OIDC_UNAVAILABLE":
+		return "the server cannot reach its OIDC issuer; see the server's log"
+	case "API_KEYS":
+		return "find a key to revoke with: memory-graph key list"
+	case "FEATURE_LEVEL":
+		return "see which level each node supports with: memory-graph cluster members"
 	case "NO_VAULT":
 		return "restart the server with --vault-url (docs/ARCHIVES.md)"
 	case "VAULT_UNAVAILABLE":
@@ -154,6 +169,9 @@ func advice(s *status.Status) string {
 	case codes.DeadlineExceeded:
 		return "the call timed out; raise --timeout, or check the server with: memory-graph health"
 	case codes.NotFound:
+		if isAbout(s, "key") {
+			return "list the keys with: memory-graph key list"
+		}
 		if isAbout(s, "plugin") {
 			return "list the plugins with: memory-graph plugin list"
 		}

@@ -25,8 +25,9 @@ type program struct {
 	stdout, stderr io.Writer
 	getenv         func(string) string
 	// self is how this program was called.
-	self string
-	now  func() time.Time
+	self   string
+	now    func() time.Time
+	apiKey clientKey
 	// started is set when a command's own work begins: errors before are errors of usage.
 	started bool
 	// tls holds the TLS settings of a command that connects.
@@ -64,6 +65,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newArchiveCommand(),
 		p.newEraseCommand(),
 		p.newTenantCommand(),
+		p.newKeyCommand(),
 		p.newBenchCommand(),
 		p.newStatsCommand(),
 		p.newHealthCommand(),

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -56,6 +58,10 @@ func (p *program) clusterIDAt(ctx context.Context, address string) string {
 		return ""
 	}
 	defer conn.Close()
+	who, err := graphgrpc.NewKeyServiceClient(conn).WhoAmI(ctx, &pb.WhoAmIRequest{}) // every role may ask
+	if s, _, _ := remote(err); s.Code() != codes.Unimplemented {
+		return who.GetClusterId()
+	}
 	status, err := graphgrpc.NewClusterServiceClient(conn).Status(ctx, &pb.ClusterStatusRequest{})
 	if err != nil {
 		return ""

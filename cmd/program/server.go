@@ -62,6 +62,9 @@ func (p *program) serves(cmd *cobra.Command, cfg *config.Config) {
 			return err
 		}
 		p.started = true
+		if err := cfg.GenerateOwnKey(); err != nil {
+			return err
+		}
 		logger := cfg.NewLogger(p.stderr)
 		return server.Run(cmd.Context(), *cfg, server.Options{
 			Logger: logger, Plugins: compiledIn,

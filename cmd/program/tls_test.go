@@ -158,7 +158,7 @@ func TestEveryCommandThatConnectsHasTheTLSFlags(t *testing.T) {
 	walk = func(cmd *cobra.Command) {
 		if cmd.Flags().Lookup("address") != nil || strings.HasPrefix(cmd.CommandPath(), "memory-graph bench") {
 			seen++
-			for _, name := range []string{"tls", "tls-ca", "tls-cert", "tls-key", "tls-server-name"} {
+			for _, name := range []string{"tls", "tls-ca", "tls-cert", "tls-key", "tls-server-name", "api-key-file"} {
 				if cmd.Flags().Lookup(name) == nil {
 					t.Errorf("%s lacks --%s", cmd.CommandPath(), name)
 				}

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -18,12 +20,12 @@ import (
 // welcome says that the server serves and, with the sample, what there is to see. Of peers the ready line tells what it is given.
 func (p *program) welcome(ctx context.Context, cfg config.Config, logger hclog.Logger, api, metrics net.Addr, peers string) error {
 	if cfg.Sample {
-		if err := p.showSample(ctx, reachable(api), cfg.UsesTLS()); err != nil {
+		if err := p.showSample(ctx, reachable(api), &cfg); err != nil {
 			return err
 		}
 	}
-	warnIfExposed(logger, api, cfg.UsesTLS())
-	warnIfExposed(logger, metrics, cfg.TLS.Metrics)
+	warnIfExposed(logger, api, cfg.RequiresCredentials(), cfg.UsesTLS())
+	warnIfExposed(logger, metrics, false, cfg.TLS.Metrics)
 	text := fmt.Sprintf("ready grpc=%s metrics=%s %sdata=%s\n", api, metrics, peers, render.QuoteValue(cfg.DataLocation()))
 	if cfg.Sample {
 		text += p.nextSteps(cfg, reachable(api), reachable(metrics))
@@ -34,15 +36,20 @@ func (p *program) welcome(ctx context.Context, cfg config.Config, logger hclog.L
 }
 
 // warnIfExposed logs what a listener beyond loopback lacks.
-func warnIfExposed(logger hclog.Logger, a net.Addr, encrypted bool) {
+func warnIfExposed(logger hclog.Logger, a net.Addr, authenticated, encrypted bool) {
 	if tcp, ok := a.(*net.TCPAddr); ok && tcp.IP.IsLoopback() {
 		return
 	}
-	lacks := "authentication"
-	if !encrypted {
-		lacks += " or encryption"
+	var lacks []string
+	if !authenticated {
+		lacks = append(lacks, "authentication")
 	}
-	logger.Warn("listening on a non-loopback address without "+lacks, "address", a.String())
+	if !encrypted {
+		lacks = append(lacks, "encryption")
+	}
+	if len(lacks) > 0 {
+		logger.Warn("listening on a non-loopback address without "+strings.Join(lacks, " or "), "address", a.String())
+	}
 }
 
 // reachable is an address under which this machine reaches a listener: one on every address is on loopback, too.
@@ -59,9 +66,12 @@ func reachable(a net.Addr) string {
 }
 
 // showSample loads the sample into a graph without nodes, and prints it.
-func (p *program) showSample(ctx context.Context, address string, useTLS bool) error {
+func (p *program) showSample(ctx context.Context, address string, cfg *config.Config) error {
+	if key := cfg.OwnKey(); key != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+key)
+	}
 	transport := insecure.NewCredentials()
-	if useTLS {
+	if cfg.UsesTLS() {
 		transport = credentials.NewTLS(unverifiedTLS())
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(transport), grpc.WithNoProxy())
@@ -84,6 +94,9 @@ func (p *program) nextSteps(cfg config.Config, api, metrics string) string {
 	}
 	if cfg.UsesTLS() {
 		address += " --tls-ca CA_FILE"
+	}
+	if cfg.RequiresCredentials() {
+		address += " --api-key-file KEY_FILE"
 	}
 	scheme := "http"
 	if cfg.TLS.Metrics {

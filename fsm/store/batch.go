@@ -91,10 +91,12 @@ func (b *Batch) Commit() error {
 	digest := b.system.Digest
 	writes, plugins, erasures := b.rows.all(), false, false
 	tenants := false
+	apiKeys := false
 	for _, w := range writes {
 		if !covered(w.key) {
 			continue
 		}
+		apiKeys = apiKeys || bytes.HasPrefix(w.key, apiKeyPrefix)
 		plugins = plugins || bytes.HasPrefix(w.key, pluginPrefix)
 		erasures = erasures || bytes.HasPrefix(w.key, erasurePrefix)
 		tenants = tenants || bytes.HasPrefix(w.key, tenantRowPrefix)
@@ -127,6 +129,9 @@ func (b *Batch) Commit() error {
 		b.store.plugins++
 	}
 	stale := b.store.invalidateReadStateLocked()
+	if apiKeys {
+		b.store.apiKeys.Add(1)
+	}
 	b.store.mu.Unlock()
 	b.store.recent.add(b.events, b.system.revision())
 	stale.release()

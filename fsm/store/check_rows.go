@@ -146,6 +146,8 @@ func (c *check) ofSystem(key, value []byte) {
 		if j := checkSetting[logpb.JobState](c, key, value, jobKey); j != nil {
 			c.show(JobRow{j})
 		}
+	case bytes.HasPrefix(key, apiKeyPrefix):
+		checkSetting[logpb.APIKey](c, key, value, apiKeyKey)
 	case bytes.HasPrefix(key, erasurePrefix):
 		if e := checkSetting[logpb.Erasure](c, key, value, erasureKey); e != nil {
 			c.show(ErasureRow{e})

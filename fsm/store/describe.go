@@ -29,6 +29,8 @@ func (d *describer) key() string {
 			text = fmt.Sprintf("plugin %q", d.text())
 		case kindJob:
 			text = fmt.Sprintf("job %q", d.text())
+		case kindAPIKey:
+			text = fmt.Sprintf("API key %q", d.text())
 		case kindPolicy:
 			text = fmt.Sprintf("retention policy %q", d.text())
 		case kindErasure:

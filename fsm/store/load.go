@@ -123,6 +123,8 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		return loadSetting[logpb.PluginSetting](l, r.Plugin.Setting, pluginKey)
 	case *logpb.StateRecord_Job:
 		return loadSetting[logpb.JobState](l, r.Job.State, jobKey)
+	case *logpb.StateRecord_ApiKey:
+		return loadSetting[logpb.APIKey](l, r.ApiKey, apiKeyKey)
 	case *logpb.StateRecord_Policy:
 		return l.policy(r.Policy.Policy)
 	case *logpb.StateRecord_Tenant:
@@ -350,6 +352,7 @@ func (l *Load) Commit() error {
 	s := l.store
 	s.mu.Lock()
 	s.system, s.flushed, s.expiry = l.system, l.system, nil
+	s.apiKeys.Add(1)
 	s.plugins++
 	s.erasures++
 	s.notifyTenantsLocked()

@@ -29,6 +29,9 @@ func (sn *Snapshot) Records(fn func(*logpb.StateRecord) error) error {
 	if err := w.each(prefixRange(jobPrefix), w.job); err != nil {
 		return err
 	}
+	if err := w.each(prefixRange(apiKeyPrefix), w.apiKey); err != nil {
+		return err
+	}
 	if err := w.each(prefixRange(policyPrefix), w.policy); err != nil {
 		return err
 	}

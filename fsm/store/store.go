@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
@@ -119,8 +120,9 @@ type Store struct {
 	version    uint64     // guarded by mu
 	// states holds the read states that are in use or cached. Guarded by mu.
 	states      map[*readState]struct{}
-	plugins     uint64 // guarded by mu: see PluginsVersion
-	erasures    uint64 // guarded by mu: see ErasuresVersion
+	apiKeys     atomic.Uint64 // see APIKeysVersion
+	plugins     uint64        // guarded by mu: see PluginsVersion
+	erasures    uint64        // guarded by mu: see ErasuresVersion
 	readStateMu sync.Mutex
 	// tenantsChanged is the channel that TenantsChanged returns, or nil. Guarded by mu.
 	tenantsChanged chan struct{}
@@ -321,6 +323,7 @@ func (s *Store) install(st *Staged, index, term uint64) error {
 	old.discard = true
 	s.current, s.system, s.flushed, s.expiry = next, sys, sys, nil
 	s.epoch++
+	s.apiKeys.Add(1)
 	s.plugins++
 	s.erasures++
 	s.notifyTenantsLocked()

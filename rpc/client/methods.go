@@ -57,6 +57,10 @@ func kindOf(fullMethod string) kind {
 		if method == "List" || method == "Show" {
 			return reads
 		}
+	case graphgrpc.KeyService_ServiceDesc.ServiceName:
+		if method == "List" || method == "WhoAmI" {
+			return reads
+		}
 	case registryService:
 		return reads
 	case erasureService:

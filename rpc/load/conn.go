@@ -36,6 +36,8 @@ type conn struct {
 	in        *bufio.Reader
 	authority string
 	scheme    string
+	// authorization is the value of that header, or empty.
+	authorization string
 	// ready is closed when the server has said how many streams it takes.
 	ready      chan struct{}
 	maxStreams uint32
@@ -85,6 +87,9 @@ func connect(ctx context.Context, address string, readBuffer int, o Options) (*c
 	c := &conn{
 		net: nc, in: bufio.NewReaderSize(nc, readBuffer), authority: address, ready: make(chan struct{}), done: make(chan struct{}),
 		scheme: scheme, maxStreams: 1<<32 - 1, next: 1, streams: map[uint32]*stream{}, window: defaultWindow, initial: defaultWindow,
+	}
+	if o.APIKey != "" {
+		c.authorization = "Bearer " + o.APIKey
 	}
 	c.room = sync.NewCond(&c.mu)
 	c.encode = hpack.NewEncoder(&c.encoded)

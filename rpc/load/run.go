@@ -42,6 +42,8 @@ type Options struct {
 	Server Meter
 	// TLS secures the connections; nil is plaintext.
 	TLS *tls.Config
+	// APIKey is sent with every call; empty sends none.
+	APIKey string
 }
 
 // Bounds and defaults of Options.

@@ -112,6 +112,9 @@ func (c *conn) openLocked(m method, to receiver) (*stream, error) {
 	} {
 		_ = c.encode.WriteField(f) // into memory
 	}
+	if c.authorization != "" {
+		_ = c.encode.WriteField(hpack.HeaderField{Name: "authorization", Value: c.authorization})
+	}
 	if c.local && m == methodGetNode {
 		_ = c.encode.WriteField(hpack.HeaderField{Name: "memory-graph-consistency", Value: "local"})
 	}

@@ -57,6 +57,7 @@ type Config struct {
 	retainAge                  time.Duration
 	diskReserve                reserveSize
 	TLS                        rpc.TLSConfig
+	credentials                Credentials
 	Peers                      Peers
 	Plugins                    Plugins
 	Tracing                    Tracing
@@ -88,6 +89,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.limits.addFlags(cmd)
 	c.Plugins = defaultPlugins()
 	c.Plugins.addFlags(cmd)
+	c.credentials.addFlags(cmd)
 	c.Tracing.addFlags(cmd)
 	c.Registry.addFlags(cmd)
 	c.Archive.addFlags(cmd)
@@ -114,6 +116,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 // keyVariables maps each environment variable that holds a key to the field that stores its value.
 func (c *Config) keyVariables() map[string]*string {
 	return map[string]*string{
+		APIKeysVariable:        &c.credentials.keysFromEnv,
 		RegistryKeyVariable:    &c.Registry.keyFromEnv,
 		EncryptionKeyVariable:  &c.Encryption.keysFromEnv,
 		VaultKeyVariable:       &c.Archive.keyFromEnv,
@@ -154,7 +157,7 @@ func (c *Config) Validate() error {
 	add(c.limits.maxLogBytes == 0, "--max-log-bytes is 0, must be at least 1MiB")
 	add(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
 	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(),
-		c.Peers.validate(c), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
+		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
 		c.Backups.validate(), c.Observatory.validate())...)
 }
 
@@ -186,6 +189,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	}
 	cfg.TLS = c.TLS
 	c.limits.apply(&cfg)
+	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
 	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
 	cfg.Reflection, cfg.Health = c.reflection, c.health
 	return cfg

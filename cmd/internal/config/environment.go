@@ -43,6 +43,12 @@ var envBindings = [...]envBinding{
 	{name: "RAFT_MAX_LOG_BYTES", flag: "max-log-bytes"},
 	{name: "ENABLE_REFLECTION", flag: "reflection"},
 	{name: "ENABLE_HEALTH", flag: "health"},
+	{name: "API_KEYS_FILE", flag: "api-keys-file"},
+	{name: "API_KEY_REQUIRED", flag: "api-key-required"},
+	{name: "OIDC_ISSUER", flag: "oidc-issuer"},
+	{name: "OIDC_AUDIENCE", flag: "oidc-audience"},
+	{name: "OIDC_TENANT_CLAIM", flag: "oidc-tenant-claim"},
+	{name: "OIDC_ROLE_CLAIM", flag: "oidc-role-claim"},
 	{name: "DISK_RESERVE", flag: "disk-reserve"},
 	{name: "PLUGIN_DIRS", flag: "plugin-dirs"},
 	{name: "PLUGIN_SHA256", flag: "plugin-sha256"},
@@ -79,18 +85,8 @@ var envBindings = [...]envBinding{
 	{name: "OBSERVATORY_FORMAT", flag: "observatory-format"},
 }
 
-// unsupportedVariables configure features that this version lacks. Ignoring them would be worse than refusing to start:
-// the operator would believe that the server is protected.
-var unsupportedVariables = [...]string{
-	apiKeyRequired, "API_KEYS",
-}
-
-// apiKeyRequired is the one unsupported variable with an acceptable value: false asks for what the server does anyway.
-const apiKeyRequired = "API_KEY_REQUIRED"
-
 // fromEnvironment sets each flag that is still unset from its variable, if that is not empty, and reports every problem
-// at once. It skips variables whose flag the command lacks. It never prints the value of an unsupported variable, which
-// may be a secret.
+// at once. It skips variables whose flag the command lacks.
 func fromEnvironment(cmd *cobra.Command, getenv func(string) string, from Origins) error {
 	problems := refusedVariables(cmd, getenv)
 	given := map[string]bool{}
@@ -110,18 +106,8 @@ func fromEnvironment(cmd *cobra.Command, getenv func(string) string, from Origin
 	return errors.Join(problems...)
 }
 
-// refusedVariables returns an error for each variable that asks for protection or a feature that the command lacks.
+// refusedVariables returns an error for each variable that asks for a feature that the command lacks.
 func refusedVariables(cmd *cobra.Command, getenv func(string) string) (problems []error) {
-	for _, name := range unsupportedVariables {
-		v := getenv(name)
-		if wanted, err := strconv.ParseBool(v); name == apiKeyRequired && err == nil && !wanted {
-			continue
-		}
-		if v != "" {
-			problems = append(problems,
-				fmt.Errorf("%s is set, but this version does not support it: unset it to start without the feature", name))
-		}
-	}
 	for _, name := range []string{ClusterSecretVariable, ClusterSecretFileVariable} {
 		if getenv(name) != "" && !mayHavePeers(cmd) {
 			problems = append(problems,

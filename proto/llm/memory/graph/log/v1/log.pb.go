@@ -355,6 +355,8 @@ type Command struct {
 	//	*Command_CreateTenant
 	//	*Command_UpdateTenant
 	//	*Command_DeleteTenant
+	//	*Command_CreateApiKey
+	//	*Command_RevokeApiKey
 	Operation     isCommand_Operation `protobuf_oneof:"operation"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -668,6 +670,24 @@ func (x *Command) GetDeleteTenant() *DeleteTenant {
 	return nil
 }
 
+func (x *Command) GetCreateApiKey() *CreateAPIKey {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_CreateApiKey); ok {
+			return x.CreateApiKey
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRevokeApiKey() *RevokeAPIKey {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_RevokeApiKey); ok {
+			return x.RevokeApiKey
+		}
+	}
+	return nil
+}
+
 type isCommand_Operation interface {
 	isCommand_Operation()
 }
@@ -780,6 +800,14 @@ type Command_DeleteTenant struct {
 	DeleteTenant *DeleteTenant `protobuf:"bytes,40,opt,name=delete_tenant,json=deleteTenant,proto3,oneof"`
 }
 
+type Command_CreateApiKey struct {
+	CreateApiKey *CreateAPIKey `protobuf:"bytes,44,opt,name=create_api_key,json=createApiKey,proto3,oneof"`
+}
+
+type Command_RevokeApiKey struct {
+	RevokeApiKey *RevokeAPIKey `protobuf:"bytes,45,opt,name=revoke_api_key,json=revokeApiKey,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Operation() {}
 
 func (*Command_CreateSession) isCommand_Operation() {}
@@ -833,6 +861,10 @@ func (*Command_CreateTenant) isCommand_Operation() {}
 func (*Command_UpdateTenant) isCommand_Operation() {}
 
 func (*Command_DeleteTenant) isCommand_Operation() {}
+
+func (*Command_CreateApiKey) isCommand_Operation() {}
+
+func (*Command_RevokeApiKey) isCommand_Operation() {}
 
 // Bootstrap is the first command of a cluster.
 type Bootstrap struct {
@@ -3667,12 +3699,12 @@ var File_llm_memory_graph_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a$llm/memory/graph/log/v1/tenant.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
+	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a$llm/memory/graph/log/v1/tenant.proto\x1a\"llm/memory/graph/log/v1/keys.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
 	"\x05Entry\x12<\n" +
 	"\bcommands\x18\x01 \x03(\v2 .llm.memory.graph.log.v1.StampedR\bcommands\"9\n" +
 	"\aStamped\x12\x14\n" +
 	"\x05stamp\x18\x01 \x01(\x03R\x05stamp\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\xc4\x10\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\"\xe2\x11\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1d\n" +
 	"\n" +
@@ -3715,7 +3747,9 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\x10annotate_session\x18! \x01(\v2(.llm.memory.graph.log.v1.AnnotateSessionH\x00R\x0fannotateSession\x12L\n" +
 	"\rcreate_tenant\x18& \x01(\v2%.llm.memory.graph.log.v1.CreateTenantH\x00R\fcreateTenant\x12L\n" +
 	"\rupdate_tenant\x18' \x01(\v2%.llm.memory.graph.log.v1.UpdateTenantH\x00R\fupdateTenant\x12L\n" +
-	"\rdelete_tenant\x18( \x01(\v2%.llm.memory.graph.log.v1.DeleteTenantH\x00R\fdeleteTenantB\v\n" +
+	"\rdelete_tenant\x18( \x01(\v2%.llm.memory.graph.log.v1.DeleteTenantH\x00R\fdeleteTenant\x12M\n" +
+	"\x0ecreate_api_key\x18, \x01(\v2%.llm.memory.graph.log.v1.CreateAPIKeyH\x00R\fcreateApiKey\x12M\n" +
+	"\x0erevoke_api_key\x18- \x01(\v2%.llm.memory.graph.log.v1.RevokeAPIKeyH\x00R\frevokeApiKeyB\v\n" +
 	"\toperation\"{\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -4043,13 +4077,15 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	nil,                       // 46: llm.memory.graph.log.v1.EventDetail.MetadataEntry
 	(*CreateTenant)(nil),      // 47: llm.memory.graph.log.v1.CreateTenant
 	(*UpdateTenant)(nil),      // 48: llm.memory.graph.log.v1.UpdateTenant
-	(*v1.Session)(nil),        // 49: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 50: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 51: llm.memory.graph.v1.Edge
-	(v1.EventType)(0),         // 52: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 53: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 54: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 55: llm.memory.graph.v1.TokenUsage
+	(*CreateAPIKey)(nil),      // 49: llm.memory.graph.log.v1.CreateAPIKey
+	(*RevokeAPIKey)(nil),      // 50: llm.memory.graph.log.v1.RevokeAPIKey
+	(*v1.Session)(nil),        // 51: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 52: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 53: llm.memory.graph.v1.Edge
+	(v1.EventType)(0),         // 54: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 55: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 56: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 57: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
@@ -4080,43 +4116,45 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	47, // 25: llm.memory.graph.log.v1.Command.create_tenant:type_name -> llm.memory.graph.log.v1.CreateTenant
 	48, // 26: llm.memory.graph.log.v1.Command.update_tenant:type_name -> llm.memory.graph.log.v1.UpdateTenant
 	38, // 27: llm.memory.graph.log.v1.Command.delete_tenant:type_name -> llm.memory.graph.log.v1.DeleteTenant
-	49, // 28: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
-	45, // 29: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	33, // 30: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	50, // 31: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	50, // 32: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	51, // 33: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	50, // 34: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	50, // 35: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	51, // 36: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	23, // 37: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
-	25, // 38: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
-	0,  // 39: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
-	27, // 40: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
-	33, // 41: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	1,  // 42: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	49, // 43: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
-	29, // 44: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
-	28, // 45: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
-	33, // 46: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	37, // 47: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	36, // 48: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
-	2,  // 49: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
-	39, // 50: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
-	40, // 51: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
-	37, // 52: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	52, // 53: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	53, // 54: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	54, // 55: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	42, // 56: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	55, // 57: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	46, // 58: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	44, // 59: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	49, // 28: llm.memory.graph.log.v1.Command.create_api_key:type_name -> llm.memory.graph.log.v1.CreateAPIKey
+	50, // 29: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
+	51, // 30: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	45, // 31: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	33, // 32: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	52, // 33: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	52, // 34: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	53, // 35: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	52, // 36: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	52, // 37: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	53, // 38: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	23, // 39: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
+	25, // 40: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
+	0,  // 41: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
+	27, // 42: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
+	33, // 43: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	1,  // 44: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
+	51, // 45: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	29, // 46: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
+	28, // 47: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
+	33, // 48: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	37, // 49: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	36, // 50: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
+	2,  // 51: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
+	39, // 52: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
+	40, // 53: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
+	37, // 54: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	54, // 55: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	55, // 56: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	56, // 57: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	42, // 58: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	57, // 59: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	46, // 60: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	44, // 61: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -4125,6 +4163,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		return
 	}
 	file_llm_memory_graph_log_v1_tenant_proto_init()
+	file_llm_memory_graph_log_v1_keys_proto_init()
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[2].OneofWrappers = []any{
 		(*Command_Bootstrap)(nil),
 		(*Command_CreateSession)(nil),
@@ -4153,6 +4192,8 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_CreateTenant)(nil),
 		(*Command_UpdateTenant)(nil),
 		(*Command_DeleteTenant)(nil),
+		(*Command_CreateApiKey)(nil),
+		(*Command_RevokeApiKey)(nil),
 	}
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}

@@ -116,6 +116,7 @@ type StateRecord struct {
 	//	*StateRecord_Policy
 	//	*StateRecord_Erasure
 	//	*StateRecord_Tenant
+	//	*StateRecord_ApiKey
 	Record        isStateRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -293,6 +294,15 @@ func (x *StateRecord) GetTenant() *StateTenant {
 	return nil
 }
 
+func (x *StateRecord) GetApiKey() []byte {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_ApiKey); ok {
+			return x.ApiKey
+		}
+	}
+	return nil
+}
+
 type isStateRecord_Record interface {
 	isStateRecord_Record()
 }
@@ -357,6 +367,11 @@ type StateRecord_Tenant struct {
 	Tenant *StateTenant `protobuf:"bytes,38,opt,name=tenant,proto3,oneof"`
 }
 
+type StateRecord_ApiKey struct {
+	// An encoded APIKey.
+	ApiKey []byte `protobuf:"bytes,44,opt,name=api_key,json=apiKey,proto3,oneof"`
+}
+
 func (*StateRecord_System) isStateRecord_Record() {}
 
 func (*StateRecord_Events) isStateRecord_Record() {}
@@ -386,6 +401,8 @@ func (*StateRecord_Policy) isStateRecord_Record() {}
 func (*StateRecord_Erasure) isStateRecord_Record() {}
 
 func (*StateRecord_Tenant) isStateRecord_Record() {}
+
+func (*StateRecord_ApiKey) isStateRecord_Record() {}
 
 // StateSystem is what a replica knows besides the graph, without what is of its Raft.
 type StateSystem struct {
@@ -1660,7 +1677,7 @@ var File_llm_memory_graph_log_v1_state_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xe6\a\n" +
+	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\x81\b\n" +
 	"\vStateRecord\x12>\n" +
 	"\x06system\x18\x01 \x01(\v2$.llm.memory.graph.log.v1.StateSystemH\x00R\x06system\x12>\n" +
 	"\x06events\x18\x02 \x01(\v2$.llm.memory.graph.log.v1.StateEventsH\x00R\x06events\x12A\n" +
@@ -1677,7 +1694,8 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\aarchive\x18\f \x01(\v2%.llm.memory.graph.log.v1.StateArchiveH\x00R\aarchive\x12>\n" +
 	"\x06policy\x18\r \x01(\v2$.llm.memory.graph.log.v1.StatePolicyH\x00R\x06policy\x12A\n" +
 	"\aerasure\x18\x0e \x01(\v2%.llm.memory.graph.log.v1.StateErasureH\x00R\aerasure\x12>\n" +
-	"\x06tenant\x18& \x01(\v2$.llm.memory.graph.log.v1.StateTenantH\x00R\x06tenantB\b\n" +
+	"\x06tenant\x18& \x01(\v2$.llm.memory.graph.log.v1.StateTenantH\x00R\x06tenant\x12\x19\n" +
+	"\aapi_key\x18, \x01(\fH\x00R\x06apiKeyB\b\n" +
 	"\x06record\"\x90\x04\n" +
 	"\vStateSystem\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x12\n" +
@@ -1878,6 +1896,7 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 		(*StateRecord_Policy)(nil),
 		(*StateRecord_Erasure)(nil),
 		(*StateRecord_Tenant)(nil),
+		(*StateRecord_ApiKey)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,133 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+)
+
+// APIKeysVariable is the environment variable that holds static API keys, separated by commas.
+const APIKeysVariable = "API_KEYS"
+
+// Credentials holds the settings of authentication.
+type Credentials struct {
+	keysFile string
+	// keysFromEnv is the value of API_KEYS.
+	keysFromEnv string
+	required    autoBool
+	oidc        rpc.Credentials
+	// ownKey is a random operator key that never leaves the process, or empty.
+	ownKey string
+}
+
+func (c *Credentials) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&c.keysFile, "api-keys-file", "", "file with static operator keys, one per line; reloaded when it changes "+
+		"(API_KEYS_FILE, or set the keys in "+APIKeysVariable+")")
+	f.VarPF(&c.required, "api-key-required", "", "refuse callers without a credential: true, false, or auto for true if "+
+		"static keys, an OIDC issuer or a client CA is configured (API_KEY_REQUIRED)").NoOptDefVal = "true"
+	f.StringVar(&c.oidc.OIDCIssuer, "oidc-issuer", "", "accept the tokens of this OpenID Connect issuer (OIDC_ISSUER)")
+	f.StringVar(&c.oidc.OIDCAudience, "oidc-audience", "", "audience that a token must name (OIDC_AUDIENCE)")
+	f.StringVar(&c.oidc.OIDCTenantClaim, "oidc-tenant-claim", "", "claim in which every token must name its tenant; "+
+		"if empty, the claim tenant is used where present (OIDC_TENANT_CLAIM)")
+	f.StringVar(&c.oidc.OIDCRoleClaim, "oidc-role-claim", "", "claim with the role, or a list of roles; "+
+		"if empty, the claim role (OIDC_ROLE_CLAIM)")
+	_ = cmd.MarkFlagFilename("api-keys-file")
+}
+
+func (c *Credentials) hasStaticKeys() bool { return c.keysFile != "" || c.keysFromEnv != "" }
+
+// staticKeys returns the keys of API_KEYS and of the file, and the process's own.
+func (c *Credentials) staticKeys() ([]string, error) {
+	keys := splitKeys(strings.TrimPrefix(c.keysFromEnv, textfile.BOM) + "\n" + c.ownKey)
+	if c.keysFile == "" {
+		return keys, nil
+	}
+	fromFile, err := ReadAPIKeys(c.keysFile)
+	if err != nil {
+		return nil, fmt.Errorf("--api-keys-file: %w", err)
+	}
+	return append(keys, fromFile...), nil
+}
+
+// ReadAPIKeys reads a file of keys that are separated by line breaks or commas. Lines that start with # are comments.
+func ReadAPIKeys(path string) ([]string, error) {
+	text, err := readText(path, maxSecretsBytes)
+	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })
+	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(strings.TrimSpace(line), "#") })
+	return splitKeys(strings.Join(lines, "\n")), err
+}
+
+func splitKeys(text string) (keys []string) {
+	for key := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' || r == ',' }) {
+		if key = strings.TrimSpace(key); key != "" {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// validate refuses a source without keys, which is more likely a mistake than a wish to lock everyone out. Package rpc
+// checks the rest.
+func (c *Credentials) validate() error {
+	if keys, err := c.staticKeys(); err == nil && len(keys) == 0 && c.hasStaticKeys() {
+		return errors.New(APIKeysVariable + " or --api-keys-file is set, but holds no key; generate one with `memory-graph key generate`")
+	}
+	return nil
+}
+
+// api returns the settings for package rpc. clientCA says whether client certificates are verified.
+func (c *Credentials) api(clientCA bool) rpc.Credentials {
+	api := c.oidc
+	if c.hasStaticKeys() || c.ownKey != "" {
+		api.StaticKeys = c.staticKeys
+	}
+	api.Required = c.hasStaticKeys() || c.oidc.OIDCIssuer != "" || clientCA
+	if c.required.given {
+		api.Required = c.required.value
+	}
+	return api
+}
+
+// RequiresCredentials reports whether the server refuses callers without a credential.
+func (c *Config) RequiresCredentials() bool { return c.API(nil).Credentials.Required }
+
+// GenerateOwnKey lets a server that requires credentials load the sample through its own API. Call it before the
+// server starts.
+func (c *Config) GenerateOwnKey() (err error) {
+	if c.Sample && c.RequiresCredentials() {
+		c.credentials.ownKey, err = NewSecret()
+	}
+	return err
+}
+
+// OwnKey returns the key of GenerateOwnKey, or "".
+func (c *Config) OwnKey() string { return c.credentials.ownKey }
+
+// An autoBool is a flag that is true, false or auto.
+type autoBool struct{ given, value bool }
+
+func (b *autoBool) Set(text string) (err error) {
+	if b.given = text != "auto"; b.given {
+		if b.value, err = strconv.ParseBool(text); err != nil {
+			return errors.New("want true, false or auto")
+		}
+	}
+	return nil
+}
+
+func (b *autoBool) String() string {
+	if !b.given {
+		return "auto"
+	}
+	return strconv.FormatBool(b.value)
+}
+
+func (*autoBool) Type() string { return "mode" }

@@ -1,0 +1,144 @@
+package rpc
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func TestKeyIsShownOnceAndStoredAsAHash(t *testing.T) {
+	r := start(t, requireKeys)
+	ctx := r.withKey(staticKey, keyIdempotency, "same")
+	req := &pb.CreateKeyRequest{Role: "Writer", Description: "support bot"}
+	key := must[*pb.CreateKeyResponse](t)(r.keys().Create(ctx, req))
+	again := must[*pb.CreateKeyResponse](t)(r.keys().Create(ctx, req))
+	for _, k := range []*pb.CreateKeyResponse{key, again} { // a retry must not return a key that does not work
+		who := must[*pb.WhoAmIResponse](t)(r.keys().WhoAmI(r.withKey(k.Key), &pb.WhoAmIRequest{}))
+		if who.CredentialId != k.Id || who.Role != "writer" || who.Tenant != "default" || !who.CredentialsRequired {
+			t.Errorf("got %v for key %s", who, k.Id)
+		}
+	}
+	list := must[*pb.ListKeysResponse](t)(r.keys().List(ctx, &pb.ListKeysRequest{}))
+	if k := list.Keys[0]; len(list.Keys) != 2 || k.Id != key.Id || k.State != "active" || k.Description != "support bot" || !strings.HasPrefix(k.CreatedBy, "static-") {
+		t.Errorf("got %v", list)
+	}
+	secret := key.Key[len(key.Key)-32:]
+	r.log.set(func() {
+		for _, e := range r.log.entries {
+			if bytes.Contains(e.Data, []byte(secret)) || bytes.Contains(e.Data, []byte(staticKey)) {
+				t.Errorf("log entry %d holds a key", e.Index)
+			}
+		}
+	})
+	_, err := r.keys().Revoke(ctx, &pb.RevokeKeyRequest{Id: key.Key})
+	if refusedWith(t, err, codes.InvalidArgument, "", "id"); strings.Contains(err.Error(), secret) {
+		t.Error("the error repeats a key that was given in place of its id")
+	}
+}
+
+func TestInvalidKeyRequests(t *testing.T) {
+	r := start(t, requireKeys)
+	now := r.server.cfg.Clock()
+	for _, c := range []struct {
+		field string
+		req   *pb.CreateKeyRequest
+	}{
+		{"role", &pb.CreateKeyRequest{}},
+		{"role", &pb.CreateKeyRequest{Role: "none"}},
+		{"description", &pb.CreateKeyRequest{Role: "reader", Description: strings.Repeat("x", maxKeyDescriptionBytes+1)}},
+		{"description", &pb.CreateKeyRequest{Role: "reader", Description: "a\nb"}},
+		{"expires_at", &pb.CreateKeyRequest{Role: "reader", ExpiresAt: timestamppb.New(now)}},
+		{"expires_at", &pb.CreateKeyRequest{Role: "reader", ExpiresAt: timestamppb.New(time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC))}},
+		{"expires_at", &pb.CreateKeyRequest{Role: "reader", ExpiresAt: &timestamppb.Timestamp{Seconds: now.Unix() + 60, Nanos: -1}}},
+	} {
+		_, err := r.keys().Create(r.withKey(staticKey), c.req)
+		refusedWith(t, err, codes.InvalidArgument, "", c.field)
+	}
+}
+
+func TestAdminCannotReachOperatorKeys(t *testing.T) {
+	r := start(t, requireKeys)
+	operator, admin := r.newKey("", "operator"), r.withKey(r.newKey("", "admin").Key)
+	_, err := r.keys().Create(admin, &pb.CreateKeyRequest{Role: "operator"})
+	refusedWith(t, err, codes.PermissionDenied, "", "")
+	_, err = r.keys().Revoke(admin, &pb.RevokeKeyRequest{Id: operator.Id})
+	refusedWith(t, err, codes.NotFound, "API key not found: "+operator.Id, "")
+	if list := must[*pb.ListKeysResponse](t)(r.keys().List(admin, &pb.ListKeysRequest{})); len(list.Keys) != 1 || list.Keys[0].Role != "admin" {
+		t.Errorf("an admin sees %v", list)
+	}
+}
+
+func TestRevocationEndsOpenStreams(t *testing.T) {
+	r := start(t, requireKeys)
+	operator := r.withKey(staticKey)
+	for _, writeAfterwards := range []bool{true, false} {
+		key := r.newKey("", "writer")
+		events, err := r.StreamEvents(r.withKey(key.Key), &pb.StreamEventsRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := events.Header(); err != nil {
+			t.Fatal(err)
+		}
+		must[*pb.Session](t)(r.CreateSession(operator, &pb.CreateSessionRequest{}))
+		must[*pb.Event](t)(events.Recv())
+		revoked := must[*pb.ApiKey](t)(r.keys().Revoke(operator, &pb.RevokeKeyRequest{Id: key.Id}))
+		if revoked.State != "revoked" {
+			t.Errorf("state is %q", revoked.State)
+		}
+		late := ""
+		if writeAfterwards {
+			late = must[*pb.Session](t)(r.CreateSession(operator, &pb.CreateSessionRequest{})).Id
+		}
+		for err == nil {
+			var e *pb.Event
+			if e, err = events.Recv(); late != "" && strings.Contains(e.String(), late) {
+				t.Errorf("an event from after the revocation was delivered: %v", e)
+			}
+		}
+		if status.Code(err) != codes.Unauthenticated || !strings.Contains(infoOf(err).Metadata["cause"], "revoked") {
+			t.Errorf("the stream ended with %v", err)
+		}
+	}
+}
+
+func TestRevocationEndsAnImport(t *testing.T) {
+	r := start(t, requireKeys)
+	key := r.newKey("", "admin")
+	stream, err := r.transfer.Import(r.withKey(key.Key))
+	if err != nil {
+		t.Fatal(err)
+	}
+	must[*pb.ApiKey](t)(r.keys().Revoke(r.withKey(staticKey), &pb.RevokeKeyRequest{Id: key.Id}))
+	_ = stream.Send(&pb.ImportRequest{Nodes: []*pb.Node{{NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "a"}}}}})
+	_, err = stream.CloseAndRecv()
+	refusedWith(t, err, codes.Unauthenticated, "Invalid API key", "")
+}
+
+func TestKeyLimitDropsDeadKeysFirst(t *testing.T) {
+	r := start(t, requireKeys)
+	ctx, req := r.withKey(staticKey), &pb.CreateKeyRequest{Role: "reader"}
+	var made []*pb.CreateKeyResponse
+	var err error
+	for err == nil && len(made) < 1000 {
+		var key *pb.CreateKeyResponse
+		if key, err = r.keys().Create(ctx, req); err == nil {
+			made = append(made, key)
+		}
+	}
+	if len(made) != 500 || infoOf(err).Reason != "API_KEYS" {
+		t.Fatalf("after %d keys: %v", len(made), err)
+	}
+	must[*pb.ApiKey](t)(r.keys().Revoke(ctx, &pb.RevokeKeyRequest{Id: made[7].Id}))
+	must[*pb.CreateKeyResponse](t)(r.keys().Create(ctx, req))
+	_, err = r.keys().WhoAmI(r.withKey(made[7].Key), &pb.WhoAmIRequest{})
+	refusedWith(t, err, codes.Unauthenticated, "Invalid API key", "")
+	must[*pb.WhoAmIResponse](t)(r.keys().WhoAmI(r.withKey(made[0].Key), &pb.WhoAmIRequest{}))
+}
