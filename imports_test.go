@@ -112,11 +112,11 @@ var layers = []layer{
 	{dir: "rpc/plugin/plugintest", dirs: []string{"rpc/plugin"}, modules: []string{protobuf}},
 	{dir: "rpc/plugin/examples", dirs: []string{"rpc/plugin/sdk", "rpc/plugin/examples"}},
 	// Clients of external services, and small reference servers. They learn of the graph through its events.
-	{dir: "rpc/integration", dirs: []string{"rpc/integration", "graph", "proto"}, modules: []string{hclog, bbolt}},
 	{
 		dir: "rpc/internal/auth", dirs: []string{"rpc/integration/outbound", "graph", "proto"},
 		modules: []string{hclog, "github.com/coreos/go-oidc/v3", "golang.org/x/time"},
 	},
+	{dir: "rpc/integration", dirs: []string{"rpc/integration", "rpc/internal/tenantctx", "graph", "proto"}, modules: []string{hclog, bbolt}},
 	{dir: "rpc/integration/inbound", modules: []string{hclog, prometheus}},
 	// It writes events as log records of OpenTelemetry, and knows no graph.
 	{dir: "rpc/integration/observatory", dirs: []string{"rpc/integration", "proto"}, modules: []string{protobuf, hclog, otelProto}},
@@ -135,7 +135,7 @@ var layers = []layer{
 	},
 	{dir: "rpc/integration/erasure", dirs: []string{"rpc/integration/erasure", "proto"}, modules: []string{protobuf, hclog}},
 	{
-		dir: "rpc/integration/archival", dirs: []string{"rpc/integration", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
+		dir: "rpc/integration/archival", dirs: []string{"rpc/integration", "rpc/internal/tenantctx", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
 		forbidden: []string{"net", "net/http"},
 	},
 	{dir: "rpc/integration/shelf", dirs: []string{"rpc/integration/shelf"}, forbidden: []string{"net", "net/http"}},

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -16,19 +17,73 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 )
 
 var _ archival.Graph = Archives{}
 
-// Archives gives the archiver access to the graph: it implements archival.Graph and archival.Sessions.
+// Archives gives the archiver access to the graph: it implements archival.Graph and archival.Sessions. Its methods
+// work on the tenant of their context: that of a call, or one from [Archives.EachTenant].
 type Archives struct{ server *Server }
 
 // Archives returns the graph for an archiver to work on.
 func (s *Server) Archives() Archives { return Archives{s} }
 
+// EachTenant calls do with a context for each tenant that is not being deleted. A failure in one tenant does not keep
+// the others from their turn; the errors are joined.
+func (a Archives) EachTenant(ctx context.Context, do func(context.Context) error) error {
+	if err := a.server.awaitConsistency(ctx); err != nil {
+		return err
+	}
+	all, err := a.server.tenants.Get()
+	if err != nil {
+		return err
+	}
+	var problems []error
+	for _, t := range all.All() {
+		if t.Row.State == tenancy.Deleting || ctx.Err() != nil {
+			continue
+		}
+		if err := do(forTenant(ctx, graph.Tenant(t.Row.Id))); err != nil && all.OnlyDefault() {
+			return err
+		} else if err != nil {
+			problems = append(problems, fmt.Errorf("tenant %s: %w", t.Row.Name, err))
+		}
+	}
+	return cmp.Or(ctx.Err(), errors.Join(problems...))
+}
+
+var errNoTenant = errors.New("the context names no tenant, and the cluster has several")
+
+// checkTenant refuses a context without a tenant, unless `default` is the only one that it can mean.
+func (a Archives) checkTenant(ctx context.Context) error {
+	if ctx.Value(callKey{}) != nil {
+		return nil
+	}
+	all, err := a.server.tenants.Get()
+	if err == nil && !all.OnlyDefault() {
+		return errNoTenant
+	}
+	return err
+}
+
+func (a Archives) beginRead(ctx context.Context) (*readState, error) {
+	if err := a.checkTenant(ctx); err != nil {
+		return nil, err
+	}
+	return a.server.beginRead(ctx)
+}
+
+func (a Archives) propose(ctx context.Context, c *logpb.Command) (fsm.Result, error) {
+	if err := a.checkTenant(ctx); err != nil {
+		return fsm.Result{}, err
+	}
+	return a.server.proposeInternal(ctx, tenantOf(ctx), c)
+}
+
 // Look gets the current status of a session.
 func (a Archives) Look(ctx context.Context, id string) (archival.Session, error) {
-	st, err := a.server.beginRead(ctx)
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return archival.Session{}, err
 	}
@@ -54,7 +109,7 @@ func (a Archives) Look(ctx context.Context, id string) (archival.Session, error)
 // Export writes a session as JSON Lines. It refuses a session with hidden edges, whose other end is being restored or
 // removed: they would be evicted with the session but be missing from its archive.
 func (a Archives) Export(ctx context.Context, id string, revision uint64, w io.Writer) (done archival.Extent, err error) {
-	st, err := a.server.beginRead(ctx)
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return done, err
 	}
@@ -143,7 +198,7 @@ func laggingJob(s *store.Store, revision graph.Revision) (*logpb.JobState, error
 
 // Step advances the archival of a session by one step.
 func (a Archives) Step(ctx context.Context, s *logpb.SetArchive) error {
-	_, err := a.server.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetArchive{SetArchive: s}})
+	_, err := a.propose(ctx, &logpb.Command{Operation: &logpb.Command_SetArchive{SetArchive: s}})
 	return err
 }
 
@@ -157,7 +212,7 @@ func (a Archives) Restore(ctx context.Context, i *logpb.Import) (leftOut int64, 
 	if err := checkImport(&pb.ImportRequest{Nodes: i.Nodes, Edges: i.Edges}); err != nil {
 		return 0, err
 	}
-	done, err := a.server.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_Import{Import: i}})
+	done, err := a.propose(ctx, &logpb.Command{Operation: &logpb.Command_Import{Import: i}})
 	return done.Imported.EdgesLeftOut, err
 }
 
@@ -180,8 +235,8 @@ const (
 
 // scanOldestSessions calls visit for the sessions after a cursor, oldest first, up to the limits above. next is the
 // cursor of the next page; it is zero after the last session or if visit stopped the scan.
-func (s *Server) scanOldestSessions(ctx context.Context, after graph.Place, visit func(st *readState, e graph.Entry) (taken, end bool, err error)) (next graph.Place, err error) {
-	st, err := s.beginRead(ctx)
+func (a Archives) scanOldestSessions(ctx context.Context, after graph.Place, visit func(st *readState, e graph.Entry) (taken, end bool, err error)) (next graph.Place, err error) {
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return next, err
 	}
@@ -225,7 +280,7 @@ const noSuchSession = "00000000-0000-4000-8000-000000000000"
 
 // Tick advances the commit timestamp. Every command does that, even a refused one.
 func (a Archives) Tick(ctx context.Context) error {
-	_, err := a.server.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: noSuchSession}}})
+	_, err := a.propose(ctx, &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: noSuchSession}}})
 	if errors.Is(err, graph.NotFound) {
 		return nil
 	}
@@ -234,7 +289,7 @@ func (a Archives) Tick(ctx context.Context) error {
 
 // Idle lists the sessions that have had no write for a duration, oldest first.
 func (a Archives) Idle(ctx context.Context, after graph.Place, since time.Duration) (ids []string, next graph.Place, err error) {
-	next, err = a.server.scanOldestSessions(ctx, after, func(st *readState, e graph.Entry) (taken, end bool, err error) {
+	next, err = a.scanOldestSessions(ctx, after, func(st *readState, e graph.Entry) (taken, end bool, err error) {
 		idle, err := isIdle(st.view, e.Position, st.System().Instant-int64(since))
 		if err != nil || !idle {
 			return false, false, err
@@ -262,7 +317,7 @@ func isIdle(v graph.View, at graph.Position, before int64) (bool, error) {
 // Away returns up to most archived and evicted sessions, newest first. It considers those evicted within the duration
 // lately and since the last restore from backup; a duration of 0 removes both limits.
 func (a Archives) Away(ctx context.Context, lately time.Duration, most int) (some []*logpb.ArchiveState, err error) {
-	st, err := a.server.beginRead(ctx)
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -287,7 +342,7 @@ func (a Archives) Away(ctx context.Context, lately time.Duration, most int) (som
 
 // Archives lists the archival states after a position.
 func (a Archives) Archives(ctx context.Context, after graph.Position) (some []archival.Archived, next graph.Position, err error) {
-	st, err := a.server.beginRead(ctx)
+	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -16,6 +16,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 )
 
 // Archiver archives sessions to a vault and restores them.
@@ -96,8 +97,24 @@ func (a *archiveService) ArchiveIdle(req *pb.ArchiveIdleRequest, stream grpc.Ser
 
 func (a *archiveService) Rekey(_ *pb.RekeyArchivesRequest, stream grpc.ServerStreamingServer[pb.ArchiveProgress]) error {
 	return a.streamProgress(stream, func(archiver Archiver, report func(archival.Progress) error) (archival.Progress, error) {
+		if c := callOf(stream.Context()); c.identity.Role == auth.Operator && !c.namesTenant {
+			return a.rekeyTenants(stream.Context(), archiver, report)
+		}
 		return archiver.Rekey(stream.Context(), report)
 	})
+}
+
+// rekeyTenants rekeys the archives of all tenants. They share the keys, and the operator retires the old one next.
+func (a *archiveService) rekeyTenants(ctx context.Context, archiver Archiver, report func(archival.Progress) error) (total archival.Progress, err error) {
+	err = a.Archives().EachTenant(ctx, func(ctx context.Context) error {
+		p, err := archiver.Rekey(ctx, func(p archival.Progress) error {
+			p.Archived, p.Failed = p.Archived+total.Archived, p.Failed+total.Failed
+			return report(p)
+		})
+		total.Archived, total.Failed = total.Archived+p.Archived, total.Failed+p.Failed
+		return err
+	})
+	return total, err
 }
 
 // streamProgress runs a bulk operation and streams its progress to the caller.

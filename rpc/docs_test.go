@@ -11,7 +11,9 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/protobuf/proto"
 
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
@@ -32,8 +34,10 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	fails.meta.OnError = sdk.OnErrorAllow
 	security, secure := withTLS(t)
 	r := start(t, with(plugged(t, fails)), secure)
-	r.MemoryGraphServiceClient = graphgrpc.NewMemoryGraphServiceClient(r.dial(grpc.WithTransportCredentials(credentials.NewTLS(security.ClientTLS()))))
+	r.conn = r.dial(grpc.WithTransportCredentials(credentials.NewTLS(security.ClientTLS())))
+	r.MemoryGraphServiceClient = graphgrpc.NewMemoryGraphServiceClient(r.conn)
 	r.session()
+	r.createTenant("acme", &pb.TenantQuotas{StoredBytes: proto.Int64(1 << 20)})
 	m := r.server.Metrics()
 	m.JobRan("registry", 1, time.Second, nil)
 	m.JobRan("registry", 1, time.Second, errDisk)

@@ -24,7 +24,8 @@ func (s *Server) Health(context.Context, *emptypb.Empty) (*pb.HealthResponse, er
 	}, nil
 }
 
-// GetMetrics returns the record counts of the caller's tenant, and this node's latency and load over the last minute.
+// GetMetrics returns the record counts of the caller's tenant, and this node's latency and the tenant's load on it over
+// the last minute.
 func (s *Server) GetMetrics(ctx context.Context, _ *emptypb.Empty) (*pb.MetricsResponse, error) {
 	st, err := s.beginRead(ctx)
 	if err != nil {
@@ -36,6 +37,9 @@ func (s *Server) GetMetrics(ctx context.Context, _ *emptypb.Empty) (*pb.MetricsR
 		return nil, err
 	}
 	minute := s.metrics.LastMinute()
+	if minute.RequestsPerSecond, err = s.visibleRequestRate(callOf(ctx), minute.RequestsPerSecond); err != nil {
+		return nil, err
+	}
 	return &pb.MetricsResponse{
 		TotalNodes: counts.Nodes, TotalEdges: counts.Edges, TotalSessions: counts.Sessions, ActiveSessions: counts.ActiveSessions,
 		AvgWriteLatencyMs: minute.Write.Seconds() * 1e3, AvgReadLatencyMs: minute.Read.Seconds() * 1e3,

@@ -192,8 +192,8 @@ func TestCallMetrics(t *testing.T) {
 			t.Errorf("%s starts with %v", method, got)
 		}
 	}
-	if n := len(methods()); n != 69 {
-		t.Errorf("%d methods: 24, CloseSession, Import and Export, 12 of ClusterService, 2 of BackupService, 8 of PluginService, 3 of RegistryService 13 of ArchiveService and 4 of ErasureService are 69", n)
+	if n := len(methods()); n != 74 {
+		t.Errorf("%d methods: 24, CloseSession, Import and Export, 12 of ClusterService, 2 of BackupService, 8 of PluginService, 3 of RegistryService 13 of ArchiveService, 4 of ErasureService and 5 of TenantService are 74", n)
 	}
 	_, _ = r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: "x"})
 	must[*pb.HealthResponse](t)(r.Health(r.ctx(), &emptypb.Empty{}))

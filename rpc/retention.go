@@ -307,7 +307,7 @@ func isEvicted(a *logpb.ArchiveState) bool {
 func (a Archives) Due(ctx context.Context, behind graph.Place, ahead time.Duration) (due []archival.Due, next graph.Place, err error) {
 	var policies []*logpb.RetentionPolicy
 	shortest := int64(0) // no policy keeps a session for less, nanoseconds
-	next, err = a.server.scanOldestSessions(ctx, behind, func(st *readState, e graph.Entry) (taken, end bool, err error) {
+	next, err = a.scanOldestSessions(ctx, behind, func(st *readState, e graph.Entry) (taken, end bool, err error) {
 		if policies == nil {
 			if policies, err = st.Policies(); err != nil || len(policies) == 0 {
 				return false, true, err
@@ -356,6 +356,6 @@ func (a Archives) Expire(ctx context.Context, d archival.Due) error {
 	if d.Policy.Level == retention.GDPR {
 		deletion.UnchangedSince = 0
 	}
-	_, err := a.server.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: deletion}})
+	_, err := a.propose(ctx, &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: deletion}})
 	return err
 }

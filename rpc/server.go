@@ -99,7 +99,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if s.authenticator, err = s.newAuthenticator(); err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
-	s.metrics = telemetry.New(telemetry.Options{Methods: methods(), Counts: s.counts, Cache: s.cache, Disk: cfg.Disk, Members: cfg.Members, Events: cfg.Events})
+	s.metrics = telemetry.New(telemetry.Options{Methods: methods(), Counts: s.counts, Tenants: s.tenantGauges, Cache: s.cache, Disk: cfg.Disk, Members: cfg.Members, Events: cfg.Events})
 	if cfg.Plugins != nil {
 		cfg.Plugins.Watch(plugin.Events{Begin: tracing.Hook, Ran: s.metrics.PluginRan, Failed: s.metrics.PluginFailed})
 	}
@@ -237,13 +237,6 @@ func (s *Server) serving() error {
 
 // errStopping ends calls when the server shuts down.
 var errStopping error = &LogError{Kind: Stopping, NotProposed: true, Err: errors.New("this node is shutting down")}
-
-// counts returns the gauges of the replicated state.
-func (s *Server) counts() (telemetry.Counts, error) {
-	snap := s.machine.Store().Snapshot()
-	defer snap.Close()
-	return countsOf(snap.View(graph.DefaultTenant))
-}
 
 // cache returns the statistics of the store's cache.
 func (s *Server) cache() telemetry.Cache {

@@ -13,6 +13,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
 )
 
 // errOtherTenant does not name the tenant, so that it is the same whether or not that exists.
@@ -30,7 +31,7 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 	}
 	c.tenant, c.tenantName = graph.Tenant(t.Row.Id), t.Row.Name
 	if c.tenant != graph.DefaultTenant {
-		ctx = tenancy.With(ctx, c.tenant)
+		ctx = tenantctx.With(ctx, c.tenant)
 	}
 	switch {
 	case !strings.HasPrefix(c.fullMethod, ownServices): // reflection is not load
@@ -109,7 +110,7 @@ func tenantNamed(field, name string) func(*tenancy.Tenants) (*tenancy.Entry, err
 			return t, nil
 		}
 		return nil, &graph.Error{Kind: graph.NotFound, ResourceType: "tenant", ResourceName: name,
-			Message: fmt.Sprintf("tenant %.80q not found; `memory-graph tenant list` lists the tenants", name)}
+			Message: fmt.Sprintf("tenant %.80q not found", name)}
 	}
 }
 
@@ -153,5 +154,5 @@ func (s *Server) recheckTenant(c *call) error {
 
 // forTenant returns a context for background work on the graph of a tenant.
 func forTenant(ctx context.Context, t graph.Tenant) context.Context {
-	return tenancy.With(withCall(ctx, &call{tenant: t}), t)
+	return tenantctx.With(withCall(ctx, &call{tenant: t}), t)
 }

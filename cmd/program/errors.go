@@ -143,6 +143,12 @@ func reasonAdvice(reason string) string {
 		return "find a key to revoke with: memory-graph key list"
 	case "FEATURE_LEVEL":
 		return "see which level each node supports with: memory-graph cluster members"
+	case "TENANT_SUSPENDED":
+		return "an operator can resume it with: memory-graph tenant resume NAME"
+	case "TENANT_DENIED":
+		return "omit --tenant and " + tenantVariable + ": the credential selects the tenant"
+	case "QUOTA_STORED_BYTES", "QUOTA_REQUESTS_PER_SECOND", "QUOTA_STREAMS":
+		return "see: memory-graph tenant usage; an operator can raise the quota with: memory-graph tenant quota"
 	case "NO_VAULT":
 		return "restart the server with --vault-url (docs/ARCHIVES.md)"
 	case "VAULT_UNAVAILABLE":
@@ -159,6 +165,9 @@ func reasonAdvice(reason string) string {
 func advice(s *status.Status) string {
 	if next := reasonAdvice(reasonOf(s)); next != "" {
 		return next
+	}
+	if isAbout(s, "tenant") {
+		return "list the tenants with: memory-graph tenant list"
 	}
 	switch s.Code() {
 	case codes.Unavailable:

@@ -30,6 +30,8 @@ type Options struct {
 	Methods []string
 	// Counts reads the replicated state of this node; nil leaves its gauges out.
 	Counts func() (Counts, error)
+	// Tenants reads the state of each tenant; nil leaves their gauges out.
+	Tenants func() ([]Tenant, error)
 	// Cache reads how the cache of this node's store fares; nil leaves its metrics out.
 	Cache func() Cache
 	// Disk reads how full the disk of this node is; nil leaves its metrics out.
@@ -79,6 +81,9 @@ func New(o Options) *Metrics {
 	m.plugins, m.jobs = newPluginMetrics(m.registry), newJobMetrics(m.registry)
 	if o.Counts != nil {
 		m.registry.MustRegister(newStateGauges(o.Counts))
+	}
+	if o.Tenants != nil {
+		m.registry.MustRegister(newTenantGauges(o.Tenants))
 	}
 	if o.Cache != nil {
 		m.registry.MustRegister(newCacheMetrics(o.Cache))

@@ -3,6 +3,8 @@ package server
 import (
 	"context"
 	"crypto/rand"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -23,14 +25,49 @@ const registryJob = "registry"
 
 // newRegistryJob returns the job that reports sessions and token usage to the model registry.
 func newRegistryJob(node *cluster.Node, client *registry.Client, logger hclog.Logger) jobs.Job {
-	sync := registry.NewSync(client, registrySessions{node.Machine(), nodeapi.NewLog(node)}, logger)
-	return jobs.Job{Name: registryJob, Deliver: func(ctx context.Context, events []jobs.Event) error {
-		converted := make([]*pb.Event, len(events))
-		for i, e := range events {
-			converted[i] = rpc.EventOf(e.Lineage, e.Key, e.Stored)
+	r := &registryReporter{node: node, client: client, logger: logger, syncs: map[graph.Tenant]*registry.Sync{}}
+	return jobs.Job{Name: registryJob, Deliver: r.deliver}
+}
+
+// A registryReporter has one registry.Sync for each tenant, because their session ids may coincide.
+type registryReporter struct {
+	node   *cluster.Node
+	client *registry.Client
+	logger hclog.Logger
+	syncs  map[graph.Tenant]*registry.Sync
+}
+
+// deliver reports events tenant by tenant. It drops those of tenants whose deletion has begun.
+func (r *registryReporter) deliver(ctx context.Context, events []jobs.Event) error {
+	byTenant := map[graph.Tenant][]*pb.Event{}
+	for _, e := range events {
+		byTenant[e.Tenant] = append(byTenant[e.Tenant], rpc.EventOf(e.Lineage, e.Key, e.Stored))
+	}
+	for _, t := range slices.Sorted(maps.Keys(byTenant)) {
+		row, err := tenantRow(r.node, t)
+		if err != nil {
+			return err
 		}
-		return sync.Deliver(ctx, converted)
-	}}
+		if row.GetState() >= logpb.TenantState_TENANT_STATE_DELETING {
+			delete(r.syncs, t)
+			continue
+		}
+		if r.syncs[t] == nil {
+			r.syncs[t] = registry.NewSync(r.client, registrySessions{r.node.Machine(), nodeapi.NewLog(r.node), t}, r.logger)
+			r.syncs[t].Tenant = t
+		}
+		if err := r.syncs[t].Deliver(ctx, byTenant[t]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tenantRow returns the row of a tenant, or nil for `default`.
+func tenantRow(node *cluster.Node, t graph.Tenant) (*logpb.Tenant, error) {
+	snap := node.Machine().Store().Snapshot()
+	defer snap.Close()
+	return snap.Tenant(t)
 }
 
 // registrySessions gives the registry job access to sessions. A local read is fresh enough: the leader has applied
@@ -38,12 +75,13 @@ func newRegistryJob(node *cluster.Node, client *registry.Client, logger hclog.Lo
 type registrySessions struct {
 	machine *fsm.Machine
 	log     jobs.Log
+	tenant  graph.Tenant
 }
 
 func (b registrySessions) Beginning(_ context.Context, sessionID string) (*registry.Beginning, error) {
 	snap := b.machine.Store().Snapshot()
 	defer snap.Close()
-	return registry.ReadBeginning(snap.View(graph.DefaultTenant), sessionID)
+	return registry.ReadBeginning(snap.View(b.tenant), sessionID)
 }
 
 // Annotate adds metadata to a session. It ignores a refusal: a session that is deleted, archived, on legal hold or at
@@ -52,7 +90,7 @@ func (b registrySessions) Annotate(ctx context.Context, sessionID string, metada
 	id := fsm.MintRequestID(time.Now(), rand.Reader)
 	annotate := &logpb.AnnotateSession{SessionId: sessionID, Metadata: metadata}
 	command, err := fsm.EncodeCommand(&logpb.Command{
-		Tenant: uint32(graph.DefaultTenant), RequestId: id, Fingerprint: id,
+		Tenant: uint32(b.tenant), RequestId: id, Fingerprint: id,
 		Operation: &logpb.Command_AnnotateSession{AnnotateSession: annotate},
 	})
 	if err == nil {

@@ -22,6 +22,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
 )
 
 // The steps of [logpb.ArchiveState].
@@ -231,7 +232,7 @@ func (a *Archiver) runSteps(ctx context.Context, id string, s Session, newID boo
 		return fmt.Errorf("read back the archive from the vault: %w", err)
 	}
 	if s.Policy != nil {
-		if err := a.applyPolicy(ctx, state.VaultId, policyOf(s.Policy)); err != nil {
+		if err := a.applyPolicy(ctx, state.VaultId, policyOf(ctx, s.Policy)); err != nil {
 			return err
 		}
 	}
@@ -356,7 +357,7 @@ func (a *Archiver) upload(ctx context.Context, sealed *vault.Sealed, p *logpb.Re
 // kept until the new one exists.
 func (a *Archiver) plan(ctx context.Context, id string, s Session, newID bool) (*logpb.ArchiveState, error) {
 	old := s.Archive
-	next := &logpb.ArchiveState{SessionId: id, ArchiveId: archiveID(id, s.Revision), Policy: s.Policy.GetName(), Changed: old.GetChanged(), Older: old.GetOlder()}
+	next := &logpb.ArchiveState{SessionId: id, ArchiveId: tenantctx.Prefix(ctx) + archiveID(id, s.Revision), Policy: s.Policy.GetName(), Changed: old.GetChanged(), Older: old.GetOlder()}
 	switch {
 	case old.GetArchiveId() == "":
 	case old.Step != restored && s.Unchanged && !newID:
@@ -376,7 +377,7 @@ func (a *Archiver) plan(ctx context.Context, id string, s Session, newID bool) (
 	return a.commitStep(ctx, next, planned)
 }
 
-// archiveID returns the id for the archive of a session at a revision.
+// archiveID returns the id for the archive of a session at a revision, without the tenant's prefix.
 func archiveID(sessionID string, revision uint64) string {
 	return fmt.Sprintf("%s-%016x", sessionID, revision)
 }

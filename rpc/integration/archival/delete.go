@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -77,11 +76,11 @@ func (a *Archiver) deleteIfAllowed(ctx context.Context, sessionID, vaultID strin
 	return a.deleteFromVault(ctx, sessionID, vaultID)
 }
 
-// deleteFromVault deletes an archive of a session. It keeps an archive that belongs to another session, since the vault
-// may have returned a wrong id on upload.
+// deleteFromVault deletes an archive of a session. It keeps an archive that belongs to another session or tenant,
+// since the vault may have returned a wrong id on upload.
 func (a *Archiver) deleteFromVault(ctx context.Context, sessionID, vaultID string) error {
 	m, err := a.config.Vault.Stat(ctx, vaultID)
-	if err == nil && m.SessionID != sessionID {
+	if err == nil && !isOf(ctx, m, sessionID) {
 		a.config.Logger.Warn("not deleting an archive: it belongs to another session", "session", sessionID, "archive", vaultID, "of", m.SessionID)
 		return nil
 	}
@@ -192,6 +191,11 @@ const maxProblems = 10
 // Sought lists the vault and deletes every archive whose id belongs to one of the given deleted sessions. This finds
 // archives that no state refers to because the uploader crashed before committing STORED.
 func (a *Archiver) Sought(ctx context.Context, sessionIDs map[string]bool) error {
+	return a.deleteStrays(ctx, func(sessionID string) bool { return sessionIDs[sessionID] })
+}
+
+// deleteStrays is Sought for the sessions of the context's tenant that selected accepts.
+func (a *Archiver) deleteStrays(ctx context.Context, selected func(sessionID string) bool) error {
 	if err := a.Know(ctx); err != nil {
 		return err
 	}
@@ -202,8 +206,8 @@ func (a *Archiver) Sought(ctx context.Context, sessionIDs map[string]bool) error
 		if err != nil {
 			return err
 		}
-		if at := strings.LastIndexByte(id, '-'); at > 0 && sessionIDs[id[:at]] {
-			if err := a.deleteStray(ctx, id[:at], id); err != nil {
+		if sessionID, own := sessionOfArchive(ctx, id); own && selected(sessionID) {
+			if err := a.deleteStray(ctx, sessionID, id); err != nil {
 				return err
 			}
 		}

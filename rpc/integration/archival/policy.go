@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
 )
 
 // Reserved vault policies. No retention policy of a session can have these names.
@@ -19,8 +20,8 @@ const (
 
 // policyOf converts a retention policy to the vault's form. The vault's copy is informational: the leader deletes
 // expired archives, because it knows the current policies and holds.
-func policyOf(p *logpb.RetentionPolicy) vault.Policy {
-	return vault.Policy{PolicyID: p.Name, RetentionDays: int(p.Days), ComplianceLevel: p.Level}
+func policyOf(ctx context.Context, p *logpb.RetentionPolicy) vault.Policy {
+	return vault.Policy{PolicyID: tenantctx.Prefix(ctx) + p.Name, RetentionDays: int(p.Days), ComplianceLevel: p.Level}
 }
 
 // policies caches the policies created in the vault and their ids there.
@@ -87,7 +88,7 @@ func (a *Archiver) Govern(ctx context.Context, sessionID string) error {
 	case s.Archive.Hold != nil:
 		p = vault.Policy{PolicyID: heldPolicy, RetentionDays: vault.MaxRetentionDays, ComplianceLevel: retention.Standard, LegalHold: true}
 	case s.Policy != nil:
-		p = policyOf(s.Policy)
+		p = policyOf(ctx, s.Policy)
 	}
 	if s.Archive.VaultId != "" { // during a new archival there may be only older archives
 		err = a.applyPolicy(ctx, s.Archive.VaultId, p)

@@ -92,7 +92,7 @@ func (a *Archiver) Verify(ctx context.Context, sessionID string) error {
 		return &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("session %s has no archive", sessionID), ResourceType: "session", ResourceName: sessionID}
 	}
 	m, err := a.config.Vault.Stat(ctx, s.Archive.VaultId)
-	if err == nil && (m.SessionID != sessionID || m.ExportSHA256 != hex.EncodeToString(s.Archive.Digest)) {
+	if err == nil && (!isOf(ctx, m, sessionID) || m.ExportSHA256 != hex.EncodeToString(s.Archive.Digest)) {
 		err = fmt.Errorf("the vault has a different archive under its id: %w", archive.ErrDamaged)
 	}
 	if err == nil {
@@ -131,8 +131,8 @@ func (a *Archiver) loadArchive(ctx context.Context, state *logpb.ArchiveState, v
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, payload.Close()) }()
-	if m.SessionID != state.SessionId {
-		return 0, fmt.Errorf("the vault returned the archive of session %s: %w", m.SessionID, archive.ErrDamaged)
+	if !isOf(ctx, m, state.SessionId) {
+		return 0, fmt.Errorf("the vault returned the archive of another session or tenant: %w", archive.ErrDamaged)
 	}
 	r, err := archive.NewReader(ctx, m, payload, a.config.Keys)
 	if err != nil {

@@ -52,7 +52,8 @@ var (
 	errVaultUnavailable = errors.New("the vault failed repeatedly: archived sessions will be retried later")
 )
 
-// Run deletes expired sessions, shortly after it starts and then once per interval, until ctx is done.
+// Run deletes the expired sessions of all tenants, shortly after it starts and then once per interval, until ctx is
+// done.
 func (r *Retention) Run(ctx context.Context) {
 	timer := time.NewTimer(min(firstSweepDelay, r.Interval))
 	defer timer.Stop()
@@ -63,7 +64,12 @@ func (r *Retention) Run(ctx context.Context) {
 			return
 		}
 		began := time.Now()
-		deleted, failed, err := r.Sweep(ctx)
+		deleted, failed := 0, 0
+		err := eachTenant(ctx, r.Sessions, func(ctx context.Context) error {
+			d, f, err := r.Sweep(ctx)
+			deleted, failed = deleted+d, failed+f
+			return err
+		})
 		if ctx.Err() == nil {
 			r.Swept(deleted, time.Since(began), someFailed(err, failed))
 		}

@@ -20,8 +20,8 @@ const (
 	retryDelay = 10 * time.Minute
 )
 
-// Run garbage-collects the vault and archives idle sessions, shortly after it starts and then once per interval, until
-// ctx is done.
+// Run garbage-collects the vault and archives the idle sessions of all tenants, shortly after it starts and then once
+// per interval, until ctx is done.
 func (a *Archiver) Run(ctx context.Context) {
 	timer := time.NewTimer(min(firstSweepDelay, a.config.Interval))
 	defer timer.Stop()
@@ -32,13 +32,13 @@ func (a *Archiver) Run(ctx context.Context) {
 			return
 		}
 		pause := a.config.Interval
-		if err := a.Tidy(ctx); err != nil && ctx.Err() == nil {
+		if err := eachTenant(ctx, a.config.Graph, a.Tidy); err != nil && ctx.Err() == nil {
 			a.config.Logger.Warn("vault garbage collection failed", "error", err)
 		}
 		var p Progress
 		var err error
 		if a.config.Idle > 0 {
-			p, err = a.Sweep(ctx, a.config.Idle, func(Progress) error { return nil })
+			p, err = a.sweepTenants(ctx)
 		}
 		if p.Archived+p.Failed > 0 {
 			a.config.Logger.Info("archived idle sessions", "archived", p.Archived, "failed", p.Failed)
@@ -72,6 +72,22 @@ type Progress struct {
 func (a *Archiver) Sweep(ctx context.Context, idle time.Duration, report func(Progress) error) (p Progress, err error) {
 	began := time.Now()
 	defer func() { a.config.Swept(p.Archived, time.Since(began), someFailed(err, p.Failed)) }()
+	return a.sweep(ctx, idle, report)
+}
+
+// sweepTenants sweeps every tenant, and reports the total as one sweep.
+func (a *Archiver) sweepTenants(ctx context.Context) (total Progress, err error) {
+	began := time.Now()
+	err = eachTenant(ctx, a.config.Graph, func(ctx context.Context) error {
+		p, err := a.sweep(ctx, a.config.Idle, func(Progress) error { return nil })
+		total.Archived, total.Failed = total.Archived+p.Archived, total.Failed+p.Failed
+		return err
+	})
+	a.config.Swept(total.Archived, time.Since(began), someFailed(err, total.Failed))
+	return total, err
+}
+
+func (a *Archiver) sweep(ctx context.Context, idle time.Duration, report func(Progress) error) (p Progress, err error) {
 	if err := a.config.Graph.Tick(ctx); err != nil {
 		return p, err
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
 )
 
 // Session is a session as a registry knows it.
@@ -45,7 +46,7 @@ type Parameters struct {
 	PresencePenalty  *float64 `json:"presence_penalty,omitempty"`
 }
 
-// Client calls one registry.
+// Client calls one registry. Session ids and idempotency keys get the prefix of the context's tenant.
 type Client struct {
 	host *outbound.Client
 
@@ -79,13 +80,14 @@ func (c *Client) RegisterSession(ctx context.Context, s Session) error {
 	if s.Metadata == nil {
 		s.Metadata = map[string]string{} // some registries want the field to be an object
 	}
-	r := outbound.Request{Operation: "register_session", Method: http.MethodPost, Path: "/api/v1/sessions", IdempotencyKey: "session-" + s.SessionID}
+	r := outbound.Request{Operation: "register_session", Method: http.MethodPost, Path: "/api/v1/sessions", IdempotencyKey: tenantctx.Prefix(ctx) + "session-" + s.SessionID}
+	s.SessionID = tenantctx.Prefix(ctx) + s.SessionID
 	return c.host.JSON(ctx, r, s, nil)
 }
 
 // ForgetSession has the registry delete what it knows of a session, and says whether it can: the route is ours, and others may lack it.
 func (c *Client) ForgetSession(ctx context.Context, id string) (can bool, err error) {
-	err = c.host.Do(ctx, outbound.Request{Operation: "forget_session", Method: http.MethodDelete, Path: "/api/v1/sessions/" + url.PathEscape(id)})
+	err = c.host.Do(ctx, outbound.Request{Operation: "forget_session", Method: http.MethodDelete, Path: "/api/v1/sessions/" + url.PathEscape(tenantctx.Prefix(ctx)+id)})
 	var said *outbound.StatusError
 	if errors.As(err, &said) && (said.Status == http.StatusNotFound || said.Status == http.StatusMethodNotAllowed || said.Status == http.StatusNotImplemented) {
 		if err = c.confirm(ctx, err); err == nil {
@@ -119,14 +121,15 @@ func (c *Client) confirmNotFound(ctx context.Context, err error) error {
 
 // ReportUsage reports the tokens of a response, at least once. The registry must deduplicate by Idempotency-Key.
 func (c *Client) ReportUsage(ctx context.Context, responseID string, u Usage) error {
-	r := outbound.Request{Operation: "report_usage", Method: http.MethodPost, Path: "/api/v1/usage", IdempotencyKey: "usage-" + responseID}
+	r := outbound.Request{Operation: "report_usage", Method: http.MethodPost, Path: "/api/v1/usage", IdempotencyKey: tenantctx.Prefix(ctx) + "usage-" + responseID}
+	u.SessionID = tenantctx.Prefix(ctx) + u.SessionID
 	return c.host.JSON(ctx, r, u, nil)
 }
 
 // Usage asks what a session has used.
 func (c *Client) Usage(ctx context.Context, sessionID string) (Usage, error) {
 	var u Usage
-	r := outbound.Request{Operation: "get_usage", Method: http.MethodGet, Path: "/api/v1/usage/" + url.PathEscape(sessionID)}
+	r := outbound.Request{Operation: "get_usage", Method: http.MethodGet, Path: "/api/v1/usage/" + url.PathEscape(tenantctx.Prefix(ctx)+sessionID)}
 	err := c.confirmNotFound(ctx, c.host.JSON(ctx, r, nil, &u))
 	return u, err
 }

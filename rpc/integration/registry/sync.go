@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
 )
 
 const (
@@ -31,6 +32,8 @@ type Sync struct {
 	logger   hclog.Logger
 	// Refused hears how many things of a batch the registry does not want, may be nil.
 	Refused func(int)
+	// Tenant owns the events and the Graph; 0 means `default`. Set it before the first delivery.
+	Tenant graph.Tenant
 
 	told recent
 	// unknown are models that the registry did not know, and when it was asked.
@@ -61,6 +64,7 @@ type report struct {
 // Deliver tells what the events say: all of it when it returns nil. After an error the same events are to come again; what the registry
 // knows by then it does not count twice. What it refuses for good is logged and passed over, as is what was deleted meanwhile.
 func (s *Sync) Deliver(ctx context.Context, events []*pb.Event) error {
+	ctx = tenantctx.With(ctx, s.Tenant)
 	sessions, reports := s.wanted(events)
 	b := &batch{Sync: s}
 	// The sessions first, for some registries take no usage of a session that they do not know.

@@ -50,6 +50,7 @@ type ArchiveServiceClient interface {
 	// Verify reads an archive, and fails when it is not whole, or not what was archived.
 	Verify(ctx context.Context, in *v1.VerifyArchiveRequest, opts ...grpc.CallOption) (*v1.SessionArchive, error)
 	// Rekey has all archives be opened by the newest key that the node knows, without writing them again, and tells how far it is. Then older keys may go.
+	// For an operator who names no tenant it covers all tenants.
 	Rekey(ctx context.Context, in *v1.RekeyArchivesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[v1.ArchiveProgress], error)
 	// Restore brings a session back as it was: ids, times, bytes, edges.
 	Restore(ctx context.Context, in *v1.RestoreSessionRequest, opts ...grpc.CallOption) (*v1.RestoreSessionResponse, error)
@@ -243,6 +244,7 @@ type ArchiveServiceServer interface {
 	// Verify reads an archive, and fails when it is not whole, or not what was archived.
 	Verify(context.Context, *v1.VerifyArchiveRequest) (*v1.SessionArchive, error)
 	// Rekey has all archives be opened by the newest key that the node knows, without writing them again, and tells how far it is. Then older keys may go.
+	// For an operator who names no tenant it covers all tenants.
 	Rekey(*v1.RekeyArchivesRequest, grpc.ServerStreamingServer[v1.ArchiveProgress]) error
 	// Restore brings a session back as it was: ids, times, bytes, edges.
 	Restore(context.Context, *v1.RestoreSessionRequest) (*v1.RestoreSessionResponse, error)
