@@ -1,0 +1,129 @@
+package message
+
+import "slices"
+
+// A Request is what a model was sent.
+type Request struct {
+	// Messages begin with the system prompt, also if the provider takes it separately.
+	Messages []Message
+	// The other fields are set only if the value was a whole request body.
+	Model string
+	// PreviousID is previous_response_id of the Responses API.
+	PreviousID string
+	Tools      []any
+	// Parameters are the sampling and format settings. Other members of the body, which may be credentials, are dropped.
+	Parameters map[string]any
+}
+
+var parameterMembers = []string{
+	"temperature", "top_p", "top_k", "max_tokens", "max_completion_tokens", "max_output_tokens", "stop", "stop_sequences", "seed", "n",
+	"frequency_penalty", "presence_penalty", "response_format", "text", "tool_choice", "parallel_tool_calls", "reasoning", "reasoning_effort",
+	"thinking", "generationConfig", "generation_config", "inferenceConfig",
+}
+
+// ParseRequest reads a provider's request body, or anything that [Parse] reads. The error is an [*Error].
+func ParseRequest(v any) (Request, error) {
+	o, _ := asObject(v)
+	key := firstMember(o, "messages", "contents", "input", "prompt")
+	if key == "" || o.value("role", "type") != nil {
+		messages, err := Parse(v, User)
+		return Request{Messages: messages}, err
+	}
+	messages, problem := parseList(o[key], User)
+	if problem != nil {
+		return Request{}, problem.under(".%s", key)
+	}
+	system, err := ParseSystem(o.value("system", "instructions", "systemInstruction", "system_instruction"))
+	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
+	r.Tools, _ = o.value("tools", "functions").([]any)
+	for _, name := range parameterMembers {
+		if o[name] != nil {
+			if r.Parameters == nil {
+				r.Parameters = map[string]any{}
+			}
+			r.Parameters[name] = o[name]
+		}
+	}
+	return r, err
+}
+
+// A Response is what a model returned.
+type Response struct {
+	// Messages has more than one assistant message if the model returned alternatives.
+	Messages []Message
+	// The other fields are set only if the value was a whole response body.
+	ID, Model string
+	Usage     *Usage
+}
+
+// ParseResponse reads a provider's response body, or anything that [Parse] reads. The error is an [*Error].
+func ParseResponse(v any) (Response, error) {
+	o, _ := asObject(v)
+	r := Response{Model: o.text("model", "modelVersion", "model_version")}
+	var problem *Error
+	key := firstMember(o, "choices", "candidates", "output")
+	if key == "" || o.value("role", "type") != nil {
+		r.Messages, problem = parseList(v, Assistant)
+	} else if r.Messages, problem = parseList(o[key], Assistant); problem != nil {
+		problem = problem.under(".%s", key)
+	}
+	if problem != nil {
+		return Response{}, problem
+	}
+	if key != "" || r.Model != "" { // the id of a bare message is not that of the call
+		r.ID = o.text("id", "responseId", "response_id")
+	}
+	reason := o.text("stopReason")
+	if details := o.object("incomplete_details"); details != nil {
+		reason = details.text("reason")
+	}
+	if reason != "" && len(r.Messages) > 0 {
+		r.Messages[0].FinishReason = NormalizeFinishReason(reason)
+	}
+	key = firstMember(o, "usage", "usageMetadata", "usage_metadata")
+	r.Usage, problem = parseUsage(o.object(key))
+	return r, problem.under(".%s", key).orNil()
+}
+
+func firstMember(o object, keys ...string) string {
+	for _, key := range keys {
+		if o[key] != nil {
+			return key
+		}
+	}
+	return ""
+}
+
+// ToolNames returns the names in a list of tool definitions of any provider.
+func ToolNames(tools []any) []string {
+	var names []string
+	for _, v := range tools {
+		o, _ := asObject(v)
+		if list, ok := o.value("functionDeclarations", "function_declarations").([]any); ok {
+			names = append(names, ToolNames(list)...)
+			continue
+		}
+		if inner := o.object("function", "custom", "toolSpec"); inner != nil {
+			o = inner
+		}
+		if name := o.text("name", "type"); name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Sampling returns the temperature and the output limit among the parameters of any provider; nil for one that is absent.
+func Sampling(parameters map[string]any) (temperature, maxTokens *float64) {
+	o := object(parameters)
+	if inner := o.object("generationConfig", "generation_config", "inferenceConfig"); inner != nil {
+		o = inner
+	}
+	if n, ok := number(o["temperature"]); ok {
+		temperature = &n
+	}
+	if n, ok := number(o.value("max_tokens", "max_completion_tokens", "max_output_tokens", "maxOutputTokens", "maxTokens")); ok {
+		maxTokens = &n
+	}
+	return temperature, maxTokens
+}

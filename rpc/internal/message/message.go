@@ -1,0 +1,164 @@
+// Package message reads chat messages and token counts in the forms of model providers into one model, and renders that
+// model in OpenAI chat form.
+//
+// It recognizes a message by its shape, not by its producer: OpenAI chat, the Responses API, Anthropic, Gemini, Bedrock
+// Converse, the Vercel AI SDK and the OpenTelemetry GenAI conventions. Input is decoded JSON: maps, slices, strings,
+// bools, nil, and numbers as float64, int64 or json.Number. A part of an unknown kind is kept as JSON, never dropped.
+// The package knows nothing of the graph.
+package message
+
+import (
+	"slices"
+	"strings"
+)
+
+// Role is the author of a message.
+type Role string
+
+// The roles.
+const (
+	System    Role = "system"
+	Developer Role = "developer"
+	User      Role = "user"
+	Assistant Role = "assistant"
+	Tool      Role = "tool"
+)
+
+// IsInstruction reports whether the role is System or Developer.
+func (r Role) IsInstruction() bool { return r == System || r == Developer }
+
+// Kind is the kind of a part. Kinds are stored: never rename one.
+type Kind string
+
+// The kinds.
+const (
+	Text      Kind = "text"
+	Reasoning Kind = "reasoning"
+	Refusal   Kind = "refusal"
+	Image     Kind = "image"
+	Audio     Kind = "audio"
+	File      Kind = "file"
+	// Other is a part of an unknown kind; its Text is the part as JSON.
+	Other Kind = "other"
+)
+
+// A Part is a piece of a message's content. Its JSON form is stored: never rename a member.
+type Part struct {
+	Kind Kind   `json:"kind"`
+	Text string `json:"text,omitempty"`
+	// Media have either Data, in base64, or a URL or a provider's FileID.
+	MediaType string `json:"media_type,omitempty"`
+	Data      string `json:"data,omitempty"`
+	URL       string `json:"url,omitempty"`
+	FileID    string `json:"file_id,omitempty"`
+	Filename  string `json:"filename,omitempty"`
+	// Detail is the resolution at which an image is read.
+	Detail string `json:"detail,omitempty"`
+}
+
+// Size returns the bytes of the part's content, with Data counted as decoded.
+func (p Part) Size() int {
+	return len(p.Text) + len(strings.TrimRight(p.Data, "="))*3/4 + len(p.URL) + len(p.FileID) + len(p.Filename) + len(p.MediaType) + len(p.Detail)
+}
+
+// A ToolCall is a model's request to run a tool. Its JSON form is stored: never rename a member.
+type ToolCall struct {
+	// ID is empty if the provider gives none.
+	ID   string `json:"id,omitempty"`
+	Name string `json:"name"`
+	// Arguments is the text that the model wrote, or the JSON of an object.
+	Arguments string `json:"arguments,omitempty"`
+	// Handoff names the agent that the call transfers control to. The parser never sets it.
+	Handoff string `json:"handoff,omitempty"`
+}
+
+// A Message is one message of a conversation. The result of a tool is always a message of its own, with the role Tool.
+type Message struct {
+	Role Role
+	// Name is the speaker or, in a tool result, the tool.
+	Name      string
+	Parts     []Part
+	ToolCalls []ToolCall
+	// ToolCallID and IsError belong to a tool result.
+	ToolCallID string
+	IsError    bool
+	// FinishReason is set on an output that states one, in OpenAI's vocabulary.
+	FinishReason string
+	// Index is the message's place in the list that it was parsed from.
+	Index int
+}
+
+// NewText returns a message that is only text.
+func NewText(role Role, text string) Message {
+	m := Message{Role: role}
+	m.addText(Text, text)
+	return m
+}
+
+// addText appends a part unless its text is empty.
+func (m *Message) addText(kind Kind, text string) {
+	if text != "" {
+		m.Parts = append(m.Parts, Part{Kind: kind, Text: text})
+	}
+}
+
+// Text returns the text parts, joined by line breaks.
+func (m Message) Text() string { return m.join(Text) }
+
+func (m Message) join(kind Kind) string {
+	var texts []string
+	for _, p := range m.Parts {
+		if p.Kind == kind {
+			texts = append(texts, p.Text)
+		}
+	}
+	return strings.Join(texts, "\n")
+}
+
+// Has reports whether the message has a part of a kind.
+func (m Message) Has(kind Kind) bool {
+	return slices.ContainsFunc(m.Parts, func(p Part) bool { return p.Kind == kind })
+}
+
+// Merge joins adjacent assistant messages that are one reply: the Responses API and some frameworks send its reasoning,
+// its text and each tool call separately. Two messages with text and no tool call stay two, and so do alternatives that
+// each have a finish reason. Parse merges already; call Merge on messages that were built otherwise.
+func Merge(messages []Message) []Message {
+	merged := make([]Message, 0, len(messages))
+	for _, m := range messages {
+		if len(merged) == 0 || !continues(merged[len(merged)-1], m) {
+			m.Parts, m.ToolCalls = slices.Clip(m.Parts), slices.Clip(m.ToolCalls) // appending must not write to the caller's arrays
+			merged = append(merged, m)
+			continue
+		}
+		last := &merged[len(merged)-1]
+		last.Parts, last.ToolCalls = append(last.Parts, m.Parts...), append(last.ToolCalls, m.ToolCalls...)
+		if m.FinishReason != "" {
+			last.FinishReason = m.FinishReason
+		}
+	}
+	return merged
+}
+
+func continues(a, b Message) bool {
+	if a.Role != Assistant || b.Role != Assistant || a.FinishReason != "" && b.FinishReason != "" || a.Name != b.Name && b.Name != "" {
+		return false
+	}
+	return len(a.ToolCalls)+len(b.ToolCalls) > 0 || !b.Has(Text) || !a.Has(Text)
+}
+
+// NormalizeFinishReason translates a provider's finish reason into OpenAI's vocabulary: stop, length, tool_calls or
+// content_filter. Any other is returned in lower case.
+func NormalizeFinishReason(reason string) string {
+	switch reason = strings.ToLower(reason); strings.ReplaceAll(reason, "-", "_") {
+	case "end_turn", "stop_sequence":
+		return "stop"
+	case "max_tokens", "max_output_tokens":
+		return "length"
+	case "tool_call", "tool_calls", "tool_use", "function_call":
+		return "tool_calls"
+	case "content_filter", "content_filtered", "safety":
+		return "content_filter"
+	}
+	return reason
+}

@@ -1,0 +1,228 @@
+package message
+
+import (
+	"cmp"
+	"strings"
+)
+
+// Parse reads a list of messages, one message, or a string. fallback is the role of a string and of a message that
+// names none; if it is empty, those are errors. The error is an [*Error].
+func Parse(v any, fallback Role) ([]Message, error) {
+	messages, err := parseList(v, fallback)
+	return messages, err.orNil()
+}
+
+func parseList(v any, fallback Role) ([]Message, *Error) {
+	if v == nil {
+		return nil, nil
+	}
+	list, ok := v.([]any)
+	if !ok {
+		return parseMessage(v, fallback)
+	}
+	all := make([]Message, 0, len(list))
+	for i, item := range list {
+		some, err := parseMessage(item, fallback)
+		if err != nil {
+			return nil, err.under("[%d]", i)
+		}
+		for _, m := range some {
+			m.Index = i
+			all = append(all, m)
+		}
+	}
+	return Merge(all), nil
+}
+
+// ParseSystem reads a system prompt that is given beside the messages: a string, a list of parts, or a Gemini content.
+func ParseSystem(v any) ([]Message, error) {
+	if o, ok := asObject(v); ok && o["parts"] != nil {
+		v = o["parts"]
+	}
+	r := reader{message: Message{Role: System}}
+	if err := r.content(v); err != nil || len(r.message.Parts) == 0 {
+		return nil, err.orNil()
+	}
+	return []Message{r.message}, nil
+}
+
+// ParseRole maps the names that providers give to roles.
+func ParseRole(name string) (Role, bool) {
+	switch strings.ToLower(name) {
+	case "system":
+		return System, true
+	case "developer":
+		return Developer, true
+	case "user", "human":
+		return User, true
+	case "assistant", "model", "ai":
+		return Assistant, true
+	case "tool", "function":
+		return Tool, true
+	}
+	return "", false
+}
+
+// A reader collects one provider message, which may hold tool results beside its own content.
+type reader struct {
+	message Message
+	results []Message
+}
+
+// messages returns the tool results and the message itself, in the order of OpenAI chat. A message that only carries
+// results is left out.
+func (r *reader) messages() []Message {
+	switch {
+	case len(r.results) > 0 && len(r.message.Parts)+len(r.message.ToolCalls) == 0:
+		return r.results
+	case r.message.Role == Assistant:
+		return append([]Message{r.message}, r.results...)
+	default:
+		return append(r.results, r.message)
+	}
+}
+
+func parseMessage(v any, fallback Role) ([]Message, *Error) {
+	if text, ok := v.(string); ok && fallback != "" {
+		return []Message{NewText(fallback, text)}, nil
+	}
+	o, ok := asObject(v)
+	if !ok {
+		return nil, errorf("", "must be a message object")
+	}
+	if inner := wrapped(o); inner != nil {
+		messages, err := parseObject(inner, fallback)
+		if reason := o.text("finish_reason", "finishReason", "stopReason", "done_reason"); reason != "" && err == nil {
+			messages[0].FinishReason = NormalizeFinishReason(reason)
+		}
+		return messages, err
+	}
+	return parseObject(o, fallback)
+}
+
+// wrapped returns the message in an OpenAI choice or a Gemini candidate, or nil.
+func wrapped(o object) object {
+	if o["role"] != nil {
+		return nil
+	}
+	if content := o.object("content"); content.value("parts", "role") != nil {
+		return content
+	}
+	return o.object("message")
+}
+
+func parseObject(o object, fallback Role) ([]Message, *Error) {
+	name, kind := o.text("role"), o.text("type")
+	role, known := ParseRole(cmp.Or(name, kind))
+	hasContent := o.value("content", "parts", "tool_calls", "function_call", "finish_reason", "finishReason") != nil
+	switch {
+	case name != "" && !known:
+		return nil, errorf(".role", "%.40q is not a role; use system, developer, user, assistant or tool", name)
+	case name == "" && !known && kind != "" && kind != "message":
+		return parseItem(o, kind, fallback)
+	case !known && (fallback == "" || !hasContent):
+		return nil, errorf("", "is not a message: it has no role")
+	}
+	r := reader{message: Message{
+		Role: cmp.Or(role, fallback), Name: o.text("name"),
+		FinishReason: NormalizeFinishReason(o.text("finish_reason", "finishReason", "stop_reason")),
+	}}
+	r.message.addText(Reasoning, o.text("reasoning_content", "reasoning", "thinking"))
+	if err := r.body(o); err != nil {
+		return nil, err
+	}
+	return r.messages(), nil
+}
+
+// parseItem reads an item of the Responses API, or a bare content block. Neither has a role.
+func parseItem(o object, kind string, fallback Role) ([]Message, *Error) {
+	r := reader{message: Message{Role: Assistant}}
+	err := r.part(o)
+	isOwn := len(r.message.ToolCalls) > 0 || kind == "reasoning" || kind == "thinking" || kind == "output_text" || strings.HasSuffix(kind, "_call")
+	if !isOwn && fallback != "" {
+		r.message.Role = fallback
+	}
+	return r.messages(), err
+}
+
+// body reads the content and the tool calls of a message object.
+func (r *reader) body(o object) *Error {
+	key := "content"
+	if o[key] == nil && o["parts"] != nil {
+		key = "parts"
+	}
+	if r.message.Role == Tool && !holdsResults(o[key]) {
+		r.message.ToolCallID = o.text("tool_call_id", "toolCallId", "call_id", "id")
+		r.message.IsError = o.isTrue("is_error") || o["status"] == "error"
+		r.message.Parts = resultParts(o[key])
+		return nil
+	}
+	if o[key] == nil && o["text"] != nil {
+		key = "text"
+	}
+	if err := r.content(o[key]); err != nil {
+		return err.under(".%s", key)
+	}
+	r.message.addText(Refusal, o.text("refusal"))
+	if audio := o.object("audio"); audio != nil {
+		r.message.addText(Text, audio.text("transcript"))
+		r.message.Parts = append(r.message.Parts, Part{Kind: Audio, Data: audio.text("data"), FileID: audio.text("id")})
+	}
+	if call := o.object("function_call"); call != nil {
+		return r.toolCall(call).under(".function_call")
+	}
+	calls, ok := o.value("tool_calls", "toolCalls").([]any)
+	if !ok && o.value("tool_calls", "toolCalls") != nil {
+		return errorf(".tool_calls", "must be a list")
+	}
+	for i, v := range calls {
+		call, _ := asObject(v)
+		if err := r.toolCall(call); err != nil {
+			return err.under(".tool_calls[%d]", i)
+		}
+	}
+	return nil
+}
+
+// content reads a string, a part, or a list of both.
+func (r *reader) content(v any) *Error {
+	list, ok := v.([]any)
+	if !ok {
+		return r.element(v)
+	}
+	for i, item := range list {
+		if err := r.element(item); err != nil {
+			return err.under("[%d]", i)
+		}
+	}
+	return nil
+}
+
+func (r *reader) element(v any) *Error {
+	switch v := v.(type) {
+	case nil:
+	case string:
+		r.message.addText(Text, v)
+	case map[string]any:
+		return r.part(v)
+	default:
+		return errorf("", "must be a string, a part or a list of parts")
+	}
+	return nil
+}
+
+func (r *reader) toolCall(o object) *Error {
+	call := ToolCall{ID: o.text("call_id", "toolCallId", "toolUseId", "tool_call_id", "id")}
+	if inner := o.object("function", "custom"); inner != nil {
+		o = inner
+	}
+	call.Name, call.Arguments = o.text("name", "toolName"), JSONText(o.value("arguments", "input", "args"))
+	switch {
+	case call.Name == "":
+		return errorf("", "is a tool call without a name")
+	case r.message.Role != Assistant:
+		return errorf("", "is a tool call in a message of role %s", r.message.Role)
+	}
+	r.message.ToolCalls = append(r.message.ToolCalls, call)
+	return nil
+}

@@ -1,0 +1,184 @@
+package message
+
+import (
+	"slices"
+	"strings"
+)
+
+// Parts of Gemini and Bedrock have no type; these members say what they are.
+var (
+	callMembers   = []string{"functionCall", "function_call", "toolUse"}
+	resultMembers = []string{"functionResponse", "function_response", "toolResult"}
+	mediaMembers  = []string{"inlineData", "inline_data", "fileData", "file_data"}
+)
+
+var (
+	callTypes   = []string{"tool_use", "tool_call", "tool-call", "function_call", "custom_tool_call"}
+	resultTypes = []string{"tool_result", "tool_call_response", "tool-result", "function_call_output", "custom_tool_call_output"}
+)
+
+// part reads one block of content.
+func (r *reader) part(o object) *Error {
+	kind := o.text("type")
+	switch {
+	case slices.Contains(callTypes, kind):
+		return r.toolCall(o)
+	case o.object(callMembers...) != nil:
+		return r.toolCall(o.object(callMembers...))
+	case resultOf(o) != nil:
+		r.results = append(r.results, toolResult(resultOf(o)))
+	default:
+		p, _ := contentPart(o)
+		r.message.add(p)
+	}
+	return nil
+}
+
+// add appends a part unless it is empty.
+func (m *Message) add(p Part) {
+	if p != (Part{Kind: p.Kind}) {
+		m.Parts = append(m.Parts, p)
+	}
+}
+
+// contentPart reads text, reasoning or media. Anything else becomes a part of kind Other, and known is false.
+func contentPart(o object) (p Part, known bool) {
+	_, hasText := o.value("text", "content").(string)
+	switch kind := o.text("type"); kind {
+	case "text", "input_text", "output_text":
+		if hasText {
+			return Part{Kind: Text, Text: o.text("text", "content")}, true
+		}
+	case "thinking", "reasoning", "redacted_thinking":
+		return Part{Kind: Reasoning, Text: reasoningText(o)}, true
+	case "refusal":
+		return Part{Kind: Refusal, Text: o.text("refusal", "content")}, true
+	case "image", "image_url", "input_image", "audio", "input_audio", "file", "input_file", "document", "blob", "uri", "binary", "media":
+		if p, ok := mediaPart(o, kind); ok {
+			return p, true
+		}
+	case "":
+		if text, ok := o["text"].(string); ok && o.isTrue("thought") {
+			return Part{Kind: Reasoning, Text: text}, true
+		} else if ok {
+			return Part{Kind: Text, Text: text}, true
+		}
+		if thought := o.object("reasoningContent"); thought != nil {
+			return Part{Kind: Reasoning, Text: thought.object("reasoningText").text("text")}, true
+		}
+		if p, ok := mediaPart(o.object(mediaMembers...), ""); ok {
+			return p, true
+		}
+	}
+	return Part{Kind: Other, Text: JSONText(map[string]any(o))}, false
+}
+
+// reasoningText returns the readable reasoning of a part. Signatures and encrypted reasoning are not content.
+func reasoningText(o object) string {
+	if text := o.text("thinking", "text", "content", "reasoning"); text != "" {
+		return text
+	}
+	var texts []string
+	for _, key := range []string{"summary", "content"} {
+		list, _ := o[key].([]any)
+		for _, v := range list {
+			if item, _ := asObject(v); item.text("text") != "" {
+				texts = append(texts, item.text("text"))
+			}
+		}
+	}
+	return strings.Join(texts, "\n")
+}
+
+// mediaPart reads an image, audio or a file. It returns false if the part has neither data nor a reference.
+func mediaPart(o object, kind string) (Part, bool) {
+	source := o
+	if inner := o.object("source", "image_url", "input_audio", "file"); inner != nil {
+		source = inner
+	}
+	if source["type"] == "text" { // an Anthropic document of plain text
+		return Part{Kind: Text, Text: source.text("data")}, true
+	}
+	p := Part{
+		MediaType: source.text("media_type", "mime_type", "mimeType", "mediaType"), FileID: source.text("file_id"),
+		Filename: source.text("filename"), Detail: source.text("detail"),
+		URL:  source.text("url", "image_url", "file_url", "uri", "fileUri", "file_uri"),
+		Data: source.text("data", "file_data", "image", "content", "base64"),
+	}
+	if strings.Contains(p.Data[:min(len(p.Data), 16)], ":") { // a URL, since base64 has no colon
+		p.URL, p.Data = p.Data, ""
+	}
+	if rest, ok := strings.CutPrefix(p.URL, "data:"); ok {
+		if mediaType, data, ok := strings.Cut(rest, ";base64,"); ok {
+			p.MediaType, p.Data, p.URL = mediaType, data, ""
+		}
+	}
+	if format := source.text("format"); format != "" && strings.Contains(kind, "audio") {
+		p.MediaType = "audio/" + format
+	}
+	switch hint := kind + " " + o.text("modality") + " " + p.MediaType; {
+	case strings.Contains(hint, "image"):
+		p.Kind = Image
+	case strings.Contains(hint, "audio"):
+		p.Kind = Audio
+	default:
+		p.Kind = File
+	}
+	return p, p.Data != "" || p.URL != "" || p.FileID != ""
+}
+
+// resultOf returns the tool result that a part is or wraps, or nil.
+func resultOf(o object) object {
+	if slices.Contains(resultTypes, o.text("type")) {
+		return o
+	}
+	return o.object(resultMembers...)
+}
+
+// holdsResults reports whether the content of a tool message is a list of results rather than one result's value.
+func holdsResults(content any) bool {
+	list, _ := content.([]any)
+	return slices.ContainsFunc(list, func(v any) bool {
+		o, _ := asObject(v)
+		return resultOf(o) != nil
+	})
+}
+
+func toolResult(o object) Message {
+	m := Message{
+		Role: Tool, Name: o.text("name", "toolName"),
+		ToolCallID: o.text("tool_use_id", "call_id", "toolCallId", "toolUseId", "tool_call_id", "id"),
+		IsError:    o.isTrue("is_error", "isError") || o["status"] == "error",
+	}
+	value := o.value("content", "output", "response", "result")
+	// The Vercel AI SDK wraps the value: {"type": "error-text", "value": …}.
+	if typed, _ := asObject(value); len(typed) == 2 && typed["value"] != nil {
+		if kind := typed.text("type"); slices.Contains([]string{"text", "json", "content", "error-text", "error-json"}, kind) {
+			value, m.IsError = typed["value"], m.IsError || strings.HasPrefix(kind, "error")
+		}
+	}
+	m.Parts = resultParts(value)
+	return m
+}
+
+// resultParts reads the value of a tool result: a list of text and media parts, or else any JSON, which becomes text.
+func resultParts(v any) []Part {
+	list, _ := v.([]any)
+	var m Message
+	for _, item := range list {
+		o, _ := asObject(item)
+		if len(o) == 1 && o["json"] != nil { // Bedrock
+			m.addText(Text, JSONText(o["json"]))
+			continue
+		}
+		p, known := contentPart(o)
+		if !known || o["type"] == nil && len(o) > 1 { // data that happens to have a member "text"
+			return NewText(Tool, JSONText(v)).Parts
+		}
+		m.add(p)
+	}
+	if len(list) == 0 {
+		m.addText(Text, JSONText(v))
+	}
+	return m.Parts
+}

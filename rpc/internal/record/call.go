@@ -1,0 +1,104 @@
+// Package record turns whole model calls into the few writes that are new in them, and reads a call's context back.
+//
+// It plans against a snapshot and returns commands that carry what they read as preconditions, so matching is not part
+// of the replicated state machine. It knows nothing of transports, of the log or of how plugins run. See DESIGN.md.
+package record
+
+import (
+	"context"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// A Recorder stores batches for the tenant of ctx. The server implements it; it is the one entry point of RecordCall
+// and of OTLP ingestion.
+type Recorder interface {
+	// Record returns when all that it stored is committed. An error concerns the whole batch, of which a part may be
+	// stored; sending the batch again is safe.
+	Record(ctx context.Context, b Batch) (Results, error)
+}
+
+// A Batch is calls and tool executions in any order, of any sessions. The executions are matched after the calls.
+type Batch struct {
+	Calls      []*Call
+	Executions []*Execution
+}
+
+// Results has one entry for each call and for each execution of a batch.
+type Results struct {
+	Calls, Executions []Result
+}
+
+// A Call is one report of a model call. Any field may be missing: a later report with the same CallID, or the same
+// TraceID and SpanID, completes it. Strings must be valid UTF-8.
+type Call struct {
+	// SessionKey or SessionID selects the session. With neither, the call joins one by its ids, trace or history.
+	SessionKey, SessionID string
+	SessionMetadata       map[string]string
+	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
+	CallID, PreviousCallID string
+	// TraceID and SpanID are in hex.
+	Service, TraceID, SpanID string
+	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).
+	Input, Output []message.Message
+	// Usage is nil if the report has none. Of several reports the highest counts are kept.
+	Usage               *message.Usage
+	Model, FinishReason string
+	Error               string
+	// Start and End are zero if unknown.
+	Start, End time.Time
+	Agent      string
+	Template   *Template
+	// Tools and Parameters are decoded JSON.
+	Tools      []any
+	Parameters map[string]any
+	// Metadata becomes custom metadata of the response.
+	Metadata  map[string]string
+	MemoryIDs []string
+	// Executions are runs of the tools that this call's input or output names.
+	Executions []*Execution
+}
+
+// A Template is an existing template (ID), or one that is created on first use.
+type Template struct {
+	ID, Name, Version, Text string
+	Variables               map[string]string
+}
+
+// An Execution is one run of a tool. It completes the invocation with the same ToolCallID or, if either lacks one, the
+// first of that Name that has no execution yet, preferring equal Arguments.
+type Execution struct {
+	// TraceID and SessionKey say where to look: among the responses of the trace, then the latest of the session.
+	// An execution within a Call needs neither.
+	SessionKey, TraceID, SpanID string
+	ToolCallID, Name, Arguments string
+	// Result is nil if unknown. A result in a later call's input replaces it, because that is what the model saw.
+	Result     *string
+	Failed     bool
+	Error      string
+	Start, End time.Time
+	// Create adds an invocation to the trace's latest response if no tool call matches, as when content is not captured.
+	Create bool
+}
+
+// Result is what became of one call or execution.
+type Result struct {
+	// Err refuses this call or execution alone, and would do so again. Nothing of it was stored.
+	Err       error
+	SessionID string
+	// NodeID is the response or the tool invocation. It is empty for an execution that matches nothing yet.
+	NodeID            string
+	PromptID          string
+	ToolInvocationIDs []string
+	// Refused lists the parts that plugins refused.
+	Refused []Refusal
+	// Merge, if not nil, says that two existing sessions are one conversation. The recorder does not merge them.
+	Merge *Merge
+}
+
+// A Refusal is a plugin's refusal of a part of a call.
+type Refusal struct{ Field, Reason string }
+
+// A Merge names a session without a key, and the session that it belongs to.
+type Merge struct{ From, Into string }
