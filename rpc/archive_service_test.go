@@ -92,9 +92,9 @@ type archiveRig struct {
 	config archival.Config
 }
 
-func startArchiveRig(t *testing.T) *archiveRig {
+func startArchiveRig(t *testing.T, configure ...func(*Config)) *archiveRig {
 	t.Helper()
-	r := start(t)
+	r := start(t, configure...)
 	folder, err := vault.Open("file://"+t.TempDir(), vault.Options{Spool: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
