@@ -44,7 +44,7 @@ type backupService struct {
 }
 
 // Create streams a full backup of one snapshot, at the client's pace. It holds only the snapshot and a few blocks.
-func (b *backupService) Create(_ *pb.CreateBackupRequest, stream grpc.ServerStreamingServer[pb.CreateBackupResponse]) error {
+func (b *backupService) Create(req *pb.CreateBackupRequest, stream grpc.ServerStreamingServer[pb.CreateBackupResponse]) error {
 	defer b.inFlight.Add(-1)
 	if b.inFlight.Add(1) > maxBackups {
 		return admission.ErrTooManySnapshots
@@ -55,6 +55,9 @@ func (b *backupService) Create(_ *pb.CreateBackupRequest, stream grpc.ServerStre
 	}
 	defer st.Close()
 	about := backup.About{NodeID: b.cfg.NodeID, CreatedBy: b.cfg.Version, Created: time.Now()}
+	if !req.GetPlaintext() {
+		about.Keys = b.cfg.BackupKeys
+	}
 	if err := stream.Send(&pb.CreateBackupResponse{Header: backup.HeaderOf(st.System(), about)}); err != nil {
 		return err
 	}
@@ -87,12 +90,19 @@ func (c chunks) Write(p []byte) (int, error) {
 // errNoHistory refuses to follow the log of a server that was given none.
 var errNoHistory = &graph.Error{Kind: graph.Precondition, Reason: "NO_LOG", Message: "this server has no log to follow"}
 
+// errEncryptionRequired keeps a client without a key from storing an encrypted node's log in plaintext.
+var errEncryptionRequired = &graph.Error{Kind: graph.Precondition, Field: "plaintext", Reason: "ENCRYPTION_REQUIRED",
+	Message: "plaintext: this node encrypts its data at rest, so increments must be encrypted too: use --encryption-key-file"}
+
 // Follow streams committed entries. It holds no snapshot between messages, so its reader may be arbitrarily slow until
 // the log is compacted past its position.
 func (b *backupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerStreamingServer[pb.FollowBackupResponse]) error {
 	ctx := stream.Context()
 	if b.cfg.History == nil {
 		return errNoHistory
+	}
+	if b.cfg.EncryptedAtRest && !req.GetPlaintext() {
+		return errEncryptionRequired
 	}
 	st, err := b.beginStreamRead(ctx)
 	if err != nil {

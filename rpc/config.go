@@ -8,7 +8,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
@@ -77,6 +79,10 @@ type Config struct {
 	History History
 	// EncryptedAtRest reports that this node encrypts what it writes to disk. Other members may not.
 	EncryptedAtRest bool
+	// BackupKeys encrypt the backups that this node sends; nil for none.
+	BackupKeys *keyring.Keyring
+	// EncryptionStatus implements EncryptionService.Status; it may be nil.
+	EncryptionStatus func(context.Context) (*pb.EncryptionStatusResponse, error)
 	// Cluster implements ClusterService; nil disables that service.
 	Cluster Cluster
 	// Fleet implements PluginService; nil disables that service.

@@ -96,6 +96,8 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.ClusterService_Jobs_FullMethodName:           auth.Operator,
 	graphgrpc.ClusterService_SetJob_FullMethodName:         auth.Operator,
 
+	graphgrpc.EncryptionService_Status_FullMethodName: auth.Operator,
+
 	graphgrpc.PluginService_List_FullMethodName:      auth.Operator,
 	graphgrpc.PluginService_Show_FullMethodName:      auth.Operator,
 	graphgrpc.PluginService_Enable_FullMethodName:    auth.Operator,

@@ -138,6 +138,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
 	graphgrpc.RegisterBackupServiceServer(services, &backupService{Server: s})
+	graphgrpc.RegisterEncryptionServiceServer(services, &encryptionService{status: cfg.EncryptionStatus})
 	if cfg.Cluster != nil {
 		graphgrpc.RegisterClusterServiceServer(services, &clusterService{cluster: cfg.Cluster})
 	}

@@ -31,12 +31,14 @@ func (p *program) newBackupCommand() *cobra.Command {
 directory of a new cluster. create takes a full backup at one revision. follow continuously adds incremental
 backups to a directory, so that restore can recover to any point in time or revision.
 
-A backup contains all recorded content and the cluster's secret key: protect it like the data itself.`
+A backup contains all recorded content and the cluster's secret key. It is encrypted if the node or the command
+has an encryption key (docs/ENCRYPTION.md); otherwise protect it like the data itself.`
 	return cmd
 }
 
 func (p *program) newBackupCreateCommand() *cobra.Command {
 	var file string
+	var keys keyFlag
 	return p.client(verb{
 		use: "create", short: "Write a full backup", args: cobra.NoArgs, kind: download,
 		long: `Write a consistent backup of the whole graph at one revision: sessions, nodes, edges, events, templates,
@@ -44,34 +46,42 @@ counters and idempotency records. The backup is compressed, and each block has a
 
 A file gets its final name only when it is complete and synced. A backup on standard output is complete only
 if the command succeeds, and a reader that stalls for a minute is disconnected. With --consistency local, a
-node backs up its own state, even if it is partitioned from the others.`,
+node backs up its own state, even if it is partitioned from the others.
+
+With --encryption-key-file the backup is encrypted with the first key in that file. Without it, a node that is
+encrypted at rest encrypts the backup with its own key.`,
 		example: `  memory-graph backup create -o monday.mgb
   memory-graph backup create --address n2:50051 | ssh vault 'cat >monday.mgb'
   memory-graph backup create --consistency local -o what-n3-has.mgb --address n3:50051`,
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVarP(&file, "output", "o", "-", "write to this file; - is standard output")
 			_ = cmd.MarkFlagFilename("output", "mgb")
+			keys.add(cmd, "to encrypt the backup")
 		},
-		run: func(ctx context.Context, c *call, _ []string) error { return c.backupCreate(ctx, file) },
+		run: func(ctx context.Context, c *call, _ []string) error { return c.backupCreate(ctx, file, keys) },
 	})
 }
 
-func (c *call) backupCreate(ctx context.Context, file string) error {
+func (c *call) backupCreate(ctx context.Context, file string, flag keyFlag) error {
+	keys, err := flag.read(c.getenv)
+	if err != nil {
+		return err
+	}
 	if isDirectory(file) {
 		return usagef("--output %s is a directory: name a file in it, or use: memory-graph backup follow --once --dir DIR", file)
 	}
 	process.RestrictUmask()
 	bar, finish := c.byteBar("backup", -1)
+	creator := backups.Creator{Client: c.backup, Keys: keys, Progress: bar}
 	var done backup.File
-	var err error
 	if file == "-" || file == "" {
 		if c.terminalWidth() > 0 {
 			return usagef("refusing to write a backup to a terminal: use -o FILE or a pipe")
 		}
 		file = "backup"
-		done, err = backups.Create(ctx, c.backup, c.stdout, bar)
+		done, err = creator.To(ctx, c.stdout)
 	} else {
-		done, err = backups.CreateFile(ctx, c.backup, file, bar)
+		done, err = creator.ToFile(ctx, file)
 	}
 	finish()
 	if err != nil {
@@ -94,13 +104,21 @@ func (p *program) byteBar(what string, total int64) (report func(bytes int64), f
 
 // contents tells what is in a file.
 func contents(f backup.File) string {
-	t := f.Trailer
+	t, key := f.Trailer, keyText(f.Header.GetEncryptionKeyId())
 	if f.Header.GetKind() == pb.BackupKind_BACKUP_KIND_INCREMENT {
-		return fmt.Sprintf("revisions %d to %d, up to %s: %d entries, %d commands",
-			f.Header.GetRevision()+1, t.GetRevision(), instantText(t.GetInstant()), t.GetEntries(), t.GetCommands())
+		return fmt.Sprintf("revisions %d to %d, up to %s: %d entries, %d commands%s",
+			f.Header.GetRevision()+1, t.GetRevision(), instantText(t.GetInstant()), t.GetEntries(), t.GetCommands(), key)
 	}
-	return fmt.Sprintf("revision %d at %s: %d nodes (%d sessions), %d edges, %d events",
-		t.GetRevision(), instantText(t.GetInstant()), t.GetNodes(), t.GetSessions(), t.GetEdges(), t.GetEvents())
+	return fmt.Sprintf("revision %d at %s: %d nodes (%d sessions), %d edges, %d events%s",
+		t.GetRevision(), instantText(t.GetInstant()), t.GetNodes(), t.GetSessions(), t.GetEdges(), t.GetEvents(), key)
+}
+
+// keyText names the key of an encrypted backup at the end of a description.
+func keyText(id string) string {
+	if id == "" {
+		return ""
+	}
+	return ", encrypted with key " + render.Sanitize(id)
 }
 
 // instantText is empty for what has not happened.
@@ -115,7 +133,7 @@ func describeFile(f backup.File) render.BackupFile {
 	b := render.BackupFile{
 		File: filepath.Base(f.Name), Kind: "full", Revision: f.Trailer.GetRevision(), Instant: instantText(f.Trailer.GetInstant()),
 		ClusterID: f.Header.GetClusterId(), Lineage: f.Header.GetLineage(), Nodes: f.Trailer.GetNodes(), Edges: f.Trailer.GetEdges(),
-		Commands: f.Trailer.GetCommands(), Created: instantText(f.Header.GetCreated()),
+		Commands: f.Trailer.GetCommands(), Created: instantText(f.Header.GetCreated()), Key: f.Header.GetEncryptionKeyId(),
 	}
 	if f.Header.GetKind() == pb.BackupKind_BACKUP_KIND_INCREMENT {
 		b.Kind, b.After = "increment", f.Header.GetRevision()
@@ -153,6 +171,8 @@ reads everything. A gap between the last full backup and its increments is repor
 		},
 	}
 	cmd.Flags().StringVarP(&format, "output", "o", string(render.FormatTable), "table, json or yaml")
+	// Listing needs no key. The flag exists so that one set of flags works for every backup command.
+	new(keyFlag).add(cmd, "which list does not need")
 	return cmd
 }
 
@@ -212,7 +232,7 @@ func listText(list backupList) string {
 		if f.State != "" {
 			what += ", " + f.State
 		}
-		rows = append(rows, []string{f.File, f.Kind, revisions, f.Instant, what})
+		rows = append(rows, []string{f.File, f.Kind, revisions, f.Instant, what + keyText(f.Key)})
 	}
 	text := render.TableWithCellWidth([]string{"file", "kind", "revision", "time", "contents"}, rows, render.MaxCellWidth) + "\n"
 	if list.Gap != "" {

@@ -21,6 +21,7 @@ type followFlags struct {
 	every, fullEvery time.Duration
 	bytes            config.Size
 	once             bool
+	keys             keyFlag
 }
 
 func (p *program) newBackupFollowCommand() *cobra.Command {
@@ -45,6 +46,7 @@ remove files from the oldest up to any full backup.`,
 			fl.Var(&f.bytes, "bytes", "write an increment early when it reaches this size")
 			fl.DurationVar(&f.fullEvery, "full-every", 0, "take a new full backup when the last one is this old; 0 means never")
 			fl.BoolVar(&f.once, "once", false, "exit once all writes acknowledged before the start are backed up")
+			f.keys.add(cmd, "to encrypt the backups; required if the node is encrypted at rest")
 			_ = cmd.MarkFlagRequired("dir")
 			_ = cmd.MarkFlagDirname("dir")
 		},
@@ -56,9 +58,14 @@ func (c *call) backupFollow(ctx context.Context, f followFlags) error {
 	if f.every < time.Millisecond || f.fullEvery < 0 || f.bytes < 1 {
 		return usagef("--every must be at least 1ms, --bytes at least 1, and --full-every at least 0")
 	}
+	keys, err := f.keys.read(c.getenv)
+	if err != nil {
+		return err
+	}
 	process.RestrictUmask()
 	follower := &backups.Follower{
 		Client: c.backup, Folder: backups.Folder(f.dir), Every: f.every, Bytes: int64(f.bytes), FullEvery: f.fullEvery, Once: f.once, Version: version,
+		Keys:   keys,
 		Report: func(text string) { fmt.Fprintln(c.stderr, render.Sanitize(text)) },
 		Took: func(file backup.File) {
 			fmt.Fprintf(c.stdout, "%s: %s\n", render.Sanitize(filepath.Base(file.Name)), contents(file))

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
 )
@@ -28,10 +29,12 @@ type restoreFlags struct {
 	follow, until, dataDir, node, format string
 	// from is the place that a leader took the backup to, empty for others.
 	from string
+	keys *keyring.Keyring
 }
 
 func (p *program) newBackupRestoreCommand() *cobra.Command {
 	var f restoreFlags
+	var keys keyFlag
 	cmd := &cobra.Command{
 		Use:   "restore [FILE|DIR|URL]",
 		Short: "Restore a backup into the data directory of a new cluster",
@@ -68,6 +71,9 @@ interrupted, no server starts on the directory, and running the command again st
 			if len(args) == 0 && r.Folder == "" {
 				return usagef("name the FILE of a full backup, or a backup directory")
 			}
+			if f.keys, err = keys.read(p.getenv); err != nil {
+				return err
+			}
 			p.started = true
 			process.RestrictUmask()
 			if len(args) > 0 {
@@ -83,6 +89,7 @@ interrupted, no server starts on the directory, and running the command again st
 	cmd.Flags().StringVar(&f.until, "until", "", "stop at a revision or a time: RFC 3339, a date, or a duration ago such as 90m or 7d")
 	cmd.Flags().StringVar(&f.node, "node-id", "", "prefix of the node id: 1 to 63 of a-z, 0-9 and hyphens (default node)")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
+	keys.add(cmd, "to decrypt the backups and encrypt the new directory")
 	_ = cmd.MarkFlagRequired("data-dir")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("follow")
@@ -135,6 +142,8 @@ type restoreResult struct {
 	ClusterID string `json:"cluster_id"`
 	Lineage   string `json:"lineage"`
 	Revision  uint64 `json:"revision"`
+	// Key is the id of the key that the new directory is encrypted with.
+	Key string `json:"encryption_key,omitempty"`
 	// Source is the state that was restored, as its source had it.
 	Source struct {
 		ClusterID string `json:"cluster_id"`
@@ -154,7 +163,7 @@ func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags
 	if name == "" {
 		name = "node"
 	}
-	r.Into = cluster.Restore{Folder: f.dataDir, Name: name, Version: version, Random: rand.Reader, Clock: p.now, Store: store.Options{CacheBytes: 64 << 20}}
+	r.Into = cluster.Restore{Folder: f.dataDir, Name: name, Version: version, Random: rand.Reader, Clock: p.now, Store: store.Options{CacheBytes: 64 << 20, Keys: f.keys}}
 	r.Report = func(text string) { fmt.Fprintln(p.stderr, render.Sanitize(text)) }
 	var bar func(int64)
 	finish := func() {}
@@ -174,6 +183,9 @@ func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags
 	}
 	result := resultOf(done)
 	result.BackupTo = f.from
+	if f.keys.Encrypts() {
+		result.Key = f.keys.Active().String()
+	}
 	return out.ShowValue(result, func() string { return restoredText(result) })
 }
 
@@ -194,10 +206,13 @@ func resultOf(done backups.Restored) restoreResult {
 
 func restoredText(r restoreResult) string {
 	next, erasures := "memory-graph dev --data-dir "+render.QuoteValue(r.Folder), ""
+	if r.Key != "" {
+		next += " --encryption-key-file FILE"
+	}
 	if r.BackupTo != "" {
 		next, erasures = next+" --backup-to "+render.QuoteValue(r.BackupTo), "newer than the backup are applied again, provided that --backup-to is set"
 	}
-	return render.Fields("directory", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "starts at", "revision "+strconv.FormatUint(r.Revision, 10),
+	return render.Fields("directory", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "encryption key", r.Key, "starts at", "revision "+strconv.FormatUint(r.Revision, 10),
 		"restored", fmt.Sprintf("revision %d at %s", r.Source.Revision, r.Source.Instant), "source cluster", r.Source.ClusterID, "digest", r.Source.Digest,
 		"from", fmt.Sprintf("%s and %d increments", filepath.Base(r.Full), len(r.Increments)),
 		"archives", "are not deleted from the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures, "next", next)

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
 )
@@ -22,10 +23,12 @@ import (
 type verifyFlags struct {
 	scratch, format string
 	most            int
+	keys            *keyring.Keyring
 }
 
 func (p *program) newBackupVerifyCommand() *cobra.Command {
 	var f verifyFlags
+	var keys keyFlag
 	cmd := &cobra.Command{
 		Use:   "verify FILE|DIR|URL…",
 		Short: "Verify the checksums and contents of backups",
@@ -52,6 +55,9 @@ Exit codes: 0 all backups are valid, 1 otherwise.`,
 			if f.most < 0 {
 				return usagef("--max-findings is %d, must be at least 0", f.most)
 			}
+			if f.keys, err = keys.read(p.getenv); err != nil {
+				return err
+			}
 			p.started = true
 			process.RestrictUmask()
 			return p.verify(cmd.Context(), args, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
@@ -60,6 +66,7 @@ Exit codes: 0 all backups are valid, 1 otherwise.`,
 	cmd.Flags().StringVar(&f.scratch, "scratch", "", "directory for the temporary store (default: the system's temporary directory)")
 	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "maximum number of findings to print per file; all are counted")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
+	keys.add(cmd, "to decrypt the backups")
 	_ = cmd.MarkFlagDirname("scratch")
 	return cmd
 }
@@ -160,6 +167,9 @@ func (p *program) verifyFile(ctx context.Context, name string, f verifyFlags) (v
 	}
 	defer in.Close()
 	defer func() { v.BackupFile = describeRead(name, in) }()
+	if err := in.Decrypt(f.keys); err != nil {
+		return v, err
+	}
 	if in.Header().GetKind() == pb.BackupKind_BACKUP_KIND_INCREMENT {
 		_, err := backup.VerifyEntries(in, progress)
 		return v, err
@@ -187,7 +197,7 @@ func verifyFull(v *render.BackupVerification, in *backup.Reader, f verifyFlags, 
 		return fmt.Errorf("create the scratch directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	rows, err := store.OpenPebble(filepath.Join(dir, "store"), store.Options{CacheBytes: 64 << 20})
+	rows, err := store.OpenPebble(filepath.Join(dir, "store"), store.Options{CacheBytes: 64 << 20, Keys: f.keys.Temporary()})
 	if err != nil {
 		return fmt.Errorf("open the scratch store: %w", err)
 	}

@@ -28,6 +28,7 @@ const defaultFindings = 100
 
 func (p *program) newCheckCommand() *cobra.Command {
 	var f checkFlags
+	var keys keyFlag
 	cmd := &cobra.Command{
 		Use:     "check",
 		GroupID: groupServer,
@@ -57,7 +58,7 @@ directory, or needs an encryption key that was not given).`,
 			if f.most < 0 {
 				return usagef("--max-findings is %d, must be at least 0", f.most)
 			}
-			if f.keys, err = p.encryptionKeys(cmd); err != nil {
+			if f.keys, err = keys.read(p.getenv); err != nil {
 				return err
 			}
 			p.started = true
@@ -69,7 +70,7 @@ directory, or needs an encryption key that was not given).`,
 	cmd.Flags().StringVar(&f.scratch, "scratch", "", "directory for the --replay store, which is about as large as the data (default: the temporary directory)")
 	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "maximum number of findings to print; all are counted")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
-	addEncryptionFlag(cmd, "decrypt the data directory")
+	keys.add(cmd, "to decrypt the data directory")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("scratch")
 	return cmd

@@ -87,17 +87,18 @@ type verb struct {
 type call struct {
 	*program
 	connection
-	graph    graphgrpc.MemoryGraphServiceClient
-	transfer graphgrpc.GraphTransferServiceClient
-	cluster  graphgrpc.ClusterServiceClient
-	backup   graphgrpc.BackupServiceClient
-	plugins  graphgrpc.PluginServiceClient
-	registry graphgrpc.RegistryServiceClient
-	archives graphgrpc.ArchiveServiceClient
-	erasures graphgrpc.ErasureServiceClient
-	tenants  graphgrpc.TenantServiceClient
-	keys     graphgrpc.KeyServiceClient
-	out      *render.Printer
+	graph      graphgrpc.MemoryGraphServiceClient
+	transfer   graphgrpc.GraphTransferServiceClient
+	cluster    graphgrpc.ClusterServiceClient
+	backup     graphgrpc.BackupServiceClient
+	plugins    graphgrpc.PluginServiceClient
+	registry   graphgrpc.RegistryServiceClient
+	archives   graphgrpc.ArchiveServiceClient
+	erasures   graphgrpc.ErasureServiceClient
+	tenants    graphgrpc.TenantServiceClient
+	keys       graphgrpc.KeyServiceClient
+	encryption graphgrpc.EncryptionServiceClient
+	out        *render.Printer
 }
 
 // client makes a command of a verb: it reads the flags, connects, runs and closes.
@@ -145,6 +146,7 @@ func (p *program) client(v verb) *cobra.Command {
 			plugins: graphgrpc.NewPluginServiceClient(conn), registry: graphgrpc.NewRegistryServiceClient(conn),
 			archives: graphgrpc.NewArchiveServiceClient(conn), erasures: graphgrpc.NewErasureServiceClient(conn),
 			tenants: graphgrpc.NewTenantServiceClient(conn), keys: graphgrpc.NewKeyServiceClient(conn),
+			encryption: graphgrpc.NewEncryptionServiceClient(conn),
 		}, args)
 	}
 	return cmd

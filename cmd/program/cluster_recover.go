@@ -27,6 +27,7 @@ type recoverFlags struct {
 
 func (p *program) newClusterRecoverCommand() *cobra.Command {
 	var f recoverFlags
+	var keys keyFlag
 	cmd := &cobra.Command{
 		Use: "recover", Args: cobra.NoArgs,
 		Short: "Recover from a permanent loss of quorum",
@@ -53,7 +54,7 @@ the new one. If recover is interrupted, run it again to resume.`,
 			if err != nil {
 				return err
 			}
-			if f.keys, err = p.encryptionKeys(cmd); err != nil {
+			if f.keys, err = keys.read(p.getenv); err != nil {
 				return err
 			}
 			p.started = true
@@ -64,7 +65,7 @@ the new one. If recover is interrupted, run it again to resume.`,
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print what would be done")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
-	addEncryptionFlag(cmd, "decrypt the data directory")
+	keys.add(cmd, "to decrypt the data directory")
 	_ = cmd.MarkFlagDirname("data-dir")
 	return cmd
 }

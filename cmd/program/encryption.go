@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
@@ -12,8 +13,9 @@ import (
 func (p *program) newEncryptionCommand() *cobra.Command {
 	return p.group("encryption", "Generate keys for encryption at rest, and follow a key rotation",
 		`  (umask 077; memory-graph encryption keygen > data.key)
-  memory-graph dev --encryption-key-file data.key`,
-		p.newEncryptionKeygenCommand())
+  memory-graph dev --encryption-key-file data.key
+  memory-graph encryption status`,
+		p.newEncryptionKeygenCommand(), p.newEncryptionStatusCommand())
 }
 
 func (p *program) newEncryptionKeygenCommand() *cobra.Command {
@@ -37,21 +39,24 @@ To rotate, put the new key above the old one in the same file; see docs/ENCRYPTI
 	}
 }
 
-// addEncryptionFlag adds --encryption-key-file to a command that is not a server. purpose completes "file with the keys
-// that".
-func addEncryptionFlag(cmd *cobra.Command, purpose string) {
+// A keyFlag is --encryption-key-file on a command that is not a server.
+type keyFlag struct{ flag *pflag.Flag }
+
+// add adds the flag to cmd. purpose says what the keys are for.
+func (k *keyFlag) add(cmd *cobra.Command, purpose string) {
 	config.AddEncryptionFlag(cmd, new(string), purpose)
+	k.flag = cmd.Flags().Lookup(config.EncryptionKeyFileFlag)
 }
 
-// encryptionKeys reads the keys that cmd's --encryption-key-file or the environment names, or returns nil.
-func (p *program) encryptionKeys(cmd *cobra.Command) (*keyring.Keyring, error) {
-	file := cmd.Flags().Lookup(config.EncryptionKeyFileFlag)
-	if !file.Changed {
-		if err := file.Value.Set(p.getenv(config.EncryptionKeyFileVariable)); err != nil { // the flag expands ~
+// read returns the keys that the flag or the environment names, or nil.
+func (k *keyFlag) read(getenv func(string) string) (*keyring.Keyring, error) {
+	file := k.flag.Value
+	if file.String() == "" {
+		if err := file.Set(getenv(config.EncryptionKeyFileVariable)); err != nil { // through the flag, which expands ~
 			return nil, usagef("%s: %w", config.EncryptionKeyFileVariable, err)
 		}
 	}
-	keys, err := config.ReadEncryptionKeys(file.Value.String(), p.getenv(config.EncryptionKeyVariable))
+	keys, err := config.ReadEncryptionKeys(file.String(), getenv(config.EncryptionKeyVariable))
 	if err != nil {
 		return nil, usageError{err}
 	}

@@ -21,8 +21,10 @@ import (
 const (
 	magic    = "MGBACKUP"
 	endMagic = "MGBACKND"
-	// Version is that of the files that this release writes, and the last that it reads.
-	Version = 1
+	// Version is that of encrypted files (see encrypt.go), and the last that this release reads.
+	Version = 2
+	// plaintextVersion is that of files without encryption.
+	plaintextVersion = 1
 
 	preambleBytes = len(magic) + 4
 	headBytes     = 1 + 1 + 4 + 4

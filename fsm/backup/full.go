@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -20,23 +21,29 @@ import (
 type About struct {
 	NodeID, CreatedBy string
 	Created           time.Time
+	// Keys encrypt the backup under their active key; nil writes plaintext.
+	Keys *keyring.Keyring
 }
 
 // HeaderOf is the header of a full backup of a state.
 func HeaderOf(sys store.System, a About) *pb.BackupHeader {
 	digest := fsm.Digest(sys)
-	return &pb.BackupHeader{
+	h := &pb.BackupHeader{
 		Kind: pb.BackupKind_BACKUP_KIND_FULL, ClusterId: sys.ClusterID, Lineage: formatLineage(sys.Lineage),
 		Revision: uint64(fsm.Revision(sys)), FeatureLevel: sys.FeatureLevel, Instant: graph.Timestamp(sys.Instant),
 		NodeId: a.NodeID, Digest: digest[:], Created: timestamppb.New(a.Created), CreatedBy: a.CreatedBy,
 	}
+	if a.Keys.Encrypts() {
+		h.EncryptionKeyId = a.Keys.Active().String()
+	}
+	return h
 }
 
 func formatLineage(l uint32) string { return fmt.Sprintf("%08x", l) }
 
 // Full writes a full backup of a snapshot. It needs a memory of a few blocks.
 func Full(w io.Writer, snap *store.Snapshot, a About) (*pb.BackupTrailer, error) {
-	b, err := NewWriter(w, HeaderOf(snap.System(), a))
+	b, err := NewEncryptingWriter(w, HeaderOf(snap.System(), a), a.Keys)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -35,6 +36,9 @@ type Reader struct {
 	// skims says that only blocks are looked at.
 	skims   bool
 	trailer *pb.BackupTrailer
+	// encrypted is set once the header of such a file has been read, and cipher by Decrypt.
+	encrypted bool
+	cipher    *blockCipher
 }
 
 // NewReader reads the beginning of a file.
@@ -71,10 +75,11 @@ func (b *Reader) preamble() error {
 	if string(begin[:len(magic)]) != magic {
 		return fmt.Errorf("file header: not a backup file: %w", ErrDamaged)
 	}
-	switch v := binary.BigEndian.Uint32(begin[len(magic):]); {
+	v := binary.BigEndian.Uint32(begin[len(magic):])
+	switch {
 	case v > Version:
 		return fmt.Errorf("file has version %d, this release reads up to %d: use the release that wrote it, or a later one: %w", v, Version, ErrVersion)
-	case v != Version:
+	case v < plaintextVersion:
 		return fmt.Errorf("file header: version %d: %w", v, ErrDamaged)
 	}
 	typ, err := b.block()
@@ -87,6 +92,12 @@ func (b *Reader) preamble() error {
 	}
 	if err := proto.Unmarshal(b.raw, b.header); err != nil {
 		return b.fault("header: %v", err)
+	}
+	switch b.encrypted = keyOf(b.header) != keyring.Plaintext; {
+	case v == Version && !b.encrypted:
+		return fmt.Errorf("file has version %d, but names no encryption that this release supports: %w", v, ErrVersion)
+	case v == plaintextVersion && b.header.EncryptionKeyId != "":
+		return b.fault("header: a file of version %d names an encryption key", v)
 	}
 	switch b.header.Kind {
 	case pb.BackupKind_BACKUP_KIND_FULL:
@@ -133,7 +144,10 @@ func (b *Reader) Entries(fn func(*pb.BackupEntry) error) (*pb.BackupTrailer, err
 }
 
 // Skim reads to the end of the file and checks that it is what was written, block by block; not what the blocks say.
-func (b *Reader) Skim() (*pb.BackupTrailer, error) {
+func (b *Reader) Skim() (*pb.BackupTrailer, error) { return b.skim(func(head) error { return nil }) }
+
+// skim is Skim, and calls each for every block between header and trailer while stored holds its content.
+func (b *Reader) skim(each func(head) error) (*pb.BackupTrailer, error) {
 	if b.trailer != nil {
 		return nil, errors.New("the file has already been read")
 	}
@@ -154,12 +168,18 @@ func (b *Reader) Skim() (*pb.BackupTrailer, error) {
 		case h.typ != b.content:
 			return nil, b.fault("block of type %d", h.typ)
 		}
+		if err := each(h); err != nil {
+			return nil, err
+		}
 	}
 }
 
 func (b *Reader) items(content byte, item func([]byte) error) (*pb.BackupTrailer, error) {
 	if content != b.content || b.trailer != nil {
 		return nil, fmt.Errorf("the file is a %s, and can be read only once", kindName(b.header.Kind))
+	}
+	if err := b.requireCipher(); err != nil {
+		return nil, err
 	}
 	for {
 		sum := b.all.Sum(nil) // of what comes before the block
@@ -246,10 +266,14 @@ type head struct {
 	raw, stored int
 }
 
-// read reads the next block as it is stored.
+// read reads the next block and decrypts it if it can, but does not decompress it.
 func (b *Reader) read() (head, error) {
 	b.begin, b.number = b.offset, b.next
 	b.next++
+	earlier, tag := b.all.Sum(nil), 0
+	if b.encrypted {
+		tag = keyring.TagBytes
+	}
 	text, err := b.take(headBytes)
 	if err != nil {
 		return head{}, b.placed(err)
@@ -258,7 +282,7 @@ func (b *Reader) read() (head, error) {
 	if raw > maxBlock || stored > raw {
 		return head{}, b.fault("%d bytes in %d, at most %d: the block header is corrupt", raw, stored, maxBlock)
 	}
-	if b.stored, err = b.grow(b.stored[:0], int(stored)); err != nil {
+	if b.stored, err = b.grow(b.stored[:0], int(stored)+tag); err != nil {
 		return head{}, b.placed(err)
 	}
 	sum, err := b.take(sumBytes)
@@ -268,6 +292,10 @@ func (b *Reader) read() (head, error) {
 	if binary.BigEndian.Uint32(sum) != blockSum(b.number, text, b.stored) {
 		return head{}, b.fault("wrong checksum")
 	}
+	if b.cipher != nil && b.cipher.open(text[0], b.number, append(earlier, text...), b.stored) != nil {
+		return head{}, b.fault("authentication failed under key %s: the file was modified", b.header.EncryptionKeyId)
+	}
+	b.stored = b.stored[:stored]
 	h := head{typ: text[0], codec: text[1], raw: int(raw), stored: int(stored)}
 	if h.codec != codecZstd && (h.codec != codecPlain || raw != stored) {
 		return head{}, b.fault("codec %d", h.codec)

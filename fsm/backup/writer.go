@@ -13,6 +13,8 @@ import (
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
 // A Writer writes one file: its header, records or entries, and its trailer, which says that it is whole. It needs a memory of a few
@@ -26,12 +28,21 @@ type Writer struct {
 	content byte // type of the blocks between header and trailer
 	raw     []byte
 	packed  []byte
+	header  *pb.BackupHeader
+	// cipher is nil for a file in plaintext. sealed is its buffer.
+	cipher *blockCipher
+	sealed []byte
 	// count is what the trailer says of what was written.
 	count pb.BackupTrailer
 }
 
-// NewWriter begins a file.
+// NewWriter begins a file in plaintext.
 func NewWriter(w io.Writer, h *pb.BackupHeader) (*Writer, error) {
+	return NewEncryptingWriter(w, h, nil)
+}
+
+// NewEncryptingWriter begins a file that is encrypted under the active key, or in plaintext if there is none.
+func NewEncryptingWriter(w io.Writer, h *pb.BackupHeader, keys *keyring.Keyring) (*Writer, error) {
 	content := byte(blockRecords)
 	switch h.GetKind() {
 	case pb.BackupKind_BACKUP_KIND_FULL:
@@ -44,17 +55,28 @@ func NewWriter(w io.Writer, h *pb.BackupHeader) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
+	h, cipher, err := encryptedHeader(h, keys)
+	if err != nil {
+		return nil, err
+	}
+	version := uint32(Version)
+	if cipher == nil {
+		version = plaintextVersion
+	}
 	header, err := proto.MarshalOptions{Deterministic: true}.Marshal(h)
 	if err != nil {
 		return nil, fmt.Errorf("header of a backup: %w", err)
 	}
-	b := &Writer{w: w, zstd: enc, all: sha256.New(), content: content}
+	b := &Writer{w: w, zstd: enc, all: sha256.New(), content: content, header: h, cipher: cipher}
 	b.count.Revision, b.count.Instant, b.count.Digest = h.Revision, h.Instant, h.Digest
-	if err := b.write(binary.BigEndian.AppendUint32([]byte(magic), Version)); err != nil {
+	if err := b.write(binary.BigEndian.AppendUint32([]byte(magic), version)); err != nil {
 		return nil, err
 	}
 	return b, b.block(blockHeader, header)
 }
+
+// Header returns the header as it was written.
+func (b *Writer) Header() *pb.BackupHeader { return b.header }
 
 // Bytes is how much was written.
 func (b *Writer) Bytes() int64 { return b.offset }
@@ -137,8 +159,17 @@ func (b *Writer) block(typ byte, raw []byte) error {
 			stored, codec = b.packed, codecZstd
 		}
 	}
-	head := binary.BigEndian.AppendUint32([]byte{typ, codec}, uint32(len(raw)))
-	head = binary.BigEndian.AppendUint32(head, uint32(len(stored)))
+	return b.storedBlock(head{typ: typ, codec: codec, raw: len(raw), stored: len(stored)}, stored)
+}
+
+// storedBlock writes a block whose content is already compressed, and encrypts it if the file is encrypted.
+func (b *Writer) storedBlock(h head, stored []byte) error {
+	head := binary.BigEndian.AppendUint32([]byte{h.typ, h.codec}, uint32(h.raw))
+	head = binary.BigEndian.AppendUint32(head, uint32(h.stored))
+	if b.cipher != nil && h.typ != blockHeader {
+		b.sealed = b.cipher.seal(b.sealed[:0], h.typ, b.number, append(b.all.Sum(nil), head...), stored)
+		stored = b.sealed
+	}
 	sum := binary.BigEndian.AppendUint32(nil, blockSum(b.number, head, stored))
 	b.number++
 	for _, part := range [][]byte{head, stored, sum} {

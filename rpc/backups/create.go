@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -16,26 +17,45 @@ import (
 // fileMode is that of every backup: it holds what everybody said, and the secret key of the cluster.
 const fileMode = 0o600
 
-// Create takes a full backup and writes it to w as it comes, while every block of it is checked. What was written is whole when
-// there is no error. progress hears of the bytes that have come; nil is not told.
+// A Creator takes full backups.
+type Creator struct {
+	Client graphgrpc.BackupServiceClient
+	// Keys encrypt the backup under their active key. With nil, the backup is as the node sends it: encrypted with the
+	// node's key if it has one.
+	Keys *keyring.Keyring
+	// Progress receives the number of bytes received so far. It may be nil.
+	Progress func(bytes int64)
+}
+
+// Create is [Creator.To] without keys.
 func Create(ctx context.Context, c graphgrpc.BackupServiceClient, w io.Writer, progress func(bytes int64)) (backup.File, error) {
+	return Creator{Client: c, Progress: progress}.To(ctx, w)
+}
+
+// To takes a full backup and writes it to w as it arrives, checking every block. The output is complete only if there
+// is no error.
+func (c Creator) To(ctx context.Context, w io.Writer) (backup.File, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := c.Create(ctx, &pb.CreateBackupRequest{})
+	stream, err := c.Client.Create(ctx, &pb.CreateBackupRequest{Plaintext: c.Keys != nil})
 	if err != nil {
 		return backup.File{}, err
 	}
 	checked, in := io.Pipe()
 	looked := make(chan skimmed, 1)
 	go func() {
-		f, err := skim(checked)
+		f, err := c.check(checked, w)
 		checked.CloseWithError(errors.Join(err, io.ErrClosedPipe))
 		looked <- skimmed{f, err}
 	}()
-	err = receive(stream, io.MultiWriter(w, in), progress)
+	to := io.Writer(in)
+	if c.Keys == nil {
+		to = io.MultiWriter(w, in)
+	}
+	err = receive(stream, to, c.Progress)
 	in.CloseWithError(err) // nil is the end of the file
 	result := <-looked
-	if err == nil || errors.Is(result.err, backup.ErrDamaged) && errors.Is(err, io.ErrClosedPipe) {
+	if err == nil || result.err != nil && errors.Is(err, io.ErrClosedPipe) {
 		err = result.err
 	}
 	return result.file, err
@@ -46,13 +66,16 @@ type skimmed struct {
 	err  error
 }
 
-// skim checks the blocks of a file as they come.
-func skim(r io.Reader) (backup.File, error) {
+// check checks the blocks of a file as they arrive. With keys, it also writes them to w under the active one.
+func (c Creator) check(r io.Reader, w io.Writer) (backup.File, error) {
 	b, err := backup.NewReader(r)
 	if err != nil {
 		return backup.File{}, err
 	}
 	defer b.Close()
+	if c.Keys != nil {
+		return backup.Copy(w, b, c.Keys)
+	}
 	trailer, err := b.Skim()
 	return backup.File{Header: b.Header(), Trailer: trailer}, err
 }
@@ -78,14 +101,19 @@ func receive(stream interface {
 	}
 }
 
-// CreateFile takes a full backup into a file, which appears under its name when it is whole and on the disk, in place of the file that
-// stood there before. What is no file, as a device, is refused: it would be replaced.
+// CreateFile is [Creator.ToFile] without keys.
 func CreateFile(ctx context.Context, c graphgrpc.BackupServiceClient, path string, progress func(bytes int64)) (f backup.File, err error) {
+	return Creator{Client: c, Progress: progress}.ToFile(ctx, path)
+}
+
+// ToFile takes a full backup into a file, which appears under its name when it is whole and on the disk, in place of the file that
+// stood there before. What is no file, as a device, is refused: it would be replaced.
+func (c Creator) ToFile(ctx context.Context, path string) (f backup.File, err error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return f, fmt.Errorf("%s is not a regular file: name one, or write to standard output", path)
 	}
 	err = writeFile(path, func(w io.Writer) (string, error) {
-		f, err = Create(ctx, c, w, progress)
+		f, err = c.To(ctx, w)
 		return path, err
 	})
 	f.Name = path

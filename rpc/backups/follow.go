@@ -17,6 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -55,6 +56,8 @@ type Follower struct {
 	Took func(backup.File)
 	// Version of the program, written into increments.
 	Version string
+	// Keys encrypt new files under their active key. A node that is encrypted at rest refuses a follower without keys.
+	Keys *keyring.Keyring
 
 	// fullAt is when this follower took its last full backup, by its own clock.
 	fullAt time.Time
@@ -199,7 +202,7 @@ func sameHistory(a, b backup.File) bool {
 // full takes a full backup into the folder. It must be of the history that the folder has.
 func (f *Follower) full(ctx context.Context, before []backup.File) (full backup.File, err error) {
 	err = writeFile(filepath.Join(string(f.Folder), "full"), func(w io.Writer) (string, error) {
-		if full, err = Create(ctx, f.Client, w, nil); err != nil {
+		if full, err = (Creator{Client: f.Client, Keys: f.Keys}).To(ctx, w); err != nil {
 			return "", err
 		}
 		if len(before) > 0 && !sameHistory(before[0], full) {
@@ -228,6 +231,7 @@ func (f *Follower) from(ctx context.Context, at place) (went bool, err error) {
 	defer cancel()
 	stream, err := f.Client.Follow(ctx, &pb.FollowBackupRequest{
 		ClusterId: at.full.ClusterId, Lineage: at.full.Lineage, AfterRevision: at.revision, UntilNow: f.Once,
+		Plaintext: f.Keys != nil,
 	}, grpc.MaxCallRecvMsgSize(maxMessageBytes))
 	if err != nil {
 		return false, err
@@ -315,7 +319,7 @@ func (f *Follower) explained(ctx context.Context, at place, err error) error {
 	case reasonOf(err) == "LOG_COMPACTED":
 		f.inVain++
 		return f.anew(ctx, fmt.Sprintf("the log after revision %d has been compacted: taking a full backup", at.revision))
-	case status.Code(err) == codes.FailedPrecondition:
+	case status.Code(err) == codes.FailedPrecondition && reasonOf(err) != "ENCRYPTION_REQUIRED":
 		return fmt.Errorf("the directory has backups of another cluster or lineage: choose another directory: %w", err)
 	default:
 		return err

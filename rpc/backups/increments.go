@@ -19,7 +19,6 @@ type increments struct {
 	place place
 	file  *os.File // nil while there is nothing to write
 	out   *backup.Writer
-	head  *pb.BackupHeader
 }
 
 // take writes entries, and ends a file that is large enough.
@@ -45,11 +44,11 @@ func (w *increments) begin() error {
 	if err != nil {
 		return err
 	}
-	w.head = &pb.BackupHeader{
+	head := &pb.BackupHeader{
 		Kind: pb.BackupKind_BACKUP_KIND_INCREMENT, ClusterId: w.place.full.ClusterId, Lineage: w.place.full.Lineage, Revision: w.place.revision,
 		FeatureLevel: w.place.full.FeatureLevel, Instant: w.place.instant, Created: timestamppb.New(time.Now()), CreatedBy: w.follower.Version,
 	}
-	out, err := backup.NewWriter(file, w.head)
+	out, err := backup.NewEncryptingWriter(file, head, w.follower.Keys)
 	if err != nil {
 		return errors.Join(err, file.Close(), os.Remove(file.Name()))
 	}
@@ -68,7 +67,7 @@ func (w *increments) finish() error {
 	if err = errors.Join(err, finish(file, err == nil)); err != nil {
 		return errors.Join(err, os.Remove(file.Name()))
 	}
-	done := backup.File{Header: w.head, Trailer: trailer}
+	done := backup.File{Header: w.out.Header(), Trailer: trailer}
 	done.Name = filepath.Join(string(w.follower.Folder), nameOf(done))
 	if err := appear(file.Name(), done.Name); err != nil {
 		return err

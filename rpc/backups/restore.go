@@ -23,7 +23,7 @@ type Restore struct {
 	// Folder has the increments; empty for none.
 	Folder Folder
 	Until  backup.Until
-	// Into is the folder to make; its Fill is set here.
+	// Into is the folder to make; its Fill is set here. Its Store.Keys decrypt the backups too.
 	Into cluster.Restore
 	// Report hears of files that are not used, a sentence a time. It must be set.
 	Report func(text string)
@@ -91,13 +91,16 @@ func (r Restore) choose() (backup.Choice, error) {
 func (r Restore) fill(rows *store.Store, c backup.Choice) error {
 	progress := &progress{tell: r.Progress}
 	for _, f := range append([]backup.File{c.Full}, c.Increments...) {
+		if err := f.RequireKey(r.Into.Store.Keys); err != nil {
+			return fmt.Errorf("%s: %w", filepath.Base(f.Name), err)
+		}
 		info, err := os.Stat(f.Name)
 		if err != nil {
 			return err
 		}
 		progress.total += info.Size()
 	}
-	err := read(c.Full.Name, progress, func(b *backup.Reader) error {
+	err := r.read(c.Full.Name, progress, func(b *backup.Reader) error {
 		_, err := backup.Load(b, rows, progress.at)
 		return err
 	})
@@ -113,7 +116,7 @@ func (r Restore) fill(rows *store.Store, c backup.Choice) error {
 		if replay.Done() {
 			break
 		}
-		if err := read(f.Name, progress, replay.File); err != nil {
+		if err := r.read(f.Name, progress, replay.File); err != nil {
 			return err
 		}
 	}
@@ -121,7 +124,7 @@ func (r Restore) fill(rows *store.Store, c backup.Choice) error {
 }
 
 // read opens a file and names it in what goes wrong.
-func read(name string, p *progress, fn func(*backup.Reader) error) (err error) {
+func (r Restore) read(name string, p *progress, fn func(*backup.Reader) error) (err error) {
 	file, err := os.Open(name)
 	if err != nil {
 		return err
@@ -130,6 +133,9 @@ func read(name string, p *progress, fn func(*backup.Reader) error) (err error) {
 	b, err := backup.NewReader(file)
 	if err == nil {
 		defer b.Close()
+		err = b.Decrypt(r.Into.Store.Keys)
+	}
+	if err == nil {
 		err = fn(b)
 	}
 	if err == nil {

@@ -95,7 +95,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.Archive.addFlags(cmd)
 	c.Backups.addFlags(cmd)
 	c.Observatory.addFlags(cmd)
-	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "encrypt the data directory and backups")
+	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "to encrypt the data directory and backups")
 	f.BoolVar(&c.reflection, "reflection", true, "enable gRPC server reflection (ENABLE_REFLECTION)")
 	f.BoolVar(&c.health, "health", true, "enable the grpc.health.v1 service (ENABLE_HEALTH)")
 	f.Uint64Var(&c.snapshotThreshold, "snapshot-threshold", cluster.DefaultSnapshotThreshold,
@@ -190,7 +190,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	cfg.TLS = c.TLS
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
-	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
+	cfg.EncryptedAtRest, cfg.BackupKeys = c.Encryption.Keys.Encrypts(), c.Encryption.Keys
 	cfg.Reflection, cfg.Health = c.reflection, c.health
 	return cfg
 }

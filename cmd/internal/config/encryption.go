@@ -22,10 +22,10 @@ type Encryption struct {
 	keyFile, keysFromEnv string
 }
 
-// AddEncryptionFlag adds --encryption-key-file to cmd. purpose completes "file with the keys that".
+// AddEncryptionFlag adds --encryption-key-file to cmd. purpose says what the keys are for.
 func AddEncryptionFlag(cmd *cobra.Command, file *string, purpose string) {
 	cmd.Flags().StringVar(file, EncryptionKeyFileFlag, "",
-		"file with the keys that "+purpose+", one per line, newest first ("+EncryptionKeyFileVariable+")")
+		"key file, newest key first, "+purpose+" ("+EncryptionKeyFileVariable+")")
 	_ = cmd.MarkFlagFilename(EncryptionKeyFileFlag)
 }
 

@@ -21,6 +21,8 @@ type BackupFile struct {
 	Edges     uint64 `json:"edges,omitempty"`
 	Commands  uint64 `json:"commands,omitempty"`
 	Created   string `json:"created,omitempty"`
+	// Key is the id of the encryption key, or empty for a file in plaintext.
+	Key string `json:"encryption_key,omitempty"`
 	// Bytes and State are set for scheduled backups. State is "verified", "not verified" or "not good".
 	Bytes int64  `json:"bytes,omitempty"`
 	State string `json:"state,omitempty"`

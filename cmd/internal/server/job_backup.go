@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
@@ -30,13 +31,14 @@ import (
 type backupJob struct {
 	node      *cluster.Node
 	version   string
+	keys      *keyring.Keyring
 	depot     *depot.Depot
 	scheduler *depot.Keeper
 }
 
 // open connects to the backup repository and creates the scheduler. It must be called before run.
 func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger hclog.Logger) (err error) {
-	d.version = cfg.Version
+	d.version, d.keys = cfg.Version, cfg.Encryption.Keys
 	c := cfg.Backups
 	if c.To == "" {
 		return nil
@@ -44,7 +46,7 @@ func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger 
 	if d.depot, err = depot.Open(c.To, config.S3Access()); err != nil {
 		return fmt.Errorf("--backup-to: %w", err)
 	}
-	v := backupVerifier{checkSpace: func() error { return nil }}
+	v := backupVerifier{keys: d.keys, checkSpace: func() error { return nil }}
 	if v.program, err = os.Executable(); err != nil {
 		return fmt.Errorf("locate this executable, which verifies backups: %w", err)
 	}
@@ -98,7 +100,7 @@ func (d *backupJob) snapshot(ctx context.Context) (depot.State, error) {
 	return depot.State{
 		Lineage: fmt.Sprintf("%08x", sys.Lineage), Revision: uint64(fsm.Revision(sys)), Close: snap.Close,
 		Write: func(w io.Writer) error {
-			about := backup.About{NodeID: d.node.Identity().NodeID, CreatedBy: d.version, Created: time.Now()}
+			about := backup.About{NodeID: d.node.Identity().NodeID, CreatedBy: d.version, Created: time.Now(), Keys: d.keys}
 			_, err := backup.Full(w, snap, about)
 			return err
 		},
@@ -122,6 +124,7 @@ type backupVerifier struct {
 	// dir is the scratch directory. It is created for each backup and removed afterwards.
 	dir        string
 	checkSpace func() error
+	keys       *keyring.Keyring
 }
 
 // verifierStopTimeout is how long the child may take to exit after an interrupt.
@@ -141,6 +144,8 @@ func (v backupVerifier) verify(ctx context.Context, in io.Reader) (text string, 
 	var out, errs bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = from, &out, &errs
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // leave the other cores to requests
+	// The child gets this process's keys: the key file may have changed since the start, or have been a pipe.
+	cmd.Env = append(cmd.Env, config.EncryptionKeyFileVariable+"=", config.EncryptionKeyVariable+"="+v.keys.Reveal())
 	cmd.WaitDelay = verifierStopTimeout
 	cmd.Cancel = func() error {
 		if cmd.Process.Signal(os.Interrupt) == nil {

@@ -126,6 +126,7 @@ func (p *peering) register(node *cluster.Node, to grpc.ServiceRegistrar) {
 	p.admin.SetNode(node)
 	p.jobs.open(node)
 	graphgrpc.RegisterClusterServiceServer(to, rpc.PeerClusterService(p.admin.Local()))
+	p.admin.RegisterEncryption(to)
 	if p.plugins.open(node) == nil { // run calls open again and returns the error
 		p.plugins.fleet.Register(to)
 	}

@@ -77,7 +77,10 @@ func (BackupKind) EnumDescriptor() ([]byte, []int) {
 }
 
 type CreateBackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A node with an encryption key sends a file that is encrypted with it. With this set it sends plaintext, for a caller that
+	// encrypts the file itself.
+	Plaintext     bool `protobuf:"varint,1,opt,name=plaintext,proto3" json:"plaintext,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,9 +115,16 @@ func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
 	return file_llm_memory_graph_v1_backup_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *CreateBackupRequest) GetPlaintext() bool {
+	if x != nil {
+		return x.Plaintext
+	}
+	return false
+}
+
 type CreateBackupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the first message: what the file begins with.
+	// In the first message: what the file begins with, but for encryption_salt.
 	Header *BackupHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// The next bytes of the file.
 	Chunk         []byte `protobuf:"bytes,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -174,7 +184,10 @@ type FollowBackupRequest struct {
 	// Entries after this revision.
 	AfterRevision uint64 `protobuf:"varint,3,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
 	// End behind what was acknowledged before the call, instead of waiting for more.
-	UntilNow      bool `protobuf:"varint,4,opt,name=until_now,json=untilNow,proto3" json:"until_now,omitempty"`
+	UntilNow bool `protobuf:"varint,4,opt,name=until_now,json=untilNow,proto3" json:"until_now,omitempty"`
+	// Entries are always sent in plaintext. A node with an encryption key refuses the call (FAILED_PRECONDITION, reason
+	// ENCRYPTION_REQUIRED) unless the caller sets this, to confirm that it protects what it stores.
+	Plaintext     bool `protobuf:"varint,5,opt,name=plaintext,proto3" json:"plaintext,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -233,6 +246,13 @@ func (x *FollowBackupRequest) GetAfterRevision() uint64 {
 func (x *FollowBackupRequest) GetUntilNow() bool {
 	if x != nil {
 		return x.UntilNow
+	}
+	return false
+}
+
+func (x *FollowBackupRequest) GetPlaintext() bool {
+	if x != nil {
+		return x.Plaintext
 	}
 	return false
 }
@@ -363,10 +383,13 @@ type BackupHeader struct {
 	// Digest of that state; empty where it is not known.
 	Digest []byte `protobuf:"bytes,8,opt,name=digest,proto3" json:"digest,omitempty"`
 	// When it was begun, by the clock of the node or the client that wrote it, and the release that did.
-	Created       *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=created,proto3" json:"created,omitempty"`
-	CreatedBy     string                 `protobuf:"bytes,10,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Created   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=created,proto3" json:"created,omitempty"`
+	CreatedBy string                 `protobuf:"bytes,10,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	// Of an encrypted file: the id of its key, 8 hexadecimal digits, and the 16 random bytes from which its subkey is derived.
+	EncryptionKeyId string `protobuf:"bytes,11,opt,name=encryption_key_id,json=encryptionKeyId,proto3" json:"encryption_key_id,omitempty"`
+	EncryptionSalt  []byte `protobuf:"bytes,12,opt,name=encryption_salt,json=encryptionSalt,proto3" json:"encryption_salt,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *BackupHeader) Reset() {
@@ -467,6 +490,20 @@ func (x *BackupHeader) GetCreatedBy() string {
 		return x.CreatedBy
 	}
 	return ""
+}
+
+func (x *BackupHeader) GetEncryptionKeyId() string {
+	if x != nil {
+		return x.EncryptionKeyId
+	}
+	return ""
+}
+
+func (x *BackupHeader) GetEncryptionSalt() []byte {
+	if x != nil {
+		return x.EncryptionSalt
+	}
+	return nil
 }
 
 // BackupTrailer ends a file.
@@ -612,23 +649,25 @@ var File_llm_memory_graph_v1_backup_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	" llm/memory/graph/v1/backup.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x15\n" +
-	"\x13CreateBackupRequest\"g\n" +
+	" llm/memory/graph/v1/backup.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"3\n" +
+	"\x13CreateBackupRequest\x12\x1c\n" +
+	"\tplaintext\x18\x01 \x01(\bR\tplaintext\"g\n" +
 	"\x14CreateBackupResponse\x129\n" +
 	"\x06header\x18\x01 \x01(\v2!.llm.memory.graph.v1.BackupHeaderR\x06header\x12\x14\n" +
-	"\x05chunk\x18\x02 \x01(\fR\x05chunk\"\x92\x01\n" +
+	"\x05chunk\x18\x02 \x01(\fR\x05chunk\"\xb0\x01\n" +
 	"\x13FollowBackupRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\tR\alineage\x12%\n" +
 	"\x0eafter_revision\x18\x03 \x01(\x04R\rafterRevision\x12\x1b\n" +
-	"\tuntil_now\x18\x04 \x01(\bR\buntilNow\"R\n" +
+	"\tuntil_now\x18\x04 \x01(\bR\buntilNow\x12\x1c\n" +
+	"\tplaintext\x18\x05 \x01(\bR\tplaintext\"R\n" +
 	"\x14FollowBackupResponse\x12:\n" +
 	"\aentries\x18\x01 \x03(\v2 .llm.memory.graph.v1.BackupEntryR\aentries\"U\n" +
 	"\vBackupEntry\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
-	"\x06digest\x18\x03 \x01(\fR\x06digest\"\xf9\x02\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\"\xce\x03\n" +
 	"\fBackupHeader\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.llm.memory.graph.v1.BackupKindR\x04kind\x12\x1d\n" +
 	"\n" +
@@ -642,7 +681,9 @@ const file_llm_memory_graph_v1_backup_proto_rawDesc = "" +
 	"\acreated\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x1d\n" +
 	"\n" +
 	"created_by\x18\n" +
-	" \x01(\tR\tcreatedBy\"\xdd\x02\n" +
+	" \x01(\tR\tcreatedBy\x12*\n" +
+	"\x11encryption_key_id\x18\v \x01(\tR\x0fencryptionKeyId\x12'\n" +
+	"\x0fencryption_salt\x18\f \x01(\fR\x0eencryptionSalt\"\xdd\x02\n" +
 	"\rBackupTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\x04R\x05nodes\x12\x14\n" +
