@@ -157,8 +157,9 @@ func (a *applier) updateTenant(u *logpb.UpdateTenant) error {
 	return nil
 }
 
-// deleteTenant starts the erasure of a tenant, and removes its retention policies. The erasure worker deletes the rest.
-// The proposer has looked for legal holds, which apply cannot do in bounded time; every hold changes the tenant's row.
+// deleteTenant starts the erasure of a tenant, and removes its keys and retention policies. The erasure worker deletes
+// the rest. The proposer has looked for legal holds, which apply cannot do in bounded time; every hold changes the
+// tenant's row.
 func (a *applier) deleteTenant(d *logpb.DeleteTenant) error {
 	t, err := a.liveTenant(d.Erasure.GetOfTenant())
 	switch {
@@ -177,13 +178,18 @@ func (a *applier) deleteTenant(d *logpb.DeleteTenant) error {
 	for _, p := range a.policies(id) {
 		a.batch.RemoveTenantPolicy(id, p.Name)
 	}
+	for _, k := range a.apiKeys() {
+		if k.Tenant == t.Id {
+			a.batch.RemoveAPIKey(k.Name)
+		}
+	}
 	t.State, t.Erasure = tenantDeleting, d.Erasure.Name
 	a.putTenant(t)
 	return nil
 }
 
-// setErasure stores the progress of an erasure. When that of a whole tenant is done, it marks the tenant as deleted and
-// removes the tenant's earlier erasures, whose receipts list its sessions.
+// setErasure stores the progress of an erasure. That of a whole tenant removes the tenant's earlier erasures, which
+// list its sessions, before the members purge; when it is done, it marks the tenant as deleted.
 func (a *applier) setErasure(e *logpb.Erasure) error {
 	t := a.tenantRow(graph.Tenant(e.GetOfTenant()))
 	switch {
@@ -192,7 +198,7 @@ func (a *applier) setErasure(e *logpb.Erasure) error {
 	case t.GetState() >= tenantDeleting && e.Change == 0:
 		return beingDeleted(t)
 	}
-	if err := a.saveErasure(e); err != nil || !e.WholeTenant || e.Step != logpb.ErasureStep_ERASURE_STEP_DONE {
+	if err := a.saveErasure(e); err != nil || !e.WholeTenant || e.Step == logpb.ErasureStep_ERASURE_STEP_DELETING {
 		return err
 	}
 	all, err := a.batch.Erasures()
@@ -204,7 +210,9 @@ func (a *applier) setErasure(e *logpb.Erasure) error {
 			a.batch.RemoveErasure(other.Name)
 		}
 	}
-	a.putTenant(&logpb.Tenant{Id: t.Id, Name: t.Name, State: tenantDeleted, Created: t.Created, Erasure: t.Erasure})
+	if e.Step == logpb.ErasureStep_ERASURE_STEP_DONE {
+		a.putTenant(&logpb.Tenant{Id: t.Id, Name: t.Name, State: tenantDeleted, Created: t.Created, Erasure: t.Erasure})
+	}
 	return nil
 }
 
@@ -279,7 +287,8 @@ func startsArchival(c *logpb.Command) bool {
 func writesRecords(c *logpb.Command) bool {
 	switch c.Operation.(type) {
 	case *logpb.Command_DeleteSession, *logpb.Command_DeleteNode, *logpb.Command_DeleteEdge, *logpb.Command_CloseSession,
-		*logpb.Command_SetArchive, *logpb.Command_SetHold, *logpb.Command_Sweep, *logpb.Command_EraseTraces:
+		*logpb.Command_SetArchive, *logpb.Command_SetHold, *logpb.Command_Sweep, *logpb.Command_EraseTraces,
+		*logpb.Command_RevokeApiKey:
 		return false
 	}
 	return true
