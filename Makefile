@@ -47,7 +47,7 @@ FUZZARGS :=
 	check check-long lint check-format check-vet check-lint check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay datasets \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
-	bench bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-go
+	bench bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
 help: ## list the targets
 	@sed -n 's/^\([a-z][a-z0-9-]*\):[^#]*## /  make \1\t/p' $(MAKEFILE_LIST) | expand -t 28
@@ -189,6 +189,9 @@ bench-archives: build ## lose a node with many sessions, bring it back from a ba
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_SESSIONS=$(SESSIONS) MEMORY_GRAPH_SESSION_MB=1000 \
 		$(GO) test -count=1 -timeout 4h -v -run '^(TestManySessions|TestALargeSession)$$' ./jepsen/workflow
 
+bench-security: build ## compare AddPrompt throughput with and without TLS, keys and encryption at rest (about 2 minutes)
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench SecurityOverhead -benchtime 6x ./cmd/program
+
 bench-go: ## run the Go benchmarks, briefly
 	$(GO) test -run '^$$' -bench . -benchtime 200ms -benchmem $(UNIT_PACKAGES)
 
@@ -213,12 +216,12 @@ CELLS  = -binary $(BIN)/jepsen-server -dir $(BIN)/jepsen
 jepsen-server:
 	$(GO) build -ldflags '-s -w -X main.version=jepsen' -o $(BIN)/jepsen-server ./cmd/memory-graph
 
-jepsen: jepsen-server ## inject faults into clusters and check the clients' histories: eight cells, about 5 minutes and at most 9, as root (ARGS='-faults N3,all-killed')
-	$(JEPSEN) matrix $(CELLS) $(SHARED) -for 8m30s $(ARGS)
+jepsen: jepsen-server ## inject faults into clusters and check the clients' histories, with TLS, keys and encryption on: eight cells, about 5 minutes and at most 9, as root (ARGS='-faults N3,all-killed')
+	$(JEPSEN) matrix $(CELLS) $(SHARED) -secure -for 8m30s $(ARGS)
 # A cell mostly waits, so several share the machine, with a longer pause between calls.
 SHARED = -together 3 -pace 15ms
 
-jepsen-short: build ## two of those cells at once, about a minute; CI runs it
+jepsen-short: build ## two of those cells at once, in plaintext, about a minute; CI runs it
 	$(JEPSEN) matrix -binary $(BIN)/memory-graph -dir $(BIN)/jepsen $(SHARED) -faults leader-killed,leader-isolated $(ARGS)
 
 PASSES := 3

@@ -159,9 +159,9 @@ var layers = []layer{
 	{dir: "jepsen/check", dirs: []string{"jepsen/check", "jepsen/history"}, modules: []string{porcupine}, forbidden: impure},
 	// Simulated power loss. No server package may import it, which keeps FUSE out of the binary.
 	{dir: "jepsen/faultfs", modules: []string{goFuse}},
-	// It searches Pebble's tables for erased data.
-	{dir: "jepsen/remains", modules: []string{pebble}},
-	// The simulation runs clusters in one process, so it alone in jepsen imports the server's packages.
+	// It searches Pebble's tables for erased data, and decrypts them if necessary.
+	{dir: "jepsen/remains", dirs: []string{"fsm/store/keyring"}, modules: []string{pebble}},
+	// The simulation runs clusters in one process, so it alone in jepsen imports the server's layers.
 	{
 		dir: "jepsen/sim", dirs: []string{"jepsen", "cluster", "fsm", "rpc", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, raft, hclog},

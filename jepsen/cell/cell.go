@@ -56,6 +56,8 @@ type Config struct {
 	Hold time.Duration
 	// Nodes is how many there are; 0 leaves it to the fault.
 	Nodes int
+	// Secure runs nodes and clients with TLS, an API key and encryption at rest.
+	Secure bool
 	// Args are more arguments of every node.
 	Args []string
 	// Limits are those of the checkers.

@@ -36,7 +36,7 @@ func (s *Stage) ready(ctx context.Context, c Config, recorder *history.Recorder)
 	}
 	rig, err := faults.Start(ctx, faults.Config{
 		Binary: c.Binary, Dir: nodes, Disks: c.Disks, Seed: c.Seed, Needs: c.Fault.Needs, Size: c.Nodes, Hold: c.Hold,
-		Vault: c.Vault, Args: c.Args, History: recorder, Logf: c.Logf, Open: open,
+		Vault: c.Vault, Secure: c.Secure, Args: c.Args, History: recorder, Logf: c.Logf, Open: open,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("found a cluster: %w", err)

@@ -32,6 +32,8 @@ type Config struct {
 	Disk func(node int, folder string) (string, error)
 	// Skewed gives each node a wall clock that can be set (see ErrNoSkew).
 	Skewed bool
+	// Security turns on TLS, an API key and encryption at rest, for nodes, Dial and Command; nil for none.
+	Security *Security
 }
 
 // Cluster is a number of nodes that found a cluster when they are started for the first time.
@@ -69,7 +71,7 @@ func NewCluster(config Config) (*Cluster, error) {
 				return nil, fmt.Errorf("disk of a node: %w", err)
 			}
 		}
-		c.Nodes = append(c.Nodes, New(Options{Binary: config.Binary, DataDir: folder, Args: config.Args, member: m}))
+		c.Nodes = append(c.Nodes, New(Options{Binary: config.Binary, DataDir: folder, Args: config.Args, Security: config.Security, member: m}))
 	}
 	return c, nil
 }
@@ -244,7 +246,8 @@ func (c *Cluster) Addresses() []string {
 
 // Dial connects to an address of the API from the client's place, without any retry of the client library's own.
 func (c *Cluster) Dial(address string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
-	return Dial(address, append([]grpc.DialOption{grpc.WithContextDialer(c.config.Network.Dial)}, options...)...)
+	own := append(c.config.Security.dialOptions(), grpc.WithContextDialer(c.config.Network.Dial))
+	return Dial(address, append(own, options...)...)
 }
 
 // Logs are what the nodes printed, one after the other.

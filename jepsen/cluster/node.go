@@ -56,6 +56,8 @@ type Options struct {
 	InMemory bool
 	// Args are added to those of `memory-graph dev`.
 	Args []string
+	// Security turns on TLS, an API key and encryption at rest; nil for none.
+	Security *Security
 
 	// member is set for a node of a Cluster, which runs `memory-graph server`.
 	member *member
@@ -135,11 +137,12 @@ func (n *Node) Launch() error {
 
 // startLocked starts the process in the place of the node.
 func (n *Node) startLocked(cmd *exec.Cmd) (err error) {
+	cmd.Env = append(os.Environ(), n.options.Security.env()...)
 	m := n.options.member
 	if m == nil {
 		return cmd.Start()
 	}
-	cmd.Env = append(os.Environ(), m.env...)
+	cmd.Env = append(cmd.Env, m.env...)
 	if !m.skewed {
 		return m.network.Start(cmd, m.number)
 	}
@@ -341,10 +344,10 @@ func (n *Node) Logs() string {
 
 // Dial connects to the running node without any retry of the client library's own, so that each call is sent once.
 func (n *Node) Dial(options ...grpc.DialOption) (*grpc.ClientConn, error) {
-	return Dial(n.Address(), options...)
+	return Dial(n.Address(), append(n.options.Security.dialOptions(), options...)...)
 }
 
-// Dial connects to an address as Node.Dial does.
+// Dial connects to an address as Node.Dial does, in plaintext unless the options have credentials.
 func Dial(address string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	options = append([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),

@@ -29,6 +29,8 @@ type Security struct {
 	CertFile, KeyFile string
 	// APIKey has the role operator.
 	APIKey string
+	// EncryptionKey is the content of the key file.
+	EncryptionKey string
 
 	encryptionKeyFile string
 	roots             *x509.CertPool
@@ -54,14 +56,14 @@ func NewSecurity(dir string) (*Security, error) {
 	}
 	s := &Security{
 		CertFile: filepath.Join(dir, "tls.pem"), KeyFile: filepath.Join(dir, "tls.key"), APIKey: randomKey(),
-		encryptionKeyFile: filepath.Join(dir, "encryption.key"), roots: x509.NewCertPool(),
+		EncryptionKey: randomKey(), encryptionKeyFile: filepath.Join(dir, "encryption.key"), roots: x509.NewCertPool(),
 	}
 	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER})
 	s.roots.AppendCertsFromPEM(cert)
 	return s, errors.Join(
 		os.WriteFile(s.CertFile, cert, 0o600),
 		os.WriteFile(s.KeyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600),
-		os.WriteFile(s.encryptionKeyFile, []byte(randomKey()+"\n"), 0o600),
+		os.WriteFile(s.encryptionKeyFile, []byte(s.EncryptionKey+"\n"), 0o600),
 	)
 }
 

@@ -31,6 +31,7 @@ func (c *Cluster) Command(ctx context.Context, node *Node, args ...string) ([]by
 	ctx, cancel := context.WithTimeout(ctx, commandWithin)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.config.Binary, append(args, "--address", node.place().API)...)
+	cmd.Env = append(cmd.Environ(), c.config.Security.env()...)
 	bind(cmd)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs

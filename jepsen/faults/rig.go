@@ -54,6 +54,8 @@ type Config struct {
 	Hold time.Duration
 	// Vault says that there is a vault for archives beside the cluster. It fails and lies while the load works.
 	Vault bool
+	// Secure turns on TLS, an API key and encryption at rest. It does not apply to a Caller.
+	Secure bool
 	// Args are more arguments of every node.
 	Args []string
 	// Logf tells what happens; it may be nil.
@@ -67,6 +69,8 @@ type Rig struct {
 
 	config  Config
 	network cluster.Network
+	// security is nil unless the configuration is Secure.
+	security *cluster.Security
 	// writing leaves nodes alone that do not answer, as clients do that want to get on; reading asks them all the same.
 	writing, reading *client.Client
 	stop             func() error
@@ -107,6 +111,12 @@ func Start(ctx context.Context, config Config) (*Rig, error) {
 		config.Args = append(cluster.Compacting(), config.Args...)
 	}
 	r := &Rig{config: config, network: cluster.Loopback{}, disks: make(map[int]*faultfs.Disk), lost: make(map[way]int)}
+	if config.Secure {
+		var err error
+		if r.security, err = cluster.NewSecurity(config.Dir); err != nil {
+			return nil, err
+		}
+	}
 	if config.Needs.Has(Ways) {
 		network, err := cluster.NewNamespaces(config.Size)
 		if err != nil {
@@ -121,7 +131,7 @@ func Start(ctx context.Context, config Config) (*Rig, error) {
 	}
 	c, err := cluster.NewCluster(cluster.Config{
 		Binary: config.Binary, Dir: config.Dir, Size: config.Size, Network: r.network, Skewed: config.Needs.Has(Clocks), Disk: r.disk,
-		Args: append([]string{"--log-level", "info", "--disk-reserve", "16MiB"}, r.config.Args...),
+		Args: append([]string{"--log-level", "info", "--disk-reserve", "16MiB"}, r.config.Args...), Security: r.security,
 	})
 	if err != nil {
 		return nil, errors.Join(err, r.closeVault(), r.closeDisks(), r.network.Close())

@@ -111,8 +111,12 @@ func (r *Rig) Search(ctx context.Context, texts, sessions []string) (disks map[s
 			delete(disks["vault"], session)
 		}
 	}
+	key := ""
+	if r.security != nil {
+		key = r.security.EncryptionKey
+	}
 	for _, node := range r.Cluster.Nodes {
-		if disks[node.Name()], err = remains.Find(ctx, node.DataDir(), texts); err != nil {
+		if disks[node.Name()], err = remains.FindEncrypted(ctx, node.DataDir(), texts, key); err != nil {
 			return nil, fmt.Errorf("disk of %s: %w", node.Name(), err)
 		}
 	}

@@ -1,7 +1,7 @@
 // Package remains finds texts on disks: what is left there of what was erased.
 //
 // It sees what somebody sees who has the disk and the program: the bytes of every file, its name, and every row of every table of Pebble, also one that was deleted or written
-// over since. It does not see into what is encrypted. Whoever owns the files may go on meanwhile.
+// over since. It sees into an encrypted data directory if it is given the key, and never into archives. Whoever owns the files may go on meanwhile.
 package remains
 
 import (
@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
 // hole is a piece of a file that grows ahead of what is written to it: there is nothing to find in it.
@@ -28,6 +30,18 @@ const (
 
 // Find looks for texts in all files below a folder, and names the files that have them, by the text. A text has two bytes at least.
 func Find(ctx context.Context, folder string, texts []string) (files map[string][]string, err error) {
+	return FindEncrypted(ctx, folder, texts, "")
+}
+
+// FindEncrypted is like Find, but also searches store files and log entries that are encrypted at rest. keyFile is the
+// content of the server's key file, or empty.
+func FindEncrypted(ctx context.Context, folder string, texts []string, keyFile string) (files map[string][]string, err error) {
+	var keys *keyring.Keyring
+	if keyFile != "" {
+		if keys, err = keyring.Parse(keyFile); err != nil {
+			return nil, fmt.Errorf("encryption key: %w", err)
+		}
+	}
 	all, err := newIndex(texts)
 	if err != nil {
 		return nil, err
@@ -40,7 +54,7 @@ func Find(ctx context.Context, folder string, texts []string) (files map[string]
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		seen := search{texts: all, found: map[string]bool{}}
+		seen := search{texts: all, keys: keys, found: map[string]bool{}}
 		seen.in([]byte(path))
 		if err := seen.file(ctx, filepath.Join(folder, path)); err != nil {
 			return err
@@ -59,6 +73,7 @@ func Find(ctx context.Context, folder string, texts []string) (files map[string]
 // search is what was found of some texts in a file.
 type search struct {
 	texts *index
+	keys  *keyring.Keyring // nil for none
 	found map[string]bool
 }
 
@@ -86,6 +101,9 @@ func (s *search) file(ctx context.Context, path string) error {
 		}
 		if err != nil {
 			return err
+		}
+		if content, err = decrypt(content, s.keys); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
 		}
 		s.in(bytes.ReplaceAll(content, hole, nil))
 		if !strings.HasSuffix(path, tableSuffix) {

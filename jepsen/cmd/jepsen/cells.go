@@ -45,6 +45,7 @@ func newOptions(name string) *options {
 	o.flags.Uint64Var(&o.cell.Seed, "seed", 1, "")
 	o.flags.StringVar(&o.workloads, "workloads", "", "")
 	o.flags.StringVar(&o.ledger, "ledger", "", "")
+	o.flags.BoolVar(&o.cell.Secure, "secure", false, "")
 	o.flags.BoolVar(&o.verbose, "v", false, "")
 	return o
 }

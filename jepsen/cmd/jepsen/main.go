@@ -30,6 +30,7 @@ Flags of run, matrix, soak and seeded:
   -duration DURATION   how long a cluster is hurt, at least (35s; soak: 2m, then the next load works)
   -hold DURATION       how long a fault is in force at least (1s)
   -pace DURATION       the least time between two calls of a client; most workloads have two (5ms)
+  -secure              run nodes and clients with TLS, an API key and encryption at rest
   -seed N              decides on the load (1)
   -workloads A,B       some of them only
   -ledger FOLDER       enter the cells there, and make RESULTS.md beside it anew
