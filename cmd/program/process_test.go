@@ -56,6 +56,7 @@ func TestProcess(t *testing.T) {
 		{"bench starts a server", benchStartsAServer},
 		{"bench grows a server", benchGrows},
 		{"bench transfers a graph", benchTransfers},
+		{"the page about a secure cluster", secureACluster},
 		{"a cluster on this machine", clusterOnThisMachine},
 		{"a plugin in ten minutes", pluginInTenMinutes},
 		{"plugins of a cluster", pluginsOfACluster},
