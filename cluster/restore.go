@@ -41,6 +41,8 @@ type Restore struct {
 	// Fill loads the source's state into an empty store, and returns the highest revision that the source is known to
 	// have issued.
 	Fill func(*store.Store) (issued graph.Revision, err error)
+	// Amend may change the loaded state before it becomes that of the new cluster. It may be nil.
+	Amend func(*store.Store) error
 }
 
 // Restored is the result of a restore.
@@ -108,7 +110,12 @@ func (r Restore) rows(folder identity.Folder, meta identity.Meta) (done Restored
 		return done, err
 	}
 	done.Source = rows.System()
-	issued = max(issued, fsm.Revision(done.Source))
+	if r.Amend != nil {
+		if err := r.Amend(rows); err != nil {
+			return done, err
+		}
+	}
+	issued = max(issued, fsm.Revision(rows.System()))
 	if issued+2*RevisionLeap < issued {
 		return done, fmt.Errorf("revision %d of the source is too high to start a new cluster above it", issued)
 	}

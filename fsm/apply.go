@@ -109,7 +109,7 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 	change := a.newChange(c)
 	switch op := c.Operation.(type) {
 	case *logpb.Command_CreateSession:
-		return sessionResult(change.CreateSession(op.CreateSession.Session))
+		return createSession(change, op.CreateSession)
 	case *logpb.Command_CloseSession:
 		return sessionResult(change.CloseSession(op.CloseSession.SessionId))
 	case *logpb.Command_DeleteSession:
@@ -202,10 +202,16 @@ func setArchive(change *graph.Change, s *logpb.SetArchive) error {
 	return change.SetArchive(s.State)
 }
 
+func createSession(change *graph.Change, c *logpb.CreateSession) (Result, error) {
+	change.SubjectDigests = map[string][]byte{c.Session.GetId(): c.SubjectDigests}
+	return sessionResult(change.CreateSession(c.Session))
+}
+
 func applyImport(change *graph.Change, i *logpb.Import) (graph.Imported, error) {
 	if i.RestoredSession != "" {
 		return change.Restore(i)
 	}
+	change.SubjectDigests = i.SubjectDigests
 	return change.Import(i.Nodes, i.Edges)
 }
 

@@ -20,6 +20,8 @@ type Change struct {
 	Emit func(e *logpb.StoredEvent, session Position) uint32
 	// Forget redacts the detail of a record's creation event.
 	Forget func(created Revision, ordinal uint32)
+	// SubjectDigests has SessionRecord.SubjectDigests for the sessions that the command creates, by session id.
+	SubjectDigests map[string][]byte
 
 	// cachedSession and cachedSessionID cache the last session id looked up, because edges of one session are usually
 	// removed together.

@@ -116,7 +116,7 @@ func (c *Change) importSession(n *pb.Node) error {
 	if err := validateSessionID("node.session.id", s.Id); err != nil {
 		return err
 	}
-	state := SessionRecord{State: SessionActive, Updated: nanos(s.UpdatedAt)}
+	state := SessionRecord{State: SessionActive, Updated: nanos(s.UpdatedAt), SubjectDigests: string(c.SubjectDigests[s.Id])}
 	if !s.IsActive {
 		state.State = SessionClosed
 	}

@@ -25,7 +25,7 @@ func (c *Change) CreateSession(s *pb.Session) (*pb.Session, error) {
 	}
 	s.CreatedAt, s.UpdatedAt, s.IsActive = Timestamp(c.Instant), nil, false
 	rec := c.putSession(s)
-	state := SessionRecord{Position: rec.Position, State: SessionActive, Updated: c.Instant}
+	state := SessionRecord{Position: rec.Position, State: SessionActive, Updated: c.Instant, SubjectDigests: string(c.SubjectDigests[s.Id])}
 	c.Tx.PutSession(state)
 	return fill(s, state), nil
 }

@@ -67,6 +67,9 @@ type SessionRecord struct {
 	Updated int64
 	// Tail is the prompt that the next one follows, 0 when there is none.
 	Tail Position
+	// SubjectDigests holds keyed digests of the metadata entries that plugins changed or removed, so that the session
+	// can be found by the original values. The bytes are opaque here. It is empty for sessions from feature level 1.
+	SubjectDigests string
 }
 
 // Attribute is an indexed, exact property of a node.

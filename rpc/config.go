@@ -74,6 +74,9 @@ type Config struct {
 	// such as its vote, or nil. Only /ready reports it, for rolling restarts; calls are served meanwhile. The field is
 	// nil for a single node.
 	Awaits func() error
+	// AwaitErasureReplay holds calls on a restored cluster until the leader has applied the erasure receipts in the
+	// backup repository. Set it if there is such a repository.
+	AwaitErasureReplay bool
 	// NodeID is written into the backups of this node. History is its log, for BackupService.Follow; it may be nil.
 	NodeID  string
 	History History

@@ -1,12 +1,10 @@
 package rpc
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -29,7 +27,7 @@ type erasureService struct {
 const saltBytes = 16
 
 func (a *erasureService) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Erasure, error) {
-	id, asked, matches, err := subjectOf(req)
+	id, asked, err := subjectOf(req)
 	if err != nil {
 		return nil, err
 	}
@@ -38,116 +36,155 @@ func (a *erasureService) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.E
 		return nil, err
 	}
 	defer st.Close()
-	e := st.erasure(newID(), tenantOf(ctx))
-	e.Salt = make([]byte, saltBytes)
-	e.AllDeleted = req.GetDeletedBefore() && id == ""
-	err = st.choose(e, id, matches)
-	if errors.Is(err, graph.NotFound) && req.GetDeletedBefore() {
-		err = a.former(e, id)
+	p := st.newErasurePlan(newID(), tenantOf(ctx))
+	p.Salt = make([]byte, saltBytes)
+	_, _ = rand.Read(p.Salt) // crypto/rand never fails
+	p.Subject, p.AllDeleted = erasure.Subject(p.Salt, asked), req.GetDeletedBefore() && id == ""
+	if id == "" {
+		err = p.addSubject(st, req.GetMetadataKey(), req.GetMetadataValue())
+	} else if err = p.addSession(st, id); errors.Is(err, graph.NotFound) && req.GetDeletedBefore() {
+		err = a.addDeletedSession(p, id)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if len(e.Sessions) == 0 && !e.AllDeleted {
-		return nil, &graph.Error{Kind: graph.NotFound, Message: "no session has this metadata"}
+	// Nodes of the previous release show a draft as if it were the receipt, so it is stored for them only if it must be.
+	if st.System().FeatureLevel >= 2 || p.draft.Unmatched != nil {
+		p.draft.Store(p.Erasure)
 	}
-	_, _ = rand.Read(e.Salt) // crypto/rand never fails
-	e.Subject = erasure.Subject(e.Salt, asked)
-	if e, err = (Erasures{a.Server}).Save(ctx, e); err != nil {
+	e, err := Erasures{a.Server}.Save(ctx, p.Erasure)
+	if err != nil {
 		return nil, err
 	}
 	return erasureOf(e, nil), nil
 }
 
-// former is for a session that is no longer there, and of which an event still tells.
-func (a *erasureService) former(e *logpb.Erasure, id string) error {
-	at, err := a.machine.FormerPositions(graph.Tenant(e.OfTenant), map[string]bool{id: true})
-	if err == nil && at[id] == 0 {
-		err = &graph.Error{Kind: graph.NotFound, ResourceType: "session", ResourceName: id,
-			Message: fmt.Sprintf("no record or event refers to session %s; to purge all earlier deletions from disk, erase by subject", id)}
-	}
-	e.Sessions = []*logpb.ErasedSession{{Id: id, Position: uint64(at[id])}}
-	return err
-}
-
-// erasure is one that begins now.
-func (st *readState) erasure(name string, t graph.Tenant) *logpb.Erasure {
-	digest := fsm.Digest(st.System())
-	return &logpb.Erasure{
-		Name: name, OfTenant: uint32(t), Step: logpb.ErasureStep_ERASURE_STEP_DELETING, Started: time.Now().UnixNano(), DigestBefore: digest[:], BeganAt: uint64(st.revision),
-	}
-}
-
-// subjectOf says what was asked for, in one text, and which sessions that are: one of an id, or those that match.
-func subjectOf(req *pb.EraseRequest) (id, asked string, matches func(*pb.Session) bool, err error) {
+// subjectOf validates a request. It returns the session id, if there is one, and the text that the receipt has a hash of.
+func subjectOf(req *pb.EraseRequest) (id, asked string, err error) {
 	key, value := req.GetMetadataKey(), req.GetMetadataValue()
 	switch {
 	case req.GetSessionId() != "" && key+value != "":
-		return "", "", nil, graph.Invalidf("metadata_key", "must be empty with a session_id")
+		return "", "", graph.Invalidf("metadata_key", "must be empty with a session_id")
 	case req.GetSessionId() != "":
 		id, err := graph.CheckSessionID("session_id", req.GetSessionId())
-		return id, "session " + id, nil, err
+		return id, "session " + id, err
 	case key == "":
-		return "", "", nil, graph.Invalidf("session_id", "or metadata_key is required")
+		return "", "", graph.Invalidf("session_id", "or metadata_key is required")
+	case len(key) > graph.MaxMetadataKeyBytes:
+		return "", "", graph.Invalidf("metadata_key", "is %d bytes, at most %d", len(key), graph.MaxMetadataKeyBytes)
 	}
-	return "", subjectText(key, value), func(s *pb.Session) bool { return isAbout(s, key, value) }, nil
+	return "", subjectText(key, value), nil
 }
 
 func subjectText(key, value string) string { return "subject " + key + "=" + value }
 
-// isAbout says whether the metadata of a session have a value under a key.
-func isAbout(s *pb.Session, key, value string) bool {
-	had, ok := s.GetMetadata()[key]
-	return ok && had == value
+// An erasurePlan is a new erasure while its sessions are being selected.
+type erasurePlan struct {
+	*logpb.Erasure
+	draft erasure.Draft
 }
 
-// choose notes the sessions of an erasure, and refuses those under a legal hold.
-func (st *readState) choose(e *logpb.Erasure, id string, matches func(*pb.Session) bool) error {
-	if id != "" {
-		_, rec, err := sessionOf(st.view, id)
-		if err != nil {
-			return err
-		}
-		return st.take(e, rec.Position, id, false)
+// newErasurePlan returns the plan of an erasure that begins at this state.
+func (st *readState) newErasurePlan(name string, t graph.Tenant) *erasurePlan {
+	digest := fsm.Digest(st.System())
+	return &erasurePlan{Erasure: &logpb.Erasure{
+		Name: name, OfTenant: uint32(t), Step: logpb.ErasureStep_ERASURE_STEP_DELETING, Started: time.Now().UnixNano(),
+		DigestBefore: digest[:], BeganAt: uint64(st.revision),
+	}}
+}
+
+// addDeletedSession adds a session that no longer exists but that an event still refers to.
+func (a *erasureService) addDeletedSession(p *erasurePlan, id string) error {
+	at, err := a.machine.FormerPositions(graph.Tenant(p.OfTenant), map[string]bool{id: true})
+	if err == nil && at[id] == 0 {
+		err = &graph.Error{Kind: graph.NotFound, ResourceType: "session", ResourceName: id,
+			Message: fmt.Sprintf("no record or event refers to session %s; to purge all earlier deletions from disk, erase by subject", id)}
+	}
+	p.Sessions = []*logpb.ErasedSession{{Id: id, Position: uint64(at[id])}}
+	return err
+}
+
+func (p *erasurePlan) addSession(st *readState, id string) error {
+	_, rec, err := sessionOf(st.view, id)
+	if err != nil {
+		return err
+	}
+	return p.addRequested(st, rec.Position)
+}
+
+// addSubject adds the sessions that have a metadata entry, or had it before plugins ran.
+func (p *erasurePlan) addSubject(st *readState, key, value string) error {
+	subject, err := st.newSubjectMatcher(graph.Tenant(p.OfTenant), key, value)
+	if err != nil {
+		return err
 	}
 	for entry, err := range st.view.Walk(graph.Walk{Type: sessionType, OldestFirst: true}) {
 		if err != nil {
 			return err
 		}
-		s, err := st.sessionAt(entry.Position)
-		if err == nil && matches(s) {
-			err = st.take(e, entry.Position, s.Id, false)
+		matches, err := subject.matches(entry.Position)
+		if matches {
+			err = p.addRequested(st, entry.Position)
 		}
 		if err != nil {
 			return err
 		}
 	}
+	p.draft.MaskedSubject = erasure.Subject(p.Salt, subject.digest)
+	refusal := &graph.Error{Kind: graph.NotFound, Message: "no session has this metadata"}
+	if subject.unmatched > 0 {
+		p.draft.Unmatched = erasure.NewUnmatched(key, subject.unmatched)
+		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "no session matches, but "+p.draft.Unmatched.Warning
+	}
+	if len(p.Sessions) == 0 && !p.AllDeleted {
+		return refusal
+	}
 	return nil
 }
 
-// take notes a session. One under a legal hold is refused, but for an erasure that is made again: that waits for the end of the hold.
-func (st *readState) take(e *logpb.Erasure, at graph.Position, id string, again bool) error {
-	if len(e.Sessions) == graph.MaxErasedSessions {
+// addRequested is add for a caller's request, which a legal hold or too many sessions refuse.
+func (p *erasurePlan) addRequested(st *readState, at graph.Position) error {
+	if len(p.Sessions) == graph.MaxErasedSessions {
 		return &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("more than %d sessions have this metadata: erase some of them by id first", graph.MaxErasedSessions)}
 	}
 	a, err := st.view.Archive(at)
 	if err != nil {
 		return err
 	}
-	if h := a.GetHold(); h != nil && !again {
-		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonHeld, ResourceType: "session", ResourceName: id,
-			Message: fmt.Sprintf("session %s is under a legal hold (%s): nothing is erased", id, h.Reason)}
+	if h := a.GetHold(); h != nil {
+		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonHeld, ResourceType: "session", ResourceName: a.SessionId,
+			Message: fmt.Sprintf("session %s is under a legal hold (%s): nothing is erased", a.SessionId, h.Reason)}
+	}
+	return p.add(st, at)
+}
+
+// add adds the session at a position, with its counts.
+func (p *erasurePlan) add(st *readState, at graph.Position) error {
+	rec, _, err := st.view.NodeAt(at)
+	if err != nil {
+		return err
+	}
+	n, err := rec.Node()
+	if err != nil {
+		return err
+	}
+	a, err := st.view.Archive(at)
+	if err != nil {
+		return err
 	}
 	nodes, err := st.view.CountNodes(at, 0)
 	if err != nil {
 		return err
 	}
-	edges, err := st.Whole(graph.Tenant(e.OfTenant)).CountSessionEdges(at)
+	edges, err := st.Whole(graph.Tenant(p.OfTenant)).CountSessionEdges(at)
 	if isEvicted(a) {
 		nodes, edges = a.Nodes, a.Edges
 	}
-	e.Sessions = append(e.Sessions, &logpb.ErasedSession{Id: id, Position: uint64(at)})
-	e.Nodes, e.Edges = e.Nodes+nodes, e.Edges+edges
+	if created := uint64(rec.Created); !p.AllDeleted && (len(p.Sessions) == 0 || created < p.draft.FirstRevision) {
+		p.draft.FirstRevision = created
+	}
+	p.Sessions = append(p.Sessions, &logpb.ErasedSession{Id: n.Id, Position: uint64(at)})
+	p.Nodes, p.Edges = p.Nodes+nodes, p.Edges+edges
 	return err
 }
 
@@ -210,7 +247,10 @@ func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 	for _, m := range e.Members {
 		shown.Members = append(shown.Members, &pb.ErasureMember{NodeId: m.NodeId, PurgedAt: graph.Timestamp(m.Purged)})
 	}
-	if len(e.Receipt) > 0 && secret != nil {
+	if u := erasure.DraftOf(e).Unmatched; u != nil {
+		shown.UnmatchedKey, shown.SessionsUnmatched = u.Key, u.Sessions
+	}
+	if len(e.Signature) > 0 && secret != nil {
 		shown.Receipt = erasure.Sealed(e, secret)
 	}
 	return shown
@@ -228,15 +268,25 @@ func (s *Server) Erasures() Erasures { return Erasures{s} }
 func (e Erasures) Version() uint64 { return e.server.machine.Store().ErasuresVersion() }
 
 // All are the erasures that the graph remembers.
-func (e Erasures) All() ([]*logpb.Erasure, error) {
-	snap := e.server.machine.Store().Snapshot()
+func (e Erasures) All() ([]*logpb.Erasure, error) { return erasuresIn(e.server.machine.Store()) }
+
+func erasuresIn(s *store.Store) ([]*logpb.Erasure, error) {
+	snap := s.Snapshot()
 	defer snap.Close()
 	return snap.Erasures()
 }
 
+func setErasure(e *logpb.Erasure) *logpb.Command {
+	return &logpb.Command{Operation: &logpb.Command_SetErasure{SetErasure: &logpb.SetErasure{Erasure: e}}}
+}
+
+func deleteErased(s *logpb.ErasedSession) *logpb.Command {
+	return &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: s.Id, Position: s.Position}}}
+}
+
 // Save replaces the state of an erasure by a newer one.
 func (e Erasures) Save(ctx context.Context, next *logpb.Erasure) (*logpb.Erasure, error) {
-	if _, err := e.server.proposeInternal(ctx, 0, &logpb.Command{Operation: &logpb.Command_SetErasure{SetErasure: &logpb.SetErasure{Erasure: next}}}); err != nil {
+	if _, err := e.server.proposeInternal(ctx, 0, setErasure(next)); err != nil {
 		return nil, err
 	}
 	all, err := e.All()
@@ -246,126 +296,6 @@ func (e Erasures) Save(ctx context.Context, next *logpb.Erasure) (*logpb.Erasure
 		}
 	}
 	return nil, errors.Join(err, fmt.Errorf("erasure %s no longer exists", next.Name))
-}
-
-// Again begins erasures anew, unless the state knows them, for what they had erased and a backup has brought back: their sessions, and those of their subjects
-// that had been deleted before them and so are in no receipt. What was made after an erasure stays.
-func (e Erasures) Again(ctx context.Context, all []erasure.Receipt) error {
-	st, err := e.server.beginRead(ctx)
-	if err != nil {
-		return err
-	}
-	defer st.Close()
-	known, err := st.Erasures()
-	if err != nil {
-		return err
-	}
-	var open []*repetition
-	for _, r := range all {
-		if !slices.ContainsFunc(known, func(k *logpb.Erasure) bool { return k.Name == r.Erasure }) {
-			open = append(open, repetitionOf(r, st.erasure(r.Erasure, tenantOf(ctx))))
-		}
-	}
-	if len(open) == 0 {
-		return nil
-	}
-	problems, err := st.repeat(open)
-	if err != nil {
-		return err
-	}
-	if err := e.former(st, open); err != nil {
-		return err
-	}
-	for _, r := range open {
-		if len(r.state.Sessions) > 0 || r.AllDeleted {
-			_, err := e.Save(ctx, r.state)
-			problems = append(problems, err)
-		}
-	}
-	return errors.Join(problems...)
-}
-
-// former notes the sessions of repetitions that were deleted before the backup was taken, and of which its events tell.
-func (e Erasures) former(st *readState, open []*repetition) error {
-	gone := map[string]bool{}
-	for _, r := range open {
-		for id := range r.sessions {
-			_, there, err := st.view.NodeByID(id)
-			if err != nil {
-				return err
-			}
-			gone[id] = !there
-		}
-	}
-	at, err := e.server.machine.FormerPositions(graph.Tenant(open[0].state.OfTenant), gone)
-	for _, r := range open {
-		for _, id := range r.Sessions {
-			if at[id] != 0 {
-				r.state.Sessions = append(r.state.Sessions, &logpb.ErasedSession{Id: id, Position: uint64(at[id])})
-			}
-		}
-	}
-	return err
-}
-
-// repetition is an erasure that may have to be made again.
-type repetition struct {
-	erasure.Receipt
-	sessions map[string]bool
-	state    *logpb.Erasure
-}
-
-func repetitionOf(r erasure.Receipt, state *logpb.Erasure) *repetition {
-	state.Subject, state.Salt, state.BeganAt, state.AllDeleted = r.Subject, r.Salt, r.Began(), r.AllDeleted
-	again := &repetition{r, map[string]bool{}, state}
-	for _, id := range r.Sessions {
-		again.sessions[id] = true
-	}
-	return again
-}
-
-// has says that the erasure was of a session.
-func (r *repetition) has(s *pb.Session, created graph.Revision) bool {
-	if uint64(created) > r.Began() {
-		return false
-	}
-	if r.sessions[s.Id] {
-		return true
-	}
-	for key, value := range s.Metadata {
-		if bytes.Equal(r.Subject, erasure.Subject(r.Salt, subjectText(key, value))) {
-			return true
-		}
-	}
-	return false
-}
-
-// repeat notes the sessions of repetitions. A problem with one must not keep the others.
-func (st *readState) repeat(open []*repetition) (problems []error, err error) {
-	for entry, err := range st.view.Walk(graph.Walk{Type: sessionType, OldestFirst: true}) {
-		if err != nil {
-			return nil, err
-		}
-		rec, ok, err := st.view.NodeAt(entry.Position)
-		if err != nil {
-			return nil, err
-		}
-		if !ok {
-			continue
-		}
-		n, err := rec.Node()
-		if err != nil {
-			return nil, err
-		}
-		for _, r := range open {
-			if s := n.GetSession(); r.has(s, rec.Created) {
-				if err := st.take(r.state, entry.Position, s.Id, true); err != nil {
-					problems = append(problems, fmt.Errorf("erasure %s: %w", r.Erasure, err))
-				}
-			}
-		}
-	}
-	return problems, nil
 }
 
 // Delete deletes a session and its archives, as far as they are there.
@@ -392,7 +322,7 @@ func (e Erasures) Delete(ctx context.Context, of *logpb.Erasure, s *logpb.Erased
 		}
 		return (*archiver).DeleteSeen(ctx, a, nil)
 	case there:
-		_, err := e.server.proposeInternal(ctx, tenant, &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: s.Id, Position: s.Position}}})
+		_, err := e.server.proposeInternal(ctx, tenant, deleteErased(s))
 		return err
 	}
 	return nil
@@ -459,23 +389,7 @@ func orphaned(snap *store.Snapshot, t graph.Tenant) (bool, error) {
 
 // EraseTraces takes ids out of the events and outcomes that tell of the sessions of an erasure.
 func (e Erasures) EraseTraces(ctx context.Context, of *logpb.Erasure) error {
-	sessions := map[graph.Position]bool{}
-	for _, s := range of.Sessions {
-		sessions[graph.Position(s.Position)] = true
-	}
-	if of.AllDeleted {
-		sessions = nil
-	}
-	tenant := graph.Tenant(of.OfTenant)
-	for found, err := range e.server.machine.Traces(tenant, sessions) {
-		if err == nil {
-			_, err = e.server.proposeInternal(ctx, tenant, &logpb.Command{Operation: &logpb.Command_EraseTraces{EraseTraces: found}})
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return e.applier().eraseTraces(ctx, graph.Tenant(of.OfTenant), of)
 }
 
 // Now is where the state stands.

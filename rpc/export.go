@@ -39,9 +39,14 @@ func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStream
 		return stream.Send(r)
 	}
 	if len(ids) > 0 || req.GetUpdatedSince() != nil || req.GetMetadataKey() != "" {
-		if err := ex.choose(ids, func(at graph.Position) (bool, error) { return st.fits(at, req) }); err != nil {
+		subject, err := st.newSubjectMatcher(tenantOf(ctx), req.GetMetadataKey(), req.GetMetadataValue())
+		if err != nil {
 			return err
 		}
+		if err := ex.choose(ids, func(at graph.Position) (bool, error) { return st.fits(at, req, subject) }); err != nil {
+			return err
+		}
+		ex.unmatched = subject.unmatched
 	}
 	return ex.run()
 }
@@ -63,7 +68,7 @@ func exportSessions(given []string) ([]string, error) {
 }
 
 // fits says that a session is one of those that an export is for, whatever ids it names.
-func (st *readState) fits(at graph.Position, req *pb.ExportRequest) (bool, error) {
+func (st *readState) fits(at graph.Position, req *pb.ExportRequest, subject *subjectMatcher) (bool, error) {
 	if since := req.GetUpdatedSince(); since != nil {
 		s, ok, err := st.view.Session(at)
 		if err != nil || !ok || s.Updated < since.AsTime().UnixNano() {
@@ -73,8 +78,7 @@ func (st *readState) fits(at graph.Position, req *pb.ExportRequest) (bool, error
 	if req.GetMetadataKey() == "" {
 		return true, nil
 	}
-	s, err := st.sessionAt(at)
-	return isAbout(s, req.GetMetadataKey(), req.GetMetadataValue()), err
+	return subject.matches(at)
 }
 
 // An export walks one state.
@@ -93,6 +97,8 @@ type export struct {
 	leftOut int64
 	// archived counts sessions of which the graph has no more than themselves.
 	archived int64
+	// unmatched counts the sessions that were left out because their metadata is masked.
+	unmatched int64
 	// crossing says that there are edges between sessions, which come last.
 	crossing bool
 
@@ -188,7 +194,7 @@ func (ex *export) run() error {
 	if err != nil {
 		return err
 	}
-	ex.message.EdgesLeftOut, ex.message.SessionsArchived = ex.leftOut, ex.archived
+	ex.message.EdgesLeftOut, ex.message.SessionsArchived, ex.message.SessionsUnmatched = ex.leftOut, ex.archived, ex.unmatched
 	return ex.flush()
 }
 
@@ -399,6 +405,7 @@ func (ex *export) room(m proto.Message) error {
 // flush sends what was gathered. An export of nothing is one empty message: it still tells the revision.
 func (ex *export) flush() error {
 	full := &pb.ExportResponse{Nodes: ex.message.Nodes, Edges: ex.message.Edges, Revision: ex.revision, EdgesLeftOut: ex.message.EdgesLeftOut, SessionsArchived: ex.message.SessionsArchived}
+	full.SessionsUnmatched = ex.message.SessionsUnmatched
 	ex.message.Nodes, ex.message.Edges, ex.size = nil, nil, 0
 	return ex.send(full)
 }

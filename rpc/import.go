@@ -135,6 +135,9 @@ func (w *write) prepareImport(ctx context.Context, c *logpb.Command, verbatim bo
 			return func() (fsm.Result, error) { return w.proposeImport(ctx, c) }, nil
 		}
 	}
+	if err := w.addSubjectDigests(ctx, c, sentMetadata(c)); err != nil {
+		return nil, err
+	}
 	change, err := w.encode(ctx, c)
 	return func() (fsm.Result, error) { return w.proposeEncoded(ctx, c, change) }, err
 }

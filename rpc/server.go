@@ -73,6 +73,10 @@ type Server struct {
 	archiver atomic.Pointer[Archiver]
 	// tenants caches the rows of tenants, and holds their load on this node.
 	tenants *tenancy.Directory
+	// replaying serializes erasure replays, and replayed is true once calls need not wait for one.
+	replaying      sync.Mutex
+	replayed       atomic.Bool
+	erasureHistory erasureHistory
 
 	// stop is cancelled when shutdown begins, which ends streams. streams counts the goroutines of their handlers.
 	stop      context.Context
@@ -220,6 +224,9 @@ func (s *Server) serving() error {
 		return errStopping
 	}
 	err, now := s.log.Ready(), int64(time.Since(s.started))
+	if err == nil && s.erasureReplayPending() {
+		return errErasureReplay
+	}
 	if err == nil {
 		s.served.Store(true)
 		s.lostLeader.Store(0)

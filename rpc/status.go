@@ -157,6 +157,7 @@ func sentinelRows() []struct {
 		{admission.ErrTooManyCalls, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{admission.ErrTooManySnapshots, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{auth.ErrIssuerUnavailable, statusRow{codes.Unavailable, "OIDC_UNAVAILABLE", time.Second}, ""},
+		{errErasureReplay, statusRow{codes.Unavailable, "ERASURE_REPLAY", time.Second}, ""},
 		{errNoVault, statusRow{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
 		{errVault, statusRow{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
 		{errNoRegistry, statusRow{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},

@@ -69,12 +69,13 @@ func (w *write) computeFingerprint(ctx context.Context) error {
 	return nil
 }
 
-// awaitBootstrap waits until this node has applied the bootstrap command, which holds the cluster's id and key.
+// awaitBootstrap waits until this node has applied the bootstrap command, which holds the cluster's id and key. Every
+// read and write begins here, so on a restored cluster it also holds calls until known erasures are applied.
 func (s *Server) awaitBootstrap(ctx context.Context) error {
 	for {
 		changed := s.machine.Changed()
 		if s.machine.Store().System().ClusterID != "" {
-			return nil
+			return s.awaitErasureReplay(ctx)
 		}
 		select {
 		case <-changed:
@@ -137,8 +138,12 @@ func (w *write) propose(ctx context.Context, c *logpb.Command) (fsm.Result, erro
 	if err := w.server.awaitMinRevision(ctx); err != nil {
 		return fsm.Result{}, err
 	}
+	sent := sentMetadata(c)
 	records, err := w.server.runBeforeHooks(ctx, c)
 	if err != nil {
+		return fsm.Result{}, err
+	}
+	if err := w.addSubjectDigests(ctx, c, sent); err != nil {
 		return fsm.Result{}, err
 	}
 	if err := w.server.checkRetentionPolicy(ctx, c.GetCreateSession().GetSession().GetMetadata()); err != nil { // plugins may have changed them
@@ -184,7 +189,10 @@ func (w *write) encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
 
 // commit proposes the encoded command and waits until this node has applied it.
 func (w *write) commit(ctx context.Context, c *logpb.Command, encoded []byte) (result fsm.Result, err error) {
-	start := time.Now()
+	start, checkedAt := time.Now(), w.server.machine.Applied()
+	if stored, done, err := w.checkReferences(ctx, c); done {
+		return stored, err
+	}
 	w.server.metrics.Buffered(1)
 	defer w.server.metrics.Buffered(-1)
 	ctx, end := tracing.Span(ctx, "propose")
@@ -199,6 +207,8 @@ func (w *write) commit(ctx context.Context, c *logpb.Command, encoded []byte) (r
 	callOf(ctx).setRevision(result.Revision)
 	if result.Err == nil {
 		w.server.recordCommit(c, result, time.Since(start))
+	} else {
+		w.server.purgeLateWrite(ctx, c, checkedAt, result)
 	}
 	return result, result.Err
 }

@@ -65,7 +65,7 @@ func (r *Runner) isDuty(name string) bool {
 			return true
 		}
 	}
-	return false
+	return name == ErasureReplay
 }
 
 // DutyState is that of a duty. It stands behind all events that there will ever be: none is kept for it.

@@ -45,6 +45,8 @@ type Config struct {
 	// LeadingTerm is the term that this node leads in, 0 when it does not lead, and a channel that is closed when that changes.
 	LeadingTerm func() (term uint64, changed <-chan struct{})
 	Logger      hclog.Logger
+	// ReplayErasures does the work of [ErasureReplay]; may be nil.
+	ReplayErasures func(context.Context) error
 	// Delivered is told of each call of Deliver, from the goroutine of the job; may be nil.
 	Delivered func(job string, events int, took time.Duration, err error)
 }
@@ -111,12 +113,17 @@ func (r *Runner) lead(ctx context.Context, changed <-chan struct{}) {
 	leading, end := context.WithCancel(ctx)
 	r.warn()
 	var working sync.WaitGroup
-	for _, w := range r.workers {
-		working.Go(func() { w.work(leading) })
-	}
-	for _, duty := range r.config.Duties {
-		working.Go(func() { r.attend(leading, duty) })
-	}
+	working.Go(func() {
+		if r.replayErasures(leading); leading.Err() != nil {
+			return
+		}
+		for _, w := range r.workers {
+			working.Go(func() { w.work(leading) })
+		}
+		for _, duty := range r.config.Duties {
+			working.Go(func() { r.attend(leading, duty) })
+		}
+	})
 	select {
 	case <-changed:
 	case <-ctx.Done():

@@ -56,6 +56,9 @@ func (r *Runner) Status() ([]Status, error) {
 		all = append(all, s)
 	}
 	for _, state := range states {
+		if state.Name == ErasureReplay && state.Mode != logpb.JobMode_JOB_MODE_OFF {
+			all = append(all, Status{Name: state.Name, Mode: state.Mode, Configured: true, Duty: true})
+		}
 		if r.isDuty(state.Name) {
 			continue
 		}
@@ -84,6 +87,9 @@ func (r *Runner) Status() ([]Status, error) {
 // SetMode has a job or a duty go on, pause, or be off, from the next moment of its leader on. One that is off gives up what waits: it later goes on with what is new
 // then. With again a job begins anew with the oldest event that there is. Any node may ask for it that has applied what was committed.
 func (r *Runner) SetMode(ctx context.Context, name string, mode logpb.JobMode, again bool) error {
+	if err := checkReplayMode(name, mode); err != nil {
+		return err
+	}
 	for range maxTries {
 		err := r.setMode(ctx, name, mode, again)
 		if !errors.Is(err, graph.Stale) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
@@ -28,8 +29,9 @@ import (
 type restoreFlags struct {
 	follow, until, dataDir, node, format string
 	// from is the place that a leader took the backup to, empty for others.
-	from string
-	keys *keyring.Keyring
+	from     string
+	keys     *keyring.Keyring
+	receipts []string
 }
 
 func (p *program) newBackupRestoreCommand() *cobra.Command {
@@ -48,11 +50,15 @@ For s3://bucket/prefix or file:///path, the destinations of scheduled backups, t
 used; s3://bucket/prefix/FILE names a specific one. A backup in a bucket is first downloaded into the new
 directory, which needs space for it.
 
+A backup still holds the sessions that were erased after it was taken. The command erases them again from the
+receipts that --receipts names and those stored with the backup. Without any receipt it warns, and succeeds.
+
 Records, ids, timestamps, counters and idempotency records are those of the backup. The cluster id and the
 lineage (the cluster epoch) are new, and revisions start above all revisions of the source, so old page tokens
 and event ids fail with LINEAGE_CHANGED. A corrupt or incomplete backup is refused. If a restore is
 interrupted, no server starts on the directory, and running the command again starts over.`,
 		Example: `  memory-graph backup restore monday.mgb --data-dir ./restored
+  memory-graph backup restore monday.mgb --receipts ./receipts --data-dir ./restored
   memory-graph backup restore s3://bucket/prefix --data-dir ./restored
   memory-graph backup restore --follow ./backups --data-dir ./restored
   memory-graph backup restore --follow ./backups --until 2026-03-01T09:00:00Z --data-dir ./restored
@@ -90,6 +96,14 @@ interrupted, no server starts on the directory, and running the command again st
 	cmd.Flags().StringVar(&f.node, "node-id", "", "prefix of the node id: 1 to 63 of a-z, 0-9 and hyphens (default node)")
 	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	keys.add(cmd, "to decrypt the backups and encrypt the new directory")
+	cmd.Flags().StringArrayVar(&f.receipts, "receipts", nil, "erasure receipts to apply: a file, a directory, or the URL of scheduled backups; may be repeated")
+	_ = cmd.MarkFlagFilename("receipts")
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "receipt" { // as `erase` spells it
+			name = "receipts"
+		}
+		return pflag.NormalizedName(name)
+	})
 	_ = cmd.MarkFlagRequired("data-dir")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("follow")
@@ -156,6 +170,9 @@ type restoreResult struct {
 	BackupTo   string   `json:"backup_to,omitempty"`
 	Full       string   `json:"full"`
 	Increments []string `json:"increments"`
+	// Receipts counts the erasures that receipts were found for, and ErasedSessions the sessions removed from the backup.
+	Receipts       int `json:"receipts"`
+	ErasedSessions int `json:"erased_sessions"`
 }
 
 func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags, out *render.Printer) error {
@@ -164,6 +181,11 @@ func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags
 		name = "node"
 	}
 	r.Into = cluster.Restore{Folder: f.dataDir, Name: name, Version: version, Random: rand.Reader, Clock: p.now, Store: store.Options{CacheBytes: 64 << 20, Keys: f.keys}}
+	receipts, err := p.findReceipts(ctx, r, f.receipts)
+	if err != nil {
+		return err
+	}
+	r.Into.Amend = func(rows *store.Store) error { return receipts.apply(ctx, rows) }
 	r.Report = func(text string) { fmt.Fprintln(p.stderr, render.Sanitize(text)) }
 	var bar func(int64)
 	finish := func() {}
@@ -182,10 +204,11 @@ func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags
 		return err
 	}
 	result := resultOf(done)
-	result.BackupTo = f.from
 	if f.keys.Encrypts() {
 		result.Key = f.keys.Active().String()
 	}
+	result.BackupTo, result.Receipts, result.ErasedSessions = f.from, receipts.used, receipts.replay.Sessions
+	receipts.report()
 	return out.ShowValue(result, func() string { return restoredText(result) })
 }
 
@@ -205,12 +228,13 @@ func resultOf(done backups.Restored) restoreResult {
 }
 
 func restoredText(r restoreResult) string {
-	next, erasures := "memory-graph dev --data-dir "+render.QuoteValue(r.Folder), ""
+	next := "memory-graph dev --data-dir " + render.QuoteValue(r.Folder)
 	if r.Key != "" {
 		next += " --encryption-key-file FILE"
 	}
+	erasures := fmt.Sprintf("%d receipts applied, %d sessions erased again", r.Receipts, r.ErasedSessions)
 	if r.BackupTo != "" {
-		next, erasures = next+" --backup-to "+render.QuoteValue(r.BackupTo), "newer than the backup are applied again, provided that --backup-to is set"
+		next += " --backup-to " + render.QuoteValue(r.BackupTo)
 	}
 	return render.Fields("directory", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "encryption key", r.Key, "starts at", "revision "+strconv.FormatUint(r.Revision, 10),
 		"restored", fmt.Sprintf("revision %d at %s", r.Source.Revision, r.Source.Instant), "source cluster", r.Source.ClusterID, "digest", r.Source.Digest,

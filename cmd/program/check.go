@@ -44,7 +44,12 @@ Exit codes: 0 no findings, 1 findings, 2 nothing was checked (the directory is i
 directory, or needs an encryption key that was not given).`,
 		Example: `  memory-graph check --data-dir ./data
   memory-graph check --data-dir ./data --replay -o json`,
-		Args: cobra.NoArgs,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return nil
+			}
+			return fmt.Errorf("check takes no arguments; to check a data directory, run: memory-graph check --data-dir %s", render.QuoteValue(args[0]))
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if v := p.getenv("DB_PATH"); v != "" && !cmd.Flags().Changed("data-dir") {
 				if err := cmd.Flags().Set("data-dir", v); err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"time"
@@ -14,14 +15,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 )
 
 func (p *program) newEraseCommand() *cobra.Command {
-	return p.group("erase", "Permanently erase sessions, including from the disks of all members",
+	cmd := p.group("erase", "Permanently erase sessions, including from the disks of all members",
 		`  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json
   memory-graph erase subject user=ada@example.com --receipt receipt.json
   memory-graph erase verify receipt.json`,
@@ -31,6 +31,21 @@ func (p *program) newEraseCommand() *cobra.Command {
 		p.newEraseOneCommand("subject KEY=VALUE", "Erase all sessions with a metadata value",
 			"  memory-graph erase subject user=ada@example.com --receipt receipt.json", subjectRequest),
 		p.newEraseListCommand(), p.newEraseShowCommand(), p.newEraseVerifyCommand())
+	cmd.Args = suggestEraseCommand
+	cmd.FParseErrWhitelist.UnknownFlags = true // those of the command that was meant
+	return cmd
+}
+
+// suggestEraseCommand refuses `erase ID` and `erase KEY=VALUE` with the command that was meant. It does not run that
+// command, because an erasure cannot be undone.
+func suggestEraseCommand(cmd *cobra.Command, args []string) error {
+	switch {
+	case len(args) > 0 && strings.Contains(args[0], "="):
+		return fmt.Errorf("to erase the sessions of a subject, run: memory-graph erase subject %s", render.QuoteValue(args[0]))
+	case len(args) > 0 && len(args[0]) >= 8 && strings.Trim(args[0], "0123456789abcdefABCDEF-") == "":
+		return fmt.Errorf("to erase a session, run: memory-graph erase session %s", args[0])
+	}
+	return cobra.NoArgs(cmd, args)
 }
 
 func subjectRequest(what string) (*pb.EraseRequest, error) {
@@ -69,12 +84,13 @@ including members that are down now. If you interrupt it, the erasure continues 
 			}
 			req.DeletedBefore = deleted
 			e, err := c.erasures.Erase(ctx, req)
-			if status.Code(err) == codes.NotFound {
+			if status.Code(err) == codes.NotFound && reasonOf(status.Convert(err)) != "SUBJECT_MASKED" {
 				return fmt.Errorf("%w; use --deleted to purge previously deleted data from the disks", err)
 			}
 			if err != nil {
 				return err
 			}
+			c.warnUnmatched(e.GetUnmatchedKey(), e.GetSessionsUnmatched())
 			if wait {
 				fmt.Fprintf(c.stderr, "erasure %s of %d sessions has started; it continues even if this command is interrupted\n", e.GetErasureId(), e.GetSessions())
 				if e, err = c.awaitErasure(ctx, e.GetErasureId()); err != nil {
@@ -123,7 +139,8 @@ func erasureText(e *pb.Erasure) string {
 		members = append(members, m.GetNodeId()+" "+instantText(m.GetPurgedAt()))
 	}
 	return render.Fields("erasure", e.GetErasureId(), "state", e.GetState(), "sessions", whole(uint64(e.GetSessions())), "nodes", whole(uint64(e.GetNodes())), "edges", whole(uint64(e.GetEdges())),
-		"started", instantText(e.GetStartedAt()), "finished", instantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem())
+		"started", instantText(e.GetStartedAt()), "finished", instantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
+		"not erased", unmatchedText(e))
 }
 
 func (p *program) newEraseListCommand() *cobra.Command {
@@ -201,34 +218,65 @@ exists in the graph.`,
 			if subject != "" && !isSubject(r, subject) {
 				return fmt.Errorf("%s is a valid receipt, but not for %s", args[0], subject)
 			}
-			if err := c.verifySubject(ctx, r, subject); err != nil {
+			unmatched, err := c.verifySubject(ctx, r, subject)
+			if err != nil {
 				return err
 			}
 			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)), Nodes: r.Nodes, Edges: r.Edges}
+			if unmatched > 0 { // receipts of earlier releases do not report them
+				e.UnmatchedKey, _, _ = strings.Cut(subject, "=")
+				e.SessionsUnmatched = unmatched
+			} else if r.Unmatched != nil {
+				e.UnmatchedKey, e.SessionsUnmatched = r.Unmatched.Key, r.Unmatched.Sessions
+			}
+			c.warnUnmatched(e.UnmatchedKey, e.SessionsUnmatched)
 			return c.out.Show(e, func() string {
 				return render.Fields("receipt", "valid", "erasure", r.Erasure, "cluster", r.Cluster, "sessions", whole(uint64(len(r.Sessions))), "finished", r.Finished.Format(time.RFC3339),
-					"backups with the data", strings.Join(r.Backups, ", "))
+					"backups with the data", strings.Join(r.Backups, ", "), "not erased", unmatchedText(e))
 			})
 		},
 	})
 }
 
-// verifySubject looks for sessions of a subject that are older than its erasure: a backup has brought them back.
-func (c *call) verifySubject(ctx context.Context, r erasure.Receipt, subject string) error {
+// verifySubject fails if a session of the subject predates its erasure, as after a restore. It returns how many sessions
+// cannot be compared with the subject. Only an export matches the values that plugins have masked.
+func (c *call) verifySubject(ctx context.Context, r erasure.Receipt, subject string) (unmatched int64, err error) {
 	key, value, ok := strings.Cut(subject, "=")
-	for token := ""; ok; ok = token != "" {
-		page, err := c.graph.ListSessions(ctx, &pb.ListSessionsRequest{Limit: graph.MaxQueryLimit, PageToken: token})
-		if err != nil {
-			return err
-		}
-		for _, s := range page.GetSessions() {
-			if had, is := s.GetMetadata()[key]; is && had == value && s.GetCreatedAt().AsTime().Before(r.Started) {
-				return fmt.Errorf("session %s matches %s and predates the erasure, but still exists; if a backup was restored since, erase it again", s.GetId(), subject)
+	if !ok {
+		return 0, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := c.transfer.Export(ctx, &pb.ExportRequest{MetadataKey: key, MetadataValue: value, SelfContained: true})
+	for err == nil {
+		var m *pb.ExportResponse
+		m, err = stream.Recv()
+		unmatched += m.GetSessionsUnmatched()
+		for _, n := range m.GetNodes() {
+			if s := n.GetSession(); s != nil && s.GetCreatedAt().AsTime().Before(r.Started) {
+				return 0, fmt.Errorf("session %s matches %s and predates the erasure, but still exists; if a backup was restored since, erase it again", s.GetId(), subject)
 			}
 		}
-		token = page.GetNextPageToken()
 	}
-	return nil
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return unmatched, err
+}
+
+// warnUnmatched warns that some sessions could not be compared with a subject.
+func (c *call) warnUnmatched(key string, sessions int64) {
+	if sessions > 0 {
+		fmt.Fprintln(c.stderr, render.Sanitize("warning: "+erasure.NewUnmatched(key, sessions).Warning))
+	}
+}
+
+// unmatchedText is the table field for the sessions that an erasure could not compare with its subject.
+func unmatchedText(e *pb.Erasure) string {
+	if e.GetSessionsUnmatched() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("sessions with a masked value for the key %q: %d", e.GetUnmatchedKey(), e.GetSessionsUnmatched())
 }
 
 func isSubject(r erasure.Receipt, subject string) bool {

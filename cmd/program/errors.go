@@ -117,6 +117,10 @@ func reasonAdvice(reason string) string {
 		return "this node must be rebuilt (docs/CHECK.md); use another node with --address"
 	case "CLUSTER_MISMATCH":
 		return "restore a backup on one node only, and let the others join it (docs/BACKUP.md)"
+	case "ERASURE_REPLAY":
+		return "try again later, or serve without those receipts: memory-graph cluster jobs off erasure-replay (docs/BACKUP.md)"
+	case "SUBJECT_MASKED":
+		return "list the sessions with: memory-graph session list; erase one with: memory-graph erase session SESSION"
 	case "NODE_REMOVED":
 		return "use another node with --address; this one can be stopped"
 	case "PLUGIN_MISSING", "PLUGIN_NOT_STARTED":

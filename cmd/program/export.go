@@ -159,6 +159,7 @@ func (c *call) exportTo(ctx context.Context, req *pb.ExportRequest, w io.Writer)
 		if m.EdgesLeftOut > 0 {
 			fmt.Fprintf(c.stderr, "omitted: %d edges to nodes outside the export\n", m.EdgesLeftOut)
 		}
+		c.warnUnmatched(req.MetadataKey, m.SessionsUnmatched)
 		if m.SessionsArchived > 0 {
 			fmt.Fprintf(c.stderr, "omitted: the contents of %d archived sessions; restore one with `memory-graph archive restore SESSION`\n", m.SessionsArchived)
 		}

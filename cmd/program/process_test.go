@@ -53,6 +53,7 @@ func TestProcess(t *testing.T) {
 		{"exports make the same graph", exportsMakeTheSameGraph},
 		{"backups make a new cluster", backupsMakeANewCluster},
 		{"a leader takes backups", leaderTakesBackups},
+		{"a restored server erases first", restoredServerErasesFirst},
 		{"bench starts a server", benchStartsAServer},
 		{"bench grows a server", benchGrows},
 		{"bench transfers a graph", benchTransfers},

@@ -116,6 +116,7 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		}
 		return l.placed(key, s.Position, encodeState(graph.SessionRecord{
 			Position: graph.Position(s.Position), State: graph.SessionState(s.State), Updated: s.Updated, Tail: graph.Position(s.Tail),
+			SubjectDigests: string(s.SubjectDigests),
 		}))
 	case *logpb.StateRecord_Counter:
 		return l.counter(r.Counter)

@@ -278,6 +278,7 @@ func (w *recordWalk) session(t graph.Tenant, key, value []byte) error {
 	}
 	w.record.Record = &logpb.StateRecord_Session{Session: &logpb.StateSession{
 		Tenant: uint32(t), Position: position, State: uint32(r.State), Updated: r.Updated, Tail: uint64(r.Tail),
+		SubjectDigests: []byte(r.SubjectDigests),
 	}}
 	return w.fn(&w.record)
 }

@@ -201,13 +201,17 @@ func decodeEdge(b []byte, at graph.Position) (graph.EdgeRecord, error) {
 	return r, nil
 }
 
-// encodeState: format, state, updated, tail.
+// encodeState: format, state, updated, tail, and from feature level 2 the subject digests, if there are any.
 func encodeState(r graph.SessionRecord) []byte { return appendState(make([]byte, 0, 24), r) }
 
 func appendState(b []byte, r graph.SessionRecord) []byte {
 	b = append(b, rowFormat, byte(r.State))
 	b = binary.AppendVarint(b, r.Updated)
-	return binary.AppendUvarint(b, uint64(r.Tail))
+	b = binary.AppendUvarint(b, uint64(r.Tail))
+	if r.SubjectDigests == "" {
+		return b
+	}
+	return append(binary.AppendUvarint(b, uint64(len(r.SubjectDigests))), r.SubjectDigests...)
 }
 
 func decodeState(b []byte, at graph.Position) (graph.SessionRecord, error) {
@@ -218,6 +222,11 @@ func decodeState(b []byte, at graph.Position) (graph.SessionRecord, error) {
 		r.State = graph.SessionState(state[0])
 	}
 	r.Updated, r.Tail = p.varint(), p.position()
+	if len(p.b) > 0 {
+		if r.SubjectDigests = string(p.bytes()); r.SubjectDigests == "" {
+			p.fail("empty subject digests")
+		}
+	}
 	p.end()
 	if p.err != nil {
 		return graph.SessionRecord{}, p.err

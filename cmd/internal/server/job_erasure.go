@@ -3,9 +3,16 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
@@ -14,23 +21,95 @@ import (
 // runErasure advances pending erasures until ctx is done, which is when this node stops leading or the job is paused.
 func (j *leaderJobs) runErasure(ctx context.Context) { j.eraser.Run(ctx) }
 
-// erasureBackups adapts the backup repository to the erasure worker.
-type erasureBackups struct{ *depot.Depot }
+// replayErasures applies the receipts in the backup repository to a restored graph, once per process. Scheduled backups
+// call it too, because the cluster may have started without the repository at first.
+func (j *leaderJobs) replayErasures(ctx context.Context) error {
+	if j.replayed.Load() {
+		return nil
+	}
+	if err := j.eraser.Replay(ctx); err != nil {
+		return fmt.Errorf("apply the erasures that the restored backup predates: %w", err)
+	}
+	j.replayed.Store(true)
+	return nil
+}
 
-// Backups lists the stored backups.
+// afterErasureReplay delays onReady until the node serves calls.
+func (j *leaderJobs) afterErasureReplay(onReady func(context.Context, Endpoints) error) func(context.Context, Endpoints) error {
+	return func(ctx context.Context, at Endpoints) error {
+		if j.backups.depot != nil {
+			j.AwaitErasureReplay(ctx)
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return onReady(ctx, at)
+	}
+}
+
+// erasureBackups adapts the backup repository to the erasure worker.
+type erasureBackups struct {
+	*depot.Depot
+	rows *store.Store
+}
+
+// Backups lists the stored backups, except those of unrelated clusters.
 func (b erasureBackups) Backups(ctx context.Context) (backups []erasure.Backup, err error) {
 	all, err := b.List(ctx)
+	sys := b.rows.System()
+	related := map[string]bool{fmt.Sprintf("%08x", sys.Lineage): true}
 	for _, one := range all {
-		backups = append(backups, erasure.Backup{Name: one.Name, Lineage: one.Lineage, Revision: one.Revision})
+		if _, known := related[one.Lineage]; !known {
+			related[one.Lineage] = b.mayBeRelated(ctx, one, sys)
+		}
+		if related[one.Lineage] {
+			backups = append(backups, erasure.Backup{Name: one.Name, Lineage: one.Lineage, Revision: one.Revision})
+		}
 	}
 	return backups, err
+}
+
+// mayBeRelated reports whether a backup of another lineage can share data with this cluster through a restore. It is
+// true for a backup that cannot be read.
+func (b erasureBackups) mayBeRelated(ctx context.Context, other depot.Backup, sys store.System) bool {
+	if sys.Base == 0 && other.Revision < fsm.RevisionLeap { // neither cluster was ever restored
+		return false
+	}
+	in, err := b.Read(ctx, other.Name)
+	if err != nil {
+		return true
+	}
+	defer func() { _ = in.Close() }() // only read from
+	r, err := backup.NewReader(in)
+	if err != nil {
+		return true
+	}
+	defer r.Close()
+	same, err := r.HasSecret(sys.Key[:])
+	return same || err != nil
+}
+
+// forgetInRegistry asks the registry to delete a session. While the registry job is off, a failure does not block the
+// erasure: the receipt lists the registry as still to be erased.
+func (j *leaderJobs) forgetInRegistry(ctx context.Context, sessionID string) (deleted bool, err error) {
+	deleted, err = j.registry.ForgetSession(ctx, sessionID)
+	if err == nil || ctx.Err() != nil {
+		return deleted, err
+	}
+	all, statusErr := j.Status()
+	if slices.ContainsFunc(all, func(s jobs.Status) bool { return s.Name == registryJob && s.Mode == logpb.JobMode_JOB_MODE_OFF }) {
+		return false, nil
+	}
+	// The advice comes first, because a long problem is truncated.
+	return false, fmt.Errorf("not confirmed (repair the registry, or finish without it: `memory-graph cluster jobs off %s`): %w",
+		registryJob, errors.Join(err, statusErr))
 }
 
 // erasureListeners returns the external systems that have received data about sessions.
 func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
 	if j.registry != nil {
 		all = append(all, erasure.Listener{
-			Name: registryJob, Settle: func() { j.Settle(registryJob) }, Forget: j.registry.ForgetSession,
+			Name: registryJob, Settle: func() { j.Settle(registryJob) }, Forget: j.forgetInRegistry,
 		})
 	}
 	if j.observatory != nil {

@@ -43,6 +43,8 @@ type leaderJobs struct {
 	sessions archival.Sessions
 	eraser   *erasure.Worker
 	backups  backupJob
+	// replayed is true once this process has applied the erasure receipts in the backup repository.
+	replayed atomic.Bool
 
 	opening sync.Once
 	node    *cluster.Node
@@ -70,7 +72,7 @@ func (j *leaderJobs) prepare() (err error) {
 // open creates the job runner of node. Only the first call has an effect. No job runs before start.
 func (j *leaderJobs) open(node *cluster.Node) {
 	j.opening.Do(func() {
-		j.node, j.backups.node = node, node
+		j.node, j.backups.node, j.backups.replayErasures = node, node, j.replayErasures
 		var all []jobs.Job
 		if j.registry != nil {
 			all = append(all, newRegistryJob(node, j.registry, j.logger))
@@ -87,7 +89,8 @@ func (j *leaderJobs) open(node *cluster.Node) {
 				{Name: "backups", Run: j.backups.run},
 				{Name: jobs.ArchiveDeletion},
 			},
-			Delivered: func(job string, events int, took time.Duration, err error) { j.metrics.JobRan(job, events, took, err) },
+			ReplayErasures: j.replayErasures,
+			Delivered:      func(job string, events int, took time.Duration, err error) { j.metrics.JobRan(job, events, took, err) },
 		})
 	})
 }
@@ -114,7 +117,7 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 		return err
 	}
 	if j.backups.depot != nil {
-		j.eraser.Depot = erasureBackups{j.backups.depot}
+		j.eraser.Depot = erasureBackups{j.backups.depot, j.node.Machine().Store()}
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	j.cancel = stop

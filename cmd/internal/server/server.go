@@ -142,6 +142,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	defer transferLeadership(node, logger, failed)
 
 	at := Endpoints{API: ports.api.Addr(), Metrics: ports.metrics.Addr(), PeerFields: peers.readyFields()}
+	opts.OnReady = jobs.afterErasureReplay(opts.OnReady)
 	return serveUntilStopped(ctx, node, at, opts)
 }
 
@@ -170,6 +171,7 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	api.NodeID, api.History = node.Identity().NodeID, node
 	api.Plugins, api.Fleet = plugins.host, plugins.fleet
 	api.Registry = jobs.registryService()
+	api.AwaitErasureReplay = c.Backups.To != ""
 	return api
 }
 

@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/ed25519"
 	"crypto/hmac"
@@ -24,6 +25,11 @@ type Receipt struct {
 	// Subject is SHA-256 of salt and of what was asked for, see [Subject].
 	Subject []byte `json:"subject_sha256"`
 	Salt    []byte `json:"salt"`
+	// MaskedSubject is SHA-256 of salt and of the subject's keyed digest. A restored cluster finds by it the sessions
+	// whose metadata a plugin changed.
+	MaskedSubject []byte `json:"masked_subject_sha256,omitempty"`
+	// Unmatched is set if some sessions could not be compared with the subject, and were not erased.
+	Unmatched *Unmatched `json:"unmatched,omitempty"`
 	// AllDeleted says that everything was erased that had been deleted before, whosever it was.
 	AllDeleted bool `json:"all_deleted,omitempty"`
 	// Sessions are the ids of those that were erased, with so many nodes and edges.
@@ -36,7 +42,7 @@ type Receipt struct {
 	DigestBefore []byte    `json:"digest_before"`
 	DigestAfter  []byte    `json:"digest_after"`
 	Members      []Purged  `json:"members"`
-	// Backups are those of the schedule that were taken before the sessions were deleted, and may still have them. Others the cluster does not know.
+	// Backups are those of the schedule that were taken while the sessions existed. Others the cluster does not know.
 	Backups []string `json:"backups_that_still_have_it"`
 	// Elsewhere is who was told of the sessions and cannot be told to forget them: a registry, the observatory.
 	Elsewhere []string `json:"to_be_erased_elsewhere"`
@@ -86,6 +92,10 @@ func Open(text []byte) (Receipt, Signed, error) {
 	var r Receipt
 	if err := json.Unmarshal(text, &s); err != nil {
 		return r, s, fmt.Errorf("%w: %w", ErrReceipt, err)
+	}
+	var compact bytes.Buffer // a JSON formatter may have indented the file
+	if json.Compact(&compact, s.Receipt) == nil {
+		s.Receipt = compact.Bytes()
 	}
 	if len(s.PublicKey) != ed25519.PublicKeySize || !ed25519.Verify(s.PublicKey, s.Receipt, s.Signature) {
 		return r, s, fmt.Errorf("%w: its signature is invalid", ErrReceipt)

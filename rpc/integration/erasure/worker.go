@@ -40,7 +40,7 @@ type Graph interface {
 	Gone(ctx context.Context, e *logpb.Erasure) (bool, error)
 	// EraseTraces takes ids out of the events and outcomes that tell of the sessions.
 	EraseTraces(ctx context.Context, e *logpb.Erasure) error
-	// Again begins erasures anew for those of their sessions that are there, unless the state knows them.
+	// Again replays erasures on a restored graph: it removes their sessions and records them for the worker to finish.
 	Again(ctx context.Context, all []Receipt) error
 	// Now is where the state stands.
 	Now() State
@@ -129,7 +129,7 @@ func (w *Worker) Run(ctx context.Context) {
 	repeat := time.Now()
 	for {
 		if w.Depot != nil && !w.repeated && !time.Now().Before(repeat) {
-			err := w.repeat(ctx)
+			err := w.Replay(ctx)
 			w.repeated, repeat = err == nil, time.Now().Add(repeatPause)
 			if err != nil && ctx.Err() == nil {
 				w.Logger.Warn("data that was erased before this graph was restored may be present again", "retry_in", repeatPause, "error", err)
@@ -178,10 +178,11 @@ const stuckPauses = 10
 // repeatPause is when it is looked again for what was erased before, after an error.
 const repeatPause = time.Minute
 
-// repeat begins anew what was erased after the backup was taken that this graph comes from.
-func (w *Worker) repeat(ctx context.Context) error {
+// Replay applies the erasures in the backup repository to a graph that was restored from a backup taken before them.
+// It does nothing on other graphs, and may be called while Run is running.
+func (w *Worker) Replay(ctx context.Context) error {
 	now := w.Graph.Now()
-	if now.Before == 0 {
+	if now.Before == 0 || w.Depot == nil {
 		return nil
 	}
 	texts, err := w.Depot.Receipts(ctx)
@@ -191,13 +192,14 @@ func (w *Worker) repeat(ctx context.Context) error {
 	var before []Receipt
 	for _, text := range texts {
 		r, signed, err := Open(text)
-		if err != nil || !bytes.Equal(signed.PublicKey, PublicKey(now.Secret)) || r.Began() >= now.Before {
+		if err != nil {
+			w.Logger.Warn("ignoring an unreadable erasure receipt in the backup repository; its sessions may be present again", "error", err)
+			continue
+		}
+		if !bytes.Equal(signed.PublicKey, PublicKey(now.Secret)) || r.Began() >= now.Before {
 			continue // of another cluster, or of another graph that was restored from the same backup, to try something
 		}
 		before = append(before, r)
-	}
-	if len(before) == 0 {
-		return nil
 	}
 	return w.Graph.Again(ctx, before)
 }
@@ -207,7 +209,7 @@ func (w *Worker) advance(ctx context.Context, e *logpb.Erasure) (stuck bool) {
 	e = proto.CloneOf(e)
 	was, problem := e.Problem, ""
 	err := w.work(ctx, &e)
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || errors.Is(err, errChanged) {
 		return false
 	}
 	if err != nil {
@@ -231,6 +233,24 @@ func (w *Worker) advance(ctx context.Context, e *logpb.Erasure) (stuck bool) {
 // errWaits says that something goes on and is looked at later. It is no problem.
 var errWaits = errors.New("waits")
 
+// errChanged means that another node changed the record first, to extend the purge. The next pass starts from that.
+var errChanged = errors.New("changed concurrently")
+
+// changedSince reports whether the stored record of an erasure is newer than e.
+func (w *Worker) changedSince(e *logpb.Erasure) bool {
+	all, err := w.Graph.All()
+	return err == nil && slices.ContainsFunc(all, func(now *logpb.Erasure) bool { return now.Name == e.Name && now.Change != e.Change })
+}
+
+// fileName is the name of an erasure in the backup repository. A replay must not replace the original receipt, which
+// may list sessions that only other backups contain.
+func fileName(e *logpb.Erasure, now State) string {
+	if e.BeganAt < now.Before {
+		return e.Name + "-" + now.Lineage
+	}
+	return e.Name
+}
+
 func (w *Worker) work(ctx context.Context, e **logpb.Erasure) error {
 	for (*e).Step != done {
 		step := w.delete
@@ -245,6 +265,9 @@ func (w *Worker) work(ctx context.Context, e **logpb.Erasure) error {
 			return err
 		}
 		saved, err := w.Graph.Save(ctx, next)
+		if err != nil && w.changedSince(*e) {
+			return errChanged
+		}
 		if err != nil {
 			return err
 		}
@@ -262,9 +285,9 @@ func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 		text, err := json.Marshal(receiptOf(e, w.Graph.Now()))
 		if err == nil {
 			next.Receipt, next.Signature = text, ed25519.Sign(Key(w.Graph.Now().Secret), text)
-			err = w.Depot.PutReceipt(ctx, e.Name, Sealed(next, w.Graph.Now().Secret))
+			err = w.Depot.PutReceipt(ctx, fileName(e, w.Graph.Now()), Sealed(next, w.Graph.Now().Secret))
 		}
-		next.Receipt, next.Signature = nil, nil
+		next.Receipt, next.Signature = e.Receipt, nil
 		return next, err
 	}
 	var problems []error
@@ -362,11 +385,14 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 		r.Members = append(r.Members, Purged{m.NodeId, time.Unix(0, m.Purged).UTC()})
 	}
 	var err error
-	if r.Backups, err = w.backups(ctx, now, now.Revision-now.Index+e.Index); err != nil {
+	if r.Backups, err = w.backups(ctx, DraftOf(e), now.Lineage, now.Revision-now.Index+e.Index); err != nil {
 		return nil, fmt.Errorf("list the backups that still hold the data: %w", err)
 	}
 	if r.Elsewhere, err = w.tell(ctx, r.Sessions, e.AllDeleted); err != nil {
 		return nil, err
+	}
+	if DraftOf(e).ArchivesUnknown && !slices.Contains(r.Elsewhere, "vault") {
+		r.Elsewhere = append(r.Elsewhere, "vault")
 	}
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -374,20 +400,20 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	}
 	next.Receipt, next.Signature = text, ed25519.Sign(Key(now.Secret), text)
 	if w.Depot != nil {
-		err = w.Depot.PutReceipt(ctx, e.Name, Sealed(next, now.Secret))
+		err = w.Depot.PutReceipt(ctx, fileName(e, now), Sealed(next, now.Secret))
 	}
 	return next, err
 }
 
-// backups names those that were taken before the graph had reached a revision, and those of other lineages.
-func (w *Worker) backups(ctx context.Context, now State, revision uint64) ([]string, error) {
+// backups returns the names of the backups that can hold the erased data, which was gone by the revision deleted.
+func (w *Worker) backups(ctx context.Context, d Draft, lineage string, deleted uint64) ([]string, error) {
 	names := []string{}
 	if w.Depot == nil {
 		return names, nil
 	}
 	all, err := w.Depot.Backups(ctx)
 	for _, b := range all {
-		if b.Lineage != now.Lineage || b.Revision < revision {
+		if d.mayBeIn(b, lineage, deleted) {
 			names = append(names, b.Name)
 		}
 	}
@@ -422,6 +448,8 @@ func receiptOf(e *logpb.Erasure, now State) Receipt {
 		Version: receiptVersion, Erasure: e.Name, Cluster: now.Cluster, Lineage: now.Lineage, Revision: now.Revision, BeganAt: e.BeganAt, AllDeleted: e.AllDeleted, Subject: e.Subject, Salt: e.Salt, Nodes: e.Nodes, Edges: e.Edges,
 		Started: time.Unix(0, e.Started).UTC(), DigestBefore: e.DigestBefore, Backups: []string{}, Elsewhere: []string{},
 	}
+	draft := DraftOf(e)
+	r.MaskedSubject, r.Unmatched = draft.MaskedSubject, draft.Unmatched
 	for _, s := range e.Sessions {
 		r.Sessions = append(r.Sessions, s.Id)
 	}

@@ -26,7 +26,8 @@ const (
 
 type EraseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// This one session. Else all whose metadata have the key with the value, archived ones too, at most 10,000.
+	// This one session. Else all whose metadata have the key with the value, archived ones too, at most 10,000. The
+	// value may be the stored one, or the one that the caller sent before a plugin changed it.
 	SessionId     string `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	MetadataKey   string `protobuf:"bytes,2,opt,name=metadata_key,json=metadataKey,proto3" json:"metadata_key,omitempty"`
 	MetadataValue string `protobuf:"bytes,3,opt,name=metadata_value,json=metadataValue,proto3" json:"metadata_value,omitempty"`
@@ -315,9 +316,13 @@ type Erasure struct {
 	// Why it goes no further, for people; it is tried again. Empty when nothing is wrong.
 	Problem string `protobuf:"bytes,9,opt,name=problem,proto3" json:"problem,omitempty"`
 	// The signed receipt, JSON, once it is done.
-	Receipt       []byte `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Receipt []byte `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	// How many sessions were not erased because their value for the metadata key `unmatched_key` is masked and cannot be
+	// compared. Some may belong to the subject.
+	SessionsUnmatched int64  `protobuf:"varint,11,opt,name=sessions_unmatched,json=sessionsUnmatched,proto3" json:"sessions_unmatched,omitempty"`
+	UnmatchedKey      string `protobuf:"bytes,12,opt,name=unmatched_key,json=unmatchedKey,proto3" json:"unmatched_key,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Erasure) Reset() {
@@ -420,6 +425,20 @@ func (x *Erasure) GetReceipt() []byte {
 	return nil
 }
 
+func (x *Erasure) GetSessionsUnmatched() int64 {
+	if x != nil {
+		return x.SessionsUnmatched
+	}
+	return 0
+}
+
+func (x *Erasure) GetUnmatchedKey() string {
+	if x != nil {
+		return x.UnmatchedKey
+	}
+	return ""
+}
+
 // ErasureMember is a member that has dropped the bytes.
 type ErasureMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -493,7 +512,7 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"ErasureKey\x12,\n" +
 	"\x12ed25519_public_key\x18\x01 \x01(\fR\x10ed25519PublicKey\"P\n" +
 	"\x14ListErasuresResponse\x128\n" +
-	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xf0\x02\n" +
+	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xc4\x03\n" +
 	"\aErasure\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x14\n" +
@@ -508,7 +527,9 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\amembers\x18\b \x03(\v2\".llm.memory.graph.v1.ErasureMemberR\amembers\x12\x18\n" +
 	"\aproblem\x18\t \x01(\tR\aproblem\x12\x18\n" +
 	"\areceipt\x18\n" +
-	" \x01(\fR\areceipt\"a\n" +
+	" \x01(\fR\areceipt\x12-\n" +
+	"\x12sessions_unmatched\x18\v \x01(\x03R\x11sessionsUnmatched\x12#\n" +
+	"\runmatched_key\x18\f \x01(\tR\funmatchedKey\"a\n" +
 	"\rErasureMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x127\n" +
 	"\tpurged_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bpurgedAt2\xd6\x02\n" +

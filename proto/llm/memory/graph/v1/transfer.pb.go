@@ -268,8 +268,11 @@ type ExportResponse struct {
 	EdgesLeftOut int64 `protobuf:"varint,4,opt,name=edges_left_out,json=edgesLeftOut,proto3" json:"edges_left_out,omitempty"`
 	// In the last message: how many of the sessions are in the archive. The export has them without what belongs to them.
 	SessionsArchived int64 `protobuf:"varint,5,opt,name=sessions_archived,json=sessionsArchived,proto3" json:"sessions_archived,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// In the last message of an export by metadata_key: how many sessions were left out because their value for that key
+	// is masked and cannot be compared. Some may belong to the subject.
+	SessionsUnmatched int64 `protobuf:"varint,6,opt,name=sessions_unmatched,json=sessionsUnmatched,proto3" json:"sessions_unmatched,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ExportResponse) Reset() {
@@ -337,6 +340,13 @@ func (x *ExportResponse) GetSessionsArchived() int64 {
 	return 0
 }
 
+func (x *ExportResponse) GetSessionsUnmatched() int64 {
+	if x != nil {
+		return x.SessionsUnmatched
+	}
+	return 0
+}
+
 var File_llm_memory_graph_v1_transfer_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
@@ -359,13 +369,14 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\rupdated_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fupdatedSince\x12%\n" +
 	"\x0eself_contained\x18\x03 \x01(\bR\rselfContained\x12!\n" +
 	"\fmetadata_key\x18\x04 \x01(\tR\vmetadataKey\x12%\n" +
-	"\x0emetadata_value\x18\x05 \x01(\tR\rmetadataValue\"\xe1\x01\n" +
+	"\x0emetadata_value\x18\x05 \x01(\tR\rmetadataValue\"\x90\x02\n" +
 	"\x0eExportResponse\x12/\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.NodeR\x05nodes\x12/\n" +
 	"\x05edges\x18\x02 \x03(\v2\x19.llm.memory.graph.v1.EdgeR\x05edges\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12$\n" +
 	"\x0eedges_left_out\x18\x04 \x01(\x03R\fedgesLeftOut\x12+\n" +
-	"\x11sessions_archived\x18\x05 \x01(\x03R\x10sessionsArchived2\xc0\x01\n" +
+	"\x11sessions_archived\x18\x05 \x01(\x03R\x10sessionsArchived\x12-\n" +
+	"\x12sessions_unmatched\x18\x06 \x01(\x03R\x11sessionsUnmatched2\xc0\x01\n" +
 	"\x14GraphTransferService\x12S\n" +
 	"\x06Import\x12\".llm.memory.graph.v1.ImportRequest\x1a#.llm.memory.graph.v1.ImportResponse(\x01\x12S\n" +
 	"\x06Export\x12\".llm.memory.graph.v1.ExportRequest\x1a#.llm.memory.graph.v1.ExportResponse0\x01BVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"

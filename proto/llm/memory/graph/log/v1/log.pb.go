@@ -940,10 +940,12 @@ func (x *Bootstrap) GetFeatureLevel() uint32 {
 
 // CreateSession: the session with its id; times are stamped by apply.
 type CreateSession struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       *v1.Session            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Session *v1.Session            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	// Keyed digests of the metadata entries that plugins changed or removed. Opaque to apply. Feature level 2.
+	SubjectDigests []byte `protobuf:"bytes,34,opt,name=subject_digests,json=subjectDigests,proto3" json:"subject_digests,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CreateSession) Reset() {
@@ -979,6 +981,13 @@ func (*CreateSession) Descriptor() ([]byte, []int) {
 func (x *CreateSession) GetSession() *v1.Session {
 	if x != nil {
 		return x.Session
+	}
+	return nil
+}
+
+func (x *CreateSession) GetSubjectDigests() []byte {
+	if x != nil {
+		return x.SubjectDigests
 	}
 	return nil
 }
@@ -1470,9 +1479,11 @@ type Import struct {
 	// Only edges that a restore before has left out are taken: the session has the others, or they were deleted since.
 	LeftOut bool `protobuf:"varint,4,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	// With restored_session: the `changed` of the state that is restored from. Another one is refused, for the archival has gone on.
-	Changed       int64 `protobuf:"varint,5,opt,name=changed,proto3" json:"changed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Changed int64 `protobuf:"varint,5,opt,name=changed,proto3" json:"changed,omitempty"`
+	// CreateSession.subject_digests for the sessions that this command creates, by session id. Feature level 2.
+	SubjectDigests map[string][]byte `protobuf:"bytes,34,rep,name=subject_digests,json=subjectDigests,proto3" json:"subject_digests,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Import) Reset() {
@@ -1538,6 +1549,13 @@ func (x *Import) GetChanged() int64 {
 		return x.Changed
 	}
 	return 0
+}
+
+func (x *Import) GetSubjectDigests() map[string][]byte {
+	if x != nil {
+		return x.SubjectDigests
+	}
+	return nil
 }
 
 // Sweep removes up to `limit` rows of the oldest hidden session or node.
@@ -2836,7 +2854,8 @@ type Erasure struct {
 	DigestAfter  []byte `protobuf:"bytes,14,opt,name=digest_after,json=digestAfter,proto3" json:"digest_after,omitempty"`
 	// Why it goes no further, for people.
 	Problem string `protobuf:"bytes,15,opt,name=problem,proto3" json:"problem,omitempty"`
-	// JSON, and its Ed25519 signature by the key of the cluster, from DONE on.
+	// JSON, and its Ed25519 signature by the key of the cluster, from DONE on. Before that, `receipt` is empty or holds an
+	// unsigned draft: the facts for the receipt that cannot be derived once the sessions are gone.
 	Receipt   []byte `protobuf:"bytes,16,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	Signature []byte `protobuf:"bytes,17,opt,name=signature,proto3" json:"signature,omitempty"`
 	// The number of the command that made the state what it is, as counted by the graph.
@@ -3756,9 +3775,10 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\rR\alineage\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12#\n" +
-	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\"G\n" +
+	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\"p\n" +
 	"\rCreateSession\x126\n" +
-	"\asession\x18\x01 \x01(\v2\x1c.llm.memory.graph.v1.SessionR\asession\"\xc1\x01\n" +
+	"\asession\x18\x01 \x01(\v2\x1c.llm.memory.graph.v1.SessionR\asession\x12'\n" +
+	"\x0fsubject_digests\x18\" \x01(\fR\x0esubjectDigests\"\xc1\x01\n" +
 	"\x0fAnnotateSession\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12R\n" +
@@ -3797,13 +3817,17 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"templateId\x12+\n" +
 	"\x11template_revision\x18\x02 \x01(\x04R\x10templateRevision\x121\n" +
 	"\x06prompt\x18\x03 \x01(\v2\x19.llm.memory.graph.v1.NodeR\x06prompt\x12+\n" +
-	"\x11variable_bindings\x18\x04 \x01(\tR\x10variableBindings\"\xca\x01\n" +
+	"\x11variable_bindings\x18\x04 \x01(\tR\x10variableBindings\"\xeb\x02\n" +
 	"\x06Import\x12/\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.NodeR\x05nodes\x12/\n" +
 	"\x05edges\x18\x02 \x03(\v2\x19.llm.memory.graph.v1.EdgeR\x05edges\x12)\n" +
 	"\x10restored_session\x18\x03 \x01(\tR\x0frestoredSession\x12\x19\n" +
 	"\bleft_out\x18\x04 \x01(\bR\aleftOut\x12\x18\n" +
-	"\achanged\x18\x05 \x01(\x03R\achanged\"\x1d\n" +
+	"\achanged\x18\x05 \x01(\x03R\achanged\x12\\\n" +
+	"\x0fsubject_digests\x18\" \x03(\v23.llm.memory.graph.log.v1.Import.SubjectDigestsEntryR\x0esubjectDigests\x1aA\n" +
+	"\x13SubjectDigestsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x1d\n" +
 	"\x05Sweep\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\"I\n" +
 	"\n" +
@@ -4026,7 +4050,7 @@ func file_llm_memory_graph_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_llm_memory_graph_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_llm_memory_graph_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(JobMode)(0),              // 0: llm.memory.graph.log.v1.JobMode
 	(ArchiveStep)(0),          // 1: llm.memory.graph.log.v1.ArchiveStep
@@ -4074,18 +4098,19 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*Outcome)(nil),           // 43: llm.memory.graph.log.v1.Outcome
 	(*ImportCounts)(nil),      // 44: llm.memory.graph.log.v1.ImportCounts
 	nil,                       // 45: llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	nil,                       // 46: llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	(*CreateTenant)(nil),      // 47: llm.memory.graph.log.v1.CreateTenant
-	(*UpdateTenant)(nil),      // 48: llm.memory.graph.log.v1.UpdateTenant
-	(*CreateAPIKey)(nil),      // 49: llm.memory.graph.log.v1.CreateAPIKey
-	(*RevokeAPIKey)(nil),      // 50: llm.memory.graph.log.v1.RevokeAPIKey
-	(*v1.Session)(nil),        // 51: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 52: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 53: llm.memory.graph.v1.Edge
-	(v1.EventType)(0),         // 54: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 55: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 56: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 57: llm.memory.graph.v1.TokenUsage
+	nil,                       // 46: llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	nil,                       // 47: llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	(*CreateTenant)(nil),      // 48: llm.memory.graph.log.v1.CreateTenant
+	(*UpdateTenant)(nil),      // 49: llm.memory.graph.log.v1.UpdateTenant
+	(*CreateAPIKey)(nil),      // 50: llm.memory.graph.log.v1.CreateAPIKey
+	(*RevokeAPIKey)(nil),      // 51: llm.memory.graph.log.v1.RevokeAPIKey
+	(*v1.Session)(nil),        // 52: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 53: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 54: llm.memory.graph.v1.Edge
+	(v1.EventType)(0),         // 55: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 56: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 57: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 58: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
@@ -4113,48 +4138,49 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	34, // 22: llm.memory.graph.log.v1.Command.set_erasure:type_name -> llm.memory.graph.log.v1.SetErasure
 	35, // 23: llm.memory.graph.log.v1.Command.erase_traces:type_name -> llm.memory.graph.log.v1.EraseTraces
 	8,  // 24: llm.memory.graph.log.v1.Command.annotate_session:type_name -> llm.memory.graph.log.v1.AnnotateSession
-	47, // 25: llm.memory.graph.log.v1.Command.create_tenant:type_name -> llm.memory.graph.log.v1.CreateTenant
-	48, // 26: llm.memory.graph.log.v1.Command.update_tenant:type_name -> llm.memory.graph.log.v1.UpdateTenant
+	48, // 25: llm.memory.graph.log.v1.Command.create_tenant:type_name -> llm.memory.graph.log.v1.CreateTenant
+	49, // 26: llm.memory.graph.log.v1.Command.update_tenant:type_name -> llm.memory.graph.log.v1.UpdateTenant
 	38, // 27: llm.memory.graph.log.v1.Command.delete_tenant:type_name -> llm.memory.graph.log.v1.DeleteTenant
-	49, // 28: llm.memory.graph.log.v1.Command.create_api_key:type_name -> llm.memory.graph.log.v1.CreateAPIKey
-	50, // 29: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
-	51, // 30: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	50, // 28: llm.memory.graph.log.v1.Command.create_api_key:type_name -> llm.memory.graph.log.v1.CreateAPIKey
+	51, // 29: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
+	52, // 30: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
 	45, // 31: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
 	33, // 32: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	52, // 33: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	52, // 34: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	53, // 35: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	52, // 36: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	52, // 37: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	53, // 38: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	23, // 39: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
-	25, // 40: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
-	0,  // 41: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
-	27, // 42: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
-	33, // 43: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	1,  // 44: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	51, // 45: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
-	29, // 46: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
-	28, // 47: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
-	33, // 48: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	37, // 49: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	36, // 50: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
-	2,  // 51: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
-	39, // 52: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
-	40, // 53: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
-	37, // 54: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	54, // 55: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	55, // 56: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	56, // 57: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	42, // 58: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	57, // 59: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	46, // 60: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	44, // 61: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	53, // 33: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	53, // 34: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	54, // 35: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	53, // 36: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	53, // 37: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	54, // 38: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	46, // 39: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	23, // 40: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
+	25, // 41: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
+	0,  // 42: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
+	27, // 43: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
+	33, // 44: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	1,  // 45: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
+	52, // 46: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	29, // 47: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
+	28, // 48: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
+	33, // 49: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	37, // 50: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	36, // 51: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
+	2,  // 52: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
+	39, // 53: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
+	40, // 54: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
+	37, // 55: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	55, // 56: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	56, // 57: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	57, // 58: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	42, // 59: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	58, // 60: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	47, // 61: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	44, // 62: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -4202,7 +4228,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_log_proto_rawDesc), len(file_llm_memory_graph_log_v1_log_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

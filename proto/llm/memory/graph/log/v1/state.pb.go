@@ -1161,9 +1161,11 @@ type StateSession struct {
 	// Unix nanoseconds.
 	Updated int64 `protobuf:"varint,4,opt,name=updated,proto3" json:"updated,omitempty"`
 	// Position of the last prompt, 0 for none.
-	Tail          uint64 `protobuf:"varint,5,opt,name=tail,proto3" json:"tail,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Tail uint64 `protobuf:"varint,5,opt,name=tail,proto3" json:"tail,omitempty"`
+	// As in CreateSession.
+	SubjectDigests []byte `protobuf:"bytes,34,opt,name=subject_digests,json=subjectDigests,proto3" json:"subject_digests,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StateSession) Reset() {
@@ -1229,6 +1231,13 @@ func (x *StateSession) GetTail() uint64 {
 		return x.Tail
 	}
 	return 0
+}
+
+func (x *StateSession) GetSubjectDigests() []byte {
+	if x != nil {
+		return x.SubjectDigests
+	}
+	return nil
 }
 
 // StateCounter is a counter that is not 0.
@@ -1766,13 +1775,14 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"to_session\x18\t \x01(\x04R\ttoSession\x12\x12\n" +
 	"\x04edge\x18\n" +
-	" \x01(\fR\x04edge\"\x86\x01\n" +
+	" \x01(\fR\x04edge\"\xaf\x01\n" +
 	"\fStateSession\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\rR\x05state\x12\x18\n" +
 	"\aupdated\x18\x04 \x01(\x03R\aupdated\x12\x12\n" +
-	"\x04tail\x18\x05 \x01(\x04R\x04tail\"\xf3\x02\n" +
+	"\x04tail\x18\x05 \x01(\x04R\x04tail\x12'\n" +
+	"\x0fsubject_digests\x18\" \x01(\fR\x0esubjectDigests\"\xf3\x02\n" +
 	"\fStateCounter\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12>\n" +
 	"\x04kind\x18\x02 \x01(\x0e2*.llm.memory.graph.log.v1.StateCounter.KindR\x04kind\x12\x12\n" +

@@ -1,0 +1,148 @@
+package program
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/remains"
+)
+
+const (
+	erasedUser = "user=dave@example.com"
+	erasedText = "zebra-canary"
+)
+
+// createErasable creates a session of erasedUser with erasedText, and returns its id.
+func createErasable(t *testing.T, address string) string {
+	t.Helper()
+	var session struct{ ID string }
+	if err := json.Unmarshal([]byte(mustAt(t, address, "session", "create", "--metadata", erasedUser, "-o", "json")), &session); err != nil {
+		t.Fatal(err)
+	}
+	mustAt(t, address, "node", "add-prompt", "--session", session.ID, "--content", erasedText)
+	return session.ID
+}
+
+func filesWithErasedText(t *testing.T, dir string) []string {
+	t.Helper()
+	found, err := remains.Find(t.Context(), dir, []string{erasedText})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found[erasedText]
+}
+
+func TestAMaskedSubjectStaysErasedOnDiskAndAfterARestore(t *testing.T) {
+	data, saved, receipts := t.TempDir(), filepath.Join(t.TempDir(), "a.mgb"), t.TempDir()
+	receipt := filepath.Join(receipts, "receipt.json")
+	s := startDevWith(t, nil, "--data-dir", data, "--grpc-port", "0", "--metrics-port", "0")
+	s.must(t, "session", "create", "--metadata", "user=[mail]")
+	s.must(t, "plugin", "enable", "pii_redactor")
+	id := createErasable(t, s.api)
+	s.must(t, "backup", "create", "-o", saved)
+	for _, args := range [][]string{
+		{"export", "--subject", erasedUser}, {"erase", "subject", erasedUser, "--receipt", receipt}, {"erase", "verify", receipt, "--subject", erasedUser},
+	} {
+		if r := execute(t, "", append(args, "--address", s.api)...); r.code != exitOK || !strings.Contains(r.err, "warning: 1 session") || !strings.Contains(r.err, `key "user"`) {
+			t.Fatalf("%q: %+v", args, r)
+		}
+	}
+	if r := execute(t, "", "node", "add-prompt", "--session", id, "--content", erasedText, "--address", s.api); r.code != exitFailed {
+		t.Errorf("a write to the erased session: %+v", r)
+	}
+	s.stop(t)
+	if files := filesWithErasedText(t, data); len(files) > 0 {
+		t.Errorf("the text is in %q", files)
+	}
+	restoreWithReceipts(t, saved, receipt)
+}
+
+// restoreWithReceipts restores a backup that holds erasedText with each form of --receipts.
+func restoreWithReceipts(t *testing.T, saved, receipt string) {
+	text, err := os.ReadFile(receipt)
+	if err != nil {
+		t.Fatal(err)
+	}
+	indented := bytes.NewBufferString("\ufeff")
+	if err := json.Indent(indented, text, "", "  "); err != nil {
+		t.Fatal(err)
+	}
+	write := func(text []byte) string {
+		name := filepath.Join(t.TempDir(), "r.json")
+		if err := os.WriteFile(name, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	for name, test := range map[string]struct {
+		args   []string
+		code   int
+		stderr string
+		holds  bool
+	}{
+		"none":        {nil, exitOK, "restore again with --receipts", true},
+		"directory":   {[]string{"--receipts", filepath.Dir(receipt)}, exitOK, "", false},
+		"reformatted": {[]string{"--receipt", write(indented.Bytes())}, exitOK, "", false},
+		"forged":      {[]string{"--receipts", write(bytes.Replace(text, []byte(`"nodes":2`), []byte(`"nodes":3`), 1))}, exitFailed, "signature is invalid", false},
+		"foreign":     {[]string{"--receipts", filepath.Join("testdata", "receipt-fab1516.json")}, exitFailed, "signed by a different cluster", false},
+		"missing":     {[]string{"--receipts", receipt + ".gone"}, exitFailed, "--receipts", false},
+	} {
+		dir := t.TempDir()
+		r := execute(t, "", append([]string{"backup", "restore", saved, "--data-dir", dir}, test.args...)...)
+		if r.code != test.code || !strings.Contains(r.err, test.stderr) || test.stderr == "" && r.err != "" {
+			t.Errorf("%s: %+v", name, r)
+		}
+		if files := filesWithErasedText(t, dir); len(files) > 0 != test.holds {
+			t.Errorf("%s: the text is in %q", name, files)
+		}
+	}
+}
+
+func TestAnErasureFinishesWithoutARegistryThatCannotConfirm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
+	registry := httptest.NewServer(http.NotFoundHandler())
+	defer registry.Close()
+	s := startDevWith(t, map[string]string{"REGISTRY_URL": registry.URL, config.RegistryKeyVariable: keyForTests},
+		"--data-dir", t.TempDir(), "--grpc-port", "0", "--metrics-port", "0")
+	var e struct {
+		ID string `json:"erasure_id"`
+	}
+	if err := json.Unmarshal([]byte(s.must(t, "erase", "session", createErasable(t, s.api), "--wait=false", "-o", "json")), &e); err != nil {
+		t.Fatal(err)
+	}
+	shows := func(text string) func() bool {
+		return func() bool { return strings.Contains(s.must(t, "erase", "show", e.ID), text) }
+	}
+	eventually(t, "the erasure names the way out", shows("memory-graph cluster jobs off registry"), s)
+	if !shows("health check failed")() {
+		t.Error("the erasure does not name the cause")
+	}
+	s.must(t, "cluster", "jobs", "off", "registry")
+	eventually(t, "the erasure is done", shows("finished"), s)
+	if receipt := s.must(t, "erase", "show", e.ID, "--receipt"); !strings.Contains(receipt, `"to_be_erased_elsewhere":["registry"]`) {
+		t.Errorf("the receipt is %s", receipt)
+	}
+}
+
+func TestAMissingSubcommandOrFlagIsSuggested(t *testing.T) {
+	for args, want := range map[string]string{
+		"erase 0190f3c2-7e1a-7c3b-9d4e-5f6071829304":                  "memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
+		"erase 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt r.json": "memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
+		"erase user=ada": "memory-graph erase subject ",
+		"erase sesion":   "unknown command",
+		"check ./data":   "memory-graph check --data-dir ./data",
+	} {
+		if r := execute(t, "", strings.Fields(args)...); r.code != exitUsage || !strings.Contains(r.err, want) {
+			t.Errorf("%s: %+v", args, r)
+		}
+	}
+}

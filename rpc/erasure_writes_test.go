@@ -1,0 +1,178 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/testing/protocmp"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const lateText = "late-canary"
+
+// lastEntryWith returns the index of the last log entry that contains a text, or 0.
+func (f *forgetful) lastEntryWith(text string) (index uint64) {
+	f.log.set(func() {
+		for _, e := range f.log.entries {
+			if bytes.Contains(e.Data, []byte(text)) {
+				index = e.Index
+			}
+		}
+	})
+	return index
+}
+
+// writesTo returns every kind of write that carries text into a session.
+func (f *forgetful) writesTo(session string) map[string]func() error {
+	question := f.prompt(session, "question")
+	answer, agent := f.response(question.Id, "answer"), f.agent("ada")
+	template := must[*pb.TemplateNode](f.t)(f.CreateTemplate(f.ctx(), &pb.CreateTemplateRequest{Template: &pb.TemplateNode{
+		Name: "echo-" + session, TemplateText: "{{text}}", Variables: []*pb.VariableSpec{{Name: "text"}},
+	}}))
+	prompt := func(id string) *pb.Node {
+		return &pb.Node{Id: id, NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: session, Content: lateText}}}
+	}
+	edge := &pb.Edge{Id: "e-" + session, FromNodeId: question.Id, ToNodeId: agent.Id, Type: pb.EdgeType_EDGE_TYPE_HANDLED_BY, Properties: map[string]string{"note": lateText}}
+	errOf := func(_ any, err error) error { return err }
+	return map[string]func() error{
+		"prompt": func() error {
+			return errOf(f.AddPrompt(f.ctx("idempotency-key", "k"), &pb.AddPromptRequest{SessionId: session, Content: lateText}))
+		},
+		"response": func() error {
+			return errOf(f.AddResponse(f.ctx(), &pb.AddResponseRequest{PromptId: question.Id, Content: lateText, TokenUsage: answer.TokenUsage}))
+		},
+		"tool": func() error {
+			return errOf(f.AddToolInvocation(f.ctx(), &pb.AddToolInvocationRequest{ToolInvocation: &pb.ToolInvocationNode{ResponseId: answer.Id, ToolName: lateText}}))
+		},
+		"batch": func() error {
+			return errOf(f.BatchCreateNodes(f.ctx(), &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{prompt("")}}))
+		},
+		"update": func() error { return errOf(f.UpdateNode(f.ctx(), &pb.UpdateNodeRequest{Node: prompt(question.Id)})) },
+		"edge":   func() error { return errOf(f.CreateEdge(f.ctx(), &pb.CreateEdgeRequest{Edge: edge})) },
+		"template": func() error {
+			return errOf(f.InstantiateTemplate(f.ctx(), &pb.InstantiateTemplateRequest{
+				TemplateId: template.Id, SessionId: session, VariableValues: map[string]string{"text": lateText},
+			}))
+		},
+		"import node": func() error {
+			return errOf(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{prompt("p-" + session)}}))
+		},
+		"import edge": func() error { return errOf(f.importChunks(&pb.ImportRequest{Edges: []*pb.Edge{edge}})) },
+	}
+}
+
+func TestAWriteToAnErasedSessionStaysOutOfTheLog(t *testing.T) {
+	f := startForgetful(t)
+	id := f.session().Id
+	writes, byApply := f.writesTo(id), map[string]*status.Status{}
+	must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: id}))
+	for name, write := range writes {
+		byApply[name] = status.Convert(write())
+	}
+	before := f.lastEntryWith(lateText)
+	if before == 0 {
+		t.Fatal("refused writes were not logged before the first erasure: this test shows nothing")
+	}
+	f.eraseNow(&pb.EraseRequest{SessionId: id, DeletedBefore: true})
+	f.log.set(func() { f.log.stamp += int64(48 * time.Hour) }) // the idempotency key has expired
+	for name, write := range writes {
+		got := status.Convert(write())
+		if diff := cmp.Diff(byApply[name].Proto(), got.Proto(), protocmp.Transform(), protocmp.IgnoreFields(got.Proto(), "details")); diff != "" || got.Code() != codes.NotFound {
+			t.Errorf("%s: %v differs from the refusal by apply: %s", name, got, diff)
+		}
+		if at := f.lastEntryWith(lateText); at != before {
+			t.Fatalf("%s: its text is in log entry %d", name, at)
+		}
+	}
+}
+
+func TestWritesSucceedAfterAnErasure(t *testing.T) {
+	f := startForgetful(t)
+	f.eraseNow(&pb.EraseRequest{SessionId: f.session().Id})
+	for _, name := range slices.Sorted(maps.Keys(f.writesTo(f.session().Id))) {
+		if err := f.writesTo(f.session().Id)[name](); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	// The records of an import refer to each other.
+	id, _ := f.conversation()
+	chunks, _, _ := f.export()
+	must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: id}))
+	if done := must[*pb.ImportResponse](t)(f.importChunks(chunks...)); done.NodesCreated != 5 {
+		t.Errorf("imported %v, want 5 nodes", done)
+	}
+}
+
+// delayedLog calls a function before it proposes the first command that contains lateText.
+type delayedLog struct {
+	Log
+	once   sync.Once
+	before func()
+}
+
+func (l *delayedLog) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
+	if bytes.Contains(command, []byte(lateText)) {
+		l.once.Do(l.before)
+	}
+	return l.Log.Propose(ctx, command)
+}
+
+// The write passes the check while its session exists, and reaches the log when the erasure is at some later step.
+func TestAWriteInFlightExtendsThePurge(t *testing.T) {
+	for name, reached := range map[string]func(*pb.Erasure) bool{
+		"purging": func(e *pb.Erasure) bool { return e.Problem != "" },
+		"done":    isDone,
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := startForgetful(t)
+			proposing, resume, refused := make(chan struct{}), make(chan struct{}), make(chan error)
+			f.server.log = &delayedLog{Log: f.log, before: func() { close(proposing); <-resume }}
+			id := f.session().Id
+			go func() {
+				_, err := f.AddPrompt(f.ctx(), &pb.AddPromptRequest{SessionId: id, Content: lateText})
+				refused <- err
+			}()
+			<-proposing
+			f.company.down["n3"] = name == "purging"
+			e := must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: id}))
+			f.work(e.ErasureId, f.worker.Graph, reached)
+			close(resume)
+			if err := <-refused; status.Code(err) != codes.NotFound {
+				t.Fatal(err)
+			}
+			f.company.down["n3"], f.company.purged = false, nil
+			f.work(e.ErasureId, f.worker.Graph, func(e *pb.Erasure) bool { return isDone(e) && len(e.Members) == 3 })
+			if entry := f.lastEntryWith(lateText); f.company.padded < entry || !slices.Contains(f.company.purged, "n1") {
+				t.Errorf("%q purged up to entry %d, and the text is in entry %d", f.company.purged, f.company.padded, entry)
+			}
+		})
+	}
+}
+
+// The worker has chosen its purge index, and the write reaches the log before the worker has saved it.
+func TestAWriteInFlightInvalidatesAChosenPurgeIndex(t *testing.T) {
+	f := startForgetful(t)
+	must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: f.session().Id}))
+	chosen := must[[]*logpb.Erasure](t)(f.worker.Graph.All())[0]
+	chosen.Step, chosen.Index = logpb.ErasureStep_ERASURE_STEP_PURGING, f.log.machine.Applied()
+	if err := f.server.extendPurges(t.Context(), graph.DefaultTenant, 1, chosen.Index+1); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.worker.Graph.Save(t.Context(), chosen); !errors.Is(err, graph.Stale) {
+		t.Errorf("saving the earlier index returned %v", err)
+	}
+}

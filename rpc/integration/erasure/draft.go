@@ -1,0 +1,76 @@
+package erasure
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+)
+
+// A Draft holds the facts for a receipt that cannot be derived once the sessions are gone. Until the erasure is done,
+// it is stored unsigned in the record's receipt field, which every feature level has. All fields are optional.
+type Draft struct {
+	// MaskedSubject and Unmatched are as in [Receipt], under the same JSON names.
+	MaskedSubject []byte     `json:"masked_subject_sha256,omitempty"`
+	Unmatched     *Unmatched `json:"unmatched,omitempty"`
+	// FirstRevision is the revision that created the oldest session. DeletedRevision is the revision by which a replay
+	// had removed all of them.
+	FirstRevision   uint64 `json:"first_revision,omitempty"`
+	DeletedRevision uint64 `json:"deleted_revision,omitempty"`
+	// SourceLineage and SourceRevision say where a replayed erasure first finished.
+	SourceLineage  string `json:"source_lineage,omitempty"`
+	SourceRevision uint64 `json:"source_revision,omitempty"`
+	// ArchivesUnknown is true if a replay dropped the record of an archive that the vault may still store.
+	ArchivesUnknown bool `json:"archives_unknown,omitempty"`
+}
+
+// Unmatched reports the sessions that an erasure by subject could not compare, because their values are masked.
+type Unmatched struct {
+	Key      string `json:"key"`
+	Sessions int64  `json:"sessions"`
+	// Warning says the same in a sentence.
+	Warning string `json:"warning"`
+}
+
+// NewUnmatched returns the report for a number of sessions and a metadata key.
+func NewUnmatched(key string, sessions int64) *Unmatched {
+	count := fmt.Sprintf("%d sessions", sessions)
+	if sessions == 1 {
+		count = "1 session"
+	}
+	return &Unmatched{key, sessions, fmt.Sprintf("%s cannot be matched and may belong to the subject: the value of the metadata key %q "+
+		"was masked, or may have been, and no digest of the original was kept. Review such sessions and select them by id", count, key)}
+}
+
+// DraftOf returns the draft of an erasure or, if it is done, the fields that its receipt shares with a draft.
+func DraftOf(e *logpb.Erasure) (d Draft) {
+	if json.Unmarshal(e.Receipt, &d) != nil {
+		return Draft{} // it has none
+	}
+	return d
+}
+
+// Store puts the draft into the record of an unfinished erasure.
+func (d Draft) Store(e *logpb.Erasure) {
+	text, err := json.Marshal(d)
+	if err != nil {
+		panic("erasure: encode draft: " + err.Error()) // it has only strings, bytes and numbers
+	}
+	e.Receipt = text
+}
+
+// mayBeIn reports whether a backup can hold the erased data. lineage is this cluster's, and deleted the revision by
+// which the worker had seen the data gone.
+func (d Draft) mayBeIn(b Backup, lineage string, deleted uint64) bool {
+	switch {
+	case b.Revision != 0 && b.Revision < d.FirstRevision:
+		return false
+	case b.Lineage == lineage:
+		return b.Revision < cmp.Or(d.DeletedRevision, deleted)
+	case b.Lineage == d.SourceLineage:
+		return b.Revision < d.SourceRevision
+	default:
+		return true
+	}
+}
