@@ -167,8 +167,9 @@ func TestMilliseconds(t *testing.T) {
 	}
 }
 
-func TestAPIKeyRequiredMayBeFalse(t *testing.T) {
-	for v, want := range map[string]int{"false": 0, "0": 0, "F": 0, "": 0, "true": 1, "1": 1, "no": 1} {
+func TestAPIKeyRequiredIsABoolean(t *testing.T) {
+	const apiKeyRequired = "API_KEY_REQUIRED"
+	for v, want := range map[string]int{"false": 0, "0": 0, "F": 0, "": 0, "true": 0, "1": 0, "auto": 0, "no": 1} {
 		if _, err := resolveFlags(serverCommand(&Config{}), environment(map[string]string{apiKeyRequired: v})); (err != nil) != (want == 1) {
 			t.Errorf("%s=%q: %v", apiKeyRequired, v, err)
 		}
