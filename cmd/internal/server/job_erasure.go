@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
@@ -51,6 +52,7 @@ func (j *leaderJobs) afterErasureReplay(onReady func(context.Context, Endpoints)
 type erasureBackups struct {
 	*depot.Depot
 	rows *store.Store
+	keys *keyring.Keyring
 }
 
 // Backups lists the stored backups, except those of unrelated clusters.
@@ -85,6 +87,9 @@ func (b erasureBackups) mayBeRelated(ctx context.Context, other depot.Backup, sy
 		return true
 	}
 	defer r.Close()
+	if r.Decrypt(b.keys) != nil {
+		return true
+	}
 	same, err := r.HasSecret(sys.Key[:])
 	return same || err != nil
 }

@@ -117,7 +117,7 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 		return err
 	}
 	if j.backups.depot != nil {
-		j.eraser.Depot = erasureBackups{j.backups.depot, j.node.Machine().Store()}
+		j.eraser.Depot = erasureBackups{j.backups.depot, j.node.Machine().Store(), j.backups.keys}
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	j.cancel = stop

@@ -1,0 +1,58 @@
+package server
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
+)
+
+func TestReceiptsLeaveOutTheBackupsOfUnrelatedClusters(t *testing.T) {
+	dir := t.TempDir()
+	// backedUp returns a store with a lineage, a secret and a revision base, after writing its backup to dir.
+	backedUp := func(lineage uint32, secret byte, base uint64) *store.Store {
+		rows := store.OpenMemory()
+		t.Cleanup(func() { _ = rows.Close() })
+		batch := rows.Begin()
+		sys := batch.System()
+		sys.ClusterID, sys.Lineage, sys.Key[0], sys.Base, sys.Applied = "cluster", lineage, secret, base, 1
+		if err := batch.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		snap := rows.Snapshot()
+		defer snap.Close()
+		var file bytes.Buffer
+		_, err := backup.Full(&file, snap, backup.About{})
+		name := fmt.Sprintf("backup-20260301T120000Z-%08x-%016x.mgb", lineage, base+1)
+		if err := errors.Join(err, os.WriteFile(filepath.Join(dir, name), file.Bytes(), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		return rows
+	}
+	source, restored := backedUp(1, 'a', 0), backedUp(2, 'a', fsm.RevisionLeap)
+	backedUp(3, 'b', 0)
+	backedUp(4, 'b', fsm.RevisionLeap)
+	repository, err := depot.Open("file://"+filepath.ToSlash(dir), s3.Access{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, rows := range map[string]*store.Store{"source": source, "restored": restored} {
+		all, err := erasureBackups{Depot: repository, rows: rows}.Backups(t.Context())
+		var lineages []string
+		for _, b := range all {
+			lineages = append(lineages, b.Lineage)
+		}
+		if want := []string{"00000001", "00000002"}; err != nil || !slices.Equal(lineages, want) {
+			t.Errorf("%s: lineages %q (%v), want %q", name, lineages, err, want)
+		}
+	}
+}
