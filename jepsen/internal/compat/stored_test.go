@@ -45,10 +45,11 @@ func TestStoredDataOpens(t *testing.T) {
 	for _, release := range releases {
 		for name, open := range map[string]func(*testing.T, fixture){
 			"node": openNode, "cluster": openCluster, "backup": openBackup, "export": openExport, "plugin": openPlugin,
+			"node/encrypted": encryptNode,
 		} {
 			t.Run(release.Name()+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				open(t, unpack(t, filepath.Join(fixtures, release.Name()), name))
+				open(t, unpack(t, filepath.Join(fixtures, release.Name()), strings.Split(name, "/")[0]))
 			})
 		}
 	}
@@ -71,6 +72,20 @@ func openNode(t *testing.T, f fixture) {
 	expectRefusal(t, client, "a secret", "holds a secret")
 	must(t, node.Stop(t.Context()))
 	current.run(t, "check", "--data-dir", f.dir+"/node")
+}
+
+// encryptNode starts the released data directory with a key, and expects the same answers once no plaintext is left.
+func encryptNode(t *testing.T, f fixture) {
+	key := []string{"--encryption-key-file", writeFile(t, f.dir+"/data.key", current.run(t, "encryption", "keygen"))}
+	node := current.startNode(t, f.dir+"/node", append(vaultArgs(f.dir), key...)...)
+	client := current.at(node.Address())
+	status := values(t, client.run(t, "encryption", "status", "--wait", "--timeout", "5m", "-o", "json"))[0]
+	if member := field(status, "members").([]any)[0]; field(member, "state") != "encrypted" {
+		t.Errorf("status is %v", status)
+	}
+	f.expect(t, client, "node.txt")
+	must(t, node.Stop(t.Context()))
+	current.run(t, append([]string{"check", "--data-dir", f.dir + "/node"}, key...)...)
 }
 
 func openCluster(t *testing.T, f fixture) {
