@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -13,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
-func keysOf(t *testing.T, digits ...string) *keyring.Keyring {
+func keysOf(t testing.TB, digits ...string) *keyring.Keyring {
 	t.Helper()
 	text := ""
 	for _, d := range digits {
@@ -101,6 +102,22 @@ func TestARewriteMovesEntriesToTheActiveKeyAndDropsFreedPages(t *testing.T) {
 		var got raft.Log
 		if err := logs.GetLog(index, &got); err != nil || string(got.Data) != "kept text" || string(got.Extensions) != "kept text" {
 			t.Errorf("entry %d: %q, %q, %v", index, got.Data, got.Extensions, err)
+		}
+	}
+}
+
+func BenchmarkSealValue(b *testing.B) {
+	for name, keys := range map[string]*keyring.Keyring{"plaintext": nil, "encrypted": keysOf(b, "01")} {
+		for _, size := range []int{1 << 10, 256 << 10} {
+			b.Run(fmt.Sprintf("%s/%dKiB", name, size>>10), func(b *testing.B) {
+				body := make([]byte, size)
+				b.SetBytes(int64(size))
+				for b.Loop() {
+					if _, err := sealValue(keys, Place{Index: 1}, body); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
 		}
 	}
 }

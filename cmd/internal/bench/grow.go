@@ -8,9 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
@@ -156,9 +160,24 @@ func (g *growRun) restart(ctx context.Context, end func(*serverProcess) error) (
 	return took.Seconds() * 1000, g.growth.Connect(ctx, server.address, server.process)
 }
 
+// serverKeys returns the encryption keys of a server that was started with args and this process's environment.
+func serverKeys(args []string) (*keyring.Keyring, error) {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	file := flags.String(config.EncryptionKeyFileFlag, os.Getenv(config.EncryptionKeyFileVariable), "")
+	if err := flags.Parse(args); err != nil {
+		return nil, err
+	}
+	return config.ReadEncryptionKeys(*file, os.Getenv(config.EncryptionKeyVariable))
+}
+
 // measureDisk compacts the store of the stopped server and sums its size on disk.
 func (g *growRun) measureDisk(ctx context.Context, dir string) (err error) {
-	rows, err := store.OpenPebble(identity.Folder(dir).Store(), store.Options{})
+	keys, err := serverKeys(g.args)
+	if err != nil {
+		return err
+	}
+	rows, err := store.OpenPebble(identity.Folder(dir).Store(), store.Options{Keys: keys})
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,8 @@ package config
 
 import (
 	"fmt"
+	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -53,4 +55,14 @@ func ReadEncryptionKeys(file, fromEnv string) (*keyring.Keyring, error) {
 func (c *Encryption) load() (err error) {
 	c.Keys, err = ReadEncryptionKeys(c.keyFile, c.keysFromEnv)
 	return err
+}
+
+// warnings returns a warning if the key file is in the data directory, where a copy of the data would include it.
+func (c *Encryption) warnings(dataDir string) []string {
+	file, fileErr := filepath.Abs(c.keyFile)
+	dir, dirErr := filepath.Abs(dataDir)
+	if c.keyFile == "" || fileErr != nil || dirErr != nil || !strings.HasPrefix(file, dir+string(filepath.Separator)) {
+		return nil
+	}
+	return []string{"--" + EncryptionKeyFileFlag + " is inside the data directory: anyone who has the disk has the key"}
 }

@@ -46,6 +46,7 @@ func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, e
 	c.Warnings = otel.warnings
 	c.readKeys(getenv)
 	err = errors.Join(err, c.Encryption.load())
+	c.Warnings = append(c.Warnings, c.Encryption.warnings(c.DataDir)...)
 	if mayHavePeers(cmd) {
 		c.Peers.readSecrets(getenv)
 		c.Peers.derive(from)
