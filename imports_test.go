@@ -135,7 +135,7 @@ var layers = []layer{
 		dir: "rpc/integration/archive", dirs: []string{"rpc/integration/archive", "rpc/integration/jsonstream"},
 		modules: []string{compress, tink}, forbidden: []string{"os", "net", "net/http"},
 	},
-	{dir: "rpc/integration/erasure", dirs: []string{"rpc/integration/erasure", "proto"}, modules: []string{protobuf, hclog}},
+	{dir: "rpc/integration/erasure", dirs: []string{"rpc/integration/erasure", "rpc/internal/tenantctx", "graph", "proto"}, modules: []string{protobuf, hclog}},
 	{
 		dir: "rpc/integration/archival", dirs: []string{"rpc/integration", "rpc/internal/tenantctx", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
 		forbidden: []string{"net", "net/http"},

@@ -69,6 +69,9 @@ const maxReplayRecords = graph.MaxErasures - 32
 // replay applies the erasures of receipts that the state does not know, and continues the known ones that began before
 // a revision. It records each erasure before it deletes, so it can resume after a crash.
 func (a erasureApplier) replay(ctx context.Context, receipts []erasure.Receipt, before uint64) (done ErasureReplay, err error) {
+	if receipts, err = a.replayTenants(ctx, receipts); err != nil {
+		return done, err
+	}
 	known, err := erasuresIn(a.machine.Store())
 	if err != nil {
 		return done, err
@@ -152,11 +155,14 @@ func (a erasureApplier) plan(ctx context.Context, receipts map[string]erasure.Re
 }
 
 // tenantOfReceipt returns the tenant whose sessions a receipt is for.
-func tenantOfReceipt(erasure.Receipt) graph.Tenant { return graph.DefaultTenant }
+func tenantOfReceipt(r erasure.Receipt) graph.Tenant {
+	return max(graph.Tenant(r.TenantID), graph.DefaultTenant)
+}
 
 func newReplayPlan(st *readState, r erasure.Receipt, t graph.Tenant) replayPlan {
 	p := replayPlan{erasurePlan: st.newErasurePlan(r.Erasure, t), receipt: r}
 	p.Subject, p.Salt, p.AllDeleted, p.BeganAt = r.Subject, r.Salt, r.AllDeleted, r.Began()
+	p.TenantName = r.Tenant
 	if p.BeganAt > uint64(st.revision)+fsm.RevisionLeap/2 { // the receipt is from a cluster that was itself restored later
 		p.BeganAt = uint64(st.revision)
 	}
@@ -251,6 +257,14 @@ func (a erasureApplier) remove(ctx context.Context, all []*logpb.Erasure, receip
 		t, draft, held := graph.Tenant(e.OfTenant), erasure.DraftOf(e), len(done.Held)
 		byTenant[t] = append(byTenant[t], e)
 		finished := receipts[e.Name].Finished
+		if e.WholeTenant {
+			sessions, archived, err := a.replayEmptyTenant(ctx, t)
+			if err != nil {
+				return done, fmt.Errorf("erasure %s of tenant %s: %w", e.Name, e.TenantName, err)
+			}
+			done.Sessions += sessions
+			draft.ArchivesUnknown = draft.ArchivesUnknown || archived && draft.SourceLineage == ""
+		}
 		for _, s := range e.Sessions {
 			outcome, err := a.removeSession(ctx, t, s, finished)
 			if err != nil {

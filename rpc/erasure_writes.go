@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 )
 
 // A reference is a node that a command needs, with the names that apply uses when it is missing.
@@ -145,9 +146,11 @@ func (w *write) findMissing(c *logpb.Command) (graph.Revision, error) {
 }
 
 // purgeLateWrite handles a command that passed checkReferences at log index checkedAt and was then refused because a
-// node had been deleted meanwhile. If an erasure deleted it, that erasure's purge must cover the command's entry too.
+// node or its tenant had been deleted meanwhile. If an erasure deleted it, its purge must cover the command's entry too.
 func (s *Server) purgeLateWrite(ctx context.Context, c *logpb.Command, checkedAt uint64, r fsm.Result) {
-	if !errors.Is(r.Err, graph.NotFound) || r.Replayed || !hasReferences(c) {
+	var refusal *graph.Error
+	tenantDeleted := errors.As(r.Err, &refusal) && refusal.Reason == tenancy.ReasonDeleting
+	if r.Replayed || !tenantDeleted && (!errors.Is(r.Err, graph.NotFound) || !hasReferences(c)) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.LeaderTimeout)

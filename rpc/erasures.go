@@ -15,6 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 )
 
 // erasureService implements ErasureService.
@@ -37,6 +38,9 @@ func (a *erasureService) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.E
 	}
 	defer st.Close()
 	p := st.newErasurePlan(newID(), tenantOf(ctx))
+	if c := callOf(ctx); c.tenant != graph.DefaultTenant {
+		p.TenantName = c.tenantName
+	}
 	p.Salt = make([]byte, saltBytes)
 	_, _ = rand.Read(p.Salt) // crypto/rand never fails
 	p.Subject, p.AllDeleted = erasure.Subject(p.Salt, asked), req.GetDeletedBefore() && id == ""
@@ -218,7 +222,7 @@ func (a *erasureService) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.
 	return &pb.ErasureKey{Ed25519PublicKey: erasure.PublicKey(key[:])}, nil
 }
 
-// erasures are those of the caller's tenant, and the secret of the cluster.
+// erasures returns those of the caller's tenant, for an operator also the deletions of tenants, and the cluster's key.
 func (a *erasureService) erasures(ctx context.Context) (own []*logpb.Erasure, secret []byte, err error) {
 	st, err := a.beginRead(ctx)
 	if err != nil {
@@ -227,7 +231,7 @@ func (a *erasureService) erasures(ctx context.Context) (own []*logpb.Erasure, se
 	defer st.Close()
 	all, err := st.Erasures()
 	for _, e := range all {
-		if e.OfTenant == uint32(tenantOf(ctx)) {
+		if e.OfTenant == uint32(tenantOf(ctx)) || e.WholeTenant && callOf(ctx).identity.Role == auth.Operator {
 			own = append(own, e)
 		}
 	}
@@ -238,8 +242,11 @@ func (a *erasureService) erasures(ctx context.Context) (own []*logpb.Erasure, se
 // erasureOf is an erasure as callers see it, with its receipt when the secret of the cluster is given.
 func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 	shown := &pb.Erasure{
-		ErasureId: e.Name, State: strings.ToLower(strings.TrimPrefix(e.Step.String(), "ERASURE_STEP_")), Sessions: int32(len(e.Sessions)), Nodes: e.Nodes, Edges: e.Edges,
+		ErasureId: e.Name, State: strings.ToLower(strings.TrimPrefix(e.Step.String(), "ERASURE_STEP_")), Sessions: int32(len(e.Sessions)) + int32(e.TenantSessions), Nodes: e.Nodes, Edges: e.Edges,
 		StartedAt: graph.Timestamp(e.Started), Problem: e.Problem,
+	}
+	if e.WholeTenant {
+		shown.DeletedTenant = e.TenantName
 	}
 	if e.Finished != 0 {
 		shown.FinishedAt = graph.Timestamp(e.Finished)
@@ -301,6 +308,7 @@ func (e Erasures) Save(ctx context.Context, next *logpb.Erasure) (*logpb.Erasure
 // Delete deletes a session and its archives, as far as they are there.
 func (e Erasures) Delete(ctx context.Context, of *logpb.Erasure, s *logpb.ErasedSession) error {
 	tenant, at := graph.Tenant(of.OfTenant), graph.Position(s.Position)
+	ctx = forTenant(ctx, tenant)
 	snap := e.server.machine.Store().Snapshot()
 	defer snap.Close()
 	_, there, err := snap.View(tenant).NodeAt(at)
@@ -328,8 +336,15 @@ func (e Erasures) Delete(ctx context.Context, of *logpb.Erasure, s *logpb.Erased
 	return nil
 }
 
-// Gone says that no row is left of the sessions of an erasure, and no archive.
+// Gone reports whether no row and no archive is left of the sessions of an erasure. That of a whole tenant lists no
+// sessions, so Gone first deletes what the tenant has.
 func (e Erasures) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
+	ctx = forTenant(ctx, graph.Tenant(of.OfTenant))
+	if of.WholeTenant {
+		if done, err := e.emptyTenant(ctx, of); err != nil || !done {
+			return false, err
+		}
+	}
 	snap := e.server.machine.Store().Snapshot()
 	defer snap.Close()
 	if _, sweeping, err := snap.DoomedTenant(); err != nil || sweeping {
@@ -365,6 +380,10 @@ func (e Erasures) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 		case left:
 			return false, (*archiver).Tidy(ctx)
 		}
+	}
+	if of.WholeTenant {
+		err := e.deleteStrayArchives(ctx)
+		return err == nil, err
 	}
 	if archiver == nil || len(ids) == 0 {
 		return true, nil

@@ -138,7 +138,7 @@ func erasureText(e *pb.Erasure) string {
 	for _, m := range e.GetMembers() {
 		members = append(members, m.GetNodeId()+" "+instantText(m.GetPurgedAt()))
 	}
-	return render.Fields("erasure", e.GetErasureId(), "state", e.GetState(), "sessions", whole(uint64(e.GetSessions())), "nodes", whole(uint64(e.GetNodes())), "edges", whole(uint64(e.GetEdges())),
+	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", whole(uint64(e.GetSessions())), "nodes", whole(uint64(e.GetNodes())), "edges", whole(uint64(e.GetEdges())),
 		"started", instantText(e.GetStartedAt()), "finished", instantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
 }
@@ -195,7 +195,7 @@ func (p *program) newEraseVerifyCommand() *cobra.Command {
 exists in the graph.`,
 		example: `  memory-graph erase verify receipt.json --subject user=ada@example.com`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&subject, "subject", "", "also verify that the receipt is for this subject (KEY=VALUE) or session id")
+			cmd.Flags().StringVar(&subject, "subject", "", "also verify that the receipt is for this subject (KEY=VALUE), session id or deleted tenant")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			text, err := os.ReadFile(args[0])
@@ -212,9 +212,11 @@ exists in the graph.`,
 			if r.Finished.IsZero() {
 				return fmt.Errorf("%s is an erasure request, not a receipt: the erasure was not complete when it was written", args[0])
 			}
+			ctx = withoutTenant(ctx)
 			if err := c.verifyErasure(ctx, r, signed); err != nil {
 				return err
 			}
+			ctx = inTenantOf(ctx, r)
 			if subject != "" && !isSubject(r, subject) {
 				return fmt.Errorf("%s is a valid receipt, but not for %s", args[0], subject)
 			}
@@ -222,7 +224,10 @@ exists in the graph.`,
 			if err != nil {
 				return err
 			}
-			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)), Nodes: r.Nodes, Edges: r.Edges}
+			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)) + int32(r.TenantSessions), Nodes: r.Nodes, Edges: r.Edges}
+			if r.TenantDeleted {
+				e.DeletedTenant = r.Tenant
+			}
 			if unmatched > 0 { // receipts of earlier releases do not report them
 				e.UnmatchedKey, _, _ = strings.Cut(subject, "=")
 				e.SessionsUnmatched = unmatched
@@ -231,7 +236,7 @@ exists in the graph.`,
 			}
 			c.warnUnmatched(e.UnmatchedKey, e.SessionsUnmatched)
 			return c.out.Show(e, func() string {
-				return render.Fields("receipt", "valid", "erasure", r.Erasure, "cluster", r.Cluster, "sessions", whole(uint64(len(r.Sessions))), "finished", r.Finished.Format(time.RFC3339),
+				return render.Fields("receipt", "valid", "erasure", r.Erasure, "cluster", r.Cluster, "tenant", r.Tenant, "sessions", whole(uint64(e.GetSessions())), "finished", r.Finished.Format(time.RFC3339),
 					"backups with the data", strings.Join(r.Backups, ", "), "not erased", unmatchedText(e))
 			})
 		},
@@ -281,6 +286,9 @@ func unmatchedText(e *pb.Erasure) string {
 
 func isSubject(r erasure.Receipt, subject string) bool {
 	kind := "session "
+	if r.TenantDeleted {
+		kind = "tenant "
+	}
 	if strings.Contains(subject, "=") {
 		kind = "subject "
 	}
@@ -296,6 +304,10 @@ func (c *call) verifyErasure(ctx context.Context, r erasure.Receipt, signed eras
 	if !bytes.Equal(key.GetEd25519PublicKey(), signed.PublicKey) {
 		return errors.New("the receipt was signed by a different cluster")
 	}
+	if r.TenantDeleted {
+		return c.verifyTenantDeleted(ctx, r)
+	}
+	ctx = inTenantOf(ctx, r)
 	for _, id := range r.Sessions {
 		_, err := c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
 		if err == nil {

@@ -1,6 +1,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -13,7 +14,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 )
 
 // tenantName returns the tenant that --tenant or the environment names, or "". An empty flag is an error, so that an
@@ -215,4 +218,20 @@ func withoutTenant(ctx context.Context) context.Context {
 	md, _ := metadata.FromOutgoingContext(ctx)
 	md.Delete(keyTenant)
 	return metadata.NewOutgoingContext(ctx, md)
+}
+
+// inTenantOf returns a context whose calls act for the tenant of a receipt. ctx must name no tenant.
+func inTenantOf(ctx context.Context, r erasure.Receipt) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, keyTenant, cmp.Or(r.Tenant, graph.DefaultTenantName))
+}
+
+// verifyTenantDeleted fails if the tenant of a receipt exists. A later tenant with the same name has another id.
+func (c *call) verifyTenantDeleted(ctx context.Context, r erasure.Receipt) error {
+	all, err := c.tenants.List(ctx, &pb.ListTenantsRequest{})
+	for _, t := range all.GetTenants() {
+		if t.GetId() == r.TenantID {
+			return fmt.Errorf("tenant %s was erased but exists (%s); if a backup was restored since, delete it again", t.GetName(), t.GetState())
+		}
+	}
+	return err
 }

@@ -121,7 +121,10 @@ func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
 		all = append(all, erasure.Listener{Name: observatoryJob})
 	}
 	if j.vault != nil {
-		all = append(all, erasure.Listener{Name: "vault", Forget: canList(j.vault)})
+		listable := canList(j.vault)
+		all = append(all, erasure.Listener{
+			Name: "vault", Forget: listable, ForgotTenant: func(ctx context.Context) (bool, error) { return listable(ctx, "") },
+		})
 	}
 	return all
 }

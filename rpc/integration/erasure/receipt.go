@@ -30,6 +30,12 @@ type Receipt struct {
 	MaskedSubject []byte `json:"masked_subject_sha256,omitempty"`
 	// Unmatched is set if some sessions could not be compared with the subject, and were not erased.
 	Unmatched *Unmatched `json:"unmatched,omitempty"`
+	// Tenant and TenantID are absent for `default`. TenantDeleted means that the whole tenant was erased; Sessions is
+	// then empty, and TenantSessions is their number.
+	Tenant         string `json:"tenant,omitempty"`
+	TenantID       uint32 `json:"tenant_id,omitempty"`
+	TenantDeleted  bool   `json:"tenant_deleted,omitempty"`
+	TenantSessions int64  `json:"tenant_sessions,omitempty"`
 	// AllDeleted says that everything was erased that had been deleted before, whosever it was.
 	AllDeleted bool `json:"all_deleted,omitempty"`
 	// Sessions are the ids of those that were erased, with so many nodes and edges.
@@ -57,8 +63,12 @@ type Purged struct {
 	At   time.Time `json:"at"`
 }
 
-// receiptVersion is the only one.
-const receiptVersion = 1
+// The versions of receipts. That of a tenant other than `default` has its own, so that a release without tenants refuses
+// it instead of erasing the sessions of `default` that have the same ids.
+const (
+	receiptVersion       = 1
+	tenantReceiptVersion = 2
+)
 
 // A Signed is a receipt as it is handed out, with a signature by the key of the cluster.
 type Signed struct {
@@ -103,8 +113,8 @@ func Open(text []byte) (Receipt, Signed, error) {
 	if err := json.Unmarshal(s.Receipt, &r); err != nil {
 		return r, s, fmt.Errorf("%w: %w", ErrReceipt, err)
 	}
-	if r.Version != receiptVersion {
-		return r, s, fmt.Errorf("receipt has version %d, this release supports %d", r.Version, receiptVersion)
+	if r.Version != receiptVersion && r.Version != tenantReceiptVersion {
+		return r, s, fmt.Errorf("receipt has version %d, this release supports %d and %d", r.Version, receiptVersion, tenantReceiptVersion)
 	}
 	return r, s, nil
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
 )
 
 // The steps of a [logpb.Erasure].
@@ -98,6 +100,8 @@ type Listener struct {
 	Settle func()
 	// Forget has it forget one, and says whether it can: nil for one that never can.
 	Forget func(ctx context.Context, sessionID string) (can bool, err error)
+	// ForgotTenant reports whether the deletion of a whole tenant leaves nothing of it there. nil means that it may.
+	ForgotTenant func(context.Context) (bool, error)
 }
 
 // A Worker carries erasures through while its node leads.
@@ -388,7 +392,7 @@ func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	if r.Backups, err = w.backups(ctx, DraftOf(e), now.Lineage, now.Revision-now.Index+e.Index); err != nil {
 		return nil, fmt.Errorf("list the backups that still hold the data: %w", err)
 	}
-	if r.Elsewhere, err = w.tell(ctx, r.Sessions, e.AllDeleted); err != nil {
+	if r.Elsewhere, err = w.tell(tenantctx.With(ctx, graph.Tenant(e.OfTenant)), r.Sessions, e); err != nil {
 		return nil, err
 	}
 	if DraftOf(e).ArchivesUnknown && !slices.Contains(r.Elsewhere, "vault") {
@@ -421,13 +425,19 @@ func (w *Worker) backups(ctx context.Context, d Draft, lineage string, deleted u
 }
 
 // tell has others forget the sessions, and names those who cannot, or who may know of more.
-func (w *Worker) tell(ctx context.Context, sessions []string, more bool) ([]string, error) {
+func (w *Worker) tell(ctx context.Context, sessions []string, e *logpb.Erasure) ([]string, error) {
 	elsewhere := []string{}
 	for _, l := range w.Listeners {
 		if l.Settle != nil {
 			l.Settle()
 		}
-		all := l.Forget != nil && !more
+		all := l.Forget != nil && !e.AllDeleted
+		if e.WholeTenant && l.ForgotTenant != nil {
+			var err error
+			if all, err = l.ForgotTenant(ctx); err != nil {
+				return nil, fmt.Errorf("%s: %w", l.Name, err)
+			}
+		}
 		for i := 0; l.Forget != nil && i < len(sessions); i++ {
 			can, err := l.Forget(ctx, sessions[i])
 			if err != nil {
@@ -447,6 +457,9 @@ func receiptOf(e *logpb.Erasure, now State) Receipt {
 	r := Receipt{
 		Version: receiptVersion, Erasure: e.Name, Cluster: now.Cluster, Lineage: now.Lineage, Revision: now.Revision, BeganAt: e.BeganAt, AllDeleted: e.AllDeleted, Subject: e.Subject, Salt: e.Salt, Nodes: e.Nodes, Edges: e.Edges,
 		Started: time.Unix(0, e.Started).UTC(), DigestBefore: e.DigestBefore, Backups: []string{}, Elsewhere: []string{},
+	}
+	if e.TenantName != "" {
+		r.Version, r.Tenant, r.TenantID, r.TenantDeleted, r.TenantSessions = tenantReceiptVersion, e.TenantName, e.OfTenant, e.WholeTenant, e.TenantSessions
 	}
 	draft := DraftOf(e)
 	r.MaskedSubject, r.Unmatched = draft.MaskedSubject, draft.Unmatched

@@ -40,7 +40,7 @@ func (c Caller) Refusal(row *logpb.Tenant) error {
 	case state == Suspended:
 		return &graph.Error{Kind: graph.Precondition, Reason: ReasonSuspended, Message: "tenant " + row.Name + " is suspended"}
 	case c.Guest && row != nil:
-		return &graph.Error{Kind: graph.Precondition, Reason: "TENANT_DELETING", ResourceType: "tenant", ResourceName: row.Name,
+		return &graph.Error{Kind: graph.Precondition, Reason: ReasonDeleting, ResourceType: "tenant", ResourceName: row.Name,
 			Message: fmt.Sprintf("tenant %s is being deleted; see `memory-graph erase show %s`", row.Name, row.Erasure)}
 	}
 	return &graph.Error{Kind: graph.Precondition, Reason: ReasonUnknown, Message: "the tenant of this credential does not exist or has been deleted"}

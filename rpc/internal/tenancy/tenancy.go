@@ -18,6 +18,7 @@ const (
 // Reasons of refusals.
 const (
 	ReasonSuspended    = "TENANT_SUSPENDED"
+	ReasonDeleting     = "TENANT_DELETING"
 	ReasonUnknown      = "TENANT_UNKNOWN"
 	ReasonDenied       = "TENANT_DENIED"
 	ReasonRequestQuota = "QUOTA_REQUESTS_PER_SECOND"

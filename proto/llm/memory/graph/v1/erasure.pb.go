@@ -321,8 +321,10 @@ type Erasure struct {
 	// compared. Some may belong to the subject.
 	SessionsUnmatched int64  `protobuf:"varint,11,opt,name=sessions_unmatched,json=sessionsUnmatched,proto3" json:"sessions_unmatched,omitempty"`
 	UnmatchedKey      string `protobuf:"bytes,12,opt,name=unmatched_key,json=unmatchedKey,proto3" json:"unmatched_key,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The name of the tenant, if the erasure deletes a whole one.
+	DeletedTenant string `protobuf:"bytes,38,opt,name=deleted_tenant,json=deletedTenant,proto3" json:"deleted_tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Erasure) Reset() {
@@ -439,6 +441,13 @@ func (x *Erasure) GetUnmatchedKey() string {
 	return ""
 }
 
+func (x *Erasure) GetDeletedTenant() string {
+	if x != nil {
+		return x.DeletedTenant
+	}
+	return ""
+}
+
 // ErasureMember is a member that has dropped the bytes.
 type ErasureMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -512,7 +521,7 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"ErasureKey\x12,\n" +
 	"\x12ed25519_public_key\x18\x01 \x01(\fR\x10ed25519PublicKey\"P\n" +
 	"\x14ListErasuresResponse\x128\n" +
-	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xc4\x03\n" +
+	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xeb\x03\n" +
 	"\aErasure\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x14\n" +
@@ -529,7 +538,8 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\areceipt\x18\n" +
 	" \x01(\fR\areceipt\x12-\n" +
 	"\x12sessions_unmatched\x18\v \x01(\x03R\x11sessionsUnmatched\x12#\n" +
-	"\runmatched_key\x18\f \x01(\tR\funmatchedKey\"a\n" +
+	"\runmatched_key\x18\f \x01(\tR\funmatchedKey\x12%\n" +
+	"\x0edeleted_tenant\x18& \x01(\tR\rdeletedTenant\"a\n" +
 	"\rErasureMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x127\n" +
 	"\tpurged_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bpurgedAt2\xd6\x02\n" +
