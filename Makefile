@@ -129,7 +129,7 @@ check-gen:
 	rm -rf $(BIN)/.gen
 	mkdir -p $(BIN)/.gen
 	cp -R proto $(BIN)/.gen/proto
-	find $(BIN)/.gen -name '*.pb.go' -delete -o -name '*.binpb' -delete
+	find $(BIN)/.gen -name '*.pb.go' -delete -o -name '*.binpb' -delete -o -name openapi.json -delete
 	$(GO) -C $(TOOLS) run ./protogen -root $(BIN)/.gen/proto -descriptor $(BIN)/.gen/$(CONTRACT)
 	git diff --no-index --exit-code proto $(BIN)/.gen/proto
 	rm -rf $(BIN)/.gen
@@ -268,7 +268,7 @@ metamorphic: ## compare the state machine with a model, and with itself however 
 	$(GO) test -count=1 -timeout 4h -v -run '^(TestMachineAgreesWithTheModel|TestEveryWayEndsAlike)$$' ./fsm -rapid.checks=$(CHECKS)
 	MEMORY_GRAPH_SIM_LISTS=$(LISTS) $(GO) test -count=1 -timeout 4h -v -run '^TestEveryShapeAnswersAlike$$' ./jepsen/sim
 
-gen: ## regenerate the Go code of proto/ and the descriptor set of the published contract
+gen: ## regenerate the Go code of proto/, the OpenAPI document and the descriptor set of the published contract
 	find proto -name '*.pb.go' -delete
 	$(GO) -C $(TOOLS) run ./protogen -root ../../proto -descriptor ../../$(CONTRACT)
 

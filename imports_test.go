@@ -127,6 +127,11 @@ var layers = []layer{
 	// The public client depends on the API definition, not on the server.
 	{dir: "rpc/client", dirs: []string{"rpc/client", "rpc/internal/tlsconfig", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
 	{dir: "rpc/internal/tlsconfig"},
+	{dir: "rpc/internal/portmux", modules: []string{grpcModule, xnet}},
+	{
+		dir: "rpc/internal/gateway", dirs: []string{"rpc/internal/admission", "graph", "proto"},
+		modules: []string{protobuf, grpcModule, googleRPC, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/swaggest/swgui"},
+	},
 	// A client that takes backups and restores data directories from them.
 	{dir: "rpc/backups", dirs: []string{"rpc/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
 	// Archive formats and storage clients, which do not depend on the graph.
@@ -189,6 +194,8 @@ var (
 		"cluster/gossip": {"cluster/peer"},
 		"rpc":            {"jepsen"},
 		"rpc/backups":    {"rpc"},
+		// Certificates for tests.
+		"rpc/internal/portmux": {"jepsen"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
 		// The example plugins are tested in a host, on real conversations.

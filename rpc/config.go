@@ -22,6 +22,8 @@ type Config struct {
 	Version string
 	// TLS secures the API port; the zero value is plaintext.
 	TLS TLSConfig
+	// HTTP configures HTTP/JSON on the API port.
+	HTTP HTTPConfig
 	// MaxConnections bounds open connections; more wait to be accepted.
 	MaxConnections int
 	// MaxPerAddress bounds the open connections from one address, so that one peer cannot lock out the others; more are
@@ -127,7 +129,7 @@ func DefaultConfig() Config {
 
 // Validate reports every problem at once.
 func (c Config) Validate() error {
-	problems := []error{c.Credentials.validate()}
+	problems := []error{c.Credentials.validate(), c.validateHTTP()}
 	if c.Version == "" {
 		problems = append(problems, errors.New("version is empty"))
 	}

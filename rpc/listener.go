@@ -23,8 +23,8 @@ const (
 
 // Serve serves calls on lis until Shutdown or Close, and then returns nil. It closes lis.
 //
-// A connection passes the connection limits, TLS and the protocol sniff. An HTTP/2 connection then passes the accounting
-// of partial requests, which must see plaintext, and reaches gRPC.
+// A connection passes the connection limits, TLS and the protocol sniff. A gRPC connection then passes the accounting
+// of partial requests, which must see plaintext, and reaches gRPC. Any other reaches the gateway.
 func (s *Server) Serve(lis net.Listener) error {
 	limited := admission.LimitListener(lis, s.cfg.MaxConnections, s.cfg.MaxPerAddress,
 		s.metrics.Connections, func() { s.metrics.Closed(telemetry.AddressShare) })
@@ -35,30 +35,21 @@ func (s *Server) Serve(lis net.Listener) error {
 	}
 	mux := portmux.New(limited, cfg)
 
-	web := s.newHTTPServer(http.HandlerFunc(serveGRPCOnly))
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = web.Serve(mux.HTTP()) }) // it fails only when its listener is closed
+	serving.Go(func() { _ = s.web.Serve(mux.HTTP()) }) // it fails only when its listener is closed
 	err := s.grpc.Serve(s.admission.TrackConnections(mux.GRPC()))
-	_ = web.Close() // gRPC has closed the listeners
-	serving.Wait()
+	serving.Wait() // gRPC has closed the listeners
 	if errors.Is(err, grpc.ErrServerStopped) {
 		return nil
 	}
 	return err
 }
 
-// newHTTPServer returns an HTTP/1 server with bounded requests.
+// newHTTPServer returns an HTTP server with bounded requests.
 func (s *Server) newHTTPServer(handler http.Handler) *http.Server {
 	return &http.Server{
 		Handler: handler, ReadHeaderTimeout: httpHeaderTimeout, ReadTimeout: httpReadTimeout,
 		WriteTimeout: httpWriteTimeout, IdleTimeout: httpIdleTimeout, MaxHeaderBytes: maxHTTPHeader,
 		ErrorLog: s.logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 	}
-}
-
-// serveGRPCOnly answers HTTP/1 requests on the API port.
-func serveGRPCOnly(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Connection", "close")
-	http.Error(w, "This port serves gRPC over HTTP/2. /metrics, /health and /ready are on the metrics port.",
-		http.StatusHTTPVersionNotSupported)
 }

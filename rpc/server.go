@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"runtime"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
@@ -63,6 +65,8 @@ type Server struct {
 	// eventStreams counts the open event streams.
 	eventStreams atomic.Int64
 	grpc         *admission.GRPCServer
+	gateway      *gateway.Gateway
+	web          *http.Server
 	tls          *serverTLS
 	started      time.Time
 	// served is true once the node has been seen ready. lostLeader is when it was first seen without a leader, in
@@ -115,29 +119,14 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	})
 	s.tls = newServerTLS(certs, s.logger, s.metrics.Registry())
 	s.chain = s.newChain()
+	if s.gateway, err = s.newGateway(); err != nil {
+		return nil, err
+	}
+	s.web = s.newGatewayServer()
 	s.stop, s.beginStop = context.WithCancel(context.Background())
 	s.streams.Go(func() { s.tenants.Run(s.stop) })
-	options := []grpc.ServerOption{
-		grpc.MaxConcurrentStreams(maxConcurrentStreams),
-		grpc.MaxHeaderListSize(maxHeaderListBytes),
-		grpc.ConnectionTimeout(handshakeTimeout),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{
-			Time: pingAfter, Timeout: pingTimeout, MaxConnectionIdle: cfg.ConnectionIdle,
-			MaxConnectionAge: cfg.ConnectionAge, MaxConnectionAgeGrace: agedGrace,
-		}),
-		grpc.WaitForHandlers(true),
-		grpc.UnaryInterceptor(s.interceptUnary),
-		grpc.StreamInterceptor(s.serveStream),
-	}
-	if certs != nil {
-		options = append(options, grpc.Creds(portmux.Credentials{}))
-	}
-	if cfg.Tracing != nil {
-		options = append(options, cfg.Tracing.Server())
-	}
-	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, options...)
-	services := s.grpc
+	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
+	services := transports{s.grpc, s.gateway}
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
@@ -167,6 +156,29 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	return s, nil
 }
 
+func (s *Server) grpcOptions() []grpc.ServerOption {
+	options := []grpc.ServerOption{
+		grpc.MaxConcurrentStreams(maxConcurrentStreams),
+		grpc.MaxHeaderListSize(maxHeaderListBytes),
+		grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			Time: pingAfter, Timeout: pingTimeout, MaxConnectionIdle: s.cfg.ConnectionIdle,
+			MaxConnectionAge: s.cfg.ConnectionAge, MaxConnectionAgeGrace: agedGrace,
+		}),
+		grpc.WaitForHandlers(true),
+		grpc.UnaryInterceptor(s.interceptUnary),
+		grpc.StreamInterceptor(s.serveStream),
+	}
+	if s.tls.enabled() {
+		options = append(options, grpc.Creds(portmux.Credentials{}))
+	}
+	if s.cfg.Tracing != nil {
+		options = append(options, s.cfg.Tracing.Server())
+	}
+	return options
+}
+
 // methods returns the short names of all methods, so that their metrics exist from the start.
 func methods() []string {
 	var names []string
@@ -187,7 +199,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.beginStop()
 	done := make(chan struct{})
 	go func() {
+		var web sync.WaitGroup
+		web.Go(func() { _ = s.web.Shutdown(ctx) }) // if it fails, ctx is done
 		s.grpc.GracefulStop()
+		web.Wait()
 		close(done)
 	}()
 	var err error
@@ -198,6 +213,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.grpc.Stop()
 		<-done
 	}
+	s.closeGateway()
 	s.streams.Wait()
 	s.tls.watching.Wait()
 	s.authenticator.Close()
@@ -208,6 +224,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) Close() error {
 	s.beginStop()
 	s.grpc.Stop()
+	s.closeGateway()
 	s.streams.Wait()
 	s.tls.watching.Wait()
 	s.authenticator.Close()

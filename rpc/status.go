@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -60,6 +61,12 @@ func refusalRow(r *graph.Error) statusRow {
 	switch r.Reason {
 	case tenancy.ReasonSuspended, tenancy.ReasonUnknown, tenancy.ReasonDenied:
 		return statusRow{codes.PermissionDenied, r.Reason, 0}
+	case gateway.ReasonHost, gateway.ReasonOrigin:
+		return statusRow{codes.PermissionDenied, r.Reason, 0}
+	case gateway.ReasonServiceDisabled:
+		return statusRow{codes.Unimplemented, r.Reason, 0}
+	case gateway.ReasonRequestTimeout:
+		return statusRow{codes.DeadlineExceeded, r.Reason, 0}
 	case tenancy.ReasonRequestQuota:
 		return statusRow{codes.ResourceExhausted, r.Reason, 250 * time.Millisecond}
 	}

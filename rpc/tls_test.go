@@ -99,8 +99,8 @@ func TestOnlyTLS13IsServed(t *testing.T) {
 		t.Errorf("%v failed handshakes are counted", got)
 	}
 	c := must[*tls.Conn](t)(r.dialTLS(security.ClientTLS()))
-	must[int](t)(io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"))
-	if reply, _ := io.ReadAll(c); !strings.Contains(string(reply), "This port serves gRPC") {
+	must[int](t)(io.WriteString(c, "GET /v1/health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"))
+	if reply, _ := io.ReadAll(c); !strings.Contains(string(reply), `"SERVING"`) {
 		t.Errorf("HTTP/1 over TLS: got %q", reply)
 	}
 }

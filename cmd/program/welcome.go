@@ -98,7 +98,10 @@ func (p *program) nextSteps(cfg config.Config, api, metrics string) string {
 	if cfg.RequiresCredentials() {
 		address += " --api-key-file KEY_FILE"
 	}
-	scheme := "http"
+	scheme, apiScheme := "http", "http"
+	if cfg.UsesTLS() {
+		apiScheme = "https"
+	}
 	if cfg.TLS.Metrics {
 		scheme = "https"
 	}
@@ -111,7 +114,8 @@ try, in another terminal:
   %[1]s query%[2]s --type tool_invocation --filter status=failed
   %[1]s events --follow%[2]s
   %[1]s import PATH%[2]s      your own chats: JSON or JSONL
+  open %[6]s://%[7]s/swagger      the HTTP API
   open %[5]s://%[3]s/
 stop with ctrl-c; %[4]s.
-`, self, address, metrics, end, scheme)
+`, self, address, metrics, end, scheme, apiScheme, api)
 }

@@ -1,4 +1,5 @@
-// Command protogen compiles the protocol files of this repository and writes their Go code, without protoc.
+// Command protogen compiles the protocol files of this repository and writes their Go code and their OpenAPI
+// document, without protoc.
 //
 // Messages go into the Go package that the file names. Services go into a package of their own beside it (graphgrpc), so
 // that a program which needs only the messages does not link gRPC. With -descriptor it also writes the descriptor set of
@@ -87,7 +88,10 @@ func run(root string) error {
 		return err
 	}
 	stubs, withStubs := splitServices(all, names)
-	return generate(root, "protoc-gen-go-grpc", stubs, withStubs)
+	if err := generate(root, "protoc-gen-go-grpc", stubs, withStubs); err != nil {
+		return err
+	}
+	return writeOpenAPI(root, files)
 }
 
 // protoFiles lists what is compiled into this program: test data is not.
@@ -168,29 +172,39 @@ func serviceComments(info *descriptorpb.SourceCodeInfo) *descriptorpb.SourceCode
 	return kept
 }
 
-func generate(root, plugin string, names []string, all []*descriptorpb.FileDescriptorProto) error {
+func runPlugin(
+	plugin, parameter string, names []string, all []*descriptorpb.FileDescriptorProto,
+) ([]*pluginpb.CodeGeneratorResponse_File, error) {
 	req, err := proto.Marshal(&pluginpb.CodeGeneratorRequest{
 		FileToGenerate: names,
-		Parameter:      proto.String("paths=source_relative"),
+		Parameter:      proto.String(parameter),
 		ProtoFile:      all,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	cmd := exec.Command("go", "tool", plugin)
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(req), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("%s: %w", plugin, err)
+		return nil, fmt.Errorf("%s: %w", plugin, err)
 	}
 	var resp pluginpb.CodeGeneratorResponse
 	if err := proto.Unmarshal(out, &resp); err != nil {
-		return fmt.Errorf("%s: reply: %w", plugin, err)
+		return nil, fmt.Errorf("%s: reply: %w", plugin, err)
 	}
 	if resp.Error != nil {
-		return fmt.Errorf("%s: %s", plugin, resp.GetError())
+		return nil, fmt.Errorf("%s: %s", plugin, resp.GetError())
 	}
-	for _, f := range resp.File {
+	return resp.File, nil
+}
+
+func generate(root, plugin string, names []string, all []*descriptorpb.FileDescriptorProto) error {
+	files, err := runPlugin(plugin, "paths=source_relative", names, all)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
 		name := filepath.Join(root, filepath.FromSlash(f.GetName()))
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 			return err

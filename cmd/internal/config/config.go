@@ -57,6 +57,7 @@ type Config struct {
 	retainAge                  time.Duration
 	diskReserve                reserveSize
 	TLS                        rpc.TLSConfig
+	http                       rpc.HTTPConfig
 	credentials                Credentials
 	Peers                      Peers
 	Plugins                    Plugins
@@ -77,14 +78,15 @@ func logLevels() []string { return []string{"trace", "debug", "info", "warn", "e
 func (c *Config) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&c.DataDir, "data-dir", DefaultDataDir, "data directory (DB_PATH)")
-	f.StringVar(&c.GRPCHost, "grpc-host", DefaultHost, "listen address of the gRPC API (GRPC_HOST)")
-	f.IntVar(&c.GRPCPort, "grpc-port", DefaultGRPCPort, "port of the gRPC API; 0 picks a free port (GRPC_PORT)")
+	f.StringVar(&c.GRPCHost, "grpc-host", DefaultHost, "listen address of the gRPC and HTTP API (GRPC_HOST)")
+	f.IntVar(&c.GRPCPort, "grpc-port", DefaultGRPCPort, "port of the gRPC and HTTP API; 0 picks a free port (GRPC_PORT)")
 	f.StringVar(&c.MetricsHost, "metrics-host", DefaultHost, "listen address of the metrics and health endpoints")
 	f.IntVar(&c.MetricsPort, "metrics-port", DefaultMetricsPort,
 		"port of the metrics and health endpoints; 0 picks a free port (METRICS_PORT)")
 	f.StringVar(&c.logLevel, "log-level", "info", strings.Join(logLevels(), ", ")+" (LOG_LEVEL, RUST_LOG)")
 	f.BoolVar(&c.logJSON, "log-json", false, "log as JSON, one object per line")
 	c.addTLSFlags(cmd)
+	c.addHTTPFlags(cmd)
 	c.limits = defaultLimits()
 	c.limits.addFlags(cmd)
 	c.Plugins = defaultPlugins()
@@ -187,7 +189,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	if logger != nil {
 		cfg.Logger = logger.Named("rpc")
 	}
-	cfg.TLS = c.TLS
+	cfg.TLS, cfg.HTTP = c.TLS, c.httpConfig()
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
 	cfg.EncryptedAtRest, cfg.BackupKeys = c.Encryption.Keys.Encrypts(), c.Encryption.Keys

@@ -92,6 +92,8 @@ type Reservation struct {
 	budget *budget
 	// viaCodec is true if the call's messages pass this package's gRPC codec.
 	viaCodec bool
+	// decode is nil unless the transport fills in the request late; see DecodeWith.
+	decode func() error
 
 	mu     sync.Mutex
 	bytes  int64
@@ -134,6 +136,11 @@ func (r *Reservation) Grow(bytes int) error {
 // Received accounts for a request message. It returns an error if the message does not fit the budget or, over gRPC,
 // could not be decoded; the message must not be used then. A stream calls Release before it receives each message.
 func (r *Reservation) Received(m any) error {
+	if r.decode != nil {
+		if err := r.decode(); err != nil {
+			return err
+		}
+	}
 	if !r.viaCodec {
 		return r.Grow(sizeOf(m))
 	}

@@ -160,11 +160,15 @@ func (c *trackedConn) Write(b []byte) (int, error) {
 // Close closes the connection and releases its bytes.
 func (c *trackedConn) Close() error {
 	err := c.Conn.Close()
+	c.untrack()
+	return err
+}
+
+func (c *trackedConn) untrack() {
 	c.releaseAll()
 	c.tracker.mu.Lock()
 	delete(c.tracker.conns, c)
 	c.tracker.mu.Unlock()
-	return err
 }
 
 func (c *trackedConn) releaseAll() (held int64) {

@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"crypto/x509"
+	"encoding/base64"
 	"strings"
 	"time"
 
@@ -120,11 +121,20 @@ func (a *Authenticator) bySecret(ctx context.Context, secret string) (Credential
 	return Credential{}, &Error{}
 }
 
-// bearerValue returns the credential in an authorization header. The scheme is optional, and in any case.
+// bearerValue returns the credential in an authorization header: a bearer token, whose scheme is optional, or the password
+// of the Basic scheme, whose user name is ignored. Schemes match in any case.
 func bearerValue(header string) string {
 	header = strings.TrimSpace(header)
-	if scheme, rest, ok := strings.Cut(header, " "); ok && strings.EqualFold(scheme, "Bearer") {
-		return strings.TrimSpace(rest)
+	scheme, rest, ok := strings.Cut(header, " ")
+	rest = strings.TrimSpace(rest)
+	if ok && strings.EqualFold(scheme, "Bearer") {
+		return rest
+	}
+	if ok && strings.EqualFold(scheme, "Basic") {
+		if pair, err := base64.StdEncoding.DecodeString(rest); err == nil {
+			_, password, _ := strings.Cut(string(pair), ":")
+			return password
+		}
 	}
 	return header
 }

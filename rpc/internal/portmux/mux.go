@@ -1,9 +1,10 @@
-// Package portmux shares one listening port between gRPC and HTTP/1, with or without TLS.
+// Package portmux shares one listening port between gRPC and HTTP, with or without TLS.
 //
 // For each connection a [Mux] completes the TLS handshake, if TLS is configured, and reads the first bytes of plaintext.
 // A connection that starts with the HTTP/2 preface goes to the gRPC listener, and one that starts with another HTTP
-// method to the HTTP listener. Both listeners yield plaintext from its first byte. A port with TLS hands over no
-// connection without it. The package knows nothing of certificates, requests or metrics.
+// method to the HTTP listener. A TLS client that offers both HTTP/2 and HTTP/1.1 is routed by the content type of its first
+// request. Both listeners yield plaintext from its first byte. A port with TLS hands over no connection without it. The
+// package knows nothing of certificates or metrics.
 package portmux
 
 import (
@@ -67,10 +68,10 @@ func New(l net.Listener, cfg Config) *Mux {
 	return m
 }
 
-// GRPC returns the listener of HTTP/2 connections. It also returns the errors of the port. Closing it closes the Mux.
+// GRPC returns the listener of gRPC connections. It also returns the errors of the port. Closing it closes the Mux.
 func (m *Mux) GRPC() net.Listener { return m.grpc }
 
-// HTTP returns the listener of HTTP/1 connections. Once it is closed, such connections are refused.
+// HTTP returns the listener of the other connections. Once it is closed, such connections are refused.
 func (m *Mux) HTTP() net.Listener { return m.http }
 
 func (m *Mux) close() error {

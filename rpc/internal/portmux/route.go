@@ -38,6 +38,7 @@ func (m *Mux) route(raw net.Conn) (*listener, net.Conn) {
 		return nil, nil
 	}
 	var routed net.Conn = c
+	var offersHTTP1 bool
 	switch isTLS := c.unread[0] == tlsHandshakeRecord; {
 	case m.cfg.TLS == nil && isTLS:
 		replyAndLinger(raw, badRequest+"This port does not use TLS.\n")
@@ -49,7 +50,7 @@ func (m *Mux) route(raw net.Conn) (*listener, net.Conn) {
 		m.refuse(raw, errPlaintext, badRequest+"This port requires TLS.\n")
 		return nil, nil
 	case isTLS:
-		secure := tls.Server(c, m.cfg.TLS)
+		secure := tls.Server(c, noteHTTP1(m.cfg.TLS, &offersHTTP1))
 		if err := secure.Handshake(); err != nil {
 			m.refuse(raw, err, "") // crypto/tls has sent an alert
 			return nil, nil
@@ -59,11 +60,15 @@ func (m *Mux) route(raw net.Conn) (*listener, net.Conn) {
 		}
 		routed = &tlsConn{sniffedConn: c, secure: secure}
 	}
+	isHTTP2 := string(c.unread) == http2Start
+	isGRPC := isHTTP2 && (!offersHTTP1 || startsWithGRPC(c))
 	switch {
 	case raw.SetDeadline(time.Time{}) != nil:
 		return nil, nil
-	case string(c.unread) == http2Start:
+	case isGRPC:
 		return m.grpc, routed
+	case isHTTP2:
+		return m.http, http2Conn{routed}
 	case 'A' <= c.unread[0] && c.unread[0] <= 'Z':
 		return m.http, routed
 	default:

@@ -69,12 +69,15 @@ func Open(ctx context.Context, cfg Config) (*Exporter, error) {
 }
 
 // Server makes a gRPC server trace its calls, as parts of their callers' traces. Health checks and reflection are none.
-func (e *Exporter) Server() grpc.ServerOption {
-	return grpc.StatsHandler(otelgrpc.NewServerHandler(
+func (e *Exporter) Server() grpc.ServerOption { return grpc.StatsHandler(e.StatsHandler()) }
+
+// StatsHandler returns what [Exporter.Server] installs, for transports other than gRPC.
+func (e *Exporter) StatsHandler() stats.Handler {
+	return otelgrpc.NewServerHandler(
 		otelgrpc.WithTracerProvider(e.provider),
 		otelgrpc.WithPropagators(propagation.TraceContext{}),
 		otelgrpc.WithFilter(func(info *stats.RPCTagInfo) bool { return !strings.HasPrefix(info.FullMethodName, "/grpc.") }),
-	))
+	)
 }
 
 // Close sends what is left, as long as ctx lasts.

@@ -1,0 +1,87 @@
+# The parts of openapi.json that do not come from the .proto files.
+openapi: 3.0.3
+info:
+  title: LLM Memory Graph
+  version: v1
+  description: |
+    Every operation is a gRPC call, served as JSON on the gRPC port.
+
+    - Replies use the field names shown here; requests may also use camelCase. 64-bit integers are strings in replies,
+      and strings or numbers in requests. Unknown fields and parameters are refused.
+    - Send a key or token as `Authorization: Bearer KEY`, unless the server runs without credentials.
+    - Descriptions name gRPC status codes, such as NOT_FOUND. An error carries its code in `status`.
+    - Streams are NDJSON, or server-sent events with `Accept: text/event-stream`. Event streams do not end, so read them
+      with `curl -N` rather than from this page.
+
+    docs/API.md in the repository has the other headers, the limits and the HTTP status codes.
+servers:
+  - url: /
+security:
+  - bearer: []
+  - {}
+paths: {}
+components:
+  securitySchemes:
+    bearer: {type: http, scheme: bearer, description: An API key or an OIDC token.}
+  parameters:
+    Idempotency-Key:
+      name: Idempotency-Key
+      in: header
+      description: A write that is retried with the same key takes effect once, for 24 hours.
+      schema: {type: string, minLength: 1, maxLength: 128}
+    Last-Event-ID:
+      name: Last-Event-ID
+      in: header
+      description: Resume after this event. It overrides after_event_id and from_beginning.
+      schema: {type: string}
+    memory-graph-cascade:
+      name: memory-graph-cascade
+      in: header
+      description: Also delete the responses and tool invocations below the node.
+      schema: {type: boolean}
+    memory-graph-consistency:
+      name: memory-graph-consistency
+      in: header
+      description: The consistency level of a read; linearizable by default.
+      schema: {type: string, enum: [linearizable, bounded, local]}
+    memory-graph-tenant:
+      name: memory-graph-tenant
+      in: header
+      description: The tenant that an operator acts for; by default that of the credential.
+      schema: {type: string}
+  responses:
+    Error:
+      description: The call failed.
+      headers:
+        Retry-After:
+          description: Seconds to wait before a retry. Present only if a retry can succeed.
+          schema: {type: integer}
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Error"}
+  schemas:
+    Error:
+      type: object
+      description: google.rpc.Status, with the most useful details repeated at the top level.
+      required: [code, status, message, details]
+      properties:
+        code: {type: integer, description: The gRPC status code., example: 3}
+        status: {type: string, description: The name of that code., example: INVALID_ARGUMENT}
+        reason: {type: string, description: "ErrorInfo.reason, which programs can match.", example: INVALID_ARGUMENT}
+        field: {type: string, description: The field of the request that is wrong., example: session_id}
+        message: {type: string}
+        details:
+          type: array
+          description: ErrorInfo, BadRequest, ResourceInfo and RetryInfo of google.rpc.
+          items:
+            type: object
+            required: ["@type"]
+            properties: {"@type": {type: string}}
+            additionalProperties: true
+    StreamError:
+      type: object
+      description: The last line of a stream that failed after it had begun.
+      required: [error]
+      additionalProperties: false
+      properties:
+        error: {$ref: "#/components/schemas/Error"}

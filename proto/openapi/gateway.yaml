@@ -1,0 +1,99 @@
+# The HTTP route of every call, as google.api.HttpRule. Add one row for a new call and run `make gen`, which writes
+# openapi.json; the server takes its routes from that file. A variable is one whole path segment and a string field.
+type: google.api.Service
+config_version: 3
+
+http:
+  rules:
+    - {selector: llm.memory.graph.v1.MemoryGraphService.CreateSession, post: "/v1/sessions", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.ListSessions, get: "/v1/sessions"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.GetSession, get: "/v1/sessions/{session_id}"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.DeleteSession, delete: "/v1/sessions/{session_id}"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.CloseSession, post: "/v1/sessions/{session_id}/close", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.AddPrompt, post: "/v1/sessions/{session_id}/prompts", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.AddResponse, post: "/v1/prompts/{prompt_id}/responses", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation, post: "/v1/responses/{tool_invocation.response_id}/tool-invocations", body: "tool_invocation"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.CreateNode, post: "/v1/nodes", body: "node"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.GetNode, get: "/v1/nodes/{node_id}"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.UpdateNode, put: "/v1/nodes/{node.id}", body: "node"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.DeleteNode, delete: "/v1/nodes/{node_id}"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes, post: "/v1/nodes:batchCreate", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes, post: "/v1/nodes:batchGet", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.Query, get: "/v1/nodes", additional_bindings: [{post: "/v1/nodes:query", body: "*"}]}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.StreamQuery, get: "/v1/nodes:stream", additional_bindings: [{post: "/v1/nodes:stream", body: "*"}]}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.CreateEdge, post: "/v1/edges", body: "edge"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.GetEdges, get: "/v1/nodes/{node_id}/edges"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.DeleteEdge, delete: "/v1/edges/{edge_id}"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.CreateTemplate, post: "/v1/templates", body: "template"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate, post: "/v1/templates/{template_id}/instantiate", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.StreamEvents, get: "/v1/events"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession, get: "/v1/sessions/{session_id}/events"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.Health, get: "/v1/health"}
+    - {selector: llm.memory.graph.v1.MemoryGraphService.GetMetrics, get: "/v1/metrics"}
+
+    - {selector: llm.memory.graph.v1.GraphTransferService.Import, post: "/v1/import", body: "*"}
+    - {selector: llm.memory.graph.v1.GraphTransferService.Export, get: "/v1/export", additional_bindings: [{post: "/v1/export", body: "*"}]}
+
+    - {selector: llm.memory.graph.v1.ArchiveService.Archive, post: "/v1/sessions/{session_id}/archive", body: "*"}
+    - {selector: llm.memory.graph.v1.ArchiveService.Show, get: "/v1/sessions/{session_id}/archive"}
+    - {selector: llm.memory.graph.v1.ArchiveService.Delete, delete: "/v1/sessions/{session_id}/archive"}
+    - {selector: llm.memory.graph.v1.ArchiveService.Verify, post: "/v1/sessions/{session_id}/archive/verify", body: "*"}
+    - {selector: llm.memory.graph.v1.ArchiveService.Restore, post: "/v1/sessions/{session_id}/restore", body: "*"}
+    - {selector: llm.memory.graph.v1.ArchiveService.Hold, put: "/v1/sessions/{session_id}/hold", body: "*"}
+    - {selector: llm.memory.graph.v1.ArchiveService.List, get: "/v1/archives"}
+    - {selector: llm.memory.graph.v1.ArchiveService.ArchiveIdle, post: "/v1/archives:archiveIdle", body: "*"}
+    - {selector: llm.memory.graph.v1.ArchiveService.Rekey, post: "/v1/archives:rekey", body: "*"}
+    - {selector: llm.memory.graph.v1.ArchiveService.ListPolicies, get: "/v1/retention/policies"}
+    - {selector: llm.memory.graph.v1.ArchiveService.SetPolicy, put: "/v1/retention/policies/{name}", body: "*"}
+    - {selector: llm.memory.graph.v1.ArchiveService.RemovePolicy, delete: "/v1/retention/policies/{name}"}
+    - {selector: llm.memory.graph.v1.ArchiveService.ListDue, get: "/v1/retention/due"}
+
+    - {selector: llm.memory.graph.v1.ErasureService.Erase, post: "/v1/erasures", body: "*"}
+    - {selector: llm.memory.graph.v1.ErasureService.List, get: "/v1/erasures"}
+    - {selector: llm.memory.graph.v1.ErasureService.Show, get: "/v1/erasures/{erasure_id}"}
+    - {selector: llm.memory.graph.v1.ErasureService.Key, get: "/v1/erasure-key"}
+
+    - {selector: llm.memory.graph.v1.KeyService.Create, post: "/v1/keys", body: "*"}
+    - {selector: llm.memory.graph.v1.KeyService.List, get: "/v1/keys"}
+    - {selector: llm.memory.graph.v1.KeyService.Revoke, delete: "/v1/keys/{id}"}
+    - {selector: llm.memory.graph.v1.KeyService.WhoAmI, get: "/v1/whoami"}
+
+    - {selector: llm.memory.graph.v1.TenantService.Create, post: "/v1/tenants", body: "*"}
+    - {selector: llm.memory.graph.v1.TenantService.List, get: "/v1/tenants"}
+    - {selector: llm.memory.graph.v1.TenantService.Update, patch: "/v1/tenants/{name}", body: "*"}
+    - {selector: llm.memory.graph.v1.TenantService.Delete, delete: "/v1/tenants/{name}"}
+    - {selector: llm.memory.graph.v1.TenantService.Usage, get: "/v1/tenant-usage"}
+
+    - {selector: llm.memory.graph.v1.BackupService.Create, post: "/v1/backups", body: "*"}
+    - {selector: llm.memory.graph.v1.BackupService.Follow, get: "/v1/backups/log"}
+
+    - {selector: llm.memory.graph.v1.ClusterService.Status, get: "/v1/cluster"}
+    - {selector: llm.memory.graph.v1.ClusterService.Health, get: "/v1/cluster/health"}
+    - {selector: llm.memory.graph.v1.ClusterService.Members, get: "/v1/cluster/members"}
+    - {selector: llm.memory.graph.v1.ClusterService.Remove, delete: "/v1/cluster/members/{node_id}"}
+    - {selector: llm.memory.graph.v1.ClusterService.Promote, post: "/v1/cluster/members/{node_id}/promote", body: "*"}
+    - {selector: llm.memory.graph.v1.ClusterService.Demote, post: "/v1/cluster/members/{node_id}/demote", body: "*"}
+    - {selector: llm.memory.graph.v1.ClusterService.TransferLeader, post: "/v1/cluster/transfer-leader", body: "*"}
+    - {selector: llm.memory.graph.v1.ClusterService.Snapshot, post: "/v1/cluster/snapshot", body: "*"}
+    - {selector: llm.memory.graph.v1.ClusterService.Digest, post: "/v1/cluster/digest", body: "*"}
+    - {selector: llm.memory.graph.v1.ClusterService.Finalize, post: "/v1/cluster/finalize", body: "*"}
+    - {selector: llm.memory.graph.v1.ClusterService.Jobs, get: "/v1/cluster/jobs"}
+    - {selector: llm.memory.graph.v1.ClusterService.SetJob, patch: "/v1/cluster/jobs/{name}", body: "*"}
+
+    - {selector: llm.memory.graph.v1.EncryptionService.Status, get: "/v1/encryption"}
+
+    - {selector: llm.memory.graph.v1.PluginService.List, get: "/v1/plugins"}
+    - {selector: llm.memory.graph.v1.PluginService.Install, post: "/v1/plugins", body: "*"}
+    - {selector: llm.memory.graph.v1.PluginService.Reload, post: "/v1/plugins:reload", body: "*"}
+    - {selector: llm.memory.graph.v1.PluginService.Show, get: "/v1/plugins/{name}"}
+    - {selector: llm.memory.graph.v1.PluginService.Configure, patch: "/v1/plugins/{name}", body: "*"}
+    - {selector: llm.memory.graph.v1.PluginService.Remove, delete: "/v1/plugins/{name}"}
+    - {selector: llm.memory.graph.v1.PluginService.Enable, post: "/v1/plugins/{name}/enable", body: "*"}
+    - {selector: llm.memory.graph.v1.PluginService.Disable, post: "/v1/plugins/{name}/disable", body: "*"}
+
+    - {selector: llm.memory.graph.v1.RegistryService.Status, get: "/v1/registry"}
+    - {selector: llm.memory.graph.v1.RegistryService.Model, get: "/v1/registry/models/{model_id}"}
+    - {selector: llm.memory.graph.v1.RegistryService.Usage, get: "/v1/registry/sessions/{session_id}/usage"}
+
+    - {selector: llm.memory.graph.v1.CallService.RecordCall, post: "/v1/calls", body: "*"}
+    - {selector: llm.memory.graph.v1.CallService.GetContext, get: "/v1/responses/{response_id}/context"}

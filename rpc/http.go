@@ -1,0 +1,90 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/reflection"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
+)
+
+// http2ReceiveBuffer bounds the bytes that an HTTP/2 connection may send before a handler has read and counted them.
+const http2ReceiveBuffer = 256 << 10
+
+// HTTPConfig configures HTTP/JSON on the API port. The zero value refuses requests from web pages of other origins.
+type HTTPConfig struct {
+	// AllowedHosts are the names under which a server without credentials may be called, beside IP addresses and
+	// localhost: `name`, `*.domain` or `*`.
+	AllowedHosts []string
+	// CORSOrigins are the web origins that may call the server: `scheme://host[:port]` or `*`.
+	CORSOrigins []string
+	// RedocURL is where /redoc loads its script from; empty for a public CDN.
+	RedocURL string
+}
+
+func (c Config) guard() gateway.Guard {
+	return gateway.Guard{Open: !c.Credentials.Required, AllowedHosts: c.HTTP.AllowedHosts, CORSOrigins: c.HTTP.CORSOrigins}
+}
+
+func (c Config) validateHTTP() error {
+	return errors.Join(c.guard().Validate(), gateway.CheckRedocURL(c.HTTP.RedocURL))
+}
+
+// newGateway returns the HTTP transport, without services.
+func (s *Server) newGateway() (*gateway.Gateway, error) {
+	cfg := gateway.Config{
+		Chain: gateway.Chain{
+			Unary: s.serveUnary, Stream: s.serveStream, Refuse: s.refuseGRPC,
+			Status: func(err error) error { st, _ := toStatus(err); return st },
+		},
+		Admission: s.admission, MessageLimit: func(string) int { return graph.MaxRequestBytes },
+		StallTimeout: s.cfg.StallTimeout, Guard: s.cfg.guard(), RedocURL: s.cfg.HTTP.RedocURL,
+	}
+	if s.cfg.Tracing != nil {
+		cfg.Tracing = s.cfg.Tracing.StatsHandler()
+	}
+	return gateway.New(cfg)
+}
+
+// newGatewayServer returns the HTTP server of the API port. The gateway replaces its timeouts for calls.
+func (s *Server) newGatewayServer() *http.Server {
+	web := s.newHTTPServer(s.gateway)
+	web.ReadTimeout, web.WriteTimeout = s.cfg.RequestTimeout, s.cfg.RequestTimeout+s.cfg.StallTimeout
+	web.Protocols = new(http.Protocols)
+	web.Protocols.SetHTTP1(true)
+	web.Protocols.SetUnencryptedHTTP2(true) // portmux has terminated TLS
+	web.HTTP2 = &http.HTTP2Config{
+		MaxConcurrentStreams: maxConcurrentStreams, MaxReadFrameSize: maxHeaderListBytes,
+		MaxReceiveBufferPerConnection: http2ReceiveBuffer, MaxReceiveBufferPerStream: http2ReceiveBuffer,
+		SendPingTimeout: pingAfter, PingTimeout: pingTimeout, WriteByteTimeout: s.cfg.StallTimeout,
+	}
+	web.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		_, info, _ := portmux.Credentials{}.ServerHandshake(c) // nil on a plaintext port
+		return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), LocalAddr: c.LocalAddr(), AuthInfo: info})
+	}
+	return web
+}
+
+// transports registers each service with gRPC and with the gateway.
+type transports struct {
+	reflection.GRPCServer
+	gateway *gateway.Gateway
+}
+
+func (t transports) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	t.GRPCServer.RegisterService(desc, impl)
+	t.gateway.RegisterService(desc, impl)
+}
+
+// closeGateway closes the HTTP connections, which cancels their calls, and waits for the handlers.
+func (s *Server) closeGateway() {
+	_ = s.web.Close() // closing its listener cannot fail
+	s.gateway.Wait()
+}
