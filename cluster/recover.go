@@ -373,6 +373,12 @@ func (r Recovery) adopt(f identity.Folder, record *RecoveryRecord) (err error) {
 	}
 	batch := rows.Begin()
 	sys := batch.System()
+	if sys.ClusterID != record.ToCluster { // otherwise an interrupted recovery has recorded it
+		if err := fsm.AuditNewCluster(batch, "ClusterRecover", record.NodeID, record.Begun); err != nil {
+			batch.Discard()
+			return err
+		}
+	}
 	sys.ClusterID, sys.Lineage = record.ToCluster, record.ToLineage
 	sys.Applied, sys.Term, sys.ConfigIndex = 1, 1, 1
 	sys.Base = record.Above

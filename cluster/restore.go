@@ -75,12 +75,15 @@ func (r Restore) Run() (done Restored, err error) {
 	return done, identity.EndRestore(folder)
 }
 
-func (r Restore) into(folder identity.Folder) (done Restored, err error) {
-	clock := r.Clock
-	if clock == nil {
-		clock = time.Now
+func (r Restore) now() time.Time {
+	if r.Clock == nil {
+		return time.Now()
 	}
-	meta, err := identity.New{Name: r.Name, Random: r.Random, Created: clock(), CreatedBy: r.Version}.Make()
+	return r.Clock()
+}
+
+func (r Restore) into(folder identity.Folder) (done Restored, err error) {
+	meta, err := identity.New{Name: r.Name, Random: r.Random, Created: r.now(), CreatedBy: r.Version}.Make()
 	if err != nil {
 		return done, err
 	}
@@ -120,6 +123,10 @@ func (r Restore) rows(folder identity.Folder, meta identity.Meta) (done Restored
 		return done, fmt.Errorf("revision %d of the source is too high to start a new cluster above it", issued)
 	}
 	batch := rows.Begin()
+	if err := fsm.AuditNewCluster(batch, "BackupRestore", meta.NodeID, r.now()); err != nil {
+		batch.Discard()
+		return done, err
+	}
 	sys := batch.System()
 	sys.ClusterID, sys.Lineage = meta.ClusterID, meta.Lineage
 	// The log begins anew: what is here is as if a snapshot had brought it, at its first index.

@@ -80,6 +80,9 @@ func (a *applier) applyCommand(c *logpb.Command, stamp int64) Result {
 	a.batch.Mark()
 	first := a.ordinal
 	result, err := a.dispatchForTenant(c)
+	if err == nil {
+		err = a.auditJob(c)
+	}
 	var refusal *graph.Error
 	switch {
 	case errors.As(err, &refusal):
@@ -146,6 +149,14 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 		return Result{}, change.SetHold(op.SetHold.SessionId, op.SetHold.Reason)
 	case *logpb.Command_Sweep:
 		return Result{}, change.Sweep(int(op.Sweep.Limit))
+	default:
+		return a.dispatchSetting(c)
+	}
+}
+
+// dispatchSetting is dispatch for the operations that change no record of a graph.
+func (a *applier) dispatchSetting(c *logpb.Command) (Result, error) {
+	switch op := c.Operation.(type) {
 	case *logpb.Command_TrimEvents:
 		return Result{}, a.trim(op.TrimEvents)
 	case *logpb.Command_Bootstrap:
@@ -157,6 +168,10 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 		return Result{}, a.setPlugin(op.SetPlugin.Setting)
 	case *logpb.Command_RemovePlugin:
 		return Result{}, a.removePlugin(op.RemovePlugin)
+	case *logpb.Command_AppendAudit:
+		return Result{}, a.appendAudit(op.AppendAudit)
+	case *logpb.Command_SetReadAuditing:
+		return Result{}, a.setReadAuditing(op.SetReadAuditing)
 	case *logpb.Command_SetJob:
 		return Result{}, a.setJob(op.SetJob.State)
 	case *logpb.Command_SetErasure:
@@ -187,6 +202,8 @@ func isSystemCommand(c *logpb.Command) bool {
 	switch c.Operation.(type) {
 	case *logpb.Command_Bootstrap, *logpb.Command_TrimEvents, *logpb.Command_RaiseFeatureLevel, *logpb.Command_SetPlugin, *logpb.Command_RemovePlugin,
 		*logpb.Command_SetJob, *logpb.Command_SetPolicy, *logpb.Command_RemovePolicy, *logpb.Command_SetErasure:
+		return true
+	case *logpb.Command_AppendAudit, *logpb.Command_SetReadAuditing:
 		return true
 	case *logpb.Command_CreateTenant, *logpb.Command_UpdateTenant, *logpb.Command_DeleteTenant:
 		return true
@@ -226,7 +243,7 @@ func sessionResult(s *pb.Session, err error) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	n := &pb.Node{Id: s.Id, Type: pb.NodeType_NODE_TYPE_SESSION, CreatedAt: s.CreatedAt, SessionId: s.Id}
+	n := &pb.Node{Id: s.Id, Type: pb.NodeType_NODE_TYPE_SESSION, CreatedAt: s.CreatedAt, SessionId: s.Id, WrittenBy: s.WrittenBy}
 	n.NodeData = &pb.Node_Session{Session: s}
 	return Result{Nodes: []*pb.Node{n}}, nil
 }
@@ -238,6 +255,7 @@ func (a *applier) newChange(c *logpb.Command) *graph.Change {
 	if a.isErasing(a.tenant) {
 		a.change.Emit = emitNothing
 	}
+	a.change.Credential = a.credentialOf(c)
 	return &a.change
 }
 

@@ -200,8 +200,10 @@ func goldenLogs() map[string][]*logpb.Command {
 		"delete_tenant": with(aTenant("acme"), ofTenant(goldenTenant, createSession("s1")),
 			setPolicy(&logpb.RetentionPolicy{Name: "a", Days: 30, Level: "standard", Tenant: goldenTenant}),
 			deleteTenant(goldenTenant, 4), ofTenant(goldenTenant, deleteSession("s1"))),
-		"set_hold":      with(setHold("s1", "case 12"), setHold("s1", "")),
-		"remove_plugin": with(setPlugin(module), setPlugin(aPlugin("a")), removePlugin("a", 5)),
+		"append_audit":      with(raise(2), signed("key-1", createNodes(aPrompt("p3", "s1"))), appendAudit(1, "admin", "admin", "refusal"), anErasure("a", 0)),
+		"set_read_auditing": with(raise(2), setReadAuditing(true)),
+		"set_hold":          with(setHold("s1", "case 12"), setHold("s1", "")),
+		"remove_plugin":     with(setPlugin(module), setPlugin(aPlugin("a")), removePlugin("a", 5)),
 	}
 }
 

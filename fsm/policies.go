@@ -28,6 +28,9 @@ func (a *applier) setPolicy(p *logpb.RetentionPolicy) error {
 			return err
 		}
 	}
+	if err := a.checkReadAuditing(p); err != nil {
+		return err
+	}
 	all := a.policies(graph.Tenant(p.Tenant))
 	found, err := known(all, p, "retention policy", reasonPolicyChanged)
 	switch {

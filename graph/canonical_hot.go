@@ -112,7 +112,8 @@ func appendNode(b []byte, n *pb.Node) []byte {
 		b = nested(b, 100, d.Session, appendSession)
 	}
 	b = appendNumber(b, 101, n.GetRevision())
-	return appendText(b, 102, n.GetSessionId())
+	b = appendText(b, 102, n.GetSessionId())
+	return appendText(b, 103, n.GetWrittenBy())
 }
 
 func appendPrompt(b []byte, p *pb.PromptNode) []byte {
@@ -207,7 +208,8 @@ func appendSession(b []byte, s *pb.Session) []byte {
 	b = appendTime(b, 2, s.GetCreatedAt())
 	b = appendTime(b, 3, s.GetUpdatedAt())
 	b = appendTexts(b, 4, s.GetMetadata())
-	return appendBool(b, 5, s.GetIsActive())
+	b = appendBool(b, 5, s.GetIsActive())
+	return appendText(b, 100, s.GetWrittenBy())
 }
 
 func appendEdge(b []byte, e *pb.Edge) []byte {
@@ -217,7 +219,8 @@ func appendEdge(b []byte, e *pb.Edge) []byte {
 	b = appendNumber(b, 4, e.GetType())
 	b = appendTime(b, 5, e.GetCreatedAt())
 	b = appendTexts(b, 6, e.GetProperties())
-	return appendNumber(b, 100, e.GetRevision())
+	b = appendNumber(b, 100, e.GetRevision())
+	return appendText(b, 101, e.GetWrittenBy())
 }
 
 func appendEvent(b []byte, e *logpb.StoredEvent) []byte {

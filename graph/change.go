@@ -14,6 +14,9 @@ type Change struct {
 	// Instant is the commit timestamp in Unix nanoseconds. It increases strictly from command to command.
 	Instant  int64
 	Revision Revision
+	// Credential is the id of the caller's credential, or empty. It becomes written_by of every record that the command
+	// writes, except an imported record that names its own.
+	Credential string
 	// NewID returns an id for an automatic edge: the same on every replica, unused and unpredictable.
 	NewID func() string
 	// Emit appends an event to the feed and returns its ordinal within the revision. session is 0 for none.

@@ -66,6 +66,8 @@ func CheckImport(path string, n *pb.Node) error {
 	}
 	c.id("id", n.Id)
 	c.time(checkTime(c.at("created_at"), n.CreatedAt))
+	c.name("written_by", n.WrittenBy, false)
+	c.name("session.written_by", n.GetSession().GetWrittenBy(), false)
 	if n.SessionId != "" {
 		c.sessionID("session_id", &n.SessionId)
 	}
@@ -199,5 +201,6 @@ func CheckImportEdge(path string, e *pb.Edge) error {
 		return err
 	}
 	c.time(checkTime(c.at("created_at"), e.CreatedAt))
+	c.name("written_by", e.WrittenBy, false)
 	return c.err
 }

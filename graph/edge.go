@@ -54,7 +54,7 @@ func (c *Change) CreateEdge(e *pb.Edge) (*pb.Edge, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.CreatedAt = Timestamp(c.Instant)
+	e.CreatedAt, e.WrittenBy = Timestamp(c.Instant), c.Credential
 	c.putEdge(from, to, e, false)
 	e.Revision = uint64(c.Revision)
 	return e, c.touchSessions(from.rec.Session, to.rec.Session)
@@ -119,7 +119,7 @@ func sessionOf(ends ...nodeRef) string {
 func (c *Change) addAutoEdge(from, to nodeRef, t pb.EdgeType, properties map[string]string) {
 	c.putEdge(from, to, &pb.Edge{
 		Id: c.NewID(), FromNodeId: from.id, ToNodeId: to.id, Type: t,
-		CreatedAt: Timestamp(c.Instant), Properties: properties,
+		CreatedAt: Timestamp(c.Instant), Properties: properties, WrittenBy: c.Credential,
 	}, true)
 }
 

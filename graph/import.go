@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"cmp"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -60,6 +61,7 @@ func (c *Change) importNode(n *pb.Node) (created bool, err error) {
 	if taken, err := c.Tx.NodeIDTaken(n.Id); err != nil || taken {
 		return false, orExists(err, "node", n.Id)
 	}
+	n.WrittenBy = cmp.Or(n.WrittenBy, n.GetSession().GetWrittenBy(), c.Credential)
 	if n.Type == session {
 		return true, c.importSession(n)
 	}
@@ -129,7 +131,7 @@ func (c *Change) importSession(n *pb.Node) error {
 	if state.Updated == 0 {
 		state.Updated = nanos(s.CreatedAt)
 	}
-	s.UpdatedAt, s.IsActive = nil, false
+	s.UpdatedAt, s.IsActive, s.WrittenBy = nil, false, n.WrittenBy
 	state.Position = c.putSession(s).Position
 	c.Tx.PutSession(state)
 	return nil
@@ -191,6 +193,7 @@ func (c *Change) stamp(n *pb.Node) {
 
 // sameNode refuses a record that differs from the stored one in anything but what it leaves unset and what the server
 // moves by itself: when a session was last written and whether it is active, what a registry says of its model, how often a template was used.
+// written_by is not compared.
 func sameNode(rec NodeRecord, n *pb.Node) error {
 	old, err := rec.Node()
 	if err != nil {
@@ -198,6 +201,7 @@ func sameNode(rec NodeRecord, n *pb.Node) error {
 	}
 	old.Revision = 0
 	given := proto.CloneOf(n)
+	given.WrittenBy = old.WrittenBy
 	if given.SessionId == "" || old.Type == agent || old.Type == template {
 		given.SessionId = old.SessionId
 	}
@@ -206,7 +210,7 @@ func sameNode(rec NodeRecord, n *pb.Node) error {
 	}
 	switch d := given.GetNodeData().(type) {
 	case *pb.Node_Session:
-		d.Session.UpdatedAt, d.Session.IsActive = nil, false
+		d.Session.UpdatedAt, d.Session.IsActive, d.Session.WrittenBy = nil, false, old.WrittenBy
 		if _, own := old.GetSession().GetMetadata()[ArchiveKey]; !own {
 			delete(d.Session.Metadata, ArchiveKey)
 		}
@@ -279,6 +283,7 @@ func (c *Change) importEdge(e *pb.Edge) (created bool, err error) {
 	if unset(e.CreatedAt) {
 		e.CreatedAt = Timestamp(c.Instant)
 	}
+	e.WrittenBy = cmp.Or(e.WrittenBy, c.Credential)
 	automatic, err := madeByCall(from, to, e.Type)
 	if err != nil {
 		return false, err
@@ -301,6 +306,7 @@ func sameEdge(rec EdgeRecord, e *pb.Edge) error {
 	}
 	old.Revision = 0
 	given := proto.CloneOf(e)
+	given.WrittenBy = old.WrittenBy
 	if unset(given.CreatedAt) {
 		given.CreatedAt = old.CreatedAt
 	}

@@ -29,7 +29,7 @@ func (c *Change) createNode(n *pb.Node) (nodeRef, error) {
 	if taken {
 		return nodeRef{}, exists("node", n.Id)
 	}
-	n.CreatedAt, n.SessionId = Timestamp(c.Instant), ""
+	n.CreatedAt, n.SessionId, n.WrittenBy = Timestamp(c.Instant), "", c.Credential
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Prompt:
 		return c.createPrompt(n, d.Prompt)
@@ -215,6 +215,7 @@ func (c *Change) UpdateNode(n *pb.Node, expected *uint64) (*pb.Node, error) {
 	if err := c.checkNoHold(rec.Session); err != nil {
 		return nil, err
 	}
+	n.WrittenBy = c.Credential
 	c.emitNode(pb.EventType_EVENT_TYPE_NODE_UPDATED, rec, n)
 	c.Tx.ReplaceNode(rec, c.Revision, n)
 	if err := c.syncAutoEdge(rec, n); err != nil {

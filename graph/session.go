@@ -23,7 +23,7 @@ func (c *Change) CreateSession(s *pb.Session) (*pb.Session, error) {
 	if taken {
 		return nil, exists("session", s.Id)
 	}
-	s.CreatedAt, s.UpdatedAt, s.IsActive = Timestamp(c.Instant), nil, false
+	s.CreatedAt, s.UpdatedAt, s.IsActive, s.WrittenBy = Timestamp(c.Instant), nil, false, c.Credential
 	rec := c.putSession(s)
 	state := SessionRecord{Position: rec.Position, State: SessionActive, Updated: c.Instant, SubjectDigests: string(c.SubjectDigests[s.Id])}
 	c.Tx.PutSession(state)
@@ -32,7 +32,8 @@ func (c *Change) CreateSession(s *pb.Session) (*pb.Session, error) {
 
 // putSession stores the node of a session, of which only id, created_at and metadata never change.
 func (c *Change) putSession(s *pb.Session) NodeRecord {
-	n := &pb.Node{Id: s.Id, Type: session, CreatedAt: s.CreatedAt, SessionId: s.Id, NodeData: &pb.Node_Session{Session: s}}
+	n := &pb.Node{Id: s.Id, Type: session, CreatedAt: s.CreatedAt, SessionId: s.Id, WrittenBy: s.WrittenBy}
+	n.NodeData = &pb.Node_Session{Session: s}
 	rec := NodeRecord{Created: c.Revision, Modified: c.Revision, Position: c.Tx.NextPosition()}
 	rec.Session = rec.Position
 	rec.Ordinal = c.Emit(&logpb.StoredEvent{

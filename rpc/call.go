@@ -70,6 +70,8 @@ type call struct {
 	progress *progress
 	// revision is that of the reply, 0 until it is known.
 	revision atomic.Uint64
+	// audited is true once the call has an audit record other than a refusal.
+	audited atomic.Bool
 	// ticket is nil until the call is admitted, and for a handler that is called directly.
 	ticket *admission.Ticket
 	// stream is nil for a unary call, and unary is empty for a stream.

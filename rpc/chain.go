@@ -27,6 +27,7 @@ import (
 func (s *Server) newChain() chain {
 	return chain{
 		{"metrics", s.recordMetrics},
+		{"refusals", s.auditRefusals},
 		{"status", s.mapErrors},
 		{"recover", s.recoverPanics},
 		{"admission", s.admit},
@@ -36,6 +37,7 @@ func (s *Server) newChain() chain {
 		{"messages", accountMessages},
 		{"availability", s.checkAvailability},
 		{"tenant", s.enterTenant},
+		{"audit", s.auditCall},
 		{"snapshot", leaseSnapshot},
 		{"handler", s.runHandler},
 	}

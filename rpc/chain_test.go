@@ -25,9 +25,9 @@ func TestChainOrder(t *testing.T) {
 		got = append(got, st.name)
 	}
 	want := []string{
-		"metrics", "status", "recover",
+		"metrics", "refusals", "status", "recover",
 		"admission", "identity",
-		"headers", "metadata", "messages", "availability", "tenant", "snapshot", "handler",
+		"headers", "metadata", "messages", "availability", "tenant", "audit", "snapshot", "handler",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got stages %v, want %v", got, want)

@@ -52,6 +52,8 @@ type Config struct {
 	MaxSnapshots int
 	// Credentials configures authentication.
 	Credentials Credentials
+	// AuditRetention is how many records each chain of the audit log retains. 0 keeps what the cluster has: at first 1,000,000.
+	AuditRetention uint64
 	// Reflection and Health offer server reflection and grpc.health.v1.
 	Reflection, Health bool
 	// Disk returns this node's disk usage, for metrics; nil for a node without a disk.
@@ -117,6 +119,9 @@ const (
 	DefaultStallTimeout   = time.Minute
 )
 
+// minAuditRetention is the lowest Config.AuditRetention.
+const minAuditRetention = 1000
+
 // DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
 	return Config{
@@ -135,6 +140,9 @@ func (c Config) Validate() error {
 	}
 	if c.MaxConnections < 1 {
 		problems = append(problems, fmt.Errorf("max connections is %d, must be at least 1", c.MaxConnections))
+	}
+	if c.AuditRetention != 0 && c.AuditRetention < minAuditRetention {
+		problems = append(problems, fmt.Errorf("audit retention is %d records, must be at least %d", c.AuditRetention, minAuditRetention))
 	}
 	if c.MaxPerAddress < 0 {
 		problems = append(problems, fmt.Errorf("max connections per address is %d, must not be negative (0 means no limit)", c.MaxPerAddress))

@@ -98,6 +98,7 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 		}
 		return nil
 	}
+	dropForgedWriters(callOf(ctx), req)
 	if err := checkImport(req); err != nil {
 		return err
 	}

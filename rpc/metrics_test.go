@@ -192,8 +192,8 @@ func TestCallMetrics(t *testing.T) {
 			t.Errorf("%s starts with %v", method, got)
 		}
 	}
-	if n := len(methods()); n != 74 {
-		t.Errorf("%d methods: 24, CloseSession, Import and Export, 12 of ClusterService, 2 of BackupService, 8 of PluginService, 3 of RegistryService 13 of ArchiveService, 4 of ErasureService and 5 of TenantService are 74", n)
+	if n := len(methods()); n != 82 {
+		t.Errorf("%d methods: 24, CloseSession, Import and Export, 12 of ClusterService, 2 of BackupService, 8 of PluginService, 3 of RegistryService 13 of ArchiveService, 4 of ErasureService, 5 of TenantService, 4 of KeyService, 3 of AuditService and 1 of EncryptionService are 82", n)
 	}
 	_, _ = r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: "x"})
 	must[*pb.HealthResponse](t)(r.Health(r.ctx(), &emptypb.Empty{}))

@@ -31,10 +31,10 @@ const (
 )
 
 // unmet is what a level demands and the server does not do, "" for nothing.
-func unmet(st *readState, level string) (string, error) {
+func (s *Server) unmet(ctx context.Context, st *readState, level string) (string, error) {
 	switch level {
 	case retention.HIPAA:
-		return "hipaa requires an audit log of reads, which this release does not have; for the retention period alone, use level standard with 2555 days", nil
+		return s.missingForHIPAA(st, callOf(ctx))
 	case retention.PCI:
 		all, err := st.Plugins()
 		if err != nil || slices.ContainsFunc(all, masksCards) {
@@ -101,11 +101,11 @@ func (s *Server) checkRetentionPolicy(ctx context.Context, metadata map[string]s
 	if at < 0 {
 		return graph.Invalidf("metadata."+retention.MetadataKey, "%.80q is not a retention policy; `memory-graph archive policy list` lists them", name)
 	}
-	return met(st, all[at].Level)
+	return s.met(ctx, st, all[at].Level)
 }
 
-func met(st *readState, level string) error {
-	why, err := unmet(st, level)
+func (s *Server) met(ctx context.Context, st *readState, level string) error {
+	why, err := s.unmet(ctx, st, level)
 	if err == nil && why != "" {
 		err = &graph.Error{Kind: graph.Precondition, Reason: reasonUnmet, Message: why}
 	}
@@ -122,7 +122,7 @@ func (a *archiveService) ListPolicies(ctx context.Context, _ *pb.ListRetentionPo
 	reply := &pb.ListRetentionPoliciesResponse{}
 	for _, p := range all {
 		shown := policyOf(p)
-		if shown.Unmet, err = unmet(st, p.Level); err != nil {
+		if shown.Unmet, err = a.unmet(ctx, st, p.Level); err != nil {
 			return nil, err
 		}
 		reply.Policies = append(reply.Policies, shown)
@@ -154,7 +154,7 @@ func (a *archiveService) SetPolicy(ctx context.Context, req *pb.RetentionPolicy)
 	}
 	err := a.replacePolicy(ctx, p.Name, func(st *readState, change uint64) (*logpb.Command, error) {
 		p.Change = change
-		return &logpb.Command{Operation: &logpb.Command_SetPolicy{SetPolicy: &logpb.SetPolicy{Policy: p}}}, met(st, p.Level)
+		return &logpb.Command{Operation: &logpb.Command_SetPolicy{SetPolicy: &logpb.SetPolicy{Policy: p}}}, a.met(ctx, st, p.Level)
 	})
 	return policyOf(p), err
 }

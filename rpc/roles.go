@@ -13,7 +13,7 @@ import (
 )
 
 // methodRoles gives every method the lowest role that may call it. A server does not start with a method that has no
-// row. Methods with auth.None need no credential.
+// row. Methods with auth.None need no credential. The role also decides how a method is audited: see auditModeOf.
 var methodRoles = map[string]auth.Role{
 	grpc_health_v1.Health_Check_FullMethodName: auth.None,
 	grpc_health_v1.Health_List_FullMethodName:  auth.None,
@@ -79,6 +79,10 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.KeyService_Create_FullMethodName:    auth.Admin,
 	graphgrpc.KeyService_List_FullMethodName:      auth.Admin,
 	graphgrpc.KeyService_Revoke_FullMethodName:    auth.Admin,
+
+	graphgrpc.AuditService_List_FullMethodName:            auth.Admin,
+	graphgrpc.AuditService_Verify_FullMethodName:          auth.Operator,
+	graphgrpc.AuditService_SetReadAuditing_FullMethodName: auth.Operator,
 
 	graphgrpc.BackupService_Create_FullMethodName: auth.Operator,
 	graphgrpc.BackupService_Follow_FullMethodName: auth.Operator,

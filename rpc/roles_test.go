@@ -85,7 +85,7 @@ func specifiedRole(method string) auth.Role {
 		{auth.None, `grpc\.health\.v1\.Health/.*|MemoryGraphService/Health`},
 		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|KeyService/WhoAmI`},
 		{auth.Writer, `MemoryGraphService/.*`},
-		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key)Service/.*|TenantService/Usage`},
+		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key)Service/.*|TenantService/Usage|AuditService/List`},
 	} {
 		if regexp.MustCompile(`(` + rule.pattern + `)$`).MatchString(method) {
 			return rule.role

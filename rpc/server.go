@@ -23,6 +23,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
@@ -56,6 +57,8 @@ type Server struct {
 	metrics *telemetry.Metrics
 	logger  hclog.Logger
 	chain   chain
+	// audit queues the audit records that no call waits for.
+	audit *audit.Recorder
 	// authenticator identifies callers.
 	authenticator *auth.Authenticator
 	// admission enforces the limits on calls, memory and snapshots.
@@ -123,10 +126,22 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		return nil, err
 	}
 	s.web = s.newGatewayServer()
+	s.audit = audit.NewRecorder(s.prepareAudit, s.logger)
+	s.metrics.Registry().MustRegister(s.audit.Gauge())
 	s.stop, s.beginStop = context.WithCancel(context.Background())
 	s.streams.Go(func() { s.tenants.Run(s.stop) })
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
-	services := transports{s.grpc, s.gateway}
+	s.registerServices()
+	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	s.tls.start(s.stop)
+	s.logger.Debug("serving", "compression", admission.Compression)
+	return s, nil
+}
+
+func (s *Server) registerServices() {
+	services, cfg := transports{s.grpc, s.gateway}, s.cfg
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
@@ -139,6 +154,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		graphgrpc.RegisterPluginServiceServer(services, &pluginService{fleet: cfg.Fleet})
 	}
 	graphgrpc.RegisterArchiveServiceServer(services, &archiveService{Server: s})
+	graphgrpc.RegisterAuditServiceServer(services, &auditService{Server: s})
 	graphgrpc.RegisterErasureServiceServer(services, &erasureService{Server: s})
 	graphgrpc.RegisterTenantServiceServer(services, &tenantService{Server: s})
 	graphgrpc.RegisterRegistryServiceServer(services, &registryService{Registry: cfg.Registry})
@@ -148,12 +164,6 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if cfg.Reflection {
 		reflection.Register(services)
 	}
-	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
-	s.tls.start(s.stop)
-	s.logger.Debug("serving", "compression", admission.Compression)
-	return s, nil
 }
 
 func (s *Server) grpcOptions() []grpc.ServerOption {
@@ -217,6 +227,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.streams.Wait()
 	s.tls.watching.Wait()
 	s.authenticator.Close()
+	s.audit.Close()
 	return err
 }
 
@@ -228,6 +239,7 @@ func (s *Server) Close() error {
 	s.streams.Wait()
 	s.tls.watching.Wait()
 	s.authenticator.Close()
+	s.audit.Close()
 	return nil
 }
 

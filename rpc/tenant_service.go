@@ -72,7 +72,7 @@ func (s *tenantService) commitTenant(ctx context.Context, name string, c *logpb.
 	if err != nil {
 		return nil, err
 	}
-	return tenantMessage(t), nil
+	return s.tenantMessage(t), nil
 }
 
 func (s *tenantService) List(ctx context.Context, _ *pb.ListTenantsRequest) (*pb.ListTenantsResponse, error) {
@@ -85,7 +85,7 @@ func (s *tenantService) List(ctx context.Context, _ *pb.ListTenantsRequest) (*pb
 	}
 	reply := &pb.ListTenantsResponse{}
 	for _, t := range all.All() {
-		reply.Tenants = append(reply.Tenants, tenantMessage(t.Row))
+		reply.Tenants = append(reply.Tenants, s.tenantMessage(t.Row))
 	}
 	return reply, nil
 }
@@ -111,15 +111,16 @@ func (s *tenantService) Usage(ctx context.Context, req *pb.TenantUsageRequest) (
 	if err != nil {
 		return nil, err
 	}
-	usage := &pb.TenantUsage{Tenant: tenantMessage(t.Row), Nodes: counts.Nodes, Edges: counts.Edges, Sessions: counts.Sessions}
+	usage := &pb.TenantUsage{Tenant: s.tenantMessage(t.Row), Nodes: counts.Nodes, Edges: counts.Edges, Sessions: counts.Sessions}
 	usage.RequestsPerSecond, usage.Streams = t.Current(time.Now())
 	usage.StoredBytes, err = view.StoredBytes()
 	return usage, err
 }
 
-func tenantMessage(t *logpb.Tenant) *pb.Tenant {
+func (s *tenantService) tenantMessage(t *logpb.Tenant) *pb.Tenant {
 	m := &pb.Tenant{
 		Name: t.Name, Id: t.Id, State: strings.ToLower(strings.TrimPrefix(t.State.String(), "TENANT_STATE_")), ErasureId: t.Erasure,
+		ReadAuditing: s.auditsReads(graph.Tenant(t.Id)),
 		Quotas: &pb.TenantQuotas{
 			StoredBytes: proto.Int64(t.MaxStoredBytes), RequestsPerSecond: proto.Int64(t.MaxRequestsPerSecond), Streams: proto.Int64(t.MaxStreams),
 		},

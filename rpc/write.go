@@ -23,7 +23,9 @@ import (
 type write struct {
 	server *Server
 	tenant graph.Tenant
-	id     []byte
+	// credential is the caller's, and empty for a command that the server itself issues.
+	credential string
+	id         []byte
 	// request is the request as it was received. computeFingerprint replaces it by fingerprint, its HMAC, which detects
 	// the reuse of an idempotency key for a different request.
 	request     []byte
@@ -43,7 +45,7 @@ func (s *Server) newWrite(ctx context.Context, req proto.Message, part uint64) *
 // newEncodedWrite is newWrite for a request that is already in canonical encoding.
 func (s *Server) newEncodedWrite(ctx context.Context, req []byte, part uint64) *write {
 	c := callOf(ctx)
-	w := &write{server: s, tenant: c.tenant, keyed: c.idempotencyKey != "", longLived: !c.shortLived}
+	w := &write{server: s, tenant: c.tenant, credential: credentialID(c), keyed: c.idempotencyKey != "", longLived: !c.shortLived}
 	if w.keyed {
 		w.id = requestIDForKey(c, part)
 	} else {
@@ -173,6 +175,7 @@ func (w *write) proposeEncoded(ctx context.Context, c *logpb.Command, encoded []
 
 // encode adds the tenant, the request id and the fingerprint to the command, and encodes it for the log.
 func (w *write) encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
+	c.CredentialId = w.credential
 	if err := checkReplySize(c); err != nil {
 		return nil, err
 	}
@@ -227,7 +230,7 @@ func checkReplySize(c *logpb.Command) error {
 	if create := c.GetCreateNodes(); create != nil {
 		records = len(create.Nodes)
 	}
-	if size += records*recordOverhead + replyOverhead; size <= graph.MaxReplyBytes {
+	if size += records*(recordOverhead+writtenByBytes(c)) + replyOverhead; size <= graph.MaxReplyBytes {
 		return nil
 	}
 	return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(

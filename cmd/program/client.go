@@ -95,6 +95,7 @@ type call struct {
 	registry   graphgrpc.RegistryServiceClient
 	archives   graphgrpc.ArchiveServiceClient
 	erasures   graphgrpc.ErasureServiceClient
+	audit      graphgrpc.AuditServiceClient
 	tenants    graphgrpc.TenantServiceClient
 	keys       graphgrpc.KeyServiceClient
 	encryption graphgrpc.EncryptionServiceClient
@@ -144,6 +145,7 @@ func (p *program) client(v verb) *cobra.Command {
 			graph: graphgrpc.NewMemoryGraphServiceClient(conn), transfer: graphgrpc.NewGraphTransferServiceClient(conn),
 			cluster: graphgrpc.NewClusterServiceClient(conn), backup: graphgrpc.NewBackupServiceClient(conn),
 			plugins: graphgrpc.NewPluginServiceClient(conn), registry: graphgrpc.NewRegistryServiceClient(conn),
+			audit:    graphgrpc.NewAuditServiceClient(conn),
 			archives: graphgrpc.NewArchiveServiceClient(conn), erasures: graphgrpc.NewErasureServiceClient(conn),
 			tenants: graphgrpc.NewTenantServiceClient(conn), keys: graphgrpc.NewKeyServiceClient(conn),
 			encryption: graphgrpc.NewEncryptionServiceClient(conn),

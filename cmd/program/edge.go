@@ -2,6 +2,7 @@ package program
 
 import (
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -22,15 +23,21 @@ func parseEdgeType(s string) (pb.EdgeType, error) {
 
 func edgeRows(edges []*pb.Edge) string {
 	rows := make([][]string, 0, len(edges))
-	for _, e := range edges {
-		rows = append(rows, []string{render.EdgeTypeName(e.GetType()), e.GetFromNodeId(), e.GetToNodeId(), render.KeyValues(e.GetProperties()), e.GetId()})
+	heading := []string{"type", "from", "to", "properties", "id"}
+	if slices.ContainsFunc(edges, func(e *pb.Edge) bool { return e.GetWrittenBy() != "" }) {
+		heading = append(heading, "written by")
 	}
-	return render.Table([]string{"type", "from", "to", "properties", "id"}, rows)
+	for _, e := range edges {
+		row := []string{render.EdgeTypeName(e.GetType()), e.GetFromNodeId(), e.GetToNodeId(), render.KeyValues(e.GetProperties()), e.GetId(), e.GetWrittenBy()}
+		rows = append(rows, row[:len(heading)])
+	}
+	return render.Table(heading, rows)
 }
 
 func edgeFacts(e *pb.Edge) string {
 	return render.Fields("id", e.GetId(), "type", render.EdgeTypeName(e.GetType()), "from", e.GetFromNodeId(), "to", e.GetToNodeId(),
-		"created", render.Timestamp(e.GetCreatedAt()), "properties", render.KeyValues(e.GetProperties()))
+		"created", render.Timestamp(e.GetCreatedAt()), "written by", e.GetWrittenBy(),
+		"properties", render.KeyValues(e.GetProperties()))
 }
 
 func (p *program) newEdgeCreateCommand() *cobra.Command {

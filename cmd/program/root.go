@@ -64,6 +64,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newRegistryCommand(),
 		p.newArchiveCommand(),
 		p.newEraseCommand(),
+		p.newAuditCommand(),
 		p.newTenantCommand(),
 		p.newKeyCommand(),
 		p.newBenchCommand(),

@@ -19,7 +19,7 @@ func (p *program) newSessionCommand() *cobra.Command {
 
 func sessionFacts(s *pb.Session) string {
 	return render.Fields("id", s.GetId(), "state", render.SessionState(s), "created", render.Timestamp(s.GetCreatedAt()), "updated", render.Timestamp(s.GetUpdatedAt()),
-		"metadata", render.KeyValues(s.GetMetadata()))
+		"written by", s.GetWrittenBy(), "metadata", render.KeyValues(s.GetMetadata()))
 }
 
 func (p *program) newSessionCreateCommand() *cobra.Command {

@@ -144,10 +144,11 @@ func (p *program) newTenantListCommand() *cobra.Command {
 					q := t.GetQuotas()
 					rows = append(rows, []string{
 						t.GetName(), tenantIDText(t), t.GetState(), quotaText(q.GetStoredBytes()), quotaText(q.GetRequestsPerSecond()), quotaText(q.GetStreams()),
+						yes(t.GetReadAuditing()),
 					})
 				}
 				const longestName = 64
-				return render.TableWithCellWidth([]string{"tenant", "id", "state", "max bytes", "max requests/s", "max streams"}, rows, longestName)
+				return render.TableWithCellWidth([]string{"tenant", "id", "state", "max bytes", "max requests/s", "max streams", "read auditing"}, rows, longestName)
 			})
 		},
 	})

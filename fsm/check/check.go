@@ -44,6 +44,8 @@ const (
 	FaultPlugin store.Fault = "plugin"
 	// FaultArchive: the archival of a session is not what its session is.
 	FaultArchive store.Fault = "archive"
+	// faultAudit: an audit record that breaks its hash chain.
+	faultAudit store.Fault = "audit"
 	// FaultJob: a state of a job that no command would have made.
 	FaultJob store.Fault = "job"
 	// FaultErasure: an erasure that no command would have made.
@@ -75,7 +77,21 @@ func State(sn *store.Snapshot, o Options) (store.Checked, error) {
 	if done.Whole {
 		done.Unnamed += r.books.Unseen()
 	}
+	if err == nil && done.Whole {
+		r.auditLog()
+	}
 	return done, err
+}
+
+// auditLog verifies the hash chains of the audit log.
+func (r *rules) auditLog() {
+	breaks, err := fsm.VerifyAudit(r.sn, func(*pb.AuditRecord) error { return nil })
+	if err != nil {
+		r.tell(store.Finding{Fault: faultAudit, Space: "system", Key: "audit log", Problem: err.Error()})
+	}
+	for _, b := range breaks {
+		r.tell(store.NewFinding(faultAudit, store.AuditKey(b.Chain, b.Sequence), "%s", b.Problem))
+	}
 }
 
 // rules judges rows as they come.

@@ -99,7 +99,7 @@ func (b *Batch) Commit() error {
 		apiKeys = apiKeys || bytes.HasPrefix(w.key, apiKeyPrefix)
 		plugins = plugins || bytes.HasPrefix(w.key, pluginPrefix)
 		erasures = erasures || bytes.HasPrefix(w.key, erasurePrefix)
-		tenants = tenants || bytes.HasPrefix(w.key, tenantRowPrefix)
+		tenants = tenants || bytes.HasPrefix(w.key, tenantRowPrefix) || bytes.Equal(w.key, auditedTenantsKey)
 		err := b.loadPrevious(w)
 		if err == nil {
 			digest, err = digestChange(digest, w)

@@ -142,6 +142,8 @@ func (c *check) ofSystem(key, value []byte) {
 		if p := checkSetting[logpb.PluginSetting](c, key, value, pluginKey); p != nil {
 			c.show(PluginRow{p})
 		}
+	case isAuditRow(key):
+		c.auditRow(key, value)
 	case bytes.HasPrefix(key, jobPrefix):
 		if j := checkSetting[logpb.JobState](c, key, value, jobKey); j != nil {
 			c.show(JobRow{j})

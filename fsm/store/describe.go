@@ -27,6 +27,13 @@ func (d *describer) key() string {
 		switch d.byte() {
 		case kindPlugin:
 			text = fmt.Sprintf("plugin %q", d.text())
+		case kindAuditHead:
+			text = "head of the audit log"
+		case kindAuditRecord:
+			chain := d.text()
+			text = fmt.Sprintf("audit record %d of chain %q", d.be64(), chain)
+		case kindAuditedTenants:
+			text = "list of tenants with read auditing"
 		case kindJob:
 			text = fmt.Sprintf("job %q", d.text())
 		case kindAPIKey:

@@ -132,6 +132,12 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		return l.tenant(r.Tenant.Tenant)
 	case *logpb.StateRecord_Erasure:
 		return loadSetting[logpb.Erasure](l, r.Erasure.Erasure, erasureKey)
+	case *logpb.StateRecord_AuditHead:
+		return l.auditRow(auditHeadKey, r.AuditHead)
+	case *logpb.StateRecord_AuditRecord:
+		return l.auditRecord(r.AuditRecord)
+	case *logpb.StateRecord_AuditedTenants:
+		return l.auditRow(auditedTenantsKey, r.AuditedTenants)
 	case *logpb.StateRecord_Archive:
 		key := positionKey(graph.Tenant(r.Archive.Tenant), kindArchive, graph.Position(r.Archive.Position))
 		a, err := decodeMessage[logpb.ArchiveState](append([]byte{rowFormat}, r.Archive.State...))

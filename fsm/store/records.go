@@ -41,6 +41,9 @@ func (sn *Snapshot) Records(fn func(*logpb.StateRecord) error) error {
 	if err := w.tenants(); err != nil {
 		return err
 	}
+	if err := w.audit(); err != nil {
+		return err
+	}
 	if err := w.events(); err != nil {
 		return err
 	}

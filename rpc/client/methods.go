@@ -32,6 +32,7 @@ const (
 	pluginService   = "llm.memory.graph.v1.PluginService"
 	registryService = "llm.memory.graph.v1.RegistryService"
 	archiveService  = "llm.memory.graph.v1.ArchiveService"
+	auditService    = "llm.memory.graph.v1.AuditService"
 	erasureService  = "llm.memory.graph.v1.ErasureService"
 	tenantService   = "llm.memory.graph.v1.TenantService"
 )
@@ -59,6 +60,10 @@ func kindOf(fullMethod string) kind {
 		}
 	case graphgrpc.KeyService_ServiceDesc.ServiceName:
 		if method == "List" || method == "WhoAmI" {
+			return reads
+		}
+	case auditService:
+		if method == "List" || method == "Verify" {
 			return reads
 		}
 	case registryService:

@@ -66,14 +66,15 @@ func newShape(d protoreflect.MessageDescriptor, prefix string) shape {
 	return s
 }
 
-// fixed tells the fields that plugins may read only: all but texts, and of the texts those that say which record is meant.
+// fixed tells the fields that plugins may read only: all but texts, and of the texts those that say which record is meant
+// and which credential wrote it.
 func fixed(f protoreflect.FieldDescriptor) bool {
 	kind := f.Kind()
 	if f.IsMap() {
 		kind = f.MapValue().Kind()
 	}
 	name := f.TextName()
-	return kind != protoreflect.StringKind || name == "id" || name == "page_token" || strings.HasSuffix(name, "_id")
+	return kind != protoreflect.StringKind || name == "id" || name == "page_token" || name == "written_by" || strings.HasSuffix(name, "_id")
 }
 
 // show appends the fields of a message that are not empty.

@@ -14,6 +14,7 @@ type limits struct {
 	maxConnections, maxPerAddress, maxCalls, maxSnapshots int
 	requestMemory, partialMemory, maxLogBytes             Size
 	requestTimeout, stallTimeout                          time.Duration
+	auditRetention                                        uint64
 	connectionIdle, connectionAge                         time.Duration
 }
 
@@ -49,6 +50,8 @@ func (l *limits) addFlags(cmd *cobra.Command) {
 		"how long a slow reader of StreamQuery or Export may block the server (GRPC_STALL_TIMEOUT_MS)")
 	f.IntVar(&l.maxSnapshots, "max-snapshots", l.maxSnapshots,
 		"maximum number of concurrent StreamQuery and Export calls; each holds a store snapshot (GRPC_MAX_SNAPSHOTS)")
+	f.Uint64Var(&l.auditRetention, "audit-retention", 0,
+		"number of records that each chain of the audit log retains, at least 1000; 0 keeps the cluster's current value, at first 1000000")
 	f.Var(&l.requestMemory, "request-memory",
 		"memory budget for in-flight requests and replies larger than 4 KiB (GRPC_REQUEST_MEMORY)")
 	f.Var(&l.partialMemory, "partial-request-memory",
@@ -61,6 +64,7 @@ func (l *limits) addFlags(cmd *cobra.Command) {
 func (l *limits) apply(c *rpc.Config) {
 	c.MaxConnections, c.MaxPerAddress = l.maxConnections, l.maxPerAddress
 	c.ConnectionIdle, c.ConnectionAge = l.connectionIdle, l.connectionAge
+	c.AuditRetention = l.auditRetention
 	c.MaxCalls, c.MaxSnapshots = l.maxCalls, l.maxSnapshots
 	c.RequestTimeout, c.StallTimeout = l.requestTimeout, l.stallTimeout
 	c.RequestBudget, c.PartialBudget = int64(l.requestMemory), int64(l.partialMemory)

@@ -112,7 +112,7 @@ func NodeLine(n *pb.Node, width int) string {
 func NodeFields(n *pb.Node) string {
 	pairs := []string{
 		"id", n.GetId(), "type", NodeTypeName(n.GetType()), "session", n.GetSessionId(),
-		"created", Timestamp(n.GetCreatedAt()),
+		"created", Timestamp(n.GetCreatedAt()), "written by", n.GetWrittenBy(),
 	}
 	if n.GetRevision() > 0 {
 		pairs = append(pairs, "revision", strconv.FormatUint(n.GetRevision(), 10))

@@ -40,6 +40,8 @@ func (p *parser) node(n *pb.Node) error {
 			return p.time(&n.CreatedAt)
 		case "session_id":
 			return p.text(&n.SessionId)
+		case "written_by":
+			return p.text(&n.WrittenBy)
 		}
 		if n.NodeData != nil {
 			return errShape
@@ -89,6 +91,8 @@ func (p *parser) session(s *pb.Session) error {
 			return p.entries(&s.Metadata)
 		case "is_active":
 			return p.yes(&s.IsActive)
+		case "written_by":
+			return p.text(&s.WrittenBy)
 		}
 		return errShape
 	})
@@ -294,6 +298,8 @@ func (p *parser) edge(d *pb.Edge) error {
 			return p.time(&d.CreatedAt)
 		case "properties":
 			return p.entries(&d.Properties)
+		case "written_by":
+			return p.text(&d.WrittenBy)
 		}
 		return errShape
 	})

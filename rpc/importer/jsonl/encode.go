@@ -140,6 +140,7 @@ func appendText(b []byte, s string) []byte {
 func (e *encoder) node(n *pb.Node) {
 	e.text("id", n.Id)
 	e.time("created_at", n.CreatedAt)
+	e.text("written_by", n.WrittenBy)
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Session:
 		e.open("session")
@@ -174,6 +175,9 @@ func (e *encoder) session(s *pb.Session, n *pb.Node) {
 	e.time("updated_at", s.UpdatedAt)
 	e.entries("metadata", s.Metadata)
 	e.yes("is_active", s.IsActive)
+	if s.WrittenBy != n.WrittenBy {
+		e.text("written_by", s.WrittenBy)
+	}
 }
 
 func (e *encoder) prompt(p *pb.PromptNode) {
@@ -280,4 +284,5 @@ func (e *encoder) edge(d *pb.Edge) {
 	e.text("type", d.Type.String())
 	e.time("created_at", d.CreatedAt)
 	e.entries("properties", d.Properties)
+	e.text("written_by", d.WrittenBy)
 }

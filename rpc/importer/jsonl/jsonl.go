@@ -140,6 +140,9 @@ func complete(n *pb.Node) {
 		if d.Session.CreatedAt == nil {
 			d.Session.CreatedAt = n.CreatedAt
 		}
+		if d.Session.WrittenBy == "" {
+			d.Session.WrittenBy = n.WrittenBy
+		}
 	case *pb.Node_Prompt:
 		n.Type, d.Prompt.Id = pb.NodeType_NODE_TYPE_PROMPT, n.Id
 		if d.Prompt.SessionId == "" {

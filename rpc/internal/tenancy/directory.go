@@ -35,6 +35,8 @@ type Entry struct {
 type Tenants struct {
 	byID   map[graph.Tenant]*Entry
 	byName map[string]*Entry
+	// audited holds the ids of the tenants whose reads are recorded, in ascending order.
+	audited []uint32
 	// stale is closed when the rows have changed.
 	stale <-chan struct{}
 }
@@ -44,6 +46,12 @@ func (t *Tenants) ByID(id graph.Tenant) *Entry { return t.byID[id] }
 
 // ByName returns a tenant, or nil.
 func (t *Tenants) ByName(name string) *Entry { return t.byName[name] }
+
+// AuditsReads reports whether a tenant has read auditing on.
+func (t *Tenants) AuditsReads(id graph.Tenant) bool {
+	_, on := slices.BinarySearch(t.audited, uint32(id))
+	return on
+}
 
 // OnlyDefault reports whether `default` is the only tenant.
 func (t *Tenants) OnlyDefault() bool { return len(t.byID) == 1 }
@@ -89,6 +97,11 @@ func (d *Directory) Get() (*Tenants, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read tenants: %w", err)
 	}
+	audited, err := snap.AuditedTenants()
+	if err != nil {
+		return nil, fmt.Errorf("read tenants: %w", err)
+	}
+	next.audited = audited.Ids
 	for _, row := range append(rows, Default()) {
 		id := graph.Tenant(row.Id)
 		e := &Entry{Row: row, Load: &Load{}}

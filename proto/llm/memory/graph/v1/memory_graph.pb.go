@@ -373,7 +373,9 @@ type Session struct {
 	// At most 64 entries, 16 KiB.
 	Metadata map[string]string `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// False once the session is closed.
-	IsActive      bool `protobuf:"varint,5,opt,name=is_active,json=isActive,proto3" json:"is_active,omitempty"`
+	IsActive bool `protobuf:"varint,5,opt,name=is_active,json=isActive,proto3" json:"is_active,omitempty"`
+	// The id of the credential that created the session. See Node.written_by.
+	WrittenBy     string `protobuf:"bytes,100,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -443,6 +445,13 @@ func (x *Session) GetIsActive() bool {
 	return false
 }
 
+func (x *Session) GetWrittenBy() string {
+	if x != nil {
+		return x.WrittenBy
+	}
+	return ""
+}
+
 // Node is one vertex of the graph with its type and data.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -469,7 +478,10 @@ type Node struct {
 	Revision uint64 `protobuf:"varint,101,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The session this node belongs to, fixed when the node was made; empty for agents and templates. Set by the server;
 	// read on GraphTransferService.Import only.
-	SessionId     string `protobuf:"bytes,102,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	SessionId string `protobuf:"bytes,102,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// The id of the credential that created the node or last updated it, at most 256 bytes. Empty on a server without
+	// credentials and below feature level 2. Set by the server; read only on GraphTransferService.Import by an operator.
+	WrittenBy     string `protobuf:"bytes,103,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -596,6 +608,13 @@ func (x *Node) GetRevision() uint64 {
 func (x *Node) GetSessionId() string {
 	if x != nil {
 		return x.SessionId
+	}
+	return ""
+}
+
+func (x *Node) GetWrittenBy() string {
+	if x != nil {
+		return x.WrittenBy
 	}
 	return ""
 }
@@ -1165,7 +1184,9 @@ type Edge struct {
 	// At most 64 entries, 16 KiB.
 	Properties map[string]string `protobuf:"bytes,6,rep,name=properties,proto3" json:"properties,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Revision of the commit that made this edge. Set by the server.
-	Revision      uint64 `protobuf:"varint,100,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,100,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The id of the credential that created the edge. See Node.written_by.
+	WrittenBy     string `protobuf:"bytes,101,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1247,6 +1268,13 @@ func (x *Edge) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Edge) GetWrittenBy() string {
+	if x != nil {
+		return x.WrittenBy
+	}
+	return ""
 }
 
 // TokenUsage counts tokens; none is negative.
@@ -3380,7 +3408,7 @@ var File_llm_memory_graph_v1_memory_graph_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
-	"&llm/memory/graph/v1/memory_graph.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb1\x02\n" +
+	"&llm/memory/graph/v1/memory_graph.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd0\x02\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\n" +
@@ -3388,10 +3416,12 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"updated_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tupdatedAt\x12F\n" +
 	"\bmetadata\x18\x04 \x03(\v2*.llm.memory.graph.v1.Session.MetadataEntryR\bmetadata\x12\x1b\n" +
-	"\tis_active\x18\x05 \x01(\bR\bisActive\x1a;\n" +
+	"\tis_active\x18\x05 \x01(\bR\bisActive\x12\x1d\n" +
+	"\n" +
+	"written_by\x18d \x01(\tR\twrittenBy\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcf\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x04\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x1d.llm.memory.graph.v1.NodeTypeR\x04type\x129\n" +
@@ -3406,7 +3436,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\asession\x18d \x01(\v2\x1c.llm.memory.graph.v1.SessionH\x00R\asession\x12\x1a\n" +
 	"\brevision\x18e \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +
-	"session_id\x18f \x01(\tR\tsessionIdB\v\n" +
+	"session_id\x18f \x01(\tR\tsessionId\x12\x1d\n" +
+	"\n" +
+	"written_by\x18g \x01(\tR\twrittenByB\v\n" +
 	"\tnode_data\"\xe2\x01\n" +
 	"\n" +
 	"PromptNode\x12\x0e\n" +
@@ -3474,7 +3506,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\bmetadata\x18\b \x03(\v2/.llm.memory.graph.v1.TemplateNode.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x89\x03\n" +
 	"\x04Edge\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\ffrom_node_id\x18\x02 \x01(\tR\n" +
@@ -3487,7 +3519,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"properties\x18\x06 \x03(\v2).llm.memory.graph.v1.Edge.PropertiesEntryR\n" +
 	"properties\x12\x1a\n" +
-	"\brevision\x18d \x01(\x04R\brevision\x1a=\n" +
+	"\brevision\x18d \x01(\x04R\brevision\x12\x1d\n" +
+	"\n" +
+	"written_by\x18e \x01(\tR\twrittenBy\x1a=\n" +
 	"\x0fPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x01\n" +

@@ -35,7 +35,9 @@ type Tenant struct {
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	Quotas    *TenantQuotas          `protobuf:"bytes,5,opt,name=quotas,proto3" json:"quotas,omitempty"`
 	// The erasure that is deleting the tenant, if there is one.
-	ErasureId     string `protobuf:"bytes,6,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	ErasureId string `protobuf:"bytes,6,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
+	// Whether its reads are recorded; see AuditService.SetReadAuditing.
+	ReadAuditing  bool `protobuf:"varint,7,opt,name=read_auditing,json=readAuditing,proto3" json:"read_auditing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -110,6 +112,13 @@ func (x *Tenant) GetErasureId() string {
 		return x.ErasureId
 	}
 	return ""
+}
+
+func (x *Tenant) GetReadAuditing() bool {
+	if x != nil {
+		return x.ReadAuditing
+	}
+	return false
 }
 
 // TenantQuotas are limits; 0 is no limit. Replies have all fields.
@@ -557,7 +566,7 @@ var File_llm_memory_graph_v1_tenant_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_tenant_proto_rawDesc = "" +
 	"\n" +
-	" llm/memory/graph/v1/tenant.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!llm/memory/graph/v1/erasure.proto\"\xd7\x01\n" +
+	" llm/memory/graph/v1/tenant.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!llm/memory/graph/v1/erasure.proto\"\xfc\x01\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x14\n" +
@@ -566,7 +575,8 @@ const file_llm_memory_graph_v1_tenant_proto_rawDesc = "" +
 	"created_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x129\n" +
 	"\x06quotas\x18\x05 \x01(\v2!.llm.memory.graph.v1.TenantQuotasR\x06quotas\x12\x1d\n" +
 	"\n" +
-	"erasure_id\x18\x06 \x01(\tR\terasureId\"\xbf\x01\n" +
+	"erasure_id\x18\x06 \x01(\tR\terasureId\x12#\n" +
+	"\rread_auditing\x18\a \x01(\bR\freadAuditing\"\xbf\x01\n" +
 	"\fTenantQuotas\x12&\n" +
 	"\fstored_bytes\x18\x01 \x01(\x03H\x00R\vstoredBytes\x88\x01\x01\x123\n" +
 	"\x13requests_per_second\x18\x02 \x01(\x03H\x01R\x11requestsPerSecond\x88\x01\x01\x12\x1d\n" +

@@ -326,6 +326,8 @@ type Command struct {
 	Fingerprint []byte `protobuf:"bytes,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// The id was derived from an idempotency key of the caller: its row lives 24 h, else 15 min.
 	Keyed bool `protobuf:"varint,4,opt,name=keyed,proto3" json:"keyed,omitempty"`
+	// The caller's credential, which becomes written_by of the records that the command writes. Ignored below feature level 2.
+	CredentialId string `protobuf:"bytes,5,opt,name=credential_id,json=credentialId,proto3" json:"credential_id,omitempty"`
 	// Types that are valid to be assigned to Operation:
 	//
 	//	*Command_Bootstrap
@@ -357,6 +359,8 @@ type Command struct {
 	//	*Command_DeleteTenant
 	//	*Command_CreateApiKey
 	//	*Command_RevokeApiKey
+	//	*Command_AppendAudit
+	//	*Command_SetReadAuditing
 	Operation     isCommand_Operation `protobuf_oneof:"operation"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -418,6 +422,13 @@ func (x *Command) GetKeyed() bool {
 		return x.Keyed
 	}
 	return false
+}
+
+func (x *Command) GetCredentialId() string {
+	if x != nil {
+		return x.CredentialId
+	}
+	return ""
 }
 
 func (x *Command) GetOperation() isCommand_Operation {
@@ -688,6 +699,24 @@ func (x *Command) GetRevokeApiKey() *RevokeAPIKey {
 	return nil
 }
 
+func (x *Command) GetAppendAudit() *AppendAudit {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_AppendAudit); ok {
+			return x.AppendAudit
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetReadAuditing() *SetReadAuditing {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_SetReadAuditing); ok {
+			return x.SetReadAuditing
+		}
+	}
+	return nil
+}
+
 type isCommand_Operation interface {
 	isCommand_Operation()
 }
@@ -808,6 +837,14 @@ type Command_RevokeApiKey struct {
 	RevokeApiKey *RevokeAPIKey `protobuf:"bytes,45,opt,name=revoke_api_key,json=revokeApiKey,proto3,oneof"`
 }
 
+type Command_AppendAudit struct {
+	AppendAudit *AppendAudit `protobuf:"bytes,47,opt,name=append_audit,json=appendAudit,proto3,oneof"`
+}
+
+type Command_SetReadAuditing struct {
+	SetReadAuditing *SetReadAuditing `protobuf:"bytes,48,opt,name=set_read_auditing,json=setReadAuditing,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Operation() {}
 
 func (*Command_CreateSession) isCommand_Operation() {}
@@ -865,6 +902,10 @@ func (*Command_DeleteTenant) isCommand_Operation() {}
 func (*Command_CreateApiKey) isCommand_Operation() {}
 
 func (*Command_RevokeApiKey) isCommand_Operation() {}
+
+func (*Command_AppendAudit) isCommand_Operation() {}
+
+func (*Command_SetReadAuditing) isCommand_Operation() {}
 
 // Bootstrap is the first command of a cluster.
 type Bootstrap struct {
@@ -3718,18 +3759,19 @@ var File_llm_memory_graph_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a$llm/memory/graph/log/v1/tenant.proto\x1a\"llm/memory/graph/log/v1/keys.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
+	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a#llm/memory/graph/log/v1/audit.proto\x1a$llm/memory/graph/log/v1/tenant.proto\x1a\"llm/memory/graph/log/v1/keys.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
 	"\x05Entry\x12<\n" +
 	"\bcommands\x18\x01 \x03(\v2 .llm.memory.graph.log.v1.StampedR\bcommands\"9\n" +
 	"\aStamped\x12\x14\n" +
 	"\x05stamp\x18\x01 \x01(\x03R\x05stamp\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\xe2\x11\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\"\xaa\x13\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\fR\trequestId\x12 \n" +
 	"\vfingerprint\x18\x03 \x01(\fR\vfingerprint\x12\x14\n" +
-	"\x05keyed\x18\x04 \x01(\bR\x05keyed\x12B\n" +
+	"\x05keyed\x18\x04 \x01(\bR\x05keyed\x12#\n" +
+	"\rcredential_id\x18\x05 \x01(\tR\fcredentialId\x12B\n" +
 	"\tbootstrap\x18\n" +
 	" \x01(\v2\".llm.memory.graph.log.v1.BootstrapH\x00R\tbootstrap\x12O\n" +
 	"\x0ecreate_session\x18\v \x01(\v2&.llm.memory.graph.log.v1.CreateSessionH\x00R\rcreateSession\x12L\n" +
@@ -3768,7 +3810,9 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\rupdate_tenant\x18' \x01(\v2%.llm.memory.graph.log.v1.UpdateTenantH\x00R\fupdateTenant\x12L\n" +
 	"\rdelete_tenant\x18( \x01(\v2%.llm.memory.graph.log.v1.DeleteTenantH\x00R\fdeleteTenant\x12M\n" +
 	"\x0ecreate_api_key\x18, \x01(\v2%.llm.memory.graph.log.v1.CreateAPIKeyH\x00R\fcreateApiKey\x12M\n" +
-	"\x0erevoke_api_key\x18- \x01(\v2%.llm.memory.graph.log.v1.RevokeAPIKeyH\x00R\frevokeApiKeyB\v\n" +
+	"\x0erevoke_api_key\x18- \x01(\v2%.llm.memory.graph.log.v1.RevokeAPIKeyH\x00R\frevokeApiKey\x12I\n" +
+	"\fappend_audit\x18/ \x01(\v2$.llm.memory.graph.log.v1.AppendAuditH\x00R\vappendAudit\x12V\n" +
+	"\x11set_read_auditing\x180 \x01(\v2(.llm.memory.graph.log.v1.SetReadAuditingH\x00R\x0fsetReadAuditingB\v\n" +
 	"\toperation\"{\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -4104,13 +4148,15 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*UpdateTenant)(nil),      // 49: llm.memory.graph.log.v1.UpdateTenant
 	(*CreateAPIKey)(nil),      // 50: llm.memory.graph.log.v1.CreateAPIKey
 	(*RevokeAPIKey)(nil),      // 51: llm.memory.graph.log.v1.RevokeAPIKey
-	(*v1.Session)(nil),        // 52: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 53: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 54: llm.memory.graph.v1.Edge
-	(v1.EventType)(0),         // 55: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 56: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 57: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 58: llm.memory.graph.v1.TokenUsage
+	(*AppendAudit)(nil),       // 52: llm.memory.graph.log.v1.AppendAudit
+	(*SetReadAuditing)(nil),   // 53: llm.memory.graph.log.v1.SetReadAuditing
+	(*v1.Session)(nil),        // 54: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 55: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 56: llm.memory.graph.v1.Edge
+	(v1.EventType)(0),         // 57: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 58: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 59: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 60: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
@@ -4143,44 +4189,46 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	38, // 27: llm.memory.graph.log.v1.Command.delete_tenant:type_name -> llm.memory.graph.log.v1.DeleteTenant
 	50, // 28: llm.memory.graph.log.v1.Command.create_api_key:type_name -> llm.memory.graph.log.v1.CreateAPIKey
 	51, // 29: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
-	52, // 30: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
-	45, // 31: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	33, // 32: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	53, // 33: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	53, // 34: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	54, // 35: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	53, // 36: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	53, // 37: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	54, // 38: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	46, // 39: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
-	23, // 40: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
-	25, // 41: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
-	0,  // 42: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
-	27, // 43: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
-	33, // 44: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	1,  // 45: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	52, // 46: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
-	29, // 47: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
-	28, // 48: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
-	33, // 49: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	37, // 50: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	36, // 51: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
-	2,  // 52: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
-	39, // 53: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
-	40, // 54: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
-	37, // 55: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	55, // 56: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	56, // 57: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	57, // 58: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	42, // 59: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	58, // 60: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	47, // 61: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	44, // 62: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	52, // 30: llm.memory.graph.log.v1.Command.append_audit:type_name -> llm.memory.graph.log.v1.AppendAudit
+	53, // 31: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
+	54, // 32: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	45, // 33: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	33, // 34: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	55, // 35: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	55, // 36: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	56, // 37: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	55, // 38: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	55, // 39: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	56, // 40: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	46, // 41: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	23, // 42: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
+	25, // 43: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
+	0,  // 44: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
+	27, // 45: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
+	33, // 46: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	1,  // 47: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
+	54, // 48: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	29, // 49: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
+	28, // 50: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
+	33, // 51: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	37, // 52: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	36, // 53: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
+	2,  // 54: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
+	39, // 55: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
+	40, // 56: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
+	37, // 57: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	57, // 58: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	58, // 59: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	59, // 60: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	42, // 61: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	60, // 62: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	47, // 63: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	44, // 64: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -4188,6 +4236,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 	if File_llm_memory_graph_log_v1_log_proto != nil {
 		return
 	}
+	file_llm_memory_graph_log_v1_audit_proto_init()
 	file_llm_memory_graph_log_v1_tenant_proto_init()
 	file_llm_memory_graph_log_v1_keys_proto_init()
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[2].OneofWrappers = []any{
@@ -4220,6 +4269,8 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_DeleteTenant)(nil),
 		(*Command_CreateApiKey)(nil),
 		(*Command_RevokeApiKey)(nil),
+		(*Command_AppendAudit)(nil),
+		(*Command_SetReadAuditing)(nil),
 	}
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}

@@ -117,6 +117,9 @@ type StateRecord struct {
 	//	*StateRecord_Erasure
 	//	*StateRecord_Tenant
 	//	*StateRecord_ApiKey
+	//	*StateRecord_AuditHead
+	//	*StateRecord_AuditRecord
+	//	*StateRecord_AuditedTenants
 	Record        isStateRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -303,6 +306,33 @@ func (x *StateRecord) GetApiKey() []byte {
 	return nil
 }
 
+func (x *StateRecord) GetAuditHead() []byte {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_AuditHead); ok {
+			return x.AuditHead
+		}
+	}
+	return nil
+}
+
+func (x *StateRecord) GetAuditRecord() []byte {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_AuditRecord); ok {
+			return x.AuditRecord
+		}
+	}
+	return nil
+}
+
+func (x *StateRecord) GetAuditedTenants() []byte {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_AuditedTenants); ok {
+			return x.AuditedTenants
+		}
+	}
+	return nil
+}
+
 type isStateRecord_Record interface {
 	isStateRecord_Record()
 }
@@ -372,6 +402,19 @@ type StateRecord_ApiKey struct {
 	ApiKey []byte `protobuf:"bytes,44,opt,name=api_key,json=apiKey,proto3,oneof"`
 }
 
+type StateRecord_AuditHead struct {
+	// An encoded AuditHead, llm.memory.graph.v1.AuditRecord and AuditedTenants.
+	AuditHead []byte `protobuf:"bytes,47,opt,name=audit_head,json=auditHead,proto3,oneof"`
+}
+
+type StateRecord_AuditRecord struct {
+	AuditRecord []byte `protobuf:"bytes,48,opt,name=audit_record,json=auditRecord,proto3,oneof"`
+}
+
+type StateRecord_AuditedTenants struct {
+	AuditedTenants []byte `protobuf:"bytes,49,opt,name=audited_tenants,json=auditedTenants,proto3,oneof"`
+}
+
 func (*StateRecord_System) isStateRecord_Record() {}
 
 func (*StateRecord_Events) isStateRecord_Record() {}
@@ -403,6 +446,12 @@ func (*StateRecord_Erasure) isStateRecord_Record() {}
 func (*StateRecord_Tenant) isStateRecord_Record() {}
 
 func (*StateRecord_ApiKey) isStateRecord_Record() {}
+
+func (*StateRecord_AuditHead) isStateRecord_Record() {}
+
+func (*StateRecord_AuditRecord) isStateRecord_Record() {}
+
+func (*StateRecord_AuditedTenants) isStateRecord_Record() {}
 
 // StateSystem is what a replica knows besides the graph, without what is of its Raft.
 type StateSystem struct {
@@ -1686,7 +1735,7 @@ var File_llm_memory_graph_log_v1_state_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\x81\b\n" +
+	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xf2\b\n" +
 	"\vStateRecord\x12>\n" +
 	"\x06system\x18\x01 \x01(\v2$.llm.memory.graph.log.v1.StateSystemH\x00R\x06system\x12>\n" +
 	"\x06events\x18\x02 \x01(\v2$.llm.memory.graph.log.v1.StateEventsH\x00R\x06events\x12A\n" +
@@ -1704,7 +1753,11 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\x06policy\x18\r \x01(\v2$.llm.memory.graph.log.v1.StatePolicyH\x00R\x06policy\x12A\n" +
 	"\aerasure\x18\x0e \x01(\v2%.llm.memory.graph.log.v1.StateErasureH\x00R\aerasure\x12>\n" +
 	"\x06tenant\x18& \x01(\v2$.llm.memory.graph.log.v1.StateTenantH\x00R\x06tenant\x12\x19\n" +
-	"\aapi_key\x18, \x01(\fH\x00R\x06apiKeyB\b\n" +
+	"\aapi_key\x18, \x01(\fH\x00R\x06apiKey\x12\x1f\n" +
+	"\n" +
+	"audit_head\x18/ \x01(\fH\x00R\tauditHead\x12#\n" +
+	"\faudit_record\x180 \x01(\fH\x00R\vauditRecord\x12)\n" +
+	"\x0faudited_tenants\x181 \x01(\fH\x00R\x0eauditedTenantsB\b\n" +
 	"\x06record\"\x90\x04\n" +
 	"\vStateSystem\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x12\n" +
@@ -1907,6 +1960,9 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 		(*StateRecord_Erasure)(nil),
 		(*StateRecord_Tenant)(nil),
 		(*StateRecord_ApiKey)(nil),
+		(*StateRecord_AuditHead)(nil),
+		(*StateRecord_AuditRecord)(nil),
+		(*StateRecord_AuditedTenants)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,164 @@
+package program
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func (p *program) newAuditCommand() *cobra.Command {
+	return p.group("audit", "Read and verify the audit log", `  memory-graph audit list --after 24h
+  memory-graph audit verify`,
+		p.newAuditListCommand(), p.newAuditVerifyCommand(), p.newAuditReadsCommand())
+}
+
+const (
+	// auditPage is the most records that the server returns in one reply.
+	auditPage = 1000
+	// auditCellWidth leaves room for two ids in a row of the table.
+	auditCellWidth = 120
+)
+
+func (p *program) newAuditListCommand() *cobra.Command {
+	req := &pb.ListAuditRecordsRequest{}
+	var after, before string
+	var limit int
+	return p.client(verb{
+		use: "list", short: "List audit records, newest first", args: cobra.NoArgs,
+		long: `list shows who did what. An admin sees the records of its tenant, and an operator all. An administrative call
+has two records: STARTED, and its outcome. -o json shows every field.`,
+		example: `  memory-graph audit list --method Export --after 7d
+  memory-graph audit list --chain refusal -o json
+  memory-graph audit list --id 0190f3c2-7e1a-7c3b-9d4e-5f6071829304`,
+		flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			f.StringVar(&req.Chain, "chain", "", "only this chain: admin, data (reads and deletions by retention) or refusal")
+			f.StringVar(&req.CredentialId, "credential", "", "only calls with the credential of this id")
+			f.StringVar(&req.Method, "method", "", "only this method, such as Export or KeyCreate")
+			f.StringVar(&req.Outcome, "outcome", "", "only this outcome, such as OK or PERMISSION_DENIED")
+			f.StringVar(&req.Id, "id", "", "only calls that acted on this id or name")
+			f.StringVar(&after, "after", "", "only records at or after this time: RFC 3339, a date, or a duration ago such as 7d")
+			f.StringVar(&before, "before", "", "only records at or before this time")
+			f.IntVar(&limit, "limit", 100, "number of records, 1 to 100000")
+			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
+		},
+		run: func(ctx context.Context, c *call, _ []string) (err error) {
+			if limit < 1 || limit > 100*auditPage {
+				return usagef("--limit is %d, must be 1 to %d", limit, 100*auditPage)
+			}
+			if req.After, req.Before, err = parseTimeRange(after, before, c.now()); err != nil {
+				return err
+			}
+			// --tenant is a filter here. As a header it would be refused for a tenant that has been deleted.
+			md, _ := metadata.FromOutgoingContext(ctx)
+			delete(md, keyTenant)
+			ctx, req.Tenant = metadata.NewOutgoingContext(ctx, md), c.tenant
+			all := &pb.ListAuditRecordsResponse{}
+			for more := true; more; more = req.PageToken != "" && len(all.Records) < limit {
+				req.Limit = int32(min(limit-len(all.Records), auditPage))
+				page, err := c.audit.List(ctx, req)
+				if err != nil {
+					return err
+				}
+				all.Records, all.NextPageToken = append(all.Records, page.GetRecords()...), page.GetNextPageToken()
+				req.PageToken = page.GetNextPageToken()
+			}
+			return c.out.Show(all, func() string { return auditRows(all) })
+		},
+	})
+}
+
+func auditRows(list *pb.ListAuditRecordsResponse) string {
+	var rows [][]string
+	for _, r := range list.GetRecords() {
+		detail := append(append([]string{}, r.GetIds()...), r.GetParameters()...)
+		if r.GetSuppressed() > 0 {
+			detail = append(detail, fmt.Sprintf("%d records of chain %s", r.GetSuppressed(), r.GetChain()))
+		}
+		rows = append(rows, []string{
+			strconv.FormatUint(r.GetSequence(), 10), render.Timestamp(r.GetTime()), r.GetCredentialId(), r.GetRole(), r.GetTenant(),
+			r.GetMethod(), r.GetOutcome(), strings.Join(detail, " "),
+		})
+	}
+	text := render.TableWithCellWidth([]string{"record", "time", "credential", "role", "tenant", "method", "outcome", "detail"}, rows, auditCellWidth)
+	if token := list.GetNextPageToken(); token != "" {
+		text += "\nmore: --page-token " + render.Sanitize(token)
+	}
+	return text
+}
+
+func (p *program) newAuditVerifyCommand() *cobra.Command {
+	req := &pb.VerifyAuditRequest{}
+	var flagged func(string) bool
+	return p.client(verb{
+		use: "verify", short: "Verify the hash chains of the audit log", args: cobra.NoArgs, kind: streaming,
+		long: `verify recomputes every hash on the node that answers, and names the first record that is broken or missing.
+
+An attacker who can write to the data directory can recompute the hashes too. To detect that, keep the head that
+verify prints outside the cluster, and pass it to a later run.`,
+		example: `  memory-graph audit verify -o json | jq -r .head > audit-head.txt
+  memory-graph audit verify --head "$(cat audit-head.txt)"`,
+		flags: func(cmd *cobra.Command) {
+			cmd.Flags().StringVar(&req.Head, "head", "", "a head that verify printed earlier; the log must still contain it")
+			flagged = cmd.Flags().Changed
+		},
+		run: func(ctx context.Context, c *call, _ []string) error {
+			if req.Head = strings.Trim(req.Head, "\ufeff \t\r\n"); req.Head == "" && flagged("head") {
+				return usagef("--head is empty")
+			}
+			r, err := c.audit.Verify(ctx, req)
+			if err != nil {
+				return err
+			}
+			if err := c.out.Show(r, func() string { return auditVerdict(r, req.Head != "") }); err != nil || r.GetIntact() {
+				return err
+			}
+			return errors.New("the audit log failed verification: " + r.GetProblem())
+		},
+	})
+}
+
+func auditVerdict(r *pb.VerifyAuditResponse, compared bool) string {
+	verdict := "broken at record " + strconv.FormatUint(r.GetBrokenSequence(), 10)
+	if r.GetIntact() {
+		verdict = "intact"
+		if compared {
+			verdict += ", and contains the saved head"
+		}
+	}
+	pairs := []string{"audit log", verdict, "node", r.GetNodeId()}
+	for _, c := range r.GetChains() {
+		pairs = append(pairs, "chain "+c.GetName(), fmt.Sprintf("%d retained, %d expired", c.GetRecords(), c.GetExpired()))
+	}
+	return render.Fields(append(pairs, "head", r.GetHead())...)
+}
+
+func (p *program) newAuditReadsCommand() *cobra.Command {
+	return p.client(verb{
+		use: "reads on|off", short: "Switch read auditing on or off for a tenant", args: cobra.ExactArgs(1), kind: plain,
+		long: `With read auditing on, every read of the tenant's graph commits an audit record before it is answered. Reads
+then need a leader and disk space, like writes. The retention level hipaa requires it. tenant list shows the switch.`,
+		example: `  memory-graph audit reads on
+  memory-graph audit reads on --tenant acme`,
+		run: func(ctx context.Context, c *call, args []string) error {
+			state := strings.ToLower(args[0])
+			on := state == "on"
+			if !on && state != "off" {
+				return usagef("%q: want on or off", args[0])
+			}
+			r, err := c.audit.SetReadAuditing(ctx, &pb.SetReadAuditingRequest{Enabled: &on})
+			if err != nil {
+				return err
+			}
+			return c.out.Show(r, func() string { return render.Fields("tenant", r.GetTenant(), "read auditing", state) })
+		},
+	})
+}

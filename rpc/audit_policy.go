@@ -1,0 +1,148 @@
+package rpc
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/genproto/googleapis/rpc/code"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/audit"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+)
+
+// An auditMode says how the calls of a method are recorded. Refusals are recorded in every mode.
+type auditMode int
+
+const (
+	// auditNever is for ordinary writes, whose records have written_by, and for calls that only report status.
+	auditNever auditMode = iota
+	// auditAct commits a record before the call runs, or else refuses it, and a second record with the outcome.
+	auditAct
+	// auditRepair is auditAct for calls that must work without a leader or disk space: their records may wait.
+	auditRepair
+	// auditRead commits a record before the reply is sent, or else withholds it, if the tenant has read auditing on.
+	auditRead
+	// auditReadingWrite is auditAct for a write whose reply holds stored data, if the tenant has read auditing on.
+	auditReadingWrite
+)
+
+// auditModeOf derives the mode of a method from its row in methodRoles, so a new method is audited unless
+// auditExceptions says otherwise.
+func auditModeOf(fullMethod string) auditMode {
+	if mode, ok := auditExceptions[fullMethod]; ok {
+		return mode
+	}
+	switch role := methodRoles[fullMethod]; {
+	case role >= auth.Admin:
+		return auditAct
+	case role == auth.Reader && strings.HasPrefix(fullMethod, ownServices):
+		return auditRead
+	default:
+		return auditNever
+	}
+}
+
+var auditExceptions = map[string]auditMode{
+	graphgrpc.MemoryGraphService_CloseSession_FullMethodName:        auditReadingWrite,
+	graphgrpc.MemoryGraphService_InstantiateTemplate_FullMethodName: auditReadingWrite,
+
+	graphgrpc.ClusterService_Remove_FullMethodName:         auditRepair,
+	graphgrpc.ClusterService_Promote_FullMethodName:        auditRepair,
+	graphgrpc.ClusterService_Demote_FullMethodName:         auditRepair,
+	graphgrpc.ClusterService_TransferLeader_FullMethodName: auditRepair,
+	graphgrpc.ClusterService_Snapshot_FullMethodName:       auditRepair,
+	graphgrpc.PluginService_Reload_FullMethodName:          auditRepair,
+
+	graphgrpc.MemoryGraphService_GetMetrics_FullMethodName: auditNever,
+	graphgrpc.ArchiveService_Show_FullMethodName:           auditNever,
+	graphgrpc.ArchiveService_List_FullMethodName:           auditNever,
+	graphgrpc.ArchiveService_ListPolicies_FullMethodName:   auditNever,
+	graphgrpc.ArchiveService_ListDue_FullMethodName:        auditNever,
+	graphgrpc.AuditService_List_FullMethodName:             auditNever,
+	graphgrpc.AuditService_Verify_FullMethodName:           auditNever,
+	graphgrpc.ClusterService_Status_FullMethodName:         auditNever,
+	graphgrpc.ClusterService_Members_FullMethodName:        auditNever,
+	graphgrpc.ClusterService_Health_FullMethodName:         auditNever,
+	graphgrpc.ClusterService_Digest_FullMethodName:         auditNever,
+	graphgrpc.ClusterService_Jobs_FullMethodName:           auditNever,
+	graphgrpc.EncryptionService_Status_FullMethodName:      auditNever,
+	graphgrpc.ErasureService_Show_FullMethodName:           auditNever,
+	graphgrpc.ErasureService_List_FullMethodName:           auditNever,
+	graphgrpc.ErasureService_Key_FullMethodName:            auditNever,
+	graphgrpc.KeyService_List_FullMethodName:               auditNever,
+	graphgrpc.KeyService_WhoAmI_FullMethodName:             auditNever,
+	graphgrpc.TenantService_List_FullMethodName:            auditNever,
+	graphgrpc.TenantService_Usage_FullMethodName:           auditNever,
+	graphgrpc.PluginService_List_FullMethodName:            auditNever,
+	graphgrpc.PluginService_Show_FullMethodName:            auditNever,
+	graphgrpc.RegistryService_Status_FullMethodName:        auditNever,
+	graphgrpc.RegistryService_Model_FullMethodName:         auditNever,
+	graphgrpc.RegistryService_Usage_FullMethodName:         auditNever,
+}
+
+// predatesAudit reports whether a method belongs to a service that was released before the audit log. A server without
+// credentials does not record those calls, so they need no leader and take no revision that they did not before.
+func predatesAudit(fullMethod string) bool {
+	service, _, _ := strings.Cut(strings.TrimPrefix(fullMethod, ownServices), "Service/")
+	return slices.Contains([]string{"MemoryGraph", "GraphTransfer", "Archive", "Backup", "Cluster", "Erasure", "Plugin", "Registry"}, service)
+}
+
+// auditOutcome returns the outcome and the reason of a gRPC status. It leaves out the message, which may quote the
+// request. refused is true if the caller was not allowed what it asked for.
+func auditOutcome(err error) (outcome, reason string, refused bool) {
+	st := status.Convert(err)
+	for _, detail := range st.Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok {
+			reason = limitText(info.Reason)
+		}
+	}
+	c := code.Code(st.Code())
+	refused = c == code.Code_UNAUTHENTICATED || c == code.Code_PERMISSION_DENIED || strings.HasPrefix(reason, "QUOTA_") || reason == graph.ReasonHeld
+	return c.String(), reason, refused
+}
+
+func isAuditOutcome(name string) bool {
+	_, isCode := code.Code_value[name]
+	return isCode || name == audit.Started || name == audit.Suppressed
+}
+
+// setAuditTenant sets the tenant of a record, which decides whose admins may read it. That is the credential's tenant
+// or, for an operator, the one that the call concerns. messages are the request and the reply, which may name it.
+func (s *Server) setAuditTenant(r *pb.AuditRecord, c *call, messages ...any) {
+	id, name := c.identity.TenantID, c.identity.TenantName
+	if c.identity.Role == auth.Operator {
+		id, name = 0, concernedTenant(c, messages)
+	}
+	row, err := s.tenantByID(id)
+	if id == 0 {
+		row, err = s.tenantByName(name)
+	}
+	if err == nil {
+		r.TenantId, r.Tenant = row.Id, row.Name
+	} else if id != 0 { // a deleted tenant
+		r.TenantId = uint32(id)
+	}
+}
+
+// concernedTenant returns the name of the tenant that an operator's call concerns, or "" for the whole cluster.
+func concernedTenant(c *call, messages []any) string {
+	for _, m := range messages {
+		if named, ok := m.(interface{ GetTenant() string }); ok && named.GetTenant() != "" {
+			return named.GetTenant()
+		}
+		if named, ok := m.(interface{ GetName() string }); ok && strings.HasPrefix(c.fullMethod, ownServices+"TenantService/") {
+			return named.GetName()
+		}
+	}
+	switch {
+	case c.fullMethod == graphgrpc.AuditService_SetReadAuditing_FullMethodName:
+	case c.fullMethod == graphgrpc.KeyService_Revoke_FullMethodName, methodRoles[c.fullMethod] == auth.Operator:
+		return "" // the tenant of a key is known only from the reply
+	}
+	return c.tenantName
+}

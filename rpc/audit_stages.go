@@ -1,0 +1,291 @@
+package rpc
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/audit"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+)
+
+const (
+	// auditWait is how long a call waits for a record that it can do without. The record stays queued afterwards.
+	auditWait = 2 * time.Second
+	// maxRefusalIDs bounds the ids in the record of a refusal.
+	maxRefusalIDs = 10
+)
+
+// auditRefusals is the stage that records refusals. It only queues them, so it never blocks.
+func (s *Server) auditRefusals(ctx context.Context, c *call, next chain) error {
+	err := next.run(ctx, c)
+	if err == nil || c.audited.Load() {
+		return err
+	}
+	outcome, reason, refused := auditOutcome(err)
+	if !refused || !s.atLevel2() || s.isExempt(c) {
+		return err
+	}
+	r := s.newAuditRecord(ctx, c, fsm.AuditRefusal)
+	r.Outcome, r.Reason = outcome, reason
+	s.setAuditTenant(r, c, c.unary.request)
+	if c.identity.Role != auth.None { // an unauthenticated caller gets no text of its own into the log
+		ids := audit.IDs{Limit: maxRefusalIDs, Admin: methodRoles[c.fullMethod] >= auth.Admin}
+		ids.Collect(c.unary.request)
+		r.Ids, r.IdsTruncated = ids.List, ids.Truncated
+	}
+	s.audit.Add(r)
+	return err
+}
+
+func isAdminMode(m auditMode) bool { return m == auditAct || m == auditRepair }
+
+// isExempt reports whether a call goes unrecorded because the server has no credentials.
+func (s *Server) isExempt(c *call) bool {
+	return isAnonymous(c) && predatesAudit(c.fullMethod) && !s.auditsReads(c.tenant)
+}
+
+// newAuditRecord returns a record with the caller and the method of a call.
+func (s *Server) newAuditRecord(ctx context.Context, c *call, chain string) *pb.AuditRecord {
+	r := &pb.AuditRecord{
+		Chain: chain, CredentialId: credentialID(c), Role: c.identity.Role.String(), Method: c.method,
+		CallId: strings.ToLower(rand.Text()[:12]), CalledAt: timestamppb.New(s.cfg.Clock()), NodeId: limitText(s.cfg.NodeID),
+	}
+	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
+		if host, _, err := net.SplitHostPort(p.Addr.String()); err == nil {
+			r.ClientAddress = limitText(host)
+		}
+	}
+	return r
+}
+
+// auditCall is the stage that records the calls that reach their handler, as their auditMode says.
+func (s *Server) auditCall(ctx context.Context, c *call, next chain) error {
+	mode := auditModeOf(c.fullMethod)
+	if mode == auditNever {
+		return next.run(ctx, c)
+	}
+	if c.fullMethod == graphgrpc.BackupService_Create_FullMethodName && c.consistency == local {
+		mode = auditRepair // the way to rescue the data of a cluster that cannot write
+	}
+	if mode == auditRead && c.stream == nil {
+		return s.auditUnaryRead(ctx, c, next)
+	}
+	a := s.newAuditedCall(ctx, c, mode)
+	var err error
+	if c.stream != nil {
+		c.stream.ServerStream = &auditedStream{ServerStream: c.stream.ServerStream, audit: a}
+	} else {
+		err = a.observe(c.unary.request)
+	}
+	if err == nil {
+		err = s.recoverPanics(ctx, c, next)
+	}
+	a.finish(withCancelCause(ctx, err))
+	return err
+}
+
+// auditUnaryRead records a read after its handler has run, when this node has caught up as far as the call demands and
+// knows whether the tenant has read auditing on.
+func (s *Server) auditUnaryRead(ctx context.Context, c *call, next chain) error {
+	err := next.run(ctx, c)
+	if !s.auditsReads(c.tenant) {
+		return err
+	}
+	a := s.newAuditedCall(ctx, c, auditRead)
+	a.ids.Collect(c.unary.request)
+	if err != nil {
+		a.finish(err)
+		return err
+	}
+	a.ids.Collect(c.unary.reply)
+	return s.commitAudit(ctx, a.recordsLocked("OK", ""))
+}
+
+// An auditedCall collects the records of one call.
+type auditedCall struct {
+	server *Server
+	ctx    context.Context
+	call   *call
+	mode   auditMode
+
+	// mu is needed because the handler of a stream runs in its own goroutine, and may outlive the call.
+	mu sync.Mutex
+	// base holds the fields that all records of the call share. It is nil until the first record.
+	base       *pb.AuditRecord
+	ids        audit.IDs
+	parameters []string
+	// requested is true once the first message has been seen, and started once the STARTED record has been written.
+	requested, started bool
+}
+
+func (s *Server) newAuditedCall(ctx context.Context, c *call, mode auditMode) *auditedCall {
+	a := &auditedCall{server: s, ctx: ctx, call: c, mode: mode, ids: audit.IDs{Limit: fsm.MaxAuditIDs * fsm.MaxAuditBatch}}
+	if isAdminMode(mode) {
+		a.ids = audit.IDs{Limit: fsm.MaxAuditIDs, Admin: true}
+	}
+	return a
+}
+
+// enabled reports whether the call is recorded. That can become true during the call: the node catches up, the feature
+// level rises, or read auditing is switched on.
+func (a *auditedCall) enabled() bool {
+	if !isAdminMode(a.mode) {
+		return a.server.auditsReads(a.call.tenant)
+	}
+	return a.server.atLevel2() && !a.server.isExempt(a.call)
+}
+
+// observe sees each request before the handler does, and each streamed reply before it is sent. It writes the STARTED
+// record at the first opportunity. After an error the message must not pass.
+func (a *auditedCall) observe(message any) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.requested {
+		a.requested = true
+		if a.ids.Collect(message); a.ids.Admin {
+			a.parameters = audit.Parameters(message)
+		}
+		message = nil
+	}
+	if !a.started && !a.enabled() {
+		return nil
+	}
+	if !a.started {
+		records := a.recordsLocked(audit.Started, "")
+		if a.mode == auditRepair {
+			a.server.queueAudit(a.ctx, records)
+		} else if err := a.server.commitAudit(a.ctx, records); err != nil {
+			return err
+		}
+		a.started = true
+	}
+	if encoded, ok := message.(admission.Encoded); ok { // StreamQuery sends nodes as they are stored
+		node := &pb.Node{}
+		if err := proto.Unmarshal(encoded, node); err != nil {
+			return err
+		}
+		message = node
+	}
+	a.ids.Collect(message)
+	return nil
+}
+
+// finish records the outcome. The call has had its effect by now, so a record that cannot be committed waits.
+func (a *auditedCall) finish(err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.started && !a.enabled() {
+		return
+	}
+	if err == nil {
+		a.ids.Collect(a.call.unary.reply)
+	}
+	st, _ := toStatus(err)
+	outcome, reason, _ := auditOutcome(st)
+	a.server.queueAudit(a.ctx, a.recordsLocked(outcome, reason))
+}
+
+// recordsLocked returns the record of an outcome, or several if the ids do not fit into one.
+func (a *auditedCall) recordsLocked(outcome, reason string) (records []*pb.AuditRecord) {
+	if a.base == nil {
+		chain := fsm.AuditData
+		if a.ids.Admin {
+			chain = fsm.AuditAdmin
+		}
+		a.base = a.server.newAuditRecord(a.ctx, a.call, chain)
+		a.call.audited.Store(true)
+	}
+	a.server.setAuditTenant(a.base, a.call, a.call.unary.request, a.call.unary.reply)
+	for ids := a.ids.List; len(ids) > 0 || len(records) == 0; {
+		r, n := proto.CloneOf(a.base), min(len(ids), fsm.MaxAuditIDs)
+		r.Outcome, r.Reason, r.Parameters, r.Ids, r.IdsTruncated = outcome, reason, a.parameters, slices.Clone(ids[:n]), a.ids.Truncated
+		records, ids = append(records, r), ids[n:]
+	}
+	return records
+}
+
+// An auditedStream shows the messages of a stream to its auditedCall.
+type auditedStream struct {
+	grpc.ServerStream
+	audit *auditedCall
+}
+
+func (st *auditedStream) RecvMsg(m any) error {
+	if err := st.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	return st.audit.observe(m)
+}
+
+func (st *auditedStream) SendMsg(m any) error {
+	if err := st.audit.observe(m); err != nil {
+		return err
+	}
+	return st.ServerStream.SendMsg(m)
+}
+
+// prepareAudit returns the function that commits records. Its request id makes a retry take effect once.
+func (s *Server) prepareAudit(records []*pb.AuditRecord) func(context.Context) error {
+	command, err := fsm.EncodeCommand(&logpb.Command{
+		RequestId: fsm.MintRequestID(time.Now(), rand.Reader),
+		Operation: &logpb.Command_AppendAudit{AppendAudit: &logpb.AppendAudit{Records: records, Retention: s.cfg.AuditRetention}},
+	})
+	return func(ctx context.Context) error {
+		if err != nil {
+			return err
+		}
+		return s.retryUntilLeader(ctx, func(ctx context.Context) error {
+			result, err := s.log.Propose(ctx, command)
+			if err != nil {
+				return err
+			}
+			return result.Err
+		})
+	}
+}
+
+// commitAudit commits records that a call cannot do without. Its error refuses the call, which has changed nothing.
+func (s *Server) commitAudit(ctx context.Context, records []*pb.AuditRecord) error {
+	err := s.prepareAudit(records)(ctx)
+	var log *LogError
+	if errors.As(err, &log) {
+		return &LogError{Kind: log.Kind, NotProposed: true, RetryAfter: log.RetryAfter, Err: fmt.Errorf("cannot write the audit record of this call: %w", log.Err)}
+	}
+	return err
+}
+
+// queueAudit queues records and waits briefly for their commit. An administrative record that is not committed by then
+// goes to the server's log as well, because the queue does not survive a restart.
+func (s *Server) queueAudit(ctx context.Context, records []*pb.AuditRecord) {
+	s.audit.Add(records...)
+	if records[0].Chain != fsm.AuditAdmin {
+		return
+	}
+	err := s.log.Ready()
+	if err == nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditWait)
+		defer cancel()
+		err = s.audit.Flush(ctx)
+	}
+	if err != nil {
+		s.logger.Warn("audit record is not committed yet", "record", protojson.MarshalOptions{UseProtoNames: true}.Format(records[0]), "error", err)
+	}
+}
