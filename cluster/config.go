@@ -102,6 +102,11 @@ type Config struct {
 	// MaxLogBytes bounds the size of the entries in the log, and is at least 1 MiB. 1024 entries are kept even if they
 	// exceed it.
 	MaxLogBytes uint64
+	// LogCacheBytes bounds the cache of the latest log entries; 0 means 64 MiB.
+	LogCacheBytes int
+	// AppendEntries is how many log entries Raft reads into memory at once, to replicate or to apply them: 1 to 64, and
+	// 64 by default.
+	AppendEntries int
 	// DiskReserve is how many bytes must stay free on the disk of the data directory. Below that, commands are refused.
 	// 0 means the larger of 1 GiB and 5% of the disk; [reserve.None] means no reserve.
 	DiskReserve int64
@@ -147,6 +152,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.SnapshotBytes, DefaultSnapshotBytes)
 	setDefault(&c.TrailingLogs, DefaultTrailingLogs)
 	setDefault(&c.MaxLogBytes, DefaultMaxLogBytes)
+	setDefault(&c.AppendEntries, maxAppendEntries)
 	setDefault(&c.TickInterval, DefaultTickInterval)
 	return c
 }
@@ -173,6 +179,8 @@ func (c Config) Validate() error {
 	add(c.Random == nil, "source of randomness is missing")
 	add(c.TrailingLogs < minTrailingLogs, "trailing logs are %d, must be at least %d", c.TrailingLogs, minTrailingLogs)
 	add(c.MaxLogBytes < minLogBytes, "log size limit is %d bytes, must be at least %d", c.MaxLogBytes, minLogBytes)
+	add(c.AppendEntries < 1 || c.AppendEntries > maxAppendEntries, "entries per append are %d, must be 1 to %d",
+		c.AppendEntries, maxAppendEntries)
 	add(c.SnapshotInterval < time.Millisecond, "snapshot interval is %v, must be at least 1ms", c.SnapshotInterval)
 	add(c.TickInterval < time.Millisecond, "tick interval is %v, must be at least 1ms", c.TickInterval)
 	add(t.Heartbeat <= 0 || t.Heartbeat > t.Election, "timing: want 0 < heartbeat %v <= election %v", t.Heartbeat, t.Election)

@@ -191,14 +191,17 @@ type Progress struct {
 }
 
 // Progress returns the progress of the other members. It returns nil on a node that is not the leader.
-func (n *Node) Progress() []Progress {
+func (n *Node) Progress() []Progress { return n.progress() }
+
+// progress implements [Node.Progress].
+func (n *raftNode) progress() []Progress {
 	term := n.raft.CurrentTerm()
 	if n.peers == nil || n.raft.State() != raft.Leader {
 		return nil
 	}
 	var all []Progress
 	for _, s := range n.members().Servers {
-		if string(s.ID) == n.Identity().NodeID {
+		if string(s.ID) == n.nodeID() {
 			continue
 		}
 		p := Progress{NodeID: string(s.ID)}

@@ -4,10 +4,13 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
 // maintenance is the part of a Node that reclaims space: garbage collection in the state machine (this file), snapshots
-// and log compaction (log_compaction.go), and purges of deleted data (purge.go).
+// and log compaction (log_compaction.go), compaction after deletions (reclaim.go), and purges for erasures (purge.go).
 type maintenance struct {
 	*raftNode
 	life   *lifecycle
@@ -20,7 +23,15 @@ type maintenance struct {
 	purgeState      purgeState
 	// lastDefrag is when defragmenting the log was last attempted. Only runCompaction's goroutine uses it.
 	lastDefrag time.Time
+	// commandsAfterGC is the count of applied commands if there has been no other since the last garbage collection
+	// command was proposed.
+	commandsAfterGC atomic.Uint64
+	// compactRequests takes the requests of Node.Compact to runReclaim, which sends the result on the channel.
+	compactRequests chan chan<- error
 }
+
+// Compaction is the result of [Node.Compact]: the bytes of the store and of the log's file, before and after.
+type Compaction struct{ StoreBefore, StoreAfter, LogBefore, LogAfter uint64 }
 
 // runGC proposes garbage collection while this node is the leader: sweeping tombstoned rows and trimming events.
 func (m *maintenance) runGC(ctx context.Context) {
@@ -60,10 +71,29 @@ func (m *maintenance) proposeGC(ctx context.Context) (due bool, err error) {
 	if err != nil || command == nil {
 		return false, err
 	}
+	if commands := m.machine.Store().System().Commands; m.commandsAfterGC.Swap(commands+1) == commands {
+		if command, err = widenSweep(command); err != nil {
+			return true, err
+		}
+	}
 	result, err := m.writes.submit(ctx, command)
 	if err == nil {
 		err = result.Err
 	}
 	m.config.Events.chore(err)
 	return true, err
+}
+
+// idleSweepRows is the size of a sweep while no client writes. Fewer commands need fewer syncs, and a client that
+// resumes waits for at most one of them.
+const idleSweepRows = 5 * graph.SweepRows
+
+// widenSweep raises the limit of a sweep to idleSweepRows. It returns any other command unchanged.
+func widenSweep(command []byte) ([]byte, error) {
+	c, err := fsm.DecodeCommand(command)
+	if err != nil || c.GetSweep() == nil {
+		return command, err
+	}
+	c.GetSweep().Limit = idleSweepRows
+	return fsm.EncodeCommand(c)
 }

@@ -56,7 +56,10 @@ func newNode(config Config) *Node {
 		raftNode: base, health: health, leadership: n.leadership, enterQuarantine: n.enterQuarantine,
 	}
 	n.duplicates = &duplicateDetector{raftNode: base, life: life, fatal: n.fatal}
-	n.maintenance = &maintenance{raftNode: base, life: life, health: health, writes: n.writes, reads: n.reads}
+	n.maintenance = &maintenance{
+		raftNode: base, life: life, health: health, writes: n.writes, reads: n.reads,
+		compactRequests: make(chan chan<- error),
+	}
 	return n
 }
 
@@ -113,6 +116,7 @@ func (n *Node) open() error {
 	n.life.background.Go(func() { n.leadership.watchLeadership(ctx) })
 	n.life.background.Go(func() { n.maintenance.runGC(ctx) })
 	n.life.background.Go(func() { n.maintenance.runCompaction(ctx) })
+	n.life.background.Go(func() { n.maintenance.runReclaim(ctx) })
 	n.life.background.Go(func() { n.runReencryption(ctx) })
 	if n.health.space != nil {
 		n.life.background.Go(func() { n.health.space.Run(ctx) })
@@ -136,7 +140,7 @@ func (n *Node) startRaft(ctx context.Context, f storage) error {
 		fatal:     n.fatal,
 		baseIndex: n.raftFSM.baseIndex.Load,
 	}
-	logs := raftlog.NewCache(watched, raftlog.DefaultCacheBytes)
+	logs := raftlog.NewCache(watched, n.config.LogCacheBytes)
 	var vote raft.StableStore = f.stable
 	if n.config.wrapStable != nil {
 		vote = n.config.wrapStable(vote)
@@ -183,7 +187,7 @@ func (n *Node) raftConfig() *raft.Config {
 	c.Logger = newDedupLogger(n.config.Logger.Named("raft"))
 	c.HeartbeatTimeout, c.ElectionTimeout = n.config.Timing.Heartbeat, n.config.Timing.Election
 	c.LeaderLeaseTimeout, c.CommitTimeout = n.config.Timing.Heartbeat, n.config.Timing.Commit
-	c.MaxAppendEntries = maxAppendEntries
+	c.MaxAppendEntries = n.config.AppendEntries
 	c.BatchApplyCh = false
 	c.ShutdownOnRemove = false
 	c.SnapshotInterval, c.SnapshotThreshold = n.config.SnapshotInterval, n.config.SnapshotThreshold

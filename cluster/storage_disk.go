@@ -100,8 +100,7 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 		return fmt.Errorf("rewriting the store needs %d bytes plus a reserve of %d, but %s has %d free", bytes,
 			disk.Resume, disk.Folder, disk.Free)
 	}
-	if err := pollUntil(ctx, "a backup, export or long query that still reads the deleted data",
-		func() (bool, error) { return st.OldestRead() >= index, nil }); err != nil {
+	if err := m.awaitReaders(ctx, index); err != nil {
 		return err
 	}
 	poll := time.NewTicker(purgePollInterval)
@@ -109,8 +108,19 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 	if err := st.Purge(ctx, m.raftFSM.exclusive, poll.C); err != nil {
 		return err
 	}
+	return m.awaitFileDeletion(ctx)
+}
+
+// awaitReaders waits until no snapshot of the store from before index is open.
+func (m *maintenance) awaitReaders(ctx context.Context, index uint64) error {
+	return pollUntil(ctx, "a backup, export or long query that still reads the deleted data",
+		func() (bool, error) { return m.machine.Store().OldestRead() >= index, nil })
+}
+
+// awaitFileDeletion waits until the store has deleted the files that compactions replaced.
+func (m *maintenance) awaitFileDeletion(ctx context.Context) error {
 	return pollUntil(ctx, "obsolete store files to be deleted", func() (bool, error) {
-		files, err := st.Outdated()
+		files, err := m.machine.Store().Outdated()
 		return files == 0, err
 	})
 }

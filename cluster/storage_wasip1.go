@@ -21,3 +21,11 @@ func (*Node) countBytesByKey(*EncryptionStatus) error { return nil }
 func (*Node) openDisk() (storage, error) {
 	return storage{}, errors.New("this platform does not support a data directory: run in memory")
 }
+
+// runReclaim has nothing to do: there is no disk.
+func (*maintenance) runReclaim(context.Context) {}
+
+// Compact does nothing: there is no disk.
+func (n *Node) Compact(context.Context) (Compaction, error) {
+	return Compaction{}, n.health.checkRunning()
+}

@@ -45,7 +45,7 @@ const (
 	MaxScanRows = 1_000_000
 	// MaxRowsPerApply bounds what one command touches; larger deletions are swept (docs/DECISIONS.md, D6).
 	MaxRowsPerApply = 10_000
-	// SweepRows is how many rows one sweep removes at the most.
+	// SweepRows is how many rows one sweep removes at most while clients are writing.
 	SweepRows = 1000
 )
 

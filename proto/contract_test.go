@@ -57,6 +57,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".ClusterChangeResponse":           "reply of ClusterService.Remove, Promote and Demote",
 	apiPackage + ".ClusterTransferLeaderRequest":    "request of ClusterService.TransferLeader",
 	apiPackage + ".ClusterTransferLeaderResponse":   "reply of ClusterService.TransferLeader",
+	apiPackage + ".ClusterCompactRequest":           "request of ClusterService.Compact",
+	apiPackage + ".ClusterCompactResponse":          "reply of ClusterService.Compact",
 	apiPackage + ".ClusterSnapshotRequest":          "request of ClusterService.Snapshot",
 	apiPackage + ".ClusterSnapshotResponse":         "reply of ClusterService.Snapshot",
 	apiPackage + ".ClusterDigestRequest":            "request of ClusterService.Digest",

@@ -28,6 +28,11 @@ type Cluster interface {
 	SetJob(context.Context, *pb.ClusterSetJobRequest) error
 }
 
+// A compactor is a [Cluster] that implements ClusterService.Compact. An empty node id means the node that was called.
+type compactor interface {
+	Compact(ctx context.Context, nodeID string) (*pb.ClusterCompactResponse, error)
+}
+
 // MemberReason classifies why an operation on a member failed.
 type MemberReason string
 
@@ -134,6 +139,17 @@ func (a *clusterService) Snapshot(ctx context.Context, req *pb.ClusterSnapshotRe
 	return a.cluster.Snapshot(ctx, req.GetNodeId())
 }
 
+func (a *clusterService) Compact(ctx context.Context, req *pb.ClusterCompactRequest) (*pb.ClusterCompactResponse, error) {
+	if err := checkOptionalNodeID(req.GetNodeId()); err != nil {
+		return nil, err
+	}
+	c, ok := a.cluster.(compactor)
+	if !ok {
+		return a.UnimplementedClusterServiceServer.Compact(ctx, req)
+	}
+	return c.Compact(ctx, req.GetNodeId())
+}
+
 func (a *clusterService) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
 	if err := checkOptionalNodeID(req.GetNodeId()); err != nil {
 		return nil, err
@@ -191,6 +207,10 @@ func (p *peerClusterService) TransferLeader(ctx context.Context, req *pb.Cluster
 
 func (p *peerClusterService) Snapshot(ctx context.Context, req *pb.ClusterSnapshotRequest) (*pb.ClusterSnapshotResponse, error) {
 	return withStatus(p.admin.Snapshot(ctx, req))
+}
+
+func (p *peerClusterService) Compact(ctx context.Context, req *pb.ClusterCompactRequest) (*pb.ClusterCompactResponse, error) {
+	return withStatus(p.admin.Compact(ctx, req))
 }
 
 func (p *peerClusterService) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {

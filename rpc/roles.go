@@ -95,6 +95,7 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.ClusterService_Demote_FullMethodName:         auth.Operator,
 	graphgrpc.ClusterService_TransferLeader_FullMethodName: auth.Operator,
 	graphgrpc.ClusterService_Snapshot_FullMethodName:       auth.Operator,
+	graphgrpc.ClusterService_Compact_FullMethodName:        auth.Operator,
 	graphgrpc.ClusterService_Digest_FullMethodName:         auth.Operator,
 	graphgrpc.ClusterService_Finalize_FullMethodName:       auth.Operator,
 	graphgrpc.ClusterService_Jobs_FullMethodName:           auth.Operator,

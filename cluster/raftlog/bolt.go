@@ -103,12 +103,13 @@ func openBoth(folder string, number int, onFault func(error)) (*Logs, *Stable, e
 	return logs, NewStable(stable, Options{File: stablePath, OnFault: onFault}), nil
 }
 
-func openFile(path string) (store *raftboltdb.BoltStore, err error) {
+func openFile(path string) (*boltFile, error) {
 	if err := checkFile(path); err != nil {
 		return nil, err
 	}
 	g := guard{file: path}
-	err = g.run("open", func() error {
+	var store *raftboltdb.BoltStore
+	err := g.run("open", func() (err error) {
 		store, err = raftboltdb.New(raftboltdb.Options{
 			Path:   path,
 			NoSync: seeded.LogNotSynced,
@@ -124,7 +125,11 @@ func openFile(path string) (store *raftboltdb.BoltStore, err error) {
 	if err != nil {
 		return nil, boltError(path, "open", err)
 	}
-	return store, nil
+	file, err := newBoltFile(store)
+	if err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+	return file, nil
 }
 
 func boltError(path, what string, err error) error {

@@ -165,9 +165,19 @@ func (l *Logs) storeLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange removes the entries from low to high, both included.
+// DeleteRange removes the entries from low to high, both included. A long range at the start of a log on disk takes
+// several transactions, because each maps the pages of its entries into memory. A crash between them leaves no gap.
 func (l *Logs) DeleteRange(low, high uint64) error {
-	return l.withRoom(func() error { return l.deleteRange(low, high) })
+	parts := []indexRange{{low, high}}
+	if l.renew != nil {
+		parts = l.sizes.deletionSteps(low, high)
+	}
+	for _, p := range parts {
+		if err := l.withRoom(func() error { return l.deleteRange(p.low, p.high) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (l *Logs) deleteRange(low, high uint64) error {

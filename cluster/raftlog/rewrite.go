@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // draftSuffix is that of a log file that is not whole yet. Nobody opens such a file, and the next rewrite begins it anew.
@@ -85,7 +84,7 @@ func (b *boltLog) renew() error {
 	if err != nil {
 		return err
 	}
-	if c, ok := old.(*raftboltdb.BoltStore); ok {
+	if c, ok := old.(*boltFile); ok {
 		err = c.Close()
 	}
 	return errors.Join(err, os.Remove(oldPath), syncFolder(b.folder))
@@ -144,7 +143,7 @@ func keepOnly(log raft.LogStore, begin, end uint64) error {
 }
 
 // moveTo completes a draft and makes it the log, while nobody else uses that. It returns the store that was replaced.
-func (b *boltLog) moveTo(next *raftboltdb.BoltStore, draft, path string) (old raft.LogStore, err error) {
+func (b *boltLog) moveTo(next *boltFile, draft, path string) (old raft.LogStore, err error) {
 	b.logs.swap.Lock()
 	defer b.logs.swap.Unlock()
 	if err = b.catchUp(next, unchanged); err == nil {

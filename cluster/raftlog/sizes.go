@@ -54,6 +54,40 @@ func (s *sizes) drop(low, high uint64) {
 	s.entries = slices.Delete(s.entries, from, to)
 }
 
+type indexRange struct{ low, high uint64 }
+
+const (
+	// faultBytes is about how much Linux maps when a process touches one page of a file (fault_around_bytes).
+	faultBytes = 64 << 10
+	// deletionStepBytes is about how much of the file one step of a deletion maps.
+	deletionStepBytes = 8 << 20
+)
+
+// deletionSteps divides a deletion into steps. The steps of a prefix ascend. Those of the whole log descend, so that a
+// crash leaves a shorter log that is still recognized as superseded. Any other range is one step.
+func (s *sizes) deletionSteps(low, high uint64) (steps []indexRange) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.entries) == 0 || low > s.entries[0].index {
+		return []indexRange{{low, high}}
+	}
+	mapped := uint64(0)
+	for _, e := range s.entries {
+		if e.index >= high {
+			break
+		}
+		if mapped += min(e.bytes, 2*faultBytes); mapped >= deletionStepBytes {
+			steps = append(steps, indexRange{low, e.index})
+			low, mapped = e.index+1, 0
+		}
+	}
+	steps = append(steps, indexRange{low, high})
+	if high >= s.entries[len(s.entries)-1].index {
+		slices.Reverse(steps)
+	}
+	return steps
+}
+
 func (s *sizes) sum() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

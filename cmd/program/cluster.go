@@ -22,7 +22,7 @@ func (p *program) newClusterCommand() *cobra.Command {
 		p.newClusterStatusCommand(), p.newClusterMembersCommand(), p.newClusterHealthCommand(),
 		p.newClusterChangeCommand(removal()), p.newClusterChangeCommand(promotion()), p.newClusterChangeCommand(demotion()),
 		p.newTransferLeaderCommand(), p.newClusterSnapshotCommand(), p.newClusterDigestCommand(), p.newClusterFinalizeCommand(),
-		p.newClusterJobsCommand(), p.newClusterRecoverCommand(), p.newClusterLocalCommand(), p.newClusterSecretCommand())
+		p.newClusterCompactCommand(), p.newClusterJobsCommand(), p.newClusterRecoverCommand(), p.newClusterLocalCommand(), p.newClusterSecretCommand())
 	cmd.Long = `cluster inspects and manages a cluster. You can send any command to any member; it forwards the request to the
 leader or to another member if necessary.
 

@@ -96,6 +96,22 @@ func (f *fakeMembers) SetJob(_ context.Context, req *pb.ClusterSetJobRequest) (*
 	return &pb.ClusterSetJobResponse{}, f.answer(req)
 }
 
+func (f *fakeMembers) Compact(_ context.Context, req *pb.ClusterCompactRequest) (*pb.ClusterCompactResponse, error) {
+	if req.NodeId == "n2-00000002" {
+		return nil, status.Error(codes.Unimplemented, "unknown method Compact")
+	}
+	return &pb.ClusterCompactResponse{NodeId: req.NodeId, StoreBytesBefore: 200 << 20, StoreBytesAfter: 3 << 19}, f.answer(req)
+}
+
+func TestCompactContinuesAfterAMemberFails(t *testing.T) {
+	startMembers(t)
+	r := execute(t, "", "cluster", "compact")
+	if r.code != exitFailed || strings.Count(r.out, "1.5 MiB") != 2 || strings.Contains(r.out, "n4-") ||
+		!strings.Contains(r.err, "n2-00000002 was not compacted: it, or the node that was called, runs a release") {
+		t.Errorf("%+v", r)
+	}
+}
+
 // startMembers serves a cluster of three, one of which does not answer, and lets commands find it.
 func startMembers(t *testing.T) *fakeMembers {
 	t.Helper()
@@ -190,7 +206,7 @@ func TestClusterCommandsReportRefusals(t *testing.T) {
 	f := startMembers(t)
 	f.refusal = status.Error(codes.PermissionDenied, "not you")
 	f.digests = func(string, int) (*pb.ClusterDigestResponse, error) { return nil, f.refusal }
-	for _, line := range []string{"status", "members", "health", "remove x", "promote x", "demote x", "transfer-leader", "snapshot", "digest", "finalize", "jobs", "jobs pause x"} {
+	for _, line := range []string{"status", "members", "health", "remove x", "promote x", "demote x", "transfer-leader", "snapshot", "compact", "digest", "finalize", "jobs", "jobs pause x"} {
 		if r := execute(t, "", append([]string{"cluster"}, strings.Fields(line)...)...); r.code != exitFailed || !strings.Contains(r.err, "not you") {
 			t.Errorf("%s: %+v", line, r)
 		}
@@ -287,6 +303,7 @@ func TestAClusterOfOne(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"health": "failure tolerance 0", "members": told.Leader, "snapshot": "snapshot index", "snapshot " + told.Leader: "snapshot index",
+		"compact": "STORE AFTER", "compact -o json " + told.Leader: `"log_bytes_after"`,
 		"digest": "digests  equal", "jobs": "no garbage to collect", "finalize": "feature level",
 	} {
 		if out := s.must(t, append([]string{"cluster"}, strings.Fields(line)...)...); !strings.Contains(out, want) {
@@ -295,7 +312,7 @@ func TestAClusterOfOne(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"transfer-leader": "is the only voter", "transfer-leader nobody": "no member nobody", "remove " + told.Leader: "single-node cluster",
-		"promote " + told.Leader: "single-node cluster", "digest --timeout 1ns": "Deadline", "snapshot nobody": "UNKNOWN_MEMBER", "jobs pause nothing": `no job "nothing"`,
+		"promote " + told.Leader: "single-node cluster", "digest --timeout 1ns": "Deadline", "compact nobody": "no member nobody", "snapshot nobody": "UNKNOWN_MEMBER", "jobs pause nothing": `no job "nothing"`,
 		"transfer-leader " + told.Leader: "is already the leader",
 	} {
 		r := execute(t, "", append(append([]string{"cluster"}, strings.Fields(line)...), "--address", s.api)...)

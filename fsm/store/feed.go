@@ -127,7 +127,7 @@ func (b *Batch) SetEvent(k EventKey, body []byte) {
 	}
 	if ok {
 		row.bodies[n] = body
-		b.rows.set(feedKey(row.first), encodeEvents(row.tenant, row.bodies...))
+		b.replace(feedKey(row.first), encodeEvents(row.tenant, row.bodies...)) // reads the row, to count the garbage
 	}
 }
 
@@ -173,7 +173,7 @@ func (b *Batch) trimRow(c cursor, limit int) (removed int, err error) {
 		b.rows.set(feedKey(rest), encodeEvents(row.tenant, row.bodies[removed:]...))
 		b.rows.set(tenantFeedKey(row.tenant, rest), encodeEventIndex(events[removed:]...))
 	}
-	b.rows.remove(feedKey(row.first))
+	b.take(feedKey(row.first)) // reads the row, so that its size counts as garbage
 	b.rows.remove(index)
 	b.system.EventRows -= uint64(removed)
 	b.system.Trimmed = row.first.plus(removed - 1)

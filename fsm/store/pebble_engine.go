@@ -42,6 +42,7 @@ type pebbleEngine struct {
 	unflushed unflushedIDs // of the one who applies
 	dir       string
 	purge     purgeProgress
+	garbage   garbageCount
 }
 
 // openEngine opens the database in dir. fresh makes one where none is; else a missing one is damage.
@@ -202,11 +203,19 @@ func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
 	b := e.db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
 	var system []byte
+	deleted := 0
+	defer func() { e.garbage.deleted.Add(int64(deleted)) }()
 	for w := range writes {
-		if w.deleted {
-			err = b.Delete(w.key, nil)
-		} else {
+		switch {
+		case !w.deleted:
+			deleted += max(len(w.before)-len(w.value), 0)
 			err = b.Set(w.key, w.value, nil)
+		case len(w.before) > 0: // the size lets Pebble estimate the garbage, also after a restart
+			deleted += len(w.key) + len(w.before)
+			err = b.DeleteSized(w.key, uint32(len(w.before)), nil)
+		default:
+			deleted += len(w.key)
+			err = b.Delete(w.key, nil)
 		}
 		if err != nil {
 			return err

@@ -32,6 +32,8 @@ const (
 
 // purgeProgress is the state of a purge that outlasts a call of Purge.
 type purgeProgress struct {
+	// running is held during Purge and Reclaim, because both write tombstones again.
+	running sync.Mutex
 	// staleManifest is the number of the newest MANIFEST that may name keys which Purge has removed.
 	staleManifest atomic.Uint64
 
@@ -50,6 +52,8 @@ var errTombstonePinned = errors.New("a backup, export or long query still pins a
 // long-running reader is in the way, Purge fails and can be retried.
 func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, poll <-chan time.Time) error {
 	return s.withPebble(func(e *pebbleEngine) error {
+		e.purge.running.Lock()
+		defer e.purge.running.Unlock()
 		write := func(do func() error) error {
 			defer s.dropReadState() // a read state from before the writes would pin them
 			return exclusive(do)
@@ -57,6 +61,10 @@ func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, p
 		s.dropReadState()
 		if e.tombstonesPinned() { // fail early, or every retry would rewrite the store
 			return errTombstonePinned
+		}
+		deleted := e.garbage.deleted.Load()
+		if s.OldestRead() < s.System().Applied { // a reader may pin the latest deletions, which are not the purge's
+			deleted = 0
 		}
 		if err := e.flush(); err != nil { // stir reaches only tables
 			return err
@@ -67,6 +75,7 @@ func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, p
 		if err := s.compactAll(ctx, e); err != nil {
 			return err
 		}
+		e.garbage.deleted.Add(-deleted)
 		if err := e.dropTombstones(ctx, write, poll); err != nil {
 			return fmt.Errorf("drop tombstones: %w", err)
 		}
@@ -107,7 +116,7 @@ func (e *pebbleEngine) stir() error {
 	}
 	var ranges []keyRange
 	for _, t := range slices.Concat(levels...) {
-		ranges = append(ranges, keyRange{lower: t.Smallest.UserKey, upper: extend(t.Largest.UserKey, 0)})
+		ranges = append(ranges, tableRange(t))
 	}
 	return e.overlap(ranges)
 }

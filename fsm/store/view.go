@@ -343,7 +343,7 @@ func (v *View) adjacent(w graph.EdgeWalk, yield func(graph.Position) bool) error
 		m.bounds.from = append(be64(nil, uint64(w.From)), 0)
 	}
 	var broken error
-	err := m.each(func(typ byte, rest []byte) bool {
+	err := m.eachOfFew(func(typ byte, rest []byte) bool {
 		p := parser{b: rest}
 		pos := graph.Position(p.be64())
 		p.end()

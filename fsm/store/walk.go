@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"slices"
 )
 
 // scan calls fn with the rows of a range until it returns false or an error, which is returned with the key.
@@ -71,6 +72,50 @@ func (m merged) each(yield func(typ byte, rest []byte) bool) error {
 		}
 	}
 	return m.merge(&cursors, yield)
+}
+
+// fewEntries is how many entries eachOfFew sorts in memory.
+const fewEntries = 8
+
+// eachOfFew is each for a forward walk of an index that usually has few entries, such as the edges of a node. It reads
+// those with one seek, where each needs two for every type.
+func (m merged) eachOfFew(yield func(typ byte, rest []byte) bool) error {
+	if m.typ != 0 || m.reverse || m.bounds.from != nil || m.bounds.to != nil {
+		return m.each(yield)
+	}
+	entries, all := make([][]byte, 0, fewEntries), true
+	err := scan(m.rows, prefixRange(m.prefix), func(key, _ []byte) (bool, error) {
+		if all = len(entries) < fewEntries && len(key) > len(m.prefix)+1; all { // each reports a short key
+			entries = append(entries, bytes.Clone(key[len(m.prefix):]))
+		}
+		return all, nil
+	})
+	if err != nil {
+		return err
+	}
+	if !all {
+		return m.each(yield)
+	}
+	slices.SortStableFunc(entries, func(a, b []byte) int { return bytes.Compare(a[1:], b[1:]) })
+	before := changesOf(m.rows)
+	for _, e := range entries {
+		if !yield(e[0], e[1:]) {
+			return nil
+		}
+		if changesOf(m.rows) != before { // the walk must see writes ahead of it
+			m.bounds.from = extend(e[1:], 0)
+			return m.each(yield)
+		}
+	}
+	return nil
+}
+
+// changesOf returns a number that changes whenever the rows do.
+func changesOf(rows reader) uint64 {
+	if o, ok := rows.(*overlay); ok {
+		return o.changes
+	}
+	return 0
 }
 
 // merge takes the nearest entry of all cursors until none is left. There are never many, so it looks at each.

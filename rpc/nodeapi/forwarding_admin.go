@@ -84,6 +84,16 @@ func (a *forwardingAdmin) Snapshot(ctx context.Context, nodeID string) (*pb.Clus
 	})
 }
 
+// Compact runs on the named member.
+func (a *forwardingAdmin) Compact(ctx context.Context, nodeID string) (*pb.ClusterCompactResponse, error) {
+	if a.isLocal(nodeID) {
+		return a.localAdmin.Compact(ctx, nodeID)
+	}
+	return callMember(a, nodeID, func(c graphgrpc.ClusterServiceClient) (*pb.ClusterCompactResponse, error) {
+		return c.Compact(ctx, &pb.ClusterCompactRequest{NodeId: nodeID})
+	})
+}
+
 // Digest runs on the named member, or on the leader if the request asks for a new consistency checkpoint (mark).
 func (a *forwardingAdmin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
 	local := func() (*pb.ClusterDigestResponse, error) { return a.localAdmin.Digest(ctx, req) }

@@ -105,6 +105,19 @@ func (a *localAdmin) Snapshot(context.Context, string) (*pb.ClusterSnapshotRespo
 	return &pb.ClusterSnapshotResponse{NodeId: s.NodeID, Index: s.Durable, FirstLogIndex: s.FirstLog}, nil
 }
 
+// Compact frees the disk space of deleted data on this node.
+func (a *localAdmin) Compact(ctx context.Context, _ string) (*pb.ClusterCompactResponse, error) {
+	id := a.node.Identity().NodeID
+	c, err := a.node.Compact(ctx)
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), memberStateError(id, err))
+	}
+	return &pb.ClusterCompactResponse{
+		NodeId: id, StoreBytesBefore: c.StoreBefore, StoreBytesAfter: c.StoreAfter,
+		LogBytesBefore: c.LogBefore, LogBytesAfter: c.LogAfter,
+	}, nil
+}
+
 // Digest returns a hash of this node's state: at a new consistency checkpoint (mark), at the revision of an existing
 // one, or as it is now.
 func (a *localAdmin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {

@@ -59,6 +59,7 @@ type Config struct {
 	TLS                        rpc.TLSConfig
 	http                       rpc.HTTPConfig
 	credentials                Credentials
+	memory                     memory
 	Peers                      Peers
 	Plugins                    Plugins
 	Tracing                    Tracing
@@ -87,6 +88,8 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	f.BoolVar(&c.logJSON, "log-json", false, "log as JSON, one object per line")
 	c.addTLSFlags(cmd)
 	c.addHTTPFlags(cmd)
+	f.Var(&c.memory, "memory", "memory that the server may use, such as 512MiB; it sizes the caches and request budgets. "+
+		"At least "+formatSize(minMemory)+"; auto uses the cgroup limit (MEMORY_GRAPH_MEMORY)")
 	c.limits = defaultLimits()
 	c.limits.addFlags(cmd)
 	c.Plugins = defaultPlugins()
@@ -165,7 +168,7 @@ func (c *Config) Validate() error {
 
 // Node returns the configuration of the Raft node. The node calls fail when it cannot continue.
 func (c *Config) Node(logger hclog.Logger, fail context.CancelCauseFunc) cluster.Config {
-	return cluster.Config{
+	node := cluster.Config{
 		Folder: c.DataDir, InMemory: c.InMemory, Name: c.Peers.NodeID, Timing: c.Peers.timing.timing(),
 		Version: c.Version, Random: rand.Reader, Logger: logger,
 		SnapshotThreshold: c.snapshotThreshold, SnapshotInterval: c.snapshotInterval, TrailingLogs: c.trailingLogs,
@@ -175,6 +178,8 @@ func (c *Config) Node(logger hclog.Logger, fail context.CancelCauseFunc) cluster
 		Store:     store.Options{Keys: c.Encryption.Keys},
 		Fatal:     func(err error) { fail(fmt.Errorf("the node failed: %w", err)) },
 	}
+	c.Memory().applyTo(&node)
+	return node
 }
 
 // Retention returns the retention limits of the event feed.

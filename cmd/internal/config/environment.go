@@ -52,6 +52,7 @@ var envBindings = [...]envBinding{
 	{name: "OIDC_AUDIENCE", flag: "oidc-audience"},
 	{name: "OIDC_TENANT_CLAIM", flag: "oidc-tenant-claim"},
 	{name: "OIDC_ROLE_CLAIM", flag: "oidc-role-claim"},
+	{name: "MEMORY_GRAPH_MEMORY", flag: "memory"},
 	{name: "DISK_RESERVE", flag: "disk-reserve"},
 	{name: "PLUGIN_DIRS", flag: "plugin-dirs"},
 	{name: "PLUGIN_SHA256", flag: "plugin-sha256"},

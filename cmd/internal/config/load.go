@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -44,6 +45,7 @@ func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, e
 	c.Tracing.resolve(otel, from)
 	c.Observatory.resolve(otel)
 	c.Warnings = otel.warnings
+	c.deriveMemory(from, os.DirFS("/"), getenv)
 	c.readKeys(getenv)
 	err = errors.Join(err, c.Encryption.load())
 	c.Warnings = append(c.Warnings, c.Encryption.warnings(c.DataDir)...)

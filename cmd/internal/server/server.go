@@ -57,7 +57,7 @@ type Endpoints struct {
 // the umask and the garbage collector's limits for the whole process.
 func Run(ctx context.Context, cfg config.Config, opts Options) error {
 	process.RestrictUmask()
-	tuneGC()
+	tuneGC(cfg.Memory(), opts.Logger)
 	for _, warning := range cfg.Warnings {
 		opts.Logger.Warn(warning)
 	}

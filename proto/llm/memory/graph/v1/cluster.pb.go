@@ -188,7 +188,7 @@ func (x ClusterJob_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ClusterJob_Mode.Descriptor instead.
 func (ClusterJob_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{21, 0}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{23, 0}
 }
 
 // ClusterMember is one node, as far as the node that answers knows.
@@ -1060,6 +1060,128 @@ func (x *ClusterSnapshotResponse) GetFirstLogIndex() uint64 {
 	return 0
 }
 
+type ClusterCompactRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty for the node that is called.
+	NodeId        string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterCompactRequest) Reset() {
+	*x = ClusterCompactRequest{}
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterCompactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterCompactRequest) ProtoMessage() {}
+
+func (x *ClusterCompactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterCompactRequest.ProtoReflect.Descriptor instead.
+func (*ClusterCompactRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ClusterCompactRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+// ClusterCompactResponse has file sizes. All are 0 on an in-memory node.
+type ClusterCompactResponse struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	NodeId           string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	StoreBytesBefore uint64                 `protobuf:"varint,2,opt,name=store_bytes_before,json=storeBytesBefore,proto3" json:"store_bytes_before,omitempty"`
+	StoreBytesAfter  uint64                 `protobuf:"varint,3,opt,name=store_bytes_after,json=storeBytesAfter,proto3" json:"store_bytes_after,omitempty"`
+	LogBytesBefore   uint64                 `protobuf:"varint,4,opt,name=log_bytes_before,json=logBytesBefore,proto3" json:"log_bytes_before,omitempty"`
+	LogBytesAfter    uint64                 `protobuf:"varint,5,opt,name=log_bytes_after,json=logBytesAfter,proto3" json:"log_bytes_after,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ClusterCompactResponse) Reset() {
+	*x = ClusterCompactResponse{}
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterCompactResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterCompactResponse) ProtoMessage() {}
+
+func (x *ClusterCompactResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterCompactResponse.ProtoReflect.Descriptor instead.
+func (*ClusterCompactResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ClusterCompactResponse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ClusterCompactResponse) GetStoreBytesBefore() uint64 {
+	if x != nil {
+		return x.StoreBytesBefore
+	}
+	return 0
+}
+
+func (x *ClusterCompactResponse) GetStoreBytesAfter() uint64 {
+	if x != nil {
+		return x.StoreBytesAfter
+	}
+	return 0
+}
+
+func (x *ClusterCompactResponse) GetLogBytesBefore() uint64 {
+	if x != nil {
+		return x.LogBytesBefore
+	}
+	return 0
+}
+
+func (x *ClusterCompactResponse) GetLogBytesAfter() uint64 {
+	if x != nil {
+		return x.LogBytesAfter
+	}
+	return 0
+}
+
 type ClusterDigestRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for the node that is asked.
@@ -1077,7 +1199,7 @@ type ClusterDigestRequest struct {
 
 func (x *ClusterDigestRequest) Reset() {
 	*x = ClusterDigestRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1211,7 @@ func (x *ClusterDigestRequest) String() string {
 func (*ClusterDigestRequest) ProtoMessage() {}
 
 func (x *ClusterDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1224,7 @@ func (x *ClusterDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDigestRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDigestRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClusterDigestRequest) GetNodeId() string {
@@ -1145,7 +1267,7 @@ type ClusterDigestResponse struct {
 
 func (x *ClusterDigestResponse) Reset() {
 	*x = ClusterDigestResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1279,7 @@ func (x *ClusterDigestResponse) String() string {
 func (*ClusterDigestResponse) ProtoMessage() {}
 
 func (x *ClusterDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1292,7 @@ func (x *ClusterDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDigestResponse.ProtoReflect.Descriptor instead.
 func (*ClusterDigestResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClusterDigestResponse) GetNodeId() string {
@@ -1202,7 +1324,7 @@ type ClusterFinalizeRequest struct {
 
 func (x *ClusterFinalizeRequest) Reset() {
 	*x = ClusterFinalizeRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1336,7 @@ func (x *ClusterFinalizeRequest) String() string {
 func (*ClusterFinalizeRequest) ProtoMessage() {}
 
 func (x *ClusterFinalizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1349,7 @@ func (x *ClusterFinalizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFinalizeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterFinalizeRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 type ClusterFinalizeResponse struct {
@@ -1240,7 +1362,7 @@ type ClusterFinalizeResponse struct {
 
 func (x *ClusterFinalizeResponse) Reset() {
 	*x = ClusterFinalizeResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1374,7 @@ func (x *ClusterFinalizeResponse) String() string {
 func (*ClusterFinalizeResponse) ProtoMessage() {}
 
 func (x *ClusterFinalizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1387,7 @@ func (x *ClusterFinalizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFinalizeResponse.ProtoReflect.Descriptor instead.
 func (*ClusterFinalizeResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClusterFinalizeResponse) GetFeatureLevelBefore() uint32 {
@@ -1290,7 +1412,7 @@ type ClusterJobsRequest struct {
 
 func (x *ClusterJobsRequest) Reset() {
 	*x = ClusterJobsRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1424,7 @@ func (x *ClusterJobsRequest) String() string {
 func (*ClusterJobsRequest) ProtoMessage() {}
 
 func (x *ClusterJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1437,7 @@ func (x *ClusterJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJobsRequest.ProtoReflect.Descriptor instead.
 func (*ClusterJobsRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 type ClusterJobsResponse struct {
@@ -1327,7 +1449,7 @@ type ClusterJobsResponse struct {
 
 func (x *ClusterJobsResponse) Reset() {
 	*x = ClusterJobsResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1461,7 @@ func (x *ClusterJobsResponse) String() string {
 func (*ClusterJobsResponse) ProtoMessage() {}
 
 func (x *ClusterJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1474,7 @@ func (x *ClusterJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJobsResponse.ProtoReflect.Descriptor instead.
 func (*ClusterJobsResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ClusterJobsResponse) GetJobs() []*ClusterJob {
@@ -1385,7 +1507,7 @@ type ClusterJob struct {
 
 func (x *ClusterJob) Reset() {
 	*x = ClusterJob{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1519,7 @@ func (x *ClusterJob) String() string {
 func (*ClusterJob) ProtoMessage() {}
 
 func (x *ClusterJob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1532,7 @@ func (x *ClusterJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJob.ProtoReflect.Descriptor instead.
 func (*ClusterJob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClusterJob) GetName() string {
@@ -1489,7 +1611,7 @@ type ClusterSetJobRequest struct {
 
 func (x *ClusterSetJobRequest) Reset() {
 	*x = ClusterSetJobRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1623,7 @@ func (x *ClusterSetJobRequest) String() string {
 func (*ClusterSetJobRequest) ProtoMessage() {}
 
 func (x *ClusterSetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1636,7 @@ func (x *ClusterSetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetJobRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetJobRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClusterSetJobRequest) GetName() string {
@@ -1546,7 +1668,7 @@ type ClusterSetJobResponse struct {
 
 func (x *ClusterSetJobResponse) Reset() {
 	*x = ClusterSetJobResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1680,7 @@ func (x *ClusterSetJobResponse) String() string {
 func (*ClusterSetJobResponse) ProtoMessage() {}
 
 func (x *ClusterSetJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1693,7 @@ func (x *ClusterSetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetJobResponse.ProtoReflect.Descriptor instead.
 func (*ClusterSetJobResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 var File_llm_memory_graph_v1_cluster_proto protoreflect.FileDescriptor
@@ -1648,7 +1770,15 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x17ClusterSnapshotResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12&\n" +
-	"\x0ffirst_log_index\x18\x03 \x01(\x04R\rfirstLogIndex\"\x82\x01\n" +
+	"\x0ffirst_log_index\x18\x03 \x01(\x04R\rfirstLogIndex\"0\n" +
+	"\x15ClusterCompactRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\xdd\x01\n" +
+	"\x16ClusterCompactResponse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12,\n" +
+	"\x12store_bytes_before\x18\x02 \x01(\x04R\x10storeBytesBefore\x12*\n" +
+	"\x11store_bytes_after\x18\x03 \x01(\x04R\x0fstoreBytesAfter\x12(\n" +
+	"\x10log_bytes_before\x18\x04 \x01(\x04R\x0elogBytesBefore\x12&\n" +
+	"\x0flog_bytes_after\x18\x05 \x01(\x04R\rlogBytesAfter\"\x82\x01\n" +
 	"\x14ClusterDigestRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12!\n" +
 	"\fmin_revision\x18\x02 \x01(\x04R\vminRevision\x12\x1a\n" +
@@ -1685,7 +1815,8 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
 	"\x04mode\x18\x02 \x01(\x0e2$.llm.memory.graph.v1.ClusterJob.ModeR\x04mode\x12*\n" +
 	"\x11from_oldest_event\x18\x03 \x01(\bR\x0ffromOldestEvent\"\x17\n" +
-	"\x15ClusterSetJobResponse2\xbf\t\n" +
+	"\x15ClusterSetJobResponse2\xa3\n" +
+	"\n" +
 	"\x0eClusterService\x12_\n" +
 	"\x06Status\x12).llm.memory.graph.v1.ClusterStatusRequest\x1a*.llm.memory.graph.v1.ClusterStatusResponse\x12b\n" +
 	"\aMembers\x12*.llm.memory.graph.v1.ClusterMembersRequest\x1a+.llm.memory.graph.v1.ClusterMembersResponse\x12_\n" +
@@ -1694,7 +1825,8 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\aPromote\x12*.llm.memory.graph.v1.ClusterPromoteRequest\x1a*.llm.memory.graph.v1.ClusterChangeResponse\x12_\n" +
 	"\x06Demote\x12).llm.memory.graph.v1.ClusterDemoteRequest\x1a*.llm.memory.graph.v1.ClusterChangeResponse\x12w\n" +
 	"\x0eTransferLeader\x121.llm.memory.graph.v1.ClusterTransferLeaderRequest\x1a2.llm.memory.graph.v1.ClusterTransferLeaderResponse\x12e\n" +
-	"\bSnapshot\x12+.llm.memory.graph.v1.ClusterSnapshotRequest\x1a,.llm.memory.graph.v1.ClusterSnapshotResponse\x12_\n" +
+	"\bSnapshot\x12+.llm.memory.graph.v1.ClusterSnapshotRequest\x1a,.llm.memory.graph.v1.ClusterSnapshotResponse\x12b\n" +
+	"\aCompact\x12*.llm.memory.graph.v1.ClusterCompactRequest\x1a+.llm.memory.graph.v1.ClusterCompactResponse\x12_\n" +
 	"\x06Digest\x12).llm.memory.graph.v1.ClusterDigestRequest\x1a*.llm.memory.graph.v1.ClusterDigestResponse\x12e\n" +
 	"\bFinalize\x12+.llm.memory.graph.v1.ClusterFinalizeRequest\x1a,.llm.memory.graph.v1.ClusterFinalizeResponse\x12Y\n" +
 	"\x04Jobs\x12'.llm.memory.graph.v1.ClusterJobsRequest\x1a(.llm.memory.graph.v1.ClusterJobsResponse\x12_\n" +
@@ -1713,7 +1845,7 @@ func file_llm_memory_graph_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_llm_memory_graph_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_llm_memory_graph_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_llm_memory_graph_v1_cluster_proto_goTypes = []any{
 	(ClusterMember_Role)(0),               // 0: llm.memory.graph.v1.ClusterMember.Role
 	(ClusterMember_State)(0),              // 1: llm.memory.graph.v1.ClusterMember.State
@@ -1733,27 +1865,29 @@ var file_llm_memory_graph_v1_cluster_proto_goTypes = []any{
 	(*ClusterTransferLeaderResponse)(nil), // 15: llm.memory.graph.v1.ClusterTransferLeaderResponse
 	(*ClusterSnapshotRequest)(nil),        // 16: llm.memory.graph.v1.ClusterSnapshotRequest
 	(*ClusterSnapshotResponse)(nil),       // 17: llm.memory.graph.v1.ClusterSnapshotResponse
-	(*ClusterDigestRequest)(nil),          // 18: llm.memory.graph.v1.ClusterDigestRequest
-	(*ClusterDigestResponse)(nil),         // 19: llm.memory.graph.v1.ClusterDigestResponse
-	(*ClusterFinalizeRequest)(nil),        // 20: llm.memory.graph.v1.ClusterFinalizeRequest
-	(*ClusterFinalizeResponse)(nil),       // 21: llm.memory.graph.v1.ClusterFinalizeResponse
-	(*ClusterJobsRequest)(nil),            // 22: llm.memory.graph.v1.ClusterJobsRequest
-	(*ClusterJobsResponse)(nil),           // 23: llm.memory.graph.v1.ClusterJobsResponse
-	(*ClusterJob)(nil),                    // 24: llm.memory.graph.v1.ClusterJob
-	(*ClusterSetJobRequest)(nil),          // 25: llm.memory.graph.v1.ClusterSetJobRequest
-	(*ClusterSetJobResponse)(nil),         // 26: llm.memory.graph.v1.ClusterSetJobResponse
-	(*durationpb.Duration)(nil),           // 27: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),         // 28: google.protobuf.Timestamp
+	(*ClusterCompactRequest)(nil),         // 18: llm.memory.graph.v1.ClusterCompactRequest
+	(*ClusterCompactResponse)(nil),        // 19: llm.memory.graph.v1.ClusterCompactResponse
+	(*ClusterDigestRequest)(nil),          // 20: llm.memory.graph.v1.ClusterDigestRequest
+	(*ClusterDigestResponse)(nil),         // 21: llm.memory.graph.v1.ClusterDigestResponse
+	(*ClusterFinalizeRequest)(nil),        // 22: llm.memory.graph.v1.ClusterFinalizeRequest
+	(*ClusterFinalizeResponse)(nil),       // 23: llm.memory.graph.v1.ClusterFinalizeResponse
+	(*ClusterJobsRequest)(nil),            // 24: llm.memory.graph.v1.ClusterJobsRequest
+	(*ClusterJobsResponse)(nil),           // 25: llm.memory.graph.v1.ClusterJobsResponse
+	(*ClusterJob)(nil),                    // 26: llm.memory.graph.v1.ClusterJob
+	(*ClusterSetJobRequest)(nil),          // 27: llm.memory.graph.v1.ClusterSetJobRequest
+	(*ClusterSetJobResponse)(nil),         // 28: llm.memory.graph.v1.ClusterSetJobResponse
+	(*durationpb.Duration)(nil),           // 29: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),         // 30: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: llm.memory.graph.v1.ClusterMember.role:type_name -> llm.memory.graph.v1.ClusterMember.Role
 	1,  // 1: llm.memory.graph.v1.ClusterMember.state:type_name -> llm.memory.graph.v1.ClusterMember.State
-	27, // 2: llm.memory.graph.v1.ClusterMember.last_contact:type_name -> google.protobuf.Duration
+	29, // 2: llm.memory.graph.v1.ClusterMember.last_contact:type_name -> google.protobuf.Duration
 	3,  // 3: llm.memory.graph.v1.ClusterStatusResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
 	3,  // 4: llm.memory.graph.v1.ClusterMembersResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
-	24, // 5: llm.memory.graph.v1.ClusterJobsResponse.jobs:type_name -> llm.memory.graph.v1.ClusterJob
+	26, // 5: llm.memory.graph.v1.ClusterJobsResponse.jobs:type_name -> llm.memory.graph.v1.ClusterJob
 	2,  // 6: llm.memory.graph.v1.ClusterJob.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
-	28, // 7: llm.memory.graph.v1.ClusterJob.behind_since:type_name -> google.protobuf.Timestamp
+	30, // 7: llm.memory.graph.v1.ClusterJob.behind_since:type_name -> google.protobuf.Timestamp
 	2,  // 8: llm.memory.graph.v1.ClusterSetJobRequest.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
 	4,  // 9: llm.memory.graph.v1.ClusterService.Status:input_type -> llm.memory.graph.v1.ClusterStatusRequest
 	6,  // 10: llm.memory.graph.v1.ClusterService.Members:input_type -> llm.memory.graph.v1.ClusterMembersRequest
@@ -1763,24 +1897,26 @@ var file_llm_memory_graph_v1_cluster_proto_depIdxs = []int32{
 	12, // 14: llm.memory.graph.v1.ClusterService.Demote:input_type -> llm.memory.graph.v1.ClusterDemoteRequest
 	14, // 15: llm.memory.graph.v1.ClusterService.TransferLeader:input_type -> llm.memory.graph.v1.ClusterTransferLeaderRequest
 	16, // 16: llm.memory.graph.v1.ClusterService.Snapshot:input_type -> llm.memory.graph.v1.ClusterSnapshotRequest
-	18, // 17: llm.memory.graph.v1.ClusterService.Digest:input_type -> llm.memory.graph.v1.ClusterDigestRequest
-	20, // 18: llm.memory.graph.v1.ClusterService.Finalize:input_type -> llm.memory.graph.v1.ClusterFinalizeRequest
-	22, // 19: llm.memory.graph.v1.ClusterService.Jobs:input_type -> llm.memory.graph.v1.ClusterJobsRequest
-	25, // 20: llm.memory.graph.v1.ClusterService.SetJob:input_type -> llm.memory.graph.v1.ClusterSetJobRequest
-	5,  // 21: llm.memory.graph.v1.ClusterService.Status:output_type -> llm.memory.graph.v1.ClusterStatusResponse
-	7,  // 22: llm.memory.graph.v1.ClusterService.Members:output_type -> llm.memory.graph.v1.ClusterMembersResponse
-	9,  // 23: llm.memory.graph.v1.ClusterService.Health:output_type -> llm.memory.graph.v1.ClusterHealthResponse
-	13, // 24: llm.memory.graph.v1.ClusterService.Remove:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	13, // 25: llm.memory.graph.v1.ClusterService.Promote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	13, // 26: llm.memory.graph.v1.ClusterService.Demote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	15, // 27: llm.memory.graph.v1.ClusterService.TransferLeader:output_type -> llm.memory.graph.v1.ClusterTransferLeaderResponse
-	17, // 28: llm.memory.graph.v1.ClusterService.Snapshot:output_type -> llm.memory.graph.v1.ClusterSnapshotResponse
-	19, // 29: llm.memory.graph.v1.ClusterService.Digest:output_type -> llm.memory.graph.v1.ClusterDigestResponse
-	21, // 30: llm.memory.graph.v1.ClusterService.Finalize:output_type -> llm.memory.graph.v1.ClusterFinalizeResponse
-	23, // 31: llm.memory.graph.v1.ClusterService.Jobs:output_type -> llm.memory.graph.v1.ClusterJobsResponse
-	26, // 32: llm.memory.graph.v1.ClusterService.SetJob:output_type -> llm.memory.graph.v1.ClusterSetJobResponse
-	21, // [21:33] is the sub-list for method output_type
-	9,  // [9:21] is the sub-list for method input_type
+	18, // 17: llm.memory.graph.v1.ClusterService.Compact:input_type -> llm.memory.graph.v1.ClusterCompactRequest
+	20, // 18: llm.memory.graph.v1.ClusterService.Digest:input_type -> llm.memory.graph.v1.ClusterDigestRequest
+	22, // 19: llm.memory.graph.v1.ClusterService.Finalize:input_type -> llm.memory.graph.v1.ClusterFinalizeRequest
+	24, // 20: llm.memory.graph.v1.ClusterService.Jobs:input_type -> llm.memory.graph.v1.ClusterJobsRequest
+	27, // 21: llm.memory.graph.v1.ClusterService.SetJob:input_type -> llm.memory.graph.v1.ClusterSetJobRequest
+	5,  // 22: llm.memory.graph.v1.ClusterService.Status:output_type -> llm.memory.graph.v1.ClusterStatusResponse
+	7,  // 23: llm.memory.graph.v1.ClusterService.Members:output_type -> llm.memory.graph.v1.ClusterMembersResponse
+	9,  // 24: llm.memory.graph.v1.ClusterService.Health:output_type -> llm.memory.graph.v1.ClusterHealthResponse
+	13, // 25: llm.memory.graph.v1.ClusterService.Remove:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	13, // 26: llm.memory.graph.v1.ClusterService.Promote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	13, // 27: llm.memory.graph.v1.ClusterService.Demote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	15, // 28: llm.memory.graph.v1.ClusterService.TransferLeader:output_type -> llm.memory.graph.v1.ClusterTransferLeaderResponse
+	17, // 29: llm.memory.graph.v1.ClusterService.Snapshot:output_type -> llm.memory.graph.v1.ClusterSnapshotResponse
+	19, // 30: llm.memory.graph.v1.ClusterService.Compact:output_type -> llm.memory.graph.v1.ClusterCompactResponse
+	21, // 31: llm.memory.graph.v1.ClusterService.Digest:output_type -> llm.memory.graph.v1.ClusterDigestResponse
+	23, // 32: llm.memory.graph.v1.ClusterService.Finalize:output_type -> llm.memory.graph.v1.ClusterFinalizeResponse
+	25, // 33: llm.memory.graph.v1.ClusterService.Jobs:output_type -> llm.memory.graph.v1.ClusterJobsResponse
+	28, // 34: llm.memory.graph.v1.ClusterService.SetJob:output_type -> llm.memory.graph.v1.ClusterSetJobResponse
+	22, // [22:35] is the sub-list for method output_type
+	9,  // [9:22] is the sub-list for method input_type
 	9,  // [9:9] is the sub-list for extension type_name
 	9,  // [9:9] is the sub-list for extension extendee
 	0,  // [0:9] is the sub-list for field type_name
@@ -1797,7 +1933,7 @@ func file_llm_memory_graph_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_cluster_proto_rawDesc), len(file_llm_memory_graph_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

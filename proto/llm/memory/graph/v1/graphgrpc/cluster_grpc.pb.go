@@ -28,6 +28,7 @@ const (
 	ClusterService_Demote_FullMethodName         = "/llm.memory.graph.v1.ClusterService/Demote"
 	ClusterService_TransferLeader_FullMethodName = "/llm.memory.graph.v1.ClusterService/TransferLeader"
 	ClusterService_Snapshot_FullMethodName       = "/llm.memory.graph.v1.ClusterService/Snapshot"
+	ClusterService_Compact_FullMethodName        = "/llm.memory.graph.v1.ClusterService/Compact"
 	ClusterService_Digest_FullMethodName         = "/llm.memory.graph.v1.ClusterService/Digest"
 	ClusterService_Finalize_FullMethodName       = "/llm.memory.graph.v1.ClusterService/Finalize"
 	ClusterService_Jobs_FullMethodName           = "/llm.memory.graph.v1.ClusterService/Jobs"
@@ -58,6 +59,10 @@ type ClusterServiceClient interface {
 	TransferLeader(ctx context.Context, in *v1.ClusterTransferLeaderRequest, opts ...grpc.CallOption) (*v1.ClusterTransferLeaderResponse, error)
 	// Snapshot makes the rows of one member durable and cuts its log.
 	Snapshot(ctx context.Context, in *v1.ClusterSnapshotRequest, opts ...grpc.CallOption) (*v1.ClusterSnapshotResponse, error)
+	// Compact frees the disk space of deleted data on one member: it truncates the log and compacts the store. A compaction
+	// that has begun continues if the call ends first. FAILED_PRECONDITION, reason `MEMBER_STATE`, if the disk has too little
+	// free space or a reader holds the deleted data for more than a minute.
+	Compact(ctx context.Context, in *v1.ClusterCompactRequest, opts ...grpc.CallOption) (*v1.ClusterCompactResponse, error)
 	// Digest tells the digest of one member's state. Members at the same revision have the same one; they can be compared while writes go on.
 	Digest(ctx context.Context, in *v1.ClusterDigestRequest, opts ...grpc.CallOption) (*v1.ClusterDigestResponse, error)
 	// Finalize raises the feature level to what every member can do. There is no way back to an older release afterwards.
@@ -156,6 +161,16 @@ func (c *clusterServiceClient) Snapshot(ctx context.Context, in *v1.ClusterSnaps
 	return out, nil
 }
 
+func (c *clusterServiceClient) Compact(ctx context.Context, in *v1.ClusterCompactRequest, opts ...grpc.CallOption) (*v1.ClusterCompactResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ClusterCompactResponse)
+	err := c.cc.Invoke(ctx, ClusterService_Compact_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) Digest(ctx context.Context, in *v1.ClusterDigestRequest, opts ...grpc.CallOption) (*v1.ClusterDigestResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.ClusterDigestResponse)
@@ -220,6 +235,10 @@ type ClusterServiceServer interface {
 	TransferLeader(context.Context, *v1.ClusterTransferLeaderRequest) (*v1.ClusterTransferLeaderResponse, error)
 	// Snapshot makes the rows of one member durable and cuts its log.
 	Snapshot(context.Context, *v1.ClusterSnapshotRequest) (*v1.ClusterSnapshotResponse, error)
+	// Compact frees the disk space of deleted data on one member: it truncates the log and compacts the store. A compaction
+	// that has begun continues if the call ends first. FAILED_PRECONDITION, reason `MEMBER_STATE`, if the disk has too little
+	// free space or a reader holds the deleted data for more than a minute.
+	Compact(context.Context, *v1.ClusterCompactRequest) (*v1.ClusterCompactResponse, error)
 	// Digest tells the digest of one member's state. Members at the same revision have the same one; they can be compared while writes go on.
 	Digest(context.Context, *v1.ClusterDigestRequest) (*v1.ClusterDigestResponse, error)
 	// Finalize raises the feature level to what every member can do. There is no way back to an older release afterwards.
@@ -261,6 +280,9 @@ func (UnimplementedClusterServiceServer) TransferLeader(context.Context, *v1.Clu
 }
 func (UnimplementedClusterServiceServer) Snapshot(context.Context, *v1.ClusterSnapshotRequest) (*v1.ClusterSnapshotResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Snapshot not implemented")
+}
+func (UnimplementedClusterServiceServer) Compact(context.Context, *v1.ClusterCompactRequest) (*v1.ClusterCompactResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Compact not implemented")
 }
 func (UnimplementedClusterServiceServer) Digest(context.Context, *v1.ClusterDigestRequest) (*v1.ClusterDigestResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Digest not implemented")
@@ -439,6 +461,24 @@ func _ClusterService_Snapshot_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_Compact_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ClusterCompactRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).Compact(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_Compact_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).Compact(ctx, req.(*v1.ClusterCompactRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_Digest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.ClusterDigestRequest)
 	if err := dec(in); err != nil {
@@ -549,6 +589,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Snapshot",
 			Handler:    _ClusterService_Snapshot_Handler,
+		},
+		{
+			MethodName: "Compact",
+			Handler:    _ClusterService_Compact_Handler,
 		},
 		{
 			MethodName: "Digest",

@@ -1,0 +1,153 @@
+package config
+
+import (
+	"fmt"
+	"io/fs"
+	"math"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/raftlog"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+)
+
+const (
+	// minMemory is the smallest --memory with which a node handles requests of the maximum size.
+	minMemory = 192 << 20
+	// unmanagedBytes is resident memory that the Go runtime does not count: the program's code and the mapped part of
+	// the Raft log.
+	unmanagedBytes = 76 << 20
+	// fixedBytes is what a busy node needs besides the caches and budgets that are sized here. It includes unmanagedBytes.
+	fixedBytes = 128 << 20
+	// defaultGoLimit is the Go memory limit without --memory: the cache and memtables, plus requests and replies.
+	defaultGoLimit = 560 << 20
+	// bytesPerAppendEntry is the memory for each log entry that Raft may read or apply at once. An entry of an import
+	// has 2 to 4 MiB, and is copied several times.
+	bytesPerAppendEntry = 48 << 20
+)
+
+// memory is the value of --memory, and the source of all sizes that follow from it.
+type memory struct {
+	// limit is the flag's value; 0 means auto.
+	limit Size
+	// detected is the limit that auto found, or 0. source names where.
+	detected int64
+	source   string
+}
+
+func (m *memory) Type() string { return "size" }
+
+func (m *memory) String() string {
+	if m.limit == 0 {
+		return autoSize
+	}
+	return m.limit.String()
+}
+
+// Set accepts auto, or a size of at least minMemory.
+func (m *memory) Set(v string) error {
+	if v == autoSize {
+		m.limit = 0
+		return nil
+	}
+	n, ok := parseSize(v)
+	if !ok {
+		return fmt.Errorf("%q is not a size: use auto, or an integer in bytes, KiB, MiB, GiB or TiB, such as 512MiB", v)
+	}
+	if n < minMemory {
+		return fmt.Errorf("%s is too little memory: the minimum is %s", v, formatSize(minMemory))
+	}
+	m.limit = Size(n)
+	return nil
+}
+
+// detect resolves auto to the lower of the cgroup's limit and what GOMEMLIMIT implies. A limit below the minimum gets a
+// warning and not an error, because a lightly used node does run in it.
+func (m *memory) detect(root fs.FS, goMemLimit string) (warnings []string) {
+	if m.limit != 0 {
+		return nil
+	}
+	if n := cgroupMemoryLimit(root); n > 0 {
+		m.detected, m.source = n, "the cgroup limit of "+formatSize(n)
+	}
+	n, ok := parseSize(goMemLimit)
+	if !ok {
+		n, ok = parseSize(strings.TrimSuffix(goMemLimit, "B"))
+	}
+	if ok && n < math.MaxInt64-unmanagedBytes && (m.detected == 0 || n+unmanagedBytes < m.detected) {
+		m.detected, m.source = n+unmanagedBytes, "GOMEMLIMIT="+goMemLimit
+	}
+	if m.detected > 0 && m.detected < minMemory {
+		m.detected = minMemory
+		warnings = append(warnings, fmt.Sprintf("%s is too low: the server needs %s of memory under load, and is sized for that",
+			m.source, formatSize(minMemory)))
+	}
+	return warnings
+}
+
+// MemoryPlan is how a server divides its memory.
+type MemoryPlan struct {
+	// Total is the memory that is divided, or 0 if there is no limit. Source says where that number comes from.
+	Total  Size
+	Source string
+	// GoLimit is the soft memory limit of the Go runtime.
+	GoLimit Size
+	// Cache is the store's block cache, which includes its memtables.
+	Cache, memTable, logCache, requests Size
+	// appendEntries is cluster.Config.AppendEntries.
+	appendEntries int
+}
+
+func (m *memory) plan() MemoryPlan {
+	p := MemoryPlan{
+		Total: m.limit, Source: "--memory", GoLimit: defaultGoLimit, Cache: store.DefaultCacheBytes,
+		memTable: store.DefaultMemTableBytes, logCache: raftlog.DefaultCacheBytes, requests: rpc.DefaultRequestBudget,
+	}
+	if m.limit == 0 {
+		p.Total, p.Source = Size(m.detected), m.source
+	}
+	if p.Total == 0 {
+		return p
+	}
+	share := func(of Size) Size { return (p.Total - fixedBytes) / of / mebibyte * mebibyte }
+	cache, goLimit := share(3), (p.Total-unmanagedBytes-p.Total/16)/mebibyte*mebibyte
+	if m.limit == 0 { // other processes may share the cgroup, so its limit raises nothing above the defaults
+		cache = min(cache, p.Cache)
+	}
+	if cacheOutsideHeap {
+		goLimit -= cache
+	}
+	if m.limit == 0 {
+		goLimit = min(goLimit, p.GoLimit)
+	}
+	p.GoLimit, p.Cache, p.memTable = goLimit, cache, min(p.memTable, cache/4)
+	p.logCache, p.requests = min(p.logCache, share(12)), min(p.requests, share(8))
+	p.appendEntries = int(min(max(share(1)/bytesPerAppendEntry, 2), 64))
+	return p
+}
+
+// Memory returns how the server divides its memory.
+func (c *Config) Memory() MemoryPlan { return c.memory.plan() }
+
+// applyTo sizes the caches of a node.
+func (p MemoryPlan) applyTo(node *cluster.Config) {
+	node.Store.CacheBytes, node.Store.MemTableBytes = int64(p.Cache), uint64(p.memTable)
+	node.LogCacheBytes, node.AppendEntries = int(p.logCache), p.appendEntries
+}
+
+// deriveMemory resolves --memory, and sizes the request budgets that have not been set explicitly.
+func (c *Config) deriveMemory(from Origins, root fs.FS, getenv func(string) string) {
+	c.Warnings = append(c.Warnings, c.memory.detect(root, getenv("GOMEMLIMIT"))...)
+	p := c.Memory()
+	if c.memory.detected > 0 {
+		from["memory"] = "auto: " + p.Source
+	}
+	for flag, budget := range map[string]*Size{
+		"request-memory": &c.limits.requestMemory, "partial-request-memory": &c.limits.partialMemory,
+	} {
+		if from[flag] == "" && *budget != p.requests {
+			*budget, from[flag] = p.requests, "derived from memory"
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package config
+
+import (
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+)
+
+const (
+	mountV1 = "40 36 0:36 / /sys/fs/cgroup/memory rw,relatime shared:9 - cgroup cgroup rw,memory\n"
+	mountV2 = "46 36 0:42 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n"
+)
+
+// machine returns the files of a machine with 16 GiB. files are relative to /sys/fs/cgroup.
+func machine(cgroup, mounts string, files map[string]string) fstest.MapFS {
+	root := fstest.MapFS{
+		"proc/meminfo":        {Data: []byte("MemTotal:       16777216 kB\nMemFree: 1 kB\n")},
+		"proc/self/cgroup":    {Data: []byte(cgroup)},
+		"proc/self/mountinfo": {Data: []byte("22 1 8:1 / / rw - ext4 /dev/sda1 rw\n" + mounts)},
+	}
+	for name, text := range files {
+		root["sys/fs/cgroup/"+name] = &fstest.MapFile{Data: []byte(text + "\n")}
+	}
+	return root
+}
+
+func container(limit string) fstest.MapFS {
+	return machine("0::/\n", mountV2, map[string]string{"memory.max": limit})
+}
+
+func TestCgroupMemoryLimit(t *testing.T) {
+	type files = map[string]string
+	for name, tt := range map[string]struct {
+		root fstest.MapFS
+		want int64
+	}{
+		"no cgroups":         {fstest.MapFS{}, 0},
+		"v2 container":       {container("268435456"), 256 << 20},
+		"v2 without a limit": {container("max"), 0},
+		"above the machine":  {container("68719476736"), 0},
+		"unreadable":         {container("-1"), 0},
+		"v2 parent": {machine("0::/a/b\n", mountV2,
+			files{"a/b/memory.max": "max", "a/memory.max": "500", "c/memory.max": "1"}), 500},
+		"v2 high": {machine("0::/a\n", mountV2, files{"a/memory.max": "900", "a/memory.high": "700"}), 700},
+		"v1 beside v2": {machine("4:cpu,memory:/a:b\n0::/\n", mountV2+mountV1,
+			files{"memory/a:b/memory.limit_in_bytes": "600", "memory/memory.limit_in_bytes": "9223372036854771712"}), 600},
+		"v1 without a limit": {machine("4:memory:/\n", mountV1, files{"memory/memory.limit_in_bytes": "9223372036854771712"}), 0},
+		"v1 container": {machine("4:memory:/docker/x\n", strings.Replace(mountV1, " / ", " /docker/x ", 1),
+			files{"memory/memory.limit_in_bytes": "800"}), 800},
+		"another cgroup's mount": {machine("4:memory:/docker/xy\n", strings.Replace(mountV1, " / ", " /docker/x ", 1),
+			files{"memory/memory.limit_in_bytes": "800"}), 0},
+	} {
+		if got := cgroupMemoryLimit(tt.root); got != tt.want {
+			t.Errorf("%s: got %d, want %d", name, got, tt.want)
+		}
+	}
+}
+
+func loadMemory(t *testing.T, root fstest.MapFS, vars map[string]string, args ...string) (*Config, Origins) {
+	t.Helper()
+	c := &Config{}
+	cmd := serverCommand(c)
+	if err := cmd.ParseFlags(args); err != nil {
+		t.Fatal(err)
+	}
+	from, err := resolveFlags(cmd, environment(vars))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.deriveMemory(from, root, environment(vars))
+	return c, from
+}
+
+func TestMemorySizesTheServer(t *testing.T) {
+	type env = map[string]string
+	for name, tt := range map[string]struct {
+		root                     fstest.MapFS
+		vars                     env
+		args                     []string
+		cache, requests, partial int64 // MiB
+		warns                    bool
+	}{
+		"no limit":        {root: container("max"), cache: 256, requests: 256, partial: 256},
+		"flag":            {root: container("max"), args: []string{"--memory=256MiB"}, cache: 42, requests: 16, partial: 16},
+		"cgroup":          {root: container("268435456"), cache: 42, requests: 16, partial: 16},
+		"flag wins":       {root: container("268435456"), args: []string{"--memory=1GiB"}, cache: 298, requests: 112, partial: 112},
+		"large cgroup":    {root: container("8589934592"), cache: 256, requests: 256, partial: 256},
+		"tiny cgroup":     {root: container("67108864"), cache: 21, requests: 8, partial: 8, warns: true},
+		"GOMEMLIMIT":      {root: container("max"), vars: env{"GOMEMLIMIT": "180MiB"}, cache: 42, requests: 16, partial: 16},
+		"GOMEMLIMIT in B": {root: container("max"), vars: env{"GOMEMLIMIT": "188743680B"}, cache: 42, requests: 16, partial: 16},
+		"GOMEMLIMIT off":  {root: container("max"), vars: env{"GOMEMLIMIT": "off"}, cache: 256, requests: 256, partial: 256},
+		"explicit budgets win": {
+			root: container("268435456"), vars: env{"GRPC_PARTIAL_REQUEST_MEMORY": "5MiB"},
+			args: []string{"--request-memory=256MiB"}, cache: 42, requests: 256, partial: 5,
+		},
+	} {
+		c, _ := loadMemory(t, tt.root, tt.vars, tt.args...)
+		node, api := c.Node(nil, nil), c.API(nil)
+		got := [...]int64{node.Store.CacheBytes >> 20, api.RequestBudget >> 20, api.PartialBudget >> 20}
+		if want := [...]int64{tt.cache, tt.requests, tt.partial}; got != want || (len(c.Warnings) > 0) != tt.warns {
+			t.Errorf("%s: cache and budgets are %v MiB, want %v; warnings %q", name, got, want, c.Warnings)
+		}
+		if err := node.Validate(); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestEveryMemoryLimitLeavesEnoughForTheRuntime(t *testing.T) {
+	for limit := Size(minMemory); limit < 1<<50; limit += limit / 7 {
+		p := (&memory{limit: limit}).plan()
+		live := p.logCache + 4*p.requests
+		if !cacheOutsideHeap {
+			live += p.Cache
+		}
+		api := rpc.DefaultConfig()
+		api.RequestBudget, api.PartialBudget = int64(p.requests), int64(p.requests)
+		if err := api.Validate(); err != nil || live >= p.GoLimit || p.GoLimit+unmanagedBytes >= limit {
+			t.Fatalf("%d bytes: %+v, %v", limit, p, err)
+		}
+	}
+}
+
+func TestTooLittleMemoryIsRefused(t *testing.T) {
+	for value, want := range map[string]string{
+		"191MiB": "the minimum is 192MiB", "256": "the minimum is 192MiB", "0": "the minimum is 192MiB",
+		"256MB": "not a size", "-1GiB": "not a size", "": "not a size",
+	} {
+		err := serverCommand(&Config{}).ParseFlags([]string{"--memory=" + value})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("--memory=%s: got %v, want %q", value, err, want)
+		}
+	}
+}
+
+func TestTheDetectedLimitIsShown(t *testing.T) {
+	if _, from := loadMemory(t, container("268435456"), nil); !strings.Contains(from["memory"], "cgroup limit of 256MiB") {
+		t.Errorf("origin %q", from["memory"])
+	}
+}

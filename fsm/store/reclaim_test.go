@@ -1,0 +1,52 @@
+//go:build !wasip1
+
+package store
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// No ordinary compaction returns to a table of the last level in which a reader once pinned deleted rows.
+func TestReclaimReachesRowsThatAReaderPinned(t *testing.T) {
+	f := newPurgeFixture(t)
+	f.commit(func(db *pebble.DB) (err error) { // enough live rows for Pebble to leave the table alone
+		for i := range 200 {
+			err = errors.Join(err, db.Set(extend(canaryKey()[:tenantPrefixBytes], 0, byte(i)), nil, pebble.NoSync))
+		}
+		return err
+	})
+	f.deletePinned()
+	f.must(f.s.Reclaim(t.Context(), func(uint64) error { return nil }, noWriter))
+	f.must(f.s.withPebble(func(e *pebbleEngine) error {
+		levels, err := e.db.SSTables(pebble.WithProperties())
+		for level, tables := range levels {
+			if left := withTombstones(tables); len(left) > 0 {
+				t.Errorf("level %d has tombstones in %q", level, left)
+			}
+		}
+		return err
+	}))
+}
+
+func TestCompactionStepsCoverEveryKey(t *testing.T) {
+	var tables []pebble.SSTableInfo
+	for _, first := range []byte{9, 3, 3, 3, 5, 7, 1} {
+		var table pebble.SSTableInfo
+		table.Size, table.Smallest.UserKey = 10, []byte{first}
+		tables = append(tables, table)
+	}
+	steps, end := compactionSteps(tables, 20), []byte{0}
+	for _, s := range steps {
+		if !bytes.Equal(s.lower, end) || bytes.Compare(s.lower, s.upper) >= 0 {
+			t.Fatalf("steps %v have a gap or an empty range", steps)
+		}
+		end = s.upper
+	}
+	if len(steps) != 4 || !bytes.Equal(end, []byte{0xff}) {
+		t.Errorf("got %v, want 4 steps up to ff", steps)
+	}
+}
