@@ -63,6 +63,9 @@ http:
     - {selector: llm.memory.graph.v1.TenantService.Update, patch: "/v1/tenants/{name}", body: "*"}
     - {selector: llm.memory.graph.v1.TenantService.Delete, delete: "/v1/tenants/{name}"}
     - {selector: llm.memory.graph.v1.TenantService.Usage, get: "/v1/tenant-usage"}
+    - {selector: llm.memory.graph.v1.AuditService.List, get: "/v1/audit/records"}
+    - {selector: llm.memory.graph.v1.AuditService.Verify, get: "/v1/audit/verification"}
+    - {selector: llm.memory.graph.v1.AuditService.SetReadAuditing, put: "/v1/audit/read-auditing", body: "*"}
 
     - {selector: llm.memory.graph.v1.BackupService.Create, post: "/v1/backups", body: "*"}
     - {selector: llm.memory.graph.v1.BackupService.Follow, get: "/v1/backups/log"}
