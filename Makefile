@@ -112,7 +112,7 @@ check: ## run what CI runs: lint, the tests with RACE=1, and two fault cells
 	$(MAKE) jepsen-short
 	@echo 'make check: passed'
 
-check-long: check-wasm check-install test-tools cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: slow tests, coverage, all race tests, go install, upgrade, faults, replay, fuzzing (as root)
+check-long: check-security check-wasm check-install test-tools cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: security checks, slow tests, coverage, all race tests, go install, upgrade, faults, replay, fuzzing (as root)
 	$(MAKE) jepsen-seeded ARGS='-bugs S9'
 	@echo 'make check-long: passed'
 
@@ -276,3 +276,4 @@ clean: ## remove what was built
 	rm -rf $(BIN) cover.out cover.html
 
 include .ci/compat.mk
+include .ci/security.mk

@@ -1,0 +1,24 @@
+# Static security checks (SECURITY.md). Included by the Makefile.
+
+GOSEC       := github.com/securego/gosec/v2/cmd/gosec@v2.30.0
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
+# The vulnerability database: a URL, or file:// and a directory of OSV reports.
+VULNDB ?= https://vuln.go.dev
+
+.PHONY: check-security check-gosec check-vulnerabilities
+
+check-security: check-gosec check-vulnerabilities ## run gosec, and govulncheck if its database is reachable (VULNDB=file:///dir)
+
+# The packages of this module that are in the binary.
+SHIPPED = $$($(GO) list -deps -f '{{if .Module}}{{if .Module.Main}}{{.Dir}}{{end}}{{end}}' ./cmd/memory-graph)
+
+check-gosec:
+	GOBIN=$(BIN) $(GO) install $(GOSEC)
+	$(BIN)/gosec -quiet -exclude-generated -nosec-require-rules -nosec-require-justification -exclude=$(GOSEC_EXCLUDE) $(SHIPPED)
+
+check-vulnerabilities:
+	GOBIN=$(BIN) $(GO) install $(GOVULNCHECK)
+	@$(BIN)/govulncheck -db $(VULNDB) ./cmd/memory-graph 2>$(BIN)/govulncheck.log; status=$$?; cat $(BIN)/govulncheck.log >&2; \
+	if grep -qE 'fetching vulnerabilities|creating client' $(BIN)/govulncheck.log; then \
+		echo 'govulncheck: SKIPPED, the database is unreachable'; \
+	else exit $$status; fi
