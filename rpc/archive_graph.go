@@ -315,15 +315,36 @@ func isIdle(v graph.View, at graph.Position, before int64) (bool, error) {
 }
 
 // Away returns up to most archived and evicted sessions, newest first. It considers those evicted within the duration
-// lately and since the last restore from backup; a duration of 0 removes both limits.
+// lately and since the last restore from backup; a duration of 0 removes both limits. They identify the vault, which
+// all tenants share, so a tenant without any gets those of another tenant, without their session ids.
 func (a Archives) Away(ctx context.Context, lately time.Duration, most int) (some []*logpb.ArchiveState, err error) {
 	st, err := a.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
+	if some, err = st.newestEvicted(st.tenant, lately, most); err != nil || len(some) > 0 {
+		return some, err
+	}
+	all, err := a.server.tenants.Get()
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range all.All() {
+		if id := graph.Tenant(t.Row.Id); id != st.tenant && t.Row.State != tenancy.Deleting && len(some) == 0 && err == nil {
+			some, err = st.newestEvicted(id, lately, most)
+		}
+	}
+	for _, state := range some {
+		state.SessionId = "(of another tenant)"
+	}
+	return some, err
+}
+
+// newestEvicted is Away for one tenant.
+func (st *readState) newestEvicted(t graph.Tenant, lately time.Duration, most int) (some []*logpb.ArchiveState, err error) {
 	seen := 0
-	for row, err := range st.NewestArchives(tenantOf(ctx)) {
+	for row, err := range st.NewestArchives(t) {
 		if err != nil {
 			return nil, err
 		}

@@ -60,6 +60,19 @@ func TestArchivesOfTheSameSessionIDStayApart(t *testing.T) {
 	a.restoreNow(id)
 }
 
+func TestATenantsFirstArchiveDoesNotGoToTheWrongVault(t *testing.T) {
+	a := startArchiveRig(t)
+	acme := a.twin("acme")
+	theirs := a.archiveNow(a.session().Id)
+	a.config.Vault = emptyVault(t)
+	a.server.SetArchiver(archival.New(a.config))
+	_, err := acme.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: acme.session().Id})
+	wantRefusal(t, err, codes.FailedPrecondition, "OTHER_VAULT", "wrong vault")
+	if strings.Contains(fmt.Sprint(err), theirs.SessionId) {
+		t.Errorf("the error names a session of another tenant: %v", err)
+	}
+}
+
 func TestPoliciesAndHoldsAreTheTenantsOwn(t *testing.T) {
 	a := startArchiveRig(t)
 	id := a.session().Id

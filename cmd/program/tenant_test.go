@@ -130,10 +130,10 @@ func TestMultiTenantIsolation(t *testing.T) {
 	operator.run(exitOK, "acme", "erase", "verify", receipt)
 	globex.run(exitOK, "intact", "archive", "verify", shared)
 
-	operator.run(exitOK, "1,000", "tenant", "quota", "acme", "--max-bytes", "1000")
+	operator.run(exitOK, "1000", "tenant", "quota", "acme", "--max-bytes", "1000")
 	session := acme.field("id", "session", "create")
 	acme.run(exitFailed, "quota stored_bytes", "node", "add-prompt", "--session", session, "--content", strings.Repeat("x", 1000))
-	acme.run(exitOK, "of 1,000", "tenant", "usage")
+	acme.run(exitOK, "of 1000", "tenant", "usage")
 	operator.run(exitOK, "suspended", "tenant", "suspend", "acme")
 	for range c.addresses {
 		acme.run(exitFailed, "tenant acme is suspended", "session", "list")
