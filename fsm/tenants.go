@@ -71,7 +71,7 @@ func (a *applier) putTenant(t *logpb.Tenant) {
 
 func (a *applier) createTenant(c *logpb.CreateTenant) error {
 	t := &logpb.Tenant{
-		Name: c.Name, State: tenantActive, Created: a.batch.System().Instant,
+		Name: c.Name, State: tenantActive, Created: a.batch.System().Instant, CreatedAfter: c.CreatedAfter,
 		MaxStoredBytes: c.MaxStoredBytes, MaxRequestsPerSecond: c.MaxRequestsPerSecond, MaxStreams: c.MaxStreams,
 	}
 	if err := CheckTenant(t); err != nil {

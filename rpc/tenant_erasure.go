@@ -72,13 +72,15 @@ func (s *tenantService) startDeletion(ctx context.Context, t *logpb.Tenant, name
 			"tenant %s cannot be deleted while sessions are under a legal hold: there are %d, among them %s (%s); see `memory-graph archive list --held --tenant %[1]s`",
 			t.Name, holds, held.SessionId, held.Hold.Reason)}
 	}
-	_, err = s.proposeInternal(ctx, 0, deleteTenant(p.Erasure, t))
+	_, err = s.proposeInternal(ctx, 0, p.deleteTenant(t))
 	return err
 }
 
-func deleteTenant(e *logpb.Erasure, t *logpb.Tenant) *logpb.Command {
-	e.TenantName = t.Name
-	return &logpb.Command{Operation: &logpb.Command_DeleteTenant{DeleteTenant: &logpb.DeleteTenant{Erasure: e, Change: t.Change}}}
+// deleteTenant returns the command that starts the plan's erasure of a tenant.
+func (p *erasurePlan) deleteTenant(t *logpb.Tenant) *logpb.Command {
+	p.TenantName, p.draft.FirstRevision = t.Name, t.CreatedAfter+1
+	p.draft.Store(p.Erasure)
+	return &logpb.Command{Operation: &logpb.Command_DeleteTenant{DeleteTenant: &logpb.DeleteTenant{Erasure: p.Erasure, Change: t.Change}}}
 }
 
 // addTenant makes the plan that of its whole tenant, and counts its records, archived ones included. It returns the
@@ -250,8 +252,7 @@ func (a erasureApplier) replayDeletion(ctx context.Context, r erasure.Receipt) e
 	if _, _, err := p.addTenant(st); err != nil {
 		return err
 	}
-	p.draft.Store(p.Erasure)
-	return a.propose(ctx, 0, deleteTenant(p.Erasure, t))
+	return a.propose(ctx, 0, p.deleteTenant(t))
 }
 
 // replayEmptyTenant deletes the records of a restored tenant without the vault, and returns the number of its sessions

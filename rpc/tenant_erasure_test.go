@@ -165,3 +165,21 @@ func TestDeletingATenantLeavesNothing(t *testing.T) {
 	restored, _ = restoreWith(t, interrupted, nil)
 	wantEmpty("after a restore of a backup that was taken meanwhile", restored, 1)
 }
+
+func TestATenantsReceiptOmitsBackupsFromBeforeIt(t *testing.T) {
+	f := startForgetful(t)
+	depot := &listedBackups{}
+	f.worker.Depot = depot
+	backUp := func(name string) {
+		now := f.server.Erasures().Now()
+		depot.backups = append(depot.backups, erasure.Backup{Name: name, Lineage: now.Lineage, Revision: now.Revision})
+	}
+	backUp("before")
+	f.createTenant("acme", nil)
+	f.adminOf("acme").session()
+	backUp("after")
+	r := f.receiptOf(must[*pb.Erasure](t)(f.tenants().Delete(f.ctx(), &pb.DeleteTenantRequest{Name: "acme"})))
+	if !slices.Equal(r.Backups, []string{"after"}) {
+		t.Errorf("the receipt lists the backups %v", r.Backups)
+	}
+}

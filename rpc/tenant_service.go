@@ -34,6 +34,7 @@ func (s *tenantService) Create(ctx context.Context, req *pb.CreateTenantRequest)
 	if err := s.requireLevel2(ctx, "creating a tenant"); err != nil {
 		return nil, err
 	}
+	create.CreatedAfter = uint64(fsm.Revision(s.machine.Store().System()))
 	return s.commitTenant(ctx, create.Name, &logpb.Command{Operation: &logpb.Command_CreateTenant{CreateTenant: create}})
 }
 

@@ -98,7 +98,9 @@ type Tenant struct {
 	MaxRequestsPerSecond int64 `protobuf:"varint,7,opt,name=max_requests_per_second,json=maxRequestsPerSecond,proto3" json:"max_requests_per_second,omitempty"`
 	MaxStreams           int64 `protobuf:"varint,8,opt,name=max_streams,json=maxStreams,proto3" json:"max_streams,omitempty"`
 	// The name of the erasure that deletes it, from DELETING on.
-	Erasure       string `protobuf:"bytes,9,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	Erasure string `protobuf:"bytes,9,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	// A revision at which it did not exist yet. No backup up to this revision holds its data.
+	CreatedAfter  uint64 `protobuf:"varint,10,opt,name=created_after,json=createdAfter,proto3" json:"created_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -196,6 +198,13 @@ func (x *Tenant) GetErasure() string {
 	return ""
 }
 
+func (x *Tenant) GetCreatedAfter() uint64 {
+	if x != nil {
+		return x.CreatedAfter
+	}
+	return 0
+}
+
 // CreateTenant adds an active tenant. Apply chooses the id.
 type CreateTenant struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
@@ -203,8 +212,10 @@ type CreateTenant struct {
 	MaxStoredBytes       int64                  `protobuf:"varint,2,opt,name=max_stored_bytes,json=maxStoredBytes,proto3" json:"max_stored_bytes,omitempty"`
 	MaxRequestsPerSecond int64                  `protobuf:"varint,3,opt,name=max_requests_per_second,json=maxRequestsPerSecond,proto3" json:"max_requests_per_second,omitempty"`
 	MaxStreams           int64                  `protobuf:"varint,4,opt,name=max_streams,json=maxStreams,proto3" json:"max_streams,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The proposer's revision. Apply cannot use its own, which depends on how commands are grouped.
+	CreatedAfter  uint64 `protobuf:"varint,5,opt,name=created_after,json=createdAfter,proto3" json:"created_after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateTenant) Reset() {
@@ -261,6 +272,13 @@ func (x *CreateTenant) GetMaxRequestsPerSecond() int64 {
 func (x *CreateTenant) GetMaxStreams() int64 {
 	if x != nil {
 		return x.MaxStreams
+	}
+	return 0
+}
+
+func (x *CreateTenant) GetCreatedAfter() uint64 {
+	if x != nil {
+		return x.CreatedAfter
 	}
 	return 0
 }
@@ -346,7 +364,7 @@ var File_llm_memory_graph_log_v1_tenant_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_tenant_proto_rawDesc = "" +
 	"\n" +
-	"$llm/memory/graph/log/v1/tenant.proto\x12\x17llm.memory.graph.log.v1\"\xb6\x02\n" +
+	"$llm/memory/graph/log/v1/tenant.proto\x12\x17llm.memory.graph.log.v1\"\xdb\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12:\n" +
@@ -357,13 +375,16 @@ const file_llm_memory_graph_log_v1_tenant_proto_rawDesc = "" +
 	"\x17max_requests_per_second\x18\a \x01(\x03R\x14maxRequestsPerSecond\x12\x1f\n" +
 	"\vmax_streams\x18\b \x01(\x03R\n" +
 	"maxStreams\x12\x18\n" +
-	"\aerasure\x18\t \x01(\tR\aerasure\"\xa4\x01\n" +
+	"\aerasure\x18\t \x01(\tR\aerasure\x12#\n" +
+	"\rcreated_after\x18\n" +
+	" \x01(\x04R\fcreatedAfter\"\xc9\x01\n" +
 	"\fCreateTenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x10max_stored_bytes\x18\x02 \x01(\x03R\x0emaxStoredBytes\x125\n" +
 	"\x17max_requests_per_second\x18\x03 \x01(\x03R\x14maxRequestsPerSecond\x12\x1f\n" +
 	"\vmax_streams\x18\x04 \x01(\x03R\n" +
-	"maxStreams\"\xa1\x02\n" +
+	"maxStreams\x12#\n" +
+	"\rcreated_after\x18\x05 \x01(\x04R\fcreatedAfter\"\xa1\x02\n" +
 	"\fUpdateTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12!\n" +
 	"\tsuspended\x18\x02 \x01(\bH\x00R\tsuspended\x88\x01\x01\x12-\n" +
