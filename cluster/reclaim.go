@@ -243,7 +243,8 @@ func (m *maintenance) oldestNeededEntry(last uint64) uint64 {
 	return needed
 }
 
-// reclaimStore compacts the store. Like garbage collection it may use half of the disk reserve.
+// reclaimStore compacts the store. Like garbage collection it may use half of the disk reserve. It checks the free
+// space without a reserve too, if that is known: a store that runs out of space fails the node.
 func (m *maintenance) reclaimStore(ctx context.Context) error {
 	st := m.machine.Store()
 	_, total, err := st.Garbage()
@@ -251,7 +252,7 @@ func (m *maintenance) reclaimStore(ctx context.Context) error {
 		return err
 	}
 	working := min(total, maxWorkingBytes)
-	if disk := m.health.space.State(); disk.Reserve > 0 && disk.Free < working+disk.Reserve/2 {
+	if disk := m.health.space.State(); disk.Reserve+disk.Free > 0 && disk.Free < working+disk.Reserve/2 {
 		return fmt.Errorf("compacting the store needs %d bytes plus half of the reserve of %d, but %s has %d free",
 			working, disk.Reserve, disk.Folder, disk.Free)
 	}

@@ -56,6 +56,7 @@ var auditExceptions = map[string]auditMode{
 	graphgrpc.ClusterService_Demote_FullMethodName:         auditRepair,
 	graphgrpc.ClusterService_TransferLeader_FullMethodName: auditRepair,
 	graphgrpc.ClusterService_Snapshot_FullMethodName:       auditRepair,
+	graphgrpc.ClusterService_Compact_FullMethodName:        auditRepair,
 	graphgrpc.PluginService_Reload_FullMethodName:          auditRepair,
 
 	graphgrpc.MemoryGraphService_GetMetrics_FullMethodName: auditNever,

@@ -75,7 +75,7 @@ func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, p
 		if err := s.compactAll(ctx, e); err != nil {
 			return err
 		}
-		e.garbage.deleted.Add(-deleted)
+		e.garbage.markFreed(deleted)
 		if err := e.dropTombstones(ctx, write, poll); err != nil {
 			return fmt.Errorf("drop tombstones: %w", err)
 		}

@@ -19,18 +19,23 @@ const reclaimStepBytes = 128 << 20
 
 // garbageCount estimates the space that deleted rows occupy.
 type garbageCount struct {
-	// deleted is the uncompressed size of the rows deleted since the engine was opened or last compacted.
-	deleted atomic.Int64
+	// deleted is the uncompressed size of the rows deleted since the engine was opened. freed is its value at the start
+	// of the last complete compaction, and is written under purgeProgress.running.
+	deleted, freed atomic.Int64
 	// compacted is set once the deletions from before the engine was opened are gone.
 	compacted atomic.Bool
 }
+
+// markFreed records that a compaction has removed the rows that were deleted when the count was deleted.
+func (g *garbageCount) markFreed(deleted int64) { g.freed.Store(max(g.freed.Load(), deleted)) }
 
 // Garbage returns an estimate of the bytes that [Store.Reclaim] would free, and the bytes of all tables. The estimate
 // ignores compression and background compactions, so it may exceed the total. It works only on disk.
 func (s *Store) Garbage() (garbage, total uint64, err error) {
 	err = s.withPebble(func(e *pebbleEngine) error {
 		t := e.db.Metrics().Table
-		garbage, total = uint64(e.garbage.deleted.Load()), t.Local.LiveSize
+		freed := e.garbage.freed.Load() // first, so that the difference is not negative
+		garbage, total = uint64(e.garbage.deleted.Load()-freed), t.Local.LiveSize
 		if !e.garbage.compacted.Load() {
 			// The tables may have tombstones from before a restart, or from another node. Pebble's estimate lacks the
 			// redacted creation events, which can be as large as their records.
@@ -46,12 +51,12 @@ func (s *Store) Garbage() (garbage, total uint64, err error) {
 // exclusive must run its argument while no Batch is open.
 func (s *Store) Reclaim(ctx context.Context, awaitReaders func(index uint64) error, exclusive func(func() error) error) error {
 	return s.withPebble(func(e *pebbleEngine) error {
-		e.purge.running.Lock()
-		defer e.purge.running.Unlock()
 		deleted := e.garbage.deleted.Load()
 		if err := awaitReaders(s.System().Applied); err != nil {
 			return err
 		}
+		e.purge.running.Lock() // only now: a purge need not wait for those readers
+		defer e.purge.running.Unlock()
 		if err := e.flush(); err != nil {
 			return err
 		}
@@ -69,7 +74,7 @@ func (s *Store) Reclaim(ctx context.Context, awaitReaders func(index uint64) err
 			}
 		}
 		s.dropReadState()
-		e.garbage.deleted.Add(-deleted)
+		e.garbage.markFreed(deleted)
 		e.garbage.compacted.Store(true)
 		_, err = e.storedTombstones() // forgets those that overlap noted and that are gone
 		return err

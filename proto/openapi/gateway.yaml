@@ -77,6 +77,7 @@ http:
     - {selector: llm.memory.graph.v1.ClusterService.Promote, post: "/v1/cluster/members/{node_id}/promote", body: "*"}
     - {selector: llm.memory.graph.v1.ClusterService.Demote, post: "/v1/cluster/members/{node_id}/demote", body: "*"}
     - {selector: llm.memory.graph.v1.ClusterService.TransferLeader, post: "/v1/cluster/transfer-leader", body: "*"}
+    - {selector: llm.memory.graph.v1.ClusterService.Compact, post: "/v1/cluster/compact", body: "*"}
     - {selector: llm.memory.graph.v1.ClusterService.Snapshot, post: "/v1/cluster/snapshot", body: "*"}
     - {selector: llm.memory.graph.v1.ClusterService.Digest, post: "/v1/cluster/digest", body: "*"}
     - {selector: llm.memory.graph.v1.ClusterService.Finalize, post: "/v1/cluster/finalize", body: "*"}
