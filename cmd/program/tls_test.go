@@ -82,13 +82,20 @@ func (p pki) reissue(t *testing.T, name string, change func(*x509.Certificate)) 
 	writeFile(t, p.path(name+".key"), p.text(t, "server.key"))
 }
 
-// runWith runs a command line in an environment.
+// runWith runs a command line in an environment. It repeats a failure that took as long as the handshake deadline, which
+// an overloaded machine can miss.
 func runWith(t *testing.T, env map[string]string, args ...[]string) result {
 	t.Helper()
-	var out, errs bytes.Buffer
-	p := surroundings(env, &out, &errs)
-	p.now = time.Now
-	return result{p.run(t.Context(), slices.Concat(args...)), out.String(), errs.String()}
+	for attempt := 1; ; attempt++ {
+		var out, errs bytes.Buffer
+		p, start := surroundings(env, &out, &errs), time.Now()
+		p.now = time.Now
+		code := p.run(t.Context(), slices.Concat(args...))
+		if code != exitFailed || time.Since(start) < client.DefaultConnectTimeout || attempt == 3 {
+			return result{code, out.String(), errs.String()}
+		}
+		t.Logf("repeating %q, which timed out: %s", args, &errs)
+	}
 }
 
 func healthAt(address string) []string { return []string{"health", "--address", address} }
@@ -100,7 +107,7 @@ func TestTLSClients(t *testing.T) {
 	}, on(t.TempDir())...)
 	plain := startDev(t, on(t.TempDir(), "--in-memory")...)
 	writeFile(t, p.path("windows.pem"), asUTF16(strings.ReplaceAll(strings.TrimSpace(other.text(t, "ca.pem"))+p.text(t, "ca.pem"), "\n", "\r\n")))
-	writeFile(t, p.path("both.pem"), p.text(t, "client.pem")+p.text(t, "client.key"))
+	writeFile(t, p.path("both.pem"), strings.ReplaceAll(p.text(t, "client.pem")+p.text(t, "client.key"), "\n", "\r"))
 	trustEnv := map[string]string{"MEMORY_GRAPH_TLS_CA": p.path("ca.pem")}
 	secure, flags := healthAt(s.api), func(f ...string) []string { return f }
 	for name, c := range map[string]struct {

@@ -56,8 +56,9 @@ func readPEM(what, path string) ([]byte, error) {
 	if !bytes.Contains(text, []byte(pemBegin)) {
 		return nil, fmt.Errorf("%s %s: not a PEM file; convert DER or PKCS #12 with openssl", what, path)
 	}
-	// Concatenating files that lack a final newline puts two markers on one line.
-	return bytes.ReplaceAll(text, []byte("-----"+pemBegin), []byte("-----\n"+pemBegin)), nil
+	// Package pem needs LF, and one marker per line. Concatenating files that lack a final newline puts two on a line.
+	repair := strings.NewReplacer("\r\n", "\n", "\r", "\n", "-----"+pemBegin, "-----\n"+pemBegin)
+	return []byte(repair.Replace(string(text))), nil
 }
 
 // isStream reports whether path is a pipe or a device, which cannot be read a second time.
