@@ -210,6 +210,7 @@ var (
 		"rpc/load":              {grpcModule},
 		"rpc/plugin/examples":   {grpcModule},
 		"rpc/integration/vault": {gofakes3},
+		"rpc/internal/auth":     {"github.com/golang-jwt/jwt/v5", "github.com/oauth2-proxy/mockoidc"},
 		"rpc/integration/depot": {gofakes3},
 		"cmd":                   {promCommon, googleRPC, uuid, gofakes3},
 		"jepsen":                {promModel, promCommon},

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -122,18 +121,5 @@ func (c *call) requireRole(role auth.Role, action string) error {
 	if c.identity.Role >= role {
 		return nil
 	}
-	message := fmt.Sprintf("%s needs the role %s; this credential has the role %s", action, role, c.identity.Role)
-	return newStatus(statusRow{code: codes.PermissionDenied}, message, "ROLE_REQUIRED", map[string]string{"required_role": role.String()})
-}
-
-// unauthenticatedStatus returns the status for a caller without a valid credential.
-func unauthenticatedStatus(e *auth.Error, meta map[string]string) error {
-	row := statusRow{codes.Unauthenticated, "INVALID_CREDENTIAL", 0}
-	if e.Missing {
-		row = statusRow{codes.Unauthenticated, "MISSING_CREDENTIAL", 0}
-	}
-	if e.Cause != "" {
-		meta["cause"] = e.Cause
-	}
-	return newStatus(row, e.Error(), row.reason, meta)
+	return deniedStatus(fmt.Sprintf("%s needs the role %s; this credential has the role %s", action, role, c.identity.Role), role)
 }

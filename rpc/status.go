@@ -149,6 +149,24 @@ func pluginStatus(e *plugin.Error, meta map[string]string) error {
 	return newStatus(a, e.Error(), a.reason, meta, details...)
 }
 
+// unauthenticatedStatus returns the status for a caller without a valid credential.
+func unauthenticatedStatus(e *auth.Error, meta map[string]string) error {
+	row := statusRow{codes.Unauthenticated, "INVALID_CREDENTIAL", 0}
+	if e.Missing {
+		row = statusRow{codes.Unauthenticated, "MISSING_CREDENTIAL", 0}
+	}
+	if e.Cause != "" {
+		meta["cause"] = e.Cause
+	}
+	return newStatus(row, e.Error(), row.reason, meta)
+}
+
+// deniedStatus returns the status for a caller that lacks a role.
+func deniedStatus(message string, required auth.Role) error {
+	row := statusRow{codes.PermissionDenied, "ROLE_REQUIRED", 0}
+	return newStatus(row, message, row.reason, map[string]string{"required_role": required.String()})
+}
+
 // sentinelRows returns the rows for sentinel errors, in the order in which they are tried.
 func sentinelRows() []struct {
 	is error
