@@ -244,6 +244,17 @@ func TestWithoutDiskSpaceNothingLeavesUnrecordedButRepairsRun(t *testing.T) {
 	a.want(&pb.ListAuditRecordsRequest{Method: "BackupCreate"}, "BackupCreate RESOURCE_EXHAUSTED", "BackupCreate STARTED", "BackupCreate OK")
 }
 
+func TestAuditRecordsOfATenantDoNotPassToItsSuccessor(t *testing.T) {
+	operator := startAuditRig(t)
+	admin := operator.caller("acme", "admin")
+	old := must[*logpb.Tenant](t)(operator.server.tenantByName("acme"))
+	if err := operator.server.commitAudit(t.Context(), []*pb.AuditRecord{{Chain: fsm.AuditAdmin, Method: "Export", Tenant: "acme", TenantId: old.Id + 1}}); err != nil {
+		t.Fatal(err)
+	}
+	admin.want(&pb.ListAuditRecordsRequest{Tenant: "acme", Method: "Export"})
+	operator.want(&pb.ListAuditRecordsRequest{Tenant: "acme", Method: "Export"}, "acme Export")
+}
+
 func TestUnauthenticatedCallersCannotFillTheAuditLog(t *testing.T) {
 	a := startAuditRig(t)
 	stranger := a.withKey("wrong")

@@ -63,6 +63,9 @@ func TestRecoverIsExplicit(t *testing.T) {
 	if out := again.must(t, "query", "--type", "tool", "--filter", "status=failed"); !strings.Contains(out, "start_generator") {
 		t.Errorf("the data is gone: %s", out)
 	}
+	if out := again.must(t, "audit", "list", "--id", before.ClusterID); strings.Count(out, "ClusterRecover") != 1 {
+		t.Errorf("the audit log:\n%s", out)
+	}
 }
 
 func TestRecoverOfNoFolder(t *testing.T) {

@@ -107,6 +107,8 @@ func exhausted(reason string) string {
 // reasonAdvice is the next step for a reason code, or "" if the status code decides it.
 func reasonAdvice(reason string) string {
 	switch reason {
+	case "LEVEL_UNMET":
+		return "see the policies and their levels with: memory-graph archive policy list"
 	case "QUORUM_AT_RISK", "MEMBER_UNREACHABLE":
 		return "check the cluster with: memory-graph cluster health"
 	case "UNKNOWN_MEMBER", "MEMBER_STATE":
