@@ -168,6 +168,7 @@ func goldenLogs() map[string][]*logpb.Command {
 	return map[string][]*logpb.Command{
 		"bootstrap":           {bootstrap()},
 		"create_session":      {bootstrap(), session},
+		"subject_digests":     subjectDigestsLog(),
 		"create_nodes":        with(),
 		"close_session":       with(minted(closeSession("s1"), "c", "close")),
 		"delete_session":      with(deleteSession("s1")),

@@ -34,8 +34,8 @@ type backupJob struct {
 	keys      *keyring.Keyring
 	depot     *depot.Depot
 	scheduler *depot.Keeper
-	// replayErasures must succeed before a backup is taken, or that of a restored graph could hold erased data.
-	replayErasures func(context.Context) error
+	// before must succeed before a backup is taken: that of a restored graph could hold erased data.
+	before func(context.Context) error
 }
 
 // open connects to the backup repository and creates the scheduler. It must be called before run.
@@ -93,7 +93,7 @@ func (d *backupJob) snapshot(ctx context.Context) (depot.State, error) {
 	if err := d.node.Barrier(ctx, 0); err != nil {
 		return depot.State{}, err
 	}
-	if err := d.replayErasures(ctx); err != nil {
+	if err := d.before(ctx); err != nil {
 		return depot.State{}, err
 	}
 	snap := d.node.Machine().Store().Snapshot()

@@ -35,6 +35,40 @@ func (j *leaderJobs) replayErasures(ctx context.Context) error {
 	return nil
 }
 
+// maxPurgeWait is how long a scheduled backup yields to a purge, so that a blocked erasure does not stop backups.
+const maxPurgeWait = 5 * time.Minute
+
+// beforeBackup returns when a scheduled backup may be taken.
+func (j *leaderJobs) beforeBackup(ctx context.Context) error {
+	if err := j.replayErasures(ctx); err != nil {
+		return err
+	}
+	awaitOwnPurge(ctx, j.eraser.Graph.All, j.node.Identity().NodeID)
+	return ctx.Err()
+}
+
+// awaitOwnPurge waits, for at most maxPurgeWait, while an erasure needs this node to purge. A purge fails while the
+// scratch copy of a backup verification exists, so backups that follow each other closely would starve it.
+func awaitOwnPurge(ctx context.Context, erasures func() ([]*logpb.Erasure, error), nodeID string) {
+	ctx, cancel := context.WithTimeout(ctx, maxPurgeWait)
+	defer cancel()
+	poll := time.NewTicker(time.Second)
+	defer poll.Stop()
+	pending := func(e *logpb.Erasure) bool {
+		return e.Step == logpb.ErasureStep_ERASURE_STEP_PURGING &&
+			!slices.ContainsFunc(e.Members, func(m *logpb.ErasureMember) bool { return m.NodeId == nodeID })
+	}
+	for ctx.Err() == nil {
+		if all, err := erasures(); err != nil || !slices.ContainsFunc(all, pending) { // the backup reports a read error
+			return
+		}
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
 // afterErasureReplay delays onReady until the node serves calls.
 func (j *leaderJobs) afterErasureReplay(onReady func(context.Context, Endpoints) error) func(context.Context, Endpoints) error {
 	return func(ctx context.Context, at Endpoints) error {

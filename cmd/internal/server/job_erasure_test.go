@@ -8,10 +8,13 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/s3"
 )
@@ -54,5 +57,23 @@ func TestReceiptsLeaveOutTheBackupsOfUnrelatedClusters(t *testing.T) {
 		if want := []string{"00000001", "00000002"}; err != nil || !slices.Equal(lineages, want) {
 			t.Errorf("%s: lineages %q (%v), want %q", name, lineages, err, want)
 		}
+	}
+}
+
+func TestABackupYieldsToThePurgeOfItsNode(t *testing.T) {
+	for purgeTakes, want := range map[time.Duration]time.Duration{0: 0, time.Minute: time.Minute, time.Hour: maxPurgeWait} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			awaitOwnPurge(t.Context(), func() ([]*logpb.Erasure, error) {
+				e := &logpb.Erasure{Step: logpb.ErasureStep_ERASURE_STEP_PURGING, Members: []*logpb.ErasureMember{{NodeId: "n2"}}}
+				if time.Since(began) >= purgeTakes {
+					e.Members = append(e.Members, &logpb.ErasureMember{NodeId: "n1"})
+				}
+				return []*logpb.Erasure{e}, nil
+			}, "n1")
+			if got := time.Since(began); got != want {
+				t.Errorf("with a purge of %v the backup waited %v, want %v", purgeTakes, got, want)
+			}
+		})
 	}
 }

@@ -72,7 +72,7 @@ func (j *leaderJobs) prepare() (err error) {
 // open creates the job runner of node. Only the first call has an effect. No job runs before start.
 func (j *leaderJobs) open(node *cluster.Node) {
 	j.opening.Do(func() {
-		j.node, j.backups.node, j.backups.replayErasures = node, node, j.replayErasures
+		j.node, j.backups.node, j.backups.before = node, node, j.beforeBackup
 		var all []jobs.Job
 		if j.registry != nil {
 			all = append(all, newRegistryJob(node, j.registry, j.logger))
