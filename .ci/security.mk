@@ -5,6 +5,14 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 # The vulnerability database: a URL, or file:// and a directory of OSV reports.
 VULNDB ?= https://vuln.go.dev
 
+# Rules that are off, and why. Any other finding is fixed, or explained in place after `#nosec`.
+#   G104  unchecked errors: all are Close on an error path or on a pipe, and Write to a hash
+#   G115  integer conversions: binary encodings reinterpret bits on purpose, and lengths are bounded by graph/limits.go
+#   G301, G306  permissions 0755 and 0644: only for source files and plugin modules that commands write for the user
+#   G304  variable paths: they come from the operator's settings or arguments, or are encoded by shelf.FileName
+#   G404  math/rand: only for jitter, load generation and fault injection
+GOSEC_EXCLUDE := G104,G115,G301,G306,G304,G404
+
 .PHONY: check-security check-gosec check-vulnerabilities
 
 check-security: check-gosec check-vulnerabilities ## run gosec, and govulncheck if its database is reachable (VULNDB=file:///dir)

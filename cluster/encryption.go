@@ -131,6 +131,7 @@ func syncDirectories(root string) error {
 		if err != nil || !entry.IsDir() {
 			return err
 		}
+		// #nosec G122 -- only the server writes to its data directory, and the file is opened only to sync it
 		dir, err := os.Open(path)
 		if err != nil {
 			return err

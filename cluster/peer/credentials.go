@@ -94,7 +94,7 @@ func (m *material) config(protocols ...string) *tls.Config {
 		NextProtos:             protocols,
 		SessionTicketsDisabled: true,
 		ClientAuth:             tls.RequireAnyClientCert,
-		InsecureSkipVerify:     true, // only of host names: VerifyConnection does the rest
+		InsecureSkipVerify:     true, // #nosec G402 -- skips only the host name: VerifyConnection checks the chain and the role
 	}
 }
 

@@ -39,6 +39,7 @@ func appendEncrypted(out []byte, keys *keyring.Keyring, at Place, body []byte) (
 		return nil, err
 	}
 	place := at.encode()
+	// #nosec G407 -- each value has its own subkey, derived from a random salt
 	return gcm.Seal(append(out, salt...), make([]byte, gcmNonceBytes), body, place[:]), nil
 }
 

@@ -13,6 +13,7 @@ import (
 )
 
 // Variables with a client's credential. There is no flag for the key itself, because other users can read arguments.
+// #nosec G101 -- names of settings, not their values
 const (
 	apiKeyVariable     = "MEMORY_GRAPH_API_KEY"
 	apiKeyFileVariable = "MEMORY_GRAPH_API_KEY_FILE"

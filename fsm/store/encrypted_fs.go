@@ -81,6 +81,7 @@ type encryptedFile struct {
 func (f *encryptedFile) xor(dst, src []byte, offset int64) {
 	var counter [aes.BlockSize]byte
 	binary.BigEndian.PutUint64(counter[8:], uint64(offset/aes.BlockSize))
+	// #nosec G407 -- each file has its own subkey, and the counter is the offset
 	stream := cipher.NewCTR(f.block, counter[:])
 	skipped := counter[:offset%aes.BlockSize]
 	stream.XORKeyStream(skipped, skipped)

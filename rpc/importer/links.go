@@ -180,7 +180,7 @@ func (s *session) follows(later, earlier *promptRef) {
 // present are the properties that say something.
 func present(pairs ...string) map[string]string {
 	var m map[string]string
-	for i := 0; i < len(pairs); i += 2 {
+	for i := 0; i+1 < len(pairs); i += 2 {
 		if value := cutText(pairs[i+1], maxValueBytes); value != "" {
 			if m == nil {
 				m = make(map[string]string)

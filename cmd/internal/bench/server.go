@@ -75,7 +75,8 @@ func (b *Runner) startServerIn(ctx context.Context, dir string, flags []string) 
 	}, flags...)
 	s := &serverProcess{
 		ServerInfo: describeServer(b.Version, flags),
-		dir:        dir, command: exec.Command(self, args...), output: make(chan struct{}),
+		// #nosec G204 -- this program starts itself, without a shell
+		dir: dir, command: exec.Command(self, args...), output: make(chan struct{}),
 	}
 	s.command.Stderr = b.Stderr
 	process.KillWithParent(s.command)

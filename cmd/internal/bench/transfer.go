@@ -115,6 +115,7 @@ func (b *Runner) timed(ctx context.Context, args ...string) (time.Duration, erro
 	if err != nil {
 		return 0, err
 	}
+	// #nosec G204 -- this program starts itself, without a shell
 	cmd := exec.CommandContext(ctx, self, append(args, b.ClientFlags...)...)
 	cmd.Stderr = b.Stderr
 	start := time.Now()

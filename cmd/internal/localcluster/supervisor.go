@@ -86,6 +86,7 @@ func (s *supervisor) runOnce(ctx context.Context, n *node, again bool) (ready bo
 		return false, err
 	}
 	defer log.Close()
+	// #nosec G204 -- this program starts itself, without a shell
 	cmd := exec.Command(self, "server", "--config", n.configPath())
 	cmd.Stderr = log
 	process.KillWithParent(cmd)

@@ -143,6 +143,7 @@ func (v backupVerifier) verify(ctx context.Context, in io.Reader) (text string, 
 		return "", err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(v.dir)) }()
+	// #nosec G204 -- this program starts itself, without a shell
 	cmd := exec.CommandContext(ctx, v.program, "backup", "verify",
 		"--scratch", v.dir, "--output", string(render.FormatJSON), "-")
 	from := &spaceCheckingReader{in: in, checkSpace: v.checkSpace}

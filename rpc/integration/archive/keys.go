@@ -96,6 +96,7 @@ var wrapping = []byte(Format + " data key")
 // Wrap encrypts by the first key.
 func (r *Keyring) Wrap(_ context.Context, key []byte) (string, []byte, error) {
 	first := r.keys[0]
+	// #nosec G407 -- this AEAD generates a random nonce
 	return first.id, first.aead.Seal(nil, nil, key, wrapping), nil
 }
 

@@ -73,7 +73,7 @@ func record(e Event) *logpb.LogRecord {
 
 // attributes are made of names and values; what is empty is left out.
 func attributes(pairs ...string) (all []*common.KeyValue) {
-	for i := 0; i < len(pairs); i += 2 {
+	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
 			all = append(all, &common.KeyValue{Key: pairs[i], Value: text(pairs[i+1])})
 		}

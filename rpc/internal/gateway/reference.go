@@ -131,6 +131,7 @@ func serveAsset(contentType, name string) http.HandlerFunc {
 		w.Header().Set("Content-Type", contentType)
 		w.Header().Add("Vary", "Accept-Encoding")
 		w.Header().Set("Cache-Control", "max-age=3600")
+		// #nosec G110 -- the content is embedded in the binary
 		_, _ = io.Copy(w, content) // it fails only if the client is gone
 	}
 }

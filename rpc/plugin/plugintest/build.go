@@ -21,6 +21,7 @@ func Build(folder string) (*module.Module, error) {
 	}
 	defer os.RemoveAll(out)
 	file := filepath.Join(out, "plugin.wasm")
+	// #nosec G204 -- no shell; the output path is a temporary file
 	build := exec.Command("go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, ".")
 	build.Dir = folder
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
