@@ -36,6 +36,8 @@ const (
 	minLogTailBytes = 64 << 10
 	// minBloatedLogBytes is above the 16 MiB by which bbolt grows even an empty file.
 	minBloatedLogBytes = 20 << 20
+	// truncationStepBytes is about how much of the log one call deletes.
+	truncationStepBytes = 64 << 20
 	// followerSilence is how long a follower may be silent before the leader stops keeping entries for it.
 	followerSilence = 5 * time.Second
 	// maxWorkingBytes is about the most space that a step of the store's compaction uses before it frees any.
@@ -225,7 +227,14 @@ func (m *maintenance) truncateBefore(first, applied uint64) error {
 	if durable, _ := m.machine.Store().DurableApplied(); durable < applied {
 		return fmt.Errorf("store is durable up to entry %d, not %d", durable, applied)
 	}
-	return m.cache.DeleteRange(first, applied-1)
+	// The disk watchdog times each call, and gigabytes of log take many transactions.
+	step := (applied-first)/(1+m.logs.RetainedBytes()/truncationStepBytes) + 1
+	for ; first < applied; first += step {
+		if err := m.cache.DeleteRange(first, min(first+step, applied)-1); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // oldestNeededEntry returns the oldest entry that the leader needs for followers that respond or that are receiving a

@@ -8,7 +8,7 @@ import (
 func TestDeletionStepsLeaveNoGap(t *testing.T) {
 	var s sizes
 	for index := uint64(11); index <= 160; index++ {
-		s.put(index, 1<<20) // 64 of them make a step
+		s.put(index, deletionStepBytes/64) // 64 of them make a step
 	}
 	for name, tt := range map[string]struct {
 		low, high uint64

@@ -59,6 +59,8 @@ type indexRange struct{ low, high uint64 }
 const (
 	// faultBytes is about how much Linux maps when a process touches one page of a file (fault_around_bytes).
 	faultBytes = 64 << 10
+	// folioBytes is the most that it maps instead if the page cache holds a large entry in one piece.
+	folioBytes = 2 << 20
 	// deletionStepBytes is about how much of the file one step of a deletion maps.
 	deletionStepBytes = 8 << 20
 )
@@ -76,7 +78,7 @@ func (s *sizes) deletionSteps(low, high uint64) (steps []indexRange) {
 		if e.index >= high {
 			break
 		}
-		if mapped += min(e.bytes, 2*faultBytes); mapped >= deletionStepBytes {
+		if mapped += min(e.bytes, folioBytes); mapped >= deletionStepBytes {
 			steps = append(steps, indexRange{low, e.index})
 			low, mapped = e.index+1, 0
 		}
