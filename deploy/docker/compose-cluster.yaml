@@ -30,17 +30,17 @@ services:
     build: # for all three: several at once would write one image
       context: ../..
       dockerfile: deploy/docker/Dockerfile
-    environment: { NODE_ID: n1, PEER_ADDR: n1, CLUSTER_SECRET_FILE: /run/secrets/cluster }
+    environment: { NODE_ID: n1, PEER_ADDR: n1, HTTP_ALLOWED_HOSTS: n1, CLUSTER_SECRET_FILE: /run/secrets/cluster }
     ports: ["127.0.0.1:50051:50051", "127.0.0.1:9090:9090"]
     volumes: ["n1:/data"]
   n2:
     <<: *node
-    environment: { NODE_ID: n2, PEER_ADDR: n2, CLUSTER_SECRET_FILE: /run/secrets/cluster }
+    environment: { NODE_ID: n2, PEER_ADDR: n2, HTTP_ALLOWED_HOSTS: n2, CLUSTER_SECRET_FILE: /run/secrets/cluster }
     ports: ["127.0.0.1:50061:50051", "127.0.0.1:9091:9090"]
     volumes: ["n2:/data"]
   n3:
     <<: *node
-    environment: { NODE_ID: n3, PEER_ADDR: n3, CLUSTER_SECRET_FILE: /run/secrets/cluster }
+    environment: { NODE_ID: n3, PEER_ADDR: n3, HTTP_ALLOWED_HOSTS: n3, CLUSTER_SECRET_FILE: /run/secrets/cluster }
     ports: ["127.0.0.1:50071:50051", "127.0.0.1:9092:9090"]
     volumes: ["n3:/data"]
 

@@ -11,8 +11,9 @@ services:
     command: ["server", "--data-dir", "/data", "--grpc-host", "0.0.0.0", "--metrics-host", "0.0.0.0"]
     environment:
       LOG_LEVEL: info
+      HTTP_ALLOWED_HOSTS: memory-graph # the name that other services use
     ports:
-      - "127.0.0.1:50051:50051" # gRPC
+      - "127.0.0.1:50051:50051" # gRPC and HTTP
       - "127.0.0.1:9090:9090" # /metrics, /health, /ready
     volumes:
       - memory-graph-data:/data

@@ -94,6 +94,7 @@ spec:
             - { name: PEER_ADDR, value: "$(NODE_ID).memory-graph-peers.$(POD_NAMESPACE).svc:50052" }
             - { name: GOSSIP_ADDR, value: "$(POD_IP)" } # the default port, 50053
             - { name: JOIN, value: "memory-graph-peers.$(POD_NAMESPACE).svc:50053" }
+            - { name: HTTP_ALLOWED_HOSTS, value: "memory-graph,*.svc,*.svc.cluster.local" }
             - { name: CLUSTER_SECRET_FILE, value: /etc/memory-graph/cluster.secret }
           ports:
             - { name: grpc, containerPort: 50051 }

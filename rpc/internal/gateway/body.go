@@ -6,8 +6,8 @@ import (
 	"compress/gzip"
 	"errors"
 	"io"
+	"net"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -161,7 +161,7 @@ func (b *body) tooLarge() error {
 }
 
 func (b *body) readError(err error) error {
-	if errors.Is(err, os.ErrDeadlineExceeded) {
+	if failure := net.Error(nil); errors.As(err, &failure) && failure.Timeout() {
 		evicted := b.partial.Set(0)
 		return cmp.Or(evicted, refusal(graph.Invalid, ReasonRequestTimeout, "timed out waiting for the request body"))
 	}

@@ -29,6 +29,8 @@ type stream struct {
 	body    *body
 	// drained is true once the last request has been received.
 	drained bool
+	// readErr is the error that RecvMsg last returned, unless that was io.EOF.
+	readErr error
 
 	out *replyWriter
 }
@@ -36,7 +38,8 @@ type stream struct {
 // serveStream runs a streaming call, sends its replies, and returns its status.
 func (x *exchange) serveStream(ctx context.Context, m method) error {
 	defer x.ticket.Close()
-	s := &stream{exchange: x, ctx: ctx, desc: m.stream, body: x.newBody()}
+	s := &stream{exchange: x, desc: m.stream, body: x.newBody()}
+	defer s.setContext(ctx)()
 	s.out = newReplyWriter(x, m.stream.ServerStreams)
 	info := &grpc.StreamServerInfo{
 		FullMethod: x.route.fullMethod, IsClientStream: m.stream.ClientStreams, IsServerStream: m.stream.ServerStreams,
@@ -47,6 +50,23 @@ func (x *exchange) serveStream(ctx context.Context, m method) error {
 	s.reading.Unlock()
 	s.out.finish(err)
 	return err
+}
+
+// setContext gives the stream a context that ends with parent, but has the error of a failed read as its cause. HTTP/1 cancels
+// a request whose read times out, and the call would otherwise report that its caller had cancelled it.
+func (s *stream) setContext(parent context.Context) (release func()) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
+	stop := context.AfterFunc(s.r.Context(), func() {
+		s.reading.Lock() // a read in progress fails too
+		defer s.reading.Unlock()
+		cancel(s.readErr)
+	})
+	stopTimer := func() {}
+	if deadline, ok := parent.Deadline(); ok {
+		ctx, stopTimer = context.WithDeadline(ctx, deadline)
+	}
+	s.ctx = ctx
+	return func() { stop(); stopTimer(); cancel(nil) }
 }
 
 // interrupt locks mu, and calls unblock for as long as another goroutine holds it. Once is not enough, because the holder
@@ -73,13 +93,20 @@ func (s *stream) SendMsg(m any) error { return s.out.send(m) }
 func (s *stream) RecvMsg(m any) error {
 	s.reading.Lock()
 	defer s.reading.Unlock()
+	err := s.receiveLocked(m.(proto.Message))
+	if err != io.EOF {
+		s.readErr = err
+	}
+	return err
+}
+
+func (s *stream) receiveLocked(req proto.Message) error {
 	switch {
 	case s.ended.Load():
 		return errStreamEnded
 	case s.drained:
 		return io.EOF
 	}
-	req := m.(proto.Message)
 	s.setReadDeadline(time.Now().Add(s.gateway.cfg.StallTimeout))
 	if !s.desc.ClientStreams {
 		s.drained = true
