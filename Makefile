@@ -277,3 +277,4 @@ clean: ## remove what was built
 
 include .ci/compat.mk
 include .ci/security.mk
+include jepsen/openapi/openapi.mk

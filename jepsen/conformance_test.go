@@ -6,6 +6,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/conformance"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/httpclient"
 )
 
 // TestConformance runs the whole table against a durable server and against one that keeps nothing on disk.
@@ -33,6 +34,28 @@ func TestConformance(t *testing.T) {
 			t.Errorf("cases cover %s, which the server does not offer", call)
 		}
 	})
+}
+
+// TestHTTPConforms runs the table over HTTP/JSON. The short form leaves out the cases that need a server of their own.
+func TestHTTPConforms(t *testing.T) {
+	binary, err := cluster.Binary(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	target := conformance.Start(t, binary, testing.Short())
+	target.Brief = testing.Short()
+	if target.HTTP, err = httpclient.New(target.Addresses[0]); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		target.HTTP.Close()
+		overHTTP, overGRPC := target.HTTP.OverHTTP.Load(), target.HTTP.OverGRPC.Load()
+		t.Logf("%d calls over HTTP; %d had no HTTP form", overHTTP, overGRPC)
+		if overGRPC > overHTTP/10 && overHTTP > 1000 { // a few cases alone may consist of such calls
+			t.Error("too many calls went over gRPC")
+		}
+	})
+	conformance.Run(t, target)
 }
 
 // TestAClusterConforms runs the table against three nodes: the same answers are wanted through the leader, through a follower, and when

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/httpclient"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -32,6 +33,8 @@ type Target struct {
 	Through Through
 	// Brief leaves out the cases that need a server of their own.
 	Brief bool
+	// HTTP makes the calls over HTTP/JSON; nil for gRPC.
+	HTTP *httpclient.Client
 }
 
 // Env is what a case has in hand.
@@ -66,13 +69,18 @@ func connect(t *testing.T, target Target, addresses, metrics []string, calls *ca
 	if target.Through == Random {
 		spread.open(t, addresses)
 	}
-	conn, err := cluster.Dial(addresses[at],
-		grpc.WithChainUnaryInterceptor(rules.unary, spread.unary), grpc.WithChainStreamInterceptor(rules.stream, spread.stream))
+	dial := func(unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) (*grpc.ClientConn, error) {
+		options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary, spread.unary), grpc.WithChainStreamInterceptor(stream, spread.stream)}
+		if h := target.HTTP; h != nil {
+			options = append(options, grpc.WithChainUnaryInterceptor(h.Unary), grpc.WithChainStreamInterceptor(h.Stream))
+		}
+		return cluster.Dial(addresses[at], options...)
+	}
+	conn, err := dial(rules.unary, rules.stream)
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw, err := cluster.Dial(addresses[at],
-		grpc.WithChainUnaryInterceptor(calls.unary, spread.unary), grpc.WithChainStreamInterceptor(calls.stream, spread.stream))
+	raw, err := dial(calls.unary, calls.stream)
 	if err != nil {
 		t.Fatal(err)
 	}
