@@ -194,7 +194,9 @@ func goldenLogs() map[string][]*logpb.Command {
 		"erase_traces": with(minted(deleteSession("s1"), "gone", "deleted"), eraseTraces(&logpb.EraseTraces{
 			Events: []*logpb.EventPlace{{Revision: 2}, {Revision: 99}}, Outcomes: [][]byte{minted(deleteSession("s1"), "gone", "deleted").RequestId, make([]byte, 16)},
 		})),
-		"create_tenant": with(aTenant("acme")),
+		"create_api_key": with(raise(2), anAPIKey("key-1")),
+		"revoke_api_key": with(raise(2), anAPIKey("key-1"), anAPIKey("key-2"), revokeAPIKey("key-1")),
+		"create_tenant":  with(aTenant("acme")),
 		"update_tenant": with(aTenant("acme"), updateTenant(&logpb.UpdateTenant{
 			Id: goldenTenant, Suspended: proto.Bool(true), MaxStoredBytes: proto.Int64(0), MaxRequestsPerSecond: proto.Int64(5), MaxStreams: proto.Int64(6),
 		})),

@@ -48,11 +48,11 @@ func TestEncodeCommandRefusesWhatNoReplicaDecodes(t *testing.T) {
 	level := bootstrap()
 	level.GetBootstrap().FeatureLevel = fsm.FeatureLevel + 1
 	for want, c := range map[string]*logpb.Command{
-		"request id of 5 bytes": short,
-		"no operation":          {Tenant: 1},
-		"invalid UTF-8":         text,
-		"feature level 2":       level,
-		"feature level 9":       raise(9),
+		"request id of 5 bytes":      short,
+		"no operation":               {Tenant: 1},
+		"invalid UTF-8":              text,
+		"is newer than this release": level,
+		"feature level 9":            raise(9),
 	} {
 		if _, err := fsm.EncodeCommand(c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
@@ -61,7 +61,7 @@ func TestEncodeCommandRefusesWhatNoReplicaDecodes(t *testing.T) {
 }
 
 func TestApplyPanicsOnWhatDoesNotDecode(t *testing.T) {
-	level, err := proto.Marshal(raise(2))
+	level, err := proto.Marshal(raise(fsm.FeatureLevel + 1))
 	if err != nil {
 		t.Fatal(err)
 	}

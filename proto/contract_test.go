@@ -34,6 +34,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".ImportResponse":                  "reply of GraphTransferService.Import",
 	apiPackage + ".ExportRequest":                   "request of GraphTransferService.Export",
 	apiPackage + ".ExportResponse":                  "reply of GraphTransferService.Export",
+	apiPackage + ".SessionService":                  "reads a whole session with the role reader",
+	apiPackage + ".ReadSessionRequest":              "request of SessionService.Read",
 	apiPackage + ".KeyService":                      "manages API keys",
 	apiPackage + ".ApiKey":                          "an API key without its secret",
 	apiPackage + ".CreateKeyRequest":                "request of KeyService.Create",

@@ -128,7 +128,7 @@ func (c *call) isRead() bool {
 
 // holdsSnapshot reports whether a stream keeps a store snapshot open while it sends.
 func (c *call) holdsSnapshot() bool {
-	return c.method == "StreamQuery" || c.method == "Export" || c.method == "BackupCreate"
+	return c.method == "StreamQuery" || c.method == "Export" || c.method == "SessionRead" || c.method == "BackupCreate"
 }
 
 // needsState reports whether a method reads or writes the graph. The others report on the node and the cluster.

@@ -2,6 +2,8 @@ package rpc
 
 import (
 	"math"
+	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -192,8 +194,10 @@ func TestCallMetrics(t *testing.T) {
 			t.Errorf("%s starts with %v", method, got)
 		}
 	}
-	if n := len(methods()); n != 82 {
-		t.Errorf("%d methods: 24, CloseSession, Import and Export, 12 of ClusterService, 2 of BackupService, 8 of PluginService, 3 of RegistryService 13 of ArchiveService, 4 of ErasureService, 5 of TenantService, 4 of KeyService, 3 of AuditService and 1 of EncryptionService are 82", n)
+	for name := range start(t, requireKeys).servedMethods() {
+		if strings.HasPrefix(name, ownServices) && !slices.Contains(methods(), shortName(name)) {
+			t.Errorf("%s has no metrics before its first call", name)
+		}
 	}
 	_, _ = r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: "x"})
 	must[*pb.HealthResponse](t)(r.Health(r.ctx(), &emptypb.Empty{}))

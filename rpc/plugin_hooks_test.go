@@ -90,7 +90,7 @@ func with(host *plugin.Host) func(*Config) { return func(c *Config) { c.Plugins 
 var unseen = map[string]string{
 	"they manage tenants, not records":      "TenantCreate TenantList TenantUpdate TenantDelete TenantUsage",
 	"reads, and nothing that a query finds": "GetSession ListSessions GetNode BatchGetNodes GetEdges StreamEvents SubscribeToSession Health GetMetrics Check List Watch ServerReflectionInfo",
-	"takes or brings a copy as it is":       "Export BackupCreate BackupFollow",
+	"takes or brings a copy as it is":       "Export SessionRead BackupCreate BackupFollow",
 	"is about members and their jobs": "ClusterStatus ClusterMembers ClusterHealth ClusterRemove ClusterPromote ClusterDemote ClusterTransferLeader ClusterSnapshot ClusterDigest " +
 		"ClusterFinalize ClusterJobs ClusterSetJob EncryptionStatus",
 	"manages credentials":    "KeyCreate KeyList KeyRevoke KeyWhoAmI",

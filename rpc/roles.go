@@ -48,6 +48,8 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.MemoryGraphService_GetMetrics_FullMethodName:          auth.Reader,
 	graphgrpc.MemoryGraphService_CloseSession_FullMethodName:        auth.Writer,
 
+	graphgrpc.SessionService_Read_FullMethodName: auth.Reader,
+
 	graphgrpc.GraphTransferService_Import_FullMethodName: auth.Admin,
 	graphgrpc.GraphTransferService_Export_FullMethodName: auth.Admin,
 

@@ -83,7 +83,7 @@ func specifiedRole(method string) auth.Role {
 		pattern string
 	}{
 		{auth.None, `grpc\.health\.v1\.Health/.*|MemoryGraphService/Health`},
-		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|KeyService/WhoAmI`},
+		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|SessionService/Read|KeyService/WhoAmI`},
 		{auth.Writer, `MemoryGraphService/.*`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key)Service/.*|TenantService/Usage|AuditService/List`},
 	} {

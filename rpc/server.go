@@ -144,6 +144,7 @@ func (s *Server) registerServices() {
 	services, cfg := transports{s.grpc, s.gateway}, s.cfg
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
+	graphgrpc.RegisterSessionServiceServer(services, &sessionService{transfer: &transferService{Server: s}})
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
 	graphgrpc.RegisterBackupServiceServer(services, &backupService{Server: s})
 	graphgrpc.RegisterEncryptionServiceServer(services, &encryptionService{status: cfg.EncryptionStatus})

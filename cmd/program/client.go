@@ -87,6 +87,7 @@ type verb struct {
 type call struct {
 	*program
 	connection
+	conn       grpc.ClientConnInterface
 	graph      graphgrpc.MemoryGraphServiceClient
 	transfer   graphgrpc.GraphTransferServiceClient
 	cluster    graphgrpc.ClusterServiceClient
@@ -141,7 +142,7 @@ func (p *program) client(v verb) *cobra.Command {
 		ctx, cancel := c.context(cmd.Context())
 		defer cancel()
 		return v.run(ctx, &call{
-			program: p, connection: c, out: &render.Printer{W: p.stdout, Format: format, Width: cmp.Or(p.terminalWidth(), render.DefaultWidth)},
+			program: p, connection: c, conn: conn, out: &render.Printer{W: p.stdout, Format: format, Width: cmp.Or(p.terminalWidth(), render.DefaultWidth)},
 			graph: graphgrpc.NewMemoryGraphServiceClient(conn), transfer: graphgrpc.NewGraphTransferServiceClient(conn),
 			cluster: graphgrpc.NewClusterServiceClient(conn), backup: graphgrpc.NewBackupServiceClient(conn),
 			plugins: graphgrpc.NewPluginServiceClient(conn), registry: graphgrpc.NewRegistryServiceClient(conn),

@@ -41,7 +41,14 @@ func TestCredentialsEndToEnd(t *testing.T) {
 	if got := run(created.Key, exitOK, "", "session", "list", "-o", "json"); strings.Contains(got, `"id"`) {
 		t.Errorf("a new tenant sees the sample: %s", got)
 	}
-	run(created.Key, exitOK, "", "session", "create")
+	var session struct{ ID string }
+	if err := json.Unmarshal([]byte(run(created.Key, exitOK, "", "session", "create", "-o", "json")), &session); err != nil {
+		t.Fatal(err)
+	}
+	run(created.Key, exitOK, "", "node", "add-prompt", "--session", session.ID, "--content", "Is it raining?")
+	run(created.Key, exitOK, "Is it raining?", "session", "show", session.ID)
+	run(created.Key, exitOK, session.ID, "events", "--session", session.ID)
+	run(created.Key, exitOK, "", "stats")
 	run(created.Key, exitFailed, "needs the role admin", "export")
 	run(created.Key, exitFailed, "needs the role operator", "cluster", "status")
 	run(created.Key, exitFailed, "PermissionDenied", "session", "list", "--tenant", "default")

@@ -49,9 +49,8 @@ func loadSample(ctx context.Context, conn grpc.ClientConnInterface, out io.Write
 	if err = errors.Join(append(problems, err)...); err != nil {
 		return nil, fmt.Errorf("load the sample: %w", err)
 	}
-	graph := graphgrpc.NewMemoryGraphServiceClient(conn)
 	for _, id := range sessions {
-		s, err := render.FetchSessionTree(ctx, graph, graphgrpc.NewGraphTransferServiceClient(conn), id)
+		s, err := render.FetchSessionTree(ctx, conn, id)
 		if err != nil {
 			return sessions, fmt.Errorf("show the sample: %w", err)
 		}

@@ -156,7 +156,7 @@ ID is a session id, or a prefix of at least 4 characters that only one session h
 			if err != nil {
 				return err
 			}
-			story, err := render.FetchSessionTree(ctx, c.graph, c.transfer, id)
+			story, err := render.FetchSessionTree(ctx, c.conn, id)
 			if err != nil {
 				return err
 			}

@@ -8,6 +8,7 @@ http:
     - {selector: llm.memory.graph.v1.MemoryGraphService.CreateSession, post: "/v1/sessions", body: "*"}
     - {selector: llm.memory.graph.v1.MemoryGraphService.ListSessions, get: "/v1/sessions"}
     - {selector: llm.memory.graph.v1.MemoryGraphService.GetSession, get: "/v1/sessions/{session_id}"}
+    - {selector: llm.memory.graph.v1.SessionService.Read, get: "/v1/sessions/{session_id}/records"}
     - {selector: llm.memory.graph.v1.MemoryGraphService.DeleteSession, delete: "/v1/sessions/{session_id}"}
     - {selector: llm.memory.graph.v1.MemoryGraphService.CloseSession, post: "/v1/sessions/{session_id}/close", body: "*"}
     - {selector: llm.memory.graph.v1.MemoryGraphService.AddPrompt, post: "/v1/sessions/{session_id}/prompts", body: "*"}

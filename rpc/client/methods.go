@@ -80,7 +80,7 @@ func kindOf(fullMethod string) kind {
 		if method == "Show" || method == "Verify" || strings.HasPrefix(method, "List") {
 			return reads
 		}
-	case backupService:
+	case backupService, graphgrpc.SessionService_ServiceDesc.ServiceName:
 		return readStreams
 	case grpc_health_v1.Health_ServiceDesc.ServiceName:
 		if method == "Check" || method == "List" {

@@ -9,6 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -33,20 +37,33 @@ type SessionTree struct {
 	related map[string]*pb.Node
 }
 
-// FetchSessionTree reads a session as one export, which is a consistent snapshot of its nodes and edges.
-func FetchSessionTree(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient,
-	transfer graphgrpc.GraphTransferServiceClient, id string,
-) (*SessionTree, error) {
+// FetchSessionTree reads a consistent snapshot of a session's nodes and edges.
+func FetchSessionTree(ctx context.Context, conn grpc.ClientConnInterface, id string) (*SessionTree, error) {
+	graph := graphgrpc.NewMemoryGraphServiceClient(conn)
 	session, err := graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := transfer.Export(ctx, &pb.ExportRequest{SessionIds: []string{session.GetId()}})
+	var s *SessionTree
+	stream, err := graphgrpc.NewSessionServiceClient(conn).Read(ctx, &pb.ReadSessionRequest{SessionId: session.GetId()})
+	if err == nil {
+		s, err = readSessionTree(session, stream)
+	}
+	if status.Code(err) == codes.Unimplemented { // an earlier release, which has no roles
+		stream, err = graphgrpc.NewGraphTransferServiceClient(conn).Export(ctx, &pb.ExportRequest{SessionIds: []string{session.GetId()}})
+		if err == nil {
+			s, err = readSessionTree(session, stream)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
+	return s, s.fetchRelated(ctx, graph)
+}
+
+func readSessionTree(session *pb.Session, stream grpc.ServerStreamingClient[pb.ExportResponse]) (*SessionTree, error) {
 	s := &SessionTree{session: session, edges: make(map[string][]*pb.Edge), related: make(map[string]*pb.Node)}
 	for {
 		part, err := stream.Recv()
@@ -59,12 +76,12 @@ func FetchSessionTree(ctx context.Context, graph graphgrpc.MemoryGraphServiceCli
 		s.add(part)
 		if len(s.nodes) > maxTreeNodes {
 			return nil, fmt.Errorf("session %s has more than %d nodes; stream it with: "+
-				"memory-graph query --session %s --stream", id, maxTreeNodes, id)
+				"memory-graph query --session %s --stream", session.GetId(), maxTreeNodes, session.GetId())
 		}
 	}
 	// An export is in creation order, which breaks the ties.
 	slices.SortStableFunc(s.nodes, func(a, b *pb.Node) int { return nodeTime(a).AsTime().Compare(nodeTime(b).AsTime()) })
-	return s, s.fetchRelated(ctx, graph)
+	return s, nil
 }
 
 // add keeps what the tree shows. Each record names its parent, so edges are needed only for agents, templates and
