@@ -7,12 +7,15 @@ import (
 	"math/bits"
 )
 
+// maxSystemKind ends the range from which the kinds of system rows are taken.
+const maxSystemKind = 0x3f
+
 // covered reports whether a row counts in System.Digest: what replicas must agree on. Index entries follow from the rows
 // and are left out; events are covered by their chain.
 func covered(key []byte) bool {
 	switch {
 	case key[0] == spaceSystem:
-		return len(key) > 1 && key[1] > kindSystem
+		return len(key) > 1 && key[1] > kindSystem && key[1] <= maxSystemKind
 	case key[0] == spaceOutcome, key[0] == spaceDoomed:
 		return true
 	case key[0] == spaceTenant && len(key) >= tenantPrefixBytes:

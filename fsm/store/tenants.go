@@ -79,12 +79,9 @@ func (s *Store) notifyTenantsLocked() {
 // has removed. Revert does not reset it, so only the difference between two calls has a meaning.
 func (b *Batch) RecordBytes() int64 { return b.recordBytes }
 
-// recordSize returns the encoded size of the node or edge in a row. Like every write, it panics if the row is corrupt.
+// recordSize returns the encoded size of the node or edge in a row that is being replaced or removed.
 func recordSize(key, row []byte) int64 {
-	size, err := decodeRecordSize(key, row)
-	if err != nil {
-		panic(fmt.Sprintf("store: write of %v", withKey(key, err)))
-	}
+	size, _ := decodeRecordSize(key, row) // the read that found the record, or Commit, reports a corrupt row
 	return size
 }
 
