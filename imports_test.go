@@ -96,7 +96,7 @@ var layers = []layer{
 	},
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/message"},
-	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
+	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/record", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},

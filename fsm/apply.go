@@ -138,6 +138,8 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 	case *logpb.Command_Import:
 		done, err := applyImport(change, op.Import)
 		return Result{Imported: done}, err
+	case *logpb.Command_WriteRecords:
+		return writeRecords(change, op.WriteRecords)
 	case *logpb.Command_SetArchive:
 		if err := a.checkSessionPolicy(op.SetArchive.Policy, op.SetArchive.State.GetSessionId()); err != nil {
 			return Result{}, err
@@ -230,6 +232,15 @@ func applyImport(change *graph.Change, i *logpb.Import) (graph.Imported, error) 
 	}
 	change.SubjectDigests = i.SubjectDigests
 	return change.Import(i.Nodes, i.Edges)
+}
+
+func writeRecords(change *graph.Change, w *logpb.WriteRecords) (Result, error) {
+	n, err := change.WriteRecords(w)
+	result := Result{Instant: change.Instant}
+	if n != nil {
+		result.Nodes = []*pb.Node{n}
+	}
+	return result, err
 }
 
 func nodeResult(n *pb.Node, err error) (Result, error) {

@@ -59,6 +59,11 @@ func (a *applier) saveErasure(e *logpb.Erasure) error {
 		}
 		a.batch.RemoveErasure(oldest.Name)
 	}
+	if !found {
+		if err := a.rememberErasedKeys(e); err != nil {
+			return err
+		}
+	}
 	e = proto.CloneOf(e)
 	e.Change = a.batch.System().Commands
 	a.batch.PutErasure(e)

@@ -205,6 +205,7 @@ func goldenLogs() map[string][]*logpb.Command {
 			deleteTenant(goldenTenant, 4), ofTenant(goldenTenant, deleteSession("s1"))),
 		"append_audit":      with(raise(2), signed("key-1", createNodes(aPrompt("p3", "s1"))), appendAudit(1, "admin", "admin", "refusal"), anErasure("a", 0)),
 		"set_read_auditing": with(raise(2), setReadAuditing(true)),
+		"write_records":     with(raise(2), goldenRecords()),
 		"set_hold":          with(setHold("s1", "case 12"), setHold("s1", "")),
 		"remove_plugin":     with(setPlugin(module), setPlugin(aPlugin("a")), removePlugin("a", 5)),
 	}
@@ -297,4 +298,31 @@ func importedEdges() []*pb.Edge {
 		{Id: "f1", FromNodeId: "i1", ToNodeId: uuidOf("s2"), Type: pb.EdgeType_EDGE_TYPE_BELONGS_TO, CreatedAt: graph.Timestamp(epoch - 6)},
 		{Id: "f2", FromNodeId: "i2", ToNodeId: "i1", Type: pb.EdgeType_EDGE_TYPE_RESPONDS_TO, Properties: map[string]string{"model": "x"}},
 	}
+}
+
+// goldenRecords has every kind of planned write, in a session of its own.
+func goldenRecords() *logpb.Command {
+	id, key := uuidOf("s3"), []byte("0123456789abcdef")
+	member := func(n *pb.Node, r *pb.Recording) *pb.Node {
+		n.SessionId, n.Recording = id, r
+		return n
+	}
+	create := func(n *pb.Node) *logpb.RecordWrite {
+		return &logpb.RecordWrite{Operation: &logpb.RecordWrite_Create{Create: n}}
+	}
+	session := create(member(&pb.Node{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id}}}, &pb.Recording{SessionKeys: [][]byte{key}}))
+	second := create(member(aPrompt("q2", "s3"), &pb.Recording{Attachments: []*pb.Attachment{{Field: "parts", ChunkIds: []string{"k1"}}}}))
+	session.SubjectDigests, second.Follows = []byte{1}, "q1"
+	w := &logpb.WriteRecords{Keys: []*logpb.KeyCondition{{Key: key}}, ResultId: "u1", Writes: []*logpb.RecordWrite{
+		session, create(member(aPrompt("q1", "s3"), nil)),
+		create(member(&pb.Node{Id: "k1", Type: pb.NodeType_NODE_TYPE_CHUNK}, &pb.Recording{Text: "{}"})), second,
+		create(member(&pb.Node{Id: "n1", Type: pb.NodeType_NODE_TYPE_CONTEXT_ENTRY}, &pb.Recording{Entry: &pb.ContextEntry{Digest: key, NodeId: "q1", Role: "user"}})),
+		create(member(aResponse("u1", "q1"), &pb.Recording{Inferred: true})), create(member(aTool("v1", "u1"), nil)),
+		{Operation: &logpb.RecordWrite_Replace{Replace: member(aResponse("u1", "q1"), &pb.Recording{
+			Call: &pb.ModelCall{CallId: "c", Context: []*pb.ContextRun{{LastEntryId: "n1", Count: 1}}},
+		})}},
+		{Operation: &logpb.RecordWrite_Link{Link: &pb.Edge{FromNodeId: "q1", ToNodeId: "m1", Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES}}},
+		{Operation: &logpb.RecordWrite_Delete{Delete: "q2"}},
+	}}
+	return command(func(c *logpb.Command) { c.Operation = &logpb.Command_WriteRecords{WriteRecords: w} })
 }

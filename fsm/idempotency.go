@@ -207,9 +207,9 @@ func sinceDeleted(resource, id string) error {
 // one makes replicas of different releases diverge. Such a change needs a new feature level.
 func (a *applier) saveIdempotencyRecord(c *logpb.Command, r Result) {
 	var refusal *graph.Error
-	stale := errors.As(r.Err, &refusal) && refusal.Reason == graph.ReasonTemplateStale
+	stale := errors.As(r.Err, &refusal) && (refusal.Reason == graph.ReasonTemplateStale || refusal.Reason == graph.ReasonPlanStale)
 	if len(c.RequestId) == 0 || stale {
-		return // the proposer renders the template again and retries under the same id
+		return // the proposer renders or plans again, and retries under the same id
 	}
 	if a.skipsIdempotencyRecord(c, refusal) {
 		return

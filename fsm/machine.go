@@ -38,6 +38,8 @@ type Result struct {
 	Imported graph.Imported
 	// Replayed marks a duplicate of a command that was applied earlier. The result comes from its idempotency record.
 	Replayed bool
+	// Instant is the commit timestamp of a WriteRecords command that was not replayed.
+	Instant int64
 }
 
 // Machine is the replicated state machine: it applies the log to a store and gives readers access to it. Apply, Install
@@ -126,7 +128,7 @@ func (a *applier) applyEntry(e LogEntry) []Result {
 // replacesNodes reports whether a command can invalidate a node that an earlier command of the same entry returned.
 func replacesNodes(c *logpb.Command) bool {
 	switch c.Operation.(type) {
-	case *logpb.Command_UpdateNode, *logpb.Command_DeleteNode, *logpb.Command_DeleteSession:
+	case *logpb.Command_UpdateNode, *logpb.Command_DeleteNode, *logpb.Command_DeleteSession, *logpb.Command_WriteRecords:
 		return true
 	default:
 		return false
@@ -144,6 +146,9 @@ func backdateResults(results []Result, commands []*logpb.Command, revision graph
 				n.Revision--
 			}
 			changed[n.Id] = changed[n.Id] || !results[i].Replayed
+		}
+		for _, w := range commands[i].GetWriteRecords().GetWrites() {
+			changed[w.GetReplace().GetId()] = true
 		}
 		for _, n := range commands[i].GetImport().GetNodes() { // an import returns no nodes
 			changed[n.Id] = true

@@ -113,7 +113,11 @@ func appendNode(b []byte, n *pb.Node) []byte {
 	}
 	b = appendNumber(b, 101, n.GetRevision())
 	b = appendText(b, 102, n.GetSessionId())
-	return appendText(b, 103, n.GetWrittenBy())
+	b = appendText(b, 103, n.GetWrittenBy())
+	if r := n.GetRecording(); r != nil {
+		b = nested(b, 110, r, appendRecording)
+	}
+	return b
 }
 
 func appendPrompt(b []byte, p *pb.PromptNode) []byte {
@@ -158,7 +162,10 @@ func appendUsage(b []byte, n protowire.Number, u *pb.TokenUsage) []byte {
 	return nested(b, n, u, func(b []byte, u *pb.TokenUsage) []byte {
 		b = appendNumber(b, 1, u.PromptTokens)
 		b = appendNumber(b, 2, u.CompletionTokens)
-		return appendNumber(b, 3, u.TotalTokens)
+		b = appendNumber(b, 3, u.TotalTokens)
+		b = appendNumber(b, 100, u.CachedTokens)
+		b = appendNumber(b, 101, u.CacheCreationTokens)
+		return appendNumber(b, 102, u.ReasoningTokens)
 	})
 }
 
@@ -303,3 +310,6 @@ func appendImportRequest(b []byte, r *pb.ImportRequest) []byte {
 	b = appendText(b, 3, r.GetResumeToken())
 	return appendBool(b, 4, r.GetWithoutPlugins())
 }
+
+// appendRecording uses reflection: most of its many fields are absent.
+func appendRecording(b []byte, r *pb.Recording) []byte { return appendMessage(b, r.ProtoReflect()) }

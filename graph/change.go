@@ -147,6 +147,9 @@ func (c *Change) emitEdge(t pb.EventType, rec EdgeRecord, e *pb.Edge, sessionID 
 }
 
 func (c *Change) emitNode(t pb.EventType, rec NodeRecord, n *pb.Node) uint32 {
+	if Hidden(n.Type) {
+		return Untold
+	}
 	e := &logpb.StoredEvent{Type: t, NodeId: n.Id, NodeType: n.Type, SessionId: n.SessionId}
 	if t == pb.EventType_EVENT_TYPE_NODE_CREATED {
 		e.Detail = eventDetail(n)

@@ -15,12 +15,15 @@ import (
 type checker struct {
 	path string
 	err  error
+	// recorded allows a response without a prompt; longTexts lifts the content limit.
+	recorded, longTexts bool
 }
 
 // CheckNode checks a node that a caller wants to make, and fills in what it left to defaults. path is where the node
 // stands in the request (`node`, `nodes[3]`). Ids that are left empty stay empty.
 func CheckNode(path string, n *pb.Node) error {
 	c := &checker{path: path}
+	dropRecording(n)
 	c.identity(n)
 	c.data(n)
 	return c.err
@@ -29,6 +32,7 @@ func CheckNode(path string, n *pb.Node) error {
 // CheckUpdate checks a node that is to replace another: as CheckNode, but parent references may be left out.
 func CheckUpdate(path string, n *pb.Node) error {
 	c := &checker{path: path}
+	dropRecording(n)
 	c.identity(n)
 	if n.GetId() == "" {
 		c.fail("id", "is required")
@@ -37,6 +41,13 @@ func CheckUpdate(path string, n *pb.Node) error {
 	c.data(n)
 	restore()
 	return c.err
+}
+
+// dropRecording clears the field that only the server and an import may set.
+func dropRecording(n *pb.Node) {
+	if n != nil {
+		n.Recording = nil
+	}
 }
 
 // placeholder stands for a parent reference that an update leaves unchanged, while the rest is checked.
@@ -94,7 +105,7 @@ func (c *checker) under(field string, check func()) {
 
 // identity settles the node's type and its one id, which may stand outside, inside, or in both places.
 func (c *checker) identity(n *pb.Node) {
-	if n == nil || n.GetNodeData() == nil {
+	if n == nil || n.GetNodeData() == nil && (!Hidden(n.Type) || n.Recording == nil) {
 		c.fail("node_data", "is required")
 		return
 	}
@@ -147,6 +158,10 @@ func dataType(n *pb.Node) (pb.NodeType, *string) {
 	case *pb.Node_Session:
 		if d.Session != nil {
 			return pb.NodeType_NODE_TYPE_SESSION, &d.Session.Id
+		}
+	case nil:
+		if Hidden(n.GetType()) && n.Recording != nil {
+			return n.Type, &n.Id
 		}
 	}
 	return pb.NodeType_NODE_TYPE_UNSPECIFIED, nil
@@ -209,7 +224,7 @@ func (c *checker) text(field, s string, required bool) {
 	if required && s == "" {
 		c.fail(field, "is required")
 	}
-	if len(s) > MaxContentBytes {
+	if len(s) > MaxContentBytes && !c.longTexts {
 		c.fail(field, "is %d bytes, at most %d", len(s), MaxContentBytes)
 	}
 }
@@ -312,7 +327,9 @@ func (c *checker) model(model *string) {
 }
 
 func (c *checker) response(r *pb.ResponseNode) {
-	c.id("prompt_id", r.PromptId)
+	if r.PromptId != "" || !c.recorded {
+		c.id("prompt_id", r.PromptId)
+	}
 	c.text("content", r.Content, false)
 	c.time(checkTime(c.at("timestamp"), r.Timestamp))
 	c.usage(r.TokenUsage)
@@ -342,6 +359,9 @@ func (c *checker) usage(u *pb.TokenUsage) {
 		c.notNegative("prompt_tokens", u.PromptTokens)
 		c.notNegative("completion_tokens", u.CompletionTokens)
 		c.notNegative("total_tokens", u.TotalTokens)
+		c.notNegative("cached_tokens", u.CachedTokens)
+		c.notNegative("cache_creation_tokens", u.CacheCreationTokens)
+		c.notNegative("reasoning_tokens", u.ReasoningTokens)
 		if c.err == nil && u.TotalTokens == 0 {
 			if u.PromptTokens > math.MaxInt64-u.CompletionTokens {
 				c.fail("total_tokens", "the sum of prompt_tokens and completion_tokens exceeds int64")

@@ -70,6 +70,11 @@ func CheckImport(path string, n *pb.Node) error {
 	c.name("session.written_by", n.GetSession().GetWrittenBy(), false)
 	if n.SessionId != "" {
 		c.sessionID("session_id", &n.SessionId)
+	} else if Hidden(n.Type) {
+		c.fail("session_id", "is required")
+	}
+	if c.recorded = n.Recording != nil; c.recorded {
+		c.under("recording", func() { c.recording(n) })
 	}
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Session:

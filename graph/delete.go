@@ -32,6 +32,9 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 	if n.Type == session {
 		return invalid("node_id", "%s is a session: use DeleteSession", id)
 	}
+	if n.Type == contextEntry || n.Type == chunk {
+		return invalid("node_id", "%s is %v, which is deleted with its owner", id, n.Type)
+	}
 	if err := c.checkNoHold(rec.Session); err != nil {
 		return err
 	}
@@ -105,6 +108,13 @@ func (c *Change) below(rec NodeRecord, n *pb.Node) ([]NodeRecord, error) {
 // removeOrTombstone removes a node when its rows fit into what this command may still touch, else leaves them to sweeps. Edges
 // that another deletion has hidden go with it: no edge outlives its ends.
 func (c *Change) removeOrTombstone(rec NodeRecord, left *int) error {
+	n, err := rec.Node()
+	if err == nil {
+		err = c.removeChunks(rec.Session, n.Recording, nil)
+	}
+	if err != nil {
+		return err
+	}
 	all, most := c.Tx.Unhidden(), max(*left-rowsPerNode, 0)/rowsPerEdge
 	if rec.Session == 0 { // an edge goes with either end
 		if err := c.freeEdges(all, rec.Position, most); err != nil {

@@ -132,7 +132,7 @@ func (c *Change) importSession(n *pb.Node) error {
 		state.Updated = nanos(s.CreatedAt)
 	}
 	s.UpdatedAt, s.IsActive, s.WrittenBy = nil, false, n.WrittenBy
-	state.Position = c.putSession(s).Position
+	state.Position = c.putSession(s, n.Recording).Position
 	c.Tx.PutSession(state)
 	return nil
 }

@@ -6,6 +6,8 @@ import "time"
 const (
 	MaxRequestBytes       = 4 << 20
 	MaxReplyBytes         = 4 << 20
+	MaxCallBytes          = 32 << 20 // a request of RecordCall
+	MaxContextBytes       = 64 << 20 // a reply of GetContext
 	MaxContentBytes       = 1_000_000
 	MaxIDBytes            = 128
 	MaxNameBytes          = 256

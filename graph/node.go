@@ -216,6 +216,9 @@ func (c *Change) UpdateNode(n *pb.Node, expected *uint64) (*pb.Node, error) {
 		return nil, err
 	}
 	n.WrittenBy = c.Credential
+	if err := c.keepRecording(rec.Session, old, n); err != nil {
+		return nil, err
+	}
 	c.emitNode(pb.EventType_EVENT_TYPE_NODE_UPDATED, rec, n)
 	c.Tx.ReplaceNode(rec, c.Revision, n)
 	if err := c.syncAutoEdge(rec, n); err != nil {

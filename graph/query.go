@@ -306,6 +306,9 @@ func (q *Query) matches(v View, rows NodeReader, w Walk, expired func() bool) it
 	return func(yield func(Match, error) bool) {
 		passed := 0
 		for e, err := range v.Walk(w) {
+			if err == nil && w.Type == 0 && Hidden(e.Type) {
+				continue
+			}
 			m := Match{Entry: e, view: v, rows: rows}
 			passed++
 			switch {
@@ -348,7 +351,11 @@ func (q *Query) count(v View, expired func() bool) (n int64, lowerBound bool, er
 		return 0, false, err
 	}
 	if len(q.filters) == 0 && q.after == nil && q.before == nil {
-		n, err = v.CountNodes(w.Session, q.nodeType)
+		if q.nodeType == 0 {
+			n, err = CountListed(v, w.Session)
+		} else {
+			n, err = v.CountNodes(w.Session, q.nodeType)
+		}
 		return n, false, err
 	}
 	rows := v.NodeReader()

@@ -24,15 +24,15 @@ func (c *Change) CreateSession(s *pb.Session) (*pb.Session, error) {
 		return nil, exists("session", s.Id)
 	}
 	s.CreatedAt, s.UpdatedAt, s.IsActive, s.WrittenBy = Timestamp(c.Instant), nil, false, c.Credential
-	rec := c.putSession(s)
+	rec := c.putSession(s, nil)
 	state := SessionRecord{Position: rec.Position, State: SessionActive, Updated: c.Instant, SubjectDigests: string(c.SubjectDigests[s.Id])}
 	c.Tx.PutSession(state)
 	return fill(s, state), nil
 }
 
 // putSession stores the node of a session, of which only id, created_at and metadata never change.
-func (c *Change) putSession(s *pb.Session) NodeRecord {
-	n := &pb.Node{Id: s.Id, Type: session, CreatedAt: s.CreatedAt, SessionId: s.Id, WrittenBy: s.WrittenBy}
+func (c *Change) putSession(s *pb.Session, recording *pb.Recording) NodeRecord {
+	n := &pb.Node{Id: s.Id, Type: session, CreatedAt: s.CreatedAt, SessionId: s.Id, WrittenBy: s.WrittenBy, Recording: recording}
 	n.NodeData = &pb.Node_Session{Session: s}
 	rec := NodeRecord{Created: c.Revision, Modified: c.Revision, Position: c.Tx.NextPosition()}
 	rec.Session = rec.Position

@@ -37,13 +37,23 @@ type sweep struct {
 }
 
 // sessionPhases is the order in which the members of a session go; the session itself is last.
-var sessionPhases = [...]pb.NodeType{tool, response, prompt}
+var sessionPhases = [...]pb.NodeType{tool, response, prompt, storedMessage, contextEntry, chunk}
 
 func (s *sweep) session() (done bool, err error) {
 	if s.at.Archived {
 		s.c.Emit = emitNothing
 	}
 	for int(s.at.Phase) < len(sessionPhases) {
+		// The phase is stored. Without hidden members it must end where it does in a release that has none.
+		if sessionPhases[s.at.Phase] == storedMessage {
+			nodes, err := s.view.CountNodes(s.at.Position, 0)
+			if err != nil {
+				return false, err
+			}
+			if nodes == 1 {
+				break
+			}
+		}
 		left, err := s.members(sessionPhases[s.at.Phase])
 		if err != nil || left {
 			return false, err

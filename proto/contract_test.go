@@ -30,6 +30,11 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".RefusedMessage":                  "a message of a call that a plugin refused",
 	apiPackage + ".GetContextRequest":               "request of CallService.GetContext",
 	apiPackage + ".GetContextResponse":              "reply of CallService.GetContext",
+	apiPackage + ".Recording":                       "what is known of a node from a recorded call",
+	apiPackage + ".Attachment":                      "text of a node that is stored in chunks",
+	apiPackage + ".ModelCall":                       "the call behind a response",
+	apiPackage + ".ContextRun":                      "a part of a call's context",
+	apiPackage + ".ContextEntry":                    "the place of a message in a conversation",
 	apiPackage + ".ImportRequest":                   "request of GraphTransferService.Import",
 	apiPackage + ".ImportResponse":                  "reply of GraphTransferService.Import",
 	apiPackage + ".ExportRequest":                   "request of GraphTransferService.Export",
@@ -221,7 +226,7 @@ func TestComparisonAcceptsAdditions(t *testing.T) {
 	session := message(file, "Session")
 	session.Field = append(session.Field, newField("colour", 117, descriptorpb.FieldDescriptorProto_TYPE_STRING))
 	kinds := enum(file, "NodeType")
-	kinds.Value = append(kinds.Value, &descriptorpb.EnumValueDescriptorProto{Name: proto.String("NODE_TYPE_NOTE"), Number: proto.Int32(100)})
+	kinds.Value = append(kinds.Value, &descriptorpb.EnumValueDescriptorProto{Name: proto.String("NODE_TYPE_NOTE"), Number: proto.Int32(117)})
 	if got := compareContracts(publishedContract(t), index(build(t, file)), additions); len(got) != 0 {
 		t.Errorf("additions numbered from 100 are reported: %q", got)
 	}

@@ -104,7 +104,7 @@ const clusterCalls = ownServices + "ClusterService/"
 func shortName(fullMethod string) string {
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
-	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" {
+	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" {
 		return fullMethod[last:]
 	}
 	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]

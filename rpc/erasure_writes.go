@@ -36,6 +36,12 @@ func references(c *logpb.Command) iter.Seq[reference] {
 			if op.UpdateNode.Node.GetSession() == nil { // apply refuses that as invalid
 				yield(reference{"node", "Node", op.UpdateNode.Node.GetId()})
 			}
+		case *logpb.Command_WriteRecords:
+			for _, s := range op.WriteRecords.Sessions {
+				if !yield(reference{"session", "Session", s.Id}) {
+					return
+				}
+			}
 		case *logpb.Command_Import:
 			if id := op.Import.RestoredSession; id != "" {
 				yield(reference{"session", "Session", id})
@@ -69,6 +75,8 @@ func parentOf(n *pb.Node, imported bool) reference {
 	switch {
 	case n.GetPrompt() != nil:
 		return reference{"session", "Session", n.GetPrompt().SessionId}
+	case graph.Hidden(n.GetType()):
+		return reference{"session", "Session", n.SessionId}
 	case n.GetResponse() == nil && n.GetToolInvocation() == nil:
 		return reference{}
 	case imported && n.SessionId != "":

@@ -5,12 +5,16 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/reflection"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
 )
@@ -37,6 +41,15 @@ func (c Config) validateHTTP() error {
 	return errors.Join(c.guard().Validate(), gateway.CheckRedocURL(c.HTTP.RedocURL))
 }
 
+// messageLimit returns the size limit of a method's requests, which is the same as over gRPC.
+func messageLimit(fullMethod string) int {
+	d, _ := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(strings.TrimPrefix(fullMethod, "/"), "/", ".")))
+	if method, ok := d.(protoreflect.MethodDescriptor); ok {
+		return admission.MaxRequestBytes(method.Input())
+	}
+	return graph.MaxRequestBytes
+}
+
 // newGateway returns the HTTP transport, without services.
 func (s *Server) newGateway() (*gateway.Gateway, error) {
 	cfg := gateway.Config{
@@ -44,7 +57,7 @@ func (s *Server) newGateway() (*gateway.Gateway, error) {
 			Unary: s.serveUnary, Stream: s.serveStream, Refuse: s.refuseGRPC,
 			Status: func(err error) error { st, _ := toStatus(err); return st },
 		},
-		Admission: s.admission, MessageLimit: func(string) int { return graph.MaxRequestBytes },
+		Admission: s.admission, MessageLimit: messageLimit,
 		StallTimeout: s.cfg.StallTimeout, Guard: s.cfg.guard(), RedocURL: s.cfg.HTTP.RedocURL,
 	}
 	if s.cfg.Tracing != nil {

@@ -5,8 +5,10 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -29,6 +31,25 @@ func importHookRecords(op *logpb.Import) []hookRecord {
 		all = append(all, hookRecord{before: sdk.BeforeCreateEdge, record: plugin.Record{Message: e, Imported: true}, path: at("edges", i) + "."})
 	}
 	return all
+}
+
+// runBeforeHooksOnHidden passes an imported hidden node to the plugins. They see the text of a message as a prompt. A
+// chunk is refused, because they must see a text whole.
+func (s *Server) runBeforeHooksOnHidden(ctx context.Context, caller *plugin.Caller, n *pb.Node, one *hookRecord) error {
+	r := n.GetRecording()
+	switch {
+	case n.Type == pb.NodeType_NODE_TYPE_CHUNK:
+		one.refusal = graph.Invalidf(one.path+"text", "is a chunk, which plugins cannot check; import an export with without_plugins (--without-plugins)")
+	case r.GetText() != "":
+		shown := record.AsPrompt(n, r.Text, "role", r.Role)
+		one.record.Message = shown
+		err := s.cfg.Plugins.Before(ctx, one.before, caller, &one.record)
+		if text := shown.GetPrompt().GetContent(); text != r.Text {
+			r.Text, r.Changed = text, []string{"content"}
+		}
+		return withFieldPath(err, one.path)
+	}
+	return nil
 }
 
 // skipStored removes from an import the records that a plugin modified or refused and that are stored already. Nothing
@@ -113,8 +134,8 @@ func restoreIndex[R comparable](err error, field string, all, left []R) error {
 	if err == nil || len(all) == len(left) {
 		return err
 	}
-	for i, record := range slices.Backward(left) {
-		err = renameField(err, at(field, i), at(field, slices.Index(all, record)))
+	for i, one := range slices.Backward(left) {
+		err = renameField(err, at(field, i), at(field, slices.Index(all, one)))
 	}
 	return err
 }

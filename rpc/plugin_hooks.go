@@ -73,6 +73,8 @@ func hookRecords(c *logpb.Command) ([]hookRecord, error) {
 		return nil, nil
 	case *logpb.Command_Import:
 		return importHookRecords(op.Import), nil
+	case *logpb.Command_WriteRecords: // its records passed the plugins while they were planned
+		return nil, nil
 	case *logpb.Command_Bootstrap, *logpb.Command_Sweep, *logpb.Command_TrimEvents, *logpb.Command_RaiseFeatureLevel,
 		*logpb.Command_SetPlugin, *logpb.Command_RemovePlugin, *logpb.Command_SetJob, *logpb.Command_SetArchive, *logpb.Command_SetPolicy, *logpb.Command_RemovePolicy,
 		*logpb.Command_SetHold, *logpb.Command_SetErasure, *logpb.Command_EraseTraces, *logpb.Command_AnnotateSession:
@@ -90,6 +92,9 @@ func singleRecord(before, after sdk.Hook, r plugin.Record, path string) []hookRe
 
 // dataField returns the field path from a node to its data.
 func dataField(n *pb.Node) string {
+	if n.NodeData == nil {
+		return "recording."
+	}
 	m := n.ProtoReflect()
 	return string(m.WhichOneof(m.Descriptor().Oneofs().ByName("node_data")).Name()) + "."
 }
@@ -109,7 +114,12 @@ func (s *Server) runBeforeHooks(ctx context.Context, c *logpb.Command) ([]hookRe
 	}
 	caller := callerOf(ctx)
 	for i := range all {
-		err := withFieldPath(s.cfg.Plugins.Before(ctx, all[i].before, caller, &all[i].record), all[i].path)
+		var err error
+		if n, _ := all[i].record.Message.(*pb.Node); graph.Hidden(n.GetType()) {
+			err = s.runBeforeHooksOnHidden(ctx, caller, n, &all[i])
+		} else {
+			err = withFieldPath(s.cfg.Plugins.Before(ctx, all[i].before, caller, &all[i].record), all[i].path)
+		}
 		var refusal *sdk.Refusal
 		if all[i].record.Imported && errors.As(err, &refusal) {
 			all[i].refusal = err

@@ -89,10 +89,10 @@ func with(host *plugin.Host) func(*Config) { return func(c *Config) { c.Plugins 
 // unseen lists the calls that run no hooks, with the reason.
 var unseen = map[string]string{
 	"they manage tenants, not records":      "TenantCreate TenantList TenantUpdate TenantDelete TenantUsage",
-	"reads, and nothing that a query finds": "GetSession ListSessions GetNode BatchGetNodes GetEdges StreamEvents SubscribeToSession Health GetMetrics Check List Watch ServerReflectionInfo",
+	"reads, and nothing that a query finds": "GetContext GetSession ListSessions GetNode BatchGetNodes GetEdges StreamEvents SubscribeToSession Health GetMetrics Check List Watch ServerReflectionInfo",
 	"takes or brings a copy as it is":       "Export SessionRead BackupCreate BackupFollow",
 	"is about members and their jobs": "ClusterStatus ClusterMembers ClusterHealth ClusterRemove ClusterPromote ClusterDemote ClusterTransferLeader ClusterSnapshot ClusterDigest " +
-		"ClusterFinalize ClusterJobs ClusterSetJob EncryptionStatus",
+		"ClusterCompact ClusterFinalize ClusterJobs ClusterSetJob EncryptionStatus",
 	"manages credentials":    "KeyCreate KeyList KeyRevoke KeyWhoAmI",
 	"is about the audit log": "AuditList AuditVerify AuditSetReadAuditing",
 	"is about plugins":       "PluginList PluginShow PluginEnable PluginDisable PluginConfigure PluginReload PluginInstall PluginRemove",
@@ -124,6 +124,7 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 		hook sdk.Hook
 	}{
 		"CreateSession":       {&pb.CreateSessionRequest{}, sdk.BeforeCreateSession},
+		"RecordCall":          {&pb.RecordCallRequest{CallId: "c"}, sdk.BeforeCreateSession},
 		"CloseSession":        {&pb.CloseSessionRequest{SessionId: s.Id}, sdk.BeforeCloseSession},
 		"DeleteSession":       {&pb.DeleteSessionRequest{SessionId: s.Id}, sdk.BeforeDeleteSession},
 		"CreateNode":          {&pb.CreateNodeRequest{Node: agent()}, sdk.BeforeCreateNode},

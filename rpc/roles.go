@@ -50,6 +50,9 @@ var methodRoles = map[string]auth.Role{
 
 	graphgrpc.SessionService_Read_FullMethodName: auth.Reader,
 
+	graphgrpc.CallService_RecordCall_FullMethodName: auth.Writer,
+	graphgrpc.CallService_GetContext_FullMethodName: auth.Reader,
+
 	graphgrpc.GraphTransferService_Import_FullMethodName: auth.Admin,
 	graphgrpc.GraphTransferService_Export_FullMethodName: auth.Admin,
 

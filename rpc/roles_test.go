@@ -83,8 +83,8 @@ func specifiedRole(method string) auth.Role {
 		pattern string
 	}{
 		{auth.None, `grpc\.health\.v1\.Health/.*|MemoryGraphService/Health`},
-		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|SessionService/Read|KeyService/WhoAmI`},
-		{auth.Writer, `MemoryGraphService/.*`},
+		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|SessionService/Read|KeyService/WhoAmI|CallService/GetContext`},
+		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCall`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key)Service/.*|TenantService/Usage|AuditService/List`},
 	} {
 		if regexp.MustCompile(`(` + rule.pattern + `)$`).MatchString(method) {

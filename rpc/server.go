@@ -65,6 +65,8 @@ type Server struct {
 	admission *admission.Controller
 	// scanning is a semaphore for the queries that scan records one by one.
 	scanning chan struct{}
+	// conversations orders the recorded calls of one session.
+	conversations conversationLocks
 	// eventStreams counts the open event streams.
 	eventStreams atomic.Int64
 	grpc         *admission.GRPCServer
@@ -143,6 +145,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 func (s *Server) registerServices() {
 	services, cfg := transports{s.grpc, s.gateway}, s.cfg
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
+	graphgrpc.RegisterCallServiceServer(services, &callService{Server: s})
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
 	graphgrpc.RegisterSessionServiceServer(services, &sessionService{transfer: &transferService{Server: s}})
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
@@ -287,7 +290,7 @@ func countsOf(v graph.View) (c telemetry.Counts, err error) {
 		into *int64
 		read func() (int64, error)
 	}{
-		{&c.Nodes, func() (int64, error) { return v.CountNodes(0, 0) }},
+		{&c.Nodes, func() (int64, error) { return graph.CountListed(v, 0) }},
 		{&c.Sessions, func() (int64, error) { return v.CountNodes(0, sessionType) }},
 		{&c.Edges, v.CountEdges},
 		{&c.ActiveSessions, v.CountActiveSessions},

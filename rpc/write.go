@@ -55,6 +55,11 @@ func (s *Server) newEncodedWrite(ctx context.Context, req []byte, part uint64) *
 	return w
 }
 
+// newUnkeyedWrite starts a write that ignores the caller's idempotency key.
+func (s *Server) newUnkeyedWrite(ctx context.Context) *write {
+	return &write{server: s, tenant: tenantOf(ctx), credential: credentialID(callOf(ctx)), id: fsm.MintRequestID(time.Now(), rand.Reader)}
+}
+
 // computeFingerprint sets the fingerprint. The HMAC key is in the log, so a node that has just started first waits
 // until it has replayed that entry.
 func (w *write) computeFingerprint(ctx context.Context) error {
@@ -177,6 +182,9 @@ func (w *write) proposeEncoded(ctx context.Context, c *logpb.Command, encoded []
 func (w *write) encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
 	c.CredentialId = w.credential
 	if err := checkReplySize(c); err != nil {
+		return nil, err
+	}
+	if err := w.server.checkNodeFields(ctx, c); err != nil {
 		return nil, err
 	}
 	if err := w.computeFingerprint(ctx); err != nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
@@ -26,6 +27,21 @@ func (s *Server) recordCommit(c *logpb.Command, r fsm.Result, took time.Duration
 	case *logpb.Command_CreateNodes:
 		for _, n := range r.Nodes {
 			recordCreatedNode(&m, n)
+		}
+	case *logpb.Command_WriteRecords:
+		created, replaced := record.Changed(op.WriteRecords)
+		for _, n := range created {
+			recordCreatedNode(&m, n)
+		}
+		for _, n := range replaced {
+			if n.GetRecording().GetResultDigest() == nil { // a result only repeats the duration of an earlier execution
+				recordToolDuration(&m, n)
+			}
+		}
+		for _, w := range op.WriteRecords.Writes {
+			if w.GetLink().GetType() == pb.EdgeType_EDGE_TYPE_TRANSFERS_TO {
+				m.Handoffs++
+			}
 		}
 	case *logpb.Command_UpdateNode:
 		recordToolDuration(&m, firstNode(r))
@@ -52,6 +68,9 @@ func recordCreatedNode(m *telemetry.Change, n *pb.Node) {
 
 // recordToolDuration records the duration of a tool invocation that has finished.
 func recordToolDuration(m *telemetry.Change, n *pb.Node) {
+	if n.GetRecording() != nil && n.Recording.ExecutionDigest == nil {
+		return // only its result was reported
+	}
 	if t := n.GetToolInvocation(); t.GetStatus() == "success" || t.GetStatus() == "failed" {
 		m.ToolDurations = append(m.ToolDurations, time.Duration(t.GetDurationMs())*time.Millisecond)
 	}

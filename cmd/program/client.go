@@ -97,6 +97,7 @@ type call struct {
 	archives   graphgrpc.ArchiveServiceClient
 	erasures   graphgrpc.ErasureServiceClient
 	audit      graphgrpc.AuditServiceClient
+	calls      graphgrpc.CallServiceClient
 	tenants    graphgrpc.TenantServiceClient
 	keys       graphgrpc.KeyServiceClient
 	encryption graphgrpc.EncryptionServiceClient
@@ -148,7 +149,7 @@ func (p *program) client(v verb) *cobra.Command {
 			plugins: graphgrpc.NewPluginServiceClient(conn), registry: graphgrpc.NewRegistryServiceClient(conn),
 			audit:    graphgrpc.NewAuditServiceClient(conn),
 			archives: graphgrpc.NewArchiveServiceClient(conn), erasures: graphgrpc.NewErasureServiceClient(conn),
-			tenants: graphgrpc.NewTenantServiceClient(conn), keys: graphgrpc.NewKeyServiceClient(conn),
+			calls: graphgrpc.NewCallServiceClient(conn), tenants: graphgrpc.NewTenantServiceClient(conn), keys: graphgrpc.NewKeyServiceClient(conn),
 			encryption: graphgrpc.NewEncryptionServiceClient(conn),
 		}, args)
 	}

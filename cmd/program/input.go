@@ -23,7 +23,9 @@ const maxInputBytes = 8 << 20
 const standardInput = "-"
 
 // readInput reads a file, or standard input.
-func (p *program) readInput(name string) (raw []byte, err error) {
+func (p *program) readInput(name string) ([]byte, error) { return p.readAtMost(name, maxInputBytes) }
+
+func (p *program) readAtMost(name string, most int) (raw []byte, err error) {
 	in := p.stdin
 	if name != standardInput {
 		f, err := os.Open(name)
@@ -33,12 +35,12 @@ func (p *program) readInput(name string) (raw []byte, err error) {
 		defer func() { err = errors.Join(err, f.Close()) }()
 		in = f
 	}
-	raw, err = io.ReadAll(io.LimitReader(in, maxInputBytes+1))
+	raw, err = io.ReadAll(io.LimitReader(in, int64(most)+1))
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
-	if len(raw) > maxInputBytes {
-		return nil, fmt.Errorf("read %s: more than %d bytes", name, maxInputBytes)
+	if len(raw) > most {
+		return nil, fmt.Errorf("read %s: more than %d bytes", name, most)
 	}
 	return raw, nil
 }

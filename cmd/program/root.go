@@ -51,6 +51,8 @@ func (p *program) commands() []*cobra.Command {
 		p.newClusterCommand(),
 		p.newCheckCommand(),
 		p.newEncryptionCommand(),
+		p.newRecordCommand(),
+		p.newContextCommand(),
 		p.newSessionCommand(),
 		p.newNodeCommand(),
 		p.newEdgeCommand(),

@@ -212,7 +212,7 @@ func (c *check) ofTenant(key, value []byte) {
 			session, typ, place := p.be64(), p.take(1), parsePlace(p.rest())
 			c.show(MemberRow{t, graph.Position(session), graph.Entry{Place: place, Type: pb.NodeType(typ[0])}})
 		}
-	case kindTime, kindAttribute:
+	case kindTime, kindAttribute, kindLookup:
 		c.index(key, value)
 	case kindCounter:
 		c.counter(key, value)

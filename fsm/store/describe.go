@@ -87,6 +87,8 @@ func (d *describer) row() string {
 		return fmt.Sprintf("index of session %d, ", d.be64()) + d.entry()
 	case kindAttribute:
 		return fmt.Sprintf("index of attribute %d %q, ", d.byte(), d.text()) + d.entry()
+	case kindLookup:
+		return fmt.Sprintf("lookup index of session %d, key %x, position %d", d.be64(), d.take(16), ^d.be64())
 	case kindState:
 		return fmt.Sprintf("state of session %d", d.be64())
 	case kindCounter:

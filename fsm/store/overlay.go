@@ -227,12 +227,15 @@ func (o *overlay) revert() {
 }
 
 // classes is how many classes of keys there are: the keyspaces, and the kinds of rows of tenants.
-const classes = spaceTenant + 16
+const classes = spaceTenant + tenantKinds
+
+// tenantKinds exceeds every kind of row of a tenant. Two kinds must not share a class.
+const tenantKinds = 0x40
 
 // class tells apart rows that lie in different parts of the store.
 func class(key []byte) int {
 	if key[0] == spaceTenant {
-		return spaceTenant + int(key[tenantPrefixBytes-1])%16
+		return spaceTenant + int(key[tenantPrefixBytes-1])%tenantKinds
 	}
 	return int(key[0]) % spaceTenant
 }

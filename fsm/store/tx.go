@@ -57,7 +57,7 @@ func indexKeys(t graph.Tenant, r graph.NodeRecord, n *pb.Node) [][]byte {
 	for _, a := range attributes {
 		out = append(out, appendPlace(append(attributePrefix(t, numberOf(a), a.Value), typ), place))
 	}
-	return out
+	return append(out, lookupRows(t, r, n)...)
 }
 
 func numberOf(a graph.Attribute) byte {
@@ -87,6 +87,9 @@ func (x *Tx) PutNode(rec graph.NodeRecord, node *pb.Node) {
 	}
 	for _, a := range graph.Attributes(node) {
 		rows.set(buf.attribute(t, numberOf(a), a.Value, byte(typ), place), nil)
+	}
+	for _, key := range lookupRows(t, rec, node) {
+		rows.set(key, nil)
 	}
 	x.countNode(rec, typ, 1)
 }

@@ -52,7 +52,7 @@ func spacePrefixes(t graph.Tenant) [][]byte {
 	for kind := byte(kindNode); kind <= kindInvocations; kind++ {
 		all = append(all, slices.Clip(tenantKey(t, kind, 0)))
 	}
-	return all
+	return append(all, slices.Clip(tenantKey(t, kindLookup, 0)))
 }
 
 // errNoDisk refuses what only a store on disk can do.

@@ -76,6 +76,9 @@ func (c *Client) Graph() graphgrpc.MemoryGraphServiceClient {
 	return graphgrpc.NewMemoryGraphServiceClient(c)
 }
 
+// Calls is the stub of CallService.
+func (c *Client) Calls() graphgrpc.CallServiceClient { return graphgrpc.NewCallServiceClient(c) }
+
 // Transfer is the stub of GraphTransferService.
 func (c *Client) Transfer() graphgrpc.GraphTransferServiceClient {
 	return graphgrpc.NewGraphTransferServiceClient(c)

@@ -50,6 +50,11 @@ func kindOf(fullMethod string) kind {
 		if method == "Export" {
 			return readStreams
 		}
+	case graphgrpc.CallService_ServiceDesc.ServiceName:
+		if method == "RecordCall" {
+			return writes
+		}
+		return reads
 	case clusterService:
 		if slices.Contains([]string{"Status", "Members", "Health", "Digest", "Jobs"}, method) {
 			return reads

@@ -33,6 +33,8 @@ type Record struct {
 	Returned int
 	// Imported: it keeps the times and counts that it came with, also when it is changed.
 	Imported bool
+	// Recorded: it is a node of a recorded call, whose texts may exceed the content limit.
+	Recorded bool
 	// Changed: a plugin has changed it.
 	Changed bool
 	// ID and Session are those of the record of a deletion; a message has its own.
@@ -141,7 +143,7 @@ func (s shapes) change(hook sdk.Hook, r *Record, form sdk.Form, changes []sdk.Ch
 			return &fieldError{c.Name, err}
 		}
 	}
-	if err := check(hook, next.Message, r.Imported); err != nil {
+	if err := check(hook, next.Message, r); err != nil {
 		kind, _ := r.data()
 		return graph.Moved(err, kind+".", "") // plugins know the fields of a node's data by their own names
 	}
@@ -176,7 +178,8 @@ func (s shapes) changeOne(r *Record, form sdk.Form, c sdk.Change) error {
 func (s shapes) of(m protoreflect.Message) shape { return s[m.Descriptor().FullName()] }
 
 // check looks at a changed record as at a new one.
-func check(hook sdk.Hook, m proto.Message, imported bool) error {
+func check(hook sdk.Hook, m proto.Message, r *Record) error {
+	imported := r.Imported
 	switch m := m.(type) {
 	case *pb.Session:
 		return graph.CheckMetadata("metadata", m.Metadata)
@@ -189,6 +192,9 @@ func check(hook sdk.Hook, m proto.Message, imported bool) error {
 		_, err := graph.NewQuery(m)
 		return err
 	case *pb.Node:
+		if r.Recorded {
+			return graph.CheckRecorded(m)
+		}
 		if imported {
 			return graph.CheckImport("", m)
 		}

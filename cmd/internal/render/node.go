@@ -73,8 +73,8 @@ func summary(n *pb.Node) string {
 		return d.Agent.GetName() + "  " + d.Agent.GetStatus()
 	case *pb.Node_Template:
 		return d.Template.GetName() + " " + d.Template.GetVersion() + "  " + d.Template.GetTemplateText()
-	default:
-		return ""
+	default: // a hidden node
+		return strings.TrimSpace(n.GetRecording().GetRole() + n.GetRecording().GetEntry().GetRole() + "  " + n.GetRecording().GetText())
 	}
 }
 

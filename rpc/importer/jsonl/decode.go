@@ -1,6 +1,8 @@
 package jsonl
 
 import (
+	"google.golang.org/protobuf/encoding/protojson"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -42,6 +44,13 @@ func (p *parser) node(n *pb.Node) error {
 			return p.text(&n.SessionId)
 		case "written_by":
 			return p.text(&n.WrittenBy)
+		case "recording":
+			text, err := p.value()
+			if err != nil || n.Recording != nil {
+				return errShape
+			}
+			n.Recording = &pb.Recording{}
+			return protojson.Unmarshal(text, n.Recording)
 		}
 		if n.NodeData != nil {
 			return errShape
@@ -163,6 +172,12 @@ func (p *parser) usage(u *pb.TokenUsage) error {
 			return p.whole(&u.CompletionTokens)
 		case "total_tokens":
 			return p.whole(&u.TotalTokens)
+		case "cached_tokens":
+			return p.whole(&u.CachedTokens)
+		case "cache_creation_tokens":
+			return p.whole(&u.CacheCreationTokens)
+		case "reasoning_tokens":
+			return p.whole(&u.ReasoningTokens)
 		}
 		return errShape
 	})

@@ -1,12 +1,15 @@
 package jsonl
 
 import (
+	"bytes"
+	"encoding/json"
 	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -141,6 +144,9 @@ func (e *encoder) node(n *pb.Node) {
 	e.text("id", n.Id)
 	e.time("created_at", n.CreatedAt)
 	e.text("written_by", n.WrittenBy)
+	if n.Recording != nil {
+		e.recording(n)
+	}
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Session:
 		e.open("session")
@@ -166,6 +172,22 @@ func (e *encoder) node(n *pb.Node) {
 		return // a node without data has nothing to say
 	}
 	e.close()
+}
+
+// recording appends the recording of a node and, since a hidden node has no data to imply them, its type and session.
+func (e *encoder) recording(n *pb.Node) {
+	if n.NodeData == nil {
+		e.text("type", n.Type.String())
+		e.text("session_id", n.SessionId)
+	}
+	// Marshal fails only on invalid UTF-8, which no stored record has. Its spacing varies on purpose, so it is compacted.
+	text, _ := protojson.MarshalOptions{UseProtoNames: true}.Marshal(n.Recording)
+	e.key("recording")
+	out := bytes.NewBuffer(e.b)
+	if json.Compact(out, text) != nil {
+		out.WriteString("{}")
+	}
+	e.b = out.Bytes()
 }
 
 func (e *encoder) session(s *pb.Session, n *pb.Node) {
@@ -212,6 +234,9 @@ func (e *encoder) response(r *pb.ResponseNode) {
 		e.whole("prompt_tokens", u.PromptTokens)
 		e.whole("completion_tokens", u.CompletionTokens)
 		e.whole("total_tokens", u.TotalTokens)
+		e.whole("cached_tokens", u.CachedTokens)
+		e.whole("cache_creation_tokens", u.CacheCreationTokens)
+		e.whole("reasoning_tokens", u.ReasoningTokens)
 		e.close()
 	}
 	if m := r.Metadata; m != nil {

@@ -48,12 +48,13 @@ func (b *budget) forceReserve(bytes int64) { b.reserved.Add(bytes) }
 func (b *budget) release(bytes int64) { b.reserved.Add(-bytes) }
 
 // The codec passes its result to the receiver of a message in one of these unknown fields: why decoding failed, that
-// the message was refused, or how many bytes are reserved for it. A caller cannot forge them, because the codec
+// the message was refused or is too large, or how many bytes are reserved for it. A caller cannot forge them, because the codec
 // discards unknown fields.
 const (
 	decodeErrorField protowire.Number = 1<<29 - 1
 	refusedField     protowire.Number = 1<<29 - 2
 	reservedField    protowire.Number = 1<<29 - 3
+	oversizedField   protowire.Number = 1<<29 - 4
 )
 
 // annotate sets one of the fields above to n and clears the others.

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -42,12 +43,26 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 }
 
+// MaxRequestBytes returns the size limit of a request message. Those that carry whole conversations have a higher one.
+func MaxRequestBytes(d protoreflect.MessageDescriptor) int {
+	if d.FullName() == "llm.memory.graph.v1.RecordCallRequest" {
+		return graph.MaxCallBytes
+	}
+	return graph.MaxRequestBytes
+}
+
 // Unmarshal never fails for a protobuf message. The receiver must take over the bytes reserved for the message
 // (takeReserved) and check decodeError.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	m, ok := v.(protobuf.Message)
 	if !ok {
 		return c.CodecV2.Unmarshal(data, v)
+	}
+	if data.Len() > graph.MaxRequestBytes && data.Len() > MaxRequestBytes(m.ProtoReflect().Descriptor()) {
+		c.budget.release(takeReserved(m))
+		protobuf.Reset(m)
+		annotate(m, oversizedField, int64(data.Len()))
+		return nil
 	}
 	reserved, ok := c.budget.reserveEncoded(m, data.Len())
 	if !ok {
@@ -57,7 +72,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	defer buf.Free()
 	size := data.Len()
 	if size > tinyRequestBytes {
-		size = decodedSize(buf.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
+		size = decodedSize(buf.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxSizeDepth)
 	}
 	if reserved, ok = c.budget.reserveDecoded(m, reserved, size); !ok {
 		return nil
@@ -84,6 +99,10 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 func decodeError(v any) error {
 	number, value := annotation(v)
 	switch number {
+	case oversizedField:
+		size, _ := protowire.ConsumeVarint(value)
+		return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+			"received message larger than max (%d vs. %d)", size, graph.MaxRequestBytes)} // as gRPC words it
 	case refusedField:
 		if size, _ := protowire.ConsumeVarint(value); size > maxDecodedBytes {
 			return errDecodedTooLarge
@@ -101,7 +120,7 @@ func decodeError(v any) error {
 	return graph.Invalidf(field, "%s", problem)
 }
 
-// maxDepth bounds the recursion into nested messages. No message of the API nests deeper.
+// maxDepth bounds the recursion into nested messages. Only JSON values nest deeper.
 const maxDepth = 16
 
 // findBadField returns the path of the first field that does not decode and what is wrong with it. Both are empty if it

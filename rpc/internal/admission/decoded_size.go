@@ -14,6 +14,10 @@ const (
 	listOverhead    = 48  // for each element: a list is copied as it grows
 	// maxDecodedBytes is far above any request that respects the limits on its lists and maps.
 	maxDecodedBytes = 64 << 20
+	// maxSizeDepth is how deep the estimate looks: a level of a JSON value takes three. Anything deeper is assumed to
+	// grow by worstExpansion, as a list of empty messages does.
+	maxSizeDepth   = 256
+	worstExpansion = 100
 	// Requests up to this size are not scanned. It covers a short prompt, and a hundredfold expansion of it is
 	// harmless.
 	tinyRequestBytes = 512
@@ -47,13 +51,15 @@ func decodedField(value []byte, f protoreflect.FieldDescriptor, wire protowire.T
 	}
 	body, _ := protowire.ConsumeBytes(value)
 	switch {
-	case f.IsMap():
+	case f.Message() != nil && depth == 0:
+		return fieldOverhead + worstExpansion*len(body)
+	case f.IsMap() && f.MapValue().Message() == nil:
 		return entryCost + len(body)
 	case f.Message() == nil && f.IsList() && f.IsPacked():
 		return fieldOverhead + 8*len(body)
 	case f.IsList() && f.Message() == nil:
 		return listOverhead + len(body)
-	case f.Message() == nil || depth == 0:
+	case f.Message() == nil:
 		return fieldOverhead + len(body)
 	default:
 		return fieldOverhead + decodedSize(body, f.Message(), depth-1)

@@ -32,5 +32,5 @@ func (d decompressor) Do(compressed io.Reader) (message []byte, err error) {
 	if c, ok := r.(io.Closer); ok {
 		defer c.Close() // returns the reader to gRPC's pool
 	}
-	return io.ReadAll(io.LimitReader(r, graph.MaxRequestBytes+1))
+	return io.ReadAll(io.LimitReader(r, graph.MaxCallBytes+1))
 }

@@ -36,7 +36,7 @@ func (c *Controller) NewGRPCServer(refuse func(method string, err error) error, 
 		grpc.ForceServerCodecV2(newCodec(c.budget)),
 		//lint:ignore SA1019 the replacement registers a compressor for every server and client of the process
 		grpc.RPCDecompressor(s.decompressor),
-		grpc.MaxRecvMsgSize(graph.MaxRequestBytes),
+		grpc.MaxRecvMsgSize(graph.MaxCallBytes), // gRPC has one limit; the codec applies the lower one of most requests
 	}, options...)...)
 	return s
 }

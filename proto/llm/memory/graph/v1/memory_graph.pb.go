@@ -9,7 +9,7 @@
 //   - Strings are valid UTF-8 and are stored byte for byte: NUL, ANSI escapes, BOM, U+2028 and bidi marks survive.
 //   - A zero Timestamp (or none) means unset. Times lie between the years 1678 and 2262.
 //   - Metadata maps hold at most 64 entries and 16 KiB, keys 1 to 256 bytes.
-//   - A request is at most 4 MiB; so is the reply of a unary call.
+//   - A request is at most 4 MiB; so is the reply of a unary call. CallService has limits of its own.
 //   - Errors: NOT_FOUND for a thing that is not there, INVALID_ARGUMENT with google.rpc.BadRequest naming the field for
 //     bad input, ALREADY_EXISTS for an id in use, FAILED_PRECONDITION for a state that forbids the call, ABORTED for a
 //     stale compare-and-set, RESOURCE_EXHAUSTED with google.rpc.RetryInfo under overload, DEADLINE_EXCEEDED, UNAVAILABLE
@@ -57,18 +57,29 @@ const (
 	NodeType_NODE_TYPE_TOOL_INVOCATION NodeType = 4
 	NodeType_NODE_TYPE_AGENT           NodeType = 5
 	NodeType_NODE_TYPE_TEMPLATE        NodeType = 6
+	// The types below are internal to recorded calls. They have a recording and no node_data, emit no events, and are returned by
+	// a query only if it names their type.
+	// A system prompt, tool definitions, parameters, or a tool result that belongs to no invocation.
+	NodeType_NODE_TYPE_MESSAGE NodeType = 100
+	// The place of a message in the conversations of its session.
+	NodeType_NODE_TYPE_CONTEXT_ENTRY NodeType = 101
+	// A piece of an attachment.
+	NodeType_NODE_TYPE_CHUNK NodeType = 102
 )
 
 // Enum value maps for NodeType.
 var (
 	NodeType_name = map[int32]string{
-		0: "NODE_TYPE_UNSPECIFIED",
-		1: "NODE_TYPE_SESSION",
-		2: "NODE_TYPE_PROMPT",
-		3: "NODE_TYPE_RESPONSE",
-		4: "NODE_TYPE_TOOL_INVOCATION",
-		5: "NODE_TYPE_AGENT",
-		6: "NODE_TYPE_TEMPLATE",
+		0:   "NODE_TYPE_UNSPECIFIED",
+		1:   "NODE_TYPE_SESSION",
+		2:   "NODE_TYPE_PROMPT",
+		3:   "NODE_TYPE_RESPONSE",
+		4:   "NODE_TYPE_TOOL_INVOCATION",
+		5:   "NODE_TYPE_AGENT",
+		6:   "NODE_TYPE_TEMPLATE",
+		100: "NODE_TYPE_MESSAGE",
+		101: "NODE_TYPE_CONTEXT_ENTRY",
+		102: "NODE_TYPE_CHUNK",
 	}
 	NodeType_value = map[string]int32{
 		"NODE_TYPE_UNSPECIFIED":     0,
@@ -78,6 +89,9 @@ var (
 		"NODE_TYPE_TOOL_INVOCATION": 4,
 		"NODE_TYPE_AGENT":           5,
 		"NODE_TYPE_TEMPLATE":        6,
+		"NODE_TYPE_MESSAGE":         100,
+		"NODE_TYPE_CONTEXT_ENTRY":   101,
+		"NODE_TYPE_CHUNK":           102,
 	}
 )
 
@@ -481,7 +495,9 @@ type Node struct {
 	SessionId string `protobuf:"bytes,102,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The id of the credential that created the node or last updated it, at most 256 bytes. Empty on a server without
 	// credentials and below feature level 2. Set by the server; read only on GraphTransferService.Import by an operator.
-	WrittenBy     string `protobuf:"bytes,103,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
+	WrittenBy string `protobuf:"bytes,103,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
+	// What RecordCall knows of the node beyond its data. Set by the server; read on GraphTransferService.Import only.
+	Recording     *Recording `protobuf:"bytes,110,opt,name=recording,proto3" json:"recording,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -619,6 +635,13 @@ func (x *Node) GetWrittenBy() string {
 	return ""
 }
 
+func (x *Node) GetRecording() *Recording {
+	if x != nil {
+		return x.Recording
+	}
+	return nil
+}
+
 type isNode_NodeData interface {
 	isNode_NodeData()
 }
@@ -745,7 +768,7 @@ func (x *PromptNode) GetMetadata() *PromptMetadata {
 type ResponseNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Required: the prompt it answers.
+	// Required: the prompt it answers. Empty only in a recorded call whose input had no user message.
 	PromptId string `protobuf:"bytes,2,opt,name=prompt_id,json=promptId,proto3" json:"prompt_id,omitempty"`
 	// At most 1,000,000 bytes; may be empty.
 	Content string `protobuf:"bytes,3,opt,name=content,proto3" json:"content,omitempty"`
@@ -1283,9 +1306,15 @@ type TokenUsage struct {
 	PromptTokens     int64                  `protobuf:"varint,1,opt,name=prompt_tokens,json=promptTokens,proto3" json:"prompt_tokens,omitempty"`
 	CompletionTokens int64                  `protobuf:"varint,2,opt,name=completion_tokens,json=completionTokens,proto3" json:"completion_tokens,omitempty"`
 	// 0 becomes the sum; a total that contradicts the sum is kept as given.
-	TotalTokens   int64 `protobuf:"varint,3,opt,name=total_tokens,json=totalTokens,proto3" json:"total_tokens,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TotalTokens int64 `protobuf:"varint,3,opt,name=total_tokens,json=totalTokens,proto3" json:"total_tokens,omitempty"`
+	// The share of prompt_tokens that was read from the provider's cache. This and the next two need feature level 2.
+	CachedTokens int64 `protobuf:"varint,100,opt,name=cached_tokens,json=cachedTokens,proto3" json:"cached_tokens,omitempty"`
+	// The share of prompt_tokens that was written to that cache.
+	CacheCreationTokens int64 `protobuf:"varint,101,opt,name=cache_creation_tokens,json=cacheCreationTokens,proto3" json:"cache_creation_tokens,omitempty"`
+	// The share of completion_tokens that was reasoning.
+	ReasoningTokens int64 `protobuf:"varint,102,opt,name=reasoning_tokens,json=reasoningTokens,proto3" json:"reasoning_tokens,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TokenUsage) Reset() {
@@ -1335,6 +1364,27 @@ func (x *TokenUsage) GetCompletionTokens() int64 {
 func (x *TokenUsage) GetTotalTokens() int64 {
 	if x != nil {
 		return x.TotalTokens
+	}
+	return 0
+}
+
+func (x *TokenUsage) GetCachedTokens() int64 {
+	if x != nil {
+		return x.CachedTokens
+	}
+	return 0
+}
+
+func (x *TokenUsage) GetCacheCreationTokens() int64 {
+	if x != nil {
+		return x.CacheCreationTokens
+	}
+	return 0
+}
+
+func (x *TokenUsage) GetReasoningTokens() int64 {
+	if x != nil {
+		return x.ReasoningTokens
 	}
 	return 0
 }
@@ -3404,6 +3454,604 @@ func (x *CloseSessionRequest) GetSessionId() string {
 	return ""
 }
 
+// Recording is what is known of a node that came from a recorded model call.
+type Recording struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The fields that hold a default because the caller did not state them: model, temperature, finish_reason, token_usage, latency_ms.
+	Unstated []string `protobuf:"bytes,1,rep,name=unstated,proto3" json:"unstated,omitempty"`
+	// The texts that a plugin or an update has changed: content, parameters, result, parts.
+	Changed []string `protobuf:"bytes,2,rep,name=changed,proto3" json:"changed,omitempty"`
+	// A plugin refused the output of this response, so it has no content.
+	Refused bool `protobuf:"varint,3,opt,name=refused,proto3" json:"refused,omitempty"`
+	// So far the message was seen only in the history of later calls. An inferred response is not a call.
+	Inferred    bool          `protobuf:"varint,4,opt,name=inferred,proto3" json:"inferred,omitempty"`
+	Attachments []*Attachment `protobuf:"bytes,5,rep,name=attachments,proto3" json:"attachments,omitempty"`
+	// Lookup keys, 16 bytes each: digests of the ids by which later calls find this node.
+	Keys [][]byte `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Of a response.
+	Call *ModelCall `protobuf:"bytes,7,opt,name=call,proto3" json:"call,omitempty"`
+	// Of a response: the invocation of each tool call of its output, in order; empty for a call that a plugin refused.
+	ToolInvocationIds []string `protobuf:"bytes,8,rep,name=tool_invocation_ids,json=toolInvocationIds,proto3" json:"tool_invocation_ids,omitempty"`
+	// Of a response: its parts include reasoning.
+	HasReasoning bool `protobuf:"varint,9,opt,name=has_reasoning,json=hasReasoning,proto3" json:"has_reasoning,omitempty"`
+	// Of a tool invocation: the provider's id of the tool call.
+	ToolCallId string `protobuf:"bytes,10,opt,name=tool_call_id,json=toolCallId,proto3" json:"tool_call_id,omitempty"`
+	// Of a tool invocation: the digest of its result, once a call's input has shown it.
+	ResultDigest []byte `protobuf:"bytes,11,opt,name=result_digest,json=resultDigest,proto3" json:"result_digest,omitempty"`
+	// Of a tool invocation: the digest that identifies its execution, and that execution's ids.
+	ExecutionDigest []byte `protobuf:"bytes,12,opt,name=execution_digest,json=executionDigest,proto3" json:"execution_digest,omitempty"`
+	TraceId         string `protobuf:"bytes,13,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
+	SpanId          string `protobuf:"bytes,14,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	// Of a session: the lookup keys of its session_key.
+	SessionKeys [][]byte `protobuf:"bytes,15,rep,name=session_keys,json=sessionKeys,proto3" json:"session_keys,omitempty"`
+	// Of a session: identifies the cluster key under which its digests were taken.
+	KeyId []byte `protobuf:"bytes,16,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	// Of a message: its role (also `tools` or `parameters`) and its speaker.
+	Role string `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`
+	Name string `protobuf:"bytes,18,opt,name=name,proto3" json:"name,omitempty"`
+	// Of a message or a chunk; at most 1,000,000 bytes.
+	Text string `protobuf:"bytes,19,opt,name=text,proto3" json:"text,omitempty"`
+	// Of a context entry.
+	Entry         *ContextEntry `protobuf:"bytes,20,opt,name=entry,proto3" json:"entry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Recording) Reset() {
+	*x = Recording{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Recording) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Recording) ProtoMessage() {}
+
+func (x *Recording) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Recording.ProtoReflect.Descriptor instead.
+func (*Recording) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *Recording) GetUnstated() []string {
+	if x != nil {
+		return x.Unstated
+	}
+	return nil
+}
+
+func (x *Recording) GetChanged() []string {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
+func (x *Recording) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *Recording) GetInferred() bool {
+	if x != nil {
+		return x.Inferred
+	}
+	return false
+}
+
+func (x *Recording) GetAttachments() []*Attachment {
+	if x != nil {
+		return x.Attachments
+	}
+	return nil
+}
+
+func (x *Recording) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *Recording) GetCall() *ModelCall {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *Recording) GetToolInvocationIds() []string {
+	if x != nil {
+		return x.ToolInvocationIds
+	}
+	return nil
+}
+
+func (x *Recording) GetHasReasoning() bool {
+	if x != nil {
+		return x.HasReasoning
+	}
+	return false
+}
+
+func (x *Recording) GetToolCallId() string {
+	if x != nil {
+		return x.ToolCallId
+	}
+	return ""
+}
+
+func (x *Recording) GetResultDigest() []byte {
+	if x != nil {
+		return x.ResultDigest
+	}
+	return nil
+}
+
+func (x *Recording) GetExecutionDigest() []byte {
+	if x != nil {
+		return x.ExecutionDigest
+	}
+	return nil
+}
+
+func (x *Recording) GetTraceId() string {
+	if x != nil {
+		return x.TraceId
+	}
+	return ""
+}
+
+func (x *Recording) GetSpanId() string {
+	if x != nil {
+		return x.SpanId
+	}
+	return ""
+}
+
+func (x *Recording) GetSessionKeys() [][]byte {
+	if x != nil {
+		return x.SessionKeys
+	}
+	return nil
+}
+
+func (x *Recording) GetKeyId() []byte {
+	if x != nil {
+		return x.KeyId
+	}
+	return nil
+}
+
+func (x *Recording) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *Recording) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Recording) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Recording) GetEntry() *ContextEntry {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
+// Attachment is text that is stored in chunks, which are deleted with the node.
+type Attachment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// content, parameters or result: the whole of a text of which the node has a marked prefix. parts: the message's other parts, as JSON.
+	Field         string   `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	ChunkIds      []string `protobuf:"bytes,2,rep,name=chunk_ids,json=chunkIds,proto3" json:"chunk_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Attachment) Reset() {
+	*x = Attachment{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Attachment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Attachment) ProtoMessage() {}
+
+func (x *Attachment) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
+func (*Attachment) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Attachment) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *Attachment) GetChunkIds() []string {
+	if x != nil {
+		return x.ChunkIds
+	}
+	return nil
+}
+
+// ModelCall is the call that produced a response.
+type ModelCall struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	CallId  string                 `protobuf:"bytes,1,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"`
+	Service string                 `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
+	// Of the first report.
+	TraceId string `protobuf:"bytes,3,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
+	SpanId  string `protobuf:"bytes,4,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	// The messages that the call saw; empty until its input is reported.
+	Context []*ContextRun `protobuf:"bytes,5,rep,name=context,proto3" json:"context,omitempty"`
+	// One bit for each message of the context, lowest first: the call saw its reasoning.
+	Reasoning []byte `protobuf:"bytes,6,opt,name=reasoning,proto3" json:"reasoning,omitempty"`
+	// The call continued one that was not recorded, so the context lacks its beginning.
+	Partial bool `protobuf:"varint,7,opt,name=partial,proto3" json:"partial,omitempty"`
+	// The entry that the output follows.
+	ParentEntryId string `protobuf:"bytes,8,opt,name=parent_entry_id,json=parentEntryId,proto3" json:"parent_entry_id,omitempty"`
+	// Keyed digests of the input and the output, and the length of the input. They distinguish calls that reuse an id.
+	InputDigest       []byte   `protobuf:"bytes,9,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"`
+	OutputDigest      []byte   `protobuf:"bytes,10,opt,name=output_digest,json=outputDigest,proto3" json:"output_digest,omitempty"`
+	InputCount        uint32   `protobuf:"varint,11,opt,name=input_count,json=inputCount,proto3" json:"input_count,omitempty"`
+	ToolsEntryId      string   `protobuf:"bytes,12,opt,name=tools_entry_id,json=toolsEntryId,proto3" json:"tools_entry_id,omitempty"`
+	ParametersEntryId string   `protobuf:"bytes,13,opt,name=parameters_entry_id,json=parametersEntryId,proto3" json:"parameters_entry_id,omitempty"`
+	AgentId           string   `protobuf:"bytes,14,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`
+	MemoryIds         []string `protobuf:"bytes,15,rep,name=memory_ids,json=memoryIds,proto3" json:"memory_ids,omitempty"`
+	// The call ended in an error, which is in the custom metadata as `error`.
+	Failed bool `protobuf:"varint,16,opt,name=failed,proto3" json:"failed,omitempty"`
+	// Above 0 for an alternative output of the same call, which has no token counts of its own.
+	Choice        uint32 `protobuf:"varint,17,opt,name=choice,proto3" json:"choice,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ModelCall) Reset() {
+	*x = ModelCall{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ModelCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ModelCall) ProtoMessage() {}
+
+func (x *ModelCall) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ModelCall.ProtoReflect.Descriptor instead.
+func (*ModelCall) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ModelCall) GetCallId() string {
+	if x != nil {
+		return x.CallId
+	}
+	return ""
+}
+
+func (x *ModelCall) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *ModelCall) GetTraceId() string {
+	if x != nil {
+		return x.TraceId
+	}
+	return ""
+}
+
+func (x *ModelCall) GetSpanId() string {
+	if x != nil {
+		return x.SpanId
+	}
+	return ""
+}
+
+func (x *ModelCall) GetContext() []*ContextRun {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *ModelCall) GetReasoning() []byte {
+	if x != nil {
+		return x.Reasoning
+	}
+	return nil
+}
+
+func (x *ModelCall) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *ModelCall) GetParentEntryId() string {
+	if x != nil {
+		return x.ParentEntryId
+	}
+	return ""
+}
+
+func (x *ModelCall) GetInputDigest() []byte {
+	if x != nil {
+		return x.InputDigest
+	}
+	return nil
+}
+
+func (x *ModelCall) GetOutputDigest() []byte {
+	if x != nil {
+		return x.OutputDigest
+	}
+	return nil
+}
+
+func (x *ModelCall) GetInputCount() uint32 {
+	if x != nil {
+		return x.InputCount
+	}
+	return 0
+}
+
+func (x *ModelCall) GetToolsEntryId() string {
+	if x != nil {
+		return x.ToolsEntryId
+	}
+	return ""
+}
+
+func (x *ModelCall) GetParametersEntryId() string {
+	if x != nil {
+		return x.ParametersEntryId
+	}
+	return ""
+}
+
+func (x *ModelCall) GetAgentId() string {
+	if x != nil {
+		return x.AgentId
+	}
+	return ""
+}
+
+func (x *ModelCall) GetMemoryIds() []string {
+	if x != nil {
+		return x.MemoryIds
+	}
+	return nil
+}
+
+func (x *ModelCall) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
+func (x *ModelCall) GetChoice() uint32 {
+	if x != nil {
+		return x.Choice
+	}
+	return 0
+}
+
+// ContextRun is consecutive messages of a context: an entry and its nearest ancestors.
+type ContextRun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LastEntryId   string                 `protobuf:"bytes,1,opt,name=last_entry_id,json=lastEntryId,proto3" json:"last_entry_id,omitempty"`
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContextRun) Reset() {
+	*x = ContextRun{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContextRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContextRun) ProtoMessage() {}
+
+func (x *ContextRun) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
+func (*ContextRun) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *ContextRun) GetLastEntryId() string {
+	if x != nil {
+		return x.LastEntryId
+	}
+	return ""
+}
+
+func (x *ContextRun) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+// ContextEntry is the place of a message in a conversation. It holds no content, and outlives the node that does.
+type ContextEntry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Keyed digest of the message as it was sent, 16 bytes.
+	Digest []byte `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The entry of the message before it; empty for the first, and for a system message.
+	ParentId string `protobuf:"bytes,2,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
+	// The prompt, response, tool invocation or message; empty if a plugin refused it.
+	NodeId string `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Role   string `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
+	// Of a tool result: the id that it answers, whether it was marked as an error, and whether it named the tool.
+	ToolCallId    string `protobuf:"bytes,5,opt,name=tool_call_id,json=toolCallId,proto3" json:"tool_call_id,omitempty"`
+	IsError       bool   `protobuf:"varint,6,opt,name=is_error,json=isError,proto3" json:"is_error,omitempty"`
+	Named         bool   `protobuf:"varint,7,opt,name=named,proto3" json:"named,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContextEntry) Reset() {
+	*x = ContextEntry{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContextEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContextEntry) ProtoMessage() {}
+
+func (x *ContextEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
+func (*ContextEntry) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ContextEntry) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *ContextEntry) GetParentId() string {
+	if x != nil {
+		return x.ParentId
+	}
+	return ""
+}
+
+func (x *ContextEntry) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ContextEntry) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *ContextEntry) GetToolCallId() string {
+	if x != nil {
+		return x.ToolCallId
+	}
+	return ""
+}
+
+func (x *ContextEntry) GetIsError() bool {
+	if x != nil {
+		return x.IsError
+	}
+	return false
+}
+
+func (x *ContextEntry) GetNamed() bool {
+	if x != nil {
+		return x.Named
+	}
+	return false
+}
+
 var File_llm_memory_graph_v1_memory_graph_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
@@ -3421,7 +4069,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"written_by\x18d \x01(\tR\twrittenBy\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xac\x05\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x1d.llm.memory.graph.v1.NodeTypeR\x04type\x129\n" +
@@ -3438,7 +4086,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18f \x01(\tR\tsessionId\x12\x1d\n" +
 	"\n" +
-	"written_by\x18g \x01(\tR\twrittenByB\v\n" +
+	"written_by\x18g \x01(\tR\twrittenBy\x12<\n" +
+	"\trecording\x18n \x01(\v2\x1e.llm.memory.graph.v1.RecordingR\trecordingB\v\n" +
 	"\tnode_data\"\xe2\x01\n" +
 	"\n" +
 	"PromptNode\x12\x0e\n" +
@@ -3524,12 +4173,15 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"written_by\x18e \x01(\tR\twrittenBy\x1a=\n" +
 	"\x0fPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x02\n" +
 	"\n" +
 	"TokenUsage\x12#\n" +
 	"\rprompt_tokens\x18\x01 \x01(\x03R\fpromptTokens\x12+\n" +
 	"\x11completion_tokens\x18\x02 \x01(\x03R\x10completionTokens\x12!\n" +
-	"\ftotal_tokens\x18\x03 \x01(\x03R\vtotalTokens\"\xa8\x02\n" +
+	"\ftotal_tokens\x18\x03 \x01(\x03R\vtotalTokens\x12#\n" +
+	"\rcached_tokens\x18d \x01(\x03R\fcachedTokens\x122\n" +
+	"\x15cache_creation_tokens\x18e \x01(\x03R\x13cacheCreationTokens\x12)\n" +
+	"\x10reasoning_tokens\x18f \x01(\x03R\x0freasoningTokens\"\xa8\x02\n" +
 	"\x0ePromptMetadata\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12 \n" +
 	"\vtemperature\x18\x02 \x01(\x01R\vtemperature\x12\"\n" +
@@ -3717,7 +4369,68 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId*\xb6\x01\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xac\x05\n" +
+	"\tRecording\x12\x1a\n" +
+	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
+	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
+	"\arefused\x18\x03 \x01(\bR\arefused\x12\x1a\n" +
+	"\binferred\x18\x04 \x01(\bR\binferred\x12A\n" +
+	"\vattachments\x18\x05 \x03(\v2\x1f.llm.memory.graph.v1.AttachmentR\vattachments\x12\x12\n" +
+	"\x04keys\x18\x06 \x03(\fR\x04keys\x122\n" +
+	"\x04call\x18\a \x01(\v2\x1e.llm.memory.graph.v1.ModelCallR\x04call\x12.\n" +
+	"\x13tool_invocation_ids\x18\b \x03(\tR\x11toolInvocationIds\x12#\n" +
+	"\rhas_reasoning\x18\t \x01(\bR\fhasReasoning\x12 \n" +
+	"\ftool_call_id\x18\n" +
+	" \x01(\tR\n" +
+	"toolCallId\x12#\n" +
+	"\rresult_digest\x18\v \x01(\fR\fresultDigest\x12)\n" +
+	"\x10execution_digest\x18\f \x01(\fR\x0fexecutionDigest\x12\x19\n" +
+	"\btrace_id\x18\r \x01(\tR\atraceId\x12\x17\n" +
+	"\aspan_id\x18\x0e \x01(\tR\x06spanId\x12!\n" +
+	"\fsession_keys\x18\x0f \x03(\fR\vsessionKeys\x12\x15\n" +
+	"\x06key_id\x18\x10 \x01(\fR\x05keyId\x12\x12\n" +
+	"\x04role\x18\x11 \x01(\tR\x04role\x12\x12\n" +
+	"\x04name\x18\x12 \x01(\tR\x04name\x12\x12\n" +
+	"\x04text\x18\x13 \x01(\tR\x04text\x127\n" +
+	"\x05entry\x18\x14 \x01(\v2!.llm.memory.graph.v1.ContextEntryR\x05entry\"?\n" +
+	"\n" +
+	"Attachment\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xb6\x04\n" +
+	"\tModelCall\x12\x17\n" +
+	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
+	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
+	"\btrace_id\x18\x03 \x01(\tR\atraceId\x12\x17\n" +
+	"\aspan_id\x18\x04 \x01(\tR\x06spanId\x129\n" +
+	"\acontext\x18\x05 \x03(\v2\x1f.llm.memory.graph.v1.ContextRunR\acontext\x12\x1c\n" +
+	"\treasoning\x18\x06 \x01(\fR\treasoning\x12\x18\n" +
+	"\apartial\x18\a \x01(\bR\apartial\x12&\n" +
+	"\x0fparent_entry_id\x18\b \x01(\tR\rparentEntryId\x12!\n" +
+	"\finput_digest\x18\t \x01(\fR\vinputDigest\x12#\n" +
+	"\routput_digest\x18\n" +
+	" \x01(\fR\foutputDigest\x12\x1f\n" +
+	"\vinput_count\x18\v \x01(\rR\n" +
+	"inputCount\x12$\n" +
+	"\x0etools_entry_id\x18\f \x01(\tR\ftoolsEntryId\x12.\n" +
+	"\x13parameters_entry_id\x18\r \x01(\tR\x11parametersEntryId\x12\x19\n" +
+	"\bagent_id\x18\x0e \x01(\tR\aagentId\x12\x1d\n" +
+	"\n" +
+	"memory_ids\x18\x0f \x03(\tR\tmemoryIds\x12\x16\n" +
+	"\x06failed\x18\x10 \x01(\bR\x06failed\x12\x16\n" +
+	"\x06choice\x18\x11 \x01(\rR\x06choice\"F\n" +
+	"\n" +
+	"ContextRun\x12\"\n" +
+	"\rlast_entry_id\x18\x01 \x01(\tR\vlastEntryId\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\xc3\x01\n" +
+	"\fContextEntry\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1b\n" +
+	"\tparent_id\x18\x02 \x01(\tR\bparentId\x12\x17\n" +
+	"\anode_id\x18\x03 \x01(\tR\x06nodeId\x12\x12\n" +
+	"\x04role\x18\x04 \x01(\tR\x04role\x12 \n" +
+	"\ftool_call_id\x18\x05 \x01(\tR\n" +
+	"toolCallId\x12\x19\n" +
+	"\bis_error\x18\x06 \x01(\bR\aisError\x12\x14\n" +
+	"\x05named\x18\a \x01(\bR\x05named*\xff\x01\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -3725,7 +4438,10 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x12NODE_TYPE_RESPONSE\x10\x03\x12\x1d\n" +
 	"\x19NODE_TYPE_TOOL_INVOCATION\x10\x04\x12\x13\n" +
 	"\x0fNODE_TYPE_AGENT\x10\x05\x12\x16\n" +
-	"\x12NODE_TYPE_TEMPLATE\x10\x06*\x8c\x02\n" +
+	"\x12NODE_TYPE_TEMPLATE\x10\x06\x12\x15\n" +
+	"\x11NODE_TYPE_MESSAGE\x10d\x12\x1b\n" +
+	"\x17NODE_TYPE_CONTEXT_ENTRY\x10e\x12\x13\n" +
+	"\x0fNODE_TYPE_CHUNK\x10f*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +
@@ -3800,7 +4516,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -3850,130 +4566,140 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*HealthResponse)(nil),             // 45: llm.memory.graph.v1.HealthResponse
 	(*MetricsResponse)(nil),            // 46: llm.memory.graph.v1.MetricsResponse
 	(*CloseSessionRequest)(nil),        // 47: llm.memory.graph.v1.CloseSessionRequest
-	nil,                                // 48: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 49: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 50: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 51: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 52: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 53: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 54: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 55: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 56: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 57: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	(*timestamppb.Timestamp)(nil),      // 58: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 59: google.protobuf.Empty
+	(*Recording)(nil),                  // 48: llm.memory.graph.v1.Recording
+	(*Attachment)(nil),                 // 49: llm.memory.graph.v1.Attachment
+	(*ModelCall)(nil),                  // 50: llm.memory.graph.v1.ModelCall
+	(*ContextRun)(nil),                 // 51: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 52: llm.memory.graph.v1.ContextEntry
+	nil,                                // 53: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 54: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 55: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 56: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 57: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 58: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 59: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 60: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 61: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 62: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	(*timestamppb.Timestamp)(nil),      // 63: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 64: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	58, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	58, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	48, // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	63, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	63, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	53, // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,  // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	58, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	63, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	7,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	8,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	9,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	10, // 8: llm.memory.graph.v1.Node.agent:type_name -> llm.memory.graph.v1.AgentNode
 	11, // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	5,  // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
-	58, // 11: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
-	14, // 12: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	58, // 13: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
-	13, // 14: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	15, // 15: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	58, // 16: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	49, // 17: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	58, // 18: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	50, // 19: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
-	16, // 20: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	58, // 21: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	51, // 22: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
-	1,  // 23: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	58, // 24: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	52, // 25: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	53, // 26: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	54, // 27: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	55, // 28: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	5,  // 29: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
-	6,  // 30: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
-	6,  // 31: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
-	6,  // 32: llm.memory.graph.v1.BatchCreateNodesRequest.nodes:type_name -> llm.memory.graph.v1.Node
-	6,  // 33: llm.memory.graph.v1.BatchCreateNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	6,  // 34: llm.memory.graph.v1.BatchGetNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	12, // 35: llm.memory.graph.v1.CreateEdgeRequest.edge:type_name -> llm.memory.graph.v1.Edge
-	2,  // 36: llm.memory.graph.v1.GetEdgesRequest.direction:type_name -> llm.memory.graph.v1.EdgeDirection
-	1,  // 37: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
-	12, // 38: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
-	0,  // 39: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	58, // 40: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	58, // 41: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	56, // 42: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
-	6,  // 43: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	14, // 44: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	13, // 45: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	15, // 46: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	9,  // 47: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
-	11, // 48: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	57, // 49: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	3,  // 50: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
-	3,  // 51: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	58, // 52: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
-	42, // 53: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
-	4,  // 54: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
-	17, // 55: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	18, // 56: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	19, // 57: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	20, // 58: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	22, // 59: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	23, // 60: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	24, // 61: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	25, // 62: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	26, // 63: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	28, // 64: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	30, // 65: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	31, // 66: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	33, // 67: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	34, // 68: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	34, // 69: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	36, // 70: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	37, // 71: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	38, // 72: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	39, // 73: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	40, // 74: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	41, // 75: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	43, // 76: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	59, // 77: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	59, // 78: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	47, // 79: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	5,  // 80: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	5,  // 81: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	59, // 82: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	21, // 83: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	6,  // 84: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	6,  // 85: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	6,  // 86: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	59, // 87: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	27, // 88: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	29, // 89: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	12, // 90: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	32, // 91: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	59, // 92: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	35, // 93: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	6,  // 94: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	7,  // 95: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	8,  // 96: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	9,  // 97: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	11, // 98: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	7,  // 99: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	42, // 100: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	44, // 101: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	45, // 102: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	46, // 103: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	5,  // 104: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	80, // [80:105] is the sub-list for method output_type
-	55, // [55:80] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	48, // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
+	63, // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	14, // 13: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
+	63, // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	13, // 15: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	15, // 16: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
+	63, // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	54, // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	63, // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	55, // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	16, // 21: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
+	63, // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	56, // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	1,  // 24: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
+	63, // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	57, // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	58, // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	59, // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	60, // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	5,  // 30: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
+	6,  // 31: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
+	6,  // 32: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
+	6,  // 33: llm.memory.graph.v1.BatchCreateNodesRequest.nodes:type_name -> llm.memory.graph.v1.Node
+	6,  // 34: llm.memory.graph.v1.BatchCreateNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	6,  // 35: llm.memory.graph.v1.BatchGetNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	12, // 36: llm.memory.graph.v1.CreateEdgeRequest.edge:type_name -> llm.memory.graph.v1.Edge
+	2,  // 37: llm.memory.graph.v1.GetEdgesRequest.direction:type_name -> llm.memory.graph.v1.EdgeDirection
+	1,  // 38: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
+	12, // 39: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
+	0,  // 40: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
+	63, // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	63, // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	61, // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	6,  // 44: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	14, // 45: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
+	13, // 46: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	15, // 47: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
+	9,  // 48: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
+	11, // 49: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
+	62, // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	3,  // 51: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
+	3,  // 52: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
+	63, // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	42, // 54: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
+	4,  // 55: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
+	49, // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
+	50, // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
+	52, // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	51, // 59: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	17, // 60: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	18, // 61: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	19, // 62: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	20, // 63: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	22, // 64: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	23, // 65: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	24, // 66: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	25, // 67: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	26, // 68: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	28, // 69: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	30, // 70: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	31, // 71: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	33, // 72: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	34, // 73: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	34, // 74: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	36, // 75: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	37, // 76: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	38, // 77: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	39, // 78: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	40, // 79: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	41, // 80: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	43, // 81: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	64, // 82: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	64, // 83: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	47, // 84: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	5,  // 85: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	5,  // 86: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	64, // 87: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	21, // 88: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	6,  // 89: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	6,  // 90: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	6,  // 91: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	64, // 92: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	27, // 93: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	29, // 94: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	12, // 95: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	32, // 96: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	64, // 97: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	35, // 98: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	6,  // 99: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	7,  // 100: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	8,  // 101: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	9,  // 102: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	11, // 103: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	7,  // 104: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	42, // 105: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	44, // 106: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	45, // 107: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	46, // 108: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	5,  // 109: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	85, // [85:110] is the sub-list for method output_type
+	60, // [60:85] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -4006,7 +4732,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   53,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

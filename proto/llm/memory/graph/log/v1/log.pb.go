@@ -361,6 +361,7 @@ type Command struct {
 	//	*Command_RevokeApiKey
 	//	*Command_AppendAudit
 	//	*Command_SetReadAuditing
+	//	*Command_WriteRecords
 	Operation     isCommand_Operation `protobuf_oneof:"operation"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -717,6 +718,15 @@ func (x *Command) GetSetReadAuditing() *SetReadAuditing {
 	return nil
 }
 
+func (x *Command) GetWriteRecords() *WriteRecords {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_WriteRecords); ok {
+			return x.WriteRecords
+		}
+	}
+	return nil
+}
+
 type isCommand_Operation interface {
 	isCommand_Operation()
 }
@@ -845,6 +855,10 @@ type Command_SetReadAuditing struct {
 	SetReadAuditing *SetReadAuditing `protobuf:"bytes,48,opt,name=set_read_auditing,json=setReadAuditing,proto3,oneof"`
 }
 
+type Command_WriteRecords struct {
+	WriteRecords *WriteRecords `protobuf:"bytes,60,opt,name=write_records,json=writeRecords,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Operation() {}
 
 func (*Command_CreateSession) isCommand_Operation() {}
@@ -906,6 +920,8 @@ func (*Command_RevokeApiKey) isCommand_Operation() {}
 func (*Command_AppendAudit) isCommand_Operation() {}
 
 func (*Command_SetReadAuditing) isCommand_Operation() {}
+
+func (*Command_WriteRecords) isCommand_Operation() {}
 
 // Bootstrap is the first command of a cluster.
 type Bootstrap struct {
@@ -3759,12 +3775,12 @@ var File_llm_memory_graph_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a#llm/memory/graph/log/v1/audit.proto\x1a$llm/memory/graph/log/v1/tenant.proto\x1a\"llm/memory/graph/log/v1/keys.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
+	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a#llm/memory/graph/log/v1/audit.proto\x1a$llm/memory/graph/log/v1/tenant.proto\x1a\"llm/memory/graph/log/v1/keys.proto\x1a%llm/memory/graph/log/v1/records.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
 	"\x05Entry\x12<\n" +
 	"\bcommands\x18\x01 \x03(\v2 .llm.memory.graph.log.v1.StampedR\bcommands\"9\n" +
 	"\aStamped\x12\x14\n" +
 	"\x05stamp\x18\x01 \x01(\x03R\x05stamp\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\xaa\x13\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\"\xf8\x13\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1d\n" +
 	"\n" +
@@ -3812,7 +3828,8 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\x0ecreate_api_key\x18, \x01(\v2%.llm.memory.graph.log.v1.CreateAPIKeyH\x00R\fcreateApiKey\x12M\n" +
 	"\x0erevoke_api_key\x18- \x01(\v2%.llm.memory.graph.log.v1.RevokeAPIKeyH\x00R\frevokeApiKey\x12I\n" +
 	"\fappend_audit\x18/ \x01(\v2$.llm.memory.graph.log.v1.AppendAuditH\x00R\vappendAudit\x12V\n" +
-	"\x11set_read_auditing\x180 \x01(\v2(.llm.memory.graph.log.v1.SetReadAuditingH\x00R\x0fsetReadAuditingB\v\n" +
+	"\x11set_read_auditing\x180 \x01(\v2(.llm.memory.graph.log.v1.SetReadAuditingH\x00R\x0fsetReadAuditing\x12L\n" +
+	"\rwrite_records\x18< \x01(\v2%.llm.memory.graph.log.v1.WriteRecordsH\x00R\fwriteRecordsB\v\n" +
 	"\toperation\"{\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -4150,13 +4167,14 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*RevokeAPIKey)(nil),      // 51: llm.memory.graph.log.v1.RevokeAPIKey
 	(*AppendAudit)(nil),       // 52: llm.memory.graph.log.v1.AppendAudit
 	(*SetReadAuditing)(nil),   // 53: llm.memory.graph.log.v1.SetReadAuditing
-	(*v1.Session)(nil),        // 54: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 55: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 56: llm.memory.graph.v1.Edge
-	(v1.EventType)(0),         // 57: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 58: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 59: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 60: llm.memory.graph.v1.TokenUsage
+	(*WriteRecords)(nil),      // 54: llm.memory.graph.log.v1.WriteRecords
+	(*v1.Session)(nil),        // 55: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 56: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 57: llm.memory.graph.v1.Edge
+	(v1.EventType)(0),         // 58: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 59: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 60: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 61: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
@@ -4191,44 +4209,45 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	51, // 29: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
 	52, // 30: llm.memory.graph.log.v1.Command.append_audit:type_name -> llm.memory.graph.log.v1.AppendAudit
 	53, // 31: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
-	54, // 32: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
-	45, // 33: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	33, // 34: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	55, // 35: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	55, // 36: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	56, // 37: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	55, // 38: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	55, // 39: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	56, // 40: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	46, // 41: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
-	23, // 42: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
-	25, // 43: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
-	0,  // 44: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
-	27, // 45: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
-	33, // 46: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	1,  // 47: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	54, // 48: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
-	29, // 49: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
-	28, // 50: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
-	33, // 51: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	37, // 52: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	36, // 53: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
-	2,  // 54: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
-	39, // 55: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
-	40, // 56: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
-	37, // 57: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	57, // 58: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	58, // 59: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	59, // 60: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	42, // 61: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	60, // 62: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	47, // 63: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	44, // 64: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	65, // [65:65] is the sub-list for method output_type
-	65, // [65:65] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	54, // 32: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
+	55, // 33: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	45, // 34: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	33, // 35: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	56, // 36: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	56, // 37: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	57, // 38: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	56, // 39: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	56, // 40: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	57, // 41: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	46, // 42: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	23, // 43: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
+	25, // 44: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
+	0,  // 45: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
+	27, // 46: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
+	33, // 47: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	1,  // 48: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
+	55, // 49: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	29, // 50: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
+	28, // 51: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
+	33, // 52: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	37, // 53: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	36, // 54: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
+	2,  // 55: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
+	39, // 56: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
+	40, // 57: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
+	37, // 58: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	58, // 59: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	59, // 60: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	60, // 61: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	42, // 62: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	61, // 63: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	47, // 64: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	44, // 65: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -4239,6 +4258,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 	file_llm_memory_graph_log_v1_audit_proto_init()
 	file_llm_memory_graph_log_v1_tenant_proto_init()
 	file_llm_memory_graph_log_v1_keys_proto_init()
+	file_llm_memory_graph_log_v1_records_proto_init()
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[2].OneofWrappers = []any{
 		(*Command_Bootstrap)(nil),
 		(*Command_CreateSession)(nil),
@@ -4271,6 +4291,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_RevokeApiKey)(nil),
 		(*Command_AppendAudit)(nil),
 		(*Command_SetReadAuditing)(nil),
+		(*Command_WriteRecords)(nil),
 	}
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}

@@ -1,0 +1,66 @@
+package fsm
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+)
+
+// The erasure of a session key is remembered for 24 hours, so that calls which are still in an exporter's queue do not
+// bring the session back. It is stored as an idempotency record that holds a refusal, because those already expire, are
+// backed up, and are deleted with their tenant.
+
+// erasedKeyID returns the request id under which the erasure of a session's lookup key is remembered.
+func erasedKeyID(sys *store.System, key []byte) [RequestIDBytes]byte {
+	mac := hmac.New(sha256.New, sys.Key[:])
+	mac.Write(append([]byte("erased key"), key...))
+	id := [RequestIDBytes]byte(mac.Sum(nil))
+	id[0] |= 0x80 // generated request ids begin with 0
+	return id
+}
+
+// rememberErasedKeys records the keys of the sessions of an erasure that begins now.
+func (a *applier) rememberErasedKeys(e *logpb.Erasure) error {
+	t, sys := graph.Tenant(e.OfTenant), a.batch.System()
+	if sys.FeatureLevel < 2 || e.WholeTenant {
+		return nil
+	}
+	o := &logpb.Outcome{Kind: uint32(graph.Precondition), Message: errErased, Expires: sys.Instant + int64(clientKeyTTL)}
+	for _, s := range e.Sessions {
+		rec, ok, err := a.batch.Tx(t).Unhidden().NodeAt(graph.Position(s.Position))
+		if err != nil {
+			return err
+		}
+		if !ok {
+			continue
+		}
+		n, err := rec.Node()
+		if err != nil {
+			return err
+		}
+		for _, key := range n.GetRecording().GetSessionKeys() {
+			a.batch.PutOutcome(t, erasedKeyID(sys, key), o.Expires, graph.Encode(o))
+		}
+	}
+	return nil
+}
+
+// KeyErasedAt returns when the erasure of a session with this lookup key began, or 0 if none did in the 24 hours before
+// now. Times are Unix nanoseconds.
+func KeyErasedAt(snap *store.Snapshot, t graph.Tenant, key []byte, now int64) (int64, error) {
+	sys := snap.System()
+	row, ok, err := snap.Outcome(t, erasedKeyID(&sys, key))
+	if err != nil || !ok {
+		return 0, err
+	}
+	var o logpb.Outcome
+	if err := proto.Unmarshal(row, &o); err != nil || o.Expires <= max(now, sys.Instant) {
+		return 0, err
+	}
+	return o.Expires - int64(clientKeyTTL), nil
+}

@@ -1,0 +1,189 @@
+package graph
+
+import (
+	"crypto/sha256"
+	"iter"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// The hidden node types. They have a recording and no node_data, emit no events, and are left out of queries and counts
+// that do not name their type.
+const (
+	storedMessage = pb.NodeType_NODE_TYPE_MESSAGE
+	contextEntry  = pb.NodeType_NODE_TYPE_CONTEXT_ENTRY
+	chunk         = pb.NodeType_NODE_TYPE_CHUNK
+)
+
+var hiddenTypes = [...]pb.NodeType{storedMessage, contextEntry, chunk}
+
+// Hidden reports whether a node type is internal to recorded calls.
+func Hidden(t pb.NodeType) bool { return slices.Contains(hiddenTypes[:], t) }
+
+// CountListed is [View.CountNodes] for all types that are not hidden.
+func CountListed(v View, session Position) (int64, error) {
+	total, err := v.CountNodes(session, 0)
+	for _, t := range hiddenTypes {
+		if err != nil {
+			return 0, err
+		}
+		var hidden int64
+		hidden, err = v.CountNodes(session, t)
+		total -= hidden
+	}
+	return total, err
+}
+
+// Limits of a recording.
+const (
+	// LookupKeyBytes is the length of a lookup key and of a message digest.
+	LookupKeyBytes = 16
+	// MaxLookupKeys bounds each list of lookup keys.
+	MaxLookupKeys = 32
+	// MaxContextMessages bounds a context, with what it inherits from earlier calls.
+	MaxContextMessages = 100_000
+	// maxRecordingBytes bounds a recording without its text, so that the largest node still fits into a reply.
+	maxRecordingBytes = 1_000_000
+)
+
+// A LookupView finds nodes by their lookup keys. The store's views and transactions implement it.
+type LookupView interface {
+	// Lookup yields the positions of the nodes that have a key with this prefix, by key and then newest first. It
+	// includes nodes under a tombstone. session is that of a context entry, and 0 for every other key.
+	Lookup(session Position, prefix []byte) iter.Seq2[Position, error]
+}
+
+// EntryKey returns the lookup key of a context entry. Its first half depends only on the digest.
+func EntryKey(digest []byte, parentID string) []byte {
+	parent := sha256.Sum256([]byte(parentID))
+	return slices.Concat(digest[:LookupKeyBytes/2], parent[:LookupKeyBytes/2])
+}
+
+// LookupKeys returns the keys under which a node is indexed. inSession means that they are scoped to its session.
+func LookupKeys(n *pb.Node) (keys [][]byte, inSession bool) {
+	r := n.GetRecording()
+	if e := r.GetEntry(); n.GetType() == contextEntry && len(e.GetDigest()) == LookupKeyBytes {
+		return [][]byte{EntryKey(e.Digest, e.ParentId)}, true
+	}
+	for _, key := range slices.Concat(r.GetKeys(), r.GetSessionKeys()) {
+		if len(key) == LookupKeyBytes && !slices.ContainsFunc(keys, func(k []byte) bool { return slices.Equal(k, key) }) {
+			keys = append(keys, key)
+		}
+	}
+	return keys, false
+}
+
+// TextFields are the names under which a recording refers to the texts of its node.
+func TextFields() [3]string { return [...]string{"content", "parameters", "result"} }
+
+// TextField returns a node's text by such a name, or nil. The result of a tool invocation that failed is its error.
+func TextField(n *pb.Node, field string) *string {
+	switch t := n.GetToolInvocation(); {
+	case field == "content" && n.GetPrompt() != nil:
+		return &n.GetPrompt().Content
+	case field == "content" && n.GetResponse() != nil:
+		return &n.GetResponse().Content
+	case field == "content" && n.GetType() == storedMessage && n.Recording != nil:
+		return &n.Recording.Text
+	case field == "parameters" && t != nil:
+		return &t.Parameters
+	case field == "result" && t != nil && t.Result != nil:
+		return t.Result
+	case field == "result" && t != nil:
+		return t.Error
+	}
+	return nil
+}
+
+// CheckRecorded checks a node of a recorded call before its long texts are moved into chunks: as [CheckImport], but
+// texts may have any length and a response needs no prompt.
+func CheckRecorded(n *pb.Node) error {
+	c := &checker{recorded: true, longTexts: true}
+	c.identity(n)
+	c.data(n)
+	return c.err
+}
+
+func (c *checker) recording(n *pb.Node) {
+	r := n.Recording
+	c.text("text", r.Text, false)
+	if size := proto.Size(r) - len(r.Text); size > maxRecordingBytes {
+		c.fail("", "is %d bytes, at most %d", size, maxRecordingBytes)
+	}
+	for _, keys := range [][][]byte{r.Keys, r.SessionKeys} {
+		if len(keys) > MaxLookupKeys || slices.ContainsFunc(keys, func(k []byte) bool { return len(k) != LookupKeyBytes }) {
+			c.fail("keys", "must be at most %d keys of %d bytes", MaxLookupKeys, LookupKeyBytes)
+		}
+	}
+	if (n.Type == contextEntry) != (len(r.Entry.GetDigest()) == LookupKeyBytes) {
+		c.fail("entry", "must have a digest of %d bytes in a context entry, and be absent from any other node", LookupKeyBytes)
+	}
+	if d := r.Call.GetOutputDigest(); len(d) != 0 && len(d) != LookupKeyBytes {
+		c.fail("call.output_digest", "is %d bytes, must be %d", len(d), LookupKeyBytes)
+	}
+	if r.Text != "" && !Hidden(n.Type) {
+		c.fail("text", "must be empty in %v", n.Type)
+	}
+	messages := 0
+	for _, run := range r.Call.GetContext() {
+		messages += int(run.GetCount())
+	}
+	if messages > MaxContextMessages {
+		c.fail("call.context", "has %d messages, at most %d", messages, MaxContextMessages)
+	}
+}
+
+// keepRecording gives the replacement n of a node the recording of old. A text that the update changes is marked, and
+// loses its attachments: what a user overwrites must not survive in a chunk.
+func (c *Change) keepRecording(at Position, old, n *pb.Node) error {
+	if n.Recording = proto.CloneOf(old.Recording); n.Recording == nil {
+		return nil
+	}
+	r := n.Recording
+	for _, field := range TextFields() {
+		was, now := TextField(old, field), TextField(n, field)
+		if was == nil || now != nil && *now == *was {
+			continue
+		}
+		if !slices.Contains(r.Changed, field) {
+			r.Changed = append(r.Changed, field)
+		}
+		r.Attachments = slices.DeleteFunc(r.Attachments, func(a *pb.Attachment) bool {
+			return a.Field == field || a.Field == "parts" && field != "parameters"
+		})
+	}
+	return c.removeChunks(at, old.Recording, r)
+}
+
+// removeChunks removes the chunks of a session that old refers to and kept does not.
+func (c *Change) removeChunks(session Position, old, kept *pb.Recording) error {
+	keep := map[string]bool{}
+	for _, a := range kept.GetAttachments() {
+		for _, id := range a.ChunkIds {
+			keep[id] = true
+		}
+	}
+	for _, a := range old.GetAttachments() {
+		for _, id := range a.ChunkIds {
+			if keep[id] {
+				continue
+			}
+			rec, ok, err := c.Tx.NodeByID(id)
+			if err != nil {
+				return err
+			}
+			if !ok || rec.Session != session {
+				continue
+			}
+			if h, err := rec.head(); err != nil {
+				return err
+			} else if h.typ == chunk {
+				c.Tx.RemoveNode(rec)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,148 @@
+package rpc
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+)
+
+// onPebble returns a recorder whose store is on disk. Its log is in memory, and is applied without a sync.
+func onPebble(b *testing.B) (recorder, *memoryLog) {
+	rows, err := store.OpenPebble(b.TempDir(), store.Options{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	log := &memoryLog{machine: fsm.New(rows), stamp: time.Now().UnixNano()}
+	boot, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
+		ClusterId: newID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: fsm.FeatureLevel,
+	}}})
+	if err != nil {
+		b.Fatal(err)
+	}
+	log.apply(boot)
+	server, err := New(DefaultConfig(), log, log.machine)
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() {
+		if err := server.Close(); err != nil {
+			b.Error(err)
+		}
+		if err := log.machine.Close(); err != nil {
+			b.Error(err)
+		}
+	})
+	return recorder{server}, log
+}
+
+// prose returns a function that writes text of a given length. With words, it draws on a vocabulary by Zipf's law, and
+// compresses about as English does; without, its letters are random.
+func prose(words bool) func(bytes int) string {
+	rnd := rand.New(rand.NewPCG(1, 2))
+	rank := rand.NewZipf(rnd, 1.05, 2, 30_000)
+	return func(bytes int) string {
+		if !words {
+			return babble(rnd.Uint64(), bytes)
+		}
+		var text strings.Builder
+		for text.Len() < bytes {
+			n := rank.Uint64()
+			letters := rand.New(rand.NewPCG(n, 0))
+			for range 1 + len(fmt.Sprint(n)) + letters.IntN(5) {
+				text.WriteByte(byte('a' + letters.IntN(26)))
+			}
+			text.WriteByte(' ')
+		}
+		return text.String()[:bytes-1] + "."
+	}
+}
+
+// BenchmarkResentConversation records 200 turns with 218 kB of distinct text, each call with the whole history. It
+// reports the compacted store, with its events and idempotency records, and the log entries, as multiples of that text.
+func BenchmarkResentConversation(b *testing.B) {
+	for name, words := range map[string]bool{"words": true, "random letters": false} {
+		b.Run(name, func(b *testing.B) {
+			for range b.N {
+				r, log := onPebble(b)
+				text, distinct := prose(words), 0
+				next := func(role message.Role, bytes int) message.Message {
+					distinct += bytes
+					return message.NewText(role, text(bytes))
+				}
+				history := []message.Message{next(message.System, 500)}
+				for i := range 200 {
+					history = append(history, next(message.User, 290), next(message.Assistant, 798))
+					last := len(history) - 1
+					call := &record.Call{
+						SessionKey: "k", CallID: fmt.Sprint("chatcmpl-", i), Model: "gpt-4o", Input: history[:last], Output: history[last:],
+						Usage: &message.Usage{Prompt: int64(distinct / 4), Completion: 200},
+					}
+					if _, err := r.Record(b.Context(), record.Batch{Calls: []*record.Call{call}}); err != nil {
+						b.Fatal(err)
+					}
+				}
+				reportDisk(b, log, float64(distinct))
+			}
+		})
+	}
+}
+
+func reportDisk(b *testing.B, log *memoryLog, distinct float64) {
+	rows := log.machine.Store()
+	if err := rows.CompactAll(b.Context()); err != nil {
+		b.Fatal(err)
+	}
+	spaces, err := rows.DiskUsage(graph.DefaultTenant)
+	if err != nil {
+		b.Fatal(err)
+	}
+	var all, inGraph, logged float64
+	for _, space := range spaces {
+		if all += float64(space.Bytes); space.Graph {
+			inGraph += float64(space.Bytes)
+		}
+	}
+	for _, e := range log.entries {
+		logged += float64(len(e.Data))
+	}
+	b.ReportMetric(all/distinct, "store/text")
+	b.ReportMetric(inGraph/distinct, "graph/text")
+	b.ReportMetric(logged/distinct, "log/text")
+}
+
+// BenchmarkRecordBatch records conversations of three calls, with two tool calls, in batches of 510 calls.
+func BenchmarkRecordBatch(b *testing.B) {
+	r, _ := onPebble(b)
+	text, calls := prose(true), 0
+	for b.Loop() {
+		var batch record.Batch
+		for range 170 {
+			key := newID()
+			all := []message.Message{
+				message.NewText(message.System, "Be brief."), message.NewText(message.User, text(80)),
+				{Role: message.Assistant, ToolCalls: []message.ToolCall{{ID: "c1", Name: "find", Arguments: `{"q":1}`}, {ID: "c2", Name: "hold", Arguments: "{}"}}},
+				message.NewText(message.Tool, text(40)), message.NewText(message.Tool, text(40)),
+				message.NewText(message.Assistant, text(120)), message.NewText(message.User, text(80)), message.NewText(message.Assistant, text(120)),
+			}
+			for _, n := range []int{2, 5, 7} {
+				batch.Calls = append(batch.Calls, &record.Call{
+					SessionKey: key, CallID: newID(), TraceID: newID(), SpanID: "1", Model: "gpt-4o", Input: all[:n], Output: all[n : n+1], Usage: &message.Usage{Prompt: 100},
+				})
+			}
+		}
+		if _, err := r.Record(b.Context(), batch); err != nil {
+			b.Fatal(err)
+		}
+		calls += len(batch.Calls)
+	}
+	b.ReportMetric(float64(calls)/b.Elapsed().Seconds(), "calls/s")
+}

@@ -1,0 +1,578 @@
+package rpc
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/check"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+)
+
+// obj is a JSON object.
+type obj = map[string]any
+
+// say returns messages in OpenAI chat form. A text is that of the user, unless it begins with "a:" or "s:".
+func say(texts ...any) (messages []any) {
+	for _, v := range texts {
+		if text, ok := v.(string); ok {
+			prefix, rest, _ := strings.Cut(text, ":")
+			if role := map[string]string{"a": "assistant", "s": "system"}[prefix]; role != "" {
+				v = obj{"role": role, "content": rest}
+			} else {
+				v = obj{"role": "user", "content": text}
+			}
+		}
+		messages = append(messages, v)
+	}
+	return messages
+}
+
+func callsTools(ids ...string) obj {
+	var calls []any
+	for _, id := range ids {
+		calls = append(calls, obj{"id": id, "type": "function", "function": obj{"name": "find", "arguments": `{"q":"` + id + `"}`}})
+	}
+	return obj{"role": "assistant", "content": nil, "tool_calls": calls}
+}
+
+func toolResult(id, text string) obj { return obj{"role": "tool", "tool_call_id": id, "content": text} }
+
+func callRequest(t testing.TB, call obj) *pb.RecordCallRequest {
+	t.Helper()
+	req := &pb.RecordCallRequest{}
+	text, err := json.Marshal(call)
+	if err == nil {
+		err = protojson.Unmarshal(text, req)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return req
+}
+
+func (r *rig) calls() graphgrpc.CallServiceClient { return graphgrpc.NewCallServiceClient(r.conn) }
+
+func (r *rig) tryRecord(call obj, headers ...string) (*pb.RecordCallResponse, error) {
+	return r.calls().RecordCall(r.ctx(headers...), callRequest(r.t, call))
+}
+
+func (r *rig) record(call obj) *pb.RecordCallResponse {
+	r.t.Helper()
+	return must[*pb.RecordCallResponse](r.t)(r.tryRecord(call))
+}
+
+// turn records a call of a session whose last message is the output, and checks its context.
+func (r *rig) turn(key string, messages ...any) *pb.RecordCallResponse {
+	r.t.Helper()
+	all := say(messages...)
+	reply := r.record(obj{"session_key": key, "input": all[:len(all)-1], "output": all[len(all)-1:]})
+	r.wantContext(reply.ResponseId, all[:len(all)-1]...)
+	return reply
+}
+
+func (r *rig) context(id string) *pb.GetContextResponse {
+	r.t.Helper()
+	return must[*pb.GetContextResponse](r.t)(r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: id}, grpc.MaxCallRecvMsgSize(graph.MaxContextBytes)))
+}
+
+func (r *rig) contextMessages(id string) (got []any) {
+	r.t.Helper()
+	for _, m := range r.context(id).Messages {
+		got = append(got, m.AsMap())
+	}
+	return got
+}
+
+func (r *rig) wantContext(id string, want ...any) {
+	r.t.Helper()
+	if got := r.contextMessages(id); !cmp.Equal(say(want...), got) {
+		r.t.Errorf("context (-want +got):\n%.3000s", cmp.Diff(say(want...), got))
+	}
+}
+
+// nodesOf returns the nodes of a type, oldest first.
+func (r *rig) nodesOf(t pb.NodeType) []*pb.Node {
+	r.t.Helper()
+	nodes := must[*pb.QueryResponse](r.t)(r.Query(r.ctx(), &pb.QueryRequest{NodeType: &t, Limit: graph.MaxQueryLimit})).Nodes
+	slices.Reverse(nodes)
+	return nodes
+}
+
+func (r *rig) nodeByID(id string) *pb.Node {
+	r.t.Helper()
+	return must[*pb.Node](r.t)(r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: id}))
+}
+
+// wantCounts checks the number of sessions, prompts, responses and tool invocations, and the state's consistency.
+func (r *rig) wantCounts(want ...int) {
+	r.t.Helper()
+	var got []int
+	for t := pb.NodeType_NODE_TYPE_SESSION; t <= pb.NodeType_NODE_TYPE_TOOL_INVOCATION; t++ {
+		got = append(got, len(r.nodesOf(t)))
+	}
+	if !slices.Equal(got, want) {
+		r.t.Errorf("sessions, prompts, responses and tool invocations: got %v, want %v", got, want)
+	}
+	r.checkState()
+}
+
+func (r *rig) checkState() {
+	r.t.Helper()
+	snap := r.log.machine.Store().Snapshot()
+	defer snap.Close()
+	must[store.Checked](r.t)(check.State(snap, check.Options{Report: func(f store.Finding) { r.t.Errorf("check: %v", f) }}))
+}
+
+func (r *rig) linked(from string, t pb.EdgeType) (to []string) {
+	r.t.Helper()
+	for _, e := range must[*pb.GetEdgesResponse](r.t)(r.GetEdges(r.ctx(), &pb.GetEdgesRequest{NodeId: from, Type: &t})).Edges {
+		to = append(to, e.ToNodeId)
+	}
+	return to
+}
+
+// logged counts a text in all log entries.
+func (r *rig) logged(text string) (n int) {
+	r.log.set(func() {
+		for _, e := range r.log.entries {
+			n += strings.Count(string(e.Data), text)
+		}
+	})
+	return n
+}
+
+func TestRecordedCallBecomesNodesAndAContext(t *testing.T) {
+	r := start(t)
+	memory := r.prompt(r.session().Id, "likes rain")
+	began := r.server.cfg.Clock().Add(-time.Minute)
+	tools := []any{obj{"type": "function", "function": obj{"name": "find"}}}
+	reply := r.record(obj{
+		"session_key": "ticket-4711", "call_id": "chatcmpl-9", "model": "gpt-4o", "input": say("s:Be brief.", "Is it raining?"), "output": say("a:No."),
+		"usage":      obj{"input_tokens": 4, "cache_read_input_tokens": 10, "output_tokens": 2},
+		"start_time": began, "end_time": began.Add(time.Second), "session_metadata": obj{"user": "ann"}, "agent": "desk", "tools": tools,
+		"parameters": obj{"max_tokens": 50}, "memory_ids": []string{memory.Id, "gone"},
+		"template": obj{"text": "Is it {{what}}?", "version": "v1", "variables": obj{"what": "raining"}},
+	})
+	r.wantContext("chatcmpl-9", "s:Be brief.", "Is it raining?")
+	if c := r.context(reply.ResponseId); !c.Complete || c.Model != "gpt-4o" || c.NodeIds[1] != reply.PromptId || !cmp.Equal(c.Tools.AsSlice(), tools) || c.Output.AsMap()["content"] != "No." {
+		t.Errorf("context %v", c)
+	}
+	response, prompt := r.nodeByID(reply.ResponseId), r.nodeByID(reply.PromptId)
+	if d := response.GetResponse(); !proto.Equal(d.TokenUsage, &pb.TokenUsage{PromptTokens: 14, CompletionTokens: 2, TotalTokens: 16, CachedTokens: 10}) ||
+		d.Metadata.LatencyMs != 1000 || d.Metadata.FinishReason != "stop" || !slices.Equal(response.Recording.Unstated, []string{"finish_reason"}) {
+		t.Errorf("response %v", response)
+	}
+	if m := prompt.GetPrompt().Metadata; m.Temperature != 0.7 || m.GetMaxTokens() != 50 || m.ToolsAvailable[0] != "find" || !slices.Equal(prompt.Recording.Unstated, []string{"temperature"}) {
+		t.Errorf("prompt %v", prompt)
+	}
+	if m := r.nodeByID(reply.SessionId).GetSession().Metadata; m["session_key"] != "ticket-4711" || m["user"] != "ann" {
+		t.Errorf("session metadata %v", m)
+	}
+	template := r.nodeByID(r.linked(reply.PromptId, pb.EdgeType_EDGE_TYPE_INSTANTIATES)[0]).GetTemplate()
+	agent := r.nodeByID(r.linked(reply.ResponseId, pb.EdgeType_EDGE_TYPE_HANDLED_BY)[0]).GetAgent()
+	if recalled := r.linked(reply.ResponseId, pb.EdgeType_EDGE_TYPE_REFERENCES); template.UsageCount != 1 || agent.Name != "desk" || !slices.Equal(recalled, []string{memory.Id}) {
+		t.Errorf("template %v, agent %v, recalled %v", template, agent, recalled)
+	}
+	r.wantCounts(2, 2, 1, 0)
+	if old := r.context(r.response(memory.Id, "ok").Id); old.Complete || old.NodeIds[0] != memory.Id {
+		t.Errorf("context of a response from AddResponse: %v", old)
+	}
+}
+
+func TestOnlyNewMessagesReachTheLog(t *testing.T) {
+	r := start(t)
+	history, sizes := say("s:the-system-prompt"), []int{}
+	for i := range 40 {
+		history = append(history, say(fmt.Sprintf("question-%02d", i), fmt.Sprintf("a:answer-%02d", i))...)
+		r.turn("k", history...)
+		sizes = append(sizes, len(r.log.entries[len(r.log.entries)-1].Data))
+	}
+	if r.logged("the-system-prompt") != 1 || r.logged("question-00") != 1 || r.logged("answer-00") != 1 || sizes[39] > sizes[1]+16 {
+		t.Errorf("old messages are in the log again; entries have %v bytes", sizes)
+	}
+	entries := len(r.log.entries)
+	if r.turn("k", history...); len(r.log.entries) != entries {
+		t.Error("a repeated call was proposed")
+	}
+	r.wantCounts(1, 40, 40, 0)
+}
+
+func TestRewrittenHistoriesShareTheirMessages(t *testing.T) {
+	for name, c := range map[string]struct {
+		last               []any
+		prompts, responses int
+	}{
+		"yes once more":   {say("q1", "a:r1", "yes", "a:ok", "q3", "a:r3", "yes", "a:ok", "yes", "a:new"), 5, 5},
+		"trimmed":         {say("s:other", "q3", "a:r3", "yes", "a:ok", "q5", "a:new"), 5, 5},
+		"from a reply":    {say("a:ok", "q5", "a:new"), 5, 5},
+		"first and last":  {say("q1", "a:r3", "yes", "a:ok", "q5", "a:new"), 5, 5},
+		"summarized":      {say("summary", "q3", "a:r3", "yes", "a:ok", "q5", "a:new"), 6, 5},
+		"edited":          {say("q1", "a:r1", "no", "a:ok", "q3", "a:r3", "yes", "a:ok", "q5", "a:new"), 6, 5},
+		"branched":        {say("q1", "a:r1", "no", "a:new"), 5, 5},
+		"regenerated":     {say("q1", "a:r1", "yes", "a:new"), 4, 5},
+		"without history": {say("yes", "a:new"), 5, 5},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, all := start(t), say("q1", "a:r1", "yes", "a:ok", "q3", "a:r3", "yes", "a:ok")
+			for n := 2; n <= len(all); n += 2 {
+				r.turn("k", all[:n]...)
+			}
+			r.turn("k", c.last...)
+			r.wantCounts(1, c.prompts, c.responses, 0)
+		})
+	}
+}
+
+func TestTrimmedHistoryMatchesTheLatestRun(t *testing.T) {
+	r := start(t)
+	r.turn("k", "hi", "a:hello", "yes", "a:ok")
+	latest := r.turn("k", "hi", "a:hello", "yes", "a:ok", "yes", "a:ok")
+	next := r.turn("k", "yes", "a:ok", "more", "a:done")
+	if ids := r.context(next.ResponseId).NodeIds; ids[1] != latest.ResponseId || r.linked(next.PromptId, pb.EdgeType_EDGE_TYPE_FOLLOWS)[0] != latest.PromptId {
+		t.Errorf("matched %v, want the run that ends in %s", ids, latest.ResponseId)
+	}
+}
+
+func TestToolCallsJoinTheirResults(t *testing.T) {
+	r := start(t)
+	first := r.turn("k", "q", callsTools("c1", "c2"))
+	if status := r.nodeByID(first.ToolInvocationIds[0]).GetToolInvocation().Status; status != "pending" {
+		t.Errorf("before its result the invocation is %s", status)
+	}
+	// The history comes back in Anthropic's form, split in two.
+	use := func(id string) obj {
+		return obj{"role": "assistant", "content": []any{obj{"type": "tool_use", "id": id, "name": "find", "input": obj{"q": id}}}}
+	}
+	second := r.record(obj{"session_key": "k", "output": "done", "input": say("q", use("c1"), use("c2"), obj{"role": "user", "content": []any{
+		obj{"type": "tool_result", "tool_use_id": "c1", "content": "found"}, obj{"type": "tool_result", "tool_use_id": "c2", "content": "boom", "is_error": true},
+	}}), "tool_executions": []any{obj{"tool_call_id": "c2", "error": "stack", "start_time": "2026-03-01T11:00:00Z", "end_time": "2026-03-01T11:00:02Z"}}})
+	failed := obj{"role": "tool", "tool_call_id": "c2", "content": "boom", "is_error": true}
+	r.wantContext(second.ResponseId, "q", callsTools("c1", "c2"), toolResult("c1", "found"), failed)
+	a, b := r.nodeByID(first.ToolInvocationIds[0]).GetToolInvocation(), r.nodeByID(first.ToolInvocationIds[1]).GetToolInvocation()
+	if a.Status != "success" || a.GetResult() != "found" || b.Status != "failed" || b.GetError() != "boom" || b.DurationMs != 2000 || b.Metadata["execution_error"] != "stack" {
+		t.Errorf("invocations %v and %v", a, b)
+	}
+	r.turn("k", "q", callsTools("c1", "c2"), toolResult("c1", "[cleared]"), failed, "a:done", "q2", "a:again")
+	r.wantCounts(1, 2, 3, 2)
+}
+
+func TestContextHasReasoningOnlyWhereTheCallSawIt(t *testing.T) {
+	r, thought := start(t), obj{"role": "assistant", "content": "ok", "reasoning_content": "hm"}
+	picture := obj{"role": "user", "name": "ann", "content": []any{
+		obj{"type": "text", "text": "one\nline"}, obj{"type": "image_url", "image_url": obj{"url": "data:image/png;base64,AAAA"}}, obj{"type": "text", "text": "two"},
+	}}
+	r.turn("k", picture, "a:ok", "q2", "a:r2")
+	r.turn("k", picture, thought, "q3", "a:r3")
+	r.turn("k", picture, "a:ok", "q2", "a:r2", obj{"role": "user", "content": ""}, "a:r4")
+	r.wantCounts(1, 4, 4, 0)
+}
+
+func TestContextsSurviveDeletionAndUpdates(t *testing.T) {
+	r := start(t)
+	first := r.turn("k", "s:rules", "zebra", obj{"role": "assistant", "content": "r1", "reasoning_content": "zebra"})
+	second := r.turn("k", "s:rules", "zebra", "a:r1", "q2", "a:r2")
+	system := r.context(second.ResponseId).NodeIds[0]
+	for _, id := range []string{first.ResponseId, first.PromptId, system} {
+		if _, err := r.DeleteNode(r.ctx(), &pb.DeleteNodeRequest{NodeId: id}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	edited := r.nodeByID(second.PromptId)
+	edited.GetPrompt().Content, edited.Recording = "edited", nil
+	must[*pb.Node](t)(r.UpdateNode(r.ctx(), &pb.UpdateNodeRequest{Node: edited}))
+	gone := func(role string) obj { return obj{"role": role, "content": "", "deleted": true} }
+	want := say(gone("system"), gone("user"), gone("assistant"), obj{"role": "user", "content": "edited", "changed": true})
+	r.wantContext(second.ResponseId, want...)
+	third := r.record(obj{"session_key": "k", "input": say("s:rules", "zebra", "a:r1", "q2", "a:r2", "q3"), "output": "r3"})
+	r.wantContext(third.ResponseId, append(want, "a:r2", "q3")...)
+	if found := (&forgetful{archiveRig: &archiveRig{rig: r}}).remains("zebra"); len(found) > 0 {
+		t.Errorf("deleted text is in %v", found)
+	}
+	r.wantCounts(1, 2, 2, 0)
+}
+
+func TestKeylessCallsJoin(t *testing.T) {
+	r := start(t)
+	call := func(id string, more obj, messages ...any) string {
+		t.Helper()
+		all := say(messages...)
+		more["call_id"], more["input"], more["output"] = id, all[:len(all)-1], all[len(all)-1:]
+		return r.record(more).SessionId
+	}
+	same := func(why string, want bool, a, b string) {
+		t.Helper()
+		if (a == b) != want {
+			t.Errorf("%s: sessions %s and %s", why, a, b)
+		}
+	}
+	first := call("1", obj{}, "q", "a:r")
+	same("history", true, first, call("2", obj{}, "q", "a:r", "q2", "a:r2"))
+	same("another service", false, first, call("3", obj{"service": "other"}, "q", "a:r", "q3", "a:r3"))
+	same("a day later", false, call("4", obj{"start_time": "2026-02-27T00:00:00Z"}, "old", "a:r"), call("5", obj{}, "old", "a:r", "q", "a:r"))
+	ann, bob := call("6", obj{}, "hi", "a:hello"), call("7", obj{}, "hi", "a:hello")
+	third := call("8", obj{}, "hi", "a:hello", "q", "a:r")
+	same("equal first calls", false, ann, bob)
+	same("two candidates", false, third, ann)
+	same("two candidates", false, third, bob)
+	same("few-shot examples", false, call("9", obj{}, "ex", "a:ample", "x", "a:y"), call("10", obj{}, "ex", "a:ample", "z", "a:y"))
+	traced := call("11", obj{"trace_id": "t"}, "x1", "a:y")
+	same("trace", true, traced, call("12", obj{"trace_id": "t"}, "x2", "a:y"))
+	same("a key for a known call", true, traced, call("12", obj{"session_key": "late"}, "x2", "a:y"))
+	same("that key", true, traced, call("13", obj{"session_key": "late"}, "x3", "a:y"))
+	same("id", true, traced, call("13", obj{}, "x3", "a:y"))
+	same("another key", false, traced, call("13", obj{"session_key": "other", "trace_id": "t"}, "x3", "a:y"))
+	same("a reused id", false, first, call("1", obj{}, "unrelated", "a:text"))
+
+	next := r.record(obj{"call_id": "14", "previous_call_id": "2", "input": say("s:new", "q4"), "output": "r4"})
+	same("previous call", true, first, next.SessionId)
+	r.wantContext(next.ResponseId, "s:new", "q", "a:r", "q2", "a:r2", "q4")
+	r.checkState()
+}
+
+func TestClosedAndArchivedSessionsAreContinued(t *testing.T) {
+	a := startArchiveRig(t)
+	begun := a.record(obj{"session_key": "k", "call_id": "1", "input": "q", "session_metadata": obj{"user": "ann"}})
+	must[*pb.Session](t)(a.CloseSession(a.ctx(), &pb.CloseSessionRequest{SessionId: begun.SessionId}))
+	done := a.record(obj{"session_key": "k", "call_id": "1", "output": "r", "usage": obj{"prompt_tokens": 3}})
+	if done.ResponseId != begun.ResponseId || a.nodeByID(done.ResponseId).GetResponse().Content != "r" {
+		t.Errorf("the completion %v is not that of %v", done, begun)
+	}
+	second := a.turn("k", "q", "a:r", "q2", "a:r2")
+	if m := a.nodeByID(second.SessionId).GetSession().Metadata; m["previous_session_id"] != begun.SessionId || m["user"] != "ann" ||
+		!slices.Equal(a.linked(second.SessionId, pb.EdgeType_EDGE_TYPE_REFERENCES), []string{begun.SessionId}) {
+		t.Errorf("the second session has %v", m)
+	}
+	if byID := a.record(obj{"session_id": begun.SessionId, "input": "x"}); byID.SessionId != second.SessionId {
+		t.Errorf("a call to the closed session went to %s", byID.SessionId)
+	}
+	a.archiveNow(second.SessionId)
+	third := a.turn("k", "q3", "a:r3")
+	if m := a.nodeByID(third.SessionId).GetSession().Metadata; m["previous_session_id"] != second.SessionId || a.turn("k", "q4", "a:r4").SessionId != third.SessionId {
+		t.Errorf("the third session has %v", m)
+	}
+	a.checkState()
+}
+
+func TestAHeldSessionTakesCallsWithoutChangingRecords(t *testing.T) {
+	a := startArchiveRig(t)
+	first := a.turn("k", "q", callsTools("c1"))
+	before := a.nodeByID(first.ToolInvocationIds[0])
+	a.hold(first.SessionId, "case 12")
+	a.turn("k", "q", callsTools("c1"), toolResult("c1", "found"), "a:done")
+	if after := a.nodeByID(before.Id); !proto.Equal(before, after) {
+		t.Errorf("%v became %v", before, after)
+	}
+	a.wantCounts(1, 1, 2, 1)
+}
+
+func TestPartialReportsCompleteOneResponse(t *testing.T) {
+	text := func(role message.Role, s string) []message.Message {
+		return []message.Message{message.NewText(role, s)}
+	}
+	output := []message.Message{{Role: message.Assistant, ToolCalls: []message.ToolCall{{ID: "c1", Name: "find"}, {ID: "c2", Name: "transfer", Handoff: "cabin"}}}}
+	reports := []*record.Call{
+		{TraceID: "t", SpanID: "s", CallID: "id", Usage: &message.Usage{Prompt: 7}, Model: "m"},
+		{TraceID: "t", SpanID: "s", Input: text(message.User, "q")},
+		{TraceID: "t", SpanID: "s", Output: output, Agent: "desk"},
+		{TraceID: "t", SpanID: "s2", Input: slices.Concat(text(message.User, "q"), output), Output: text(message.Assistant, "done")},
+	}
+	for _, order := range [][]int{{0, 1, 2, 3}, {3, 2, 1, 0}, {2, 3, 0, 1}, {1, 3, 2, 0}} {
+		for _, size := range []int{1, 4} {
+			r := start(t)
+			execution := record.Batch{Executions: []*record.Execution{{TraceID: "t", SpanID: "x", Name: "find", Result: new("found")}}}
+			run := func(b record.Batch) record.Results {
+				return must[record.Results](t)(recorder{r.server}.Record(t.Context(), b))
+			}
+			if early := run(execution).Executions[0]; early.NodeID != "" || early.Err != nil {
+				t.Errorf("an execution before its call: %+v", early)
+			}
+			for some := range slices.Chunk(order, size) {
+				b := record.Batch{Calls: []*record.Call{{}}}
+				for _, i := range some {
+					b.Calls = append(b.Calls, reports[i])
+				}
+				if results := run(b).Calls; results[0].Err == nil || results[1].Err != nil {
+					t.Errorf("an empty call must be refused alone: %+v", results)
+				}
+			}
+			tool := r.nodeByID(run(execution).Executions[0].NodeID).GetToolInvocation()
+			response := r.nodeByID(tool.ResponseId)
+			if tool.GetResult() != "found" || response.GetResponse().TokenUsage.PromptTokens != 7 || response.Recording.Inferred {
+				t.Errorf("order %v: tool %v, response %v", order, tool, response)
+			}
+			for _, edge := range []pb.EdgeType{pb.EdgeType_EDGE_TYPE_RESPONDS_TO, pb.EdgeType_EDGE_TYPE_HANDLED_BY, pb.EdgeType_EDGE_TYPE_TRANSFERS_TO} {
+				if to := r.linked(response.Id, edge); len(to) != 1 {
+					t.Errorf("order %v: %v leads to %v", order, edge, to)
+				}
+			}
+			r.wantContext("id", "q")
+			r.wantCounts(1, 1, 2, 1)
+		}
+	}
+}
+
+func TestAlternativesAndFailuresAreResponses(t *testing.T) {
+	r := start(t)
+	choice := func(text string) obj {
+		return obj{"message": obj{"role": "assistant", "content": text}, "finish_reason": "stop"}
+	}
+	for range 2 {
+		r.record(obj{"session_key": "k", "input": "q", "output": obj{"id": "c", "choices": []any{choice("x"), choice("y")}, "usage": obj{"prompt_tokens": 5}}})
+	}
+	r.turn("k", "q", "a:y", "q2", "a:r2")
+	failed := r.nodeByID(r.record(obj{"session_key": "k", "system": "only rules", "error": "timeout"}).ResponseId)
+	if m := failed.GetResponse().Metadata; !failed.Recording.Call.Failed || m.FinishReason != "error" || m.Custom["error"] != "timeout" {
+		t.Errorf("failed call %v", failed)
+	}
+	r.wantCounts(1, 2, 4, 0)
+}
+
+func TestLongPartsAreKeptWhole(t *testing.T) {
+	r := start(t)
+	long := strings.Repeat("é", record.MaxPartBytes/2)
+	reply := r.turn("k", long, callsTools("c1"), toolResult("c1", long[:3<<20]), "a:ok")
+	content := r.nodeByID(reply.PromptId).GetPrompt().Content
+	if prefix, mark, _ := strings.Cut(content, "\n"); !strings.HasPrefix(long, prefix) || !strings.HasPrefix(mark, "[truncated") || len(content) > graph.MaxContentBytes {
+		t.Errorf("the prompt has %d bytes and the mark %q", len(content), mark)
+	}
+	var pages []int
+	for req := (&pb.GetContextRequest{ResponseId: reply.ResponseId, PageSize: 10}); len(pages) == 0 || req.PageToken != ""; {
+		page := must[*pb.GetContextResponse](t)(r.calls().GetContext(r.ctx(), req, grpc.MaxCallRecvMsgSize(graph.MaxContextBytes)))
+		pages, req.PageToken = append(pages, len(page.Messages)), page.NextPageToken
+	}
+	if !slices.Equal(pages, []int{1, 2}) {
+		t.Errorf("pages have %v messages", pages)
+	}
+	short := r.nodeByID(reply.PromptId)
+	short.GetPrompt().Content = "short"
+	must[*pb.Node](t)(r.UpdateNode(r.ctx(), &pb.UpdateNodeRequest{Node: short}))
+	if _, err := r.DeleteNode(r.ctx(), &pb.DeleteNodeRequest{NodeId: r.nodesOf(pb.NodeType_NODE_TYPE_TOOL_INVOCATION)[0].Id}); err != nil {
+		t.Fatal(err)
+	}
+	if left := r.nodesOf(pb.NodeType_NODE_TYPE_CHUNK); len(left) > 0 {
+		t.Errorf("%d chunks outlive their texts", len(left))
+	}
+	_, err := r.tryRecord(obj{"input": long + "x"})
+	refusedWith(t, err, codes.InvalidArgument, "", "input[0].content")
+}
+
+func TestALongCallThatLosesARaceLeavesNoChunks(t *testing.T) {
+	r := start(t)
+	session := r.turn("k", "q", "a:r").SessionId
+	commands := 0
+	r.log.meddle = func(*logpb.Command) {
+		if commands++; commands == 2 {
+			annotate := &logpb.AnnotateSession{SessionId: session, Metadata: map[string]string{"a": "b"}}
+			r.log.applyLocked(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Tenant: 1, Operation: &logpb.Command_AnnotateSession{AnnotateSession: annotate}})))
+		}
+	}
+	r.turn("k", "q", "a:r", strings.Repeat("x", 5*graph.MaxContentBytes), "a:r2")
+	snap := r.log.machine.Store().Snapshot()
+	defer snap.Close()
+	if n, err := snap.View(graph.DefaultTenant).CountNodes(0, pb.NodeType_NODE_TYPE_CHUNK); err != nil || n != 5 || commands < 5 {
+		t.Errorf("%d chunks after %d commands, want 5; %v", n, commands, err)
+	}
+	r.wantCounts(1, 2, 2, 0)
+}
+
+func TestOriginalCallsSeeNoNewTypes(t *testing.T) {
+	r := start(t)
+	reply := r.turn("k", "s:rules", "q", obj{"role": "assistant", "content": "r", "reasoning_content": "hm"})
+	for _, req := range []*pb.QueryRequest{{}, {SessionId: &reply.SessionId}, {After: graph.Timestamp(1)}} {
+		if got := must[*pb.QueryResponse](t)(r.Query(r.ctx(), req)); len(got.Nodes) != 3 || got.TotalCount != 3 {
+			t.Errorf("%v: %d nodes of %d, want 3", req, len(got.Nodes), got.TotalCount)
+		}
+	}
+	if m := must[*pb.MetricsResponse](t)(r.GetMetrics(r.ctx(), nil)); m.TotalNodes != 3 || m.TotalEdges != 3 {
+		t.Errorf("metrics %v", m)
+	}
+	if asked := r.nodesOf(pb.NodeType_NODE_TYPE_MESSAGE); len(asked) != 1 || asked[0].Recording.Text != "rules" {
+		t.Errorf("messages by type: %v", asked)
+	}
+	_, err := r.CreateNode(r.ctx(), &pb.CreateNodeRequest{Node: r.nodesOf(pb.NodeType_NODE_TYPE_CHUNK)[0]})
+	refusedWith(t, err, codes.InvalidArgument, "", "node.node_data")
+	if _, err := r.DeleteSession(r.ctx(), &pb.DeleteSessionRequest{SessionId: reply.SessionId}); err != nil {
+		t.Fatal(err)
+	}
+	stream, _ := r.events(&pb.StreamEventsRequest{FromBeginning: true})
+	if events := take(t, stream, 12); events[11].Type != pb.EventType_EVENT_TYPE_SESSION_CLOSED { // 6 creations, 6 deletions
+		t.Errorf("events %v", types(events))
+	}
+}
+
+func TestBadCallsAreRefusedWithTheirField(t *testing.T) {
+	r := start(t)
+	var deep any = "x"
+	for range 70 {
+		deep = []any{deep}
+	}
+	for field, call := range map[string]obj{
+		"input":                             {},
+		"input[1].role":                     {"input": say("q", obj{"role": "robot"})},
+		"output[0].role":                    {"output": say("q")},
+		"output":                            {"output": slices.Repeat(say("a:x"), 129)},
+		"usage.prompt_tokens":               {"input": "q", "usage": obj{"prompt_tokens": -1}},
+		"usage":                             {"input": "q", "usage": obj{"tokens": 1}},
+		"session_key":                       {"input": "q", "session_key": strings.Repeat("k", 4097)},
+		"session_id":                        {"input": "q", "session_id": "x"},
+		"start_time":                        {"input": "q", "start_time": "2100-01-01T00:00:00Z"},
+		"parameters":                        {"input": "q", "parameters": obj{"a": deep}},
+		"template":                          {"input": "q", "template": obj{"name": "t"}},
+		"input[0].tool_calls.name":          {"input": say(obj{"role": "assistant", "function_call": obj{"name": strings.Repeat("n", 257)}})},
+		"session_metadata.retention_policy": {"input": "q", "session_metadata": obj{"retention_policy": "none"}},
+	} {
+		_, err := r.tryRecord(call)
+		refusedWith(t, err, codes.InvalidArgument, "", field)
+	}
+	_, err := r.tryRecord(obj{"input": slices.Repeat(say("q"), record.MaxMessages+1)})
+	refusedWith(t, err, codes.InvalidArgument, "input: has 10001 entries, at most 10000", "input")
+	_, err = r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: "none"})
+	refusedWith(t, err, codes.NotFound, "Response not found: none", "")
+	r.wantCounts(0, 0, 0, 0)
+}
+
+func TestRecordCallHonorsIdempotencyKeys(t *testing.T) {
+	r, call := start(t), obj{"input": "q", "output": callsTools("c1")}
+	first := must[*pb.RecordCallResponse](t)(r.tryRecord(call, "idempotency-key", "one"))
+	if again := must[*pb.RecordCallResponse](t)(r.tryRecord(call, "idempotency-key", "one")); !proto.Equal(first, again) {
+		t.Errorf("the retry got %v, want %v", again, first)
+	}
+	_, err := r.tryRecord(obj{"input": "other"}, "idempotency-key", "one")
+	wantRefusal(t, err, codes.InvalidArgument, graph.ReasonKeyReused, "another request")
+}
+
+// startOtherCluster starts a server whose cluster has another key than that of start.
+func startOtherCluster(t *testing.T, level uint32) *rig {
+	log, boot := newBlankLog(t), &logpb.Bootstrap{ClusterId: newID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level}
+	log.apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
+	return startOn(t, log)
+}
+
+func TestRecordingNeedsFeatureLevel2(t *testing.T) {
+	r, source := startOtherCluster(t, 1), start(t)
+	source.turn("k", "q", "a:r")
+	chunks, _ := source.exportAs(&pb.ExportRequest{})
+	_, recorded := r.tryRecord(obj{"input": "q"})
+	_, imported := r.importChunks(chunks...)
+	_, added := r.AddResponse(r.ctx(), &pb.AddResponseRequest{PromptId: r.prompt(r.session().Id, "q").Id, TokenUsage: &pb.TokenUsage{CachedTokens: 1}})
+	for _, err := range []error{recorded, imported, added} {
+		wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
+	}
+}

@@ -1,0 +1,222 @@
+package record
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// maxReplyBytes bounds the messages of a context that are returned at once.
+const maxReplyBytes = graph.MaxContextBytes
+
+// A reader reads nodes. After the first error it returns nothing, and keeps that error.
+type reader struct {
+	view graph.View
+	// nodes caches what was read, by id; nil means absent. Callers must not modify the nodes.
+	nodes map[string]*pb.Node
+	err   error
+}
+
+func newReader(v graph.View) reader { return reader{view: v, nodes: map[string]*pb.Node{}} }
+
+// ok keeps the first error, and reports whether there was none so far.
+func (r *reader) ok(err error) bool {
+	r.err = cmp.Or(r.err, err)
+	return r.err == nil
+}
+
+func (r *reader) read(rec graph.NodeRecord, found bool, err error) *pb.Node {
+	if !r.ok(err) || !found {
+		return nil
+	}
+	n, err := rec.Node()
+	r.ok(err)
+	return n
+}
+
+// cache returns the cached version of a node that was just read.
+func (r *reader) cache(n *pb.Node) *pb.Node {
+	if n == nil {
+		return nil
+	}
+	if cached, ok := r.nodes[n.Id]; ok {
+		return cached
+	}
+	r.nodes[n.Id] = n
+	return n
+}
+
+// node returns the node with an id, or nil.
+func (r *reader) node(id string) *pb.Node {
+	if n, ok := r.nodes[id]; ok || id == "" {
+		return n
+	}
+	return r.cache(r.read(r.view.NodeByID(id)))
+}
+
+func (r *reader) nodeAt(at graph.Position) *pb.Node { return r.cache(r.read(r.view.NodeAt(at))) }
+
+// An Item is a message of a context.
+type Item struct {
+	message.Message
+	// NodeID is empty if the message is deleted or refused.
+	NodeID                    string
+	Deleted, Refused, Changed bool
+}
+
+// Chat renders the item in OpenAI chat form, with its marks.
+func (it Item) Chat() map[string]any {
+	o := it.Message.Chat()
+	for mark, set := range map[string]bool{"deleted": it.Deleted, "refused": it.Refused, "changed": it.Changed} {
+		if set {
+			o[mark] = true
+		}
+	}
+	return o
+}
+
+// item reads the message of an entry. It does not cache the nodes, which may be large.
+func (r *reader) item(e *pb.ContextEntry) Item {
+	it := Item{Message: message.Message{Role: message.Role(e.GetRole()), ToolCallID: e.GetToolCallId()}}
+	if e != nil && e.NodeId == "" {
+		it.Refused = true
+		return it
+	}
+	n := r.read(r.view.NodeByID(e.GetNodeId()))
+	if it.Deleted, it.Refused = n == nil, n.GetRecording().GetRefused(); it.Deleted || it.Refused {
+		return it
+	}
+	field, l := contentField, r.layout(n)
+	switch d := n.NodeData.(type) {
+	case *pb.Node_Prompt:
+		it.Name = d.Prompt.GetMetadata().GetCustom()[nameMetadata]
+	case *pb.Node_Response:
+		it.Name = d.Response.GetMetadata().GetCustom()[nameMetadata]
+		r.toolCalls(&it, n, l)
+	case *pb.Node_ToolInvocation:
+		if field = resultField; e.Named {
+			it.Name = d.ToolInvocation.ToolName
+		}
+	default:
+		it.Name = n.GetRecording().GetName()
+	}
+	it.NodeID, it.IsError = n.Id, e.IsError
+	it.Changed = it.Changed || slices.ContainsFunc(n.GetRecording().GetChanged(), func(f string) bool { return f == field || f == partsField })
+	if it.Parts = message.NewText(it.Role, r.text(n, field)).Parts; l != nil {
+		it.Parts = l.parts(r.text(n, field))
+	}
+	return it
+}
+
+// toolCalls adds the tool calls of a response to its item. One that was deleted or refused is left out, which is a change.
+func (r *reader) toolCalls(it *Item, response *pb.Node, l *layout) {
+	for i, id := range response.GetRecording().GetToolInvocationIds() {
+		if l != nil {
+			if at := slices.IndexFunc(l.Handoffs, func(h handoff) bool { return h.Index == i }); at >= 0 {
+				it.ToolCalls = append(it.ToolCalls, l.Handoffs[at].ToolCall)
+				continue
+			}
+		}
+		tool := r.read(r.view.NodeByID(id))
+		if tool.GetToolInvocation() == nil {
+			it.Changed = true
+			continue
+		}
+		it.Changed = it.Changed || slices.Contains(tool.GetRecording().GetChanged(), parametersField)
+		it.ToolCalls = append(it.ToolCalls, message.ToolCall{
+			ID: tool.GetRecording().GetToolCallId(), Name: tool.GetToolInvocation().ToolName, Arguments: r.text(tool, parametersField),
+		})
+	}
+}
+
+func contextLength(c *pb.ModelCall) (n int) {
+	for _, run := range c.GetContext() {
+		n += int(run.Count)
+	}
+	return n
+}
+
+// A Context is what the call behind a response saw. It reads messages on demand, and is valid while its view is.
+type Context struct {
+	reader
+	Response *pb.Node
+	// Complete is false if the call's input, or the beginning of it, was never recorded.
+	Complete bool
+	entries  []*pb.ContextEntry
+}
+
+// ReadContext returns the context of the response with an id or, if there is none, of the newest with that call id.
+func ReadContext(v View, id string) (*Context, error) {
+	c := &Context{reader: newReader(v)}
+	if c.Response = c.node(id); c.Response == nil {
+		for at, err := range v.Lookup(0, callKey(id, 0)) {
+			if c.Response = c.nodeAt(at); !c.ok(err) || c.Response != nil {
+				break
+			}
+		}
+	}
+	switch {
+	case c.err != nil:
+		return nil, c.err
+	case c.Response == nil:
+		return nil, &graph.Error{Kind: graph.NotFound, Message: "Response not found: " + id, ResourceType: "response", ResourceName: id}
+	case c.Response.GetResponse() == nil:
+		return nil, graph.Invalidf("response_id", "%s is %v, not a response", id, c.Response.Type)
+	}
+	call := c.Response.GetRecording().GetCall()
+	c.Complete = len(call.GetContext()) > 0 && !call.Partial
+	if promptID := c.Response.GetResponse().PromptId; len(call.GetContext()) == 0 && promptID != "" {
+		c.entries = []*pb.ContextEntry{{Role: string(message.User), NodeId: promptID}}
+	}
+	for _, run := range call.GetContext() {
+		start, next := len(c.entries), run.LastEntryId
+		for range run.Count {
+			e := entryOf(c.read(v.NodeByID(next)))
+			c.entries, next = append(c.entries, e), e.GetParentId()
+		}
+		slices.Reverse(c.entries[start:])
+	}
+	return c, c.err
+}
+
+// Len returns the number of messages.
+func (c *Context) Len() int { return len(c.entries) }
+
+// Item returns a message by its index.
+func (c *Context) Item(i int) (Item, error) {
+	it := c.item(c.entries[i])
+	if seen := c.Response.GetRecording().GetCall().GetReasoning(); i/8 >= len(seen) || seen[i/8]&(1<<(i%8)) == 0 {
+		it.Parts = slices.DeleteFunc(it.Parts, func(p message.Part) bool { return p.Kind == message.Reasoning })
+	}
+	return it, c.err
+}
+
+// Output returns the response as a message.
+func (c *Context) Output() (Item, error) {
+	it := c.item(&pb.ContextEntry{Role: string(message.Assistant), NodeId: c.Response.Id})
+	return it, c.err
+}
+
+// Model returns the model of the call, or "" if it was not stated.
+func (c *Context) Model() string {
+	if model := c.Response.GetResponse().GetMetadata().GetModel(); model != unknownModel {
+		return model
+	}
+	return ""
+}
+
+// Settings returns the tool definitions and the parameters of the call. Each is nil if the call had none, or if it was
+// deleted, refused, or masked so that it is no longer JSON.
+func (c *Context) Settings() (tools []any, parameters map[string]any, err error) {
+	call := c.Response.GetRecording().GetCall()
+	for id, into := range map[string]any{call.GetToolsEntryId(): &tools, call.GetParametersEntryId(): &parameters} {
+		if id != "" {
+			_ = json.Unmarshal([]byte(c.item(entryOf(c.node(id))).Text()), into)
+		}
+	}
+	return tools, parameters, c.err
+}

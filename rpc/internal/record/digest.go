@@ -1,0 +1,97 @@
+package record
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"hash"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// Digests and lookup keys are stored. Changing how one is computed makes later calls miss what was stored before.
+
+// A digester computes keyed digests. It is not safe for concurrent use.
+type digester struct {
+	mac hash.Hash
+	buf []byte
+}
+
+func newDigester(key []byte) *digester { return &digester{mac: hmac.New(sha256.New, key)} }
+
+// sum returns the keyed digest of a list of strings. It is for anything that a plugin may mask or a user delete.
+func (d *digester) sum(fields ...string) []byte {
+	d.buf = appendFields(d.buf[:0], fields)
+	d.mac.Reset()
+	d.mac.Write(d.buf)
+	return d.mac.Sum(nil)[:graph.LookupKeyBytes]
+}
+
+// plainKey returns a lookup key for values that the same node stores in the clear. It needs no secret, so it still works
+// after an import into another cluster.
+func plainKey(fields ...string) []byte {
+	sum := sha256.Sum256(appendFields(nil, fields))
+	return sum[:graph.LookupKeyBytes]
+}
+
+func appendFields(b []byte, fields []string) []byte {
+	for _, f := range fields {
+		b = append(binary.AppendUvarint(b, uint64(len(f))), f...)
+	}
+	return b
+}
+
+// keyID identifies the key.
+func (d *digester) keyID() []byte { return d.sum("key id")[:8] }
+
+// message returns the digest by which a message is recognized when it is sent again.
+func (d *digester) message(m message.Message) []byte {
+	fields := []string{"message", string(m.Role), m.ToolCallID}
+	if m.Role == message.Assistant {
+		return d.sum(append(fields, replyFields(m)...)...)
+	}
+	if m.Role != message.Tool {
+		fields = append(fields, m.Name)
+	}
+	for _, p := range m.Parts {
+		fields = append(fields, string(p.Kind), p.Text, p.Data, p.URL, p.FileID)
+	}
+	return d.sum(fields...)
+}
+
+// replyFields returns what survives of an output when a client puts it into the history: its text, however it is split
+// and trimmed, and its tool calls, however their arguments are formatted.
+func replyFields(m message.Message) []string {
+	var texts, others []string
+	for _, p := range m.Parts {
+		switch p.Kind {
+		case message.Text, message.Refusal:
+			texts = append(texts, p.Text)
+		case message.Reasoning:
+		default:
+			others = append(others, string(p.Kind), p.Text, p.Data, p.URL, p.FileID)
+		}
+	}
+	fields := []string{strings.TrimSpace(strings.Join(texts, ""))}
+	if fields[0] == "" && len(m.ToolCalls) == 0 {
+		return append(fields, others...)
+	}
+	for _, c := range m.ToolCalls {
+		fields = append(fields, c.ID, c.Name, canonicalArguments(c.Arguments))
+	}
+	return fields
+}
+
+func canonicalArguments(text string) string {
+	var v any
+	if text == "" {
+		return "{}"
+	}
+	if json.Unmarshal([]byte(text), &v) != nil {
+		return text
+	}
+	return message.JSONText(v)
+}

@@ -1,0 +1,131 @@
+package record
+
+import (
+	"slices"
+	"strconv"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// A call is a Call with one of its outputs, and with its digests.
+type call struct {
+	*Call
+	sessionKeys [][]byte
+	// input is all of the input, and turns the part of it that is in the tree: everything but system messages.
+	input, turns []*inputMessage
+	inputDigest  []byte
+	// output is nil if the report has none. choice is its place among the call's alternative outputs.
+	output       *message.Message
+	outputDigest []byte
+	choice       int
+}
+
+type inputMessage struct {
+	message.Message
+	digest []byte
+	// history is the digest of the turns up to this one. It is set only in a call without a key.
+	history []byte
+	// entry is set when the message is matched or planned.
+	entry *pb.Node
+}
+
+func (m *inputMessage) isReply() bool { return m.Role == message.Assistant }
+
+func (c *call) keyless() bool { return c.SessionKey == "" && c.SessionID == "" }
+
+// prepare takes the digests of a call's input.
+func (p *planner) prepare(c *Call) *call {
+	prepared := &call{Call: c, sessionKeys: p.sessionKeys(c.SessionKey)}
+	all := []string{"input"}
+	var history []byte
+	for _, m := range c.Input {
+		in := &inputMessage{Message: m, digest: p.message(m)}
+		prepared.input, all = append(prepared.input, in), append(all, string(in.digest))
+		if m.Role.IsInstruction() {
+			continue
+		}
+		if prepared.turns = append(prepared.turns, in); prepared.keyless() {
+			history = p.sum("history", string(history), string(in.digest))
+			in.history = history
+		}
+	}
+	if len(c.Input) > 0 {
+		prepared.inputDigest = p.sum(all...)[:8]
+	}
+	return prepared
+}
+
+// The kinds of history key. A call joins the session of a recorded reply in its input, or of an implied reply that is
+// its output. Two implied replies never join: unrelated conversations share few-shot examples.
+const (
+	recordedReply = "recorded"
+	impliedReply  = "implied"
+)
+
+// historyKey returns the lookup key of the reply at an index of the turns; that after the last is the output.
+func (p *planner) historyKey(c *call, kind string, i int) []byte {
+	if i == len(c.turns) {
+		return p.sum(kind, c.Service, string(p.sum("history", string(c.turns[i-1].history), string(c.outputDigest))))
+	}
+	return p.sum(kind, c.Service, string(c.turns[i].history))
+}
+
+func callKey(id string, choice int) []byte { return plainKey("call", id, strconv.Itoa(choice)) }
+
+func traceKey(id string) []byte { return plainKey("trace", id) }
+
+// identityKeys returns the lookup keys of a call: that of its span and that of its id, each nil if it has none. A call
+// with neither is identified by all that it says.
+func (p *planner) identityKeys(c *call) (exact, byID []byte) {
+	if c.CallID != "" {
+		byID = callKey(c.CallID, c.choice)
+	}
+	choice := strconv.Itoa(c.choice)
+	switch {
+	case c.SpanID != "":
+		exact = plainKey("span", c.TraceID, c.SpanID, choice)
+	case c.CallID == "":
+		exact = p.sum("content", c.SessionKey, c.SessionID, c.Service, c.TraceID, c.PreviousCallID, c.Model, c.Error, choice,
+			string(c.inputDigest), string(c.outputDigest), message.JSONText(c.Usage), timestamp(c.Start).AsTime().String(), timestamp(c.End).AsTime().String())
+	}
+	return exact, byID
+}
+
+// findCall returns the response of an earlier report of a call, or nil. own is the session that the call names.
+func (p *planner) findCall(c *call, own *session) *pb.Node {
+	exact, byID := p.identityKeys(c)
+	for i, key := range [][]byte{exact, byID} {
+		if key == nil {
+			continue
+		}
+		for n := range p.lookup(key, maxCandidates) {
+			if n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && (i == 0 || !p.contradicts(c, n)) {
+				return n
+			}
+		}
+	}
+	return nil
+}
+
+// mayShare reports whether a call may belong to a session: different keys never merge.
+func (p *planner) mayShare(c *call, own *session, id string) bool {
+	if c.SessionID != "" {
+		return p.latest(p.session(id)) == own
+	}
+	return c.SessionKey == "" || !p.isKeyed(id) || slices.ContainsFunc(c.sessionKeys, func(key []byte) bool { return hasKey(p.node(id), key) })
+}
+
+// contradicts reports whether a response with the call's id is of another call. Some local model servers and mocks
+// reuse ids. Two instrumentors may format one input differently, so for spans only its length is compared.
+func (p *planner) contradicts(c *call, response *pb.Node) bool {
+	stored := response.Recording.Call
+	differ := func(a, b []byte) bool { return a != nil && b != nil && !slices.Equal(a, b) }
+	if stored.InputCount > 0 && len(c.turns) > 0 && int(stored.InputCount) != len(c.turns) {
+		return true
+	}
+	if s := p.session(response.SessionId); s == nil || s.foreign {
+		return s == nil
+	}
+	return differ(stored.OutputDigest, c.outputDigest) || c.SpanID+stored.SpanId == "" && differ(stored.InputDigest, c.inputDigest)
+}

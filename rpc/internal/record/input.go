@@ -1,0 +1,310 @@
+package record
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// The roles of the messages that hold a call's tool definitions and parameters.
+const (
+	toolsRole      message.Role = "tools"
+	parametersRole message.Role = "parameters"
+)
+
+// The defaults of the original calls, and the names of the fields that can hold one.
+const (
+	unknownModel       = "unknown"
+	defaultTemperature = 0.7
+	defaultFinish      = "stop"
+
+	modelField       = "model"
+	temperatureField = "temperature"
+	finishField      = "finish_reason"
+	usageField       = "token_usage"
+	latencyField     = "latency_ms"
+
+	// nameMetadata is the custom metadata with the speaker of a message.
+	nameMetadata = "name"
+)
+
+// state removes a field from those that the caller did not state, and reports whether it was among them.
+func state(n *pb.Node, field string) bool {
+	i := slices.Index(n.Recording.Unstated, field)
+	if i >= 0 {
+		n.Recording.Unstated = slices.Delete(n.Recording.Unstated, i, i+1)
+	}
+	return i >= 0
+}
+
+// A thread is where a conversation stands after some of its messages.
+type thread struct {
+	// entryID is the last entry, and promptID the last prompt.
+	entryID, promptID string
+	// replyID is the response of the last reply. calls are its tool calls that have no result yet; the others have no name.
+	replyID string
+	calls   []message.ToolCall
+}
+
+// answer returns the index of the tool call that a result answers, or -1: by id, else the first open one of that name.
+func (t *thread) answer(m message.Message) int {
+	i := slices.IndexFunc(t.calls, func(c message.ToolCall) bool { return c.Name != "" && m.ToolCallID != "" && c.ID == m.ToolCallID })
+	if i < 0 {
+		i = slices.IndexFunc(t.calls, func(c message.ToolCall) bool {
+			return c.Name != "" && (c.ID == "" || m.ToolCallID == "") && (m.Name == "" || m.Name == c.Name)
+		})
+	}
+	if i >= 0 {
+		t.calls[i].Name = ""
+	}
+	return i
+}
+
+// storeInput plans the messages of a call's input that are new, sets the context of stored, and returns the id of the
+// last prompt.
+func (p *planner) storeInput(c *call, stored *pb.ModelCall) (promptID string) {
+	t, inherited := p.continuation(c, stored)
+	for _, in := range c.input {
+		if in.Role.IsInstruction() {
+			in.entry = p.sideEntry(in.Message, in.digest, place("input", in.Message))
+		}
+	}
+	m := p.newMatcher(c.turns)
+	var run []*pb.Node
+	for i, in := range c.turns {
+		if len(run) == 0 {
+			run = m.longestRun(i, t.entryID)
+		}
+		answered := -1
+		if in.Role == message.Tool {
+			answered = t.answer(in.Message)
+		}
+		if len(run) > 0 {
+			in.entry, run = run[0], run[1:]
+			p.revisit(c, i)
+		} else {
+			in.entry = p.putEntry(in.Message, in.digest, t.entryID, p.storeTurn(c, i, t, answered))
+		}
+		t.entryID, m.used[in.entry.Id] = in.entry.Id, true
+		switch in.Role {
+		case message.User:
+			t.promptID = entryOf(in.entry).NodeId
+		case message.Assistant:
+			t.replyID, t.calls = entryOf(in.entry).NodeId, slices.Clone(in.ToolCalls)
+		}
+	}
+	stored.ParentEntryId, stored.InputDigest, stored.InputCount = t.entryID, c.inputDigest, uint32(len(c.turns))
+	setContext(stored, c.input, inherited)
+	return t.promptID
+}
+
+// setContext stores the entries of an input as runs. The inherited runs come after its leading system messages.
+func setContext(stored *pb.ModelCall, input []*inputMessage, inherited []*pb.ContextRun) {
+	count := 0
+	inherit := func() {
+		for _, run := range inherited {
+			stored.Context, count = append(stored.Context, &pb.ContextRun{LastEntryId: run.LastEntryId, Count: run.Count}), count+int(run.Count)
+		}
+		inherited = nil
+	}
+	for _, in := range input {
+		if !in.Role.IsInstruction() {
+			inherit()
+		}
+		stored.Context = appendRun(stored.Context, in.entry)
+		if in.Has(message.Reasoning) {
+			stored.Reasoning = append(stored.Reasoning, make([]byte, count/8+1-len(stored.Reasoning))...)
+			stored.Reasoning[count/8] |= 1 << (count % 8)
+		}
+		count++
+	}
+	inherit()
+}
+
+func appendRun(runs []*pb.ContextRun, entry *pb.Node) []*pb.ContextRun {
+	if n := len(runs); n > 0 && runs[n-1].LastEntryId == entryOf(entry).ParentId {
+		runs[n-1] = &pb.ContextRun{LastEntryId: entry.Id, Count: runs[n-1].Count + 1}
+		return runs
+	}
+	return append(runs, &pb.ContextRun{LastEntryId: entry.Id, Count: 1})
+}
+
+// maxInheritedRuns keeps the context of a long chain of continued calls within the size of a recording.
+const maxInheritedRuns = 5000
+
+// continuation returns where the conversation stands before a call's input, and the context up to there. Both are empty
+// unless the provider keeps the conversation.
+func (p *planner) continuation(c *call, stored *pb.ModelCall) (*thread, []*pb.ContextRun) {
+	if c.PreviousCallID == "" {
+		return &thread{}, nil
+	}
+	stored.Partial = true
+	for previous := range p.lookup(callKey(c.PreviousCallID, 0), maxCandidates) {
+		before := previous.Recording.Call
+		if previous.SessionId != p.current.id || before.GetOutputDigest() == nil || len(before.Context) > maxInheritedRuns ||
+			contextLength(before)+len(c.input) >= graph.MaxContextMessages {
+			continue
+		}
+		entry := p.child(before.ParentEntryId, before.OutputDigest)
+		if entry == nil {
+			continue
+		}
+		runs := slices.Clone(before.Context)
+		// New instructions replace those of the previous call.
+		for c.input[0].Role.IsInstruction() && len(runs) > 0 && message.Role(entryOf(p.node(runs[0].LastEntryId)).GetRole()).IsInstruction() {
+			runs = runs[1:]
+		}
+		t := &thread{entryID: entry.Id, promptID: previous.GetResponse().GetPromptId(), replyID: previous.Id}
+		for _, id := range previous.Recording.ToolInvocationIds {
+			tool := p.node(id)
+			t.calls = append(t.calls, message.ToolCall{ID: tool.GetRecording().GetToolCallId(), Name: tool.GetToolInvocation().GetToolName()})
+		}
+		stored.Partial = before.Partial
+		return t, appendRun(runs, entry)
+	}
+	return &thread{}, nil
+}
+
+// putEntry plans the entry of a message. nodeID is empty if a plugin refused the message.
+func (p *planner) putEntry(m message.Message, digest []byte, parentID, nodeID string) *pb.Node {
+	n := p.newNode(entryType)
+	n.Recording.Entry = &pb.ContextEntry{
+		Digest: digest, ParentId: parentID, NodeId: nodeID, Role: string(m.Role),
+		ToolCallId: m.ToolCallID, IsError: m.IsError, Named: m.Role == message.Tool && m.Name != "",
+	}
+	p.put(n, "")
+	return n
+}
+
+// sideEntry returns the entry of a message outside the tree, which a session has once, and plans it if it is new.
+func (p *planner) sideEntry(m message.Message, digest []byte, field string) *pb.Node {
+	if e := p.child("", digest); e != nil {
+		return e
+	}
+	return p.putEntry(m, digest, "", p.storeMessage(m, field))
+}
+
+// settingEntry is sideEntry for tool definitions or parameters, and returns the entry's id.
+func (p *planner) settingEntry(role message.Role, value any) string {
+	m := message.NewText(role, message.JSONText(value))
+	return p.sideEntry(m, p.message(m), string(role)).Id
+}
+
+// storeMessage plans a hidden message node and returns its id, or "" if a plugin refuses it.
+func (p *planner) storeMessage(m message.Message, field string) string {
+	n, l := p.newNode(messageType), layoutOf(m)
+	n.Recording.Role, n.Recording.Name, n.Recording.Text = string(m.Role), m.Name, m.Text()
+	if !p.screen(n, l, field) {
+		return ""
+	}
+	p.put(n, l.encode())
+	return n.Id
+}
+
+// storeTurn plans the node of a new turn and returns its id, or "" if a plugin refuses it. answered is the index of the
+// tool call that it is the result of.
+func (p *planner) storeTurn(c *call, i int, t *thread, answered int) string {
+	in := c.turns[i]
+	field := place("input", in.Message)
+	switch in.Role {
+	case message.User:
+		return p.storePrompt(c, i, t, field)
+	case message.Tool:
+		if ids := p.node(t.replyID).GetRecording().GetToolInvocationIds(); answered >= 0 && answered < len(ids) {
+			if id, handled := p.storeResult(p.node(ids[answered]), in, field); handled {
+				return id
+			}
+		}
+		return p.storeMessage(in.Message, field)
+	}
+	n := p.newResponse(t.promptID)
+	n.Recording.Inferred, n.GetResponse().Timestamp = true, timestamp(c.Start, c.End)
+	if c.keyless() {
+		addKey(n, p.historyKey(c, impliedReply, i))
+	}
+	l := setReply(n, in.Message)
+	if !p.screen(n, l, field) {
+		return ""
+	}
+	p.put(n, l.encode())
+	p.storeToolCalls(n, in.Message, field)
+	return n.Id
+}
+
+func (p *planner) storePrompt(c *call, i int, t *thread, field string) string {
+	m := c.turns[i].Message
+	n, l := p.newNode(promptType), layoutOf(m)
+	metadata := &pb.PromptMetadata{Model: unknownModel, Temperature: defaultTemperature}
+	if m.Name != "" {
+		metadata.Custom = map[string]string{nameMetadata: m.Name}
+	}
+	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: n.SessionId, Content: promptText(m), Timestamp: timestamp(c.Start, c.End), Metadata: metadata}}
+	n.Recording.Inferred, n.Recording.Unstated = true, []string{modelField, temperatureField}
+	if i == len(c.turns)-1 {
+		describePrompt(n, c)
+	}
+	if !p.screen(n, l, field) {
+		return ""
+	}
+	p.put(n, l.encode()).Follows = t.promptID
+	return n.Id
+}
+
+// describePrompt gives a prompt the time and the settings of the call that ends with it. Values that a prompt cannot
+// hold are left to the stored parameters.
+func describePrompt(n *pb.Node, c *call) {
+	prompt := n.GetPrompt()
+	metadata := prompt.Metadata
+	n.Recording.Inferred, prompt.Timestamp = false, cmp.Or(timestamp(c.Start, c.End), prompt.Timestamp)
+	if c.Model != "" && state(n, modelField) {
+		metadata.Model = c.Model
+	}
+	temperature, maxTokens := message.Sampling(c.Parameters)
+	if temperature != nil && *temperature >= 0 && *temperature <= graph.MaxTemperature && state(n, temperatureField) {
+		metadata.Temperature = *temperature
+	}
+	if maxTokens != nil && *maxTokens >= 0 && *maxTokens <= math.MaxInt32 {
+		metadata.MaxTokens = new(int32(*maxTokens))
+	}
+	names := message.ToolNames(c.Tools)
+	metadata.ToolsAvailable = nil
+	for _, name := range names[:min(len(names), graph.MaxToolsAvailable)] {
+		metadata.ToolsAvailable = append(metadata.ToolsAvailable, clip(name, graph.MaxNameBytes))
+	}
+}
+
+// revisit completes the node of a turn that is stored already with what this call knows about it.
+func (p *planner) revisit(c *call, i int) {
+	in := c.turns[i]
+	isLastPrompt := in.Role == message.User && i == len(c.turns)-1
+	if !isLastPrompt && (!in.isReply() || in.Name == "" && !in.Has(message.Reasoning)) {
+		return
+	}
+	stored := p.node(entryOf(in.entry).NodeId)
+	r := stored.GetRecording()
+	addName := in.Name != "" && stored.GetResponse().GetMetadata().GetCustom()[nameMetadata] == ""
+	addReasoning := in.Has(message.Reasoning) && !r.GetHasReasoning() && len(r.GetChanged()) == 0
+	if isLastPrompt && (!r.GetInferred() || stored.GetPrompt() == nil) || !isLastPrompt && (!addName && !addReasoning || r.GetRefused() || stored.GetResponse() == nil) {
+		return
+	}
+	n := p.edit(stored)
+	if n == nil {
+		return
+	}
+	var l *layout
+	switch {
+	case isLastPrompt:
+		describePrompt(n, c)
+	case addReasoning:
+		l = setReply(n, in.Message)
+	default:
+		addCustom(n, map[string]string{nameMetadata: in.Name})
+	}
+	if p.screen(n, l, place("input", in.Message)) {
+		p.put(n, l.encode())
+	}
+}

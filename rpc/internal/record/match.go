@@ -1,0 +1,144 @@
+package record
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+const (
+	// maxRepeats bounds the index entries that are read for a message that a session has many times.
+	maxRepeats = 10_000
+	// Looking for runs elsewhere in a session may take so many steps for each message of the input, and so many besides.
+	stepsPerMessage = 8
+	spareSteps      = 4096
+)
+
+// entries returns up to most entries of the current session whose key begins with a prefix, newest first.
+func (p *planner) entries(prefix []byte, most int) (found []*pb.Node) {
+	s := p.current
+	for _, planned := range slices.Backward(p.index[indexKey(s.id, prefix)]) {
+		if planned.key[:len(prefix)] == string(prefix) {
+			if found = append(found, p.node(planned.id)); len(found) == most {
+				return found
+			}
+		}
+	}
+	if s.position == 0 {
+		return found
+	}
+	var stored []graph.Position
+	for at, err := range p.snap.View.Lookup(s.position, prefix) {
+		if stored = append(stored, at); !p.ok(err) || len(stored) == maxRepeats {
+			break
+		}
+	}
+	slices.Sort(stored)
+	for _, at := range slices.Backward(stored) {
+		if n := p.nodeAt(at); n != nil {
+			if found = append(found, n); len(found) == most {
+				break
+			}
+		}
+	}
+	return found
+}
+
+// child returns the entry with a digest that follows the entry parentID, or nil.
+func (p *planner) child(parentID string, digest []byte) *pb.Node {
+	for _, e := range p.entries(graph.EntryKey(digest, parentID), 1) {
+		return e
+	}
+	return nil
+}
+
+func entryOf(n *pb.Node) *pb.ContextEntry { return n.GetRecording().GetEntry() }
+
+// A matcher finds the stored entries of one input.
+type matcher struct {
+	*planner
+	turns []*inputMessage
+	// used are the entries of the turns so far. A message that an input has twice is two messages.
+	used map[string]bool
+	// lastReply is the index of the last assistant message, or -1.
+	lastReply int
+	steps     int
+}
+
+func (p *planner) newMatcher(turns []*inputMessage) *matcher {
+	m := &matcher{planner: p, turns: turns, used: map[string]bool{}, lastReply: -1, steps: spareSteps + stepsPerMessage*len(turns)}
+	for i, t := range turns {
+		if t.isReply() {
+			m.lastReply = i
+		}
+	}
+	return m
+}
+
+// longestRun returns the stored entries of the turns from i on, as far as they are consecutive: those that follow
+// parentID or, if it is longer, the latest run elsewhere in the session.
+func (m *matcher) longestRun(i int, parentID string) []*pb.Node {
+	next := m.child(parentID, m.turns[i].digest)
+	best := m.run(i, next)
+	if i > m.lastReply || m.steps <= 0 || i+len(best) == len(m.turns) {
+		return best
+	}
+	for _, first := range m.entries(m.turns[i].digest[:graph.LookupKeyBytes/2], maxCandidates) {
+		if first.Id == next.GetId() || m.steps <= 0 {
+			continue
+		}
+		run := m.run(i, first)
+		if m.steps -= len(run) + 1; len(run) > len(best) && m.convincing(i, len(run)) {
+			best = run
+		}
+	}
+	return best
+}
+
+// run returns first and the entries after it that match the turns from i on.
+func (m *matcher) run(i int, first *pb.Node) (run []*pb.Node) {
+	for e := first; e != nil && !m.used[e.Id]; e = m.child(e.Id, m.turns[i].digest) {
+		if run, i = append(run, e), i+1; i == len(m.turns) {
+			break
+		}
+	}
+	return run
+}
+
+// convincing reports whether n turns from i on, found elsewhere in the session, are the same messages and not only the
+// same words. Users repeat themselves, so the run needs a reply. A reply alone, such as "OK" in another branch, is not
+// enough unless it begins the input, calls a tool by id, or follows a tool result, which clients shorten.
+func (m *matcher) convincing(i, n int) bool {
+	if !slices.ContainsFunc(m.turns[i:i+n], (*inputMessage).isReply) {
+		return false
+	}
+	calls := m.turns[i].ToolCalls
+	return n > 1 || i == 0 || len(calls) > 0 && calls[0].ID != "" || m.turns[i-1].Role == message.Tool
+}
+
+// reindex makes the entries of an imported session match again. Their digests are under another cluster's key, so it
+// takes new ones from the stored text, for this plan only. Messages that were masked or deleted stay unmatched.
+func (p *planner) reindex() {
+	s := p.current
+	if !s.foreign || s.reindexed {
+		return
+	}
+	s.reindexed = true
+	for e, err := range p.view.Walk(graph.Walk{Session: s.position, Type: entryType, OldestFirst: true}) {
+		if !p.ok(err) {
+			return
+		}
+		n := proto.CloneOf(p.nodeAt(e.Position))
+		if n == nil {
+			continue
+		}
+		if item := p.item(entryOf(n)); item.NodeID != "" {
+			entryOf(n).Digest = p.message(item.Message)
+			p.remember(n)
+		}
+	}
+}

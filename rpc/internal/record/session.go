@@ -1,0 +1,304 @@
+package record
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// Metadata that the recorder gives a session.
+const (
+	SessionKeyMetadata      = "session_key"
+	PreviousSessionMetadata = "previous_session_id"
+)
+
+const (
+	// joinWindow is how far apart in time two calls without a key may be, and still join by their history.
+	joinWindow = 24 * time.Hour
+	// maxJoinReplies bounds the replies in an input, from its end, that are looked up to find the call that it extends.
+	maxJoinReplies = 64
+)
+
+// A session is what a plan knows of one.
+type session struct {
+	id string
+	// position is 0 for a session that the plan creates.
+	position     graph.Position
+	active, held bool
+	// foreign: it was imported from another cluster, so its stored digests are under another key.
+	foreign, reindexed bool
+	// guarded: the next command requires the session's updated_at to be updated.
+	guarded bool
+	updated int64
+	// subjects is graph.SessionRecord.SubjectDigests.
+	subjects string
+}
+
+// session returns the session with an id, or nil. The plan then depends on nobody writing to it.
+func (p *planner) session(id string) *session {
+	if s := p.sessions[id]; s != nil || id == "" {
+		return s
+	}
+	rec, found, err := p.view.NodeByID(id)
+	n := p.cache(p.read(rec, found, err))
+	if n.GetSession() == nil {
+		return nil
+	}
+	state, _, err := p.view.Session(rec.Position)
+	p.ok(err)
+	archive, err := p.view.Archive(rec.Position)
+	p.ok(err)
+	keyID := n.GetRecording().GetKeyId()
+	s := &session{
+		id: id, position: rec.Position, active: state.State == graph.SessionActive, held: archive.GetHold() != nil,
+		foreign: keyID != nil && !slices.Equal(keyID, p.keyID()), guarded: state.State != graph.SessionArchived, updated: state.Updated,
+		subjects: state.SubjectDigests,
+	}
+	p.sessions[id] = s
+	return s
+}
+
+func (p *planner) isKeyed(id string) bool { return len(p.node(id).GetRecording().GetSessionKeys()) > 0 }
+
+// sessionKeys returns the lookup keys of a session_key: a keyed one, and a plain one that only a session whose metadata
+// has the key unmasked may carry.
+func (p *planner) sessionKeys(key string) [][]byte {
+	if key == "" {
+		return nil
+	}
+	return [][]byte{p.sum("session", key), plainKey("session", key)}
+}
+
+// sessionByKey returns the newest session with one of the lookup keys, or nil.
+func (p *planner) sessionByKey(keys [][]byte) *session {
+	for _, key := range keys {
+		if n := p.newest(key); n != nil {
+			return p.latest(p.session(n.Id))
+		}
+	}
+	return nil
+}
+
+func successorKey(id string) []byte { return plainKey("after", id) }
+
+// latest follows a closed or archived session to the last of the sessions that continue it.
+func (p *planner) latest(s *session) *session {
+	for seen := map[*session]bool{}; s != nil && !s.active && !seen[s]; {
+		seen[s] = true
+		if next := p.session(p.newest(successorKey(s.id)).GetId()); next != nil {
+			s = next
+		}
+	}
+	return s
+}
+
+// checkErasure refuses a call that is dated before a recent erasure of its key.
+func (p *planner) checkErasure(keys [][]byte, date time.Time) error {
+	if date.IsZero() {
+		return nil
+	}
+	for _, key := range keys {
+		if at, err := p.snap.ErasedAt(key); p.ok(err) && at != 0 && date.UnixNano() < at {
+			return &graph.Error{Kind: graph.Precondition, Reason: "SESSION_ERASED", Field: "session_key", Message: fmt.Sprintf(
+				"the session with this key was erased at %s, and the call is dated before that", time.Unix(0, at).UTC().Format(time.RFC3339))}
+		}
+	}
+	return nil
+}
+
+// route sets the current session for a call, and returns its response if the call is known. An error refuses the call
+// before anything is planned.
+func (p *planner) route(c *call) (known *pb.Node, err error) {
+	if err := p.checkErasure(c.sessionKeys, firstTime(c.Start, c.End)); err != nil {
+		return nil, err
+	}
+	own := p.sessionByKey(c.sessionKeys)
+	if id := strings.ToLower(c.SessionID); id != "" {
+		if own = p.latest(p.session(id)); own == nil {
+			return nil, &graph.Error{Kind: graph.NotFound, Message: "Session not found: " + id, ResourceType: "session", ResourceName: id}
+		}
+	}
+	known = p.findCall(c, own)
+	related := p.session(known.GetSessionId())
+	if known == nil {
+		related = p.related(c)
+	}
+	switch {
+	case known != nil, own == nil && related != nil && (c.SessionKey == "" || related.active && !p.isKeyed(related.id)):
+		p.current = related
+	default:
+		p.current = own
+	}
+	if own != nil && related != nil && related != own && related.active && own.active && !p.isKeyed(related.id) && c.SessionID == "" {
+		p.result.Merge = &Merge{From: related.id, Into: own.id}
+	}
+	if known == nil && (p.current == nil || !p.current.active) {
+		return nil, p.createSession(c, p.current)
+	}
+	return known, p.annotate(c, own == nil)
+}
+
+// related returns the session that a new call belongs to by its ids or, if it has no key, by its history; or nil.
+func (p *planner) related(c *call) *session {
+	if c.SessionID != "" {
+		return nil
+	}
+	var n *pb.Node
+	if c.PreviousCallID != "" {
+		n = p.newest(callKey(c.PreviousCallID, 0))
+	}
+	if n == nil && c.TraceID != "" {
+		n = p.newest(traceKey(c.TraceID))
+	}
+	if n != nil {
+		return p.latest(p.session(n.SessionId))
+	}
+	if !c.keyless() {
+		return nil
+	}
+	// A later call that arrived first has this call's input and output in its history.
+	if c.outputDigest != nil && len(c.turns) > 0 {
+		if ids := p.recentSessions(p.historyKey(c, impliedReply, len(c.turns)), c); len(ids) == 1 {
+			return p.latest(p.session(ids[0]))
+		}
+	}
+	for i, replies := len(c.turns)-1, 0; i >= 0 && replies < maxJoinReplies; i-- {
+		if !c.turns[i].isReply() {
+			continue
+		}
+		replies++
+		if ids := p.recentSessions(p.historyKey(c, recordedReply, i), c); len(ids) == 1 {
+			return p.latest(p.session(ids[0]))
+		} else if len(ids) > 1 {
+			break
+		}
+	}
+	return nil
+}
+
+// recentSessions returns up to two sessions that have a response with a key within joinWindow of the call.
+func (p *planner) recentSessions(key []byte, c *call) (ids []string) {
+	for n := range p.lookup(key, maxCandidates) {
+		if p.timeOf(n).Sub(firstTime(c.Start, c.End, p.snap.Now)).Abs() <= joinWindow && !slices.Contains(ids, n.SessionId) {
+			if ids = append(ids, n.SessionId); len(ids) == 2 {
+				break
+			}
+		}
+	}
+	return ids
+}
+
+// createSession plans a new session. One that continues a closed or archived session inherits its key and metadata, so
+// that retention and the erasure of a subject cover both.
+func (p *planner) createSession(c *call, previous *session) error {
+	id := p.server.NewID()
+	data := &pb.Session{Id: id, Metadata: map[string]string{}}
+	n := &pb.Node{Id: id, Type: sessionType, SessionId: id, NodeData: &pb.Node_Session{Session: data}, Recording: &pb.Recording{KeyId: p.keyID()}}
+	if c.SessionKey != "" {
+		data.Metadata[SessionKeyMetadata] = c.SessionKey
+	}
+	s := &session{id: id, active: true}
+	if previous != nil {
+		s.subjects = previous.subjects
+		data.Metadata[PreviousSessionMetadata] = previous.id
+		old := p.node(previous.id)
+		n.Recording.SessionKeys, n.Recording.Keys = old.GetRecording().GetSessionKeys(), [][]byte{successorKey(previous.id)}
+		addMissing(data.Metadata, c.SessionMetadata)
+		addMissing(data.Metadata, old.GetSession().GetMetadata())
+	}
+	addMissing(data.Metadata, c.SessionMetadata)
+	if err := p.screenSession(s, data); err != nil {
+		return err
+	}
+	setSessionKeys(n, c)
+	p.current, p.sessions[id] = s, s
+	p.put(n, "").SubjectDigests = []byte(s.subjects)
+	if previous != nil {
+		p.link(id, previous.id, pb.EdgeType_EDGE_TYPE_REFERENCES, map[string]string{"relation": "continues"})
+	}
+	return nil
+}
+
+func setSessionKeys(n *pb.Node, c *call) {
+	if c.SessionKey == "" {
+		return
+	}
+	if n.Recording.SessionKeys = c.sessionKeys; n.GetSession().Metadata[SessionKeyMetadata] != c.SessionKey {
+		n.Recording.SessionKeys = c.sessionKeys[:1]
+	}
+}
+
+// annotate gives the current session the call's metadata under the keys that it lacks. If no session has the call's key
+// (keyIsFree), a session without one takes it.
+func (p *planner) annotate(c *call, keyIsFree bool) error {
+	stored := p.node(p.current.id)
+	adopt := keyIsFree && c.SessionKey != "" && !p.isKeyed(stored.Id)
+	missing := maps.Clone(c.SessionMetadata)
+	maps.DeleteFunc(missing, func(key, _ string) bool {
+		_, has := stored.GetSession().GetMetadata()[key]
+		return has
+	})
+	if !adopt && len(missing) == 0 {
+		return nil
+	}
+	n := p.edit(stored)
+	if n == nil {
+		return nil
+	}
+	added := &pb.Session{Id: n.Id, Metadata: map[string]string{}}
+	if adopt {
+		added.Metadata[SessionKeyMetadata] = c.SessionKey
+	}
+	addMissing(added.Metadata, missing)
+	subjects := p.current.subjects
+	if err := p.screenSession(p.current, added); err != nil {
+		return err
+	}
+	data := n.GetSession()
+	before := len(data.Metadata)
+	if before == 0 {
+		data.Metadata = map[string]string{}
+	}
+	addMissing(data.Metadata, added.Metadata)
+	if adopt {
+		setSessionKeys(n, c)
+	}
+	if adopt || len(data.Metadata) > before || p.current.subjects != subjects {
+		p.put(n, "").SubjectDigests = []byte(p.current.subjects)
+	}
+	return nil
+}
+
+// screenSession passes new metadata of a session to the plugins. The erasure of a subject must still find the session
+// by the entries that they mask, so it keeps digests of those.
+func (p *planner) screenSession(of *session, s *pb.Session) error {
+	sent := maps.Clone(s.Metadata)
+	if p.server.Screen != nil {
+		if refusal, err := p.server.Screen(s, false); !p.ok(err) || refusal != nil {
+			return cmp.Or(err, refusal)
+		}
+	}
+	refusal, err := p.server.CheckSession(s.Metadata)
+	if !p.ok(err) || refusal != nil {
+		return cmp.Or(err, refusal)
+	}
+	of.subjects = p.server.SubjectDigests(of.subjects, sent, s.Metadata)
+	return nil
+}
+
+// addMissing copies the entries whose keys to lacks, as far as the limits of metadata allow.
+func addMissing(to, from map[string]string) {
+	for _, key := range slices.Sorted(maps.Keys(from)) {
+		if _, has := to[key]; !has {
+			if to[key] = from[key]; graph.CheckMetadata("", to) != nil {
+				delete(to, key)
+			}
+		}
+	}
+}
