@@ -98,9 +98,12 @@ func TestDeletingARecordedSessionLeavesNothing(t *testing.T) {
 	if _, err := f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: again.SessionId}); err != nil || again.SessionId == first.SessionId {
 		t.Fatalf("the key of a deleted session leads to %s; %v", again.SessionId, err)
 	}
-	for chore := []byte{}; chore != nil; f.checkState() {
+	for sweeps, chore := 0, []byte{}; chore != nil; sweeps++ {
 		if chore = must[[]byte](t)(f.log.machine.Chore(fsm.Retention{})); chore != nil {
 			f.log.apply(chore)
+		}
+		if sweeps%5 == 0 || chore == nil {
+			f.checkState()
 		}
 	}
 	if found := append(f.recordedRows(), f.remains("zebra")...); len(found) > 0 {

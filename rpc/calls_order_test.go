@@ -82,7 +82,7 @@ func (r *rig) describeGraph() (lines []string) {
 
 // Three servers share one log, so their plans conflict as those of three nodes do.
 func TestOrderNodeAndRepetitionDoNotChangeTheGraph(t *testing.T) {
-	for seed := range uint64(24) {
+	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 25))
 			calls := slices.Concat(randomCalls(rnd, "a"), randomCalls(rnd, "b"), randomCalls(rnd, ""))

@@ -63,12 +63,11 @@ const (
 // Run stores a batch. It implements [Recorder.Record].
 func Run(server *Server, b Batch) (Results, error) {
 	results := make([]Result, len(b.Calls)+len(b.Executions))
-	// Shorter inputs first: a call then seldom has to fill in a response that a later one implied.
 	order := make([]int, len(results))
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortStableFunc(order[:len(b.Calls)], func(i, j int) int { return cmp.Compare(len(b.Calls[i].Input), len(b.Calls[j].Input)) })
+	slices.SortStableFunc(order[:len(b.Calls)], func(i, j int) int { return compareCalls(b.Calls[i], b.Calls[j]) })
 	slices.SortStableFunc(order[len(b.Calls):], func(i, j int) int {
 		return b.Executions[i-len(b.Calls)].Start.Compare(b.Executions[j-len(b.Calls)].Start)
 	})
@@ -84,6 +83,18 @@ func Run(server *Server, b Batch) (Results, error) {
 		order, attempts = order[done:], 0
 	}
 	return Results{Calls: results[:len(b.Calls)], Executions: results[len(b.Calls):]}, nil
+}
+
+// compareCalls orders calls as they were probably made. A call then follows the one that it continues, and seldom has to
+// fill in a response that a later one implied.
+func compareCalls(a, b *Call) int {
+	length := func(c *Call) int {
+		if c.PreviousCallID != "" {
+			return MaxMessages + 1
+		}
+		return len(c.Input)
+	}
+	return cmp.Or(a.Start.Compare(b.Start), cmp.Compare(length(a), length(b)))
 }
 
 // runSome plans and commits the first items of a batch, and returns how many.

@@ -130,6 +130,8 @@ func (p *planner) route(c *call) (known *pb.Node, err error) {
 		related = p.related(c)
 	}
 	switch {
+	case p.err != nil:
+		return nil, p.err
 	case known != nil, own == nil && related != nil && (c.SessionKey == "" || related.active && !p.isKeyed(related.id)):
 		p.current = related
 	default:
