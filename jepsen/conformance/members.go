@@ -20,6 +20,7 @@ const (
 	clusterDemote   = graphgrpc.ClusterService_Demote_FullMethodName
 	transferLeader  = graphgrpc.ClusterService_TransferLeader_FullMethodName
 	clusterSnapshot = graphgrpc.ClusterService_Snapshot_FullMethodName
+	clusterCompact  = graphgrpc.ClusterService_Compact_FullMethodName
 	clusterDigest   = graphgrpc.ClusterService_Digest_FullMethodName
 	clusterFinalize = graphgrpc.ClusterService_Finalize_FullMethodName
 	clusterJobs     = graphgrpc.ClusterService_Jobs_FullMethodName
@@ -37,7 +38,7 @@ func memberCases() []Case {
 		{Name: "the_leader_runs_the_jobs", Section: "cluster", Run: leaderRunsJobs, Calls: []string{clusterJobs, clusterStatus, clusterSetJob}},
 		{Name: "finalizing_twice_changes_nothing", Section: "cluster", Run: finalizeTwice, Calls: []string{clusterFinalize}},
 		{Name: "who_is_no_member_cannot_be_changed", Section: "cluster", Run: strangersAreNoMembers,
-			Calls: []string{clusterRemove, clusterPromote, clusterDemote, transferLeader, clusterSnapshot, clusterDigest}},
+			Calls: []string{clusterRemove, clusterPromote, clusterDemote, transferLeader, clusterSnapshot, clusterCompact, clusterDigest}},
 	}
 }
 
@@ -125,6 +126,7 @@ func strangersAreNoMembers(t *testing.T, e *Env) {
 	refusal(client.Demote(t.Context(), &graphpb.ClusterDemoteRequest{NodeId: nobody}))(t, codes.NotFound)
 	refusal(client.TransferLeader(t.Context(), &graphpb.ClusterTransferLeaderRequest{NodeId: nobody}))(t, codes.NotFound)
 	refusal(client.Snapshot(t.Context(), &graphpb.ClusterSnapshotRequest{NodeId: nobody}))(t, codes.NotFound)
+	refusal(client.Compact(t.Context(), &graphpb.ClusterCompactRequest{NodeId: nobody}))(t, codes.NotFound)
 	refusal(client.Digest(t.Context(), &graphpb.ClusterDigestRequest{NodeId: nobody}))(t, codes.NotFound)
 	refusal(client.Remove(t.Context(), &graphpb.ClusterRemoveRequest{}))(t, codes.InvalidArgument)
 }
