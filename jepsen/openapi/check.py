@@ -78,6 +78,11 @@ def static_site(directory: Path) -> Iterator[str]:
 
 def fuzz(binary: Path, examples: int, phases: str) -> None:
     """Runs schemathesis on every operation. A deadline ends the streams that never end by themselves."""
+    settings = {
+        "SCHEMATHESIS_TELEMETRY": "false",
+        "SCHEMATHESIS_HOOKS": str(Path(__file__).resolve().with_name("hooks.py")),
+    }
+    environment = {**os.environ, **settings, "PYTHONDONTWRITEBYTECODE": "1"}
     for selection in (
         ["--exclude-path-regex", ENDLESS_STREAMS],
         ["--include-path-regex", ENDLESS_STREAMS, "--header", "memory-graph-timeout: 2s"],
@@ -86,7 +91,7 @@ def fuzz(binary: Path, examples: int, phases: str) -> None:
             command = [sys.executable, "-m", "schemathesis.cli", "run", f"{url}/openapi.json", *selection]
             command += [f"--checks={','.join(CHECKS)}", f"--max-examples={examples}", f"--phases={phases}"]
             command += ["--workers=1", "--seed=1", "--request-timeout=60", "--suppress-health-check=all"]
-            subprocess.run(command, cwd=directory, env={**os.environ, "SCHEMATHESIS_TELEMETRY": "false"}, check=True)
+            subprocess.run(command, cwd=directory, env=environment, check=True)
 
 
 def open_page(browser: Browser, url: str) -> Page:
@@ -169,7 +174,9 @@ def main() -> None:
     parser.add_argument("--binary", type=Path, required=True, help="the memory-graph program")
     parser.add_argument("--redoc", type=Path, required=True, help="redoc.standalone.js of the pinned npm package")
     parser.add_argument("--examples", type=int, default=5, help="examples for each operation")
-    parser.add_argument("--phases", default="fuzzing", help="phases of schemathesis, such as coverage,fuzzing,stateful")
+    parser.add_argument(
+        "--phases", default="examples,fuzzing", help="phases of schemathesis, such as coverage,fuzzing,stateful"
+    )
     parser.add_argument("--only", choices=["browser", "schemathesis"])
     args = parser.parse_args()
     if args.only != "schemathesis":

@@ -13,7 +13,7 @@ test-openapi: build $(OPENAPI_TOOLS)/installed $(REDOC_BUNDLE) ## run schemathes
 
 $(OPENAPI_TOOLS)/installed: jepsen/openapi/requirements.txt
 	python3 -m venv $(OPENAPI_TOOLS)
-	$(OPENAPI_TOOLS)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	$(OPENAPI_TOOLS)/bin/pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
 # npm pack runs none of the package's scripts.

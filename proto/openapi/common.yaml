@@ -49,6 +49,34 @@ components:
       in: header
       description: The tenant that an operator acts for; by default that of the credential.
       schema: {type: string}
+  # Request bodies, by operationId. Without one Swagger UI offers every field, filled with "string".
+  examples:
+    CallService_RecordCall:
+      value:
+        session_key: ticket-4711
+        call_id: chatcmpl-9
+        model: gpt-4o
+        input: [{role: system, content: Be brief.}, {role: user, content: "Is it raining?"}]
+        output: [{role: assistant, content: "No."}]
+        usage: {prompt_tokens: 14, completion_tokens: 2}
+    MemoryGraphService_CreateSession:
+      value: {metadata: {user: ada}}
+    MemoryGraphService_AddPrompt:
+      value: {content: "Is it raining?", metadata: {model: gpt-4o}}
+    MemoryGraphService_AddResponse:
+      value: {content: "No.", token_usage: {prompt_tokens: "14", completion_tokens: "2"}}
+    MemoryGraphService_AddToolInvocation:
+      value: {tool_name: weather, parameters: '{"city": "Paris"}', status: success, result: dry}
+    MemoryGraphService_CreateNode:
+      value: {agent: {name: support-bot}}
+    MemoryGraphService_CreateTemplate:
+      value: {name: greeting, template_text: "Hello, {{name}}!", variables: [{name: name, required: true}]}
+    MemoryGraphService_Query2:
+      value: {node_type: NODE_TYPE_PROMPT, filters: {content: rain}}
+    KeyService_Create:
+      value: {role: writer, description: support bot}
+    TenantService_Create:
+      value: {name: acme}
   responses:
     Error:
       description: The call failed.

@@ -59,13 +59,14 @@ func writeOpenAPI(root string, files linker.Files) error {
 			}
 			op.Summary, op.Description = string(method.Name()), comment(method)
 			op.Extensions = map[string]any{"x-grpc-method": fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name())}
-			adaptBody(op, method)
+			adaptBody(op, method, doc.Components.Examples[op.OperationID])
 			adaptResponses(op, method)
 			renamed := adaptParameters(op, method, path)
 			addHeaders(op, method, verb)
 			doc.AddOperation(renamed, verb, op)
 		}
 	}
+	doc.Components.Examples = nil // they are in their operations now
 	for _, s := range doc.Components.Schemas {
 		adaptSchema(s)
 	}
@@ -82,7 +83,7 @@ func describeRoutes(routes string, files linker.Files) (*openapi3.T, error) {
 	for _, f := range files {
 		names = append(names, f.Path())
 	}
-	parameter := "allow_merge=true,json_names_for_fields=false,disable_default_errors=true,omit_enum_default_value=true," +
+	parameter := "allow_merge=true,json_names_for_fields=false,disable_default_errors=true," +
 		"openapi_naming_strategy=simple,grpc_api_configuration=" + routes
 	all := closure(files)
 	for _, f := range all {
@@ -121,8 +122,8 @@ func comment(d protoreflect.Descriptor) string {
 	return strings.Join(strings.Fields(d.ParentFile().SourceLocations().ByDescriptor(d).LeadingComments), " ")
 }
 
-// adaptBody makes the body optional, and names the field that it fills.
-func adaptBody(op *openapi3.Operation, method protoreflect.MethodDescriptor) {
+// adaptBody makes the body optional, and names the field that it fills. example may be nil.
+func adaptBody(op *openapi3.Operation, method protoreflect.MethodDescriptor, example *openapi3.ExampleRef) {
 	if op.RequestBody == nil {
 		return
 	}
@@ -132,6 +133,9 @@ func adaptBody(op *openapi3.Operation, method protoreflect.MethodDescriptor) {
 	}
 	body.Extensions, body.Required, body.Description = nil, false, ""
 	adaptSchema(body.Content[jsonType].Schema)
+	if example != nil {
+		body.Content[jsonType].Example = example.Value.Value
+	}
 	if method.IsStreamingClient() {
 		body.Description = "Any number of these objects, one after the other (NDJSON)."
 	}
@@ -160,6 +164,7 @@ func adaptResponses(op *openapi3.Operation, method protoreflect.MethodDescriptor
 func adaptParameters(op *openapi3.Operation, method protoreflect.MethodDescriptor, path string) string {
 	for _, ref := range op.Parameters {
 		p := ref.Value
+		adaptSchema(p.Schema)
 		base, _, _ := strings.Cut(p.Name, "[")
 		field := method.Input().Fields().ByName(protoreflect.Name(base))
 		switch {
@@ -206,6 +211,7 @@ func adaptSchema(ref *openapi3.SchemaRef) {
 	}
 	s := ref.Value
 	s.Title, s.Description = "", strings.TrimSpace(s.Title+"\n\n"+s.Description)
+	s.Default = nil // of an enum: Swagger UI would send it, and an optional field would then be set
 	s.Nullable = s.Nullable || s.Type == nil && len(s.Properties) == 0
 	for _, p := range s.Properties {
 		adaptSchema(p)
