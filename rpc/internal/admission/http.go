@@ -21,7 +21,7 @@ func (r *Reservation) Hold(bytes int) {
 
 // GrowToDecode extends the reservation to cover a message in the protobuf wire format once it is decoded.
 func (r *Reservation) GrowToDecode(encoded []byte, d protoreflect.MessageDescriptor) error {
-	size := decodedSize(encoded, d, maxDepth)
+	size := decodedSize(encoded, d, maxSizeDepth)
 	if size > maxDecodedBytes {
 		return errDecodedTooLarge
 	}
