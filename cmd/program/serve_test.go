@@ -97,7 +97,8 @@ func TestSampleIsLoadedIntoAnEmptyGraphOnly(t *testing.T) {
 	s.stop(t)
 
 	s = startDev(t, on(folder, "--sample")...)
-	if got := s.out.String(); !strings.HasPrefix(got, "ready ") || !strings.Contains(got, "try, in another terminal") {
+	if got := s.out.String(); !strings.HasPrefix(got, "ready ") || !strings.Contains(got, "try, in another terminal") ||
+		!strings.Contains(got, "http://"+s.api+"/swagger") {
 		t.Errorf("second start:\n%s", got)
 	}
 	if got := s.must(t, "session", "list"); got != stats {

@@ -126,6 +126,7 @@ def check_open_server(browser: Browser, binary: Path, redoc: Path) -> None:
             "url => fetch(url, {method: 'POST', mode: 'no-cors'}).then(() => {})", f"{url}/v1/sessions"
         )
         try_it_out(page, "MemoryGraphService_ListSessions", None, "200", '"total_count": "2"')
+        try_it_out(page, "CallService_RecordCall", None, "200", '"response_id"')  # with the document's example
 
 
 def check_secured_server(browser: Browser, binary: Path) -> None:
