@@ -91,6 +91,8 @@ func (v *inventor) scalar(f protoreflect.FieldDescriptor) protoreflect.Value {
 		return protoreflect.ValueOfInt32(int32(whole))
 	case protoreflect.Int64Kind:
 		return protoreflect.ValueOfInt64(whole)
+	case protoreflect.Uint32Kind:
+		return protoreflect.ValueOfUint32(uint32(whole))
 	case protoreflect.Uint64Kind:
 		return protoreflect.ValueOfUint64(uint64(whole))
 	default:
