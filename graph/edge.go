@@ -76,6 +76,13 @@ func (c *Change) endpoints(e *pb.Edge) (from, to nodeRef, err error) {
 	if to, err = c.endpoint(e.ToNodeId); err != nil {
 		return from, to, err
 	}
+	// A chunk is removed with its owner, without a look for edges.
+	if Hidden(from.typ) {
+		return from, to, invalid("edge.from_node_id", "%v has no edges", from.typ)
+	}
+	if Hidden(to.typ) {
+		return from, to, invalid("edge.to_node_id", "%v has no edges", to.typ)
+	}
 	allowed := edgeEnds[e.Type]
 	if !fits(allowed.from, from.typ) {
 		return from, to, invalid("edge.from_node_id", "%v does not start at %v", e.Type, from.typ)

@@ -147,6 +147,9 @@ func (r *recordWriter) create(n *pb.Node, followsID string) error {
 	if err != nil {
 		return err
 	}
+	if p := n.GetPrompt(); p != nil {
+		p.SessionId = n.SessionId
+	}
 	r.stamp(n)
 	created := r.putNode(n, s.rec.Position)
 	if Hidden(n.Type) {
@@ -235,6 +238,9 @@ func (r *recordWriter) replace(n *pb.Node) error {
 func (r *recordWriter) link(e *pb.Edge) error {
 	if e == nil {
 		return invalid("edge", "is required")
+	}
+	if e.Type == belongsTo || e.Type == follows || e.Type == invokes {
+		return invalid("edge.type", "%v is created only with its node", e.Type)
 	}
 	e.Id, e.CreatedAt, e.WrittenBy = r.NewID(), Timestamp(r.Instant), r.Credential
 	if err := validateEdge("edge", e); err != nil {

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -67,7 +68,7 @@ func prose(words bool) func(bytes int) string {
 }
 
 // BenchmarkResentConversation records 200 turns with 218 kB of distinct text, each call with the whole history. It
-// reports the compacted store, with its events and idempotency records, and the log entries, as multiples of that text.
+// reports the store, with its events and idempotency records, and the log entries, as multiples of that text.
 func BenchmarkResentConversation(b *testing.B) {
 	for name, words := range map[string]bool{"words": true, "random letters": false} {
 		b.Run(name, func(b *testing.B) {
@@ -98,23 +99,31 @@ func BenchmarkResentConversation(b *testing.B) {
 
 func reportDisk(b *testing.B, log *memoryLog, distinct float64) {
 	rows := log.machine.Store()
-	if err := rows.CompactAll(b.Context()); err != nil {
-		b.Fatal(err)
-	}
-	spaces, err := rows.DiskUsage(graph.DefaultTenant)
-	if err != nil {
-		b.Fatal(err)
-	}
-	var all, inGraph, logged float64
-	for _, space := range spaces {
-		if all += float64(space.Bytes); space.Graph {
-			inGraph += float64(space.Bytes)
+	measure := func() (all, inGraph float64) {
+		err := rows.CompactAll(b.Context())
+		spaces, usageErr := rows.DiskUsage(graph.DefaultTenant)
+		if err := errors.Join(err, usageErr); err != nil {
+			b.Fatal(err)
 		}
+		for _, space := range spaces {
+			if all += float64(space.Bytes); space.Graph {
+				inGraph += float64(space.Bytes)
+			}
+		}
+		return all, inGraph
 	}
+	// A lone table is moved to the last level as it was flushed. Only a compaction that rewrites it uses Zstandard.
+	flushed, _ := measure()
+	if err := rows.Stir(); err != nil {
+		b.Fatal(err)
+	}
+	all, inGraph := measure()
+	var logged float64
 	for _, e := range log.entries {
 		logged += float64(len(e.Data))
 	}
-	b.ReportMetric(all/distinct, "store/text")
+	b.ReportMetric(flushed/distinct, "flushed/text")
+	b.ReportMetric(all/distinct, "compacted/text")
 	b.ReportMetric(inGraph/distinct, "graph/text")
 	b.ReportMetric(logged/distinct, "log/text")
 }

@@ -508,6 +508,9 @@ func TestOriginalCallsSeeNoNewTypes(t *testing.T) {
 	}
 	_, err := r.CreateNode(r.ctx(), &pb.CreateNodeRequest{Node: r.nodesOf(pb.NodeType_NODE_TYPE_CHUNK)[0]})
 	refusedWith(t, err, codes.InvalidArgument, "", "node.node_data")
+	chunk := r.nodesOf(pb.NodeType_NODE_TYPE_CHUNK)[0].Id
+	_, err = r.CreateEdge(r.ctx(), &pb.CreateEdgeRequest{Edge: &pb.Edge{FromNodeId: reply.PromptId, ToNodeId: chunk, Type: pb.EdgeType_EDGE_TYPE_REFERENCES}})
+	refusedWith(t, err, codes.InvalidArgument, "", "edge.to_node_id")
 	if _, err := r.DeleteSession(r.ctx(), &pb.DeleteSessionRequest{SessionId: reply.SessionId}); err != nil {
 		t.Fatal(err)
 	}

@@ -56,9 +56,9 @@ type Part struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// Size returns the bytes of the part's content, with Data counted as decoded.
+// Size returns the bytes of the part's largest field, with Data counted as decoded.
 func (p Part) Size() int {
-	return len(p.Text) + len(strings.TrimRight(p.Data, "="))*3/4 + len(p.URL) + len(p.FileID) + len(p.Filename) + len(p.MediaType) + len(p.Detail)
+	return max(len(p.Text), len(strings.TrimRight(p.Data, "="))*3/4, len(p.URL), len(p.FileID), len(p.Filename), len(p.MediaType), len(p.Detail))
 }
 
 // A ToolCall is a model's request to run a tool. Its JSON form is stored: never rename a member.
