@@ -326,7 +326,7 @@ func TestOneTableMapsErrorsToCodes(t *testing.T) {
 // Below leastVersions a module has a known defect. exactVersions is the newest set that builds together: memberlist 0.7 needs
 // go-metrics 0.7, which lacks the package compat that raft and raft-boltdb import.
 var (
-	leastVersions = map[string]string{grpcModule: "v1.86.0", "golang.org/x/net": "v0.53.0", bbolt: "v1.5.0"}
+	leastVersions = map[string]string{grpcModule: "v1.86.0", xnet: "v0.62.0", compress: "v1.20.2", bbolt: "v1.5.0"}
 	exactVersions = map[string]string{raft: "v1.7.3", raftBolt: "v2.3.1", memberlist: "v0.6.0", goMetrics: "v0.6.1"}
 )
 
