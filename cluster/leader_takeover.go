@@ -134,7 +134,8 @@ func (l *leadership) commitFirstEntries() error {
 		l.fatal(fmt.Errorf("log belongs to cluster %s, but this node belongs to %s", known, l.clusterIdentity().ClusterID))
 		return l.life.failed()
 	}
-	if l.config.AutoFinalize && l.peers == nil {
+	if level := l.machine.Store().System().FeatureLevel; l.config.AutoFinalize && l.peers == nil && level < fsm.FeatureLevel {
+		l.config.Logger.Warn("raising the feature level: earlier releases will not open this data directory", "from", level, "to", fsm.FeatureLevel)
 		return l.raiseFeatureLevel(fsm.FeatureLevel)
 	}
 	return nil

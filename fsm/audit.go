@@ -171,7 +171,7 @@ func retentionRecord(sessionID string, p *logpb.RetentionPolicy) *pb.AuditRecord
 // erasureRecord names the erasure, but neither its subject nor its sessions.
 func erasureRecord(method string, e *logpb.Erasure) *pb.AuditRecord {
 	return &pb.AuditRecord{
-		Chain: AuditAdmin, Method: method, Ids: []string{"erasure_id=" + e.Name}, Parameters: []string{fmt.Sprint("sessions=", len(e.Sessions))},
+		Chain: AuditAdmin, Method: method, Ids: []string{"erasure_id=" + e.Name}, Parameters: []string{fmt.Sprint("sessions=", int64(len(e.Sessions))+e.TenantSessions)},
 	}
 }
 

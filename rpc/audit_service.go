@@ -107,7 +107,26 @@ func checkAuditList(req *pb.ListAuditRecordsRequest) error {
 			return graph.Invalidf(f[0], "is %d bytes, at most %d", len(f[1]), graph.MaxNameBytes)
 		}
 	}
-	return cmp.Or(graph.CheckTime("after", req.After), graph.CheckTime("before", req.Before))
+	return cmp.Or(checkAuditMethod(req.Method), graph.CheckTime("after", req.After), graph.CheckTime("before", req.Before))
+}
+
+// checkAuditMethod refuses a filter that no record can match, because an empty list would read as "it never happened".
+func checkAuditMethod(method string) error {
+	known := []string{"ErasureBegin", "ErasureFinish", "BackupRestore", "ClusterRecover", "RetentionDelete"}
+	for fullMethod := range methodRoles {
+		known = append(known, shortName(fullMethod))
+	}
+	if method == "" || slices.ContainsFunc(known, func(name string) bool { return strings.EqualFold(name, method) }) {
+		return nil
+	}
+	slices.Sort(known)
+	similar := slices.DeleteFunc(slices.Clone(known), func(name string) bool {
+		return !strings.Contains(strings.ToLower(name), strings.ToLower(method))
+	})
+	if len(similar) > 0 {
+		known = similar
+	}
+	return graph.Invalidf("method", "%.40q is unknown; use one of %s", method, strings.Join(slices.Compact(known), ", "))
 }
 
 // auditFilter returns the predicate for the records that a caller asks for and may see. It compares the tenant's id,

@@ -79,8 +79,8 @@ including members that are down now. If you interrupt it, the erasure continues 
 			if err != nil {
 				return err
 			}
-			if receipt != "" && !wait {
-				return usagef("--receipt requires --wait; without it, get the receipt later with `memory-graph erase show`")
+			if err := checkReceiptFile(receipt, wait); err != nil {
+				return err
 			}
 			req.DeletedBefore = deleted
 			e, err := c.erasures.Erase(ctx, req)
@@ -97,10 +97,8 @@ including members that are down now. If you interrupt it, the erasure continues 
 					return err
 				}
 			}
-			if receipt != "" {
-				if err := os.WriteFile(receipt, append(e.GetReceipt(), '\n'), 0o600); err != nil {
-					return fmt.Errorf("write the receipt: %w; get it with `memory-graph erase show %s`", err, e.GetErasureId())
-				}
+			if err := c.writeReceipt(receipt, e); err != nil {
+				return err
 			}
 			return c.out.Show(e, func() string { return erasureText(e) })
 		},

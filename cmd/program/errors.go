@@ -158,7 +158,9 @@ func reasonAdvice(reason string) string {
 	case "NO_VAULT":
 		return "restart the server with --vault-url (docs/ARCHIVES.md)"
 	case "VAULT_UNAVAILABLE":
-		return "the server cannot reach its vault; see the server's log"
+		return "the server cannot use its vault or decrypt the archive; see the cause above, and the server's log"
+	case "ENCRYPTION_REQUIRED":
+		return "give the command a key with --encryption-key-file (docs/ENCRYPTION.md)"
 	case "REGISTRY_UNAVAILABLE":
 		return "the server cannot reach its registry; see: memory-graph registry status"
 	case "NO_LEADER":

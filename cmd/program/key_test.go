@@ -111,3 +111,11 @@ func TestKeyOfAnOpenServerComesWithAWarning(t *testing.T) {
 		t.Errorf("got %+v", r)
 	}
 }
+
+func TestCommandsWaitForTheRequestQuota(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	s.must(t, "tenant", "create", "acme", "--max-requests-per-second", "1")
+	for range 2 {
+		s.must(t, "session", "create", "--tenant", "acme")
+	}
+}

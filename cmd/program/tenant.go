@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 
@@ -24,6 +23,9 @@ import (
 func (p *program) tenantName(cmd *cobra.Command, flag string) (string, error) {
 	source, name := "--tenant", flag
 	if !cmd.Flags().Changed("tenant") {
+		if ignoresTenantVariable(cmd) {
+			return "", nil
+		}
 		if source, name = tenantVariable, strings.TrimSpace(p.getenv(tenantVariable)); name == "" {
 			return "", nil
 		}
@@ -192,8 +194,8 @@ its sessions prevents it. If you interrupt the command, the erasure continues in
 			cmd.Flags().BoolVar(&wait, "wait", true, "wait until the erasure is complete")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
-			if receipt != "" && !wait {
-				return usagef("--receipt requires --wait; without it, get the receipt later with `memory-graph erase show`")
+			if err := checkReceiptFile(receipt, wait); err != nil {
+				return err
 			}
 			ctx = withoutTenant(ctx) // --tenant may name the tenant that is about to be deleted
 			e, err := c.tenants.Delete(ctx, &pb.DeleteTenantRequest{Name: args[0]})
@@ -204,10 +206,8 @@ its sessions prevents it. If you interrupt the command, the erasure continues in
 			if err != nil {
 				return err
 			}
-			if receipt != "" {
-				if err := os.WriteFile(receipt, append(e.GetReceipt(), '\n'), 0o600); err != nil {
-					return fmt.Errorf("write the receipt: %w; get it with `memory-graph erase show %s`", err, e.GetErasureId())
-				}
+			if err := c.writeReceipt(receipt, e); err != nil {
+				return err
 			}
 			return c.out.Show(e, func() string { return erasureText(e) })
 		},
@@ -235,4 +235,11 @@ func (c *call) verifyTenantDeleted(ctx context.Context, r erasure.Receipt) error
 		}
 	}
 	return err
+}
+
+// ignoresTenantVariable reports whether a command is about all tenants. A variable left in the environment must not
+// narrow a key rotation, or block the management of tenants.
+func ignoresTenantVariable(cmd *cobra.Command) bool {
+	group := cmd.Parent().Name()
+	return group == "archive" && cmd.Name() == "rekey" || group == "tenant" && cmd.Name() != "usage"
 }

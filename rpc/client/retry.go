@@ -78,6 +78,12 @@ func judge(k kind, keyed, sent bool, err error) verdict {
 	return v
 }
 
+// isRateLimit reports whether a node refused a call for its tenant's request rate. The node works and will admit the call
+// within a second, so even a client that fails fast waits.
+func isRateLimit(err error) bool {
+	return infoOf(status.Convert(err)).GetReason() == "QUOTA_REQUESTS_PER_SECOND"
+}
+
 // unknown reports codes that leave open what became of a change; with the others a server has refused it.
 func unknown(c codes.Code) bool {
 	switch c {

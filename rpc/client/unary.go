@@ -147,7 +147,7 @@ func (a *call) next(ctx context.Context, n *node, err error) error {
 		return a.fail(said.error, nil)
 	case a.forgotten():
 		return a.fail(said.error, errForgotten)
-	case a.client.cfg.FailFast && a.triedAll():
+	case a.client.cfg.FailFast && a.triedAll() && !isRateLimit(said.error):
 		return a.fail(said.error, errors.New("no node can serve the call"))
 	}
 	deadline, _ := ctx.Deadline()

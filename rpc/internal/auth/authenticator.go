@@ -68,6 +68,9 @@ func New(c Config) (a *Authenticator, err error) {
 			return nil, err
 		}
 	}
+	if !c.Required && (a.static != nil || a.tokens != nil) {
+		c.Logger.Warn("credentials are configured but not required: a caller without one is an operator; unset API_KEY_REQUIRED to refuse it")
+	}
 	return a, nil
 }
 

@@ -119,6 +119,9 @@ func TestOpenServerIgnoresForeignCredentialsAndHonoursItsOwn(t *testing.T) {
 	if c, err := optional.Authenticate(t.Context(), nil, nil); err != nil || c.Identity != Anonymous() {
 		t.Errorf("optional keys, no header: got %+v, %v", c.Identity, err)
 	}
+	if !strings.Contains(optional.log.String(), "not required") {
+		t.Errorf("optional keys are not logged:\n%s", &optional.log)
+	}
 	_, err = optional.bearer(t, "wrong")
 	wantRefusal(t, err, "")
 }
@@ -184,7 +187,8 @@ func TestStaticKeysAreReloaded(t *testing.T) {
 
 func TestUnusableStaticKeysAreRefusedWithoutShowingThem(t *testing.T) {
 	tooMany := strings.Fields(strings.Repeat("canary ", maxStaticKeys+1))
-	for _, list := range [][]string{{"canary key"}, {"canaryé"}, {""}, {strings.Repeat("canary", maxStaticKeyBytes)}, tooMany} {
+	clusterKey, _, _ := NewKey()
+	for _, list := range [][]string{{clusterKey}, {"canary key"}, {"canaryé"}, {""}, {strings.Repeat("canary", maxStaticKeyBytes)}, tooMany} {
 		if err := CheckStaticKeys(list); err == nil || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%.20q: got %v", list[0], err)
 		}

@@ -51,6 +51,9 @@ func CheckStaticKeys(keys []string) error {
 		return fmt.Errorf("there are %d static API keys, the limit is %d", len(keys), maxStaticKeys)
 	}
 	for i, key := range keys {
+		if id, ok := KeyID(key); ok { // as a static key it would be an operator, even after its revocation
+			return fmt.Errorf("static API key %d is %s, a key of the cluster; generate a static key with `memory-graph key generate`", i+1, id)
+		}
 		if key == "" || len(key) > maxStaticKeyBytes || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }) {
 			return fmt.Errorf("static API key %d must be 1 to %d printable ASCII characters without spaces", i+1, maxStaticKeyBytes)
 		}
