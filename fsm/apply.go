@@ -147,6 +147,8 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 		return Result{}, setArchive(change, op.SetArchive)
 	case *logpb.Command_AnnotateSession:
 		return Result{}, change.Annotate(op.AnnotateSession.SessionId, op.AnnotateSession.Metadata)
+	case *logpb.Command_RefuseMissing:
+		return Result{}, refuseMissing(op.RefuseMissing)
 	case *logpb.Command_SetHold:
 		return Result{}, change.SetHold(op.SetHold.SessionId, op.SetHold.Reason)
 	case *logpb.Command_Sweep:

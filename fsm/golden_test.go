@@ -117,7 +117,7 @@ func writeGolden(t *testing.T, file string, commands []*logpb.Command) {
 		data := w.entry(c)
 		w.index++
 		for _, r := range w.m.Apply([]fsm.LogEntry{{Index: w.index, Term: 1, Data: data}})[0] {
-			if r.Err != nil {
+			if (r.Err != nil) != (c.GetRefuseMissing() != nil) { // the one command that is meant to be refused
 				t.Fatalf("%v: %v", c, r.Err)
 			}
 		}
@@ -194,6 +194,9 @@ func goldenLogs() map[string][]*logpb.Command {
 		"erase_traces": with(minted(deleteSession("s1"), "gone", "deleted"), eraseTraces(&logpb.EraseTraces{
 			Events: []*logpb.EventPlace{{Revision: 2}, {Revision: 99}}, Outcomes: [][]byte{minted(deleteSession("s1"), "gone", "deleted").RequestId, make([]byte, 16)},
 		})),
+		"refuse_missing": with(raise(2), keyed(&logpb.Command{Tenant: 1, Operation: &logpb.Command_RefuseMissing{RefuseMissing: &logpb.RefuseMissing{
+			Message: "Session not found: s9", ResourceType: "session", ResourceName: "s9",
+		}}}, "late", "add a prompt to s9")),
 		"create_api_key": with(raise(2), anAPIKey("key-1")),
 		"revoke_api_key": with(raise(2), anAPIKey("key-1"), anAPIKey("key-2"), revokeAPIKey("key-1")),
 		"create_tenant":  with(aTenant("acme")),

@@ -57,6 +57,10 @@ func (f *fakeCluster) Snapshot(_ context.Context, id string) (*pb.ClusterSnapsho
 	return &pb.ClusterSnapshotResponse{Index: 9}, f.ask("snapshot " + id)
 }
 
+func (f *fakeCluster) Compact(_ context.Context, id string) (*pb.ClusterCompactResponse, error) {
+	return &pb.ClusterCompactResponse{}, f.ask("compact " + id)
+}
+
 func (f *fakeCluster) Digest(_ context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
 	return &pb.ClusterDigestResponse{Digest: "d"}, f.ask("digest " + req.GetNodeId())
 }
@@ -115,6 +119,10 @@ func clusterCallsOf() []clusterCall {
 		}},
 		{"snapshot ", false, func(ctx context.Context, c client, id string) error {
 			_, err := c.Snapshot(ctx, &pb.ClusterSnapshotRequest{NodeId: id})
+			return err
+		}},
+		{"compact ", false, func(ctx context.Context, c client, id string) error {
+			_, err := c.Compact(ctx, &pb.ClusterCompactRequest{NodeId: id})
 			return err
 		}},
 		{"digest ", false, func(ctx context.Context, c client, id string) error {

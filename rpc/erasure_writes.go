@@ -134,8 +134,26 @@ func (w *write) checkReferences(ctx context.Context, c *logpb.Command) (stored f
 	if stored, ok, err := w.lookupResult(ctx); err != nil || ok {
 		return stored, true, err
 	}
+	var refusal *graph.Error
+	if w.keyed && s.atLevel2() && errors.As(missing, &refusal) {
+		stored, err = w.storeRefusal(ctx, refusal)
+		return stored, true, err
+	}
 	callOf(ctx).setRevision(revision)
 	return fsm.Result{Revision: revision, Err: missing}, true, missing
+}
+
+// storeRefusal commits a refusal in place of the write, so that every attempt with its idempotency key gets the same
+// result, even if the missing node is created later.
+func (w *write) storeRefusal(ctx context.Context, refusal *graph.Error) (fsm.Result, error) {
+	c := &logpb.Command{Operation: &logpb.Command_RefuseMissing{RefuseMissing: &logpb.RefuseMissing{
+		Message: refusal.Message, ResourceType: refusal.ResourceType, ResourceName: refusal.ResourceName,
+	}}}
+	encoded, err := w.encode(ctx, c)
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	return w.commit(ctx, c, encoded)
 }
 
 // findMissing returns a NotFound refusal if this node's state lacks a node that the command refers to.

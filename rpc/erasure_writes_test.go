@@ -176,3 +176,22 @@ func TestAWriteInFlightInvalidatesAChosenPurgeIndex(t *testing.T) {
 		t.Errorf("saving the earlier index returned %v", err)
 	}
 }
+
+func TestARefusalBeforeTheLogIsStoredUnderItsIdempotencyKey(t *testing.T) {
+	f := startForgetful(t)
+	f.eraseNow(&pb.EraseRequest{SessionId: f.session().Id})
+	const id = "0190f3c2-7e1a-7c3b-9d4e-5f6071829304"
+	write := func(key string) error {
+		_, err := f.AddPrompt(f.ctx("idempotency-key", key), &pb.AddPromptRequest{SessionId: id, Content: lateText})
+		return err
+	}
+	refusedWith(t, write("first"), codes.NotFound, "Session not found: "+id, "")
+	must[*pb.Node](t)(f.CreateNode(f.ctx(), &pb.CreateNodeRequest{Node: &pb.Node{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{}}}}))
+	refusedWith(t, write("first"), codes.NotFound, "Session not found: "+id, "")
+	if at := f.lastEntryWith(lateText); at != 0 {
+		t.Errorf("the refused text is in log entry %d", at)
+	}
+	if err := write("second"); err != nil {
+		t.Error(err)
+	}
+}

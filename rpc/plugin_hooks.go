@@ -69,7 +69,7 @@ func hookRecords(c *logpb.Command) ([]hookRecord, error) {
 			return nil, fmt.Errorf("bindings of template %s: %w", op.Instantiate.TemplateId, err)
 		}
 		return singleRecord(sdk.BeforeCreateNode, sdk.AfterCreateNode, plugin.Record{Message: op.Instantiate.Prompt, Bindings: values}, ""), nil
-	case *logpb.Command_CreateApiKey, *logpb.Command_RevokeApiKey, *logpb.Command_AppendAudit, *logpb.Command_SetReadAuditing:
+	case *logpb.Command_RefuseMissing, *logpb.Command_CreateApiKey, *logpb.Command_RevokeApiKey, *logpb.Command_AppendAudit, *logpb.Command_SetReadAuditing:
 		return nil, nil
 	case *logpb.Command_Import:
 		return importHookRecords(op.Import), nil

@@ -354,6 +354,7 @@ type Command struct {
 	//	*Command_SetErasure
 	//	*Command_EraseTraces
 	//	*Command_AnnotateSession
+	//	*Command_RefuseMissing
 	//	*Command_CreateTenant
 	//	*Command_UpdateTenant
 	//	*Command_DeleteTenant
@@ -655,6 +656,15 @@ func (x *Command) GetAnnotateSession() *AnnotateSession {
 	return nil
 }
 
+func (x *Command) GetRefuseMissing() *RefuseMissing {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_RefuseMissing); ok {
+			return x.RefuseMissing
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetCreateTenant() *CreateTenant {
 	if x != nil {
 		if x, ok := x.Operation.(*Command_CreateTenant); ok {
@@ -827,6 +837,10 @@ type Command_AnnotateSession struct {
 	AnnotateSession *AnnotateSession `protobuf:"bytes,33,opt,name=annotate_session,json=annotateSession,proto3,oneof"`
 }
 
+type Command_RefuseMissing struct {
+	RefuseMissing *RefuseMissing `protobuf:"bytes,34,opt,name=refuse_missing,json=refuseMissing,proto3,oneof"`
+}
+
 type Command_CreateTenant struct {
 	CreateTenant *CreateTenant `protobuf:"bytes,38,opt,name=create_tenant,json=createTenant,proto3,oneof"`
 }
@@ -906,6 +920,8 @@ func (*Command_SetErasure) isCommand_Operation() {}
 func (*Command_EraseTraces) isCommand_Operation() {}
 
 func (*Command_AnnotateSession) isCommand_Operation() {}
+
+func (*Command_RefuseMissing) isCommand_Operation() {}
 
 func (*Command_CreateTenant) isCommand_Operation() {}
 
@@ -1102,6 +1118,68 @@ func (x *AnnotateSession) GetMetadata() map[string]string {
 	return nil
 }
 
+// RefuseMissing stands in for a write that refers to a missing node, and has none of its text. Apply refuses it with
+// NOT_FOUND, and stores that under the write's request id. Feature level 2.
+type RefuseMissing struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Message       string                 `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	ResourceType  string                 `protobuf:"bytes,2,opt,name=resource_type,json=resourceType,proto3" json:"resource_type,omitempty"`
+	ResourceName  string                 `protobuf:"bytes,3,opt,name=resource_name,json=resourceName,proto3" json:"resource_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefuseMissing) Reset() {
+	*x = RefuseMissing{}
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefuseMissing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefuseMissing) ProtoMessage() {}
+
+func (x *RefuseMissing) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefuseMissing.ProtoReflect.Descriptor instead.
+func (*RefuseMissing) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RefuseMissing) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *RefuseMissing) GetResourceType() string {
+	if x != nil {
+		return x.ResourceType
+	}
+	return ""
+}
+
+func (x *RefuseMissing) GetResourceName() string {
+	if x != nil {
+		return x.ResourceName
+	}
+	return ""
+}
+
 type CloseSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -1111,7 +1189,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1201,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1214,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CloseSession) GetSessionId() string {
@@ -1161,7 +1239,7 @@ type DeleteSession struct {
 
 func (x *DeleteSession) Reset() {
 	*x = DeleteSession{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1251,7 @@ func (x *DeleteSession) String() string {
 func (*DeleteSession) ProtoMessage() {}
 
 func (x *DeleteSession) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1264,7 @@ func (x *DeleteSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSession.ProtoReflect.Descriptor instead.
 func (*DeleteSession) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteSession) GetSessionId() string {
@@ -1227,7 +1305,7 @@ type CreateNodes struct {
 
 func (x *CreateNodes) Reset() {
 	*x = CreateNodes{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1317,7 @@ func (x *CreateNodes) String() string {
 func (*CreateNodes) ProtoMessage() {}
 
 func (x *CreateNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1330,7 @@ func (x *CreateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateNodes.ProtoReflect.Descriptor instead.
 func (*CreateNodes) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateNodes) GetNodes() []*v1.Node {
@@ -1272,7 +1350,7 @@ type UpdateNode struct {
 
 func (x *UpdateNode) Reset() {
 	*x = UpdateNode{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1362,7 @@ func (x *UpdateNode) String() string {
 func (*UpdateNode) ProtoMessage() {}
 
 func (x *UpdateNode) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1375,7 @@ func (x *UpdateNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNode.ProtoReflect.Descriptor instead.
 func (*UpdateNode) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *UpdateNode) GetNode() *v1.Node {
@@ -1324,7 +1402,7 @@ type DeleteNode struct {
 
 func (x *DeleteNode) Reset() {
 	*x = DeleteNode{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1414,7 @@ func (x *DeleteNode) String() string {
 func (*DeleteNode) ProtoMessage() {}
 
 func (x *DeleteNode) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1427,7 @@ func (x *DeleteNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteNode.ProtoReflect.Descriptor instead.
 func (*DeleteNode) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteNode) GetNodeId() string {
@@ -1375,7 +1453,7 @@ type CreateEdge struct {
 
 func (x *CreateEdge) Reset() {
 	*x = CreateEdge{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1465,7 @@ func (x *CreateEdge) String() string {
 func (*CreateEdge) ProtoMessage() {}
 
 func (x *CreateEdge) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1478,7 @@ func (x *CreateEdge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateEdge.ProtoReflect.Descriptor instead.
 func (*CreateEdge) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateEdge) GetEdge() *v1.Edge {
@@ -1419,7 +1497,7 @@ type DeleteEdge struct {
 
 func (x *DeleteEdge) Reset() {
 	*x = DeleteEdge{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1509,7 @@ func (x *DeleteEdge) String() string {
 func (*DeleteEdge) ProtoMessage() {}
 
 func (x *DeleteEdge) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1522,7 @@ func (x *DeleteEdge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEdge.ProtoReflect.Descriptor instead.
 func (*DeleteEdge) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteEdge) GetEdgeId() string {
@@ -1470,7 +1548,7 @@ type Instantiate struct {
 
 func (x *Instantiate) Reset() {
 	*x = Instantiate{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1482,7 +1560,7 @@ func (x *Instantiate) String() string {
 func (*Instantiate) ProtoMessage() {}
 
 func (x *Instantiate) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1495,7 +1573,7 @@ func (x *Instantiate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instantiate.ProtoReflect.Descriptor instead.
 func (*Instantiate) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Instantiate) GetTemplateId() string {
@@ -1545,7 +1623,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1635,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1648,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Import) GetNodes() []*v1.Node {
@@ -1625,7 +1703,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1715,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1728,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Sweep) GetLimit() uint32 {
@@ -1671,7 +1749,7 @@ type TrimEvents struct {
 
 func (x *TrimEvents) Reset() {
 	*x = TrimEvents{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1761,7 @@ func (x *TrimEvents) String() string {
 func (*TrimEvents) ProtoMessage() {}
 
 func (x *TrimEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1774,7 @@ func (x *TrimEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimEvents.ProtoReflect.Descriptor instead.
 func (*TrimEvents) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TrimEvents) GetBelowRevision() uint64 {
@@ -1722,7 +1800,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +1812,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +1825,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaiseFeatureLevel) GetLevel() uint32 {
@@ -1768,7 +1846,7 @@ type SetPlugin struct {
 
 func (x *SetPlugin) Reset() {
 	*x = SetPlugin{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[18]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1858,7 @@ func (x *SetPlugin) String() string {
 func (*SetPlugin) ProtoMessage() {}
 
 func (x *SetPlugin) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[18]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1871,7 @@ func (x *SetPlugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlugin.ProtoReflect.Descriptor instead.
 func (*SetPlugin) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetPlugin) GetSetting() *PluginSetting {
@@ -1815,7 +1893,7 @@ type RemovePlugin struct {
 
 func (x *RemovePlugin) Reset() {
 	*x = RemovePlugin{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[19]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1905,7 @@ func (x *RemovePlugin) String() string {
 func (*RemovePlugin) ProtoMessage() {}
 
 func (x *RemovePlugin) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[19]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1918,7 @@ func (x *RemovePlugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePlugin.ProtoReflect.Descriptor instead.
 func (*RemovePlugin) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RemovePlugin) GetName() string {
@@ -1884,7 +1962,7 @@ type PluginSetting struct {
 
 func (x *PluginSetting) Reset() {
 	*x = PluginSetting{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[20]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +1974,7 @@ func (x *PluginSetting) String() string {
 func (*PluginSetting) ProtoMessage() {}
 
 func (x *PluginSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[20]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +1987,7 @@ func (x *PluginSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginSetting.ProtoReflect.Descriptor instead.
 func (*PluginSetting) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PluginSetting) GetName() string {
@@ -1986,7 +2064,7 @@ type SetJob struct {
 
 func (x *SetJob) Reset() {
 	*x = SetJob{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[21]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2076,7 @@ func (x *SetJob) String() string {
 func (*SetJob) ProtoMessage() {}
 
 func (x *SetJob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[21]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2089,7 @@ func (x *SetJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetJob.ProtoReflect.Descriptor instead.
 func (*SetJob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetJob) GetState() *JobState {
@@ -2040,7 +2118,7 @@ type JobState struct {
 
 func (x *JobState) Reset() {
 	*x = JobState{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2130,7 @@ func (x *JobState) String() string {
 func (*JobState) ProtoMessage() {}
 
 func (x *JobState) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2143,7 @@ func (x *JobState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobState.ProtoReflect.Descriptor instead.
 func (*JobState) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JobState) GetName() string {
@@ -2125,7 +2203,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2215,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2228,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetArchive) GetState() *ArchiveState {
@@ -2210,7 +2288,7 @@ type ArchiveState struct {
 
 func (x *ArchiveState) Reset() {
 	*x = ArchiveState{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[24]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2222,7 +2300,7 @@ func (x *ArchiveState) String() string {
 func (*ArchiveState) ProtoMessage() {}
 
 func (x *ArchiveState) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[24]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2235,7 +2313,7 @@ func (x *ArchiveState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveState.ProtoReflect.Descriptor instead.
 func (*ArchiveState) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ArchiveState) GetSessionId() string {
@@ -2365,7 +2443,7 @@ type OldArchive struct {
 
 func (x *OldArchive) Reset() {
 	*x = OldArchive{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[25]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2455,7 @@ func (x *OldArchive) String() string {
 func (*OldArchive) ProtoMessage() {}
 
 func (x *OldArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[25]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2468,7 @@ func (x *OldArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldArchive.ProtoReflect.Descriptor instead.
 func (*OldArchive) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OldArchive) GetVaultId() string {
@@ -2427,7 +2505,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[26]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2517,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[26]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2530,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Hold) GetReason() string {
@@ -2481,7 +2559,7 @@ type SetHold struct {
 
 func (x *SetHold) Reset() {
 	*x = SetHold{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[27]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2493,7 +2571,7 @@ func (x *SetHold) String() string {
 func (*SetHold) ProtoMessage() {}
 
 func (x *SetHold) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[27]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2506,7 +2584,7 @@ func (x *SetHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
 func (*SetHold) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetHold) GetSessionId() string {
@@ -2534,7 +2612,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[28]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2624,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[28]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2637,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetPolicy) GetPolicy() *RetentionPolicy {
@@ -2583,7 +2661,7 @@ type RemovePolicy struct {
 
 func (x *RemovePolicy) Reset() {
 	*x = RemovePolicy{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[29]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2595,7 +2673,7 @@ func (x *RemovePolicy) String() string {
 func (*RemovePolicy) ProtoMessage() {}
 
 func (x *RemovePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[29]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2608,7 +2686,7 @@ func (x *RemovePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePolicy.ProtoReflect.Descriptor instead.
 func (*RemovePolicy) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RemovePolicy) GetName() string {
@@ -2654,7 +2732,7 @@ type RetentionPolicy struct {
 
 func (x *RetentionPolicy) Reset() {
 	*x = RetentionPolicy{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[30]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2666,7 +2744,7 @@ func (x *RetentionPolicy) String() string {
 func (*RetentionPolicy) ProtoMessage() {}
 
 func (x *RetentionPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[30]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2679,7 +2757,7 @@ func (x *RetentionPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionPolicy.ProtoReflect.Descriptor instead.
 func (*RetentionPolicy) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RetentionPolicy) GetName() string {
@@ -2742,7 +2820,7 @@ type SetErasure struct {
 
 func (x *SetErasure) Reset() {
 	*x = SetErasure{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[31]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2832,7 @@ func (x *SetErasure) String() string {
 func (*SetErasure) ProtoMessage() {}
 
 func (x *SetErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[31]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2845,7 @@ func (x *SetErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetErasure.ProtoReflect.Descriptor instead.
 func (*SetErasure) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetErasure) GetErasure() *Erasure {
@@ -2790,7 +2868,7 @@ type EraseTraces struct {
 
 func (x *EraseTraces) Reset() {
 	*x = EraseTraces{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[32]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +2880,7 @@ func (x *EraseTraces) String() string {
 func (*EraseTraces) ProtoMessage() {}
 
 func (x *EraseTraces) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[32]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +2893,7 @@ func (x *EraseTraces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTraces.ProtoReflect.Descriptor instead.
 func (*EraseTraces) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EraseTraces) GetEvents() []*EventPlace {
@@ -2843,7 +2921,7 @@ type EventPlace struct {
 
 func (x *EventPlace) Reset() {
 	*x = EventPlace{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[33]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +2933,7 @@ func (x *EventPlace) String() string {
 func (*EventPlace) ProtoMessage() {}
 
 func (x *EventPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[33]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +2946,7 @@ func (x *EventPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventPlace.ProtoReflect.Descriptor instead.
 func (*EventPlace) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EventPlace) GetRevision() uint64 {
@@ -2934,7 +3012,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[34]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3024,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[34]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3037,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Erasure) GetName() string {
@@ -3142,7 +3220,7 @@ type DeleteTenant struct {
 
 func (x *DeleteTenant) Reset() {
 	*x = DeleteTenant{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[35]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +3232,7 @@ func (x *DeleteTenant) String() string {
 func (*DeleteTenant) ProtoMessage() {}
 
 func (x *DeleteTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[35]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +3245,7 @@ func (x *DeleteTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTenant.ProtoReflect.Descriptor instead.
 func (*DeleteTenant) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DeleteTenant) GetErasure() *Erasure {
@@ -3196,7 +3274,7 @@ type ErasedSession struct {
 
 func (x *ErasedSession) Reset() {
 	*x = ErasedSession{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[36]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3286,7 @@ func (x *ErasedSession) String() string {
 func (*ErasedSession) ProtoMessage() {}
 
 func (x *ErasedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[36]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3299,7 @@ func (x *ErasedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasedSession.ProtoReflect.Descriptor instead.
 func (*ErasedSession) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ErasedSession) GetId() string {
@@ -3250,7 +3328,7 @@ type ErasureMember struct {
 
 func (x *ErasureMember) Reset() {
 	*x = ErasureMember{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[37]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3340,7 @@ func (x *ErasureMember) String() string {
 func (*ErasureMember) ProtoMessage() {}
 
 func (x *ErasureMember) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[37]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3353,7 @@ func (x *ErasureMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureMember.ProtoReflect.Descriptor instead.
 func (*ErasureMember) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ErasureMember) GetNodeId() string {
@@ -3320,7 +3398,7 @@ type StoredEvent struct {
 
 func (x *StoredEvent) Reset() {
 	*x = StoredEvent{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[38]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3410,7 @@ func (x *StoredEvent) String() string {
 func (*StoredEvent) ProtoMessage() {}
 
 func (x *StoredEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[38]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3423,7 @@ func (x *StoredEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredEvent.ProtoReflect.Descriptor instead.
 func (*StoredEvent) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StoredEvent) GetType() v1.EventType {
@@ -3464,7 +3542,7 @@ type EventDetail struct {
 
 func (x *EventDetail) Reset() {
 	*x = EventDetail{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[39]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3476,7 +3554,7 @@ func (x *EventDetail) String() string {
 func (*EventDetail) ProtoMessage() {}
 
 func (x *EventDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[39]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3489,7 +3567,7 @@ func (x *EventDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventDetail.ProtoReflect.Descriptor instead.
 func (*EventDetail) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *EventDetail) GetContentLength() int64 {
@@ -3583,7 +3661,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3595,7 +3673,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[40]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3608,7 +3686,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Outcome) GetFingerprint() []byte {
@@ -3708,7 +3786,7 @@ type ImportCounts struct {
 
 func (x *ImportCounts) Reset() {
 	*x = ImportCounts{}
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +3798,7 @@ func (x *ImportCounts) String() string {
 func (*ImportCounts) ProtoMessage() {}
 
 func (x *ImportCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[41]
+	mi := &file_llm_memory_graph_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +3811,7 @@ func (x *ImportCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportCounts.ProtoReflect.Descriptor instead.
 func (*ImportCounts) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_llm_memory_graph_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ImportCounts) GetNodesCreated() int64 {
@@ -3780,7 +3858,7 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\bcommands\x18\x01 \x03(\v2 .llm.memory.graph.log.v1.StampedR\bcommands\"9\n" +
 	"\aStamped\x12\x14\n" +
 	"\x05stamp\x18\x01 \x01(\x03R\x05stamp\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\xf8\x13\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\"\xc9\x14\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1d\n" +
 	"\n" +
@@ -3821,7 +3899,8 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\vset_erasure\x18\x1f \x01(\v2#.llm.memory.graph.log.v1.SetErasureH\x00R\n" +
 	"setErasure\x12I\n" +
 	"\ferase_traces\x18  \x01(\v2$.llm.memory.graph.log.v1.EraseTracesH\x00R\veraseTraces\x12U\n" +
-	"\x10annotate_session\x18! \x01(\v2(.llm.memory.graph.log.v1.AnnotateSessionH\x00R\x0fannotateSession\x12L\n" +
+	"\x10annotate_session\x18! \x01(\v2(.llm.memory.graph.log.v1.AnnotateSessionH\x00R\x0fannotateSession\x12O\n" +
+	"\x0erefuse_missing\x18\" \x01(\v2&.llm.memory.graph.log.v1.RefuseMissingH\x00R\rrefuseMissing\x12L\n" +
 	"\rcreate_tenant\x18& \x01(\v2%.llm.memory.graph.log.v1.CreateTenantH\x00R\fcreateTenant\x12L\n" +
 	"\rupdate_tenant\x18' \x01(\v2%.llm.memory.graph.log.v1.UpdateTenantH\x00R\fupdateTenant\x12L\n" +
 	"\rdelete_tenant\x18( \x01(\v2%.llm.memory.graph.log.v1.DeleteTenantH\x00R\fdeleteTenant\x12M\n" +
@@ -3846,7 +3925,11 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\bmetadata\x18\x02 \x03(\v26.llm.memory.graph.log.v1.AnnotateSession.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"-\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"s\n" +
+	"\rRefuseMissing\x12\x18\n" +
+	"\amessage\x18\x01 \x01(\tR\amessage\x12#\n" +
+	"\rresource_type\x18\x02 \x01(\tR\fresourceType\x12#\n" +
+	"\rresource_name\x18\x03 \x01(\tR\fresourceName\"-\n" +
 	"\fCloseSession\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\"\xb5\x01\n" +
@@ -4111,7 +4194,7 @@ func file_llm_memory_graph_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_llm_memory_graph_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_llm_memory_graph_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(JobMode)(0),              // 0: llm.memory.graph.log.v1.JobMode
 	(ArchiveStep)(0),          // 1: llm.memory.graph.log.v1.ArchiveStep
@@ -4122,132 +4205,134 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*Bootstrap)(nil),         // 6: llm.memory.graph.log.v1.Bootstrap
 	(*CreateSession)(nil),     // 7: llm.memory.graph.log.v1.CreateSession
 	(*AnnotateSession)(nil),   // 8: llm.memory.graph.log.v1.AnnotateSession
-	(*CloseSession)(nil),      // 9: llm.memory.graph.log.v1.CloseSession
-	(*DeleteSession)(nil),     // 10: llm.memory.graph.log.v1.DeleteSession
-	(*CreateNodes)(nil),       // 11: llm.memory.graph.log.v1.CreateNodes
-	(*UpdateNode)(nil),        // 12: llm.memory.graph.log.v1.UpdateNode
-	(*DeleteNode)(nil),        // 13: llm.memory.graph.log.v1.DeleteNode
-	(*CreateEdge)(nil),        // 14: llm.memory.graph.log.v1.CreateEdge
-	(*DeleteEdge)(nil),        // 15: llm.memory.graph.log.v1.DeleteEdge
-	(*Instantiate)(nil),       // 16: llm.memory.graph.log.v1.Instantiate
-	(*Import)(nil),            // 17: llm.memory.graph.log.v1.Import
-	(*Sweep)(nil),             // 18: llm.memory.graph.log.v1.Sweep
-	(*TrimEvents)(nil),        // 19: llm.memory.graph.log.v1.TrimEvents
-	(*RaiseFeatureLevel)(nil), // 20: llm.memory.graph.log.v1.RaiseFeatureLevel
-	(*SetPlugin)(nil),         // 21: llm.memory.graph.log.v1.SetPlugin
-	(*RemovePlugin)(nil),      // 22: llm.memory.graph.log.v1.RemovePlugin
-	(*PluginSetting)(nil),     // 23: llm.memory.graph.log.v1.PluginSetting
-	(*SetJob)(nil),            // 24: llm.memory.graph.log.v1.SetJob
-	(*JobState)(nil),          // 25: llm.memory.graph.log.v1.JobState
-	(*SetArchive)(nil),        // 26: llm.memory.graph.log.v1.SetArchive
-	(*ArchiveState)(nil),      // 27: llm.memory.graph.log.v1.ArchiveState
-	(*OldArchive)(nil),        // 28: llm.memory.graph.log.v1.OldArchive
-	(*Hold)(nil),              // 29: llm.memory.graph.log.v1.Hold
-	(*SetHold)(nil),           // 30: llm.memory.graph.log.v1.SetHold
-	(*SetPolicy)(nil),         // 31: llm.memory.graph.log.v1.SetPolicy
-	(*RemovePolicy)(nil),      // 32: llm.memory.graph.log.v1.RemovePolicy
-	(*RetentionPolicy)(nil),   // 33: llm.memory.graph.log.v1.RetentionPolicy
-	(*SetErasure)(nil),        // 34: llm.memory.graph.log.v1.SetErasure
-	(*EraseTraces)(nil),       // 35: llm.memory.graph.log.v1.EraseTraces
-	(*EventPlace)(nil),        // 36: llm.memory.graph.log.v1.EventPlace
-	(*Erasure)(nil),           // 37: llm.memory.graph.log.v1.Erasure
-	(*DeleteTenant)(nil),      // 38: llm.memory.graph.log.v1.DeleteTenant
-	(*ErasedSession)(nil),     // 39: llm.memory.graph.log.v1.ErasedSession
-	(*ErasureMember)(nil),     // 40: llm.memory.graph.log.v1.ErasureMember
-	(*StoredEvent)(nil),       // 41: llm.memory.graph.log.v1.StoredEvent
-	(*EventDetail)(nil),       // 42: llm.memory.graph.log.v1.EventDetail
-	(*Outcome)(nil),           // 43: llm.memory.graph.log.v1.Outcome
-	(*ImportCounts)(nil),      // 44: llm.memory.graph.log.v1.ImportCounts
-	nil,                       // 45: llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	nil,                       // 46: llm.memory.graph.log.v1.Import.SubjectDigestsEntry
-	nil,                       // 47: llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	(*CreateTenant)(nil),      // 48: llm.memory.graph.log.v1.CreateTenant
-	(*UpdateTenant)(nil),      // 49: llm.memory.graph.log.v1.UpdateTenant
-	(*CreateAPIKey)(nil),      // 50: llm.memory.graph.log.v1.CreateAPIKey
-	(*RevokeAPIKey)(nil),      // 51: llm.memory.graph.log.v1.RevokeAPIKey
-	(*AppendAudit)(nil),       // 52: llm.memory.graph.log.v1.AppendAudit
-	(*SetReadAuditing)(nil),   // 53: llm.memory.graph.log.v1.SetReadAuditing
-	(*WriteRecords)(nil),      // 54: llm.memory.graph.log.v1.WriteRecords
-	(*v1.Session)(nil),        // 55: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 56: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 57: llm.memory.graph.v1.Edge
-	(v1.EventType)(0),         // 58: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 59: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 60: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 61: llm.memory.graph.v1.TokenUsage
+	(*RefuseMissing)(nil),     // 9: llm.memory.graph.log.v1.RefuseMissing
+	(*CloseSession)(nil),      // 10: llm.memory.graph.log.v1.CloseSession
+	(*DeleteSession)(nil),     // 11: llm.memory.graph.log.v1.DeleteSession
+	(*CreateNodes)(nil),       // 12: llm.memory.graph.log.v1.CreateNodes
+	(*UpdateNode)(nil),        // 13: llm.memory.graph.log.v1.UpdateNode
+	(*DeleteNode)(nil),        // 14: llm.memory.graph.log.v1.DeleteNode
+	(*CreateEdge)(nil),        // 15: llm.memory.graph.log.v1.CreateEdge
+	(*DeleteEdge)(nil),        // 16: llm.memory.graph.log.v1.DeleteEdge
+	(*Instantiate)(nil),       // 17: llm.memory.graph.log.v1.Instantiate
+	(*Import)(nil),            // 18: llm.memory.graph.log.v1.Import
+	(*Sweep)(nil),             // 19: llm.memory.graph.log.v1.Sweep
+	(*TrimEvents)(nil),        // 20: llm.memory.graph.log.v1.TrimEvents
+	(*RaiseFeatureLevel)(nil), // 21: llm.memory.graph.log.v1.RaiseFeatureLevel
+	(*SetPlugin)(nil),         // 22: llm.memory.graph.log.v1.SetPlugin
+	(*RemovePlugin)(nil),      // 23: llm.memory.graph.log.v1.RemovePlugin
+	(*PluginSetting)(nil),     // 24: llm.memory.graph.log.v1.PluginSetting
+	(*SetJob)(nil),            // 25: llm.memory.graph.log.v1.SetJob
+	(*JobState)(nil),          // 26: llm.memory.graph.log.v1.JobState
+	(*SetArchive)(nil),        // 27: llm.memory.graph.log.v1.SetArchive
+	(*ArchiveState)(nil),      // 28: llm.memory.graph.log.v1.ArchiveState
+	(*OldArchive)(nil),        // 29: llm.memory.graph.log.v1.OldArchive
+	(*Hold)(nil),              // 30: llm.memory.graph.log.v1.Hold
+	(*SetHold)(nil),           // 31: llm.memory.graph.log.v1.SetHold
+	(*SetPolicy)(nil),         // 32: llm.memory.graph.log.v1.SetPolicy
+	(*RemovePolicy)(nil),      // 33: llm.memory.graph.log.v1.RemovePolicy
+	(*RetentionPolicy)(nil),   // 34: llm.memory.graph.log.v1.RetentionPolicy
+	(*SetErasure)(nil),        // 35: llm.memory.graph.log.v1.SetErasure
+	(*EraseTraces)(nil),       // 36: llm.memory.graph.log.v1.EraseTraces
+	(*EventPlace)(nil),        // 37: llm.memory.graph.log.v1.EventPlace
+	(*Erasure)(nil),           // 38: llm.memory.graph.log.v1.Erasure
+	(*DeleteTenant)(nil),      // 39: llm.memory.graph.log.v1.DeleteTenant
+	(*ErasedSession)(nil),     // 40: llm.memory.graph.log.v1.ErasedSession
+	(*ErasureMember)(nil),     // 41: llm.memory.graph.log.v1.ErasureMember
+	(*StoredEvent)(nil),       // 42: llm.memory.graph.log.v1.StoredEvent
+	(*EventDetail)(nil),       // 43: llm.memory.graph.log.v1.EventDetail
+	(*Outcome)(nil),           // 44: llm.memory.graph.log.v1.Outcome
+	(*ImportCounts)(nil),      // 45: llm.memory.graph.log.v1.ImportCounts
+	nil,                       // 46: llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	nil,                       // 47: llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	nil,                       // 48: llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	(*CreateTenant)(nil),      // 49: llm.memory.graph.log.v1.CreateTenant
+	(*UpdateTenant)(nil),      // 50: llm.memory.graph.log.v1.UpdateTenant
+	(*CreateAPIKey)(nil),      // 51: llm.memory.graph.log.v1.CreateAPIKey
+	(*RevokeAPIKey)(nil),      // 52: llm.memory.graph.log.v1.RevokeAPIKey
+	(*AppendAudit)(nil),       // 53: llm.memory.graph.log.v1.AppendAudit
+	(*SetReadAuditing)(nil),   // 54: llm.memory.graph.log.v1.SetReadAuditing
+	(*WriteRecords)(nil),      // 55: llm.memory.graph.log.v1.WriteRecords
+	(*v1.Session)(nil),        // 56: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 57: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 58: llm.memory.graph.v1.Edge
+	(v1.EventType)(0),         // 59: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 60: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 61: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 62: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
 	6,  // 1: llm.memory.graph.log.v1.Command.bootstrap:type_name -> llm.memory.graph.log.v1.Bootstrap
 	7,  // 2: llm.memory.graph.log.v1.Command.create_session:type_name -> llm.memory.graph.log.v1.CreateSession
-	9,  // 3: llm.memory.graph.log.v1.Command.close_session:type_name -> llm.memory.graph.log.v1.CloseSession
-	10, // 4: llm.memory.graph.log.v1.Command.delete_session:type_name -> llm.memory.graph.log.v1.DeleteSession
-	11, // 5: llm.memory.graph.log.v1.Command.create_nodes:type_name -> llm.memory.graph.log.v1.CreateNodes
-	12, // 6: llm.memory.graph.log.v1.Command.update_node:type_name -> llm.memory.graph.log.v1.UpdateNode
-	13, // 7: llm.memory.graph.log.v1.Command.delete_node:type_name -> llm.memory.graph.log.v1.DeleteNode
-	14, // 8: llm.memory.graph.log.v1.Command.create_edge:type_name -> llm.memory.graph.log.v1.CreateEdge
-	15, // 9: llm.memory.graph.log.v1.Command.delete_edge:type_name -> llm.memory.graph.log.v1.DeleteEdge
-	16, // 10: llm.memory.graph.log.v1.Command.instantiate:type_name -> llm.memory.graph.log.v1.Instantiate
-	17, // 11: llm.memory.graph.log.v1.Command.import:type_name -> llm.memory.graph.log.v1.Import
-	18, // 12: llm.memory.graph.log.v1.Command.sweep:type_name -> llm.memory.graph.log.v1.Sweep
-	19, // 13: llm.memory.graph.log.v1.Command.trim_events:type_name -> llm.memory.graph.log.v1.TrimEvents
-	20, // 14: llm.memory.graph.log.v1.Command.raise_feature_level:type_name -> llm.memory.graph.log.v1.RaiseFeatureLevel
-	21, // 15: llm.memory.graph.log.v1.Command.set_plugin:type_name -> llm.memory.graph.log.v1.SetPlugin
-	22, // 16: llm.memory.graph.log.v1.Command.remove_plugin:type_name -> llm.memory.graph.log.v1.RemovePlugin
-	24, // 17: llm.memory.graph.log.v1.Command.set_job:type_name -> llm.memory.graph.log.v1.SetJob
-	26, // 18: llm.memory.graph.log.v1.Command.set_archive:type_name -> llm.memory.graph.log.v1.SetArchive
-	31, // 19: llm.memory.graph.log.v1.Command.set_policy:type_name -> llm.memory.graph.log.v1.SetPolicy
-	32, // 20: llm.memory.graph.log.v1.Command.remove_policy:type_name -> llm.memory.graph.log.v1.RemovePolicy
-	30, // 21: llm.memory.graph.log.v1.Command.set_hold:type_name -> llm.memory.graph.log.v1.SetHold
-	34, // 22: llm.memory.graph.log.v1.Command.set_erasure:type_name -> llm.memory.graph.log.v1.SetErasure
-	35, // 23: llm.memory.graph.log.v1.Command.erase_traces:type_name -> llm.memory.graph.log.v1.EraseTraces
+	10, // 3: llm.memory.graph.log.v1.Command.close_session:type_name -> llm.memory.graph.log.v1.CloseSession
+	11, // 4: llm.memory.graph.log.v1.Command.delete_session:type_name -> llm.memory.graph.log.v1.DeleteSession
+	12, // 5: llm.memory.graph.log.v1.Command.create_nodes:type_name -> llm.memory.graph.log.v1.CreateNodes
+	13, // 6: llm.memory.graph.log.v1.Command.update_node:type_name -> llm.memory.graph.log.v1.UpdateNode
+	14, // 7: llm.memory.graph.log.v1.Command.delete_node:type_name -> llm.memory.graph.log.v1.DeleteNode
+	15, // 8: llm.memory.graph.log.v1.Command.create_edge:type_name -> llm.memory.graph.log.v1.CreateEdge
+	16, // 9: llm.memory.graph.log.v1.Command.delete_edge:type_name -> llm.memory.graph.log.v1.DeleteEdge
+	17, // 10: llm.memory.graph.log.v1.Command.instantiate:type_name -> llm.memory.graph.log.v1.Instantiate
+	18, // 11: llm.memory.graph.log.v1.Command.import:type_name -> llm.memory.graph.log.v1.Import
+	19, // 12: llm.memory.graph.log.v1.Command.sweep:type_name -> llm.memory.graph.log.v1.Sweep
+	20, // 13: llm.memory.graph.log.v1.Command.trim_events:type_name -> llm.memory.graph.log.v1.TrimEvents
+	21, // 14: llm.memory.graph.log.v1.Command.raise_feature_level:type_name -> llm.memory.graph.log.v1.RaiseFeatureLevel
+	22, // 15: llm.memory.graph.log.v1.Command.set_plugin:type_name -> llm.memory.graph.log.v1.SetPlugin
+	23, // 16: llm.memory.graph.log.v1.Command.remove_plugin:type_name -> llm.memory.graph.log.v1.RemovePlugin
+	25, // 17: llm.memory.graph.log.v1.Command.set_job:type_name -> llm.memory.graph.log.v1.SetJob
+	27, // 18: llm.memory.graph.log.v1.Command.set_archive:type_name -> llm.memory.graph.log.v1.SetArchive
+	32, // 19: llm.memory.graph.log.v1.Command.set_policy:type_name -> llm.memory.graph.log.v1.SetPolicy
+	33, // 20: llm.memory.graph.log.v1.Command.remove_policy:type_name -> llm.memory.graph.log.v1.RemovePolicy
+	31, // 21: llm.memory.graph.log.v1.Command.set_hold:type_name -> llm.memory.graph.log.v1.SetHold
+	35, // 22: llm.memory.graph.log.v1.Command.set_erasure:type_name -> llm.memory.graph.log.v1.SetErasure
+	36, // 23: llm.memory.graph.log.v1.Command.erase_traces:type_name -> llm.memory.graph.log.v1.EraseTraces
 	8,  // 24: llm.memory.graph.log.v1.Command.annotate_session:type_name -> llm.memory.graph.log.v1.AnnotateSession
-	48, // 25: llm.memory.graph.log.v1.Command.create_tenant:type_name -> llm.memory.graph.log.v1.CreateTenant
-	49, // 26: llm.memory.graph.log.v1.Command.update_tenant:type_name -> llm.memory.graph.log.v1.UpdateTenant
-	38, // 27: llm.memory.graph.log.v1.Command.delete_tenant:type_name -> llm.memory.graph.log.v1.DeleteTenant
-	50, // 28: llm.memory.graph.log.v1.Command.create_api_key:type_name -> llm.memory.graph.log.v1.CreateAPIKey
-	51, // 29: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
-	52, // 30: llm.memory.graph.log.v1.Command.append_audit:type_name -> llm.memory.graph.log.v1.AppendAudit
-	53, // 31: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
-	54, // 32: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
-	55, // 33: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
-	45, // 34: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	33, // 35: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	56, // 36: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	56, // 37: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	57, // 38: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	56, // 39: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	56, // 40: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	57, // 41: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	46, // 42: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
-	23, // 43: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
-	25, // 44: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
-	0,  // 45: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
-	27, // 46: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
-	33, // 47: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	1,  // 48: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	55, // 49: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
-	29, // 50: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
-	28, // 51: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
-	33, // 52: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	37, // 53: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	36, // 54: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
-	2,  // 55: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
-	39, // 56: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
-	40, // 57: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
-	37, // 58: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	58, // 59: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	59, // 60: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	60, // 61: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	42, // 62: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	61, // 63: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	47, // 64: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	44, // 65: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	66, // [66:66] is the sub-list for method output_type
-	66, // [66:66] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	9,  // 25: llm.memory.graph.log.v1.Command.refuse_missing:type_name -> llm.memory.graph.log.v1.RefuseMissing
+	49, // 26: llm.memory.graph.log.v1.Command.create_tenant:type_name -> llm.memory.graph.log.v1.CreateTenant
+	50, // 27: llm.memory.graph.log.v1.Command.update_tenant:type_name -> llm.memory.graph.log.v1.UpdateTenant
+	39, // 28: llm.memory.graph.log.v1.Command.delete_tenant:type_name -> llm.memory.graph.log.v1.DeleteTenant
+	51, // 29: llm.memory.graph.log.v1.Command.create_api_key:type_name -> llm.memory.graph.log.v1.CreateAPIKey
+	52, // 30: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
+	53, // 31: llm.memory.graph.log.v1.Command.append_audit:type_name -> llm.memory.graph.log.v1.AppendAudit
+	54, // 32: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
+	55, // 33: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
+	56, // 34: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	46, // 35: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	34, // 36: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	57, // 37: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	57, // 38: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	58, // 39: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	57, // 40: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	57, // 41: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	58, // 42: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	47, // 43: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	24, // 44: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
+	26, // 45: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
+	0,  // 46: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
+	28, // 47: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
+	34, // 48: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	1,  // 49: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
+	56, // 50: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	30, // 51: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
+	29, // 52: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
+	34, // 53: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	38, // 54: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	37, // 55: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
+	2,  // 56: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
+	40, // 57: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
+	41, // 58: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
+	38, // 59: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	59, // 60: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	60, // 61: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	61, // 62: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	43, // 63: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	62, // 64: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	48, // 65: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	45, // 66: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	67, // [67:67] is the sub-list for method output_type
+	67, // [67:67] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -4284,6 +4369,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_SetErasure)(nil),
 		(*Command_EraseTraces)(nil),
 		(*Command_AnnotateSession)(nil),
+		(*Command_RefuseMissing)(nil),
 		(*Command_CreateTenant)(nil),
 		(*Command_UpdateTenant)(nil),
 		(*Command_DeleteTenant)(nil),
@@ -4293,14 +4379,14 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_SetReadAuditing)(nil),
 		(*Command_WriteRecords)(nil),
 	}
-	file_llm_memory_graph_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
+	file_llm_memory_graph_log_v1_log_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_log_proto_rawDesc), len(file_llm_memory_graph_log_v1_log_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
