@@ -277,4 +277,5 @@ clean: ## remove what was built
 
 include .ci/compat.mk
 include .ci/security.mk
+include .ci/otlp.mk
 include jepsen/openapi/openapi.mk

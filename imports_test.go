@@ -92,11 +92,12 @@ var layers = []layer{
 	{dir: "cluster/gossip", dirs: []string{"cluster/gossip", "cluster/peer/secret"}, modules: []string{protobuf, memberlist, hclog}, forbidden: []string{"net/http"}},
 	{
 		dir: "rpc", dirs: []string{"rpc", "cluster", "fsm", "graph", "proto"},
-		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid},
+		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid, otelProto},
 	},
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/message"},
 	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
+	{dir: "rpc/internal/otlp", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph"}, modules: []string{protobuf, otelProto}},
 	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/record", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
@@ -206,14 +207,14 @@ var (
 		".":                   {"proto"},
 	}
 	blackBoxModules = map[string][]string{
-		"rpc":                   {promCommon, otelProto, xnet},
+		"rpc":                   {promCommon, xnet},
 		"rpc/load":              {grpcModule},
 		"rpc/plugin/examples":   {grpcModule},
 		"rpc/integration/vault": {gofakes3},
 		"rpc/internal/auth":     {"github.com/golang-jwt/jwt/v5", "github.com/oauth2-proxy/mockoidc"},
 		"rpc/integration/depot": {gofakes3},
 		"cmd":                   {promCommon, googleRPC, uuid, gofakes3},
-		"jepsen":                {promModel, promCommon},
+		"jepsen":                {promModel, promCommon, otelProto},
 		".":                     {grpcModule},
 	}
 )

@@ -209,6 +209,7 @@ func goldenLogs() map[string][]*logpb.Command {
 		"append_audit":      with(raise(2), signed("key-1", createNodes(aPrompt("p3", "s1"))), appendAudit(1, "admin", "admin", "refusal"), anErasure("a", 0)),
 		"set_read_auditing": with(raise(2), setReadAuditing(true)),
 		"write_records":     with(raise(2), goldenRecords()),
+		"rearrange":         with(raise(2), goldenRecords(), goldenRearrange()),
 		"set_hold":          with(setHold("s1", "case 12"), setHold("s1", "")),
 		"remove_plugin":     with(setPlugin(module), setPlugin(aPlugin("a")), removePlugin("a", 5)),
 	}
@@ -326,6 +327,19 @@ func goldenRecords() *logpb.Command {
 		})}},
 		{Operation: &logpb.RecordWrite_Link{Link: &pb.Edge{FromNodeId: "q1", ToNodeId: "m1", Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES}}},
 		{Operation: &logpb.RecordWrite_Delete{Delete: "q2"}},
+	}}
+	return command(func(c *logpb.Command) { c.Operation = &logpb.Command_WriteRecords{WriteRecords: w} })
+}
+
+// goldenRearrange merges the session of goldenRecords into the first, and stores a pending node.
+func goldenRearrange() *logpb.Command {
+	pending := &pb.Node{Id: "w1", Type: pb.NodeType_NODE_TYPE_PENDING, Recording: &pb.Recording{Keys: [][]byte{[]byte("fedcba9876543210")}, Pending: []byte{1}}}
+	w := &logpb.WriteRecords{Writes: []*logpb.RecordWrite{
+		{Operation: &logpb.RecordWrite_Create{Create: pending}},
+		{Operation: &logpb.RecordWrite_Rearrange{Rearrange: &logpb.Rearrange{
+			SessionId: uuidOf("s1"), FromSessionId: uuidOf("s3"), DetachedResponseId: "u1",
+			Removed: []*logpb.RemovedNode{{Id: "q1", SuccessorId: "p1"}, {Id: "n1"}},
+		}}},
 	}}
 	return command(func(c *logpb.Command) { c.Operation = &logpb.Command_WriteRecords{WriteRecords: w} })
 }

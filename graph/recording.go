@@ -16,9 +16,10 @@ const (
 	storedMessage = pb.NodeType_NODE_TYPE_MESSAGE
 	contextEntry  = pb.NodeType_NODE_TYPE_CONTEXT_ENTRY
 	chunk         = pb.NodeType_NODE_TYPE_CHUNK
+	pending       = pb.NodeType_NODE_TYPE_PENDING
 )
 
-var hiddenTypes = [...]pb.NodeType{storedMessage, contextEntry, chunk}
+var hiddenTypes = [...]pb.NodeType{storedMessage, contextEntry, chunk, pending}
 
 // Hidden reports whether a node type is internal to recorded calls.
 func Hidden(t pb.NodeType) bool { return slices.Contains(hiddenTypes[:], t) }
@@ -109,6 +110,9 @@ func CheckRecorded(n *pb.Node) error {
 
 func (c *checker) recording(n *pb.Node) {
 	r := n.Recording
+	if n.Type == pending || len(r.Pending) > 0 {
+		c.fail("pending", "cannot be imported")
+	}
 	c.text("text", r.Text, false)
 	if size := proto.Size(r) - len(r.Text); size > maxRecordingBytes {
 		c.fail("", "is %d bytes, at most %d", size, maxRecordingBytes)

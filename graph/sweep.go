@@ -71,6 +71,9 @@ func (s *sweep) session() (done bool, err error) {
 	if gone, err := s.edges(rec); err != nil || !gone || s.at.Archived {
 		return gone, err
 	}
+	if err := s.removePending(rec); err != nil {
+		return false, err
+	}
 	s.c.Forget(rec.Created, rec.Ordinal)
 	s.c.Tx.RemoveNode(rec)
 	s.c.Tx.RemoveSession(s.at.Position)
@@ -113,6 +116,9 @@ func (s *sweep) members(t pb.NodeType) (left bool, err error) {
 // record removes a node once all its edges are removed.
 func (s *sweep) record(rec NodeRecord) (gone bool, err error) {
 	if gone, err := s.edges(rec); err != nil || !gone {
+		return false, err
+	}
+	if err := s.removePending(rec); err != nil {
 		return false, err
 	}
 	s.limit -= rowsOf(rec)

@@ -34,6 +34,8 @@ func (c *Change) WriteRecords(w *logpb.WriteRecords) (*pb.Node, error) {
 			err = r.link(op.Link)
 		case *logpb.RecordWrite_Delete:
 			err = r.delete(op.Delete)
+		case *logpb.RecordWrite_Rearrange:
+			err = r.rearrange(op.Rearrange)
 		default:
 			err = invalid("writes", "has an entry without an operation")
 		}
@@ -137,7 +139,7 @@ func (r *recordWriter) create(n *pb.Node, followsID string) error {
 	case session:
 		n.GetSession().IsActive = true
 		return r.importSession(n)
-	case agent, template:
+	case agent, template, pending:
 		n.SessionId = ""
 		r.stamp(n)
 		r.putNode(n, 0)

@@ -98,10 +98,21 @@ func newCall(fullMethod string) *call {
 // ownServices is the prefix of the full names of this product's methods.
 const ownServices = "/llm.memory.graph.v1."
 
+// isLoad reports whether a method counts in metrics and quotas. Health checks and reflection do not.
+func isLoad(fullMethod string) bool {
+	return strings.HasPrefix(fullMethod, ownServices) || fullMethod == exportTraces || fullMethod == exportLogs
+}
+
 const clusterCalls = ownServices + "ClusterService/"
 
 // shortName returns the name of a method in metrics and logs: `AddPrompt`, `ClusterStatus`.
 func shortName(fullMethod string) string {
+	switch fullMethod {
+	case exportTraces:
+		return "ExportTraces"
+	case exportLogs:
+		return "ExportLogs"
+	}
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
 	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" {
@@ -133,7 +144,7 @@ func (c *call) holdsSnapshot() bool {
 
 // needsState reports whether a method reads or writes the graph. The others report on the node and the cluster.
 func needsState(fullMethod string) bool {
-	return strings.HasPrefix(fullMethod, ownServices) && fullMethod != graphgrpc.MemoryGraphService_Health_FullMethodName &&
+	return isLoad(fullMethod) && fullMethod != graphgrpc.MemoryGraphService_Health_FullMethodName &&
 		fullMethod != graphgrpc.KeyService_WhoAmI_FullMethodName && !strings.HasPrefix(fullMethod, clusterCalls)
 }
 

@@ -10,7 +10,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -96,7 +95,7 @@ func (s *Server) refuseGRPC(fullMethod string, refusal error) error {
 
 // recordMetrics counts the calls of this product's services. Health checks and reflection are not load.
 func (s *Server) recordMetrics(ctx context.Context, c *call, next chain) error {
-	if !strings.HasPrefix(c.fullMethod, ownServices) {
+	if !isLoad(c.fullMethod) {
 		return next.run(ctx, c)
 	}
 	if c.stream != nil {

@@ -302,6 +302,10 @@ func (ex *export) positions(session graph.Position) ([]graph.Position, error) {
 		return nil
 	})
 	slices.Sort(all)
+	if i := slices.Index(all, session); i > 0 { // members that came from a merged session may be older than it
+		copy(all[1:], all[:i])
+		all[0] = session
+	}
 	return all, err
 }
 

@@ -125,6 +125,8 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 	}{
 		"CreateSession":       {&pb.CreateSessionRequest{}, sdk.BeforeCreateSession},
 		"RecordCall":          {&pb.RecordCallRequest{CallId: "c"}, sdk.BeforeCreateSession},
+		"ExportTraces":        {spans(chatSpan(1, 2, 0, "q", "a:r")), sdk.BeforeCreateSession},
+		"ExportLogs":          {messageLogs(1, 2, "a:r")[0], sdk.BeforeCreateSession},
 		"CloseSession":        {&pb.CloseSessionRequest{SessionId: s.Id}, sdk.BeforeCloseSession},
 		"DeleteSession":       {&pb.DeleteSessionRequest{SessionId: s.Id}, sdk.BeforeDeleteSession},
 		"CreateNode":          {&pb.CreateNodeRequest{Node: agent()}, sdk.BeforeCreateNode},
@@ -156,6 +158,12 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 				t.Errorf("%s: say which hook it passes, or why plugins do not see it", full)
 			}
 			if !ok {
+				continue
+			}
+			if full == exportTraces || full == exportLogs { // OTLP reports a refusal as a partial success
+				if rejected, message, err := r.tryExport(c.req); rejected != 1 || !strings.Contains(message, "refused by plugin guard: not now") {
+					t.Errorf("%s: %d rejected, %q, %v", name, rejected, message, err)
+				}
 				continue
 			}
 			var err error

@@ -42,17 +42,18 @@ type recording struct {
 	current bool
 }
 
-func (r *recording) run(b record.Batch) (record.Results, error) {
+// bind returns the server as package record uses it. action names the request in the error below feature level 2.
+func (r *recording) bind(action string) (*record.Server, error) {
 	s := r.server
 	if err := cmp.Or(s.awaitBootstrap(r.ctx), s.awaitMinRevision(r.ctx)); err != nil {
-		return record.Results{}, err
+		return nil, err
 	}
-	if err := s.requireLevel2(r.ctx, "recording a call"); err != nil {
-		return record.Results{}, err
+	if err := s.requireLevel2(r.ctx, action); err != nil {
+		return nil, err
 	}
 	active, err := s.hasActivePlugins(r.ctx)
 	if err != nil {
-		return record.Results{}, err
+		return nil, err
 	}
 	server := &record.Server{
 		Open: r.open, Commit: r.commit, CheckSession: r.checkSession, SubjectDigests: r.subjectDigests, NewID: newID,
@@ -61,7 +62,15 @@ func (r *recording) run(b record.Batch) (record.Results, error) {
 	if active {
 		r.caller, server.Screen = callerOf(r.ctx), r.screen
 	}
-	unlock, err := s.conversations.lock(r.ctx, conversationsOf(tenantOf(r.ctx), b))
+	return server, nil
+}
+
+func (r *recording) run(b record.Batch) (record.Results, error) {
+	server, err := r.bind("recording a call")
+	if err != nil {
+		return record.Results{}, err
+	}
+	unlock, err := r.server.conversations.lock(r.ctx, conversationsOf(tenantOf(r.ctx), b))
 	if err != nil {
 		return record.Results{}, err
 	}

@@ -53,6 +53,9 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.CallService_RecordCall_FullMethodName: auth.Writer,
 	graphgrpc.CallService_GetContext_FullMethodName: auth.Reader,
 
+	exportTraces: auth.Writer,
+	exportLogs:   auth.Writer,
+
 	graphgrpc.GraphTransferService_Import_FullMethodName: auth.Admin,
 	graphgrpc.GraphTransferService_Export_FullMethodName: auth.Admin,
 

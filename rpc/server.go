@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,6 +137,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	s.tls.start(s.stop)
+	s.streams.Go(func() { s.runExpiry(s.stop) })
 	s.logger.Debug("serving", "compression", admission.Compression)
 	return s, nil
 }
@@ -146,6 +146,7 @@ func (s *Server) registerServices() {
 	services, cfg := transports{s.grpc, s.gateway}, s.cfg
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	graphgrpc.RegisterCallServiceServer(services, &callService{Server: s})
+	s.registerOTLP(services)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
 	graphgrpc.RegisterSessionServiceServer(services, &sessionService{transfer: &transferService{Server: s}})
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
@@ -197,7 +198,7 @@ func (s *Server) grpcOptions() []grpc.ServerOption {
 func methods() []string {
 	var names []string
 	for _, fullMethod := range slices.Sorted(maps.Keys(methodRoles)) {
-		if strings.HasPrefix(fullMethod, ownServices) {
+		if isLoad(fullMethod) {
 			names = append(names, shortName(fullMethod))
 		}
 	}

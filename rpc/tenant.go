@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -34,7 +33,7 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 		ctx = tenantctx.With(ctx, c.tenant)
 	}
 	switch {
-	case !strings.HasPrefix(c.fullMethod, ownServices): // reflection is not load
+	case !isLoad(c.fullMethod): // reflection is not load
 	case c.stream == nil:
 		err = t.Admit(c.caller(), time.Now())
 	default:

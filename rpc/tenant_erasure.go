@@ -168,12 +168,12 @@ func concurrently(page []*logpb.ErasedSession, do func(*logpb.ErasedSession) err
 	return cmp.Or(errs...)
 }
 
-// emptyTenant deletes the sessions of a tenant with deleteSession, and then its agents and templates.
+// emptyTenant deletes the sessions of a tenant with deleteSession, and then its nodes outside sessions.
 func (a erasureApplier) emptyTenant(ctx context.Context, t graph.Tenant, each pageRunner, deleteSession func(*logpb.ErasedSession) error) error {
 	deleteNode := func(n *logpb.ErasedSession) error {
 		return a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_DeleteNode{DeleteNode: &logpb.DeleteNode{NodeId: n.Id}}})
 	}
-	for _, typ := range []pb.NodeType{sessionType, pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE} {
+	for _, typ := range []pb.NodeType{sessionType, pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE, pb.NodeType_NODE_TYPE_PENDING} {
 		remove := deleteNode
 		if typ == sessionType {
 			remove = deleteSession

@@ -233,7 +233,11 @@ func (r *rules) node(row store.NodeRow) {
 	t, rec, n := row.Tenant, row.Record, row.Node
 	key := store.NodeKey(t, rec.Position)
 	if !r.later {
-		if err := graph.VerifyNode(n); err != nil {
+		if n.Type == pb.NodeType_NODE_TYPE_PENDING { // it is never imported, so the checks of an import do not apply
+			if len(n.GetRecording().GetPending()) == 0 || len(n.Recording.Keys) == 0 || n.NodeData != nil || n.CreatedAt == nil {
+				r.fault(FaultRecord, key, "is a pending node, which must have parts, a key and created_at, and no node_data")
+			}
+		} else if err := graph.VerifyNode(n); err != nil {
 			r.fault(FaultRecord, key, "%v", err)
 		}
 		r.revisions(key, rec.Created, rec.Modified)
@@ -275,7 +279,7 @@ func (r *rules) belongs(key []byte, row store.NodeRow) {
 		if rec.Session != rec.Position {
 			r.fault(FaultMember, key, "is a session and belongs to position %d instead of itself", rec.Session)
 		}
-	case pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE:
+	case pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE, pb.NodeType_NODE_TYPE_PENDING:
 		if rec.Session != 0 || n.SessionId != "" {
 			r.fault(FaultMember, key, "is %v, which cannot belong to a session, but belongs to %q at position %d", n.Type, n.SessionId, rec.Session)
 		}

@@ -45,7 +45,9 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 
 // MaxRequestBytes returns the size limit of a request message. Those that carry whole conversations have a higher one.
 func MaxRequestBytes(d protoreflect.MessageDescriptor) int {
-	if d.FullName() == "llm.memory.graph.v1.RecordCallRequest" {
+	switch d.FullName() {
+	case "llm.memory.graph.v1.RecordCallRequest",
+		"opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest", "opentelemetry.proto.collector.logs.v1.ExportLogsServiceRequest":
 		return graph.MaxCallBytes
 	}
 	return graph.MaxRequestBytes

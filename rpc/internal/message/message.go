@@ -8,6 +8,7 @@
 package message
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -86,6 +87,15 @@ type Message struct {
 	FinishReason string
 	// Index is the message's place in the list that it was parsed from.
 	Index int
+	// Screened is set on a message that plugins changed or refused while it waited for the rest of its call.
+	Screened *Screened
+}
+
+// Screened is what is known of a message from before plugins ran.
+type Screened struct {
+	// Digest is that of the message as it was sent, or nil if it has been merged with another since.
+	Digest  []byte
+	Refused bool
 }
 
 // NewText returns a message that is only text.
@@ -133,6 +143,9 @@ func Merge(messages []Message) []Message {
 		}
 		last := &merged[len(merged)-1]
 		last.Parts, last.ToolCalls = append(last.Parts, m.Parts...), append(last.ToolCalls, m.ToolCalls...)
+		if s := cmp.Or(last.Screened, m.Screened); s != nil {
+			last.Screened = &Screened{Refused: s.Refused}
+		}
 		if m.FinishReason != "" {
 			last.FinishReason = m.FinishReason
 		}

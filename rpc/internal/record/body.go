@@ -26,6 +26,7 @@ const (
 type layout struct {
 	Parts    []layoutPart `json:"parts,omitempty"`
 	Handoffs []handoff    `json:"handoffs,omitempty"`
+	screened *message.Screened
 }
 
 // A layoutPart of kind text has only the Length of its share of the node's text, so the text is stored once.
@@ -42,14 +43,14 @@ type handoff struct {
 
 // layoutOf returns the layout of a message, or nil if its text says everything.
 func layoutOf(m message.Message) *layout {
-	l := &layout{}
+	l := &layout{screened: m.Screened}
 	for i, c := range m.ToolCalls {
 		if c.Handoff != "" {
 			l.Handoffs = append(l.Handoffs, handoff{c, i})
 		}
 	}
 	onlyText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text || len(m.Parts) == 0 && m.Role != message.User
-	if onlyText && len(l.Handoffs) == 0 {
+	if onlyText && len(l.Handoffs) == 0 && l.screened == nil {
 		return nil
 	}
 	for _, p := range m.Parts {

@@ -40,6 +40,14 @@ type Call struct {
 	CallID, PreviousCallID string
 	// TraceID and SpanID are in hex.
 	Service, TraceID, SpanID string
+	// ParentSpanID lets a model span and the model span directly above it count as one call, if they agree.
+	ParentSpanID string
+	// Amendment marks a report that only completes a known call, and is otherwise ignored.
+	Amendment bool
+	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
+	IgnoreTrace bool
+	// Assembled marks an input that was put together from log records, in a session whose other inputs may still be partial.
+	Assembled bool
 	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).
 	Input, Output []message.Message
 	// Usage is nil if the report has none. Of several reports the highest counts are kept.
@@ -93,7 +101,7 @@ type Result struct {
 	ToolInvocationIDs []string
 	// Refused lists the parts that plugins refused.
 	Refused []Refusal
-	// Merge, if not nil, says that two existing sessions are one conversation. The recorder does not merge them.
+	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
 	Merge *Merge
 }
 

@@ -49,6 +49,9 @@ func (d *digester) keyID() []byte { return d.sum("key id")[:8] }
 
 // message returns the digest by which a message is recognized when it is sent again.
 func (d *digester) message(m message.Message) []byte {
+	if m.Screened != nil && m.Screened.Digest != nil {
+		return m.Screened.Digest
+	}
 	fields := []string{"message", string(m.Role), m.ToolCallID}
 	if m.Role == message.Assistant {
 		return d.sum(append(fields, replyFields(m)...)...)

@@ -84,7 +84,7 @@ func (p *planner) identityKeys(c *call) (exact, byID []byte) {
 	choice := strconv.Itoa(c.choice)
 	switch {
 	case c.SpanID != "":
-		exact = plainKey("span", c.TraceID, c.SpanID, choice)
+		exact = spanKey(c, c.SpanID)
 	case c.CallID == "":
 		exact = p.sum("content", c.SessionKey, c.SessionID, c.Service, c.TraceID, c.PreviousCallID, c.Model, c.Error, choice,
 			string(c.inputDigest), string(c.outputDigest), message.JSONText(c.Usage), timestamp(c.Start).AsTime().String(), timestamp(c.End).AsTime().String())
@@ -105,7 +105,51 @@ func (p *planner) findCall(c *call, own *session) *pb.Node {
 			}
 		}
 	}
+	return p.findNested(c, own)
+}
+
+func spanKey(c *call, spanID string) []byte {
+	return plainKey("span", c.TraceID, spanID, strconv.Itoa(c.choice))
+}
+
+// childKey returns the lookup key of the calls whose spans are directly below a span.
+func childKey(c *call, spanID string) []byte {
+	return plainKey("child", c.TraceID, spanID, strconv.Itoa(c.choice))
+}
+
+// findNested returns the response of the model span directly above or below the call's, if the two are one call: a
+// framework and the client library that it calls both report it, often without an id.
+func (p *planner) findNested(c *call, own *session) *pb.Node {
+	if c.SpanID == "" {
+		return nil
+	}
+	same := func(n *pb.Node) bool {
+		return n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && agrees(c, n)
+	}
+	if c.ParentSpanID != "" {
+		if n := p.newest(spanKey(c, c.ParentSpanID)); same(n) && !hasKey(n, childKey(c, c.ParentSpanID)) {
+			return n
+		}
+	}
+	for n := range p.lookup(childKey(c, c.SpanID), maxCandidates) {
+		if same(n) {
+			return n
+		}
+	}
 	return nil
+}
+
+// agrees reports whether the response of a nested span may be that of the call. Libraries format one output differently
+// and some invent ids, so equal token counts are enough. A failed attempt is not the call that succeeded.
+func agrees(c *call, response *pb.Node) bool {
+	stored, tokens := response.Recording.Call, response.GetResponse().GetTokenUsage()
+	if c.Usage != nil && tokens.GetTotalTokens() > 0 {
+		return c.Usage.Prompt == tokens.PromptTokens && c.Usage.Completion == tokens.CompletionTokens
+	}
+	if c.outputDigest != nil && stored.OutputDigest != nil {
+		return slices.Equal(c.outputDigest, stored.OutputDigest)
+	}
+	return stored.Failed == (c.Error != "") && (c.CallID == "" || stored.CallId == "" || c.CallID == stored.CallId)
 }
 
 // mayShare reports whether a call may belong to a session: different keys never merge.

@@ -74,6 +74,7 @@ func (p *planner) storeInput(c *call, stored *pb.ModelCall) (promptID string) {
 		}
 	}
 	m := p.newMatcher(c.turns)
+	m.wary = c.Assembled
 	var run []*pb.Node
 	for i, in := range c.turns {
 		if len(run) == 0 {

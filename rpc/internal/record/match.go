@@ -67,6 +67,8 @@ type matcher struct {
 	// lastReply is the index of the last assistant message, or -1.
 	lastReply int
 	steps     int
+	// wary: the session may hold inputs that lack their beginning and will be retracted.
+	wary bool
 }
 
 func (p *planner) newMatcher(turns []*inputMessage) *matcher {
@@ -92,11 +94,22 @@ func (m *matcher) longestRun(i int, parentID string) []*pb.Node {
 			continue
 		}
 		run := m.run(i, first)
-		if m.steps -= len(run) + 1; len(run) > len(best) && m.convincing(i, len(run)) {
+		if m.steps -= len(run) + 1; len(run) > len(best) && m.convincing(i, len(run)) && !m.mayBeRetracted(i, first) {
 			best = run
 		}
 	}
 	return best
+}
+
+// mayBeRetracted reports whether an entry is in another conversation that begins with a reply. An input that has more
+// before that point must not depend on it.
+func (m *matcher) mayBeRetracted(i int, entry *pb.Node) bool {
+	if !m.wary || i == 0 {
+		return false
+	}
+	path := m.path(entry.Id, MaxMessages)
+	m.steps -= len(path)
+	return entryOf(path[0]).Role != string(message.User) && !m.used[path[0].Id]
 }
 
 // run returns first and the entries after it that match the turns from i on.

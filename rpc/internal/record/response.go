@@ -21,6 +21,9 @@ func (p *planner) call(reported *Call) error {
 		return err
 	}
 	c := p.prepare(reported)
+	if c.Amendment && p.findCall(c, nil) == nil {
+		return nil
+	}
 	var replies []message.Message
 	executions := slices.Clone(c.Executions)
 	for _, m := range c.Output {
@@ -123,6 +126,7 @@ func (p *planner) takeOver(inferred, half *pb.Node) *pb.Node {
 		to, from := inferred.GetResponse(), half.GetResponse()
 		to.Timestamp, to.TokenUsage, to.Metadata = cmp.Or(from.Timestamp, to.Timestamp), from.TokenUsage, from.Metadata
 		inferred.Recording.Unstated, inferred.Recording.Keys = half.Recording.Unstated, half.Recording.Keys
+		p.carryExecutions(inferred, half)
 		p.delete(half.Id)
 	}
 	return inferred
@@ -138,6 +142,9 @@ func (p *planner) identify(n *pb.Node, c *call) {
 	exact, byID := p.identityKeys(c)
 	addKey(n, exact)
 	addKey(n, byID)
+	if c.ParentSpanID != "" {
+		addKey(n, childKey(c, c.ParentSpanID))
+	}
 	if c.TraceID != "" {
 		addKey(n, traceKey(c.TraceID))
 	}

@@ -10,6 +10,12 @@ import (
 // screen passes a node and the texts of its layout to the plugins, and marks what they change. If they refuse, it adds
 // that to the result under field and returns false.
 func (p *planner) screen(n *pb.Node, l *layout, field string) bool {
+	if l != nil && l.screened != nil {
+		if l.screened.Refused {
+			return false
+		}
+		markChanged(n, partsField)
+	}
 	if p.server.Screen == nil {
 		return true
 	}

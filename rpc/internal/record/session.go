@@ -140,6 +140,12 @@ func (p *planner) route(c *call) (known *pb.Node, err error) {
 	if own != nil && related != nil && related != own && related.active && own.active && !p.isKeyed(related.id) && c.SessionID == "" {
 		p.result.Merge = &Merge{From: related.id, Into: own.id}
 	}
+	// A span whose messages come in log records gets its session before it has a history to join by.
+	if known != nil && c.SpanID != "" && related.active && !p.isKeyed(related.id) {
+		if other := p.relatedByHistory(c); other != nil && other != related && other.active {
+			p.result.Merge = &Merge{From: related.id, Into: other.id}
+		}
+	}
 	if known == nil && (p.current == nil || !p.current.active) {
 		return nil, p.createSession(c, p.current)
 	}
@@ -155,12 +161,16 @@ func (p *planner) related(c *call) *session {
 	if c.PreviousCallID != "" {
 		n = p.newest(callKey(c.PreviousCallID, 0))
 	}
-	if n == nil && c.TraceID != "" {
+	if n == nil && c.TraceID != "" && !c.IgnoreTrace {
 		n = p.newest(traceKey(c.TraceID))
 	}
 	if n != nil {
 		return p.latest(p.session(n.SessionId))
 	}
+	return p.relatedByHistory(c)
+}
+
+func (p *planner) relatedByHistory(c *call) *session {
 	if !c.keyless() {
 		return nil
 	}

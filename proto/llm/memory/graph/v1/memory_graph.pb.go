@@ -65,6 +65,8 @@ const (
 	NodeType_NODE_TYPE_CONTEXT_ENTRY NodeType = 101
 	// A piece of an attachment.
 	NodeType_NODE_TYPE_CHUNK NodeType = 102
+	// Parts of a trace that wait for others, for an hour. It belongs to no session and is not exported.
+	NodeType_NODE_TYPE_PENDING NodeType = 103
 )
 
 // Enum value maps for NodeType.
@@ -80,6 +82,7 @@ var (
 		100: "NODE_TYPE_MESSAGE",
 		101: "NODE_TYPE_CONTEXT_ENTRY",
 		102: "NODE_TYPE_CHUNK",
+		103: "NODE_TYPE_PENDING",
 	}
 	NodeType_value = map[string]int32{
 		"NODE_TYPE_UNSPECIFIED":     0,
@@ -92,6 +95,7 @@ var (
 		"NODE_TYPE_MESSAGE":         100,
 		"NODE_TYPE_CONTEXT_ENTRY":   101,
 		"NODE_TYPE_CHUNK":           102,
+		"NODE_TYPE_PENDING":         103,
 	}
 )
 
@@ -3492,7 +3496,9 @@ type Recording struct {
 	// Of a message or a chunk; at most 1,000,000 bytes.
 	Text string `protobuf:"bytes,19,opt,name=text,proto3" json:"text,omitempty"`
 	// Of a context entry.
-	Entry         *ContextEntry `protobuf:"bytes,20,opt,name=entry,proto3" json:"entry,omitempty"`
+	Entry *ContextEntry `protobuf:"bytes,20,opt,name=entry,proto3" json:"entry,omitempty"`
+	// Of a pending node: its parts, in an internal format.
+	Pending       []byte `protobuf:"bytes,70,opt,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3663,6 +3669,13 @@ func (x *Recording) GetText() string {
 func (x *Recording) GetEntry() *ContextEntry {
 	if x != nil {
 		return x.Entry
+	}
+	return nil
+}
+
+func (x *Recording) GetPending() []byte {
+	if x != nil {
+		return x.Pending
 	}
 	return nil
 }
@@ -4369,7 +4382,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xac\x05\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xc6\x05\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -4392,7 +4405,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x04role\x18\x11 \x01(\tR\x04role\x12\x12\n" +
 	"\x04name\x18\x12 \x01(\tR\x04name\x12\x12\n" +
 	"\x04text\x18\x13 \x01(\tR\x04text\x127\n" +
-	"\x05entry\x18\x14 \x01(\v2!.llm.memory.graph.v1.ContextEntryR\x05entry\"?\n" +
+	"\x05entry\x18\x14 \x01(\v2!.llm.memory.graph.v1.ContextEntryR\x05entry\x12\x18\n" +
+	"\apending\x18F \x01(\fR\apending\"?\n" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
@@ -4430,7 +4444,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\ftool_call_id\x18\x05 \x01(\tR\n" +
 	"toolCallId\x12\x19\n" +
 	"\bis_error\x18\x06 \x01(\bR\aisError\x12\x14\n" +
-	"\x05named\x18\a \x01(\bR\x05named*\xff\x01\n" +
+	"\x05named\x18\a \x01(\bR\x05named*\x96\x02\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -4441,7 +4455,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x12NODE_TYPE_TEMPLATE\x10\x06\x12\x15\n" +
 	"\x11NODE_TYPE_MESSAGE\x10d\x12\x1b\n" +
 	"\x17NODE_TYPE_CONTEXT_ENTRY\x10e\x12\x13\n" +
-	"\x0fNODE_TYPE_CHUNK\x10f*\x8c\x02\n" +
+	"\x0fNODE_TYPE_CHUNK\x10f\x12\x15\n" +
+	"\x11NODE_TYPE_PENDING\x10g*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +

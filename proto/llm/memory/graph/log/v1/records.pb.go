@@ -211,11 +211,12 @@ type RecordWrite struct {
 	//	*RecordWrite_Replace
 	//	*RecordWrite_Link
 	//	*RecordWrite_Delete
+	//	*RecordWrite_Rearrange
 	Operation isRecordWrite_Operation `protobuf_oneof:"operation"`
 	// With a new prompt: the prompt that it follows.
-	Follows string `protobuf:"bytes,5,opt,name=follows,proto3" json:"follows,omitempty"`
+	Follows string `protobuf:"bytes,6,opt,name=follows,proto3" json:"follows,omitempty"`
 	// With a session: all its subject digests, as in CreateSession.
-	SubjectDigests []byte `protobuf:"bytes,6,opt,name=subject_digests,json=subjectDigests,proto3" json:"subject_digests,omitempty"`
+	SubjectDigests []byte `protobuf:"bytes,7,opt,name=subject_digests,json=subjectDigests,proto3" json:"subject_digests,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -293,6 +294,15 @@ func (x *RecordWrite) GetDelete() string {
 	return ""
 }
 
+func (x *RecordWrite) GetRearrange() *Rearrange {
+	if x != nil {
+		if x, ok := x.Operation.(*RecordWrite_Rearrange); ok {
+			return x.Rearrange
+		}
+	}
+	return nil
+}
+
 func (x *RecordWrite) GetFollows() string {
 	if x != nil {
 		return x.Follows
@@ -331,6 +341,10 @@ type RecordWrite_Delete struct {
 	Delete string `protobuf:"bytes,4,opt,name=delete,proto3,oneof"`
 }
 
+type RecordWrite_Rearrange struct {
+	Rearrange *Rearrange `protobuf:"bytes,5,opt,name=rearrange,proto3,oneof"`
+}
+
 func (*RecordWrite_Create) isRecordWrite_Operation() {}
 
 func (*RecordWrite_Replace) isRecordWrite_Operation() {}
@@ -338,6 +352,134 @@ func (*RecordWrite_Replace) isRecordWrite_Operation() {}
 func (*RecordWrite_Link) isRecordWrite_Operation() {}
 
 func (*RecordWrite_Delete) isRecordWrite_Operation() {}
+
+func (*RecordWrite_Rearrange) isRecordWrite_Operation() {}
+
+// Rearrange corrects a session after a late part of a trace. Later writes of the command correct the ids that nodes store.
+type Rearrange struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// A session whose members move into it with their ids and edges, and which is then deleted. May be empty.
+	FromSessionId string `protobuf:"bytes,2,opt,name=from_session_id,json=fromSessionId,proto3" json:"from_session_id,omitempty"`
+	// Members of either session that are removed, without what is below them.
+	Removed []*RemovedNode `protobuf:"bytes,3,rep,name=removed,proto3" json:"removed,omitempty"`
+	// A response that loses its RESPONDS_TO edge. May be empty.
+	DetachedResponseId string `protobuf:"bytes,4,opt,name=detached_response_id,json=detachedResponseId,proto3" json:"detached_response_id,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *Rearrange) Reset() {
+	*x = Rearrange{}
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rearrange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rearrange) ProtoMessage() {}
+
+func (x *Rearrange) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rearrange.ProtoReflect.Descriptor instead.
+func (*Rearrange) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Rearrange) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *Rearrange) GetFromSessionId() string {
+	if x != nil {
+		return x.FromSessionId
+	}
+	return ""
+}
+
+func (x *Rearrange) GetRemoved() []*RemovedNode {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *Rearrange) GetDetachedResponseId() string {
+	if x != nil {
+		return x.DetachedResponseId
+	}
+	return ""
+}
+
+// RemovedNode is a node that turned out to be a duplicate or a wrong guess.
+type RemovedNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The node that takes over its edges, except those to its parents. May be empty.
+	SuccessorId   string `protobuf:"bytes,2,opt,name=successor_id,json=successorId,proto3" json:"successor_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovedNode) Reset() {
+	*x = RemovedNode{}
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovedNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovedNode) ProtoMessage() {}
+
+func (x *RemovedNode) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
+func (*RemovedNode) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RemovedNode) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RemovedNode) GetSuccessorId() string {
+	if x != nil {
+		return x.SuccessorId
+	}
+	return ""
+}
 
 var File_llm_memory_graph_log_v1_records_proto protoreflect.FileDescriptor
 
@@ -354,15 +496,25 @@ const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\x06newest\x18\x02 \x01(\x04R\x06newest\"<\n" +
 	"\x10SessionCondition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
-	"\aupdated\x18\x02 \x01(\x03R\aupdated\"\x94\x02\n" +
+	"\aupdated\x18\x02 \x01(\x03R\aupdated\"\xd8\x02\n" +
 	"\vRecordWrite\x123\n" +
 	"\x06create\x18\x01 \x01(\v2\x19.llm.memory.graph.v1.NodeH\x00R\x06create\x125\n" +
 	"\areplace\x18\x02 \x01(\v2\x19.llm.memory.graph.v1.NodeH\x00R\areplace\x12/\n" +
 	"\x04link\x18\x03 \x01(\v2\x19.llm.memory.graph.v1.EdgeH\x00R\x04link\x12\x18\n" +
-	"\x06delete\x18\x04 \x01(\tH\x00R\x06delete\x12\x18\n" +
-	"\afollows\x18\x05 \x01(\tR\afollows\x12'\n" +
-	"\x0fsubject_digests\x18\x06 \x01(\fR\x0esubjectDigestsB\v\n" +
-	"\toperationBXZVgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1;logpbb\x06proto3"
+	"\x06delete\x18\x04 \x01(\tH\x00R\x06delete\x12B\n" +
+	"\trearrange\x18\x05 \x01(\v2\".llm.memory.graph.log.v1.RearrangeH\x00R\trearrange\x12\x18\n" +
+	"\afollows\x18\x06 \x01(\tR\afollows\x12'\n" +
+	"\x0fsubject_digests\x18\a \x01(\fR\x0esubjectDigestsB\v\n" +
+	"\toperation\"\xc4\x01\n" +
+	"\tRearrange\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12&\n" +
+	"\x0ffrom_session_id\x18\x02 \x01(\tR\rfromSessionId\x12>\n" +
+	"\aremoved\x18\x03 \x03(\v2$.llm.memory.graph.log.v1.RemovedNodeR\aremoved\x120\n" +
+	"\x14detached_response_id\x18\x04 \x01(\tR\x12detachedResponseId\"@\n" +
+	"\vRemovedNode\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
+	"\fsuccessor_id\x18\x02 \x01(\tR\vsuccessorIdBXZVgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1;logpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_log_v1_records_proto_rawDescOnce sync.Once
@@ -376,27 +528,31 @@ func file_llm_memory_graph_log_v1_records_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_log_v1_records_proto_rawDescData
 }
 
-var file_llm_memory_graph_log_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_llm_memory_graph_log_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_llm_memory_graph_log_v1_records_proto_goTypes = []any{
 	(*WriteRecords)(nil),     // 0: llm.memory.graph.log.v1.WriteRecords
 	(*KeyCondition)(nil),     // 1: llm.memory.graph.log.v1.KeyCondition
 	(*SessionCondition)(nil), // 2: llm.memory.graph.log.v1.SessionCondition
 	(*RecordWrite)(nil),      // 3: llm.memory.graph.log.v1.RecordWrite
-	(*v1.Node)(nil),          // 4: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),          // 5: llm.memory.graph.v1.Edge
+	(*Rearrange)(nil),        // 4: llm.memory.graph.log.v1.Rearrange
+	(*RemovedNode)(nil),      // 5: llm.memory.graph.log.v1.RemovedNode
+	(*v1.Node)(nil),          // 6: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),          // 7: llm.memory.graph.v1.Edge
 }
 var file_llm_memory_graph_log_v1_records_proto_depIdxs = []int32{
 	1, // 0: llm.memory.graph.log.v1.WriteRecords.keys:type_name -> llm.memory.graph.log.v1.KeyCondition
 	2, // 1: llm.memory.graph.log.v1.WriteRecords.sessions:type_name -> llm.memory.graph.log.v1.SessionCondition
 	3, // 2: llm.memory.graph.log.v1.WriteRecords.writes:type_name -> llm.memory.graph.log.v1.RecordWrite
-	4, // 3: llm.memory.graph.log.v1.RecordWrite.create:type_name -> llm.memory.graph.v1.Node
-	4, // 4: llm.memory.graph.log.v1.RecordWrite.replace:type_name -> llm.memory.graph.v1.Node
-	5, // 5: llm.memory.graph.log.v1.RecordWrite.link:type_name -> llm.memory.graph.v1.Edge
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	6, // 3: llm.memory.graph.log.v1.RecordWrite.create:type_name -> llm.memory.graph.v1.Node
+	6, // 4: llm.memory.graph.log.v1.RecordWrite.replace:type_name -> llm.memory.graph.v1.Node
+	7, // 5: llm.memory.graph.log.v1.RecordWrite.link:type_name -> llm.memory.graph.v1.Edge
+	4, // 6: llm.memory.graph.log.v1.RecordWrite.rearrange:type_name -> llm.memory.graph.log.v1.Rearrange
+	5, // 7: llm.memory.graph.log.v1.Rearrange.removed:type_name -> llm.memory.graph.log.v1.RemovedNode
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_records_proto_init() }
@@ -409,6 +565,7 @@ func file_llm_memory_graph_log_v1_records_proto_init() {
 		(*RecordWrite_Replace)(nil),
 		(*RecordWrite_Link)(nil),
 		(*RecordWrite_Delete)(nil),
+		(*RecordWrite_Rearrange)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -416,7 +573,7 @@ func file_llm_memory_graph_log_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_records_proto_rawDesc), len(file_llm_memory_graph_log_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,66 @@
+package otlp
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+
+	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+)
+
+// DecodeJSON decodes an export request in OTLP/JSON, which differs from the protobuf mapping in its hexadecimal ids.
+func DecodeJSON(body []byte, req proto.Message) error {
+	options := protojson.UnmarshalOptions{DiscardUnknown: true}
+	if err := options.Unmarshal(body, req); err != nil {
+		if repaired := repairText(body); repaired == nil || options.Unmarshal(repaired, req) != nil {
+			return err
+		}
+	}
+	switch req := req.(type) {
+	case *tracecollector.ExportTraceServiceRequest:
+		for _, resource := range req.ResourceSpans {
+			for _, scope := range resource.GetScopeSpans() {
+				for _, s := range scope.GetSpans() {
+					s.TraceId, s.SpanId, s.ParentSpanId = fromHex(s.TraceId, traceIDBytes), fromHex(s.SpanId, spanIDBytes), fromHex(s.ParentSpanId, spanIDBytes)
+				}
+			}
+		}
+	case *logscollector.ExportLogsServiceRequest:
+		for _, resource := range req.ResourceLogs {
+			for _, scope := range resource.GetScopeLogs() {
+				for _, r := range scope.GetLogRecords() {
+					r.TraceId, r.SpanId = fromHex(r.TraceId, traceIDBytes), fromHex(r.SpanId, spanIDBytes)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// fromHex corrects an id whose hex digits were decoded as base64. That loses nothing, because every digit is in the
+// base64 alphabet and their number is a multiple of four. An id that really was base64 has the right size already.
+func fromHex(id []byte, size int) []byte {
+	if len(id) == size*3/2 {
+		if exact, err := hex.DecodeString(base64.StdEncoding.EncodeToString(id)); err == nil {
+			return exact
+		}
+	}
+	return id
+}
+
+// repairText replaces unpaired surrogates and invalid UTF-8, which protojson refuses. JavaScript SDKs produce the former
+// when they truncate an attribute. It returns nil if the body is not JSON.
+func repairText(body []byte) []byte {
+	var v any
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.UseNumber()
+	if !json.Valid(body) || d.Decode(&v) != nil {
+		return nil
+	}
+	repaired, _ := json.Marshal(v) // it was decoded from JSON
+	return repaired
+}

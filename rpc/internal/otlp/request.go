@@ -1,0 +1,186 @@
+// Package otlp translates OpenTelemetry spans and log records into the calls and tool executions of package record.
+//
+// It recognizes conventions, not libraries, and keeps nothing in memory between requests: what must wait for another
+// part of its trace is stored through the log. It knows no transport. See DESIGN.md.
+package otlp
+
+import (
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+)
+
+// MaxItems bounds the spans or log records of a request. SDKs send up to 512, and the Collector 8,192.
+const MaxItems = 50_000
+
+const (
+	traceIDBytes = 16
+	spanIDBytes  = 8
+	// maxProblems bounds the problems that a reply lists.
+	maxProblems = 5
+)
+
+// A Request is the translation of an export request, and its outcome.
+type Request struct {
+	// Rejected counts the spans or log records that were not stored and must not be sent again.
+	Rejected int64
+	problems []string
+
+	traces map[string]*trace
+	// order has the traces as they first appear.
+	order []*trace
+}
+
+// Message explains the rejections, and warns of parts that were left out. It is empty if everything was stored.
+func (r *Request) Message() string { return strings.Join(r.problems, "; ") }
+
+// reject counts items as rejected. With 0 it only warns.
+func (r *Request) reject(items int, spanID string, err error) {
+	r.Rejected += int64(items)
+	problem := clip(err.Error(), 300)
+	if spanID != "" {
+		problem = "span " + spanID + ": " + problem
+	}
+	if len(r.problems) < maxProblems && !slices.Contains(r.problems, problem) {
+		r.problems = append(r.problems, problem)
+	}
+}
+
+func (r *Request) trace(id string) *trace {
+	if r.traces[id] == nil {
+		r.traces[id] = newTrace(id)
+		r.order = append(r.order, r.traces[id])
+	}
+	return r.traces[id]
+}
+
+func checkCount(items int, what string) error {
+	if items <= MaxItems {
+		return nil
+	}
+	return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+		"the request has %d %s, at most %d: send smaller batches", items, what, MaxItems)}
+}
+
+// hexID returns an id in hex, or "" if it has the wrong size or is all zeros.
+func hexID(id []byte, size int) string {
+	if len(id) != size || !slices.ContainsFunc(id, func(b byte) bool { return b != 0 }) {
+		return ""
+	}
+	return hex.EncodeToString(id)
+}
+
+var errIDs = errors.New("a trace id must have 16 bytes and a span id 8, not all zero")
+
+// FromTraces translates spans. The error refuses the whole request.
+func FromTraces(req *tracecollector.ExportTraceServiceRequest) (*Request, error) {
+	r, items := &Request{traces: map[string]*trace{}}, 0
+	for _, resource := range req.GetResourceSpans() {
+		for _, scope := range resource.GetScopeSpans() {
+			items += len(scope.GetSpans())
+		}
+	}
+	if err := checkCount(items, "spans"); err != nil {
+		return nil, err
+	}
+	for _, resource := range req.GetResourceSpans() {
+		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
+		for _, scope := range resource.GetScopeSpans() {
+			for _, raw := range scope.GetSpans() {
+				if s := newSpan(raw, shared); s.traceID == "" || s.id == "" {
+					r.reject(1, "", errIDs)
+				} else {
+					r.addSpan(s)
+				}
+			}
+		}
+	}
+	return r, nil
+}
+
+func (r *Request) addSpan(s *span) {
+	t, l := r.trace(s.traceID), s.link()
+	switch s.kind() {
+	case modelSpan:
+		c := s.call()
+		l.Call, l.Model, l.Failed, l.NoContent, l.End = true, c.Model, s.failed, len(c.Input)+len(c.Output) == 0, c.End
+		t.calls = append(t.calls, c)
+	case toolSpan:
+		if e := s.execution(); e != nil {
+			t.executions = append(t.executions, e)
+		}
+	}
+	if s.problem != nil {
+		r.reject(0, s.id, s.problem)
+	}
+	t.arrived.Links = append(t.arrived.Links, l)
+	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope == scope{} && (l.Parent == "" || s.isLeaf())
+}
+
+// FromLogs translates log records. Those that are not GenAI events are accepted and dropped.
+func FromLogs(req *logscollector.ExportLogsServiceRequest) (*Request, error) {
+	r, items := &Request{traces: map[string]*trace{}}, 0
+	for _, resource := range req.GetResourceLogs() {
+		for _, scope := range resource.GetScopeLogs() {
+			items += len(scope.GetLogRecords())
+		}
+	}
+	if err := checkCount(items, "log records"); err != nil {
+		return nil, err
+	}
+	repeats := map[string]int{}
+	for _, resource := range req.GetResourceLogs() {
+		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
+		for _, scope := range resource.GetScopeLogs() {
+			for _, raw := range scope.GetLogRecords() {
+				s := &span{
+					attributes: attributesOf(raw.GetAttributes(), 0), resource: shared,
+					traceID: hexID(raw.GetTraceId(), traceIDBytes), id: hexID(raw.GetSpanId(), spanIDBytes),
+					end: timeOf(cmp.Or(raw.GetTimeUnixNano(), raw.GetObservedTimeUnixNano())),
+				}
+				if s.name = cmp.Or(raw.GetEventName(), s.attributes.text("event.name")); strings.HasPrefix(s.name, "gen_ai.") {
+					r.addEvent(s, decoded(valueOf(raw.GetBody(), 0)), repeats)
+				}
+			}
+		}
+	}
+	return r, nil
+}
+
+// addEvent adds a log record, which is given as a span with its attributes, name and time.
+func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
+	if s.traceID == "" || s.id == "" {
+		s.traceID, s.id = "", ""
+	}
+	if s.name == detailsEvent {
+		s.addAttributes(asObject(body))
+		if s.attributes["gen_ai.operation.name"] == nil || s.kind() == modelSpan {
+			s.failed = s.attributes["error.type"] != nil
+			t := r.trace(s.traceID)
+			t.calls = append(t.calls, s.call())
+		}
+		if s.problem != nil {
+			r.reject(0, s.id, s.problem)
+		}
+		return
+	}
+	f, err := newFragment(s, body, repeats)
+	switch {
+	case err != nil:
+		r.reject(1, s.id, err)
+	case f == nil:
+	case s.id == "":
+		r.reject(1, "", fmt.Errorf("%s needs a trace id and a span id to be joined with its call", s.name))
+	default:
+		t := r.trace(s.traceID)
+		t.arrived.Fragments = append(t.arrived.Fragments, f)
+	}
+}

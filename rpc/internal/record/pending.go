@@ -1,0 +1,218 @@
+package record
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+const pendingType = pb.NodeType_NODE_TYPE_PENDING
+
+// Limits of pending nodes.
+const (
+	PendingTTL         = time.Hour
+	MaxPendingOfTenant = 1_000_000
+	MaxPendingOfTrace  = 2000
+	MaxPendingBytes    = 64 << 20 // of a trace
+	// maxLoadedBytes bounds what is read at once.
+	maxLoadedBytes = 4 * MaxPendingBytes
+	pieceBytes     = 900 << 10
+	expiredAtOnce  = 1000
+)
+
+// A Pending is parts of a trace that wait for others. It is stored in hidden nodes outside any session, which are
+// deleted with a session that has a response of the trace or one of SessionKeys.
+//
+// The data is sealed with AES-GCM under a key derived from the cluster's, because it holds session keys and metadata
+// that plugins see only when a session is written. It is then cut into pieces. Each node holds 16 bytes that all
+// its pieces share, and one piece.
+type Pending struct {
+	TraceID     string
+	SessionKeys []string
+	Data        []byte
+	// Err is set by [UpdatePending] if a limit refuses it.
+	Err error
+	ids []string
+}
+
+func (p *planner) sealer() cipher.AEAD {
+	key := sha256.Sum256(slices.Concat([]byte("pending"), p.snap.Key))
+	block, _ := aes.NewCipher(key[:])              // the key has a valid length
+	aead, _ := cipher.NewGCMWithRandomNonce(block) // the block is AES
+	return aead
+}
+
+// pendingOf returns the pending nodes of a trace, oldest first, and their size.
+func (p *planner) pendingOf(traceID string) (nodes []*pb.Node, bytes int) {
+	for at, err := range p.snap.View.Lookup(0, graph.PendingKey(traceKey(traceID))) {
+		if !p.ok(err) {
+			break
+		}
+		if n := p.read(p.view.NodeAt(at)); n.GetType() == pendingType {
+			nodes, bytes = append(nodes, n), bytes+len(n.Recording.Pending)
+		}
+	}
+	slices.Reverse(nodes)
+	return nodes, bytes
+}
+
+// unseal joins pieces, which are in the order of their creation. Data is nil where pieces are missing.
+func (p *planner) unseal(aead cipher.AEAD, nodes []*pb.Node) (all []*Pending) {
+	groups := map[string]*Pending{}
+	for _, n := range nodes {
+		piece := n.GetRecording().GetPending()
+		group := string(piece[:min(len(piece), graph.LookupKeyBytes)])
+		if groups[group] == nil {
+			groups[group] = &Pending{}
+			all = append(all, groups[group])
+		}
+		g := groups[group]
+		g.ids, g.Data = append(g.ids, n.Id), append(g.Data, piece[len(group):]...)
+	}
+	for _, g := range all {
+		plain, err := aead.Open(nil, nil, g.Data, nil)
+		if g.Data = nil; err == nil {
+			length, n := binary.Uvarint(plain)
+			g.TraceID, g.Data = string(plain[n:n+int(length)]), plain[n+int(length):]
+		}
+	}
+	return all
+}
+
+// LoadPending returns what waits in some traces, oldest first within each.
+func LoadPending(server *Server, traceIDs []string) (all []*Pending, err error) {
+	err = runPlan(server, func(p *planner) {
+		if count, err := p.view.CountNodes(0, pendingType); !p.ok(err) || count == 0 {
+			return
+		}
+		aead, total := p.sealer(), 0
+		for _, id := range traceIDs {
+			nodes, bytes := p.pendingOf(id)
+			if total += bytes; total > maxLoadedBytes {
+				p.ok(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+					"the traces of the request have more than %d bytes of pending parts: send smaller batches", maxLoadedBytes)})
+				return
+			}
+			all = append(all, p.unseal(aead, nodes)...)
+		}
+	})
+	return slices.DeleteFunc(all, func(g *Pending) bool { return g.Data == nil }), err
+}
+
+// ExpiredPending returns some of what has waited for PendingTTL, oldest first.
+func ExpiredPending(server *Server) (all []*Pending, err error) {
+	err = runPlan(server, func(p *planner) {
+		var nodes []*pb.Node
+		bytes, last := 0, int64(0)
+		for e, err := range p.view.Walk(graph.Walk{Type: pendingType, OldestFirst: true}) {
+			full := (len(nodes) >= expiredAtOnce || bytes > MaxPendingBytes) && e.Time != last // the pieces of one command stay together
+			if !p.ok(err) || full || e.Time > p.snap.Now.Add(-PendingTTL).UnixNano() {
+				break
+			}
+			if n := p.read(p.view.NodeAt(e.Position)); n != nil {
+				nodes, bytes, last = append(nodes, n), bytes+len(n.GetRecording().GetPending()), e.Time
+			}
+		}
+		all = p.unseal(p.sealer(), nodes)
+	})
+	return all, err
+}
+
+// UpdatePending stores some pending parts and deletes others.
+func UpdatePending(server *Server, add, remove []*Pending) error {
+	if len(add)+len(remove) == 0 {
+		return nil
+	}
+	return runPlan(server, func(p *planner) {
+		for _, g := range remove {
+			for _, id := range g.ids {
+				p.delete(id)
+			}
+		}
+		total, err := p.view.CountNodes(0, pendingType)
+		p.ok(err)
+		type usage struct{ nodes, bytes int }
+		aead, used := p.sealer(), map[string]usage{}
+		for _, g := range add {
+			u, known := used[g.TraceID]
+			if !known {
+				nodes, bytes := p.pendingOf(g.TraceID)
+				u = usage{len(nodes), bytes}
+			}
+			pieces := len(g.Data)/pieceBytes + 1
+			switch {
+			case total >= MaxPendingOfTenant:
+				g.Err = fmt.Errorf("the tenant has %d pending parts, which is the limit", total)
+			case u.nodes+pieces > MaxPendingOfTrace || u.bytes+len(g.Data) > MaxPendingBytes:
+				g.Err = fmt.Errorf("its trace is at the limit of %d pending parts or %d bytes", MaxPendingOfTrace, MaxPendingBytes)
+			default:
+				p.putPending(aead, g)
+				u, total = usage{u.nodes + pieces, u.bytes + len(g.Data)}, total+int64(pieces)
+			}
+			used[g.TraceID] = u
+		}
+		for _, w := range p.writes {
+			w.continued = false
+		}
+	})
+}
+
+func (p *planner) putPending(aead cipher.AEAD, g *Pending) {
+	keys := [][]byte{graph.PendingKey(traceKey(g.TraceID))}
+	for _, key := range g.SessionKeys[:min(len(g.SessionKeys), graph.MaxLookupKeys-1)] {
+		if key != "" {
+			keys = append(keys, graph.PendingKey(p.sessionKeys(key)[0]))
+		}
+	}
+	group := plainKey("pieces", p.server.NewID())
+	sealed := aead.Seal(nil, nil, append(appendFields(nil, []string{g.TraceID}), g.Data...), nil)
+	for piece := range slices.Chunk(sealed, pieceBytes) {
+		p.put(&pb.Node{Id: p.server.NewID(), Type: pendingType, Recording: &pb.Recording{Keys: keys, Pending: slices.Concat(group, piece)}}, "")
+	}
+}
+
+// ScreenPending passes the texts of messages and executions that are about to wait to the plugins, and changes them in
+// place. A message keeps its digest, so that it still matches. A refused text is dropped.
+func ScreenPending(server *Server, messages []*message.Message, executions []*Execution) error {
+	if server.Screen == nil || len(messages)+len(executions) == 0 {
+		return nil
+	}
+	return runPlan(server, func(p *planner) {
+		owner := &pb.Node{Id: server.NewID(), SessionId: server.NewID()}
+		screen := func(texts ...*string) (changed, refused bool) {
+			for _, text := range texts {
+				before := *text
+				if !p.screenText(owner, "part", "pending", "pending", text) {
+					*text, refused = "", true
+				}
+				changed = changed || *text != before
+			}
+			return changed, refused
+		}
+		for _, m := range messages {
+			digest, texts := p.message(*m), []*string{&m.Name}
+			for i := range m.Parts {
+				texts = append(texts, &m.Parts[i].Text, &m.Parts[i].URL, &m.Parts[i].Filename)
+			}
+			for i := range m.ToolCalls {
+				texts = append(texts, &m.ToolCalls[i].Arguments)
+			}
+			if changed, refused := screen(texts...); changed {
+				m.Screened = &message.Screened{Digest: digest, Refused: refused}
+			}
+		}
+		for _, e := range executions {
+			if screen(&e.Arguments, &e.Error); e.Result != nil {
+				screen(e.Result)
+			}
+		}
+	})
+}
