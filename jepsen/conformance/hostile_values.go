@@ -158,6 +158,10 @@ func hostileValues(fd protoreflect.FieldDescriptor) map[string]protoreflect.Valu
 		for _, n := range []int64{-1, math.MinInt64, math.MaxInt64} {
 			values[fmt.Sprint(n)] = protoreflect.ValueOfInt64(n)
 		}
+	case protoreflect.Uint32Kind:
+		for _, n := range []uint32{1, 1 << 31, math.MaxUint32} {
+			values[fmt.Sprint(n)] = protoreflect.ValueOfUint32(n)
+		}
 	case protoreflect.Uint64Kind:
 		for _, n := range []uint64{1, 1 << 63, math.MaxUint64} {
 			values[fmt.Sprint(n)] = protoreflect.ValueOfUint64(n)
