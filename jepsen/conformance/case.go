@@ -91,6 +91,7 @@ func Cases() []Case {
 		pluginCases(),
 		registryCases(),
 		archiveCases(),
+		tenantAndCallCases(),
 		restartCases(),
 		hostileCases(),
 		concurrencyCases(),

@@ -135,6 +135,8 @@ func (m *maker) scalar(f protoreflect.FieldDescriptor) protoreflect.Value {
 		return protoreflect.ValueOfInt32(int32(n))
 	case protoreflect.Int64Kind:
 		return protoreflect.ValueOfInt64(n)
+	case protoreflect.Uint32Kind:
+		return protoreflect.ValueOfUint32(uint32(n))
 	case protoreflect.Uint64Kind:
 		return protoreflect.ValueOfUint64(uint64(n))
 	default:

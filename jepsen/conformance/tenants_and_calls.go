@@ -1,0 +1,220 @@
+package conformance
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/google/uuid"
+	collectorlogs "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	collectortrace "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
+	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+)
+
+const (
+	keyCreate        = graphgrpc.KeyService_Create_FullMethodName
+	keyList          = graphgrpc.KeyService_List_FullMethodName
+	keyRevoke        = graphgrpc.KeyService_Revoke_FullMethodName
+	whoAmI           = graphgrpc.KeyService_WhoAmI_FullMethodName
+	tenantCreate     = graphgrpc.TenantService_Create_FullMethodName
+	tenantList       = graphgrpc.TenantService_List_FullMethodName
+	tenantUpdate     = graphgrpc.TenantService_Update_FullMethodName
+	tenantDelete     = graphgrpc.TenantService_Delete_FullMethodName
+	tenantUsage      = graphgrpc.TenantService_Usage_FullMethodName
+	auditList        = graphgrpc.AuditService_List_FullMethodName
+	auditVerify      = graphgrpc.AuditService_Verify_FullMethodName
+	setReadAuditing  = graphgrpc.AuditService_SetReadAuditing_FullMethodName
+	encryptionStatus = graphgrpc.EncryptionService_Status_FullMethodName
+	recordCall       = graphgrpc.CallService_RecordCall_FullMethodName
+	getContext       = graphgrpc.CallService_GetContext_FullMethodName
+	readSession      = graphgrpc.SessionService_Read_FullMethodName
+	exportTraces     = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+	exportLogs       = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
+)
+
+func tenantAndCallCases() []Case {
+	return []Case{
+		{Name: "a_key_has_its_role_and_tenant_until_it_is_revoked", Section: "keys", Run: keyLifecycle,
+			Calls: []string{keyCreate, keyList, keyRevoke, whoAmI}},
+		{Name: "a_tenant_has_its_own_records_and_quotas", Section: "tenants", Run: tenantRecords,
+			Calls: []string{tenantCreate, tenantList, tenantUpdate, tenantUsage}},
+		{Name: "a_deleted_tenant_frees_its_name", Section: "tenants", Run: tenantDeletion, Calls: []string{tenantDelete}},
+		{Name: "an_audited_read_is_in_an_intact_log", Section: "audit", Run: auditedRead,
+			Calls: []string{setReadAuditing, auditList, auditVerify}},
+		{Name: "members_without_a_key_report_plaintext", Section: "encryption", Run: plaintextMembers, Calls: []string{encryptionStatus}},
+		{Name: "a_call_is_recorded_once_with_its_context", Section: "calls", Run: recordedCall, Calls: []string{recordCall, getContext}},
+		{Name: "a_session_is_read_whole", Section: "sessions", Run: wholeSession, Calls: []string{readSession}},
+		{Name: "a_span_and_its_log_records_become_a_call", Section: "otlp", Run: otlpCall, Calls: []string{exportTraces, exportLogs}},
+	}
+}
+
+// newTenant creates a tenant for one case, and returns a context whose calls act in it.
+func (e *Env) newTenant(t *testing.T) (context.Context, *graphpb.Tenant) {
+	t.Helper()
+	tenant := must(graphgrpc.NewTenantServiceClient(e.Conn).Create(t.Context(), &graphpb.CreateTenantRequest{Name: unique("t")}))(t)
+	return with(t.Context(), "memory-graph-tenant", tenant.GetName()), tenant
+}
+
+func keyLifecycle(t *testing.T, e *Env) {
+	keys := graphgrpc.NewKeyServiceClient(e.Conn)
+	_, tenant := e.newTenant(t)
+	name := tenant.GetName()
+	invalid(keys.Create(t.Context(), &graphpb.CreateKeyRequest{Tenant: name, Role: "root"}))(t, "role")
+	key := must(keys.Create(t.Context(), &graphpb.CreateKeyRequest{Tenant: name, Role: "reader", Description: "bot"}))(t)
+	holder := with(t.Context(), "authorization", "Bearer "+key.GetKey())
+	who := must(keys.WhoAmI(holder, &graphpb.WhoAmIRequest{}))(t)
+	wantEqual(t, "identity", []string{key.GetId(), "reader", name}, []string{who.GetCredentialId(), who.GetRole(), who.GetTenant()})
+	refusal(e.unchecked().CreateSession(holder, &graphpb.CreateSessionRequest{}))(t, codes.PermissionDenied, "writer")
+
+	revoked := must(keys.Revoke(t.Context(), &graphpb.RevokeKeyRequest{Id: key.GetId()}))(t)
+	wantEqual(t, "state and description", []string{"revoked", "bot"}, []string{revoked.GetState(), revoked.GetDescription()})
+	wantEqual(t, "keys of the tenant", []*graphpb.ApiKey{revoked}, must(keys.List(t.Context(), &graphpb.ListKeysRequest{Tenant: name}))(t).GetKeys())
+	eventually(t, "the revoked key is refused", func() bool { // a follower may apply the revocation later
+		_, err := graphgrpc.NewKeyServiceClient(e.Raw).WhoAmI(holder, &graphpb.WhoAmIRequest{})
+		return codeOf(err) == codes.Unauthenticated
+	})
+}
+
+func tenantRecords(t *testing.T, e *Env) {
+	tenants := graphgrpc.NewTenantServiceClient(e.Conn)
+	ctx, tenant := e.newTenant(t)
+	name := tenant.GetName()
+	refusal(tenants.Create(t.Context(), &graphpb.CreateTenantRequest{Name: name}))(t, codes.AlreadyExists)
+	session := must(e.Graph.CreateSession(ctx, &graphpb.CreateSessionRequest{}))(t)
+	wantEqual(t, "session", session, must(e.Graph.GetSession(ctx, &graphpb.GetSessionRequest{SessionId: session.GetId()}))(t))
+	refusal(e.Graph.GetSession(t.Context(), &graphpb.GetSessionRequest{SessionId: session.GetId()}))(t, codes.NotFound)
+	used := must(tenants.Usage(t.Context(), &graphpb.TenantUsageRequest{Name: name}))(t)
+	wantEqual(t, "sessions, nodes, edges", []int64{1, 1, 0}, []int64{used.GetSessions(), used.GetNodes(), used.GetEdges()})
+
+	quotas := &graphpb.TenantQuotas{StoredBytes: proto.Int64(used.GetStoredBytes())}
+	updated := must(tenants.Update(t.Context(), &graphpb.UpdateTenantRequest{Name: name, Quotas: quotas}))(t)
+	wantReason(t, refusal(e.Graph.CreateSession(ctx, &graphpb.CreateSessionRequest{}))(t, codes.ResourceExhausted), "QUOTA_STORED_BYTES")
+	all := must(tenants.List(t.Context(), &graphpb.ListTenantsRequest{}))(t).GetTenants()
+	wantEqual(t, "listed tenant", []*graphpb.Tenant{updated}, slices.DeleteFunc(all, func(x *graphpb.Tenant) bool { return x.GetName() != name }))
+}
+
+// tenantDeletion has its own server, because an erasure makes every member compact its log.
+func tenantDeletion(t *testing.T, e *Env) {
+	own := e.own(t)
+	tenants := graphgrpc.NewTenantServiceClient(own.Conn)
+	ctx, tenant := own.newTenant(t)
+	session := must(own.Graph.CreateSession(ctx, &graphpb.CreateSessionRequest{}))(t)
+	erasure := must(tenants.Delete(t.Context(), &graphpb.DeleteTenantRequest{Name: tenant.GetName()}))(t)
+	wantEqual(t, "deleted tenant", tenant.GetName(), erasure.GetDeletedTenant())
+	eventually(t, "only the tenant default is listed", func() bool {
+		return len(must(tenants.List(t.Context(), &graphpb.ListTenantsRequest{}))(t).GetTenants()) == 1
+	})
+	if again := must(tenants.Create(t.Context(), &graphpb.CreateTenantRequest{Name: tenant.GetName()}))(t); again.GetId() == tenant.GetId() {
+		t.Errorf("the tenant id %d was reused", again.GetId())
+	}
+	refusal(own.Graph.GetSession(ctx, &graphpb.GetSessionRequest{SessionId: session.GetId()}))(t, codes.NotFound)
+}
+
+func auditedRead(t *testing.T, e *Env) {
+	audit := graphgrpc.NewAuditServiceClient(e.Conn)
+	ctx, tenant := e.newTenant(t)
+	id := must(e.Graph.CreateSession(ctx, &graphpb.CreateSessionRequest{}))(t).GetId()
+	wantEqual(t, "read auditing", &graphpb.ReadAuditing{Tenant: tenant.GetName(), Enabled: true},
+		must(audit.SetReadAuditing(ctx, &graphpb.SetReadAuditingRequest{Enabled: proto.Bool(true)}))(t))
+	must(e.Graph.GetSession(ctx, &graphpb.GetSessionRequest{SessionId: id}))(t)
+	records := must(audit.List(t.Context(), &graphpb.ListAuditRecordsRequest{Tenant: tenant.GetName(), Id: id}))(t).GetRecords()
+	if len(records) != 1 {
+		t.Fatalf("the records of the session are %v, want one", records)
+	}
+	r := records[0]
+	wantEqual(t, "record", []string{"data", "GetSession", "OK"}, []string{r.GetChain(), r.GetMethod(), r.GetOutcome()})
+	verified := must(audit.Verify(t.Context(), &graphpb.VerifyAuditRequest{}))(t)
+	if !verified.GetIntact() || !strings.Contains(verified.GetHead(), "data:") {
+		t.Errorf("verification gave %v, want an intact log with a data chain", verified)
+	}
+}
+
+func plaintextMembers(t *testing.T, e *Env) {
+	got := must(graphgrpc.NewEncryptionServiceClient(e.Conn).Status(t.Context(), &graphpb.EncryptionStatusRequest{}))(t)
+	wantEqual(t, "keys in use", []string{"plaintext"}, got.GetKeyIdsInUse())
+	wantEqual(t, "members", max(e.target.Size, 1), len(got.GetMembers()))
+	for _, member := range got.GetMembers() {
+		wantEqual(t, "state of "+member.GetNodeId(), graphpb.MemberEncryption_STATE_PLAINTEXT, member.GetState())
+	}
+}
+
+// wantContext checks the only input message and the output of a recorded call.
+func (e *Env) wantContext(t *testing.T, callID, input, output string) *graphpb.GetContextResponse {
+	t.Helper()
+	got := must(graphgrpc.NewCallServiceClient(e.Conn).GetContext(t.Context(), &graphpb.GetContextRequest{ResponseId: callID}))(t)
+	message := must(structpb.NewStruct(map[string]any{"role": "user", "content": input}))(t)
+	wantEqual(t, "messages", []*structpb.Struct{message}, got.GetMessages())
+	wantEqual(t, "output", output, got.GetOutput().GetFields()["content"].GetStringValue())
+	return got
+}
+
+func recordedCall(t *testing.T, e *Env) {
+	calls := graphgrpc.NewCallServiceClient(e.Conn)
+	request := &graphpb.RecordCallRequest{
+		SessionKey: unique("chat"), CallId: unique("call"), Model: "m",
+		Input: structpb.NewStringValue("question"), Output: structpb.NewStringValue("answer"),
+	}
+	first := must(calls.RecordCall(t.Context(), request))(t)
+	wantEqual(t, "reply to the repeated call", first, must(calls.RecordCall(t.Context(), request))(t))
+	wantEqual(t, "session key", request.GetSessionKey(), e.getSession(t, first.GetSessionId()).GetMetadata()["session_key"])
+	got := e.wantContext(t, request.GetCallId(), "question", "answer")
+	wantEqual(t, "response", first.GetResponseId(), got.GetResponseId())
+	wantEqual(t, "nodes of the context", []string{first.GetPromptId()}, got.GetNodeIds())
+	refusal(calls.GetContext(t.Context(), &graphpb.GetContextRequest{ResponseId: unique("call")}))(t, codes.NotFound)
+}
+
+func wholeSession(t *testing.T, e *Env) {
+	sessions := graphgrpc.NewSessionServiceClient(e.Conn)
+	made := e.talk(t, 2)
+	stream := must(sessions.Read(open(t), &graphpb.ReadSessionRequest{SessionId: made.session.GetId()}))(t)
+	var ids []string
+	edges := 0
+	for _, part := range must(drain(stream))(t) {
+		ids = append(ids, nodeIDs(part.GetNodes())...)
+		edges += len(part.GetEdges())
+	}
+	wantUnordered(t, "nodes", made.nodeIDs(), ids, func(id string) string { return id })
+	wantEqual(t, "edges: 6 BELONGS_TO, 1 FOLLOWS, 2 RESPONDS_TO, 2 INVOKES", 11, edges)
+	refusal(refusedStream(sessions.Read(open(t), &graphpb.ReadSessionRequest{SessionId: uuid.NewString()})))(t, codes.NotFound)
+}
+
+func otlpAttribute(key, value string) *commonpb.KeyValue {
+	return &commonpb.KeyValue{Key: key, Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: value}}}
+}
+
+// otlpCall sends the messages of a call in a log record, and its id and session key in a span.
+func otlpCall(t *testing.T, e *Env) {
+	trace, key, callID, at := uuid.New(), unique("chat"), unique("call"), uint64(moment().UnixNano())
+	record := &logspb.LogRecord{
+		TraceId: trace[:], SpanId: trace[8:], TimeUnixNano: at, EventName: "gen_ai.client.inference.operation.details",
+		Attributes: []*commonpb.KeyValue{
+			otlpAttribute("gen_ai.operation.name", "chat"),
+			otlpAttribute("gen_ai.input.messages", `[{"role":"user","parts":[{"type":"text","content":"`+key+`"}]}]`),
+			otlpAttribute("gen_ai.output.messages", `[{"role":"assistant","parts":[{"type":"text","content":"answer"}]}]`),
+		},
+	}
+	logs := must(collectorlogs.NewLogsServiceClient(e.Conn).Export(t.Context(), &collectorlogs.ExportLogsServiceRequest{
+		ResourceLogs: []*logspb.ResourceLogs{{ScopeLogs: []*logspb.ScopeLogs{{LogRecords: []*logspb.LogRecord{record}}}}},
+	}))(t)
+	wantEqual(t, "reply to the logs", &collectorlogs.ExportLogsServiceResponse{}, logs)
+	span := &tracepb.Span{
+		TraceId: trace[:], SpanId: trace[8:], Name: "chat", StartTimeUnixNano: at, EndTimeUnixNano: at + 1e9,
+		Attributes: []*commonpb.KeyValue{
+			otlpAttribute("gen_ai.operation.name", "chat"), otlpAttribute("gen_ai.conversation.id", key), otlpAttribute("gen_ai.response.id", callID),
+		},
+	}
+	traces := must(collectortrace.NewTraceServiceClient(e.Conn).Export(t.Context(), &collectortrace.ExportTraceServiceRequest{
+		ResourceSpans: []*tracepb.ResourceSpans{{ScopeSpans: []*tracepb.ScopeSpans{{Spans: []*tracepb.Span{span}}}}},
+	}))(t)
+	wantEqual(t, "reply to the traces", &collectortrace.ExportTraceServiceResponse{}, traces)
+	got := e.wantContext(t, callID, key, "answer")
+	wantEqual(t, "session key", key, e.getSession(t, got.GetSessionId()).GetMetadata()["session_key"])
+}
