@@ -186,7 +186,9 @@ func TestARefusalBeforeTheLogIsStoredUnderItsIdempotencyKey(t *testing.T) {
 		return err
 	}
 	refusedWith(t, write("first"), codes.NotFound, "Session not found: "+id, "")
-	must[*pb.Node](t)(f.CreateNode(f.ctx(), &pb.CreateNodeRequest{Node: &pb.Node{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{}}}}))
+	must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{
+		{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id, IsActive: true}}},
+	}}))
 	refusedWith(t, write("first"), codes.NotFound, "Session not found: "+id, "")
 	if at := f.lastEntryWith(lateText); at != 0 {
 		t.Errorf("the refused text is in log entry %d", at)

@@ -54,7 +54,7 @@ func TestOversizedHTTPRequestsAreRefused(t *testing.T) {
 }
 
 func TestSlowHTTPRequestsEnd(t *testing.T) {
-	overBothHTTPs(t, func(t *testing.T, w *webClient) {
+	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		w.read(w.open("POST /v1/sessions", stalledBody(t, "{"), "memory-graph-timeout", "50ms")).want(408, "REQUEST_TIMEOUT")
 		w.read(w.open("POST /v1/import", stalledBody(t, "{"))).want(408, "REQUEST_TIMEOUT")
 		w.awaitIdle()
@@ -63,7 +63,7 @@ func TestSlowHTTPRequestsEnd(t *testing.T) {
 }
 
 func TestHTTPRefusalsDoNotWaitForTheBody(t *testing.T) {
-	overBothHTTPs(t, func(t *testing.T, w *webClient) {
+	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		w.read(w.open("POST /v1/sessions", stalledBody(t, "{"))).want(401)
 		chunk := `{"nodes":[{"id":"a"}]}`
 		w.read(w.open("POST /v1/import", stalledBody(t, chunk+chunk), "Authorization", staticKey)).want(400, "nodes[0]")
@@ -72,7 +72,7 @@ func TestHTTPRefusalsDoNotWaitForTheBody(t *testing.T) {
 }
 
 func TestPartialHTTPBodiesAreBounded(t *testing.T) {
-	overBothHTTPs(t, func(t *testing.T, w *webClient) {
+	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		body := stalledBody(t, gzipped(strings.Repeat(" ", graph.MaxRequestBytes+1<<20)))
 		w.read(w.open("POST /v1/sessions", body, "Content-Encoding", "gzip")).want(429, "OVERLOADED")
 		if got := w.metric("memory_graph_grpc_connections_closed_total", "reason", telemetry.PartialRequests); got != 1 {

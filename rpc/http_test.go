@@ -64,8 +64,8 @@ func (r *rig) web(config *tls.Config) *webClient {
 	return w
 }
 
-// overBothHTTPs runs a test over HTTP/1.1, and over HTTP/2 with TLS. The rig's gRPC client works in both.
-func overBothHTTPs(t *testing.T, test func(t *testing.T, w *webClient), configure ...func(*Config)) {
+// overEachHTTPVersion runs a test over HTTP/1.1, and over HTTP/2 with TLS. The rig's gRPC client works in both.
+func overEachHTTPVersion(t *testing.T, test func(t *testing.T, w *webClient), configure ...func(*Config)) {
 	t.Run("HTTP/1.1", func(t *testing.T) { test(t, start(t, configure...).web(nil)) })
 	t.Run("HTTP/2", func(t *testing.T) {
 		security, secure := withTLS(t)
@@ -144,7 +144,7 @@ func TestEveryMethodHasAnHTTPRoute(t *testing.T) {
 }
 
 func TestHTTPAcceptsWhatUsersSend(t *testing.T) {
-	overBothHTTPs(t, func(t *testing.T, w *webClient) {
+	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		session := w.call("POST /v1/sessions", "").want(200, `"is_active":true`).field("id")
 		prompts := "POST /v1/sessions/" + session + "/prompts"
 		for _, contentType := range []string{"", "application/x-www-form-urlencoded", "text/plain;charset=UTF-8", "Application/JSON"} {
@@ -325,7 +325,7 @@ func nextEvent(t *testing.T, in *bufio.Reader) map[string]string {
 }
 
 func TestServerSentEventsResumeAndEnd(t *testing.T) {
-	overBothHTTPs(t, func(t *testing.T, w *webClient) {
+	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		session := w.session().Id
 		listen := func(target, lastID string) *bufio.Reader {
 			return bufio.NewReader(w.open("GET "+target, nil, "Accept", "text/event-stream", "Last-Event-ID", lastID).Body)

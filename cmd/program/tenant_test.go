@@ -108,6 +108,8 @@ func TestMultiTenantIsolation(t *testing.T) {
 	canary := fmt.Sprintf("%x", sha256.Sum256([]byte("incompressible")))
 	private := globex.field("id", "session", "create", "--metadata", "user="+canary)
 	globex.run(exitOK, "", "node", "add-prompt", "--session", private, "--content", canary)
+	// The audit log keeps the id of a session that an administrative call names, as below. None names this one.
+	unaudited := globex.field("id", "session", "create")
 	globex.run(exitOK, "", "template", "create", "--name", canary, "--text", canary)
 	for _, args := range [][]string{
 		{"session", "get", private}, {"session", "delete", private}, {"node", "add-prompt", "--session", private, "--content", "x"},
@@ -149,7 +151,7 @@ func TestMultiTenantIsolation(t *testing.T) {
 	operator.run(exitOK, "done", "tenant", "delete", "globex", "--receipt", receipt)
 	operator.run(exitOK, "valid", "erase", "verify", receipt, "--subject", "globex")
 	globex.run(exitFailed, "Invalid API key", "session", "list")
-	if left := append(filesWithText(t, c.dir, canary), filesWithText(t, c.dir, private)...); len(left) > 0 {
+	if left := append(filesWithText(t, c.dir, canary), filesWithText(t, c.dir, unaudited)...); len(left) > 0 {
 		t.Errorf("data of the deleted tenant is in %v", left)
 	}
 	if left := filesWithText(t, vault, shared); len(left) != 1 {
