@@ -44,7 +44,7 @@ FUZZARGS :=
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help build run cluster test test-long test-unit test-integration test-e2e test-npm test-s3 test-tools cover race fuzz gen clean \
-	check check-long lint check-format check-vet check-lint check-gen check-modules check-wasm check-tools check-install \
+	check check-long lint check-format check-vet check-lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay datasets \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
@@ -104,7 +104,7 @@ race: build ## run the race detector on every package whose tests work in their 
 	CGO_ENABLED=1 $(GOTEST) -p 2 -short -race -skip '^TestProcess$$' \
 		$$($(GO) list ./... | grep -vE '^$(MODULE)($$|/(deploy|jepsen)(/|$$))') ./jepsen/client ./jepsen/sim ./jepsen/workload
 
-lint: check-format check-modules check-gen check-vet check-lint check-api check-tools ## check format, modules, generated code, vet, staticcheck and the released Go API
+lint: check-format check-modules check-gen check-vet check-lint check-python check-api check-tools ## check format, modules, generated code, vet, staticcheck, ruff and the released Go API
 
 check: ## run what CI runs: lint, the tests with RACE=1, and two fault cells
 	$(MAKE) lint
@@ -140,6 +140,16 @@ check-vet:
 check-lint:
 	$(GO) -C $(TOOLS) build -o $(BIN)/staticcheck honnef.co/go/tools/cmd/staticcheck
 	$(BIN)/staticcheck ./...
+
+# All Python in the repository is test code. make test-openapi, which installs their imports, also type-checks its scripts.
+RUFF := $(BIN)/ruff/bin/ruff
+check-python: $(RUFF)
+	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 jepsen
+	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/otlp/testdata
+
+$(RUFF):
+	python3 -m venv $(BIN)/ruff
+	$(BIN)/ruff/bin/pip install --quiet --disable-pip-version-check ruff==0.17.5
 
 check-wasm:
 	GOOS=wasip1 GOARCH=wasm $(GO) build $(WASM_PACKAGES)

@@ -6,8 +6,6 @@ REDOC_BUNDLE  := $(OPENAPI_TOOLS)/$(REDOC_PACKAGE)/package/bundles/redoc.standal
 
 .PHONY: test-openapi
 test-openapi: build $(OPENAPI_TOOLS)/installed $(REDOC_BUNDLE) ## run schemathesis on the HTTP API, and Swagger UI and ReDoc in a browser (needs Python 3, npm and chromium; ARGS='--examples 50')
-	$(OPENAPI_TOOLS)/bin/ruff check --no-cache --select E,F,W,I,B,UP,ANN --line-length 120 jepsen/openapi
-	$(OPENAPI_TOOLS)/bin/ruff format --no-cache --check --line-length 120 jepsen/openapi
 	$(OPENAPI_TOOLS)/bin/mypy --strict --cache-dir $(OPENAPI_TOOLS)/mypy jepsen/openapi
 	$(OPENAPI_TOOLS)/bin/python jepsen/openapi/check.py --binary $(BIN)/memory-graph --redoc $(REDOC_BUNDLE) $(ARGS)
 
