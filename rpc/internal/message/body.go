@@ -1,6 +1,9 @@
 package message
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // A Request is what a model was sent.
 type Request struct {
@@ -54,6 +57,8 @@ type Response struct {
 	// The other fields are set only if the value was a whole response body.
 	ID, Model string
 	Usage     *Usage
+	// Error is the text of an error body.
+	Error string
 }
 
 // ParseResponse reads a provider's response body, or anything that [Parse] reads. The error is an [*Error].
@@ -62,6 +67,11 @@ func ParseResponse(v any) (Response, error) {
 	r := Response{Model: o.text("model", "modelVersion", "model_version")}
 	var problem *Error
 	key := firstMember(o, "choices", "candidates", "output")
+	if o["error"] != nil && o["role"] == nil {
+		if r.Error = cmp.Or(o.object("error").text("message"), JSONText(o["error"])); key == "" {
+			return r, nil
+		}
+	}
 	if key == "" || o.value("role", "type") != nil {
 		r.Messages, problem = parseList(v, Assistant)
 	} else if r.Messages, problem = parseList(o[key], Assistant); problem != nil {

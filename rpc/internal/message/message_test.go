@@ -117,10 +117,24 @@ func TestResponseBodies(t *testing.T) {
 	}
 }
 
+func TestErrorBodies(t *testing.T) {
+	for _, text := range []string{
+		`{"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}`,
+		`{"error":{"code":503,"message":"Overloaded"}}`,
+		`{"error":"Overloaded"}`,
+		`{"status":"failed","output":[],"error":{"message":"Overloaded"}}`,
+	} {
+		if got, err := ParseResponse(decode(t, text)); err != nil || got.Error != "Overloaded" || len(got.Messages) != 0 {
+			t.Errorf("%s: got %+v, %v", text, got, err)
+		}
+	}
+}
+
 func TestErrorsNameThePlace(t *testing.T) {
 	for text, want := range map[string]string{
-		`[{"role":"robot"}]`: `[0].role: "robot" is not a role; use system, developer, user, assistant or tool`,
-		`["a",7]`:            "[1]: must be a message object",
+		`[{"role":"robot"}]`:               `[0].role: "robot" is not a role; use system, developer, user, assistant or tool`,
+		`["a",7]`:                          "[1]: must be a message object, or a string",
+		`[{"role":"user","contnet":"hi"}]`: `[0]: has no content, and its member "contnet" is unknown: put the text in content`,
 		`{"messages":[{"role":"user","content":[true]}]}`: ".messages[0].content[0]: must be a string, a part or a list of parts",
 		`[{"role":"assistant","tool_calls":[{}]}]`:        "[0].tool_calls[0]: is a tool call without a name",
 		`{"question":"?"}`: "is not a message: it has no role",

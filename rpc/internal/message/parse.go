@@ -2,6 +2,8 @@ package message
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"strings"
 )
 
@@ -88,7 +90,7 @@ func parseMessage(v any, fallback Role) ([]Message, *Error) {
 	}
 	o, ok := asObject(v)
 	if !ok {
-		return nil, errorf("", "must be a message object")
+		return nil, errorf("", "must be a message object, or a string")
 	}
 	if inner := wrapped(o); inner != nil {
 		messages, err := parseObject(inner, fallback)
@@ -131,7 +133,24 @@ func parseObject(o object, fallback Role) ([]Message, *Error) {
 	if err := r.body(o); err != nil {
 		return nil, err
 	}
+	if !hasContent && len(r.results)+len(r.message.Parts)+len(r.message.ToolCalls) == 0 {
+		if key := unreadText(o); key != "" {
+			return nil, errorf("", "has no content, and its member %.40q is unknown: put the text in content", key)
+		}
+	}
 	return r.messages(), nil
+}
+
+// unreadText returns the first member of an empty message that may hold its text under a wrong name, or "".
+func unreadText(o object) string {
+	known := []string{"role", "type", "name", "id", "status", "model", "stop_reason", "tool_call_id", "toolCallId", "call_id"}
+	for _, key := range slices.Sorted(maps.Keys(o)) {
+		list, _ := o[key].([]any)
+		if (o.text(key) != "" || len(list) > 0) && !slices.Contains(known, key) {
+			return key
+		}
+	}
+	return ""
 }
 
 // parseItem reads an item of the Responses API, or a bare content block. Neither has a role.

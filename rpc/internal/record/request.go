@@ -41,7 +41,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		CallID: cmp.Or(req.GetCallId(), output.ID), PreviousCallID: cmp.Or(req.GetPreviousCallId(), input.PreviousID),
 		Service: req.GetService(), TraceID: req.GetTraceId(), SpanID: req.GetSpanId(),
 		Input: slices.Concat(system, input.Messages), Output: output.Messages, Usage: cmp.Or(usage, output.Usage),
-		Model: cmp.Or(req.GetModel(), output.Model, input.Model), FinishReason: req.GetFinishReason(), Error: req.GetError(),
+		Model: cmp.Or(req.GetModel(), output.Model, input.Model), FinishReason: req.GetFinishReason(), Error: cmp.Or(req.GetError(), output.Error),
 		Start: v.time("start_time", req.GetStartTime()), End: v.time("end_time", req.GetEndTime()),
 		Agent: req.GetAgent(), Tools: input.Tools, Metadata: req.GetMetadata(), MemoryIDs: req.GetMemoryIds(),
 	}
