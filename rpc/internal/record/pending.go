@@ -173,6 +173,7 @@ func (p *planner) putPending(aead cipher.AEAD, g *Pending) {
 		}
 	}
 	group := plainKey("pieces", p.server.NewID())
+	// #nosec G407 -- this AEAD generates a random nonce
 	sealed := aead.Seal(nil, nil, append(appendFields(nil, []string{g.TraceID}), g.Data...), nil)
 	for piece := range slices.Chunk(sealed, pieceBytes) {
 		p.put(&pb.Node{Id: p.server.NewID(), Type: pendingType, Recording: &pb.Recording{Keys: keys, Pending: slices.Concat(group, piece)}}, "")
