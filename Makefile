@@ -145,7 +145,7 @@ check-lint:
 RUFF := $(BIN)/ruff/bin/ruff
 check-python: $(RUFF)
 	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 jepsen
-	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/otlp/testdata
+	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/internal/otlp/testdata
 
 $(RUFF):
 	python3 -m venv $(BIN)/ruff

@@ -6,7 +6,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/conformance"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/httpclient"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/httpclient"
 )
 
 // TestConformance runs the whole table against a durable server and against one that keeps nothing on disk.

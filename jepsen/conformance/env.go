@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/httpclient"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/httpclient"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"

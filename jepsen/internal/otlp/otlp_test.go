@@ -212,7 +212,7 @@ func TestAKilledLeaderLosesAndDoublesNothing(t *testing.T) {
 // disk, in batches of 510 spans from four exporters. One operation is one batch.
 func BenchmarkIngest(b *testing.B) {
 	const conversationsPerBatch, exporters = 170, 4
-	root := cmp.Or(os.Getenv("MEMORY_GRAPH_CASES"), filepath.Join("..", "..", "..", "shared", "cases"))
+	root := cmp.Or(os.Getenv("MEMORY_GRAPH_CASES"), filepath.Join("..", "..", "..", "..", "shared", "cases"))
 	var bodies [][]byte
 	for _, file := range must[[]string](b)(filepath.Glob(filepath.Join(root, "otlp", "openinference-openai", "*.pb"))) {
 		bodies = append(bodies, must[[]byte](b)(os.ReadFile(file)))
