@@ -132,7 +132,7 @@ func (r *rig) observe(key, name string, m protoreflect.MethodDescriptor, req pro
 	return shape, fmt.Sprint(replies, err)
 }
 
-// Two new tenants make the same calls: one with the ids of a third tenant, the other with ids that nobody has. They
+// Two new tenants make the same calls: one with the ids of a third tenant, the other with ids that do not exist. They
 // must learn the same, and the third tenant's data must not change.
 func TestAnotherTenantsIDsLookMissingInEveryField(t *testing.T) {
 	a := startArchiveRig(t, requireKeys)

@@ -16,7 +16,7 @@ func residentBytes(t *testing.T, folder string) (bytes int) {
 	t.Helper()
 	smaps, err := os.ReadFile("/proc/self/smaps")
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("resident memory cannot be measured without /proc: %v", err)
 	}
 	_, mapping, found := strings.Cut(string(smaps), filepath.Join(filepath.Base(filepath.Dir(folder)), filepath.Base(folder), FirstLog))
 	_, rss, _ := strings.Cut(mapping, "\nRss:")

@@ -52,7 +52,7 @@ func TestEverySettingIsDocumented(t *testing.T) {
 func secureACluster(t *testing.T, binary string) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("the documented commands need bash: %v", err)
 	}
 	_, section, _ := strings.Cut(configurationPage(t), "\n## Secure a cluster\n")
 	section, _, _ = strings.Cut(section, "\n## ")

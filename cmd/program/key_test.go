@@ -31,7 +31,7 @@ func TestCredentialsEndToEnd(t *testing.T) {
 	run("canary-two", exitOK, "operator", "key", "whoami")
 	run("wrong", exitOK, "acme", "tenant", "create", "acme", "--api-key-file", keyFile)
 	run(operatorKey, exitFailed, "belongs to the tenant default", "key", "create", "--tenant", "acme", "--role", "operator")
-	run(operatorKey, exitFailed, "not found", "key", "create", "--tenant", "nobody", "--role", "reader")
+	run(operatorKey, exitFailed, "not found", "key", "create", "--tenant", "unknown", "--role", "reader")
 	run(operatorKey, exitUsage, "--expires", "key", "create", "--role", "reader", "--expires", "soon")
 	var created struct{ ID, Key, Tenant string }
 	out := run(operatorKey, exitOK, "", "key", "create", "--tenant", "acme", "--role", "writer", "--expires", "90d", "-o", "json")

@@ -1,7 +1,7 @@
 // Package remains finds texts on disks: what is left there of what was erased.
 //
-// It sees what somebody sees who has the disk and the program: the bytes of every file, its name, and every row of every table of Pebble, also one that was deleted or written
-// over since. It sees into an encrypted data directory if it is given the key, and never into archives. Whoever owns the files may go on meanwhile.
+// It reads the name and the bytes of every file, and every row of every Pebble table, deleted and overwritten rows
+// included. It decrypts a data directory if it is given the key, and never decrypts archives. The server may keep running.
 package remains
 
 import (
