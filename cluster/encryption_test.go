@@ -148,9 +148,6 @@ func TestAnOldKeyIsNeededWhileACopyOfOldDataExists(t *testing.T) {
 
 // No two nodes share a key, and one has none. Whichever leads, the snapshot is stored under the receiver's.
 func TestASnapshotIsStoredUnderTheReceiversKey(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: make test-long runs it")
-	}
 	keys := [][]string{{keyA}, {keyB}, nil}
 	c := newTrio(t, 3, func(i int, config *Config) {
 		*config = withKeys(t, inFolder(t, *config), keys[i]...)

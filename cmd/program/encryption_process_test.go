@@ -173,9 +173,6 @@ func canariesAreFoundWithoutProtection(t *testing.T, binary string) {
 // aClusterIsEncryptedNodeByNode follows docs/ENCRYPTION.md from plaintext to a key, and on to another one. The cluster
 // takes a write while each node is down.
 func aClusterIsEncryptedNodeByNode(t *testing.T, binary string) {
-	if testing.Short() {
-		t.Skip("slow: make test-long runs it")
-	}
 	c, k := newWatchedCluster(t, binary, 3), newCanaries(2)
 	c.start()
 	c.plant(k)
