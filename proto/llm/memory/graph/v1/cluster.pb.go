@@ -188,7 +188,7 @@ func (x ClusterJob_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ClusterJob_Mode.Descriptor instead.
 func (ClusterJob_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{23, 0}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{24, 0}
 }
 
 // ClusterMember is one node, as far as the node that answers knows.
@@ -214,7 +214,11 @@ type ClusterMember struct {
 	// Since it last heard from the leader; unset when that is not known.
 	LastContact *durationpb.Duration `protobuf:"bytes,11,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
 	// What is wrong with it; empty for nothing.
-	Problem       string `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Its wall clock when it reported this status; unset if it does not answer.
+	Clock *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=clock,proto3" json:"clock,omitempty"`
+	// Unset if it does not answer, or if its release does not report it.
+	Usage         *ClusterMemberUsage `protobuf:"bytes,14,opt,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -333,6 +337,111 @@ func (x *ClusterMember) GetProblem() string {
 	return ""
 }
 
+func (x *ClusterMember) GetClock() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Clock
+	}
+	return nil
+}
+
+func (x *ClusterMember) GetUsage() *ClusterMemberUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+// ClusterMemberUsage is the load and the disk space of one member. The counters start at 0 with its process.
+type ClusterMemberUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long its process has been running.
+	Uptime *durationpb.Duration `protobuf:"bytes,1,opt,name=uptime,proto3" json:"uptime,omitempty"`
+	// Calls that it has completed, without health checks and reflection.
+	Requests uint64 `protobuf:"varint,2,opt,name=requests,proto3" json:"requests,omitempty"`
+	// Those that ended with a status other than OK and CANCELLED.
+	Errors uint64 `protobuf:"varint,3,opt,name=errors,proto3" json:"errors,omitempty"`
+	// Accepted writes among them.
+	Writes uint64 `protobuf:"varint,4,opt,name=writes,proto3" json:"writes,omitempty"`
+	// Free space on the disk of its data directory; 0 for an in-memory node.
+	DiskFreeBytes uint64 `protobuf:"varint,5,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	// It refuses writes below this much free space.
+	DiskReserveBytes uint64 `protobuf:"varint,6,opt,name=disk_reserve_bytes,json=diskReserveBytes,proto3" json:"disk_reserve_bytes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ClusterMemberUsage) Reset() {
+	*x = ClusterMemberUsage{}
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterMemberUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterMemberUsage) ProtoMessage() {}
+
+func (x *ClusterMemberUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterMemberUsage.ProtoReflect.Descriptor instead.
+func (*ClusterMemberUsage) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ClusterMemberUsage) GetUptime() *durationpb.Duration {
+	if x != nil {
+		return x.Uptime
+	}
+	return nil
+}
+
+func (x *ClusterMemberUsage) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *ClusterMemberUsage) GetErrors() uint64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *ClusterMemberUsage) GetWrites() uint64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
+func (x *ClusterMemberUsage) GetDiskFreeBytes() uint64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *ClusterMemberUsage) GetDiskReserveBytes() uint64 {
+	if x != nil {
+		return x.DiskReserveBytes
+	}
+	return 0
+}
+
 type ClusterStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -341,7 +450,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -353,7 +462,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -366,7 +475,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 type ClusterStatusResponse struct {
@@ -390,7 +499,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -402,7 +511,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -415,7 +524,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ClusterStatusResponse) GetClusterId() string {
@@ -482,7 +591,7 @@ type ClusterMembersRequest struct {
 
 func (x *ClusterMembersRequest) Reset() {
 	*x = ClusterMembersRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +603,7 @@ func (x *ClusterMembersRequest) String() string {
 func (*ClusterMembersRequest) ProtoMessage() {}
 
 func (x *ClusterMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +616,7 @@ func (x *ClusterMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMembersRequest.ProtoReflect.Descriptor instead.
 func (*ClusterMembersRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 type ClusterMembersResponse struct {
@@ -520,7 +629,7 @@ type ClusterMembersResponse struct {
 
 func (x *ClusterMembersResponse) Reset() {
 	*x = ClusterMembersResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -532,7 +641,7 @@ func (x *ClusterMembersResponse) String() string {
 func (*ClusterMembersResponse) ProtoMessage() {}
 
 func (x *ClusterMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -545,7 +654,7 @@ func (x *ClusterMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMembersResponse.ProtoReflect.Descriptor instead.
 func (*ClusterMembersResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ClusterMembersResponse) GetMembers() []*ClusterMember {
@@ -563,7 +672,7 @@ type ClusterHealthRequest struct {
 
 func (x *ClusterHealthRequest) Reset() {
 	*x = ClusterHealthRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +684,7 @@ func (x *ClusterHealthRequest) String() string {
 func (*ClusterHealthRequest) ProtoMessage() {}
 
 func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +697,7 @@ func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthRequest.ProtoReflect.Descriptor instead.
 func (*ClusterHealthRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 type ClusterHealthResponse struct {
@@ -609,7 +718,7 @@ type ClusterHealthResponse struct {
 
 func (x *ClusterHealthResponse) Reset() {
 	*x = ClusterHealthResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +730,7 @@ func (x *ClusterHealthResponse) String() string {
 func (*ClusterHealthResponse) ProtoMessage() {}
 
 func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +743,7 @@ func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthResponse.ProtoReflect.Descriptor instead.
 func (*ClusterHealthResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ClusterHealthResponse) GetHealthy() bool {
@@ -688,7 +797,7 @@ type ClusterRemoveRequest struct {
 
 func (x *ClusterRemoveRequest) Reset() {
 	*x = ClusterRemoveRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +809,7 @@ func (x *ClusterRemoveRequest) String() string {
 func (*ClusterRemoveRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +822,7 @@ func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClusterRemoveRequest) GetNodeId() string {
@@ -732,7 +841,7 @@ type ClusterPromoteRequest struct {
 
 func (x *ClusterPromoteRequest) Reset() {
 	*x = ClusterPromoteRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +853,7 @@ func (x *ClusterPromoteRequest) String() string {
 func (*ClusterPromoteRequest) ProtoMessage() {}
 
 func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +866,7 @@ func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterPromoteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterPromoteRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClusterPromoteRequest) GetNodeId() string {
@@ -776,7 +885,7 @@ type ClusterDemoteRequest struct {
 
 func (x *ClusterDemoteRequest) Reset() {
 	*x = ClusterDemoteRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -788,7 +897,7 @@ func (x *ClusterDemoteRequest) String() string {
 func (*ClusterDemoteRequest) ProtoMessage() {}
 
 func (x *ClusterDemoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -801,7 +910,7 @@ func (x *ClusterDemoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDemoteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDemoteRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterDemoteRequest) GetNodeId() string {
@@ -821,7 +930,7 @@ type ClusterChangeResponse struct {
 
 func (x *ClusterChangeResponse) Reset() {
 	*x = ClusterChangeResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +942,7 @@ func (x *ClusterChangeResponse) String() string {
 func (*ClusterChangeResponse) ProtoMessage() {}
 
 func (x *ClusterChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +955,7 @@ func (x *ClusterChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChangeResponse.ProtoReflect.Descriptor instead.
 func (*ClusterChangeResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClusterChangeResponse) GetIndex() uint64 {
@@ -866,7 +975,7 @@ type ClusterTransferLeaderRequest struct {
 
 func (x *ClusterTransferLeaderRequest) Reset() {
 	*x = ClusterTransferLeaderRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +987,7 @@ func (x *ClusterTransferLeaderRequest) String() string {
 func (*ClusterTransferLeaderRequest) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +1000,7 @@ func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterTransferLeaderRequest) GetNodeId() string {
@@ -911,7 +1020,7 @@ type ClusterTransferLeaderResponse struct {
 
 func (x *ClusterTransferLeaderResponse) Reset() {
 	*x = ClusterTransferLeaderResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1032,7 @@ func (x *ClusterTransferLeaderResponse) String() string {
 func (*ClusterTransferLeaderResponse) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1045,7 @@ func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterTransferLeaderResponse) GetLeader() string {
@@ -963,7 +1072,7 @@ type ClusterSnapshotRequest struct {
 
 func (x *ClusterSnapshotRequest) Reset() {
 	*x = ClusterSnapshotRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1084,7 @@ func (x *ClusterSnapshotRequest) String() string {
 func (*ClusterSnapshotRequest) ProtoMessage() {}
 
 func (x *ClusterSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1097,7 @@ func (x *ClusterSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClusterSnapshotRequest) GetNodeId() string {
@@ -1011,7 +1120,7 @@ type ClusterSnapshotResponse struct {
 
 func (x *ClusterSnapshotResponse) Reset() {
 	*x = ClusterSnapshotResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1132,7 @@ func (x *ClusterSnapshotResponse) String() string {
 func (*ClusterSnapshotResponse) ProtoMessage() {}
 
 func (x *ClusterSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1145,7 @@ func (x *ClusterSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*ClusterSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterSnapshotResponse) GetNodeId() string {
@@ -1070,7 +1179,7 @@ type ClusterCompactRequest struct {
 
 func (x *ClusterCompactRequest) Reset() {
 	*x = ClusterCompactRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1191,7 @@ func (x *ClusterCompactRequest) String() string {
 func (*ClusterCompactRequest) ProtoMessage() {}
 
 func (x *ClusterCompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1204,7 @@ func (x *ClusterCompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCompactRequest.ProtoReflect.Descriptor instead.
 func (*ClusterCompactRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClusterCompactRequest) GetNodeId() string {
@@ -1119,7 +1228,7 @@ type ClusterCompactResponse struct {
 
 func (x *ClusterCompactResponse) Reset() {
 	*x = ClusterCompactResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1240,7 @@ func (x *ClusterCompactResponse) String() string {
 func (*ClusterCompactResponse) ProtoMessage() {}
 
 func (x *ClusterCompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1253,7 @@ func (x *ClusterCompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCompactResponse.ProtoReflect.Descriptor instead.
 func (*ClusterCompactResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClusterCompactResponse) GetNodeId() string {
@@ -1199,7 +1308,7 @@ type ClusterDigestRequest struct {
 
 func (x *ClusterDigestRequest) Reset() {
 	*x = ClusterDigestRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1320,7 @@ func (x *ClusterDigestRequest) String() string {
 func (*ClusterDigestRequest) ProtoMessage() {}
 
 func (x *ClusterDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1333,7 @@ func (x *ClusterDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDigestRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDigestRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClusterDigestRequest) GetNodeId() string {
@@ -1267,7 +1376,7 @@ type ClusterDigestResponse struct {
 
 func (x *ClusterDigestResponse) Reset() {
 	*x = ClusterDigestResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1388,7 @@ func (x *ClusterDigestResponse) String() string {
 func (*ClusterDigestResponse) ProtoMessage() {}
 
 func (x *ClusterDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1401,7 @@ func (x *ClusterDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDigestResponse.ProtoReflect.Descriptor instead.
 func (*ClusterDigestResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClusterDigestResponse) GetNodeId() string {
@@ -1324,7 +1433,7 @@ type ClusterFinalizeRequest struct {
 
 func (x *ClusterFinalizeRequest) Reset() {
 	*x = ClusterFinalizeRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1445,7 @@ func (x *ClusterFinalizeRequest) String() string {
 func (*ClusterFinalizeRequest) ProtoMessage() {}
 
 func (x *ClusterFinalizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1458,7 @@ func (x *ClusterFinalizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFinalizeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterFinalizeRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 type ClusterFinalizeResponse struct {
@@ -1362,7 +1471,7 @@ type ClusterFinalizeResponse struct {
 
 func (x *ClusterFinalizeResponse) Reset() {
 	*x = ClusterFinalizeResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1483,7 @@ func (x *ClusterFinalizeResponse) String() string {
 func (*ClusterFinalizeResponse) ProtoMessage() {}
 
 func (x *ClusterFinalizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1496,7 @@ func (x *ClusterFinalizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFinalizeResponse.ProtoReflect.Descriptor instead.
 func (*ClusterFinalizeResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ClusterFinalizeResponse) GetFeatureLevelBefore() uint32 {
@@ -1412,7 +1521,7 @@ type ClusterJobsRequest struct {
 
 func (x *ClusterJobsRequest) Reset() {
 	*x = ClusterJobsRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1533,7 @@ func (x *ClusterJobsRequest) String() string {
 func (*ClusterJobsRequest) ProtoMessage() {}
 
 func (x *ClusterJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1546,7 @@ func (x *ClusterJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJobsRequest.ProtoReflect.Descriptor instead.
 func (*ClusterJobsRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 type ClusterJobsResponse struct {
@@ -1449,7 +1558,7 @@ type ClusterJobsResponse struct {
 
 func (x *ClusterJobsResponse) Reset() {
 	*x = ClusterJobsResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1570,7 @@ func (x *ClusterJobsResponse) String() string {
 func (*ClusterJobsResponse) ProtoMessage() {}
 
 func (x *ClusterJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1583,7 @@ func (x *ClusterJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJobsResponse.ProtoReflect.Descriptor instead.
 func (*ClusterJobsResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClusterJobsResponse) GetJobs() []*ClusterJob {
@@ -1507,7 +1616,7 @@ type ClusterJob struct {
 
 func (x *ClusterJob) Reset() {
 	*x = ClusterJob{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1628,7 @@ func (x *ClusterJob) String() string {
 func (*ClusterJob) ProtoMessage() {}
 
 func (x *ClusterJob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1641,7 @@ func (x *ClusterJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJob.ProtoReflect.Descriptor instead.
 func (*ClusterJob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClusterJob) GetName() string {
@@ -1611,7 +1720,7 @@ type ClusterSetJobRequest struct {
 
 func (x *ClusterSetJobRequest) Reset() {
 	*x = ClusterSetJobRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +1732,7 @@ func (x *ClusterSetJobRequest) String() string {
 func (*ClusterSetJobRequest) ProtoMessage() {}
 
 func (x *ClusterSetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +1745,7 @@ func (x *ClusterSetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetJobRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetJobRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClusterSetJobRequest) GetName() string {
@@ -1668,7 +1777,7 @@ type ClusterSetJobResponse struct {
 
 func (x *ClusterSetJobResponse) Reset() {
 	*x = ClusterSetJobResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +1789,7 @@ func (x *ClusterSetJobResponse) String() string {
 func (*ClusterSetJobResponse) ProtoMessage() {}
 
 func (x *ClusterSetJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,14 +1802,14 @@ func (x *ClusterSetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetJobResponse.ProtoReflect.Descriptor instead.
 func (*ClusterSetJobResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 var File_llm_memory_graph_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/v1/cluster.proto\x12\x13llm.memory.graph.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8c\x05\n" +
+	"!llm/memory/graph/v1/cluster.proto\x12\x13llm.memory.graph.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfd\x05\n" +
 	"\rClusterMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12;\n" +
@@ -1715,7 +1824,9 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x11max_feature_level\x18\n" +
 	" \x01(\rR\x0fmaxFeatureLevel\x12<\n" +
 	"\flast_contact\x18\v \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x18\n" +
-	"\aproblem\x18\f \x01(\tR\aproblem\"@\n" +
+	"\aproblem\x18\f \x01(\tR\aproblem\x120\n" +
+	"\x05clock\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\x12=\n" +
+	"\x05usage\x18\x0e \x01(\v2'.llm.memory.graph.v1.ClusterMemberUsageR\x05usage\"@\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1727,7 +1838,14 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x0eSTATE_FOLLOWER\x10\x02\x12\x13\n" +
 	"\x0fSTATE_CANDIDATE\x10\x03\x12\x15\n" +
 	"\x11STATE_UNREACHABLE\x10\x04\x12\x11\n" +
-	"\rSTATE_JOINING\x10\x05\"\x16\n" +
+	"\rSTATE_JOINING\x10\x05\"\xe9\x01\n" +
+	"\x12ClusterMemberUsage\x121\n" +
+	"\x06uptime\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x12\x1a\n" +
+	"\brequests\x18\x02 \x01(\x04R\brequests\x12\x16\n" +
+	"\x06errors\x18\x03 \x01(\x04R\x06errors\x12\x16\n" +
+	"\x06writes\x18\x04 \x01(\x04R\x06writes\x12&\n" +
+	"\x0fdisk_free_bytes\x18\x05 \x01(\x04R\rdiskFreeBytes\x12,\n" +
+	"\x12disk_reserve_bytes\x18\x06 \x01(\x04R\x10diskReserveBytes\"\x16\n" +
 	"\x14ClusterStatusRequest\"\x9c\x02\n" +
 	"\x15ClusterStatusResponse\x12\x1d\n" +
 	"\n" +
@@ -1845,81 +1963,85 @@ func file_llm_memory_graph_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_llm_memory_graph_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_llm_memory_graph_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_llm_memory_graph_v1_cluster_proto_goTypes = []any{
 	(ClusterMember_Role)(0),               // 0: llm.memory.graph.v1.ClusterMember.Role
 	(ClusterMember_State)(0),              // 1: llm.memory.graph.v1.ClusterMember.State
 	(ClusterJob_Mode)(0),                  // 2: llm.memory.graph.v1.ClusterJob.Mode
 	(*ClusterMember)(nil),                 // 3: llm.memory.graph.v1.ClusterMember
-	(*ClusterStatusRequest)(nil),          // 4: llm.memory.graph.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),         // 5: llm.memory.graph.v1.ClusterStatusResponse
-	(*ClusterMembersRequest)(nil),         // 6: llm.memory.graph.v1.ClusterMembersRequest
-	(*ClusterMembersResponse)(nil),        // 7: llm.memory.graph.v1.ClusterMembersResponse
-	(*ClusterHealthRequest)(nil),          // 8: llm.memory.graph.v1.ClusterHealthRequest
-	(*ClusterHealthResponse)(nil),         // 9: llm.memory.graph.v1.ClusterHealthResponse
-	(*ClusterRemoveRequest)(nil),          // 10: llm.memory.graph.v1.ClusterRemoveRequest
-	(*ClusterPromoteRequest)(nil),         // 11: llm.memory.graph.v1.ClusterPromoteRequest
-	(*ClusterDemoteRequest)(nil),          // 12: llm.memory.graph.v1.ClusterDemoteRequest
-	(*ClusterChangeResponse)(nil),         // 13: llm.memory.graph.v1.ClusterChangeResponse
-	(*ClusterTransferLeaderRequest)(nil),  // 14: llm.memory.graph.v1.ClusterTransferLeaderRequest
-	(*ClusterTransferLeaderResponse)(nil), // 15: llm.memory.graph.v1.ClusterTransferLeaderResponse
-	(*ClusterSnapshotRequest)(nil),        // 16: llm.memory.graph.v1.ClusterSnapshotRequest
-	(*ClusterSnapshotResponse)(nil),       // 17: llm.memory.graph.v1.ClusterSnapshotResponse
-	(*ClusterCompactRequest)(nil),         // 18: llm.memory.graph.v1.ClusterCompactRequest
-	(*ClusterCompactResponse)(nil),        // 19: llm.memory.graph.v1.ClusterCompactResponse
-	(*ClusterDigestRequest)(nil),          // 20: llm.memory.graph.v1.ClusterDigestRequest
-	(*ClusterDigestResponse)(nil),         // 21: llm.memory.graph.v1.ClusterDigestResponse
-	(*ClusterFinalizeRequest)(nil),        // 22: llm.memory.graph.v1.ClusterFinalizeRequest
-	(*ClusterFinalizeResponse)(nil),       // 23: llm.memory.graph.v1.ClusterFinalizeResponse
-	(*ClusterJobsRequest)(nil),            // 24: llm.memory.graph.v1.ClusterJobsRequest
-	(*ClusterJobsResponse)(nil),           // 25: llm.memory.graph.v1.ClusterJobsResponse
-	(*ClusterJob)(nil),                    // 26: llm.memory.graph.v1.ClusterJob
-	(*ClusterSetJobRequest)(nil),          // 27: llm.memory.graph.v1.ClusterSetJobRequest
-	(*ClusterSetJobResponse)(nil),         // 28: llm.memory.graph.v1.ClusterSetJobResponse
-	(*durationpb.Duration)(nil),           // 29: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),         // 30: google.protobuf.Timestamp
+	(*ClusterMemberUsage)(nil),            // 4: llm.memory.graph.v1.ClusterMemberUsage
+	(*ClusterStatusRequest)(nil),          // 5: llm.memory.graph.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),         // 6: llm.memory.graph.v1.ClusterStatusResponse
+	(*ClusterMembersRequest)(nil),         // 7: llm.memory.graph.v1.ClusterMembersRequest
+	(*ClusterMembersResponse)(nil),        // 8: llm.memory.graph.v1.ClusterMembersResponse
+	(*ClusterHealthRequest)(nil),          // 9: llm.memory.graph.v1.ClusterHealthRequest
+	(*ClusterHealthResponse)(nil),         // 10: llm.memory.graph.v1.ClusterHealthResponse
+	(*ClusterRemoveRequest)(nil),          // 11: llm.memory.graph.v1.ClusterRemoveRequest
+	(*ClusterPromoteRequest)(nil),         // 12: llm.memory.graph.v1.ClusterPromoteRequest
+	(*ClusterDemoteRequest)(nil),          // 13: llm.memory.graph.v1.ClusterDemoteRequest
+	(*ClusterChangeResponse)(nil),         // 14: llm.memory.graph.v1.ClusterChangeResponse
+	(*ClusterTransferLeaderRequest)(nil),  // 15: llm.memory.graph.v1.ClusterTransferLeaderRequest
+	(*ClusterTransferLeaderResponse)(nil), // 16: llm.memory.graph.v1.ClusterTransferLeaderResponse
+	(*ClusterSnapshotRequest)(nil),        // 17: llm.memory.graph.v1.ClusterSnapshotRequest
+	(*ClusterSnapshotResponse)(nil),       // 18: llm.memory.graph.v1.ClusterSnapshotResponse
+	(*ClusterCompactRequest)(nil),         // 19: llm.memory.graph.v1.ClusterCompactRequest
+	(*ClusterCompactResponse)(nil),        // 20: llm.memory.graph.v1.ClusterCompactResponse
+	(*ClusterDigestRequest)(nil),          // 21: llm.memory.graph.v1.ClusterDigestRequest
+	(*ClusterDigestResponse)(nil),         // 22: llm.memory.graph.v1.ClusterDigestResponse
+	(*ClusterFinalizeRequest)(nil),        // 23: llm.memory.graph.v1.ClusterFinalizeRequest
+	(*ClusterFinalizeResponse)(nil),       // 24: llm.memory.graph.v1.ClusterFinalizeResponse
+	(*ClusterJobsRequest)(nil),            // 25: llm.memory.graph.v1.ClusterJobsRequest
+	(*ClusterJobsResponse)(nil),           // 26: llm.memory.graph.v1.ClusterJobsResponse
+	(*ClusterJob)(nil),                    // 27: llm.memory.graph.v1.ClusterJob
+	(*ClusterSetJobRequest)(nil),          // 28: llm.memory.graph.v1.ClusterSetJobRequest
+	(*ClusterSetJobResponse)(nil),         // 29: llm.memory.graph.v1.ClusterSetJobResponse
+	(*durationpb.Duration)(nil),           // 30: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),         // 31: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: llm.memory.graph.v1.ClusterMember.role:type_name -> llm.memory.graph.v1.ClusterMember.Role
 	1,  // 1: llm.memory.graph.v1.ClusterMember.state:type_name -> llm.memory.graph.v1.ClusterMember.State
-	29, // 2: llm.memory.graph.v1.ClusterMember.last_contact:type_name -> google.protobuf.Duration
-	3,  // 3: llm.memory.graph.v1.ClusterStatusResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
-	3,  // 4: llm.memory.graph.v1.ClusterMembersResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
-	26, // 5: llm.memory.graph.v1.ClusterJobsResponse.jobs:type_name -> llm.memory.graph.v1.ClusterJob
-	2,  // 6: llm.memory.graph.v1.ClusterJob.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
-	30, // 7: llm.memory.graph.v1.ClusterJob.behind_since:type_name -> google.protobuf.Timestamp
-	2,  // 8: llm.memory.graph.v1.ClusterSetJobRequest.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
-	4,  // 9: llm.memory.graph.v1.ClusterService.Status:input_type -> llm.memory.graph.v1.ClusterStatusRequest
-	6,  // 10: llm.memory.graph.v1.ClusterService.Members:input_type -> llm.memory.graph.v1.ClusterMembersRequest
-	8,  // 11: llm.memory.graph.v1.ClusterService.Health:input_type -> llm.memory.graph.v1.ClusterHealthRequest
-	10, // 12: llm.memory.graph.v1.ClusterService.Remove:input_type -> llm.memory.graph.v1.ClusterRemoveRequest
-	11, // 13: llm.memory.graph.v1.ClusterService.Promote:input_type -> llm.memory.graph.v1.ClusterPromoteRequest
-	12, // 14: llm.memory.graph.v1.ClusterService.Demote:input_type -> llm.memory.graph.v1.ClusterDemoteRequest
-	14, // 15: llm.memory.graph.v1.ClusterService.TransferLeader:input_type -> llm.memory.graph.v1.ClusterTransferLeaderRequest
-	16, // 16: llm.memory.graph.v1.ClusterService.Snapshot:input_type -> llm.memory.graph.v1.ClusterSnapshotRequest
-	18, // 17: llm.memory.graph.v1.ClusterService.Compact:input_type -> llm.memory.graph.v1.ClusterCompactRequest
-	20, // 18: llm.memory.graph.v1.ClusterService.Digest:input_type -> llm.memory.graph.v1.ClusterDigestRequest
-	22, // 19: llm.memory.graph.v1.ClusterService.Finalize:input_type -> llm.memory.graph.v1.ClusterFinalizeRequest
-	24, // 20: llm.memory.graph.v1.ClusterService.Jobs:input_type -> llm.memory.graph.v1.ClusterJobsRequest
-	27, // 21: llm.memory.graph.v1.ClusterService.SetJob:input_type -> llm.memory.graph.v1.ClusterSetJobRequest
-	5,  // 22: llm.memory.graph.v1.ClusterService.Status:output_type -> llm.memory.graph.v1.ClusterStatusResponse
-	7,  // 23: llm.memory.graph.v1.ClusterService.Members:output_type -> llm.memory.graph.v1.ClusterMembersResponse
-	9,  // 24: llm.memory.graph.v1.ClusterService.Health:output_type -> llm.memory.graph.v1.ClusterHealthResponse
-	13, // 25: llm.memory.graph.v1.ClusterService.Remove:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	13, // 26: llm.memory.graph.v1.ClusterService.Promote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	13, // 27: llm.memory.graph.v1.ClusterService.Demote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	15, // 28: llm.memory.graph.v1.ClusterService.TransferLeader:output_type -> llm.memory.graph.v1.ClusterTransferLeaderResponse
-	17, // 29: llm.memory.graph.v1.ClusterService.Snapshot:output_type -> llm.memory.graph.v1.ClusterSnapshotResponse
-	19, // 30: llm.memory.graph.v1.ClusterService.Compact:output_type -> llm.memory.graph.v1.ClusterCompactResponse
-	21, // 31: llm.memory.graph.v1.ClusterService.Digest:output_type -> llm.memory.graph.v1.ClusterDigestResponse
-	23, // 32: llm.memory.graph.v1.ClusterService.Finalize:output_type -> llm.memory.graph.v1.ClusterFinalizeResponse
-	25, // 33: llm.memory.graph.v1.ClusterService.Jobs:output_type -> llm.memory.graph.v1.ClusterJobsResponse
-	28, // 34: llm.memory.graph.v1.ClusterService.SetJob:output_type -> llm.memory.graph.v1.ClusterSetJobResponse
-	22, // [22:35] is the sub-list for method output_type
-	9,  // [9:22] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	30, // 2: llm.memory.graph.v1.ClusterMember.last_contact:type_name -> google.protobuf.Duration
+	31, // 3: llm.memory.graph.v1.ClusterMember.clock:type_name -> google.protobuf.Timestamp
+	4,  // 4: llm.memory.graph.v1.ClusterMember.usage:type_name -> llm.memory.graph.v1.ClusterMemberUsage
+	30, // 5: llm.memory.graph.v1.ClusterMemberUsage.uptime:type_name -> google.protobuf.Duration
+	3,  // 6: llm.memory.graph.v1.ClusterStatusResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
+	3,  // 7: llm.memory.graph.v1.ClusterMembersResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
+	27, // 8: llm.memory.graph.v1.ClusterJobsResponse.jobs:type_name -> llm.memory.graph.v1.ClusterJob
+	2,  // 9: llm.memory.graph.v1.ClusterJob.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
+	31, // 10: llm.memory.graph.v1.ClusterJob.behind_since:type_name -> google.protobuf.Timestamp
+	2,  // 11: llm.memory.graph.v1.ClusterSetJobRequest.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
+	5,  // 12: llm.memory.graph.v1.ClusterService.Status:input_type -> llm.memory.graph.v1.ClusterStatusRequest
+	7,  // 13: llm.memory.graph.v1.ClusterService.Members:input_type -> llm.memory.graph.v1.ClusterMembersRequest
+	9,  // 14: llm.memory.graph.v1.ClusterService.Health:input_type -> llm.memory.graph.v1.ClusterHealthRequest
+	11, // 15: llm.memory.graph.v1.ClusterService.Remove:input_type -> llm.memory.graph.v1.ClusterRemoveRequest
+	12, // 16: llm.memory.graph.v1.ClusterService.Promote:input_type -> llm.memory.graph.v1.ClusterPromoteRequest
+	13, // 17: llm.memory.graph.v1.ClusterService.Demote:input_type -> llm.memory.graph.v1.ClusterDemoteRequest
+	15, // 18: llm.memory.graph.v1.ClusterService.TransferLeader:input_type -> llm.memory.graph.v1.ClusterTransferLeaderRequest
+	17, // 19: llm.memory.graph.v1.ClusterService.Snapshot:input_type -> llm.memory.graph.v1.ClusterSnapshotRequest
+	19, // 20: llm.memory.graph.v1.ClusterService.Compact:input_type -> llm.memory.graph.v1.ClusterCompactRequest
+	21, // 21: llm.memory.graph.v1.ClusterService.Digest:input_type -> llm.memory.graph.v1.ClusterDigestRequest
+	23, // 22: llm.memory.graph.v1.ClusterService.Finalize:input_type -> llm.memory.graph.v1.ClusterFinalizeRequest
+	25, // 23: llm.memory.graph.v1.ClusterService.Jobs:input_type -> llm.memory.graph.v1.ClusterJobsRequest
+	28, // 24: llm.memory.graph.v1.ClusterService.SetJob:input_type -> llm.memory.graph.v1.ClusterSetJobRequest
+	6,  // 25: llm.memory.graph.v1.ClusterService.Status:output_type -> llm.memory.graph.v1.ClusterStatusResponse
+	8,  // 26: llm.memory.graph.v1.ClusterService.Members:output_type -> llm.memory.graph.v1.ClusterMembersResponse
+	10, // 27: llm.memory.graph.v1.ClusterService.Health:output_type -> llm.memory.graph.v1.ClusterHealthResponse
+	14, // 28: llm.memory.graph.v1.ClusterService.Remove:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	14, // 29: llm.memory.graph.v1.ClusterService.Promote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	14, // 30: llm.memory.graph.v1.ClusterService.Demote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	16, // 31: llm.memory.graph.v1.ClusterService.TransferLeader:output_type -> llm.memory.graph.v1.ClusterTransferLeaderResponse
+	18, // 32: llm.memory.graph.v1.ClusterService.Snapshot:output_type -> llm.memory.graph.v1.ClusterSnapshotResponse
+	20, // 33: llm.memory.graph.v1.ClusterService.Compact:output_type -> llm.memory.graph.v1.ClusterCompactResponse
+	22, // 34: llm.memory.graph.v1.ClusterService.Digest:output_type -> llm.memory.graph.v1.ClusterDigestResponse
+	24, // 35: llm.memory.graph.v1.ClusterService.Finalize:output_type -> llm.memory.graph.v1.ClusterFinalizeResponse
+	26, // 36: llm.memory.graph.v1.ClusterService.Jobs:output_type -> llm.memory.graph.v1.ClusterJobsResponse
+	29, // 37: llm.memory.graph.v1.ClusterService.SetJob:output_type -> llm.memory.graph.v1.ClusterSetJobResponse
+	25, // [25:38] is the sub-list for method output_type
+	12, // [12:25] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_cluster_proto_init() }
@@ -1933,7 +2055,7 @@ func file_llm_memory_graph_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_cluster_proto_rawDesc), len(file_llm_memory_graph_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -484,7 +484,9 @@ type StatusReply struct {
 	// Its stream from the leader has broken, and nobody listens any more where the leader was.
 	LeaderRefuses bool `protobuf:"varint,27,opt,name=leader_refuses,json=leaderRefuses,proto3" json:"leader_refuses,omitempty"`
 	// It is about to stop, and wants no leadership.
-	Stopping      bool `protobuf:"varint,28,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	Stopping bool `protobuf:"varint,28,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	// Unset in replies of earlier releases.
+	Usage         *StatusReply_Usage `protobuf:"bytes,29,opt,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -715,6 +717,13 @@ func (x *StatusReply) GetStopping() bool {
 	return false
 }
 
+func (x *StatusReply) GetUsage() *StatusReply_Usage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
 type DigestRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of an entry without commands.
@@ -911,6 +920,83 @@ func (x *PurgeReply) GetProblem() string {
 	return ""
 }
 
+// Usage is the load since the start of the process, and the disk space.
+type StatusReply_Usage struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Requests         uint64                 `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"`
+	Errors           uint64                 `protobuf:"varint,2,opt,name=errors,proto3" json:"errors,omitempty"`
+	Writes           uint64                 `protobuf:"varint,3,opt,name=writes,proto3" json:"writes,omitempty"`
+	DiskFreeBytes    uint64                 `protobuf:"varint,4,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	DiskReserveBytes uint64                 `protobuf:"varint,5,opt,name=disk_reserve_bytes,json=diskReserveBytes,proto3" json:"disk_reserve_bytes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *StatusReply_Usage) Reset() {
+	*x = StatusReply_Usage{}
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StatusReply_Usage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StatusReply_Usage) ProtoMessage() {}
+
+func (x *StatusReply_Usage) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StatusReply_Usage.ProtoReflect.Descriptor instead.
+func (*StatusReply_Usage) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{6, 0}
+}
+
+func (x *StatusReply_Usage) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *StatusReply_Usage) GetErrors() uint64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *StatusReply_Usage) GetWrites() uint64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
+func (x *StatusReply_Usage) GetDiskFreeBytes() uint64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *StatusReply_Usage) GetDiskReserveBytes() uint64 {
+	if x != nil {
+		return x.DiskReserveBytes
+	}
+	return 0
+}
+
 var File_llm_memory_graph_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
@@ -949,7 +1035,7 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x0f\n" +
-	"\rStatusRequest\"\x8f\a\n" +
+	"\rStatusRequest\"\xfe\b\n" +
 	"\vStatusReply\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -984,7 +1070,14 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"quarantine\x18\x1a \x01(\tR\n" +
 	"quarantine\x12%\n" +
 	"\x0eleader_refuses\x18\x1b \x01(\bR\rleaderRefuses\x12\x1a\n" +
-	"\bstopping\x18\x1c \x01(\bR\bstopping\"%\n" +
+	"\bstopping\x18\x1c \x01(\bR\bstopping\x12A\n" +
+	"\x05usage\x18\x1d \x01(\v2+.llm.memory.graph.peer.v1.StatusReply.UsageR\x05usage\x1a\xa9\x01\n" +
+	"\x05Usage\x12\x1a\n" +
+	"\brequests\x18\x01 \x01(\x04R\brequests\x12\x16\n" +
+	"\x06errors\x18\x02 \x01(\x04R\x06errors\x12\x16\n" +
+	"\x06writes\x18\x03 \x01(\x04R\x06writes\x12&\n" +
+	"\x0fdisk_free_bytes\x18\x04 \x01(\x04R\rdiskFreeBytes\x12,\n" +
+	"\x12disk_reserve_bytes\x18\x05 \x01(\x04R\x10diskReserveBytes\"%\n" +
 	"\rDigestRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"=\n" +
 	"\vDigestReply\x12\x16\n" +
@@ -1016,39 +1109,41 @@ func file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_llm_memory_graph_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_llm_memory_graph_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_llm_memory_graph_peer_v1_peer_proto_goTypes = []any{
-	(Verdict_Kind)(0),        // 0: llm.memory.graph.peer.v1.Verdict.Kind
-	(*ProposeRequest)(nil),   // 1: llm.memory.graph.peer.v1.ProposeRequest
-	(*ProposeReply)(nil),     // 2: llm.memory.graph.peer.v1.ProposeReply
-	(*Verdict)(nil),          // 3: llm.memory.graph.peer.v1.Verdict
-	(*ReadIndexRequest)(nil), // 4: llm.memory.graph.peer.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),   // 5: llm.memory.graph.peer.v1.ReadIndexReply
-	(*StatusRequest)(nil),    // 6: llm.memory.graph.peer.v1.StatusRequest
-	(*StatusReply)(nil),      // 7: llm.memory.graph.peer.v1.StatusReply
-	(*DigestRequest)(nil),    // 8: llm.memory.graph.peer.v1.DigestRequest
-	(*DigestReply)(nil),      // 9: llm.memory.graph.peer.v1.DigestReply
-	(*PurgeRequest)(nil),     // 10: llm.memory.graph.peer.v1.PurgeRequest
-	(*PurgeReply)(nil),       // 11: llm.memory.graph.peer.v1.PurgeReply
+	(Verdict_Kind)(0),         // 0: llm.memory.graph.peer.v1.Verdict.Kind
+	(*ProposeRequest)(nil),    // 1: llm.memory.graph.peer.v1.ProposeRequest
+	(*ProposeReply)(nil),      // 2: llm.memory.graph.peer.v1.ProposeReply
+	(*Verdict)(nil),           // 3: llm.memory.graph.peer.v1.Verdict
+	(*ReadIndexRequest)(nil),  // 4: llm.memory.graph.peer.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),    // 5: llm.memory.graph.peer.v1.ReadIndexReply
+	(*StatusRequest)(nil),     // 6: llm.memory.graph.peer.v1.StatusRequest
+	(*StatusReply)(nil),       // 7: llm.memory.graph.peer.v1.StatusReply
+	(*DigestRequest)(nil),     // 8: llm.memory.graph.peer.v1.DigestRequest
+	(*DigestReply)(nil),       // 9: llm.memory.graph.peer.v1.DigestReply
+	(*PurgeRequest)(nil),      // 10: llm.memory.graph.peer.v1.PurgeRequest
+	(*PurgeReply)(nil),        // 11: llm.memory.graph.peer.v1.PurgeReply
+	(*StatusReply_Usage)(nil), // 12: llm.memory.graph.peer.v1.StatusReply.Usage
 }
 var file_llm_memory_graph_peer_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: llm.memory.graph.peer.v1.ProposeReply.verdicts:type_name -> llm.memory.graph.peer.v1.Verdict
 	0,  // 1: llm.memory.graph.peer.v1.Verdict.kind:type_name -> llm.memory.graph.peer.v1.Verdict.Kind
-	1,  // 2: llm.memory.graph.peer.v1.PeerService.Propose:input_type -> llm.memory.graph.peer.v1.ProposeRequest
-	4,  // 3: llm.memory.graph.peer.v1.PeerService.ReadIndex:input_type -> llm.memory.graph.peer.v1.ReadIndexRequest
-	6,  // 4: llm.memory.graph.peer.v1.PeerService.Status:input_type -> llm.memory.graph.peer.v1.StatusRequest
-	8,  // 5: llm.memory.graph.peer.v1.PeerService.Digest:input_type -> llm.memory.graph.peer.v1.DigestRequest
-	10, // 6: llm.memory.graph.peer.v1.PeerService.Purge:input_type -> llm.memory.graph.peer.v1.PurgeRequest
-	2,  // 7: llm.memory.graph.peer.v1.PeerService.Propose:output_type -> llm.memory.graph.peer.v1.ProposeReply
-	5,  // 8: llm.memory.graph.peer.v1.PeerService.ReadIndex:output_type -> llm.memory.graph.peer.v1.ReadIndexReply
-	7,  // 9: llm.memory.graph.peer.v1.PeerService.Status:output_type -> llm.memory.graph.peer.v1.StatusReply
-	9,  // 10: llm.memory.graph.peer.v1.PeerService.Digest:output_type -> llm.memory.graph.peer.v1.DigestReply
-	11, // 11: llm.memory.graph.peer.v1.PeerService.Purge:output_type -> llm.memory.graph.peer.v1.PurgeReply
-	7,  // [7:12] is the sub-list for method output_type
-	2,  // [2:7] is the sub-list for method input_type
-	2,  // [2:2] is the sub-list for extension type_name
-	2,  // [2:2] is the sub-list for extension extendee
-	0,  // [0:2] is the sub-list for field type_name
+	12, // 2: llm.memory.graph.peer.v1.StatusReply.usage:type_name -> llm.memory.graph.peer.v1.StatusReply.Usage
+	1,  // 3: llm.memory.graph.peer.v1.PeerService.Propose:input_type -> llm.memory.graph.peer.v1.ProposeRequest
+	4,  // 4: llm.memory.graph.peer.v1.PeerService.ReadIndex:input_type -> llm.memory.graph.peer.v1.ReadIndexRequest
+	6,  // 5: llm.memory.graph.peer.v1.PeerService.Status:input_type -> llm.memory.graph.peer.v1.StatusRequest
+	8,  // 6: llm.memory.graph.peer.v1.PeerService.Digest:input_type -> llm.memory.graph.peer.v1.DigestRequest
+	10, // 7: llm.memory.graph.peer.v1.PeerService.Purge:input_type -> llm.memory.graph.peer.v1.PurgeRequest
+	2,  // 8: llm.memory.graph.peer.v1.PeerService.Propose:output_type -> llm.memory.graph.peer.v1.ProposeReply
+	5,  // 9: llm.memory.graph.peer.v1.PeerService.ReadIndex:output_type -> llm.memory.graph.peer.v1.ReadIndexReply
+	7,  // 10: llm.memory.graph.peer.v1.PeerService.Status:output_type -> llm.memory.graph.peer.v1.StatusReply
+	9,  // 11: llm.memory.graph.peer.v1.PeerService.Digest:output_type -> llm.memory.graph.peer.v1.DigestReply
+	11, // 12: llm.memory.graph.peer.v1.PeerService.Purge:output_type -> llm.memory.graph.peer.v1.PurgeReply
+	8,  // [8:13] is the sub-list for method output_type
+	3,  // [3:8] is the sub-list for method input_type
+	3,  // [3:3] is the sub-list for extension type_name
+	3,  // [3:3] is the sub-list for extension extendee
+	0,  // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_peer_v1_peer_proto_init() }
@@ -1062,7 +1157,7 @@ func file_llm_memory_graph_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_peer_v1_peer_proto_rawDesc), len(file_llm_memory_graph_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
