@@ -98,7 +98,7 @@ var layers = []layer{
 	{dir: "rpc/internal/message"},
 	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/otlp", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph"}, modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/record", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/record", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{

@@ -18,7 +18,8 @@ type csvReader struct {
 	in *bufio.Reader
 	// comma is what stands between fields: a comma, or what Excel puts there where that is the decimal point, or a tab.
 	comma byte
-	lines int // that were begun
+	cr    bool // a CR alone ends a line, too
+	lines int  // that were begun
 
 	record []string
 	field  []byte
@@ -78,6 +79,13 @@ func (c *csvReader) read() error {
 				c.endField()
 			}
 			return err
+		}
+		if b == '\r' && c.cr {
+			if next, _ := c.in.Peek(1); string(next) != "\n" && state == csvQuoted {
+				c.lines++
+			} else if string(next) != "\n" {
+				b = '\n'
+			}
 		}
 		switch {
 		case b == '\n' && state != csvQuoted:

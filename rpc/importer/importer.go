@@ -14,6 +14,8 @@ import (
 	"fmt"
 	"sync"
 
+	"golang.org/x/text/encoding"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -46,6 +48,9 @@ func (n Note) String() string { return Problem(n).String() }
 type Options struct {
 	// Format is FormatAuto when empty.
 	Format Format
+	// Encoding is the WHATWG label of the character encoding of files that have no byte order mark, such as
+	// windows-1252. Empty is UTF-8.
+	Encoding string
 	// DryRun reads and counts, and sends nothing; the client may then be nil.
 	DryRun bool
 	// Strict stops at the first problem.
@@ -105,15 +110,19 @@ func (s *Stopped) Error() string { return "stopped at the first problem: " + s.P
 // Other errors of the server come back as they are, wrapped. What was sent before an error stays; importing again
 // completes it.
 func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, sources []Source, o Options) (Summary, error) {
+	charset, err := parseEncoding(o.Encoding)
+	if err != nil {
+		return Summary{}, fmt.Errorf("import: %w", err)
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	run := &importRun{options: o, stop: stop, shared: make(map[string]bool)}
+	run := &importRun{options: o, stop: stop, encoding: charset, shared: make(map[string]bool)}
 	run.sender = newSender(ctx, client, o.DryRun, func(from origin, reason string) {
 		run.problem(Problem{Source: from.source, Where: from.position(), Reason: reason})
 	})
 	defer run.sender.abort()
 	run.sender.withoutPlugins = o.WithoutPlugins
-	err := run.sources(ctx, sources)
+	err = run.sources(ctx, sources)
 	if err == nil {
 		err = run.sender.finish()
 	}
@@ -135,11 +144,12 @@ const maxShared = 100_000
 
 // An importRun is what one call of Import keeps between conversations.
 type importRun struct {
-	options Options
-	summary Summary
-	sender  *sender
-	shared  map[string]bool
-	stop    context.CancelCauseFunc
+	options  Options
+	summary  Summary
+	sender   *sender
+	encoding encoding.Encoding
+	shared   map[string]bool
+	stop     context.CancelCauseFunc
 
 	problems sync.Mutex // guards summary.Skipped and the calls of options.Problem and options.Note
 }
@@ -152,6 +162,14 @@ func (r *importRun) problem(p Problem) {
 	r.options.problem(p)
 	if r.options.Strict {
 		r.stop(&Stopped{p})
+	}
+}
+
+func (r *importRun) note(n Note) {
+	r.problems.Lock()
+	defer r.problems.Unlock()
+	if r.options.Note != nil {
+		r.options.Note(n)
 	}
 }
 
@@ -183,6 +201,10 @@ func (r *importRun) sources(ctx context.Context, sources []Source) error {
 
 // source reads one source. It tells a fault of the source from an error that ends the import.
 func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error) {
+	for _, n := range s.omitted {
+		r.note(n)
+	}
+	s.encoding, s.interrupted = r.encoding, ctx.Err
 	if s.Fault != nil {
 		return s.Fault, nil
 	}
@@ -195,11 +217,7 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 		read.reads = func(f Format) { r.options.Item(s.Name, f) }
 	}
 	read.note = func(where, format string, args ...any) {
-		if r.options.Note != nil {
-			r.problems.Lock()
-			defer r.problems.Unlock()
-			r.options.Note(Note{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
-		}
+		r.note(Note{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
 	}
 	unreadable = read.each(ctx, func(g Graph) error {
 		if err = ctx.Err(); err == nil {

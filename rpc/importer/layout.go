@@ -5,29 +5,44 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
+	"strings"
 )
 
-// A layout is what the first bytes of a file tell of it.
+// A layout is what the first bytes of a file say about it.
 type layout struct {
 	// lines says that the file holds one value a line.
 	lines bool
 	// json is false for a file whose first character opens neither an object nor an array.
 	json bool
-	// empty is a file of white space only.
+	// empty is a file of separators only.
 	empty bool
+	// cr says that lines end with CR alone.
+	cr bool
+	// table is set once the file has been recognised as CSV.
+	table *csvTable
 }
 
-// inspect finds out how a file is laid out, in constant memory. It reads up to what follows the first value.
+func (l layout) lineEnd() byte {
+	if l.cr {
+		return '\r'
+	}
+	return '\n'
+}
+
+// inspect finds out how a file is laid out, in constant memory. It reads no further than the first line and what follows
+// the first value.
 func inspect(s Source) (layout, error) {
 	var scan layoutScanner
 	if err := s.copyTo(&scan); err != nil && !errors.Is(err, errSeen) {
 		return layout{}, fmt.Errorf("read: %w", err)
 	}
+	// An array that is the whole file is streamed, whatever the name says.
+	array := scan.first == '[' && (scan.ended && !scan.more || scan.size > MaxConversationBytes)
 	return layout{
-		lines: hasSuffix(s.Name, lineSuffixes()) && !scan.indented || scan.more && !scan.multiline,
+		lines: hasSuffix(s.Name, lineSuffixes()) && !scan.indented && !array || scan.more,
 		json:  scan.first == '{' || scan.first == '[',
 		empty: scan.first == 0,
+		cr:    scan.cr && !scan.lf,
 	}, nil
 }
 
@@ -40,76 +55,51 @@ func digest(s Source) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
-// copyTo writes the text of the source.
-func (s Source) copyTo(w io.Writer) error {
-	r, closer, err := s.text(nil)
-	if err != nil {
-		return err
-	}
-	n, err := io.Copy(w, r)
-	if err != nil {
-		err = fmt.Errorf("after %d bytes: %w", n, err)
-	}
-	if closed := closer.Close(); err == nil {
-		err = closed
-	}
-	return err
-}
-
 // errSeen ends a scan that has seen enough.
 var errSeen = errors.New("seen enough")
 
-// A layoutScanner follows brackets and strings of JSON text up to the end of the first value, to tell a document from
-// lines of documents. It does not check the text.
+// A layoutScanner follows JSON text to the end of the first value or line, to distinguish a document from lines of
+// documents. It does not check the text.
 type layoutScanner struct {
-	first           byte // the first character that is not white space, or 0
-	depth, count    int  // brackets that are open, characters outside of texts
-	quoted, escaped bool
-	ended           bool // the first value is over
-	multiline       bool // the first value has a line break
-	indented        bool // it is the second character of it, as in a document that was saved under the name of lines
-	more            bool // something follows the first value
+	framer
+	first, last byte // the first and the latest character that is not a separator
+	size        int  // of the first value so far
+	ended       bool // the first value is over
+	cr, lf      bool // seen after the first character
+	more        bool // the first value stands on one line, and something follows it
+	// indented says that the first line ends like that of a formatted document.
+	indented bool
 }
 
-// Write scans p. It fails with errSeen when the rest tells nothing more.
+// Write scans p. It fails with errSeen when the rest cannot change the result.
 func (s *layoutScanner) Write(p []byte) (int, error) {
-	for _, b := range p {
-		if s.next(b); s.more || s.first != 0 && s.first != '{' && s.first != '[' {
+	for i, b := range p {
+		separator := b <= ' ' || !s.quoted && strings.IndexByte(separators, b) >= 0
+		switch {
+		case separator && s.first == 0:
+			continue
+		case s.first == 0:
+			if s.first = b; b != '{' && b != '[' {
+				return 0, errSeen
+			}
+		case b == '\r' || b == '\n':
+			s.cr, s.lf = s.cr || b == '\r', s.lf || b == '\n'
+			continue
+		case separator:
+			if !s.escaped {
+				continue
+			}
+		case s.ended:
+			s.more = true
+			return 0, errSeen
+		case s.cr || s.lf:
+			s.indented = s.size == 1 || s.depth == 1 && s.first == '[' && s.last == ','
+			return 0, errSeen
+		}
+		_, s.ended = s.scan(p[i : i+1])
+		if s.last, s.size = b, s.size+1; s.size > MaxConversationBytes {
 			return 0, errSeen
 		}
 	}
 	return len(p), nil
-}
-
-func (s *layoutScanner) next(b byte) {
-	space := b == ' ' || b == '\t' || b == '\n' || b == '\r'
-	switch {
-	case s.ended:
-		s.more = s.more || !space
-	case s.escaped:
-		s.escaped = false
-	case s.quoted:
-		s.escaped, s.quoted = b == '\\', b != '"'
-	case space:
-		s.multiline = s.multiline || b == '\n' && s.first != 0
-		s.indented = s.indented || b == '\n' && s.count == 1
-	default:
-		if s.first == 0 {
-			s.first = b
-		}
-		s.count++
-		s.structural(b)
-	}
-}
-
-func (s *layoutScanner) structural(b byte) {
-	switch b {
-	case '"':
-		s.quoted = true
-	case '{', '[':
-		s.depth++
-	case '}', ']':
-		s.depth--
-		s.ended = s.depth <= 0
-	}
 }

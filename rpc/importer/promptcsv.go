@@ -2,12 +2,11 @@ package importer
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -18,27 +17,8 @@ import (
 type promptCSV struct{}
 
 func (promptCSV) claims(h head) claim {
-	_, _, ok := promptTable(h.text)
+	_, ok := promptColumns(findHeader(h.text).columns)
 	return claimIf(ok)
-}
-
-// promptTable finds what stands between the fields of a table of templates, and how many bytes stand before its header: Excel
-// reads, and some programs write, a line like sep=; there.
-func promptTable(text []byte) (comma byte, before int, ok bool) {
-	if first, _, more := bytes.Cut(text, []byte{'\n'}); more && bytes.HasPrefix(bytes.ToLower(first), []byte("sep=")) {
-		before = len(first) + 1
-	}
-	header := text[before:]
-	if end := bytes.IndexByte(header, '\n'); end >= 0 {
-		header = header[:end+1]
-	}
-	for _, comma := range []byte{',', ';', '\t'} {
-		record, _, err := (&csvReader{in: bufio.NewReader(bytes.NewReader(header)), comma: comma}).next()
-		if _, ok := promptColumns(record); ok && err == nil {
-			return comma, before, true
-		}
-	}
-	return ',', 0, false
 }
 
 // promptColumns are the names of the columns, and whether those of a table of templates are among them.
@@ -52,36 +32,21 @@ func promptColumns(record []string) (names []string, ok bool) {
 func (promptCSV) read(it *item, out *scribe) error {
 	text := bufio.NewReaderSize(it.text, headBytes)
 	begin, _ := text.Peek(headBytes) // an error comes again with the first record
-	comma, before, _ := promptTable(begin)
-	if _, err := text.Discard(before); err != nil {
-		return err
+	rows := newTable(text, findHeader(begin))
+	columns, ok := promptColumns(rows.columns)
+	if !ok {
+		out.problem("line 1", "has no columns act and prompt")
+		return nil
 	}
-	in := &csvReader{in: text, comma: comma}
-	if before > 0 {
-		in.lines++
-	}
-	var columns []string
 	for {
-		record, line, err := in.next()
-		where := fmt.Sprintf("line %d", line)
-		var fault csvFault
+		record, where, err := rows.next(out.problem)
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
-		case errors.As(err, &fault):
-			out.problem(where, "%v", fault)
-			continue
 		case err != nil:
 			return err
-		case columns == nil:
-			var ok bool
-			if columns, ok = promptColumns(record); !ok {
-				out.problem(where, "has no columns act and prompt")
-				return nil
-			}
-			continue
-		case len(record) != len(columns):
-			out.problem(where, "has %d fields, and the table %d columns", len(record), len(columns))
+		case slices.ContainsFunc(record, func(field string) bool { return !utf8.ValidString(field) }):
+			out.problem(where, notUTF8)
 			continue
 		}
 		readPromptRow(where, columns, record, out)

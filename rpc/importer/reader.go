@@ -2,6 +2,7 @@ package importer
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -81,10 +82,27 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 		if failed != nil {
 			return failed
 		}
-		r.problem("", "is neither JSON, nor a table (CSV) with the columns act and prompt, nor templates of promptsource (YAML)")
-		return nil
+		begin, _ = text.Peek(readBufferBytes) // an error comes again with the first row
+		header := findHeader(begin)
+		if header.known == 0 && (header.named < 2 || !hasSuffix(r.source.Name, []string{".csv", ".tsv"})) {
+			r.problem("", "is neither JSON, nor a table (CSV) with a header, nor templates of promptsource (YAML): %s", beginning(begin))
+			return nil
+		}
+		l.table = newTable(text, header)
 	}
-	return r.values(newSplitter(text, splitter{ctx: ctx, source: r.source, problem: r.problem, limit: r.limit, lines: l.lines}))
+	in := newSplitter(text, splitter{ctx: ctx, source: r.source, problem: r.problem, limit: r.limit, layout: l})
+	err := r.values(in)
+	if in.nonFinite != "" {
+		r.out.note(in.nonFinite, "NaN is read as null, and Infinity as a string, here and in the rest of the file")
+	}
+	return err
+}
+
+// beginning describes the first characters of a text.
+func beginning(text []byte) string {
+	rest := bytes.TrimLeft(text, separators)
+	at := textPosition{}.after(text[:len(text)-len(rest)], '\n')
+	return fmt.Sprintf("%v begins with %.20q", at, rest)
 }
 
 // rows are the formats of a unit that may read this file: all of them, or the one that was named.

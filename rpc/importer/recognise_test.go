@@ -56,7 +56,7 @@ func TestFormatsOfWholeFilesDoNotContend(t *testing.T) {
 			t.Fatal(err)
 		}
 		ignore := func(string, string, ...any) {}
-		first := &lookahead{in: newSplitter(text, splitter{ctx: t.Context(), source: s, problem: ignore, limit: MaxConversationBytes, lines: l.lines}), problem: ignore}
+		first := &lookahead{in: newSplitter(text, splitter{ctx: t.Context(), source: s, problem: ignore, limit: MaxConversationBytes, layout: l}), problem: ignore}
 		begin, err := first.peek(MaxConversationBytes)
 		if err := closer.Close(); err != nil {
 			t.Fatal(err)

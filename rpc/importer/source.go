@@ -1,26 +1,25 @@
 package importer
 
 import (
-	"bufio"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding"
 )
 
 // Source is one file to read.
 type Source struct {
 	// Name is what reports call it.
 	Name string
-	// Open opens it from the beginning. It is called up to three times: to see how the file is laid out, to read it, and to
-	// take its digest when ids need one.
+	// Open opens it from the beginning. It is called several times: to see how the file is laid out, to take its
+	// digests, and to read it.
 	Open func() (io.ReadCloser, error)
 	// Size is its length on disk in bytes, for progress; 0 when unknown.
 	Size int64
@@ -29,44 +28,114 @@ type Source struct {
 	Beside func(path string) (Source, error)
 	// Fault, when set, says why it cannot be read; it is then never opened, and an import reports it.
 	Fault error
+
+	// omitted names the files beside this one that were left out.
+	omitted []Note
+	// encoding is that of a file without a byte order mark; nil is UTF-8.
+	encoding encoding.Encoding
+	// interrupted, if set, ends reading once it returns an error.
+	interrupted func() error
+	// growing says that the file may be in the middle of a write, so an incomplete end is not a problem.
+	growing bool
 }
 
 // Stdin is the path that stands for standard input.
 const Stdin = "-"
 
-// suffixes are the file names that a walk through a folder picks up, each also with .gz behind it.
+// suffixes are the file names that are picked up in a directory or archive, each also with .gz or .zst behind it.
 func suffixes() []string {
-	return []string{".json", ".jsonl", ".ndjson", ".traj", ".csv", ".yaml", ".yml"}
+	return append([]string{".json", ".jsonl", ".ndjson", ".traj", ".csv", ".tsv", ".yaml", ".yml"}, archiveSuffixes()...)
 }
+
+// archiveSuffixes are the names of zip archives.
+func archiveSuffixes() []string { return []string{".zip", ".eval"} }
 
 // lineSuffixes are the file names that say that a file holds one value a line.
 func lineSuffixes() []string { return []string{".jsonl", ".ndjson"} }
 
+func withoutCompression(name string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")
+}
+
+// hasSuffix ignores compression, and the number or date that log rotation appends (chat.jsonl.1, chat.jsonl-20260301.gz).
 func hasSuffix(name string, list []string) bool {
-	name = strings.TrimSuffix(strings.ToLower(name), ".gz")
+	name = withoutCompression(strings.ToLower(name))
+	if stem := strings.TrimRight(name, "0123456789.-_"); stem != name && strings.ContainsAny(name[len(stem):][:1], ".-") {
+		name = stem
+	}
 	return slices.ContainsFunc(list, func(s string) bool { return strings.HasSuffix(name, s) })
 }
 
-// Sources finds what the paths name. A file is taken whatever its name is; a folder gives its .json, .jsonl, .ndjson,
-// .traj, .csv, .yaml and .yml files and those of the folders below, sorted, gzipped ones too; "-" is stdin, which is copied to a temporary
-// file because reading takes two passes. close removes that file; call it when the sources are read, also after an error.
+// selectFiles separates the files of a directory or archive that may hold conversations from the others. Names have
+// slashes. In an account export of ChatGPT or Claude.ai, only conversations*.json hold any.
+func selectFiles(names []string) (wanted, others []string) {
+	conversations := func(name string) bool {
+		base := path.Base(name)
+		return base == "conversations.json" || strings.HasPrefix(base, "conversations-") && path.Ext(base) == ".json"
+	}
+	hasConversations, hasAccount := map[string]bool{}, map[string]bool{}
+	for _, name := range names {
+		switch base := path.Base(name); {
+		case conversations(name):
+			hasConversations[path.Dir(name)] = true
+		case base == "user.json" || base == "users.json" || base == "chat.html" || base == "projects.json":
+			hasAccount[path.Dir(name)] = true
+		}
+	}
+	for _, name := range names {
+		dir := path.Dir(name)
+		if path.Base(dir) == "projects" {
+			dir = path.Dir(dir)
+		}
+		side := hasConversations[dir] && hasAccount[dir] && path.Ext(name) == ".json" && !conversations(name)
+		if side || !hasSuffix(name, suffixes()) || strings.HasPrefix(path.Base(name), "._") { // macOS keeps attributes in ._NAME
+			others = append(others, name)
+		} else {
+			wanted = append(wanted, name)
+		}
+	}
+	return wanted, others
+}
+
+// omittedFiles is the note about files that were not selected.
+func omittedFiles(names []string) string {
+	const shown = 5
+	list := strings.Join(names[:min(len(names), shown)], ", ")
+	if len(names) > shown {
+		list += ", …"
+	}
+	return fmt.Sprintf("%d other files were not read: %s", len(names), list)
+}
+
+// Sources finds what the paths name. A file is taken whatever its name is. A directory gives its .json, .jsonl, .ndjson,
+// .traj, .csv, .tsv, .yaml, .yml, .zip and .eval files and those below it, sorted, compressed ones too, and a zip archive
+// gives such entries. "-" is stdin, which is copied to a temporary file because reading takes several passes. close removes
+// that file and closes the archives; call it when the sources are read, also after an error.
 //
-// A path may be a symbolic link, and so may a file in a folder. Links to folders inside a folder are not followed, since they
-// may lead back: they are sources with a Fault, and so is whatever else below a folder cannot be read.
+// A path may be a symbolic link, and so may a file in a directory. Links to directories inside a directory are not followed,
+// since they may lead back: they are sources with a Fault, and so is whatever else below a directory cannot be read.
 func Sources(paths []string, stdin io.Reader) (found []Source, close func() error, err error) {
-	var spooled []string
+	var cleanups []func() error
 	close = func() error {
 		var errs []error
-		for _, name := range spooled {
-			errs = append(errs, os.Remove(name))
+		for _, cleanup := range slices.Backward(cleanups) {
+			errs = append(errs, cleanup())
 		}
 		return errors.Join(errs...)
+	}
+	add := func(s Source, path string) {
+		if s.Fault != nil {
+			found = append(found, s)
+			return
+		}
+		entries, closeArchive := expand(s, path)
+		found, cleanups = append(found, entries...), append(cleanups, closeArchive)
 	}
 	for _, p := range paths {
 		if p == Stdin {
 			name, err := spool(stdin)
 			if name != "" {
-				spooled = append(spooled, name)
+				cleanups = append(cleanups, func() error { return os.Remove(name) })
 			}
 			if err != nil {
 				return nil, close, fmt.Errorf("standard input: %w", err)
@@ -76,14 +145,16 @@ func Sources(paths []string, stdin io.Reader) (found []Source, close func() erro
 				return nil, close, err
 			}
 			s.Name, s.Beside = Stdin, nil
-			found = append(found, s)
+			add(s, name)
 			continue
 		}
 		below, err := walk(p)
 		if err != nil {
 			return nil, close, err
 		}
-		found = append(found, below...)
+		for _, s := range below {
+			add(s, s.Name)
+		}
 	}
 	return found, close, nil
 }
@@ -107,6 +178,7 @@ func walk(root string) ([]Source, error) {
 		return []Source{s}, err
 	}
 	var found []Source
+	var names []string
 	// The walk begins inside the folder, so that it does not matter whether the root is a link to it.
 	err = fs.WalkDir(os.DirFS(root), ".", func(name string, d fs.DirEntry, err error) error {
 		path := filepath.Join(root, filepath.FromSlash(name))
@@ -117,12 +189,31 @@ func walk(root string) ([]Source, error) {
 		case d.IsDir():
 			return nil
 		}
+		names = append(names, filepath.ToSlash(path))
 		if s, ok := below(path, d); ok {
 			found = append(found, s)
 		}
 		return nil
 	})
-	return found, err
+	return withoutSideFiles(root, found, names), err
+}
+
+// withoutSideFiles removes the sources that selectFiles rejects although they have a known suffix.
+func withoutSideFiles(root string, found []Source, names []string) []Source {
+	_, others := selectFiles(names)
+	slices.Sort(others)
+	var removed []string
+	found = slices.DeleteFunc(found, func(s Source) bool {
+		_, other := slices.BinarySearch(others, filepath.ToSlash(s.Name))
+		if other = other && s.Fault == nil; other {
+			removed = append(removed, filepath.Base(s.Name))
+		}
+		return other
+	})
+	if len(removed) > 0 && len(found) > 0 {
+		found[0].omitted = []Note{{Source: root, Reason: omittedFiles(removed)}}
+	}
+	return found
 }
 
 // below is what stands in a folder as a source. ok is false for files of other kinds than those that are picked up.
@@ -179,48 +270,4 @@ func file(path string) (Source, error) {
 		return file(filepath.Join(filepath.Dir(path), filepath.FromSlash(other)))
 	}
 	return Source{Name: path, Open: open, Size: info.Size(), Beside: beside}, nil
-}
-
-// A countingReader tells how much was read.
-type countingReader struct {
-	io.Reader
-	report func(int)
-}
-
-func (c countingReader) Read(p []byte) (int, error) {
-	n, err := c.Reader.Read(p)
-	if c.report != nil {
-		c.report(n)
-	}
-	return n, err
-}
-
-// text opens the source as UTF-8: unzipped when it is gzip, without a byte order mark, and out of UTF-16 when the mark is one of
-// that, as PowerShell and Excel write it.
-func (s Source) text(progress func(int)) (*bufio.Reader, io.Closer, error) {
-	f, err := s.Open()
-	if err != nil {
-		return nil, nil, err
-	}
-	r := bufio.NewReaderSize(countingReader{f, progress}, readBufferBytes)
-	if magic, _ := r.Peek(2); string(magic) == "\x1f\x8b" {
-		z, err := gzip.NewReader(r)
-		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF
-		}
-		if err != nil {
-			return nil, nil, errors.Join(fmt.Errorf("gzip: %w", err), f.Close())
-		}
-		r = bufio.NewReaderSize(z, readBufferBytes)
-	}
-	if mark, _ := r.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {
-		decoded := unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(r)
-		return bufio.NewReaderSize(decoded, readBufferBytes), f, nil
-	}
-	if mark, _ := r.Peek(3); string(mark) == "\ufeff" {
-		if _, err := r.Discard(len(mark)); err != nil {
-			return nil, nil, errors.Join(err, f.Close())
-		}
-	}
-	return r, f, nil
 }

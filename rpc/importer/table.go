@@ -1,0 +1,148 @@
+package importer
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// maxTitleRows is how many rows may stand above the header of a table.
+const maxTitleRows = 20
+
+// A tableHeader says how a CSV file is written and where its header is.
+type tableHeader struct {
+	comma   byte
+	cr      bool // lines end with CR alone
+	line    int
+	columns []string
+	// known counts the columns with a usual name, named those with any name.
+	known, named int
+}
+
+// usualColumns are column names by which a header is distinguished from the title rows above it. They are in lower case
+// and without separators.
+func usualColumns() []string {
+	return strings.Fields(`act title prompt id role content text message messages conversation conversations conversationid
+		sessionid threadid chatid traceid timestamp createdat input inputs output outputs request response completion question
+		answer instruction model user assistant speaker sender`)
+}
+
+// findHeader finds the delimiter and the header in the beginning of a file: the row with the most usual column names,
+// and without any the first of the widest rows.
+func findHeader(begin []byte) (best tableHeader) {
+	end := bytes.IndexAny(begin, "\r\n")
+	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
+	usual, plain := usualColumns(), strings.NewReplacer("_", "", " ", "", "-", "")
+	for _, comma := range []byte(",;\t|") {
+		in := &csvReader{in: bufio.NewReader(bytes.NewReader(begin)), comma: comma, cr: cr}
+		for range maxTitleRows + 1 {
+			record, line, err := in.next()
+			if errors.Is(err, io.EOF) {
+				break
+			}
+			h, seen := tableHeader{comma: comma, cr: cr, line: line}, map[string]bool{"": true}
+			for _, name := range record {
+				name = strings.Trim(strings.TrimSpace(name), byteOrderMark)
+				h.columns = append(h.columns, name)
+				if name = plain.Replace(strings.ToLower(name)); !seen[name] {
+					seen[name] = true
+					if h.named++; slices.Contains(usual, name) {
+						h.known++
+					}
+				}
+			}
+			if h.better(best) {
+				best = h
+			}
+		}
+	}
+	return best
+}
+
+func (h tableHeader) better(other tableHeader) bool {
+	score := func(h tableHeader) int { return h.known * min(h.named, 2) } // a title may be a usual name: "Messages"
+	switch a, b := score(h), score(other); {
+	case a != b:
+		return a > b
+	case a == 0:
+		return h.named > other.named
+	}
+	return len(h.columns) > len(other.columns)
+}
+
+// A csvTable reads the rows below a header.
+type csvTable struct {
+	tableHeader
+	in *csvReader
+}
+
+func newTable(text *bufio.Reader, h tableHeader) *csvTable {
+	return &csvTable{tableHeader: h, in: &csvReader{in: text, comma: h.comma, cr: h.cr}}
+}
+
+// next returns the next row, with one field for each column, and io.EOF after the last. It reports the rows that it cannot
+// read, and skips empty rows and repetitions of the header.
+func (t *csvTable) next(problem func(where, format string, args ...any)) (record []string, where string, err error) {
+	blank := func(field string) bool { return strings.TrimSpace(field) == "" }
+	filled := func(fields []string) bool {
+		return slices.ContainsFunc(fields, func(f string) bool { return !blank(f) })
+	}
+	same := func(field, name string) bool { return strings.Trim(strings.TrimSpace(field), byteOrderMark) == name }
+	for {
+		record, line, err := t.in.next()
+		where, shared := "line "+strconv.Itoa(line), min(len(record), len(t.columns))
+		var fault csvFault
+		switch {
+		case err != nil && !errors.As(err, &fault):
+			return nil, "", err
+		case line <= t.line:
+		case err != nil:
+			problem(where, "%v", fault)
+		case !filled(record), slices.EqualFunc(record, t.columns, same):
+		case filled(record[shared:]) || filled(t.columns[shared:]):
+			problem(where, "has %d fields, and the table %d columns", len(record), len(t.columns))
+		default:
+			return append(record[:shared], make([]string, len(t.columns)-shared)...), where, nil
+		}
+	}
+}
+
+// A rowSplitter yields each row of a table as a JSON object of strings, without the empty cells.
+type rowSplitter struct {
+	*splitter
+	table *csvTable
+}
+
+func (s *rowSplitter) next() (json.RawMessage, string, error) {
+	record, where, err := s.table.next(s.problem)
+	if err != nil {
+		return nil, "", err
+	}
+	row := make(map[string]string, len(record))
+	for i, cell := range record {
+		name := cmp.Or(s.table.columns[i], fmt.Sprintf("column %d", i+1))
+		if !utf8.ValidString(cell) || !utf8.ValidString(name) {
+			s.problem(where, notUTF8)
+			return nil, "", nil
+		}
+		if _, taken := row[name]; taken {
+			name = fmt.Sprintf("%s (column %d)", name, i+1)
+		}
+		if cell != "" {
+			row[name] = cell
+		}
+	}
+	var raw bytes.Buffer
+	encoder := json.NewEncoder(&raw)
+	encoder.SetEscapeHTML(false)
+	err = encoder.Encode(row)
+	return bytes.TrimSpace(raw.Bytes()), where, err
+}
