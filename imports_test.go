@@ -95,6 +95,8 @@ var layers = []layer{
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid, otelProto},
 	},
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
+	{dir: "rpc/internal/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
+	{dir: "rpc/internal/search", dirs: []string{"rpc/internal/derived", "fsm", "graph", "proto"}, modules: []string{xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/message"},
 	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/otlp", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph"}, modules: []string{protobuf, otelProto}},

@@ -89,7 +89,7 @@ func (n *Node) initIdentity(dir identity.Folder, st *store.Store) (identity.Meta
 // snapshots to finish.
 func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 	if m.config.InMemory {
-		return nil
+		return m.awaitDerived(ctx, index)
 	}
 	st := m.machine.Store()
 	bytes, err := st.Bytes()
@@ -101,6 +101,9 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 			disk.Resume, disk.Folder, disk.Free)
 	}
 	if err := m.awaitReaders(ctx, index); err != nil {
+		return err
+	}
+	if err := m.awaitDerived(ctx, index); err != nil {
 		return err
 	}
 	poll := time.NewTicker(purgePollInterval)
@@ -115,6 +118,12 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 func (m *maintenance) awaitReaders(ctx context.Context, index uint64) error {
 	return pollUntil(ctx, "a backup, export or long query that still reads the deleted data",
 		func() (bool, error) { return m.machine.Store().OldestRead() >= index, nil })
+}
+
+// awaitDerived waits until no derived row that can still be read reflects data deleted up to index.
+func (m *maintenance) awaitDerived(ctx context.Context, index uint64) error {
+	return pollUntil(ctx, "the search and usage indexes to drop the deleted data, or for a query that still reads it",
+		func() (bool, error) { return m.machine.Store().DerivedPurged(index) })
 }
 
 // awaitFileDeletion waits until the store has deleted the files that compactions replaced.

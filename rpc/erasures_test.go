@@ -35,6 +35,8 @@ type company struct {
 	down   map[string]bool
 	purged []string
 	padded uint64
+	// catchUp updates the derived rows, which a real member's purge waits for.
+	catchUp func() error
 }
 
 func (c *company) Members() (all []erasure.Member, err error) {
@@ -57,7 +59,7 @@ func (c *company) Purge(_ context.Context, m erasure.Member, index uint64) (bool
 		return false, errors.New("the log is too short")
 	}
 	c.purged = append(c.purged, m.ID)
-	return true, nil
+	return true, c.catchUp()
 }
 
 // forgetful is a server whose leader erases.
@@ -71,6 +73,7 @@ type forgetful struct {
 func startForgetful(t *testing.T) *forgetful {
 	a := startArchiveRig(t)
 	f := &forgetful{archiveRig: a, ErasureServiceClient: graphgrpc.NewErasureServiceClient(a.conn), company: &company{ids: []string{"n1", "n2", "n3"}, leader: "n1", down: map[string]bool{}}}
+	f.company.catchUp = a.server.indexer.CatchUp
 	f.worker = &erasure.Worker{Graph: a.server.Erasures(), Members: f.company, Interval: time.Millisecond, Now: time.Now, Logger: a.config.Logger}
 	return f
 }

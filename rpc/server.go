@@ -24,6 +24,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
@@ -66,6 +67,8 @@ type Server struct {
 	scanning chan struct{}
 	// conversations orders the recorded calls of one session.
 	conversations conversationLocks
+	// indexer maintains derived data.
+	indexer *derived.Indexer
 	// eventStreams counts the open event streams.
 	eventStreams atomic.Int64
 	grpc         *admission.GRPCServer
@@ -131,6 +134,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.metrics.Registry().MustRegister(s.audit.Gauge())
 	s.stop, s.beginStop = context.WithCancel(context.Background())
 	s.streams.Go(func() { s.tenants.Run(s.stop) })
+	s.startIndexer()
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
 	s.registerServices()
 	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
@@ -183,6 +184,7 @@ func sentinelRows() []struct {
 		{admission.ErrTooManySnapshots, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{auth.ErrIssuerUnavailable, statusRow{codes.Unavailable, "OIDC_UNAVAILABLE", time.Second}, ""},
 		{errErasureReplay, statusRow{codes.Unavailable, "ERASURE_REPLAY", time.Second}, ""},
+		{derived.ErrBehind, statusRow{codes.Unavailable, "INDEX_BUILDING", time.Second}, ""},
 		{errNoVault, statusRow{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
 		{errVault, statusRow{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
 		{errNoRegistry, statusRow{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},

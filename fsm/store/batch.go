@@ -110,7 +110,7 @@ func (b *Batch) Commit() error {
 	}
 	b.system.Digest = digest
 	writes = append(writes, &write{key: systemKey, value: b.system.encode()})
-	if err := b.gen.engine.apply(slices.Values(writes)); err != nil {
+	if err := b.applyWithJournal(writes); err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
 	for _, w := range writes {
@@ -136,6 +136,16 @@ func (b *Batch) Commit() error {
 	b.store.recent.add(b.events, b.system.revision())
 	stale.release()
 	return nil
+}
+
+func (b *Batch) applyWithJournal(writes []*write) error {
+	b.store.commitMu.Lock()
+	defer b.store.commitMu.Unlock()
+	journal, err := b.journal(writes)
+	if err != nil {
+		return err
+	}
+	return b.gen.engine.apply(slices.Values(append(writes, journal...)))
 }
 
 // loadPrevious reads the value that a write replaces, which the digest update needs. It skips the read for a node or

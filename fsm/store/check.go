@@ -134,6 +134,8 @@ type check struct {
 	doomed map[doomedMark]bool
 	// metered holds the tenants that have a row, and so a counter of stored bytes.
 	metered map[graph.Tenant]bool
+	// derived holds the digest of the derived rows of each kind.
+	derived [256][4]uint64
 }
 
 type doomedMark struct {
@@ -166,6 +168,7 @@ func (c *check) pass() error {
 	}
 	if !c.later && c.done.Whole {
 		c.system()
+		c.derivedDigest()
 	}
 	c.later = true
 	return nil

@@ -130,6 +130,8 @@ func (c *check) row(key, value []byte) {
 		c.doom(key, value)
 	case spaceTenant:
 		c.ofTenant(key, value)
+	case spaceDerived:
+		c.derivedRow(key, value)
 	default:
 		c.fault(FaultKey, key, "is not a valid key")
 	}

@@ -42,6 +42,8 @@ func spaceName(space byte) string {
 		return "doomed"
 	case spaceTenant:
 		return "tenant"
+	case spaceDerived:
+		return "derived"
 	default:
 		return "unknown"
 	}

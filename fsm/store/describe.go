@@ -60,6 +60,12 @@ func (d *describer) key() string {
 		text = fmt.Sprintf("tenant %d, doomed %d", d.be32(), d.be64())
 	case spaceTenant:
 		text = fmt.Sprintf("tenant %d, ", d.be32()) + d.row()
+	case spaceDerived:
+		if kind := d.byte(); kind == 0 {
+			text = fmt.Sprintf("state of derived data %x", d.rest())
+		} else {
+			text = fmt.Sprintf("tenant %d, derived row of kind %#02x, %x", d.be32(), kind, d.rest())
+		}
 	default:
 		d.fail("keyspace")
 	}

@@ -153,7 +153,10 @@ func spanPolicy(start []byte) (policy pebble.SpanPolicy, end []byte, err error) 
 	if rest := successor(others[:len(others)-1]); bytes.Compare(start, rest) < 0 {
 		return fast, rest, nil
 	}
-	return pebble.SpanPolicy{}, nil, nil
+	if derived := []byte{spaceDerived}; bytes.Compare(start, derived) < 0 {
+		return pebble.SpanPolicy{}, derived, nil
+	}
+	return fast, nil, nil
 }
 
 // pebbleLogger passes on what Pebble has to say. What it cannot go on after ends the process.

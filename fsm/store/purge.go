@@ -56,7 +56,7 @@ func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, p
 		defer e.purge.running.Unlock()
 		write := func(do func() error) error {
 			defer s.dropReadState() // a read state from before the writes would pin them
-			return exclusive(do)
+			return s.withoutDerivedCommits(exclusive)(do)
 		}
 		s.dropReadState()
 		if e.tombstonesPinned() { // fail early, or every retry would rewrite the store
@@ -107,7 +107,11 @@ func (s *Store) compactAll(ctx context.Context, e *pebbleEngine) error {
 // Stir rewrites one row of each table unchanged, so that the next CompactAll reaches every table. A compaction skips
 // tables that nothing newer overlaps, and those may hold rows that were deleted while a reader pinned them. Like a
 // Batch, it is for the store's single writer.
-func (s *Store) Stir() error { return s.withPebble((*pebbleEngine).stir) }
+func (s *Store) Stir() error {
+	s.commitMu.Lock()
+	defer s.commitMu.Unlock()
+	return s.withPebble((*pebbleEngine).stir)
+}
 
 func (e *pebbleEngine) stir() error {
 	levels, err := e.db.SSTables()

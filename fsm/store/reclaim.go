@@ -50,6 +50,7 @@ func (s *Store) Garbage() (garbage, total uint64, err error) {
 // not promise that every deleted byte is gone. awaitReaders must return once [Store.OldestRead] has reached index.
 // exclusive must run its argument while no Batch is open.
 func (s *Store) Reclaim(ctx context.Context, awaitReaders func(index uint64) error, exclusive func(func() error) error) error {
+	exclusive = s.withoutDerivedCommits(exclusive)
 	return s.withPebble(func(e *pebbleEngine) error {
 		deleted := e.garbage.deleted.Load()
 		if err := awaitReaders(s.System().Applied); err != nil {

@@ -24,7 +24,8 @@ func TestSpansCoverAllKeys(t *testing.T) {
 		{positionKey(first, kindNode, 1<<63), false, tenantKey(first, kindNodeID, 0)},
 		{tenantKey(first, kindNodeID, 0), true, tenantKey(second, 0, 0)[:tenantPrefixBytes-1]},
 		{positionKey(first, kindInvocations, 7), true, tenantKey(second, 0, 0)[:tenantPrefixBytes-1]},
-		{tenantKey(second, kindEdge, 0), false, nil},
+		{tenantKey(second, kindEdge, 0), false, []byte{spaceDerived}},
+		{[]byte{spaceDerived}, true, nil},
 	} {
 		policy, end, err := spanPolicy(span.start)
 		if err != nil || policy.PreferFastCompression != span.fast || !bytes.Equal(end, span.end) {

@@ -90,11 +90,13 @@ const (
 
 // generation is one engine instance: the current one, or a replaced one that snapshots still read.
 type generation struct {
-	engine  engine
-	cache   *writeCache // used only by the writer
-	name    string
-	users   int  // guarded by Store.mu: the store itself while current, snapshots, batches
-	discard bool // guarded by Store.mu: remove it when the last user is gone
+	engine engine
+	cache  *writeCache // used only by the writer
+	name   string
+	// journaled is set once the state is known to have derived rows. Guarded by Store.commitMu.
+	journaled bool
+	users     int  // guarded by Store.mu: the store itself while current, snapshots, batches
+	discard   bool // guarded by Store.mu: remove it when the last user is gone
 }
 
 // Store holds the rows of one replica. One goroutine at a time may use a Batch; all other methods are safe for
@@ -102,6 +104,9 @@ type generation struct {
 type Store struct {
 	o    Options
 	home home
+
+	// commitMu orders the commits of a Batch and of a DerivedBatch. It is taken before mu.
+	commitMu sync.Mutex
 
 	mu      sync.Mutex
 	current *generation   // guarded by mu; nil once closed

@@ -1,0 +1,216 @@
+package store
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// Positions only grow, so a cursor finds new nodes and apply records nothing for them. The journal holds the previous
+// value of each older node that apply changes. Up to its cursor, a DerivedSet reflects each node as of the node's oldest
+// journal entry, or as it is stored if there is none.
+
+// NodeVersion is a node before or after a change.
+type NodeVersion struct {
+	graph.NodeRecord
+	Type pb.NodeType
+	// State is the lifecycle state of a session, and 0 for other types.
+	State graph.SessionState
+}
+
+// NodeChange is the net effect of writes to one node. Old is nil for a creation, and New for a removal.
+type NodeChange struct {
+	Tenant   graph.Tenant
+	Position graph.Position
+	Old, New *NodeVersion
+}
+
+// journal returns the journal rows for the writes of a batch, whose previous values are loaded. commitMu must be held.
+func (b *Batch) journal(writes []*write) (rows []*write, err error) {
+	for _, w := range writes {
+		if len(w.before) == 0 || !changesNode(w) {
+			continue
+		}
+		if !b.gen.journaled {
+			if _, b.gen.journaled, err = b.live.get(derivedStateKey); err != nil || !b.gen.journaled {
+				return nil, withKey(derivedStateKey, err)
+			}
+		}
+		key := slices.Concat(journalPrefix, w.key[1:tenantPrefixBytes-1], w.key[tenantPrefixBytes:], w.key[tenantPrefixBytes-1:tenantPrefixBytes])
+		rows = append(rows, &write{key: be64(key, uint64(b.system.revision())), value: w.before})
+	}
+	if len(rows) > 0 {
+		rows = append(rows, &write{key: journalHeadKey, value: encodeNumber(uint64(b.system.revision()))})
+	}
+	return rows, nil
+}
+
+// changesNode reports whether a write over an existing row changes a node, or the lifecycle state of a session.
+func changesNode(w *write) bool {
+	c := class(w.key)
+	return c == spaceTenant+kindNode || c == spaceTenant+kindState && (w.deleted || !bytes.HasPrefix(w.before, w.value[:2]))
+}
+
+func journalHead(rows reader) (graph.Revision, error) {
+	b, ok, err := rows.get(journalHeadKey)
+	if err != nil || !ok {
+		return 0, withKey(journalHeadKey, err)
+	}
+	head, err := decodeNumber(b)
+	return graph.Revision(head), withKey(journalHeadKey, err)
+}
+
+// journalEntry is a journal row: the previous node, or the previous state of a session.
+type journalEntry struct {
+	tenant   graph.Tenant
+	position graph.Position
+	node     *NodeVersion
+	state    graph.SessionState
+}
+
+func (e *journalEntry) read(key, value []byte) (err error) {
+	p := parser{b: key[len(journalPrefix):]}
+	e.tenant, e.position = graph.Tenant(p.be32()), graph.Position(p.be64())
+	kind := p.take(1 + 8)
+	if p.end(); p.err != nil {
+		return p.err
+	}
+	if kind[0] == kindState {
+		r, err := decodeState(value, e.position)
+		e.state = r.State
+		return err
+	}
+	e.node = &NodeVersion{}
+	e.node.NodeRecord, e.node.Type, err = decodeNode(bytes.Clone(value), e.position)
+	return err
+}
+
+// Reflects reports whether the derived rows have taken in every journaled change up to a snapshot, which is the batch's
+// or the one from which its rows were computed.
+func (d *DerivedBatch) Reflects(sn *Snapshot) (bool, error) {
+	head, err := journalHead(sn.reader())
+	return d.state.drained >= head, err
+}
+
+// TakeChanges removes about maxBytes of entries from the journal, and returns their changes by tenant and position.
+func (d *DerivedBatch) TakeChanges(maxBytes int) (changes []NodeChange, err error) {
+	if drained, err := d.Reflects(d.sn); err != nil || drained {
+		return nil, err
+	}
+	r, state := prefixRange(journalPrefix), d.state
+	if len(state.resume) == 0 {
+		state.passBegan = d.sn.System().revision()
+	}
+	r.lower, state.resume = later(r.lower, state.resume), nil
+	var oldest []journalEntry
+	err = scan(d.rows.base, r, func(key, value []byte) (bool, error) {
+		var e journalEntry
+		if err := e.read(key, value); err != nil {
+			return false, err
+		}
+		switch last := len(oldest) - 1; {
+		case last >= 0 && oldest[last].tenant == e.tenant && oldest[last].position == e.position:
+			if oldest[last].state == 0 { // entries of the node come first, each kind oldest first
+				oldest[last].state = e.state
+			}
+		case maxBytes <= 0:
+			state.resume = bytes.Clone(key[:len(key)-1-8])
+			return false, nil
+		default:
+			oldest = append(oldest, e)
+		}
+		maxBytes -= rowOverheadBytes + len(value)
+		d.Delete(key)
+		return true, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if state.resume == nil {
+		state.drained = state.passBegan
+	}
+	for _, e := range oldest {
+		c := NodeChange{Tenant: e.tenant, Position: e.position, Old: e.node}
+		if c.New, err = d.sn.NodeVersion(e.tenant, e.position); err != nil {
+			return nil, err
+		}
+		if c.Old == nil && c.New != nil {
+			same := *c.New
+			c.Old = &same
+		}
+		if c.Old != nil {
+			if c.Old.State = e.state; e.state == 0 && c.New != nil {
+				c.Old.State = c.New.State
+			}
+			changes = append(changes, c)
+		}
+	}
+	return changes, nil
+}
+
+// NodeVersion returns the node at a position, even under a tombstone, or nil.
+func (sn *Snapshot) NodeVersion(t graph.Tenant, at graph.Position) (*NodeVersion, error) {
+	v := sn.View(t)
+	r, typ, ok, err := v.node(at)
+	if err != nil || !ok {
+		return nil, err
+	}
+	return v.version(r, typ)
+}
+
+func (v *View) version(r graph.NodeRecord, typ pb.NodeType) (*NodeVersion, error) {
+	n := &NodeVersion{NodeRecord: r, Type: typ}
+	if typ != pb.NodeType_NODE_TYPE_SESSION {
+		return n, nil
+	}
+	state, _, err := v.state(r.Position)
+	n.State = state.State
+	return n, err
+}
+
+// Created returns the nodes of all tenants after a position as creations, by tenant and position, including those under
+// a tombstone. It stops after about maxBytes, at the position that it returns.
+func (sn *Snapshot) Created(after graph.Position, maxBytes int) (changes []NodeChange, upTo graph.Position, err error) {
+	if upTo = min(graph.Position(sn.System().Position), after+graph.Position(maxBytes/rowOverheadBytes+1)); upTo <= after {
+		return nil, after, nil
+	}
+	err = eachTenant(sn.reader(), func(t graph.Tenant) error {
+		v, r := sn.View(t), keyRange{positionKey(t, kindNode, after+1), positionKey(t, kindNode, upTo+1)}
+		return scan(v.rows, r, func(key, value []byte) (bool, error) {
+			at, err := place(key)
+			if err != nil {
+				return false, err
+			}
+			r, typ, err := decodeNode(bytes.Clone(value), graph.Position(at))
+			if err != nil {
+				return false, err
+			}
+			n, err := v.version(r, typ)
+			changes = append(changes, NodeChange{Tenant: t, Position: r.Position, New: n})
+			if maxBytes -= len(value); maxBytes <= 0 {
+				upTo = r.Position
+			}
+			return maxBytes > 0, err
+		})
+	})
+	return slices.DeleteFunc(changes, func(c NodeChange) bool { return c.Position > upTo }), upTo, err
+}
+
+// HasNodesAfter reports whether a tenant has a node after a position, even under a tombstone.
+func (sn *Snapshot) HasNodesAfter(t graph.Tenant, at graph.Position) (found bool, err error) {
+	r := prefixRange(tenantKey(t, kindNode, 0))
+	r.lower = positionKey(t, kindNode, at+1)
+	err = scan(sn.reader(), r, func(_, _ []byte) (bool, error) { found = true; return false, nil })
+	return found, err
+}
+
+// Tombstones returns the tombstones of a tenant, and a view that ignores them.
+func (sn *Snapshot) Tombstones(t graph.Tenant) (list []graph.Doomed, unhidden graph.View, err error) {
+	err = eachTombstone(sn.reader(), t, func(_ []byte, d graph.Doomed) bool {
+		list = append(list, d)
+		return true
+	})
+	return list, (&Tx{View: *sn.View(t)}).Unhidden(), err
+}

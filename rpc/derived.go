@@ -1,0 +1,50 @@
+package rpc
+
+import (
+	"context"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+)
+
+// derivedWait is how long a call waits for derived data to catch up before it reports the progress instead.
+const derivedWait = 10 * time.Second
+
+// derivedConsumers returns the derived data that this node maintains. It deletes any other.
+func (s *Server) derivedConsumers() []derived.Consumer {
+	var consumers []derived.Consumer
+	return consumers
+}
+
+// startIndexer maintains derived data until the server stops.
+func (s *Server) startIndexer() {
+	s.indexer = derived.New(s.machine.Store(), s.logger.Named("index"), s.derivedConsumers()...)
+	s.streams.Go(func() { s.indexer.Run(s.stop, s.machine.Changed) })
+}
+
+// beginDerivedRead is beginRead for a call that also reads the rows of a consumer. The caller closes only the Reader.
+func (s *Server) beginDerivedRead(ctx context.Context, consumer string) (*readState, *derived.Reader, error) {
+	if err := s.awaitConsistency(ctx); err != nil {
+		return nil, nil, err
+	}
+	if err := s.requireLevel2(ctx, consumer); err != nil {
+		return nil, nil, err
+	}
+	wait, cancel := context.WithTimeout(ctx, derivedWait)
+	defer cancel()
+	defer context.AfterFunc(s.stop, cancel)()
+	rows, err := s.indexer.Read(wait, consumer, tenantOf(ctx))
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := s.recheckTenant(callOf(ctx)); err != nil {
+		rows.Close()
+		return nil, nil, err
+	}
+	view := rows.Snapshot.View(rows.Tenant)
+	view.Watch(ctx.Err)
+	st := &readState{Snapshot: rows.Snapshot, view: view, tenant: rows.Tenant, revision: fsm.Revision(rows.Snapshot.System())}
+	callOf(ctx).setRevision(st.revision)
+	return st, rows, nil
+}

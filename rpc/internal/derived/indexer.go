@@ -1,0 +1,271 @@
+// Package derived maintains rows that are computed from the nodes, such as the search index and usage totals.
+//
+// Each replica computes them for itself, after apply, so they are outside the state digest and the backups, and a new
+// version of a consumer needs no feature level. The package knows nothing of what the rows mean. See DESIGN.md.
+package derived
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+)
+
+// Change is the net effect of writes to one node. Tombstones are no change: the removal arrives with the sweep.
+type Change = store.NodeChange
+
+// A Consumer owns the derived rows of a range of kinds.
+type Consumer struct {
+	Name string
+	// FirstKind and LastKind are inclusive, and not 0.
+	FirstKind, LastKind byte
+	// Version is not 0. Rows of any other version are deleted and built again.
+	Version uint64
+	// Apply updates the rows of one tenant. The changes are in order of position, each position once. The rows must be a
+	// function of the current nodes, and none may remain of a removed node: erasure relies on that.
+	Apply func(tx *Tx, changes []Change) error
+}
+
+const (
+	// featureLevel is the lowest at which there are derived rows. The release before it reports them as corrupt, and
+	// would keep erased text in them.
+	featureLevel = 2
+	// stepBytes bounds the nodes of one step, and so its memory and the time for which readers wait.
+	stepBytes = 8 << 20
+	// delay is how long changes accumulate while no reader waits. Larger steps cost less per node.
+	delay = 250 * time.Millisecond
+	// retryDelay is the pause after a step has failed, and rebuildDelay that before a failed consumer is rebuilt.
+	retryDelay, rebuildDelay = time.Second, 10 * time.Second
+)
+
+// Indexer keeps the rows of its consumers current, and deletes all other derived rows.
+type Indexer struct {
+	store     *store.Store
+	logger    hclog.Logger
+	consumers []Consumer
+	stepBytes int
+	// wake tells Run that a reader waits.
+	wake chan struct{}
+
+	// stepping is held during a step. It guards suspended and building.
+	stepping sync.Mutex
+	// suspended holds the consumers that have failed, and when they are rebuilt.
+	suspended map[string]time.Time
+	// building holds the consumers that are being built from the start, and since when.
+	building map[string]time.Time
+
+	mu      sync.Mutex
+	waiters []*waiter // guarded by mu
+}
+
+// New returns an indexer. A store must have at most one.
+func New(s *store.Store, logger hclog.Logger, consumers ...Consumer) *Indexer {
+	return &Indexer{
+		store: s, logger: logger, consumers: consumers, stepBytes: stepBytes, wake: make(chan struct{}, 1),
+		suspended: map[string]time.Time{}, building: map[string]time.Time{},
+	}
+}
+
+// Run follows the store until ctx is done. changed returns a channel that is closed at the next apply or install.
+func (x *Indexer) Run(ctx context.Context, changed func() <-chan struct{}) {
+	for ctx.Err() == nil {
+		applied := changed()
+		more, err := x.Step()
+		if err != nil {
+			x.logger.Error("updating derived data failed", "error", err)
+			x.pause(ctx, nil, time.After(retryDelay), nil)
+		} else if !more && x.pause(ctx, applied, x.rebuildTimer(), x.wake) {
+			x.pause(ctx, nil, time.After(delay), x.wake)
+		}
+	}
+}
+
+// pause waits for one of its arguments, and reports whether that was applied.
+func (x *Indexer) pause(ctx context.Context, applied <-chan struct{}, timer <-chan time.Time, wake <-chan struct{}) bool {
+	select {
+	case <-applied:
+		return true
+	case <-timer:
+	case <-wake:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// rebuildTimer fires when suspended consumers can be rebuilt. It is nil if there are none.
+func (x *Indexer) rebuildTimer() <-chan time.Time {
+	x.stepping.Lock()
+	defer x.stepping.Unlock()
+	if len(x.suspended) == 0 {
+		return nil
+	}
+	return time.After(rebuildDelay)
+}
+
+// CatchUp runs steps until the rows are current.
+func (x *Indexer) CatchUp() error {
+	for {
+		if more, err := x.Step(); err != nil || !more {
+			return err
+		}
+	}
+}
+
+// Step does a bounded amount of work in one atomic batch, and reports whether more is due.
+func (x *Indexer) Step() (more bool, err error) {
+	x.stepping.Lock()
+	defer x.stepping.Unlock()
+	epoch, nodes := x.store.Epoch(), x.store.Snapshot()
+	state := newState(nodes)
+	defer state.release()
+	if nodes.Err() != nil || nodes.System().FeatureLevel < featureLevel {
+		return false, nodes.Err()
+	}
+	batch, err := nodes.Derived()
+	if err != nil {
+		return false, err
+	}
+	if more = !batch.Journaled(); !more {
+		if more, err = x.advance(nodes, batch); err != nil {
+			return false, err
+		}
+	}
+	if err := batch.Commit(); err != nil {
+		return false, err
+	}
+	if state.rows = x.store.Snapshot(); x.store.Epoch() != epoch {
+		return true, nil
+	}
+	return more, x.serveWaiters(state)
+}
+
+// advance deletes obsolete rows, and passes the journal and then the new nodes to the consumers.
+func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (more bool, err error) {
+	if more, err = x.reconcile(batch); err != nil {
+		return false, err
+	}
+	journal, err := batch.TakeChanges(x.stepBytes)
+	if err != nil {
+		return false, err
+	}
+	drained, err := batch.Reflects(nodes)
+	if err != nil {
+		return false, err
+	}
+	var created []Change
+	var from, upTo graph.Position // consumers at the same cursor share one scan
+	for _, c := range x.consumers {
+		set := c.find(batch.Sets)
+		if set == nil {
+			continue
+		}
+		if !drained { // a new node may have entries left in the journal, which would then be applied to its latest version
+			from, upTo = set.Cursor, set.Cursor
+		} else if upTo == 0 || from != set.Cursor {
+			from = set.Cursor
+			if created, upTo, err = nodes.Created(set.Cursor, x.stepBytes); err != nil {
+				return false, err
+			}
+		}
+		known := slices.DeleteFunc(slices.Clone(journal), func(c Change) bool { return c.Position > set.Cursor })
+		for _, changes := range [][]Change{known, created} {
+			if err := c.applyByTenant(nodes, batch, changes); err != nil {
+				x.suspended[c.Name] = time.Now().Add(rebuildDelay)
+				return false, fmt.Errorf("%s, which will be rebuilt: %w", c.Name, err)
+			}
+		}
+		set.Cursor = upTo
+		behind := uint64(set.Cursor) < nodes.System().Position
+		x.logProgress(c.Name, from == 0, behind)
+		more = more || behind
+	}
+	return more || !drained, nil
+}
+
+func (x *Indexer) logProgress(name string, first, behind bool) {
+	began, building := x.building[name]
+	if first && behind && !building {
+		x.building[name] = time.Now()
+		x.logger.Info("building an index in the background", "index", name)
+	} else if building && !behind {
+		delete(x.building, name)
+		x.logger.Info("index is built", "index", name, "took", time.Since(began).Round(time.Millisecond).String())
+	}
+}
+
+// reconcile deletes some rows of the sets that no consumer maintains, and starts the sets that are missing.
+func (x *Indexer) reconcile(batch *store.DerivedBatch) (more bool, err error) {
+	active := slices.DeleteFunc(slices.Clone(x.consumers), func(c Consumer) bool {
+		if time.Now().After(x.suspended[c.Name]) {
+			delete(x.suspended, c.Name)
+		}
+		return !x.suspended[c.Name].IsZero()
+	})
+	var kept []store.DerivedSet
+	for _, set := range batch.Sets {
+		if !slices.ContainsFunc(active, func(c Consumer) bool { return c.owns(set) }) {
+			set.Version = 0
+			done, err := batch.Clear(&set, x.stepBytes)
+			if err != nil {
+				return false, err
+			}
+			if more = true; done {
+				continue
+			}
+		}
+		kept = append(kept, set)
+	}
+	for _, c := range active {
+		// Not in the batch that deletes the last rows: the consumer's scans would have to skip all those deletions.
+		overlaps := func(set store.DerivedSet) bool { return set.FirstKind <= c.LastKind && c.FirstKind <= set.LastKind }
+		if !slices.ContainsFunc(batch.Sets, overlaps) {
+			kept = append(kept, store.DerivedSet{FirstKind: c.FirstKind, LastKind: c.LastKind, Version: c.Version})
+		}
+	}
+	batch.Sets = kept
+	return more, nil
+}
+
+func (c Consumer) owns(set store.DerivedSet) bool {
+	return set.FirstKind == c.FirstKind && set.LastKind == c.LastKind && set.Version == c.Version
+}
+
+func (c Consumer) find(sets []store.DerivedSet) *store.DerivedSet {
+	if i := slices.IndexFunc(sets, c.owns); i >= 0 {
+		return &sets[i]
+	}
+	return nil
+}
+
+var errPanic = errors.New("panic")
+
+// applyByTenant turns a panic into an error: derived data is not worth the process.
+func (c Consumer) applyByTenant(nodes *store.Snapshot, batch *store.DerivedBatch, changes []Change) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%w: %v", errPanic, p)
+		}
+	}()
+	for len(changes) > 0 {
+		n := 1
+		for n < len(changes) && changes[n].Tenant == changes[0].Tenant {
+			n++
+		}
+		tx, err := newTx(nodes, batch, changes[0].Tenant)
+		if err == nil {
+			err = c.Apply(tx, changes[:n:n])
+		}
+		if err != nil {
+			return fmt.Errorf("tenant %d: %w", changes[0].Tenant, err)
+		}
+		changes = changes[n:]
+	}
+	return nil
+}

@@ -1,0 +1,53 @@
+package derived
+
+import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+)
+
+// Tx reads and writes the derived rows of one tenant. Reads see its writes. It is not safe for concurrent use.
+type Tx struct {
+	Tenant graph.Tenant
+	// View is the graph after the changes, with tombstones ignored.
+	View graph.View
+	// Tombstones hide nodes that View and the derived rows still have.
+	Tombstones []graph.Doomed
+
+	batch *store.DerivedBatch
+}
+
+func newTx(nodes *store.Snapshot, batch *store.DerivedBatch, t graph.Tenant) (*Tx, error) {
+	tombstones, view, err := nodes.Tombstones(t)
+	return &Tx{Tenant: t, View: view, Tombstones: tombstones, batch: batch}, err
+}
+
+// Get returns the value of a row, or nil. The caller may keep it but not change it.
+func (tx *Tx) Get(kind byte, key []byte) ([]byte, error) {
+	return tx.batch.Get(store.DerivedKey(kind, tx.Tenant, key))
+}
+
+// Set stores a copy of a row.
+func (tx *Tx) Set(kind byte, key, value []byte) {
+	tx.batch.Set(store.DerivedKey(kind, tx.Tenant, key), value)
+}
+
+// Delete removes a row, if it exists.
+func (tx *Tx) Delete(kind byte, key []byte) { tx.batch.Delete(store.DerivedKey(kind, tx.Tenant, key)) }
+
+// Range selects the rows of a kind whose keys begin with Prefix and lie in [From, To). nil is no bound.
+type Range struct {
+	Kind             byte
+	Prefix, From, To []byte
+	Reverse          bool
+}
+
+// Scan calls fn with the rows of a range until it returns false or an error. Key and value are valid during the call.
+func (tx *Tx) Scan(r Range, fn func(key, value []byte) (more bool, err error)) error {
+	key := func(rest []byte) []byte { return store.DerivedKey(r.Kind, tx.Tenant, rest) }
+	var to []byte
+	if r.To != nil {
+		to = key(r.To)
+	}
+	skip := len(key(nil))
+	return tx.batch.Scan(key(r.Prefix), key(r.From), to, r.Reverse, func(k, v []byte) (bool, error) { return fn(k[skip:], v) })
+}
