@@ -97,7 +97,7 @@ type contextPage struct {
 // message after the last.
 func (p *contextPage) read(first int) (reply *pb.GetContextResponse, next int, err error) {
 	n := p.seen.Response
-	reply = &pb.GetContextResponse{SessionId: n.SessionId, ResponseId: n.Id, Complete: p.seen.Complete, Model: p.seen.Model()}
+	reply = &pb.GetContextResponse{SessionId: n.SessionId, ResponseId: n.Id, Complete: p.seen.Complete, Model: p.seen.Model(), Error: p.seen.Failure()}
 	if first == 0 {
 		if err := p.readSettings(reply); err != nil {
 			return nil, 0, err

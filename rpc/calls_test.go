@@ -444,6 +444,31 @@ func TestAlternativesAndFailuresAreResponses(t *testing.T) {
 	r.wantCounts(1, 2, 4, 0)
 }
 
+func TestARetryUnderTheSameCallIDIsAnotherCall(t *testing.T) {
+	failed := obj{"session_key": "k", "call_id": "c", "input": say("q"), "error": "rate limit"}
+	retried := obj{"session_key": "k", "call_id": "c", "input": say("q"), "output": "r"}
+	for _, calls := range [][]obj{{failed, retried}, {retried, failed}} {
+		r := start(t)
+		for _, call := range slices.Concat(calls, calls) {
+			want, _ := call["error"].(string)
+			if got := r.context(r.record(call).ResponseId).Error; got != want {
+				t.Errorf("the error of %v is %q", call, got)
+			}
+		}
+		r.wantCounts(1, 1, 2, 0)
+	}
+}
+
+func TestAMisspelledTokenCountIsRefused(t *testing.T) {
+	r := start(t)
+	_, err := r.tryRecord(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "completon_tokens": 2}})
+	if !strings.Contains(fmt.Sprint(err), "completon_tokens") {
+		t.Errorf("got %v", err)
+	}
+	r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "completion_tokens": 0, "citation_tokens": 2}})
+	r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "total_tokens": 3}})
+}
+
 func TestLongPartsAreKeptWhole(t *testing.T) {
 	r := start(t)
 	long := strings.Repeat("é", record.MaxPartBytes/2)

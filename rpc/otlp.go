@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/otlp"
 )
@@ -75,7 +76,17 @@ func (l *logsService) Export(ctx context.Context, req *logscollector.ExportLogsS
 func (s *Server) otlpStore(ctx context.Context) (otlp.Store, error) {
 	r := &recording{server: s, ctx: ctx}
 	server, err := r.bind("OTLP ingestion")
-	return otlp.Store{Server: server, Record: r.run}, err
+	return otlp.Store{Server: server, Record: r.run, DeleteSession: r.deleteSession}, err
+}
+
+func (r *recording) deleteSession(id string) error {
+	_, err := r.server.newUnkeyedWrite(r.ctx).propose(r.ctx, &logpb.Command{Operation: &logpb.Command_DeleteSession{
+		DeleteSession: &logpb.DeleteSession{SessionId: id},
+	}})
+	if errors.Is(err, graph.NotFound) || errors.Is(err, graph.Precondition) {
+		return nil
+	}
+	return err
 }
 
 func (s *Server) ingest(ctx context.Context, r *otlp.Request) error {

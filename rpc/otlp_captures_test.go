@@ -241,13 +241,6 @@ func sendAll(nodes []*rig, requests []proto.Message, concurrently bool) {
 	all.Wait()
 }
 
-// isLoneLogRecord reports whether a request carries one log record. Some orders of such requests store a reply twice
-// (docs/OTLP.md, limits), so they are sent in the order that the seed gives and not concurrently.
-func isLoneLogRecord(req proto.Message) bool {
-	_, isLogs := req.(*logscollector.ExportLogsServiceRequest)
-	return isLogs && len(singly([]proto.Message{req})) == 1
-}
-
 // wantSameInAnyOrder checks that requests give a graph in order, reversed, twice, on three nodes, and shuffled with
 // duplicates. Odd seeds are sent concurrently, and every second pair of seeds with one span or record in a request.
 func wantSameInAnyOrder(t *testing.T, requests []proto.Message, want summary, seeds uint64) {
@@ -258,7 +251,7 @@ func wantSameInAnyOrder(t *testing.T, requests []proto.Message, want summary, se
 	try := func(name string, count int, requests []proto.Message, concurrently bool) {
 		t.Run(name, func(t *testing.T) {
 			nodes := startNodes(t, count)
-			sendAll(nodes, requests, concurrently && !slices.ContainsFunc(requests, isLoneLogRecord))
+			sendAll(nodes, requests, concurrently)
 			nodes[0].wantSummary(want)
 			if diff := gocmp.Diff(visible, nodes[0].describeVisible()); diff != "" {
 				t.Errorf("(-in order +got):\n%.2500s", diff)

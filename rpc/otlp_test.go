@@ -102,11 +102,14 @@ func TestOTLPOrderDoesNotChangeTheGraph(t *testing.T) {
 	}
 	logs := slices.Concat(messageLogs(1, 2, first...), messageLogs(1, 4, second...), messageLogs(2, 6, third...),
 		eachSpan(chatSpan(1, 2, 1), toolSpan(1, 3, 1, "found"), chatSpan(1, 4, 1), chatSpan(2, 6, 5)))
-	t.Run("log records without a key", func(t *testing.T) { wantSameInAnyOrder(t, logs, want, 6) })
+	seeds := uint64(400)
+	if testing.Short() {
+		seeds = 8
+	}
+	t.Run("log records without a key", func(t *testing.T) { wantSameInAnyOrder(t, logs, want, seeds) })
 	want.Conversation, want.Agents = "k", []string{"desk"}
 	roots := eachSpan(keySpan(1, 1, 0, "k"), keySpan(2, 5, 0, "k"))
-	// A known fault limits this case to seeds 0 to 4: the order of seed 5 stores the reply r1 twice (docs/OTLP.md, limits).
-	t.Run("log records", func(t *testing.T) { wantSameInAnyOrder(t, slices.Concat(logs, roots), want, 5) })
+	t.Run("log records", func(t *testing.T) { wantSameInAnyOrder(t, slices.Concat(logs, roots), want, seeds) })
 	t.Run("a key on the root, and nested spans without an id", func(t *testing.T) {
 		wantSameInAnyOrder(t, slices.Concat(eachSpan(
 			chatSpan(1, 2, 1, first...), toolSpan(1, 3, 1, "found"), chatSpan(1, 4, 1, second...), chatSpan(2, 8, 7), chatSpan(2, 7, 6, third...), testSpan(2, 6, 5, nil),
@@ -198,6 +201,10 @@ func TestOTLPPendingPartsAreErased(t *testing.T) {
 	}
 	if rejected, message, err := f.tryExport(spans(chatSpan(4, 2, 1, "q", "a:r"), keySpan(4, 1, 0, "k"))); rejected != 1 || !strings.Contains(message, "erased") {
 		t.Errorf("a late call: %d rejected, %q, %v", rejected, message, err)
+	}
+	f.ingest(spans(chatSpan(5, 2, 1, "before its parent", "a:r")))
+	if _, message, err := f.tryExport(spans(keySpan(5, 1, 0, "k"))); !strings.Contains(message, "erased") {
+		t.Errorf("the parent of a late call: %q, %v", message, err)
 	}
 	id := must[*logpb.Tenant](t)(f.server.tenantByName("acme")).Id
 	f.receiptOf(must[*pb.Erasure](t)(f.tenants().Delete(f.ctx(), &pb.DeleteTenantRequest{Name: "acme"})))
@@ -310,6 +317,7 @@ func TestOTLPOverHTTP(t *testing.T) {
 	post("/v1/logs", "{}", basic, http.StatusOK)
 	post("/v1/traces", body, "Bearer wrong", http.StatusUnauthorized)
 	post("/v1/traces", body[:50], basic, http.StatusBadRequest)
+	post("/v1/logs", body, basic, http.StatusBadRequest)
 	post("/v1/traces", strings.Repeat("[", 300), basic, http.StatusBadRequest)
 	responses := r.sending("authorization", basic).nodesOf(pb.NodeType_NODE_TYPE_RESPONSE)
 	if len(responses) != 1 || responses[0].Recording.Call.TraceId != traceID || responses[0].GetResponse().TokenUsage.PromptTokens != 7 {

@@ -94,7 +94,7 @@ func (p *program) readCalls(file string) ([]*pb.RecordCallRequest, error) {
 		}
 		for _, object := range objects {
 			req := &pb.RecordCallRequest{}
-			if err := protojson.Unmarshal(object, req); err != nil {
+			if err := protojson.Unmarshal(textfile.QuoteLargeIntegers(object), req); err != nil {
 				return nil, usagef("%s: call %d: %w", file, len(calls)+1, err)
 			}
 			calls = append(calls, req)

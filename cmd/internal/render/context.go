@@ -40,6 +40,9 @@ func Context(c *pb.GetContextResponse) string {
 	if c.GetModel() != "" {
 		pairs = append(pairs, "model", c.GetModel())
 	}
+	if c.GetError() != "" {
+		pairs = append(pairs, "failed", oneLine(c.GetError()))
+	}
 	if n := len(c.GetTools().GetValues()); n > 0 {
 		pairs = append(pairs, "tools", fmt.Sprintf("%d defined; -o json shows them", n))
 	}

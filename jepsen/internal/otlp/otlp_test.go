@@ -64,13 +64,19 @@ func (t totals) times(n int64) totals {
 
 func wantTotals(tb testing.TB, conn *grpc.ClientConn, want totals) {
 	tb.Helper()
-	stream, err := graphgrpc.NewGraphTransferServiceClient(conn).Export(tb.Context(), &pb.ExportRequest{}, grpc.WaitForReady(true))
+	if got := readTotals(tb.Context(), tb, conn); got != want {
+		tb.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func readTotals(ctx context.Context, tb testing.TB, conn *grpc.ClientConn) (got totals) {
+	tb.Helper()
+	stream, err := graphgrpc.NewGraphTransferServiceClient(conn).Export(ctx, &pb.ExportRequest{}, grpc.WaitForReady(true))
 	check(tb, err)
-	var got totals
 	for {
 		chunk, err := stream.Recv()
 		if err == io.EOF {
-			break
+			return got
 		}
 		check(tb, err)
 		for _, n := range chunk.Nodes {
@@ -85,9 +91,18 @@ func wantTotals(tb testing.TB, conn *grpc.ClientConn, want totals) {
 			got.tokens += n.GetResponse().GetTokenUsage().GetTotalTokens()
 		}
 	}
-	if got != want {
-		tb.Errorf("got %+v, want %+v", got, want)
-	}
+}
+
+func startCluster(t *testing.T) *cluster.Cluster {
+	c := must[*cluster.Cluster](t)(cluster.NewCluster(cluster.Config{Binary: must[string](t)(cluster.Binary(t.Context(), t.TempDir())), Dir: t.TempDir(), Size: 3}))
+	t.Cleanup(func() { _ = c.Kill() })
+	check(t, c.Found(t.Context()))
+	return c
+}
+
+// casesDir holds the captures, one directory each.
+func casesDir() string {
+	return filepath.Join(cmp.Or(os.Getenv("MEMORY_GRAPH_CASES"), filepath.Join("..", "..", "..", "..", "shared", "cases")), "otlp")
 }
 
 // story is what one conversation of the tests leaves.
@@ -161,9 +176,7 @@ func TestAKilledLeaderLosesAndDoublesNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	c := must[*cluster.Cluster](t)(cluster.NewCluster(cluster.Config{Binary: must[string](t)(cluster.Binary(ctx, t.TempDir())), Dir: t.TempDir(), Size: 3}))
-	t.Cleanup(func() { _ = c.Kill() })
-	check(t, c.Found(ctx))
+	c := startCluster(t)
 	var conns []*grpc.ClientConn
 	for _, address := range c.Addresses() {
 		conns = append(conns, dial(t, address))
@@ -212,13 +225,12 @@ func TestAKilledLeaderLosesAndDoublesNothing(t *testing.T) {
 // disk, in batches of 510 spans from four exporters. One operation is one batch.
 func BenchmarkIngest(b *testing.B) {
 	const conversationsPerBatch, exporters = 170, 4
-	root := cmp.Or(os.Getenv("MEMORY_GRAPH_CASES"), filepath.Join("..", "..", "..", "..", "shared", "cases"))
 	var bodies [][]byte
-	for _, file := range must[[]string](b)(filepath.Glob(filepath.Join(root, "otlp", "openinference-openai", "*.pb"))) {
+	for _, file := range must[[]string](b)(filepath.Glob(filepath.Join(casesDir(), "openinference-openai", "*.pb"))) {
 		bodies = append(bodies, must[[]byte](b)(os.ReadFile(file)))
 	}
 	if len(bodies) == 0 {
-		b.Skipf("no OTLP captures in %s (set MEMORY_GRAPH_CASES)", root)
+		b.Skipf("no OTLP captures in %s (set MEMORY_GRAPH_CASES)", casesDir())
 	}
 	batches := make(chan *collector.ExportTraceServiceRequest, b.N)
 	for i := range b.N {

@@ -90,7 +90,7 @@ func (x *exchange) decodeJSON(data []byte, req proto.Message) error {
 	if name := x.route.bodyField; name != "" {
 		m = m.Mutable(fieldByName(m.Descriptor(), name)).Message()
 	}
-	if err := protojson.Unmarshal(data, m.Interface()); err != nil {
+	if err := protojson.Unmarshal(textfile.QuoteLargeIntegers(data), m.Interface()); err != nil {
 		return explainJSON(data, m, x.route.bodyField, err)
 	}
 	return nil

@@ -21,6 +21,8 @@ type Store struct {
 	*record.Server
 	// Record is [record.Run] with the server's locks.
 	Record func(record.Batch) (record.Results, error)
+	// DeleteSession deletes a session, unless it is gone or under a legal hold.
+	DeleteSession func(id string) error
 }
 
 // Ingest stores a request. When it returns nil, all of it is committed, as nodes or as parts that wait, except what
@@ -121,6 +123,11 @@ func (r *round) run() error {
 	}
 	for i, result := range results.Calls {
 		r.report(batch.Calls[i], result, i < len(r.own))
+		if id := result.ErasedSessionID; id != "" {
+			if err := r.store.DeleteSession(id); err != nil {
+				return err
+			}
+		}
 	}
 	merged, err := r.merge(results.Calls)
 	if err == nil {

@@ -5,6 +5,9 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
 
 	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
@@ -19,6 +22,9 @@ func DecodeJSON(body []byte, req proto.Message) error {
 		if repaired := repairText(body); repaired == nil || options.Unmarshal(repaired, req) != nil {
 			return err
 		}
+	}
+	if err := checkEnvelope(body, req); err != nil {
+		return err
 	}
 	switch req := req.(type) {
 	case *tracecollector.ExportTraceServiceRequest:
@@ -39,6 +45,18 @@ func DecodeJSON(body []byte, req proto.Message) error {
 		}
 	}
 	return nil
+}
+
+// checkEnvelope refuses a body that has only unknown members. A receiver ignores those, so the sender would otherwise
+// get a success for data that was dropped.
+func checkEnvelope(body []byte, req proto.Message) error {
+	m := req.ProtoReflect()
+	field := m.Descriptor().Fields().ByNumber(1)
+	var members map[string]json.RawMessage
+	if m.Has(field) || json.Unmarshal(body, &members) != nil || len(members) == 0 || members[field.JSONName()] != nil || members[field.TextName()] != nil {
+		return nil
+	}
+	return fmt.Errorf("it has the member %.60q but no %q", slices.Min(slices.Collect(maps.Keys(members))), field.JSONName())
 }
 
 // fromHex corrects an id whose hex digits were decoded as base64. That loses nothing, because every digit is in the

@@ -46,7 +46,7 @@ type Call struct {
 	Amendment bool
 	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
 	IgnoreTrace bool
-	// Assembled marks an input that was put together from log records, in a session whose other inputs may still be partial.
+	// Assembled marks an input that was put together from log records, of which some may still be missing.
 	Assembled bool
 	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).
 	Input, Output []message.Message
@@ -103,6 +103,9 @@ type Result struct {
 	Refused []Refusal
 	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
 	Merge *Merge
+	// ErasedSessionID is set beside Err if the call's key was erased, and an earlier report of the call, which lacked the
+	// key, made this session.
+	ErasedSessionID string
 }
 
 // A Refusal is a plugin's refusal of a part of a call.

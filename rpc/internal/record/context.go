@@ -209,6 +209,14 @@ func (c *Context) Model() string {
 	return ""
 }
 
+// Failure returns the error of a call that failed, or "".
+func (c *Context) Failure() string {
+	if !c.Response.GetRecording().GetCall().GetFailed() {
+		return ""
+	}
+	return cmp.Or(c.Response.GetResponse().GetMetadata().GetCustom()[errorMetadata], "error")
+}
+
 // Settings returns the tool definitions and the parameters of the call. Each is nil if the call had none, or if it was
 // deleted, refused, or masked so that it is no longer JSON.
 func (c *Context) Settings() (tools []any, parameters map[string]any, err error) {

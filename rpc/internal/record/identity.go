@@ -168,6 +168,11 @@ func (p *planner) contradicts(c *call, response *pb.Node) bool {
 	if stored.InputCount > 0 && len(c.turns) > 0 && int(stored.InputCount) != len(c.turns) {
 		return true
 	}
+	// A failed attempt and its retry are two calls, even if the application gives them one id.
+	failedBare, failsBare := stored.Failed && stored.OutputDigest == nil, c.Error != "" && c.output == nil
+	if c.SpanID == "" && (failedBare && c.Error == "" && c.output != nil || failsBare && !stored.Failed && stored.OutputDigest != nil) {
+		return true
+	}
 	if s := p.session(response.SessionId); s == nil || s.foreign {
 		return s == nil
 	}

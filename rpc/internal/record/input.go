@@ -74,7 +74,6 @@ func (p *planner) storeInput(c *call, stored *pb.ModelCall) (promptID string) {
 		}
 	}
 	m := p.newMatcher(c.turns)
-	m.wary = c.Assembled
 	var run []*pb.Node
 	for i, in := range c.turns {
 		if len(run) == 0 {
@@ -89,6 +88,7 @@ func (p *planner) storeInput(c *call, stored *pb.ModelCall) (promptID string) {
 			p.revisit(c, i)
 		} else {
 			in.entry = p.putEntry(in.Message, in.digest, t.entryID, p.storeTurn(c, i, t, answered))
+			entryOf(in.entry).Provisional = c.Assembled
 		}
 		t.entryID, m.used[in.entry.Id] = in.entry.Id, true
 		switch in.Role {

@@ -67,8 +67,6 @@ type matcher struct {
 	// lastReply is the index of the last assistant message, or -1.
 	lastReply int
 	steps     int
-	// wary: the session may hold inputs that lack their beginning and will be retracted.
-	wary bool
 }
 
 func (p *planner) newMatcher(turns []*inputMessage) *matcher {
@@ -101,15 +99,23 @@ func (m *matcher) longestRun(i int, parentID string) []*pb.Node {
 	return best
 }
 
-// mayBeRetracted reports whether an entry is in another conversation that begins with a reply. An input that has more
-// before that point must not depend on it.
+// mayBeRetracted reports whether an entry is of an input from log records that has only some of the turns before i. That
+// input is retracted when its other records arrive, so an input that has them must not depend on it.
 func (m *matcher) mayBeRetracted(i int, entry *pb.Node) bool {
-	if !m.wary || i == 0 {
+	if !entryOf(entry).Provisional {
 		return false
 	}
-	path := m.path(entry.Id, MaxMessages)
-	m.steps -= len(path)
-	return entryOf(path[0]).Role != string(message.User) && !m.used[path[0].Id]
+	before := m.path(entryOf(entry).ParentId, i+1)
+	m.steps -= len(before)
+	if len(before) >= i {
+		return false
+	}
+	for _, t := range m.turns[:i] {
+		if len(before) > 0 && slices.Equal(entryOf(before[0]).Digest, t.digest) {
+			before = before[1:]
+		}
+	}
+	return len(before) == 0
 }
 
 // run returns first and the entries after it that match the turns from i on.

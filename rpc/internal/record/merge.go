@@ -1,7 +1,6 @@
 package record
 
 import (
-	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -98,7 +97,13 @@ type merger struct {
 	edited map[string]*pb.Node
 }
 
-func (m *merger) resolve(id string) string { return cmp.Or(m.successor[id], id) }
+// resolve returns the node that stays in the place of one. A successor may itself have been removed since.
+func (m *merger) resolve(id string) string {
+	for m.successor[id] != "" {
+		id = m.successor[id]
+	}
+	return id
+}
 
 func (p *planner) merge(from *session, members []*pb.Node) {
 	m := &merger{planner: p, successor: map[string]string{}, parent: map[string]string{}, edited: map[string]*pb.Node{}}
@@ -113,7 +118,7 @@ func (p *planner) merge(from *session, members []*pb.Node) {
 	}
 	op := &logpb.Rearrange{SessionId: p.current.id, FromSessionId: from.id}
 	for _, id := range slices.Sorted(maps.Keys(m.successor)) {
-		op.Removed = append(op.Removed, &logpb.RemovedNode{Id: id, SuccessorId: m.successor[id]})
+		op.Removed = append(op.Removed, &logpb.RemovedNode{Id: id, SuccessorId: m.resolve(id)})
 	}
 	for _, n := range members {
 		if m.successor[n.Id] == "" {
@@ -187,7 +192,6 @@ func (m *merger) matchPath(path []*pb.Node) {
 		turns[i] = &inputMessage{Message: message.Message{Role: message.Role(entryOf(n).Role)}, digest: entryOf(n).Digest}
 	}
 	match, parentID := m.newMatcher(turns), ""
-	match.wary = true
 	var run []*pb.Node
 	for i, n := range path {
 		if _, moved := m.parent[n.Id]; !moved && m.successor[n.Id] == "" {
@@ -211,7 +215,7 @@ func (m *merger) unify(from, into *pb.Node) {
 	m.successor[from.Id] = into.Id
 	a, b := m.node(entryOf(from).NodeId), m.node(m.resolve(entryOf(into).NodeId))
 	switch {
-	case a == nil || b == nil || m.successor[a.Id] != "":
+	case a == nil || b == nil || a == b || m.successor[a.Id] != "":
 	case a.Type != b.Type || a.Type == toolType: // invocations follow their responses
 	case a.Type != responseType:
 		m.successor[a.Id] = b.Id
@@ -234,13 +238,13 @@ func (m *merger) unifyResponses(inferred, kept *pb.Node) {
 	m.successor[inferred.Id] = kept.Id
 	m.version(kept)
 	for i, id := range inferred.Recording.ToolInvocationIds {
-		goes := m.node(id)
+		goes := m.node(m.resolve(id))
 		if goes == nil {
 			continue
 		}
 		m.version(goes)
 		ids := kept.GetRecording().GetToolInvocationIds()
-		if i >= len(ids) || m.node(m.resolve(ids[i])) == nil {
+		if i >= len(ids) || m.node(m.resolve(ids[i])) == nil || m.resolve(ids[i]) == goes.Id {
 			continue
 		}
 		stays := m.node(m.resolve(ids[i]))

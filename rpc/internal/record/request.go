@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -35,6 +36,8 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	v.parsed("usage", err)
 	if usage == nil && len(counts) > 0 {
 		v.fail("usage", "has no known count; use prompt_tokens and completion_tokens")
+	} else if key := misspelledCount(counts, usage); key != "" {
+		v.fail("usage", "has the unknown count %.60q and lacks a known one; use prompt_tokens and completion_tokens", key)
 	}
 	c := &Call{
 		SessionKey: req.GetSessionKey(), SessionID: req.GetSessionId(), SessionMetadata: req.GetSessionMetadata(),
@@ -63,6 +66,24 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		})
 	}
 	return c, v.err
+}
+
+// misspelledCount returns an unknown member that counts tokens, if the input or the output count is missing. Providers
+// add members of their own, so an unknown member beside both counts is no error.
+func misspelledCount(counts map[string]any, usage *message.Usage) (found string) {
+	if usage == nil || usage.Prompt > 0 && usage.Completion > 0 {
+		return ""
+	}
+	for _, key := range slices.Sorted(maps.Keys(counts)) {
+		n, isNumber := counts[key].(float64)
+		known, _ := message.ParseUsage(map[string]any{key: counts[key]})
+		if name := strings.ToLower(key); isNumber && n == 0 && known != nil {
+			return ""
+		} else if n > 0 && known == nil && strings.Contains(name, "tok") && !strings.Contains(name, "total") {
+			found = key
+		}
+	}
+	return found
 }
 
 // parsed turns an error of the message parser into a refusal of a field.

@@ -106,7 +106,7 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 		p.link(n.Id, promptID, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, nil)
 	}
 	if needsEntry {
-		p.putEntry(message.Message{Role: message.Assistant}, stored.OutputDigest, stored.ParentEntryId, n.Id)
+		entryOf(p.putEntry(message.Message{Role: message.Assistant}, stored.OutputDigest, stored.ParentEntryId, n.Id)).Provisional = c.Assembled
 	}
 	p.relate(p.node(n.Id), c, addsInput, implied)
 	return n.Id

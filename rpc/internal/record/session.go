@@ -40,7 +40,7 @@ type session struct {
 	subjects string
 }
 
-// session returns the session with an id, or nil. The plan then depends on nobody writing to it.
+// session returns the session with an id, or nil. The plan then requires that it does not change.
 func (p *planner) session(id string) *session {
 	if s := p.sessions[id]; s != nil || id == "" {
 		return s
@@ -116,6 +116,9 @@ func (p *planner) checkErasure(keys [][]byte, date time.Time) error {
 // before anything is planned.
 func (p *planner) route(c *call) (known *pb.Node, err error) {
 	if err := p.checkErasure(c.sessionKeys, firstTime(c.Start, c.End)); err != nil {
+		if id := p.findCall(c, nil).GetSessionId(); id != "" && !p.isKeyed(id) {
+			p.result.ErasedSessionID = id
+		}
 		return nil, err
 	}
 	own := p.sessionByKey(c.sessionKeys)

@@ -139,7 +139,14 @@ func (p *planner) execution(e *Execution) error {
 	}
 	tool := p.execute(e, ofTrace)
 	if tool == nil {
-		tool = p.execute(e, p.recentResponses(p.sessionByKey(keys)))
+		tool = p.execute(e, func(yield func(*pb.Node) bool) {
+			// An inferred response may yet be retracted, so the execution waits for the call itself as long as it can.
+			for n := range p.recentResponses(p.sessionByKey(keys)) {
+				if (e.Create || !n.GetRecording().GetInferred()) && !yield(n) {
+					return
+				}
+			}
+		})
 	}
 	if tool == nil && e.Create {
 		tool = p.addInvocation(e, ofTrace)

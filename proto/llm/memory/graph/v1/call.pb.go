@@ -679,7 +679,9 @@ type GetContextResponse struct {
 	Tools      *structpb.ListValue `protobuf:"bytes,8,opt,name=tools,proto3" json:"tools,omitempty"`
 	Parameters *structpb.Struct    `protobuf:"bytes,9,opt,name=parameters,proto3" json:"parameters,omitempty"`
 	// The response as a message, on the last page.
-	Output        *structpb.Struct `protobuf:"bytes,10,opt,name=output,proto3" json:"output,omitempty"`
+	Output *structpb.Struct `protobuf:"bytes,10,opt,name=output,proto3" json:"output,omitempty"`
+	// The error of a call that failed.
+	Error         string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -784,6 +786,13 @@ func (x *GetContextResponse) GetOutput() *structpb.Struct {
 	return nil
 }
 
+func (x *GetContextResponse) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 var File_llm_memory_graph_v1_call_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
@@ -864,7 +873,7 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"responseId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"\x9a\x03\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"\xb0\x03\n" +
 	"\x12GetContextResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.google.protobuf.StructR\bmessages\x12\x19\n" +
 	"\bnode_ids\x18\x02 \x03(\tR\anodeIds\x12&\n" +
@@ -880,7 +889,8 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"parameters\x18\t \x01(\v2\x17.google.protobuf.StructR\n" +
 	"parameters\x12/\n" +
 	"\x06output\x18\n" +
-	" \x01(\v2\x17.google.protobuf.StructR\x06output2\xcb\x01\n" +
+	" \x01(\v2\x17.google.protobuf.StructR\x06output\x12\x14\n" +
+	"\x05error\x18\v \x01(\tR\x05error2\xcb\x01\n" +
 	"\vCallService\x12]\n" +
 	"\n" +
 	"RecordCall\x12&.llm.memory.graph.v1.RecordCallRequest\x1a'.llm.memory.graph.v1.RecordCallResponse\x12]\n" +

@@ -3979,9 +3979,11 @@ type ContextEntry struct {
 	NodeId string `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Role   string `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
 	// Of a tool result: the id that it answers, whether it was marked as an error, and whether it named the tool.
-	ToolCallId    string `protobuf:"bytes,5,opt,name=tool_call_id,json=toolCallId,proto3" json:"tool_call_id,omitempty"`
-	IsError       bool   `protobuf:"varint,6,opt,name=is_error,json=isError,proto3" json:"is_error,omitempty"`
-	Named         bool   `protobuf:"varint,7,opt,name=named,proto3" json:"named,omitempty"`
+	ToolCallId string `protobuf:"bytes,5,opt,name=tool_call_id,json=toolCallId,proto3" json:"tool_call_id,omitempty"`
+	IsError    bool   `protobuf:"varint,6,opt,name=is_error,json=isError,proto3" json:"is_error,omitempty"`
+	Named      bool   `protobuf:"varint,7,opt,name=named,proto3" json:"named,omitempty"`
+	// Made for an input that was assembled from OTLP log records, of which some may still be missing.
+	Provisional   bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4061,6 +4063,13 @@ func (x *ContextEntry) GetIsError() bool {
 func (x *ContextEntry) GetNamed() bool {
 	if x != nil {
 		return x.Named
+	}
+	return false
+}
+
+func (x *ContextEntry) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
 	}
 	return false
 }
@@ -4435,7 +4444,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"ContextRun\x12\"\n" +
 	"\rlast_entry_id\x18\x01 \x01(\tR\vlastEntryId\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\rR\x05count\"\xc3\x01\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\xe5\x01\n" +
 	"\fContextEntry\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1b\n" +
 	"\tparent_id\x18\x02 \x01(\tR\bparentId\x12\x17\n" +
@@ -4444,7 +4453,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\ftool_call_id\x18\x05 \x01(\tR\n" +
 	"toolCallId\x12\x19\n" +
 	"\bis_error\x18\x06 \x01(\bR\aisError\x12\x14\n" +
-	"\x05named\x18\a \x01(\bR\x05named*\x96\x02\n" +
+	"\x05named\x18\a \x01(\bR\x05named\x12 \n" +
+	"\vprovisional\x18\b \x01(\bR\vprovisional*\x96\x02\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
