@@ -88,6 +88,9 @@ type Config struct {
 	Random io.Reader
 	// Clock stamps commands; time.Now when nil.
 	Clock func() time.Time
+	// Totals returns the completed calls, failed calls and accepted writes of the node's server, which [Node.PeerStatus]
+	// reports. It may be nil.
+	Totals func() (requests, errors, writes uint64)
 	// Logger receives the log of Raft and of the node. Nil discards it.
 	Logger hclog.Logger
 	// Timing of Raft, LAN when zero.

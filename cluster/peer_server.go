@@ -37,6 +37,11 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 		Ready: n.Ready() == nil, Stopping: n.life.stopping.Load(), StartId: n.duplicates.startID[:],
 		RunningFor: int64(time.Since(n.life.startedAt)),
 	}
+	disk := n.Disk()
+	reply.Usage = &peerpb.StatusReply_Usage{DiskFreeBytes: disk.Free, DiskReserveBytes: disk.Reserve}
+	if n.config.Totals != nil {
+		reply.Usage.Requests, reply.Usage.Errors, reply.Usage.Writes = n.config.Totals()
+	}
 	if gone := n.failover.deadLeader.Load(); gone != nil && *gone == leader {
 		reply.LeaderRefuses = true
 	}
@@ -50,6 +55,9 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 	}
 	return reply
 }
+
+// OwnPeerStatus returns what this node answers to [Node.PeerStatus].
+func (n *Node) OwnPeerStatus() *peerpb.StatusReply { return n.peerStatus() }
 
 // PeerStatus requests another node's status. An empty node id accepts any node at the address.
 func (n *Node) PeerStatus(ctx context.Context, nodeID, address string) (*peerpb.StatusReply, error) {

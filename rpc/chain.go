@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
 
 // newChain lists the stages that every call passes, unary or streaming, whatever protocol it arrived by. A call goes
@@ -104,7 +105,11 @@ func (s *Server) recordMetrics(ctx context.Context, c *call, next chain) error {
 	}
 	start := time.Now()
 	err := next.run(ctx, c)
-	s.metrics.Finished(c.method, codeName(err), time.Since(start))
+	code, took, traceID := codeName(err), time.Since(start), tracing.SampledTraceID(ctx)
+	s.metrics.FinishedInTrace(c.method, code, took, traceID)
+	if traceID != "" { // without the error's text, which may quote the request
+		s.logger.Debug("traced call finished", "method", c.method, "status", code, "duration", took.String(), "trace_id", traceID)
+	}
 	return err
 }
 

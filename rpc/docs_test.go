@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	gometrics "github.com/hashicorp/go-metrics"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/protobuf/proto"
@@ -45,6 +46,17 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	m.ObservatoryCalled(200)
 	if err := m.Registry().Register(telemetry.NewErasureGauge(time.Now)); err != nil {
 		t.Fatal(err)
+	}
+	raft, err := telemetry.NewRaftSink(m.Registry())
+	if err != nil {
+		t.Fatal(err)
+	}
+	peer := []gometrics.Label{{Name: "peer_id", Value: "n2"}}
+	for _, labeled := range []string{
+		"replication_appendEntries_rpc", "replication_appendEntries_logs", "replication_heartbeat",
+		"replication_installSnapshot", "net_rpcDecode", "net_rpcEnqueue", "net_rpcRespond",
+	} {
+		raft.AddSampleWithLabels([]string{"memory_graph", "raft", labeled}, 1, peer)
 	}
 	families, err := r.server.Metrics().Registry().Gather()
 	if err != nil {

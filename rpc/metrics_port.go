@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
 // ServiceName is the name of this program in the replies of /health and /ready.
@@ -127,4 +129,19 @@ func servePage(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", "default-src 'none'")
 	_, _ = w.Write([]byte(page)) // fails only if the client has disconnected
+}
+
+// pluginSeries returns the label values of the plugins that are installed or enabled.
+func (s *Server) pluginSeries() (all []telemetry.Plugin) {
+	if s.cfg.Plugins == nil {
+		return nil
+	}
+	for _, status := range s.cfg.Plugins.Status() {
+		p := telemetry.Plugin{Name: status.Metadata.Name, ErrorTypes: plugin.ErrorTypes()}
+		for _, hook := range status.Metadata.Hooks {
+			p.Hooks = append(p.Hooks, string(hook))
+		}
+		all = append(all, p)
+	}
+	return all
 }

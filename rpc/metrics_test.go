@@ -1,7 +1,9 @@
 package rpc
 
 import (
+	"context"
 	"math"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +16,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
 func graphClient(conn *grpc.ClientConn) graphgrpc.MemoryGraphServiceClient {
@@ -269,6 +272,40 @@ func TestBufferAndCache(t *testing.T) {
 	for _, name := range []string{"cache_hits_total", "cache_requests_total", "cache_size_bytes"} {
 		if got := r.metric("memory_graph_" + name); got != 0 {
 			t.Errorf("%s of a store in memory is %v", name, got)
+		}
+	}
+}
+
+func TestTokensOfACallCountOnce(t *testing.T) {
+	r := start(t)
+	want := func(prompt, completion float64) {
+		t.Helper()
+		p, c := r.metric("memory_graph_tokens_total", "kind", "prompt"), r.metric("memory_graph_tokens_total", "kind", "completion")
+		if p != prompt || c != completion {
+			t.Errorf("got %v prompt and %v completion tokens, want %v and %v", p, c, prompt, completion)
+		}
+	}
+	want(0, 0)
+	call := obj{"session_key": "k", "call_id": "c1", "input": say("hi"), "output": say("a:hello"), "usage": obj{"prompt_tokens": 10}}
+	r.record(call)
+	want(10, 0)
+	call["usage"] = obj{"prompt_tokens": 10, "completion_tokens": 3} // a later part of the same call
+	r.record(call)
+	r.record(call)
+	want(10, 3)
+}
+
+func TestKnownSeriesExistBeforeTheirFirstUse(t *testing.T) {
+	r := start(t, with(plugged(t, on("a", func(context.Context, *sdk.Call) error { return nil }))))
+	w := httptest.NewRecorder()
+	r.server.Metrics().Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	for _, series := range []string{
+		`plugin_errors_total{error_type="timeout",plugin="a"}`, `plugin_executions_total{hook="before_create_node",plugin="a"}`,
+		`registry_calls_total{operation="report_usage",status="error"}`, `observatory_requests_total{status="200"}`,
+		`job_failures_total{name="archival"}`, `grpc_server_failures_total{status="Unavailable"}`, `tokens_total{kind="cached"}`,
+	} {
+		if !strings.Contains(w.Body.String(), "\nmemory_graph_"+series+" 0\n") {
+			t.Errorf("the first scrape lacks %s", series)
 		}
 	}
 }

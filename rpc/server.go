@@ -114,7 +114,10 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if s.authenticator, err = s.newAuthenticator(); err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
-	s.metrics = telemetry.New(telemetry.Options{Methods: methods(), Counts: s.counts, Tenants: s.tenantGauges, Cache: s.cache, Disk: cfg.Disk, Members: cfg.Members, Events: cfg.Events})
+	s.metrics = telemetry.New(telemetry.Options{
+		Methods: methods(), Counts: s.counts, Tenants: s.tenantGauges, Cache: s.cache, Disk: cfg.Disk, Members: cfg.Members,
+		Events: cfg.Events, Plugins: s.pluginSeries,
+	})
 	if cfg.Plugins != nil {
 		cfg.Plugins.Watch(plugin.Events{Begin: tracing.Hook, Ran: s.metrics.PluginRan, Failed: s.metrics.PluginFailed})
 	}

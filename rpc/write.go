@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
 
@@ -204,6 +205,7 @@ func (w *write) commit(ctx context.Context, c *logpb.Command, encoded []byte) (r
 	if stored, done, err := w.checkReferences(ctx, c); done {
 		return stored, err
 	}
+	correction := w.server.tokenCorrection(w.tenant, c.GetWriteRecords())
 	w.server.metrics.Buffered(1)
 	defer w.server.metrics.Buffered(-1)
 	ctx, end := tracing.Span(ctx, "propose")
@@ -217,7 +219,7 @@ func (w *write) commit(ctx context.Context, c *logpb.Command, encoded []byte) (r
 	}
 	callOf(ctx).setRevision(result.Revision)
 	if result.Err == nil {
-		w.server.recordCommit(c, result, time.Since(start))
+		w.server.recordCommit(c, result, telemetry.Change{Took: time.Since(start), Tokens: correction})
 	} else {
 		w.server.purgeLateWrite(ctx, c, checkedAt, result)
 	}

@@ -1,21 +1,24 @@
 package rpc
 
 import (
+	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
-// recordCommit updates the metrics for a command that was applied. A replayed result is not counted again.
-func (s *Server) recordCommit(c *logpb.Command, r fsm.Result, took time.Duration) {
+// recordCommit updates the metrics for a command that was applied. m holds what was measured before. A replayed result
+// is not counted again.
+func (s *Server) recordCommit(c *logpb.Command, r fsm.Result, m telemetry.Change) {
 	if r.Replayed {
 		return
 	}
-	m := telemetry.Change{Took: took, Edges: r.EdgesCreated}
+	m.Edges = r.EdgesCreated
 	switch op := c.Operation.(type) {
 	case *logpb.Command_Import:
 		m.Nodes = int(r.Imported.NodesCreated)
@@ -34,6 +37,7 @@ func (s *Server) recordCommit(c *logpb.Command, r fsm.Result, took time.Duration
 			recordCreatedNode(&m, n)
 		}
 		for _, n := range replaced {
+			addTokens(&m.Tokens, n, 1)
 			if n.GetRecording().GetResultDigest() == nil { // a result only repeats the duration of an earlier execution
 				recordToolDuration(&m, n)
 			}
@@ -60,6 +64,7 @@ func recordCreatedNode(m *telemetry.Change, n *pb.Node) {
 		m.Prompts++
 	case pb.NodeType_NODE_TYPE_RESPONSE:
 		m.Responses++
+		addTokens(&m.Tokens, n, 1)
 	case pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
 		m.Tools++
 		recordToolDuration(m, n)
@@ -74,4 +79,41 @@ func recordToolDuration(m *telemetry.Change, n *pb.Node) {
 	if t := n.GetToolInvocation(); t.GetStatus() == "success" || t.GetStatus() == "failed" {
 		m.ToolDurations = append(m.ToolDurations, time.Duration(t.GetDurationMs())*time.Millisecond)
 	}
+}
+
+// addTokens adds the token counts of a response, times sign.
+func addTokens(t *telemetry.Tokens, n *pb.Node, sign int64) {
+	u := n.GetResponse().GetTokenUsage()
+	t.Prompt += sign * u.GetPromptTokens()
+	t.Completion += sign * u.GetCompletionTokens()
+	t.Cached += sign * u.GetCachedTokens()
+	t.Reasoning += sign * u.GetReasoningTokens()
+}
+
+// tokenCorrection returns minus the tokens of the stored responses that a command replaces or merges. They were counted
+// already, and a call that is reported in parts must count once.
+func (s *Server) tokenCorrection(tenant graph.Tenant, records *logpb.WriteRecords) (t telemetry.Tokens) {
+	var ids []string
+	for _, w := range records.GetWrites() {
+		if w.GetReplace().GetResponse() != nil {
+			ids = append(ids, w.GetReplace().GetId())
+		} else if w.GetDelete() != "" {
+			ids = append(ids, w.GetDelete())
+		}
+		for _, removed := range w.GetRearrange().GetRemoved() {
+			ids = append(ids, removed.GetId())
+		}
+	}
+	if len(ids) == 0 {
+		return t
+	}
+	snap := s.machine.Store().Snapshot()
+	defer snap.Close()
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		if n, _, err := nodeOf(snap.View(tenant), "node", "Node", id); err == nil { // otherwise apply reports the error
+			addTokens(&t, n, -1)
+		}
+	}
+	return t
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
@@ -192,13 +193,28 @@ func (a *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members
 	for i, m := range members {
 		if m.Id == s.NodeID {
 			a.fillLocalStatus(s, m, leader)
+			fillUsage(m, a.node.OwnPeerStatus())
 		} else {
 			fillPeerStatus(m, replies[i], problems[i], leader)
+			fillUsage(m, replies[i])
 		}
 		// An unreachable member reports no applied index, so its lag is the worst case.
 		m.Lag = committed - min(committed, m.Applied)
 		if m.Problem == "" && m.Lag > maxLag {
 			m.Problem = fmt.Sprintf("lagging by %d log entries", m.Lag)
+		}
+	}
+}
+
+// fillUsage fills in a member's clock, load and disk space from its reply, which is nil if it did not answer.
+func fillUsage(m *pb.ClusterMember, r *peerpb.StatusReply) {
+	if r != nil {
+		m.Clock = timestamppb.New(time.Unix(0, r.WallClock))
+	}
+	if u := r.GetUsage(); u != nil {
+		m.Usage = &pb.ClusterMemberUsage{
+			Uptime: durationpb.New(time.Duration(r.RunningFor)), Requests: u.Requests, Errors: u.Errors, Writes: u.Writes,
+			DiskFreeBytes: u.DiskFreeBytes, DiskReserveBytes: u.DiskReserveBytes,
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"net/http"
 	"strconv"
 	"time"
 
@@ -46,7 +47,26 @@ func newJobMetrics(registry *prometheus.Registry) jobMetrics {
 	m.unwatched = counter("observatory_refused_events_total", "Events that the observatory rejected permanently and that were skipped.")
 	registry.MustRegister(m.events, m.failures, m.registry, m.watched, m.duration, m.archives, m.retrievals, m.vaultErrors, m.unwatched)
 	m.backups = newBackupMetrics(registry)
+	m.declareSeries()
 	return m
+}
+
+// declareSeries creates the series that are known in advance, so that rate() sees their first increment.
+func (m jobMetrics) declareSeries() {
+	for _, job := range []string{"registry", "observatory", "archival", "retention"} {
+		m.events.WithLabelValues(job)
+		m.failures.WithLabelValues(job)
+		m.duration.WithLabelValues(job)
+	}
+	for _, status := range []int{http.StatusOK, 0} {
+		m.watched.WithLabelValues(statusText(status))
+		for _, operation := range []string{"register_session", "forget_session", "report_usage", "get_model", "get_usage", "health"} {
+			m.registry.WithLabelValues(operation, statusText(status))
+		}
+	}
+	for _, operation := range []string{"register_session", "report_usage"} {
+		m.registry.WithLabelValues(operation, statusText(http.StatusCreated))
+	}
 }
 
 // JobRan counts events that a job was given, or that it failed.

@@ -2,6 +2,7 @@ package telemetry
 
 import (
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -40,6 +41,8 @@ type Options struct {
 	Members func() (Members, error)
 	// Events are the counters of what the node tells; nil leaves them out.
 	Events *NodeEvents
+	// Plugins lists the plugins whose series exist before their first use; it may be nil.
+	Plugins func() []Plugin
 	// Now is the clock of averages; nil for the real one.
 	Now func() time.Time
 }
@@ -49,11 +52,12 @@ type Metrics struct {
 	registry *prometheus.Registry
 	window   *window
 	now      func() time.Time
+	totals   *totals
 
 	nodesCreated, edgesCreated, prompts, responses, tools prometheus.Counter
 	handoffs, instantiations, queries, errors             prometheus.Counter
 	requests                                              *prometheus.CounterVec
-	streamed, closed                                      *prometheus.CounterVec
+	streamed, closed, failures, tokens                    *prometheus.CounterVec
 	activeStreams, activeConnections, buffered            prometheus.Gauge
 	writeLatency, readLatency, queryDuration              prometheus.Histogram
 	toolDuration, batchSize                               prometheus.Histogram
@@ -67,7 +71,7 @@ func callBuckets() []float64 { return []float64{.001, .005, .01, .025, .05, .1, 
 
 // New makes the metrics of one server.
 func New(o Options) *Metrics {
-	m := &Metrics{registry: prometheus.NewRegistry(), now: o.Now}
+	m := &Metrics{registry: prometheus.NewRegistry(), now: o.Now, totals: &totals{}}
 	if m.now == nil {
 		m.now = time.Now
 	}
@@ -78,7 +82,7 @@ func New(o Options) *Metrics {
 	m.makeCounters()
 	m.makeCalls()
 	m.makeHistograms()
-	m.plugins, m.jobs = newPluginMetrics(m.registry), newJobMetrics(m.registry)
+	m.plugins, m.jobs = newPluginMetrics(m.registry, o.Plugins), newJobMetrics(m.registry)
 	if o.Counts != nil {
 		m.registry.MustRegister(newStateGauges(o.Counts))
 	}
@@ -96,6 +100,7 @@ func New(o Options) *Metrics {
 	}
 	if o.Events != nil {
 		m.registry.MustRegister(o.Events)
+		m.totals = &o.Events.totals
 	}
 	for _, method := range o.Methods {
 		m.requests.WithLabelValues(method, statusOK)
@@ -134,7 +139,32 @@ func (m *Metrics) makeCounters() {
 	m.instantiations = m.counter("template_instantiations_total", "Templates instantiated.")
 	m.queries = m.counter("queries_executed_total", "Query and StreamQuery calls that succeeded.")
 	m.errors = m.counter("errors_total", "Calls that ended with a status other than OK and Canceled.")
+	m.failures = m.labeledCounter("grpc_server_failures_total",
+		"Calls that failed through no fault of the caller, by status.", "status", serverFailures())
+	m.tokens = m.labeledCounter("tokens_total",
+		"Tokens of stored responses; cached is part of prompt, and reasoning of completion.", "kind", tokenKinds())
 }
+
+// labeledCounter registers a counter with one label, and creates a series for each of its values.
+func (m *Metrics) labeledCounter(name, help, label string, values []string) *prometheus.CounterVec {
+	c := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help + onThisNode}, []string{label})
+	m.registry.MustRegister(c)
+	for _, v := range values {
+		c.WithLabelValues(v)
+	}
+	return c
+}
+
+// serverFailures returns the statuses that count against the availability objective.
+func serverFailures() []string {
+	return []string{"Unavailable", "DeadlineExceeded", "Internal", "Unknown", "DataLoss"}
+}
+
+// tokenKinds returns the labels of the fields of [Tokens], in their order.
+func tokenKinds() []string { return []string{"prompt", "completion", "cached", "reasoning"} }
+
+// Tokens are token counts of responses.
+type Tokens struct{ Prompt, Completion, Cached, Reasoning int64 }
 
 func (m *Metrics) makeCalls() {
 	m.requests = prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -154,7 +184,7 @@ func (m *Metrics) makeCalls() {
 	for _, reason := range []string{AddressShare, PartialRequests, UntakenReplies} {
 		m.closed.WithLabelValues(reason)
 	}
-	for _, method := range []string{"StreamQuery", "Export"} {
+	for _, method := range []string{"StreamQuery", "Export", "SessionRead"} {
 		m.streamed.WithLabelValues(method)
 	}
 	m.activeStreams = m.gauge("grpc_active_streams", "Streaming calls that are open on this node.")
@@ -177,9 +207,14 @@ func (m *Metrics) makeHistograms() {
 // Registry is where further collectors of the same server belong.
 func (m *Metrics) Registry() *prometheus.Registry { return m.registry }
 
-// Handler answers a scrape.
+// Handler answers a scrape. It offers OpenMetrics, which carries exemplars, only with the parameter exemplars=true: that
+// format writes the bucket label le="1" as le="1.0", which would start new series in existing installations.
 func (m *Metrics) Handler() http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
+			ErrorHandling: promhttp.ContinueOnError, EnableOpenMetrics: r.URL.Query().Get("exemplars") == "true",
+		}).ServeHTTP(w, r)
+	})
 }
 
 // A Change is what one accepted change did.
@@ -188,6 +223,8 @@ type Change struct {
 	Nodes, Edges, Prompts, Responses, Tools, Handoffs, Instantiations int
 	// ToolDurations are of the tool invocations that it left finished.
 	ToolDurations []time.Duration
+	// Tokens are those that it added. Negative counts are ignored.
+	Tokens Tokens
 }
 
 // Committed counts an accepted change.
@@ -201,6 +238,12 @@ func (m *Metrics) Committed(c Change) {
 	m.tools.Add(float64(c.Tools))
 	m.handoffs.Add(float64(c.Handoffs))
 	m.instantiations.Add(float64(c.Instantiations))
+	m.totals.writes.Add(1)
+	for i, n := range [...]int64{c.Tokens.Prompt, c.Tokens.Completion, c.Tokens.Cached, c.Tokens.Reasoning} {
+		if n > 0 {
+			m.tokens.WithLabelValues(tokenKinds()[i]).Add(float64(n))
+		}
+	}
 	for _, d := range c.ToolDurations {
 		m.toolDuration.Observe(d.Seconds())
 	}
@@ -235,11 +278,28 @@ func (m *Metrics) Streamed(method string, nodes int) {
 
 // Finished counts a call that has ended with a status such as `OK` or `NotFound`.
 func (m *Metrics) Finished(method, status string, took time.Duration) {
+	m.FinishedInTrace(method, status, took, "")
+}
+
+// FinishedInTrace is Finished for a call that belongs to a sampled trace, whose id becomes the exemplar of its duration.
+// traceID may be empty.
+func (m *Metrics) FinishedInTrace(method, status string, took time.Duration, traceID string) {
 	m.requests.WithLabelValues(method, status).Inc()
-	m.requestDuration.WithLabelValues(method).Observe(took.Seconds())
+	duration := m.requestDuration.WithLabelValues(method)
+	if exemplars, ok := duration.(prometheus.ExemplarObserver); ok && traceID != "" {
+		exemplars.ObserveWithExemplar(took.Seconds(), prometheus.Labels{"trace_id": traceID})
+	} else {
+		duration.Observe(took.Seconds())
+	}
 	m.window.request(m.now())
-	if status != statusOK && status != statusCanceled {
-		m.errors.Inc()
+	m.totals.requests.Add(1)
+	if status == statusOK || status == statusCanceled {
+		return
+	}
+	m.errors.Inc()
+	m.totals.errors.Add(1)
+	if slices.Contains(serverFailures(), status) {
+		m.failures.WithLabelValues(status).Inc()
 	}
 }
 

@@ -52,6 +52,7 @@ func TestNamesAndBuckets(t *testing.T) {
 		"read_latency_seconds":          {.0001, .0005, .001, .005, .01, .025, .05, .1},
 		"query_duration_seconds":        {.01, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		"tool_duration_seconds":         {.1, .5, 1, 2, 5, 10, 30, 60},
+		"job_duration_seconds":          {.001, .01, .1, 1, 10, 60},
 		"batch_size":                    {1, 5, 10, 25, 50, 100, 250, 500, 1000},
 	}, buckets); diff != "" {
 		t.Errorf("buckets (-want +got):\n%s", diff)
@@ -61,11 +62,12 @@ func TestNamesAndBuckets(t *testing.T) {
 		"COUNTER": "nodes_created_total edges_created_total prompts_submitted_total responses_generated_total tools_invoked_total " +
 			"agent_handoffs_total template_instantiations_total queries_executed_total grpc_requests_total errors_total " +
 			"cache_hits_total cache_requests_total stream_nodes_total grpc_connections_closed_total " +
-			"vault_archives_total vault_retrievals_total vault_errors_total backup_failures_total observatory_refused_events_total",
+			"vault_archives_total vault_retrievals_total vault_errors_total backup_failures_total observatory_refused_events_total " +
+			"tokens_total grpc_server_failures_total job_events_total job_failures_total registry_calls_total observatory_requests_total",
 		"GAUGE": "active_sessions total_nodes total_edges cache_size_bytes buffer_size grpc_active_streams grpc_active_connections " +
 			"backup_interval_seconds backup_last_verified_timestamp_seconds backup_last_verified_bytes",
 		"HISTOGRAM": "write_latency_seconds read_latency_seconds query_duration_seconds tool_duration_seconds batch_size " +
-			"grpc_request_duration_seconds",
+			"grpc_request_duration_seconds job_duration_seconds",
 	} {
 		for _, name := range strings.Fields(names) {
 			want[name] = kind
@@ -153,6 +155,17 @@ func TestWhatRaftMeasures(t *testing.T) {
 		compat.AddSample([]string{"raft", "log-store", "size"}, float32(n))
 		compat.AddSampleWithLabels([]string{"raft", "sent"}, 1, []compat.Label{{Name: "peer", Value: fmt.Sprint(n / 2)}})
 	}
+	compat.AddSample([]string{"raft", "commitTime"}, 250)
+	compat.AddSampleWithLabels([]string{"raft", "replication", "heartbeat"}, 500, []compat.Label{{Name: "peer_id", Value: "n2"}})
+	text := scrape(t, &Metrics{registry: registry})
+	for _, line := range []string{
+		"proposals_total 3", "commit_seconds_sum 0.25", "commitTime_sum 250", `heartbeat_seconds_sum{member="n2"} 0.5`,
+		"log_append_seconds_count 0",
+	} {
+		if !strings.Contains(text, "\nmemory_graph_raft_"+line+"\n") {
+			t.Errorf("no line %s", line)
+		}
+	}
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -183,5 +196,22 @@ func TestWhatRaftMeasures(t *testing.T) {
 	}
 	if err := MeasureRaft(&metrics.BlackholeSink{}); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestOpenMetricsIsOfferedOnlyOnRequest(t *testing.T) {
+	m := New(Options{})
+	m.FinishedInTrace("GetNode", "Unavailable", time.Millisecond, "4bf92f3577b34da6a3ce929d0e0e4736")
+	m.Finished("GetNode", "NotFound", time.Millisecond)
+	for target, want := range map[string]string{
+		"/metrics":                `{method="GetNode",le="1"} 2`,
+		"/metrics?exemplars=true": `# {trace_id="4bf92f3577b34da6a3ce929d0e0e4736"}`,
+		"/metrics?exemplars=no":   "failures_total{status=\"Unavailable\"} 1\nmemory_graph_grpc_server_failures_total{status=\"Unknown\"} 0\n",
+	} {
+		r, w := httptest.NewRequest("GET", target, nil), httptest.NewRecorder()
+		r.Header.Set("Accept", "application/openmetrics-text;version=1.0.0,text/plain;q=0.5")
+		if m.Handler().ServeHTTP(w, r); !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%s lacks %s", target, want)
+		}
 	}
 }

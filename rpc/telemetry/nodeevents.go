@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,6 +28,15 @@ type NodeEvents struct {
 	memberChanges, comparisons, readFailures                        *prometheus.CounterVec
 	certificates, secrets                                           *prometheus.CounterVec
 	readIndex                                                       *prometheus.HistogramVec
+	totals                                                          totals
+}
+
+// totals are counted by the [Metrics] that was given the NodeEvents.
+type totals struct{ requests, errors, writes atomic.Uint64 }
+
+// Totals returns the calls that the node's server has completed, those that failed, and its accepted writes.
+func (e *NodeEvents) Totals() (requests, errors, writes uint64) {
+	return e.totals.requests.Load(), e.totals.errors.Load(), e.totals.writes.Load()
 }
 
 // NewNodeEvents makes counters that stand at 0.
@@ -65,6 +75,10 @@ func NewNodeEvents() *NodeEvents {
 	}
 	for _, one := range asked {
 		e.readIndex.WithLabelValues(one...)
+	}
+	for _, change := range []string{"add", "move", "promote", "demote", "remove"} {
+		e.memberChanges.WithLabelValues(change, resultOK)
+		e.memberChanges.WithLabelValues(change, resultFailed)
 	}
 	return e
 }

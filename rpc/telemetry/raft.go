@@ -12,14 +12,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// NewRaftSink makes the sink that hands to Prometheus what Raft measures, as `memory_graph_raft_…`. Series appear when they
-// are first measured and stay.
+// NewRaftSink returns the sink that exports the measurements of Raft and gossip twice: under the names of raftNames, and
+// under the libraries' own names, which are deprecated aliases and appear with their first measurement.
 func NewRaftSink(registerer prometheus.Registerer) (metrics.MetricSink, error) {
 	sink, err := raftprom.NewPrometheusSinkFrom(raftprom.PrometheusOpts{Registerer: registerer, Name: namespace + "_raft_sink"})
 	if err != nil {
 		return nil, fmt.Errorf("sink for the metrics of raft: %w", err)
 	}
-	return &raftSink{PrometheusSink: sink, registerer: registerer, samples: map[string]prometheus.Summary{}}, nil
+	aliases := &raftSink{PrometheusSink: sink, registerer: registerer, samples: map[string]prometheus.Summary{}}
+	renaming, err := newRenamingSink(aliases, registerer)
+	if err != nil {
+		return nil, fmt.Errorf("register the Raft metrics: %w", err)
+	}
+	return renaming, nil
 }
 
 // raftSink is that of the library, but for samples without labels: there are a dozen for each log entry, and the library makes
@@ -41,11 +46,8 @@ func (s *raftSink) AddSampleWithLabels(parts []string, value float32, labels []m
 		s.PrometheusSink.AddSampleWithLabels(parts, value, labels)
 		return
 	}
-	var room [64]byte
-	name := room[:0]
-	for _, p := range parts {
-		name = append(append(name, '_'), p...)
-	}
+	var buffer [64]byte
+	name := joinName(buffer[:0], parts)
 	s.mu.RLock()
 	sample := s.samples[string(name)]
 	s.mu.RUnlock()

@@ -44,9 +44,11 @@ type Config struct {
 	DataDir          string
 	InMemory, Sample bool
 	// AutoFinalize raises the feature level as soon as the node leads. `dev` sets it: it is never downgraded.
-	AutoFinalize               bool
-	GRPCHost, MetricsHost      string
-	GRPCPort, MetricsPort      int
+	AutoFinalize          bool
+	GRPCHost, MetricsHost string
+	GRPCPort, MetricsPort int
+	// Pprof serves Go's profiles on the metrics port.
+	Pprof                      bool
 	logLevel                   string
 	logJSON                    bool
 	limits                     limits
@@ -84,6 +86,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	f.StringVar(&c.MetricsHost, "metrics-host", DefaultHost, "listen address of the metrics and health endpoints")
 	f.IntVar(&c.MetricsPort, "metrics-port", DefaultMetricsPort,
 		"port of the metrics and health endpoints; 0 picks a free port (METRICS_PORT)")
+	f.BoolVar(&c.Pprof, "pprof", false, "serve Go profiles at /debug/pprof/ on the metrics port (ENABLE_PPROF)")
 	f.StringVar(&c.logLevel, "log-level", "info", strings.Join(logLevels(), ", ")+" (LOG_LEVEL, RUST_LOG)")
 	f.BoolVar(&c.logJSON, "log-json", false, "log as JSON, one object per line")
 	c.addTLSFlags(cmd)

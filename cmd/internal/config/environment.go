@@ -42,6 +42,7 @@ var envBindings = [...]envBinding{
 	{name: "GRPC_PARTIAL_REQUEST_MEMORY", flag: "partial-request-memory"},
 	{name: "RAFT_MAX_LOG_BYTES", flag: "max-log-bytes"},
 	{name: "ENABLE_REFLECTION", flag: "reflection"},
+	{name: "ENABLE_PPROF", flag: "pprof"},
 	{name: "ENABLE_HEALTH", flag: "health"},
 	{name: "HTTP_ALLOWED_HOSTS", flag: "http-allowed-hosts"},
 	{name: "HTTP_CORS_ORIGINS", flag: "http-cors-origins"},

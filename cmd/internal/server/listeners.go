@@ -24,6 +24,8 @@ type listeners struct {
 	released     bool
 	// maxMetrics bounds the open connections of the metrics port.
 	maxMetrics int
+	// pprof adds profiles to the metrics port.
+	pprof bool
 }
 
 // open opens both sockets or neither. A second call does nothing.
@@ -89,6 +91,9 @@ func startAcceptLoops(server *rpc.Server, ports *listeners, failed *failure) *ac
 	api, metrics := ports.release()
 	s := &acceptLoops{
 		server: server, http: server.MetricsServer(), done: make(chan struct{}, 2), failedDrainTimeout: failedDrainTimeout,
+	}
+	if ports.pprof {
+		s.http.Handler = withPprof(s.http.Handler)
 	}
 	run := func(what string, serve func() error) {
 		if err := serve(); err != nil {

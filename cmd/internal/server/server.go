@@ -76,7 +76,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 		return err
 	}
 	counts := telemetry.NewNodeEvents()
-	ports := &listeners{config: cfg, maxMetrics: files.metrics}
+	ports := &listeners{config: cfg, maxMetrics: files.metrics, pprof: cfg.Pprof}
 	defer closing(&err, ports.close)
 	plugins := &pluginRuntime{config: cfg, compiledIn: opts.Plugins, logger: logger.Named("plugins")}
 	defer closing(&err, plugins.close)
@@ -90,7 +90,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	}
 	admin := nodeapi.NewAdmin(cfg.Version, cfg.Retention(), jobs)
 	nodeConfig := cfg.Node(logger, failed.report)
-	nodeConfig.Events, nodeConfig.Store.MaxOpenFiles = eventCounters(counts), files.tables
+	nodeConfig.Events, nodeConfig.Totals, nodeConfig.Store.MaxOpenFiles = eventCounters(counts), counts.Totals, files.tables
 	node, err := cluster.Open(peers.configure(nodeConfig, admin, jobs, plugins))
 	if err != nil {
 		return err

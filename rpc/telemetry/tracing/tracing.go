@@ -112,3 +112,11 @@ func Span(ctx context.Context, name string, attributes ...attribute.KeyValue) (_
 		span.End()
 	}
 }
+
+// SampledTraceID returns the id of the trace that ctx belongs to, or "" if its spans are not exported.
+func SampledTraceID(ctx context.Context) string {
+	if span := api.SpanContextFromContext(ctx); span.IsSampled() {
+		return span.TraceID().String()
+	}
+	return ""
+}
