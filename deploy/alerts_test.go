@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,7 +38,7 @@ func TestAlertsAskForMetricsThatThereAre(t *testing.T) {
 		Groups []struct {
 			Name  string
 			Rules []struct {
-				Alert, Expr         string
+				Alert, Record, Expr string
 				For                 time.Duration
 				Labels, Annotations map[string]string
 			}
@@ -49,18 +50,23 @@ func TestAlertsAskForMetricsThatThereAre(t *testing.T) {
 		t.Fatal(err)
 	}
 	seen := 0
+	var recorded []string
 	for _, group := range rules.Groups {
 		for _, rule := range group.Rules {
 			seen++
-			if rule.Alert == "" || rule.For == 0 || rule.Labels["severity"] == "" || rule.Annotations["summary"] == "" || strings.Count(rule.Expr, "(") != strings.Count(rule.Expr, ")") {
+			if rule.Record != "" {
+				recorded = append(recorded, rule.Record)
+			}
+			complete := rule.Alert != "" && rule.For != 0 && rule.Labels["severity"] != "" && rule.Annotations["summary"] != ""
+			if rule.Record == "" && !complete || strings.Count(rule.Expr, "(") != strings.Count(rule.Expr, ")") {
 				t.Errorf("%s is no whole rule: %+v", group.Name, rule)
 			}
-			names := regexp.MustCompile(`memory_graph_(\w+)`).FindAllStringSubmatch(rule.Expr, -1)
+			names := regexp.MustCompile(`(?:\w+:)?memory_graph_([\w:]+)`).FindAllStringSubmatch(rule.Expr, -1)
 			if len(names) == 0 {
 				t.Errorf("%s asks for nothing of ours", rule.Alert)
 			}
 			for _, name := range names {
-				if !bytes.Contains(documented, []byte("`"+name[1]+"`")) {
+				if !slices.Contains(recorded, name[0]) && !bytes.Contains(documented, []byte("`"+name[1]+"`")) {
 					t.Errorf("%s: %s is no metric of docs/METRICS.md", rule.Alert, name[0])
 				}
 			}

@@ -1,4 +1,4 @@
-# What the alerts say of clusters that fare well and badly: promtool test rules alerts.test.yaml
+# Tests of the rules: promtool test rules alerts.test.yaml
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
@@ -55,7 +55,8 @@ tests:
           - exp_labels: { job: mg, member: n2, severity: warning }
             exp_annotations:
               summary: Member n2 has not answered the leader for 10m 0s.
-              description: The cluster goes on with the others, and may not lose many more. Start the node again, or remove it for good with `memory-graph cluster remove`.
+              description: The cluster tolerates fewer failures now. Start the node again, or replace it.
+              runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-member-is-down-or-lags
 
   - name: a disk fills up, and is full
     interval: 1m
@@ -124,3 +125,28 @@ tests:
     promql_expr_test:
       - { expr: 'count by (job) (ALERTS{alertname="MemoryGraphErasureWaits"})', eval_time: 24h, exp_samples: [] }
       - { expr: 'count by (job) (ALERTS{alertname="MemoryGraphErasureWaits"})', eval_time: 28h, exp_samples: [{ labels: '{job="mg"}', value: 1 }] }
+
+  - name: the error budget burns at three rates, and within the objective
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_grpc_requests_total{job="fast"}', values: 0+10000x200 }
+      - { series: 'memory_graph_grpc_server_failures_total{job="fast"}', values: 0+200x100 20000x100 }
+      - { series: 'memory_graph_grpc_requests_total{job="steady"}', values: 0+10000x200 }
+      - { series: 'memory_graph_grpc_server_failures_total{job="steady"}', values: 0+80x200 }
+      - { series: 'memory_graph_grpc_requests_total{job="slow"}', values: 0+10000x200 }
+      - { series: 'memory_graph_grpc_server_failures_total{job="slow"}', values: 0+20x200 }
+      - { series: 'memory_graph_grpc_requests_total{job="within"}', values: 0+10000x200 }
+      - { series: 'memory_graph_grpc_server_failures_total{job="within"}', values: 0+9x200 }
+      - { series: 'memory_graph_grpc_requests_total{job="idle"}', values: 0x200 }
+      - { series: 'memory_graph_grpc_server_failures_total{job="idle"}', values: 0x200 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{alertname="MemoryGraphErrorBudgetBurnsFast",job="fast"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphErrorBudgetBurnsSteadily",job="fast"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphErrorBudgetBurnsSlowly",job="fast"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphErrorBudgetBurnsSteadily",job="steady"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphErrorBudgetBurnsSlowly",job="steady"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphErrorBudgetBurnsSlowly",job="slow"}', value: 1 }
+      - { expr: 'ALERTS{alertname="MemoryGraphErrorBudgetBurnsFast"}', eval_time: 107m, exp_samples: [] }

@@ -1,6 +1,6 @@
-# Rules for Prometheus: name this file in rule_files. All figures are explained in docs/METRICS.md.
+# Prometheus rules; add this file to rule_files. docs/METRICS.md describes the metrics, and each alert links to the runbook.
 #
-# A cluster is what has the same job and namespace. critical: writes or data are in danger now. warning: they will be, or something does not work that can wait.
+# The labels job and namespace identify a cluster. critical: writes or data are at risk now. warning: it can wait for working hours.
 groups:
   - name: memory-graph-cluster
     rules:
@@ -9,32 +9,36 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No node knows a leader, so nothing can be written.
-          description: A majority of the voters must run and reach each other. `memory-graph cluster health` says who is missing; see docs/CLUSTER.md.
+          summary: The cluster has no leader and accepts no writes.
+          description: A majority of the voters must be running and able to reach each other. `memory-graph cluster health` names the missing ones.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#no-leader-or-lost-quorum
       - alert: MemoryGraphIsGone
-        # It was there within the last day, and now Prometheus gets nothing from any node. One that was taken away on purpose has this silenced.
+        # The cluster was scraped within the last day. Silence this alert when you remove one on purpose.
         expr: >-
           max by (job, namespace) (last_over_time(memory_graph_cluster_leader_known[1d]))
           unless max by (job, namespace) (memory_graph_cluster_leader_known)
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: No node tells how it is.
-          description: Either all are down, or Prometheus cannot reach their metrics ports. Their logs say why they ended.
+          summary: Prometheus gets no metrics from any node.
+          description: Either all nodes are down, or their metrics ports are unreachable.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#all-nodes-are-down
       - alert: MemoryGraphMemberSilent
         expr: max by (job, namespace, member) (memory_graph_cluster_member_silence_seconds) > 60
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: Member {{ $labels.member }} has not answered the leader for {{ $value | humanizeDuration }}.
-          description: The cluster goes on with the others, and may not lose many more. Start the node again, or remove it for good with `memory-graph cluster remove`.
+          description: The cluster tolerates fewer failures now. Start the node again, or replace it.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-member-is-down-or-lags
       - alert: MemoryGraphMemberLags
         expr: max by (job, namespace, member) (memory_graph_cluster_member_lag) > 100000
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Member {{ $labels.member }} is {{ $value | humanize }} changes behind.
-          description: Its disk or its network does not keep up. Until it does, reads that it serves wait, and it is no help when another node fails.
+          summary: Member {{ $labels.member }} is {{ $value | humanize }} log entries behind.
+          description: Its disk or network is too slow. Its reads wait, and it cannot take over if another node fails.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-member-is-down-or-lags
       - alert: MemoryGraphStatesDiffer
         expr: >-
           max by (job, namespace) (memory_graph_cluster_quarantined) > 0
@@ -42,22 +46,25 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Two members do not have the same data.
-          description: The one that is wrong serves nothing until it has been given the data anew. See docs/CHECK.md.
+          summary: Members do not have the same data.
+          description: A member that differs from the majority is quarantined until it is replaced.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#corruption-and-quarantine
       - alert: MemoryGraphClockIsOff
         expr: sum by (job, namespace) (increase(memory_graph_cluster_clock_alarms_total[15m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The clock of the leader is not that of the others.
-          description: Times of what is written come from there. Look after NTP on all machines.
+          summary: The leader's clock differs from those of the other voters.
+          description: Timestamps come from the leader's clock. Check NTP on all machines.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#clock-skew
       - alert: MemoryGraphCertificateEnds
         expr: min by (job, namespace, instance) (memory_graph_peer_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: The certificate of {{ $labels.instance }} for the other members ends in {{ $value | humanizeDuration }}.
-          description: Without a new one the node leaves the cluster then. Replace the file; no restart is needed.
+          summary: The peer certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          description: The node cannot reach the other members after that. Replace the files; the node reloads them.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#certificates
       - alert: MemoryGraphAPICertificateExpires
         expr: min by (job, namespace, instance) (memory_graph_tls_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
         for: 1h
@@ -65,6 +72,7 @@ groups:
         annotations:
           summary: The API certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           description: Clients cannot connect after that, and the node cannot restart. Replace the files; the node reloads them.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#certificates
 
   - name: memory-graph-disk
     rules:
@@ -73,29 +81,33 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The disk of {{ $labels.instance }} is full, and writes are refused.
-          description: Make room, or give the node a larger disk; it goes on by itself. See docs/DISK.md.
+          summary: The disk of {{ $labels.instance }} is full, and the node refuses writes.
+          description: Free some space or grow the disk. The node resumes by itself.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#full-disk
       - alert: MemoryGraphDiskFillsUp
         expr: memory_graph_disk_free_bytes < 2 * memory_graph_disk_reserve_bytes
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left."
-          description: Below the reserve writes are refused. See docs/DISK.md.
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left."
+          description: That is less than twice the reserve, below which the node refuses writes.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#full-disk
       - alert: MemoryGraphDiskIsSlow
         expr: sum by (job, namespace, instance) (increase(memory_graph_disk_slow_writes_total[15m])) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: A write to the disk of {{ $labels.instance }} took more than five seconds.
-          description: While that node leads, every change waits for its disk. `memory-graph cluster transfer-leader` hands leadership over; see docs/DISK.md.
+          description: While that node is the leader, every write waits for its disk.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#slow-disk
       - alert: MemoryGraphStoreWasDamaged
         expr: max by (job, namespace, instance) (memory_graph_damaged_stores) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: A store of {{ $labels.instance }} was damaged, and was moved aside.
-          description: The node has got its data anew from the others. Suspect its disk; see docs/DISK.md.
+          summary: A store of {{ $labels.instance }} was corrupt and has been moved aside.
+          description: The node has rebuilt its data. Check its disk.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#corruption-and-quarantine
 
   - name: memory-graph-work
     rules:
@@ -106,48 +118,109 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: More than one call in twenty fails, and not by its own fault.
-          description: "`memory-graph cluster health` and the logs of the nodes say why; docs/ERRORS.md what the codes mean."
+          summary: More than 5 % of the calls fail through no fault of the caller.
+          description: "`memory-graph cluster health` and the logs of the nodes give the cause."
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#calls-fail
       - alert: MemoryGraphPluginFails
         expr: sum by (job, namespace, plugin) (rate(memory_graph_plugin_errors_total[5m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: Plugin {{ $labels.plugin }} keeps failing.
-          description: What needs it is refused, unless its on_error is allow. `memory-graph plugin show {{ $labels.plugin }}` tells more.
+          description: Calls that need it are refused, unless its on_error is allow. See `memory-graph plugin show {{ $labels.plugin }}`.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-plugin-a-job-or-the-vault-fails
       - alert: MemoryGraphJobFallsBehind
         expr: max by (job, namespace, name) (memory_graph_job_behind_events) > 100000
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: The job {{ $labels.name }} has {{ $value | humanize }} events to go.
-          description: Events are kept for it, which takes disk. `memory-graph cluster jobs` says what it waits for.
+          summary: Job {{ $labels.name }} has a backlog of {{ $value | humanize }} events.
+          description: Its events are retained, which takes disk space. `memory-graph cluster jobs` shows the cause.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-plugin-a-job-or-the-vault-fails
 
   - name: memory-graph-backups
     rules:
       - alert: MemoryGraphBackupOld
-        # Of all nodes, for each tells what it knew when it led last. Without --backup-to there is no interval, and no alert.
+        # Each node reports what it knew when it last led. Without --backup-to there is no interval, and no alert.
         expr: >-
           time() - max by (job, namespace) (memory_graph_backup_last_verified_timestamp_seconds)
           > 2 * (max by (job, namespace) (memory_graph_backup_interval_seconds) > 0)
         for: 15m
         labels: { severity: critical }
         annotations:
-          summary: There is no verified backup that is younger than twice the interval.
-          description: >-
-            The newest is {{ $value | humanizeDuration }} old. The log of the leader says why ("scheduled backup failed"), and
-            `memory-graph backup list` what is there. See docs/BACKUP.md.
+          summary: The newest verified backup is older than twice the backup interval.
+          description: Its age is {{ $value | humanizeDuration }}. The leader logs the cause as "scheduled backup failed".
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#stale-backup
       - alert: MemoryGraphVaultFails
         expr: sum by (job, namespace) (rate(memory_graph_vault_errors_total[15m])) > 0
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: The vault does not take or give back archives.
-          description: Sessions stay in the graph until it does, so nothing is lost. `memory-graph archive list` and the log of the leader say why.
+          summary: Requests to the vault keep failing.
+          description: Sessions stay in the graph meanwhile, so nothing is lost. `memory-graph archive list` and the leader's log give the cause.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-plugin-a-job-or-the-vault-fails
       - alert: MemoryGraphErasureWaits
         expr: time() - (max by (job, namespace) (memory_graph_erasure_oldest_timestamp_seconds) > 0) > 86400
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: An erasure has waited for {{ $value | humanizeDuration }}.
-          description: The law gives a month. `memory-graph erase list` says what it waits for.
+          summary: An erasure has been open for {{ $value | humanizeDuration }}.
+          description: The GDPR allows one month. `memory-graph erase list` shows what blocks it.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#an-erasure-request
+
+  # The objective: 99.9 % of the calls in 30 days end without a server failure. A burn rate of 1 spends the error budget in
+  # exactly 30 days. Each alert needs a long window and a short one, so that it clears soon after the failures stop.
+  - name: memory-graph-availability
+    rules:
+      - record: job_namespace:memory_graph_grpc_requests:rate5m
+        expr: sum by (job, namespace) (rate(memory_graph_grpc_requests_total[5m]))
+      - record: job_namespace:memory_graph_grpc_server_failures:rate5m
+        expr: sum by (job, namespace) (rate(memory_graph_grpc_server_failures_total[5m]))
+      - record: job_namespace:memory_graph_failures_per_request:ratio_rate5m
+        expr: job_namespace:memory_graph_grpc_server_failures:rate5m / job_namespace:memory_graph_grpc_requests:rate5m
+      - record: job_namespace:memory_graph_failures_per_request:ratio_rate30m
+        expr: >-
+          sum_over_time(job_namespace:memory_graph_grpc_server_failures:rate5m[30m])
+          / sum_over_time(job_namespace:memory_graph_grpc_requests:rate5m[30m])
+      - record: job_namespace:memory_graph_failures_per_request:ratio_rate1h
+        expr: >-
+          sum_over_time(job_namespace:memory_graph_grpc_server_failures:rate5m[1h])
+          / sum_over_time(job_namespace:memory_graph_grpc_requests:rate5m[1h])
+      - record: job_namespace:memory_graph_failures_per_request:ratio_rate6h
+        expr: >-
+          sum_over_time(job_namespace:memory_graph_grpc_server_failures:rate5m[6h])
+          / sum_over_time(job_namespace:memory_graph_grpc_requests:rate5m[6h])
+      - record: job_namespace:memory_graph_failures_per_request:ratio_rate3d
+        expr: >-
+          sum_over_time(job_namespace:memory_graph_grpc_server_failures:rate5m[3d])
+          / sum_over_time(job_namespace:memory_graph_grpc_requests:rate5m[3d])
+      - alert: MemoryGraphErrorBudgetBurnsFast
+        expr: >-
+          job_namespace:memory_graph_failures_per_request:ratio_rate1h > 14.4 * 0.001
+          and job_namespace:memory_graph_failures_per_request:ratio_rate5m > 14.4 * 0.001
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls failed in the last 1h; the objective allows 0.1 %."
+          description: The cluster is spending its 30-day error budget, at least 2 % of it in the last hour.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#calls-fail
+      - alert: MemoryGraphErrorBudgetBurnsSteadily
+        expr: >-
+          job_namespace:memory_graph_failures_per_request:ratio_rate6h > 6 * 0.001
+          and job_namespace:memory_graph_failures_per_request:ratio_rate30m > 6 * 0.001
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls failed in the last 6h; the objective allows 0.1 %."
+          description: The cluster is spending its 30-day error budget, at least 5 % of it in the last six hours.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#calls-fail
+      - alert: MemoryGraphErrorBudgetBurnsSlowly
+        expr: >-
+          job_namespace:memory_graph_failures_per_request:ratio_rate3d > 1 * 0.001
+          and job_namespace:memory_graph_failures_per_request:ratio_rate6h > 1 * 0.001
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls failed in the last 3d; the objective allows 0.1 %."
+          description: The cluster is spending its 30-day error budget, at least 10 % of it in the last three days.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#calls-fail
