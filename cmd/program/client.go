@@ -59,6 +59,8 @@ const (
 	download
 	// plain calls are about the cluster, not the graph: neither consistency nor a key applies.
 	plain
+	// watching calls are plain calls without a time limit.
+	watching
 )
 
 // connection is what the flags that every client command has are read into.
@@ -170,7 +172,7 @@ func (p *program) loadSecurity(cmd *cobra.Command, getenv func(string) string) e
 func (c *connection) addFlags(cmd *cobra.Command, k kind) {
 	f := cmd.Flags()
 	timeout := defaultTimeout
-	if k == streaming || k == upload || k == download {
+	if k == streaming || k == upload || k == download || k == watching {
 		timeout = 0
 	}
 	f.StringVar(&c.address, "address", "", "server address, or several separated by commas (environment "+addressVariable+"; default "+defaultAddress+")")
@@ -188,7 +190,7 @@ func (c *connection) addFlags(cmd *cobra.Command, k kind) {
 		f.Uint64Var(&c.minRevision, "min-revision", 0, "wait until the node has applied at least this revision")
 	case write:
 		f.StringVar(&c.idempotencyKey, "idempotency-key", "", "key that makes the command safe to repeat: it takes effect only once")
-	case upload, plain:
+	case upload, plain, watching:
 	}
 }
 

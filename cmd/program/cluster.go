@@ -19,7 +19,7 @@ func (p *program) newClusterCommand() *cobra.Command {
 		`  memory-graph cluster status
   memory-graph cluster members --address 10.0.0.1,10.0.0.2
   memory-graph cluster transfer-leader n2-1f0c9a7b`,
-		p.newClusterStatusCommand(), p.newClusterMembersCommand(), p.newClusterHealthCommand(),
+		p.newClusterStatusCommand(), p.newClusterMembersCommand(), p.newClusterHealthCommand(), p.newClusterTopCommand(),
 		p.newClusterChangeCommand(removal()), p.newClusterChangeCommand(promotion()), p.newClusterChangeCommand(demotion()),
 		p.newTransferLeaderCommand(), p.newClusterSnapshotCommand(), p.newClusterDigestCommand(), p.newClusterFinalizeCommand(),
 		p.newClusterCompactCommand(), p.newClusterJobsCommand(), p.newClusterRecoverCommand(), p.newClusterLocalCommand(), p.newClusterSecretCommand())

@@ -49,6 +49,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newVaultServerCommand(),
 		p.newTLSCommand(),
 		p.newClusterCommand(),
+		p.newDoctorCommand(),
 		p.newCheckCommand(),
 		p.newEncryptionCommand(),
 		p.newRecordCommand(),

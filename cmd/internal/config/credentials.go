@@ -108,6 +108,14 @@ func (c *Config) GenerateOwnKey() (err error) {
 	return err
 }
 
+// StaticKey returns the first static key, or "" if there is none or the keys cannot be read.
+func (c *Config) StaticKey() string {
+	if keys, _ := c.credentials.staticKeys(); len(keys) > 0 { // Validate reports the error
+		return keys[0]
+	}
+	return ""
+}
+
 // OwnKey returns the key of GenerateOwnKey, or "".
 func (c *Config) OwnKey() string { return c.credentials.ownKey }
 

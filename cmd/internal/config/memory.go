@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"os"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
@@ -126,6 +127,9 @@ func (m *memory) plan() MemoryPlan {
 	p.appendEntries = int(min(max(share(1)/bytesPerAppendEntry, 2), 64))
 	return p
 }
+
+// CgroupMemoryLimit returns the memory limit of this process's cgroup in bytes, or 0 if there is none.
+func CgroupMemoryLimit() int64 { return cgroupMemoryLimit(os.DirFS("/")) }
 
 // Memory returns how the server divides its memory.
 func (c *Config) Memory() MemoryPlan { return c.memory.plan() }

@@ -111,6 +111,9 @@ func (c *Peers) HasCertificates() bool {
 	return f.Certificate != "" || f.Key != "" || f.Authorities != ""
 }
 
+// CertificateFiles returns the operator's TLS files for the peer port.
+func (c *Peers) CertificateFiles() peer.Files { return c.certificates }
+
 // Credentials returns the TLS credentials of the peer port.
 func (c *Peers) Credentials(nodeID string) (*peer.Credentials, error) {
 	if c.HasCertificates() {

@@ -67,3 +67,10 @@ func (b descriptorBudget) limitClients(api *rpc.Config, logger hclog.Logger) {
 	logger.Warn("lowered --max-connections to fit the limit on open files; raise ulimit -n to accept more",
 		"open_files", b.limit, "max_connections", api.MaxConnections, "max_connections_per_address", api.MaxPerAddress)
 }
+
+// MaxClientConnections returns how many client connections a limit on open files allows. It fails if a server cannot
+// start with that limit.
+func MaxClientConnections(limit int, hasPeers bool) (int, error) {
+	b, err := newDescriptorBudget(limit, hasPeers)
+	return b.clients, err
+}

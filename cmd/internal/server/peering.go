@@ -297,6 +297,11 @@ func listenAddress(advertised, listen string) string {
 	return advertised
 }
 
+// PeerListenAddresses returns the addresses on which a node listens for peers and for gossip.
+func PeerListenAddresses(c *config.Peers) (peer, gossip string) {
+	return listenAddress(c.PeerAddr, c.PeerListen), listenAddress(c.GossipAddr, c.GossipListen)
+}
+
 // advertisedAddress returns the configured address, with port 0 replaced by the port that the system picked.
 func advertisedAddress(advertised string, listening net.Addr) string {
 	host, port, err := net.SplitHostPort(advertised)
