@@ -52,6 +52,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".WhoAmIResponse":                  "reply of KeyService.WhoAmI",
 	apiPackage + ".ClusterService":                  "tells how a cluster is and changes who belongs to it",
 	apiPackage + ".ClusterMember":                   "one node in replies of ClusterService",
+	apiPackage + ".ClusterMemberUsage":              "load and disk space of one member",
 	apiPackage + ".ClusterStatusRequest":            "request of ClusterService.Status",
 	apiPackage + ".ClusterStatusResponse":           "reply of ClusterService.Status",
 	apiPackage + ".ClusterMembersRequest":           "request of ClusterService.Members",
