@@ -289,3 +289,4 @@ include .ci/compat.mk
 include .ci/security.mk
 include .ci/otlp.mk
 include jepsen/openapi/openapi.mk
+include jepsen/internal/operations/operations.mk

@@ -81,7 +81,7 @@ func clusterOnThisMachine(t *testing.T, binary string) {
 		}
 	}
 	c.await(t, " is back")
-	if out := c.runPage(t, binary, "../../docs/CLUSTER.md", "How is it?"); !strings.Contains(out, "failure tolerance 1") || !strings.Contains(out, "digests  equal") {
+	if out := c.runPage(t, binary, "../../docs/CLUSTER.md", "Try them"); !strings.Contains(out, "failure tolerance 1") || !strings.Contains(out, "digests  equal") {
 		t.Errorf("the commands of docs/CLUSTER.md print\n%s", out)
 	}
 	for i := range 3 {

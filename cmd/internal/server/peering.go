@@ -223,7 +223,7 @@ func (p *peering) watchSecrets(ctx context.Context) {
 		case changed:
 			lastErr = ""
 			p.counts.Secrets(nil)
-			// Operators wait for this exact message when they rotate the secret (docs/CLUSTER.md).
+			// Operators wait for this exact message when they rotate the secret (docs/DEPLOYMENT_RUNBOOK.md).
 			p.logger.Info("secrets of the cluster were read again", "accepted", p.config.Secrets.Configured)
 		case signalled:
 			p.logger.Info("cluster secrets unchanged")

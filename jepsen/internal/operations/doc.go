@@ -1,0 +1,3 @@
+// Package operations tests what an operator relies on, against server processes: the dashboards and alerts with a real
+// Prometheus, and the commands of the runbook. It also holds the sizing benchmark. It has only tests.
+package operations

@@ -1,0 +1,75 @@
+#!/usr/bin/env bash
+# What happens around the runbook's commands. The test calls before_SECTION and after_SECTION if they exist.
+# shellcheck disable=SC2154,SC2086 # the runbook sets the variables
+
+# call KEY USER [FLAG...] records a call with the id KEY.
+call() {
+  printf '{"session_key":"%s","call_id":"%s","session_metadata":{"user":"%s"},"input":"Hi","output":"Reply %s"}' "$1" "$1" "$2" "$1" |
+    memory-graph record "${@:3}"
+}
+has() { memory-graph context "$@" | grep "Reply $1"; }
+fails_with() { [[ $("${@:2}" 2>&1 || true) == *"$1"* ]]; }
+intact() {
+  has kept
+  call "write-$RANDOM" bob
+}
+
+before_Install() {
+  echo package >memory-graph.deb
+  mkdir backups vault
+  for n in $nodes; do
+    on $n 'cat > etc/environment' <<<"DISK_RESERVE=0 RAFT_TIMING=wan VAULT_URL=file://$PWD/vault ARCHIVE_KEY=$(printf '%064d' 1)"
+  done
+}
+
+after_Secure() {
+  call kept bob
+  call ada ada@example.com --tenant acme
+  call archived bob --tenant acme -o json | awk -F'"' '$2 == "session_id" { print $4 }' >archived.id
+  memory-graph archive now "$(cat archived.id)" --tenant acme
+}
+
+after_Upgrade() { intact; }
+after_Replace_a_node() { intact; }
+
+before_Rotate_keys_and_certificates() { cp operator.key revoked.key; }
+after_Rotate_keys_and_certificates() {
+  intact
+  fails_with 'Invalid API key' memory-graph key whoami --api-key-file revoked.key
+}
+
+after_An_erasure_request() {
+  grep 'Reply ada' ada.jsonl
+  fails_with NotFound memory-graph context ada --tenant acme
+}
+
+before_Move_a_tenant() {
+  memory-graph key generate >target-operator.key
+  memory-graph tls server 10.0.0.11 --name target
+  on 10.0.0.11 'cat > etc/config.yaml' <<EOF
+{data-dir: data, grpc-host: 10.0.0.11, grpc-port: 50051, metrics-port: 0, disk-reserve: 0,
+ api-keys-file: $PWD/target-operator.key, tls-cert: $PWD/tls/target.pem, tls-key: $PWD/tls/target.key}
+EOF
+  on 10.0.0.11 systemctl start memory-graph
+  until memory-graph health --address 10.0.0.11:50051; do sleep 0.2; done
+}
+after_Move_a_tenant() {
+  has archived --tenant acme $target
+  memory-graph record --tenant acme $target <<<'{"session_key":"archived","input":"More","output":"Yes"}' | grep "$(cat archived.id)"
+  fails_with 'Invalid API key' memory-graph key whoami --api-key-file acme.key
+  on 10.0.0.11 systemctl stop memory-graph
+}
+
+before_No_leader_or_lost_quorum() {
+  for n in 10.0.0.2 10.0.0.3; do on $n "kill -9 \$(cat pid); until [ -f exited ]; do sleep 0.05; done"; done
+  fails_with 'no quorum' memory-graph cluster health
+}
+after_No_leader_or_lost_quorum() { intact; }
+
+# The recovered cluster backs itself up under its new lineage. The backups of the old one are then deleted.
+before_Restore() {
+  lineage=$(memory-graph cluster status | awk '$1 == "lineage" { print $2 }')
+  until compgen -G "backups/*-$lineage-*.verified"; do sleep 0.2; done
+  find backups -name 'backup-*' ! -name "*-$lineage-*" -delete
+}
+after_Restore() { intact; }
