@@ -97,10 +97,11 @@ var layers = []layer{
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
 	{dir: "rpc/internal/search", dirs: []string{"rpc/internal/derived", "fsm", "graph", "proto"}, modules: []string{xtext, "github.com/blevesearch/snowballstem"}},
-	{dir: "rpc/internal/message"},
+	{dir: "rpc/internal/rawjson"},
+	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}},
 	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/otlp", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph"}, modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/record", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/otlp", "rpc/internal/rawjson", "rpc/internal/record", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{

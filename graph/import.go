@@ -202,6 +202,9 @@ func sameNode(rec NodeRecord, n *pb.Node) error {
 	old.Revision = 0
 	given := proto.CloneOf(n)
 	given.WrittenBy = old.WrittenBy
+	if old.Recording == nil && IsAnnotated(given) { // it was imported at feature level 1
+		DropAnnotations(given)
+	}
 	if given.SessionId == "" || old.Type == agent || old.Type == template {
 		given.SessionId = old.SessionId
 	}

@@ -108,6 +108,20 @@ func CheckRecorded(n *pb.Node) error {
 	return c.err
 }
 
+// IsAnnotated reports whether a node's recording only lists unstated fields, as the importer's do.
+func IsAnnotated(n *pb.Node) bool {
+	r := n.GetRecording()
+	return r != nil && n.NodeData != nil && proto.Equal(r, &pb.Recording{Unstated: r.Unstated})
+}
+
+// DropAnnotations removes what feature level 1 cannot store: the recording, and the cached and reasoning token counts.
+func DropAnnotations(n *pb.Node) {
+	n.Recording = nil
+	if u := n.GetResponse().GetTokenUsage(); u != nil {
+		u.CachedTokens, u.CacheCreationTokens, u.ReasoningTokens = 0, 0, 0
+	}
+}
+
 func (c *checker) recording(n *pb.Node) {
 	r := n.Recording
 	if n.Type == pending || len(r.Pending) > 0 {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"strconv"
 
@@ -15,6 +16,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 )
 
 // transferService implements GraphTransferService.
@@ -99,6 +101,13 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 		return nil
 	}
 	dropForgedWriters(callOf(ctx), req)
+	if err := im.server.dropAnnotationsAtLevel1(ctx, req.Nodes); err != nil {
+		return err
+	}
+	if len(encoded) > graph.MaxRequestBytes && !isLongImport(req) {
+		return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+			"received message larger than max (%d vs. %d)", len(encoded), graph.MaxRequestBytes)} // as gRPC words it
+	}
 	if err := checkImport(req); err != nil {
 		return err
 	}
@@ -127,6 +136,9 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 // prepareImport returns the function that commits a chunk. It encodes the command at once unless plugins must see it.
 // Hooks run only when the chunk's turn comes, because a retry must not run them again.
 func (w *write) prepareImport(ctx context.Context, c *logpb.Command, verbatim bool) (func() (fsm.Result, error), error) {
+	if op := c.GetImport(); len(op.Nodes) == 1 && record.HasLongText(op.Nodes[0]) {
+		return func() (fsm.Result, error) { return w.proposeLongImport(ctx, op.Nodes[0], verbatim) }, nil
+	}
 	if !verbatim {
 		active, err := w.server.hasActivePlugins(ctx)
 		if err != nil {
@@ -149,6 +161,9 @@ func (im *importStream) markCommitted(body [sha256.Size]byte) {
 }
 
 func checkImport(req *pb.ImportRequest) error {
+	if isLongImport(req) {
+		return checkLongImport(req.Nodes[0])
+	}
 	if err := atMost("nodes", len(req.Nodes)+len(req.Edges), graph.MaxImportRecords); err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ import (
 func importHookRecords(op *logpb.Import) []hookRecord {
 	all := make([]hookRecord, 0, len(op.Nodes)+len(op.Edges))
 	for i, n := range op.Nodes {
-		one := hookRecord{before: sdk.BeforeCreateNode, record: plugin.Record{Message: n, Imported: true}, path: at("nodes", i) + "." + dataField(n)}
+		one := hookRecord{before: sdk.BeforeCreateNode, record: plugin.Record{Message: n, Imported: true, Recorded: n.Recording != nil}, path: at("nodes", i) + "." + dataField(n)}
 		switch {
 		case n.GetSession() != nil:
 			one.before, one.record.Message = sdk.BeforeCreateSession, n.GetSession()
@@ -31,6 +31,16 @@ func importHookRecords(op *logpb.Import) []hookRecord {
 		all = append(all, hookRecord{before: sdk.BeforeCreateEdge, record: plugin.Record{Message: e, Imported: true}, path: at("edges", i) + "."})
 	}
 	return all
+}
+
+// runBeforeHooksOnRecorded passes a node to the plugins without its recording: those that were built before that field
+// must be able to return the node.
+func (s *Server) runBeforeHooksOnRecorded(ctx context.Context, caller *plugin.Caller, n *pb.Node, one *hookRecord) error {
+	recording := n.Recording
+	n.Recording = nil
+	err := s.cfg.Plugins.Before(ctx, one.before, caller, &one.record)
+	n.Recording = recording
+	return withFieldPath(err, one.path)
 }
 
 // runBeforeHooksOnHidden passes an imported hidden node to the plugins. They see the text of a message as a prompt. A
@@ -59,11 +69,7 @@ func (s *Server) skipStored(ctx context.Context, op *logpb.Import, all []hookRec
 	if !slices.ContainsFunc(all, hookRecord.modifiedOrRefused) {
 		return nil
 	}
-	// Recent writes must be visible here, whatever consistency level the caller asked for.
-	if err := s.retryUntilLeader(ctx, func(ctx context.Context) error { return s.log.Barrier(ctx, 0) }); err != nil {
-		return err
-	}
-	st, err := s.openSnapshot(ctx)
+	st, err := s.openCurrentSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -80,6 +86,14 @@ func (s *Server) skipStored(ctx context.Context, op *logpb.Import, all []hookRec
 		op.Nodes, op.Edges = nodes, edges
 	}
 	return err
+}
+
+// openCurrentSnapshot returns a snapshot with all recent writes, whatever consistency level the caller asked for.
+func (s *Server) openCurrentSnapshot(ctx context.Context) (*readState, error) {
+	if err := s.retryUntilLeader(ctx, func(ctx context.Context) error { return s.log.Barrier(ctx, 0) }); err != nil {
+		return nil, err
+	}
+	return s.openSnapshot(ctx)
 }
 
 // modifiedOrRefused reports whether a plugin modified or refused the record.

@@ -117,6 +117,8 @@ func (s *Server) runBeforeHooks(ctx context.Context, c *logpb.Command) ([]hookRe
 		var err error
 		if n, _ := all[i].record.Message.(*pb.Node); graph.Hidden(n.GetType()) {
 			err = s.runBeforeHooksOnHidden(ctx, caller, n, &all[i])
+		} else if all[i].record.Imported && n.GetRecording() != nil {
+			err = s.runBeforeHooksOnRecorded(ctx, caller, n, &all[i])
 		} else {
 			err = withFieldPath(s.cfg.Plugins.Before(ctx, all[i].before, caller, &all[i].record), all[i].path)
 		}

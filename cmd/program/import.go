@@ -22,6 +22,7 @@ const maxProblems, maxOfFile = 20, 5
 type importFlags struct {
 	format   string
 	encoding string
+	timezone string
 	dryRun   bool
 	strict   bool
 	// withoutPlugins is for exports: their records have passed the plugins once.
@@ -52,6 +53,7 @@ reports every problem instead of only the first few.`,
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&f.format, "format", names[0], "one of "+strings.Join(names, ", "))
 			cmd.Flags().StringVar(&f.encoding, "encoding", "", "character encoding of files without a byte order mark, such as windows-1252 (default UTF-8)")
+			cmd.Flags().StringVar(&f.timezone, "timezone", "", "zone of times that name none: Europe/Berlin, Local or +01:00 (default UTC)")
 			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "parse and count the records without sending them")
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused")
 			cmd.Flags().BoolVar(&f.withoutPlugins, "without-plugins", false, "bypass the server's plugins; meant for exports, whose records have already passed them")
@@ -65,6 +67,10 @@ reports every problem instead of only the first few.`,
 
 func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (err error) {
 	format, err := importer.ParseFormat(f.format)
+	if err != nil {
+		return usageError{err}
+	}
+	zone, err := parseTimezone(f.timezone)
 	if err != nil {
 		return usageError{err}
 	}
@@ -84,7 +90,7 @@ func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (
 	}
 	progress, finish := c.progress(sources)
 	summary, err := importer.Import(ctx, c.transfer, sources, importer.Options{
-		Format: format, Encoding: f.encoding, DryRun: f.dryRun, Strict: f.strict, WithoutPlugins: f.withoutPlugins, Progress: progress,
+		Format: format, Timezone: zone, Encoding: f.encoding, DryRun: f.dryRun, Strict: f.strict, WithoutPlugins: f.withoutPlugins, Progress: progress,
 		Problem: func(p importer.Problem) {
 			problems++
 			if ofFile[p.Source]++; c.verbose || told < maxProblems && ofFile[p.Source] <= most {

@@ -43,7 +43,7 @@ type adkTalk struct {
 }
 
 func (t *adkTalk) event(where string, e fields) {
-	time := e.time("timestamp")
+	time := t.time(e, "timestamp")
 	if t.rec.CreatedAt == nil {
 		t.rec.CreatedAt = time
 	}
@@ -64,10 +64,12 @@ func (t *adkTalk) event(where string, e fields) {
 	}
 	custom = append(flatten(e.pick("id", "invocationId", "author", "branch", "errorMessage", "errorCode", "partial", "interrupted")), custom...)
 	a := answerSpec{time: time, custom: custom, answer: e.metaOf()}
-	if author != "user" {
+	// Any author but the user is an agent, unless the content is in the user's role and is not a tool result.
+	answers := author != "user" && (content.firstText("role") != "user" || len(readContent(content).results) > 0)
+	if answers {
 		a.agent = t.agent(agentSpec{name: author})
 	}
-	if r := t.content(where, content, author != "user", a); r != nil {
+	if r := t.content(where, content, answers, a); r != nil {
 		t.answer = r
 	}
 	if to := actions.eitherText("transferToAgent"); to != "" && t.answer != nil {
@@ -100,7 +102,7 @@ func (adkEvalSet) read(it *item, out *scribe) error {
 			continue
 		}
 		meta := append(flatten(f.without("conversation")), flatten(it.fields.without("eval_cases", "evalCases"))...)
-		s := out.session(sessionSpec{where: where, created: f.time("creation_timestamp", "creationTimestamp"), metadata: meta})
+		s := out.session(sessionSpec{where: where, created: out.time(f, "creation_timestamp", "creationTimestamp"), metadata: meta})
 		t := &googleTalk{session: s}
 		for j, raw := range elements(f["conversation"]) {
 			at := fmt.Sprintf("%s, turn %d", where, j+1)
@@ -117,7 +119,7 @@ func (adkEvalSet) read(it *item, out *scribe) error {
 
 // evalTurn tells a question, what the agents said and called on the way, and the final answer.
 func (t *googleTalk) evalTurn(where string, turn fields) {
-	time := turn.time("creation_timestamp", "creationTimestamp")
+	time := t.time(turn, "creation_timestamp", "creationTimestamp")
 	a := answerSpec{time: time, custom: flatten(turn.pick("invocationId"))}
 	t.content(where+", user", turn.eitherObject("userContent"), false, a)
 	between := turn.eitherObject("intermediateData")
@@ -170,7 +172,7 @@ func (t *googleTalk) toolUses(where string, list []json.RawMessage) []callBlock 
 func (t *googleTalk) expected(where string, r *responseRef, calls []callBlock, time *timestamppb.Timestamp) {
 	t.tellCalls(t.session, r, calls, callSpec{where: where, time: time})
 	for _, c := range calls {
-		if to, err := parseFields(json.RawMessage(c.parameters)); err == nil && c.name == "transfer_to_agent" {
+		if to := fieldsIn(c.parameters); to != nil && c.name == "transfer_to_agent" {
 			t.transfersTo(r, t.agent(agentSpec{name: to.firstText("agent_name")}), handoff{reason: c.name})
 		}
 	}

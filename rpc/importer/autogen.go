@@ -152,7 +152,7 @@ func (t *autogenTalk) completion(where string, at *promptRef, f fields) {
 	if at != nil {
 		delete(t.answered, [2]string{at.id, b.text()}) // a question may be asked again and get the same answer
 	}
-	t.answer(where, at, b, responseSpec{usage: message{fields: answer}.usage(), finishReason: answer.firstText("finish_reason"), model: f.firstText("model"),
+	t.answer(where, at, b, responseSpec{usage: usageIn(answer), finishReason: answer.firstText("finish_reason"), model: f.firstText("model"),
 		custom: append(flatten(f.without("messages", "response", "stream", "model")), flatten(answer.without("content", "usage", "finish_reason", "thought"))...)}, answer)
 }
 

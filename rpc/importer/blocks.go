@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -126,11 +127,16 @@ func (f fields) value(key string) string {
 }
 
 // openCalls are the calls of a session that wait for their results.
-type openCalls struct{ turns []turn }
+type openCalls struct{ turns [][]*callRef }
+
+// maxLookBack is how many turns back a result may find its call.
+const maxLookBack = 1000
+
+var errNoCall = errors.New("answers no tool call of this conversation")
 
 // tellCalls tells the calls of a response, in order. Parts of the key come before the place of the call in it.
 func (o *openCalls) tellCalls(s *session, of *responseRef, calls []callBlock, spec callSpec) []*callRef {
-	var t turn
+	var made []*callRef
 	for i, c := range calls {
 		one := spec
 		one.where = fmt.Sprintf("%s, tool call %d", spec.where, i+1)
@@ -139,28 +145,41 @@ func (o *openCalls) tellCalls(s *session, of *responseRef, calls []callBlock, sp
 			one.key = append(slices.Clone(spec.key), strconv.Itoa(i), c.result)
 		}
 		if told := s.call(of, one); told.ok {
-			t.calls = append(t.calls, told)
+			made = append(made, told)
 		}
 	}
-	if len(t.calls) > 0 {
-		o.turns = append(o.turns, t)
+	if len(made) > 0 {
+		o.turns = append(o.turns, made)
 	}
-	return t.calls
+	return made
 }
 
 // find returns the open call with that id, or without one with that name: of the latest response that has one, in it
 // the earliest. Ids repeat inside real sessions.
 func (o *openCalls) find(id, name string) *callRef {
-	for _, t := range slices.Backward(o.turns[max(0, len(o.turns)-maxLookBack):]) {
-		for _, call := range t.calls {
-			switch {
-			case call.settled:
-			case id != "" && call.callID == id, id == "" && (name == "" || call.node.ToolName == name):
-				return call
-			}
+	return o.lookBack(func(c *callRef) bool { return !c.settled && c.answeredBy(id, name) })
+}
+
+func (c *callRef) answeredBy(id, name string) bool {
+	return id != "" && c.callID == id || id == "" && (name == "" || c.node.ToolName == name)
+}
+
+// lookBack returns the first matching call of the latest response that has one, or nil.
+func (o *openCalls) lookBack(matches func(*callRef) bool) *callRef {
+	for _, calls := range slices.Backward(o.turns[max(0, len(o.turns)-maxLookBack):]) {
+		if at := slices.IndexFunc(calls, matches); at >= 0 {
+			return calls[at]
 		}
 	}
 	return nil
+}
+
+// anyMessage reports whether an object of the list is such.
+func anyMessage(list []json.RawMessage, such func(fields) bool) bool {
+	return slices.ContainsFunc(list, func(raw json.RawMessage) bool {
+		f, err := parseFields(raw)
+		return err == nil && such(f)
+	})
 }
 
 // settle tells the results of a message. One that answers no call is reported.

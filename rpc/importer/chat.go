@@ -1,244 +1,293 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
-// listKeys are the keys under which an item keeps its messages, or a list of items, the most telling first.
-func listKeys() []string {
-	return []string{"messages", "conversations", "conversation", "traj", "history"}
+// A chatFormat reads conversations by their shape. All its rows in formatTable are this one reader: the name says only
+// which producer an item looks like, for --format, for the session's import_format, and for the ids.
+type chatFormat struct{ name Format }
+
+func (c chatFormat) claims(h head) claim {
+	name, kind := h.first().dialect()
+	if name == c.name || c.name == FormatOpenAI && name != FormatKdConv {
+		return kind
+	}
+	return claimNone
 }
 
-// elements are those of a JSON array; nil for what is none.
-func elements(raw json.RawMessage) []json.RawMessage {
-	if len(raw) == 0 || raw[0] != '[' {
+// dialect recognizes a conversation, or a row of one: a message, a chunk of a stream, or a call that names its conversation.
+func (it *item) dialect() (Format, claim) {
+	if it.format != "" {
+		return it.format, it.claim
+	}
+	it.format = FormatOpenAI
+	c := it.conversation()
+	if it.fields != nil && (c == nil || !c.hasRequest()) && (message.IsChunk(it.raw) || it.fields.present("done") && it.fields.present("model")) {
+		it.claim = claimPart
+	} else if c != nil {
+		it.format, it.claim = c.dialect(), claimWhole
+		if c.groupID() != "" {
+			it.claim = claimPart
+		}
+	} else if m := it.fields.unwrapped(); m.isMessage() {
+		it.format, it.claim = (&conversation{messages: []fields{m}}).dialect(), claimPart
+	}
+	return it.format, it.claim
+}
+
+func (c *conversation) dialect() Format {
+	some := func(such func(fields) bool) bool { return slices.ContainsFunc(c.messages, such) }
+	has := func(key string) bool { return some(func(m fields) bool { return m.present(key) }) }
+	var answer fields
+	if len(c.answers) > 0 {
+		answer, _ = parseFields(c.answers[0].raw)
+	}
+	switch {
+	case c.key == "mapping":
+		return FormatChatGPT
+	case c.key == "chat_messages" && has("sender"):
+		return FormatClaudeAI
+	case has("isCreatedByUser"):
+		return FormatLibreChat
+	case has("childrenIds"):
+		return FormatOpenWebUI
+	case c.key == "history" && (c.request["trajectory"] != nil || has("action") || has("message_type")):
+		return FormatSWEAgent
+	case has("from") && !has("role"):
+		return FormatShareGPT
+	case c.messages != nil && !some(fields.isMessage):
+		return FormatKdConv
+	case answer.present("candidates") || some(fields.isContent):
+		return FormatGemini
+	case answer.isAnthropic() || answer.object("message").isAnthropic() || some(fields.isAnthropic),
+		c.key == "messages" && c.request.present("system") && !has("tool_calls") && !some(func(m fields) bool { return m.hasRole(message.System) }):
+		return FormatAnthropic
+	case c.prompt != "" && !answer.isBody():
+		return FormatPrompts
+	}
+	return FormatOpenAI
+}
+
+func (chatFormat) read(it *item, out *scribe) error {
+	if it.raw == nil {
+		readRows(it.list, out)
 		return nil
 	}
-	var list []json.RawMessage
-	if err := json.Unmarshal(raw, &list); err != nil {
+	c := it.conversation()
+	name := fmt.Sprintf("conversation %d", out.index+1)
+	if groups := groupRows(rowsOfMessages(c.messages), false); len(groups) > 1 && len(c.answers) == 0 {
+		out.readGroups(groups)
+		out.account(it.where, c.rest)
 		return nil
+	}
+	call := out.readCall(c, name)
+	if failure := call.failure(); !c.hasRequest() && c.rest.present("custom_id") && (failure != "" || call.output == nil) {
+		out.problem(it.where, "is a request of a batch that got no answer: %q", cutLong(cmp.Or(failure, c.rest.object("result").firstText("type"))))
+		return nil
+	}
+	spec := sessionSpec{where: name, created: call.start, metadata: flatten(c.metadata()), model: call.settings.model}
+	if id := c.exportID(out.row.name); id != "" {
+		spec.key, spec.where = []string{id}, it.where
+	}
+	t := newTranscript(out.session(spec))
+	t.settings, t.countsKeys, t.adoptsResults = call.settings, out.row.name == FormatGemini, out.row.name == FormatChatGPT
+	if out.row.name == FormatAnthropic {
+		t.callSuffix = []string{""}
+	}
+	for _, m := range call.input {
+		if spec.key != nil && m.ids != nil {
+			m.key = m.ids[0]
+		}
+	}
+	for i, m := range call.output {
+		if m.key = strconv.Itoa(len(c.messages) + i); out.row.name == FormatAnthropic && c.hasRequest() {
+			m.key = "response"
+		}
+	}
+	if out.row.name == FormatSWEAgent {
+		t.addTrajectory(call.input, elements(c.request["trajectory"]))
+		return nil
+	}
+	t.addAll(call.input)
+	for _, m := range call.output {
+		t.add(m)
+	}
+	t.account(name, c.rest)
+	return nil
+}
+
+// exportID returns the id of a conversation that a chat application exported. A later export adds to its session.
+func (c *conversation) exportID(f Format) string {
+	if f != FormatChatGPT && f != FormatClaudeAI && f != FormatLibreChat && f != FormatOpenWebUI {
+		return ""
+	}
+	return c.rest.firstText("conversation_id", "conversationId", "uuid", "id")
+}
+
+// metadata returns the members that describe the session.
+func (c *conversation) metadata() fields {
+	return c.rest.without(slices.Concat(systemKeys, secretKeys, []string{"trajectory", "tools", "functions", "toolConfig"})...)
+}
+
+func (c modelCall) failure() string {
+	if len(c.output) == 0 {
+		return ""
+	}
+	return c.output[0].failure
+}
+
+// readCall reads the messages and the answers of a conversation.
+func (s *scribe) readCall(c *conversation, name string) modelCall {
+	config := fields{}
+	for _, key := range []string{"options", "params", "model_parameters", "inferenceConfig", "config", "generation_config", "generationConfig"} {
+		maps.Copy(config, c.rest.object(key))
+	}
+	maps.Copy(config, c.rest)
+	call := modelCall{start: s.time(c.rest, timeKeys()...), settings: settingsIn(config), input: s.readInput(c, config, name)}
+	for _, a := range c.answers {
+		where := name + ", " + a.key
+		list := s.readAnswer(a.raw, where, 0)
+		if texts := elements(a.raw); strings.HasSuffix(a.key, "chunks") && len(list) > 1 && texts[0][0] == '"' {
+			list = []*chatMessage{newMessage(where, message.Assistant, joinTexts(texts))}
+		}
+		if list == nil && strings.HasPrefix(a.key, "res") && errorIn(c.rest) == "" {
+			f, _ := parseFields(a.raw)
+			s.problem(where, "holds no answer in a known form%s", keysSeen(f))
+		} else if list == nil && errorIn(c.rest) == "" { // structured output
+			list = []*chatMessage{newMessage(where, message.Assistant, string(a.raw))}
+		}
+		for _, m := range withoutRepeats(list, call.input, call.output) {
+			if len(c.answers) > 1 {
+				m.custom = append(m.custom, entry("source", a.key))
+			}
+			call.output = append(call.output, m)
+		}
+	}
+	d := detailsIn(c.rest)
+	d.time, d.failure = s.time(c.rest, "endTime", "end_time", "completed_at", "response_time_utc"), errorIn(c.rest)
+	d.latencyMs = cmp.Or(d.latencyMs, elapsed(call.start, d.time))
+	last := len(call.input) - 1
+	if last >= 0 && call.output == nil && call.input[last].role == message.Assistant {
+		// The item describes its last answer, or sums up all; either way the tokens count once.
+		if !slices.ContainsFunc(call.input, func(m *chatMessage) bool { return m.usage.stated() }) {
+			call.input[last].fill(details{usage: d.usage})
+		}
+	} else if call.output != nil || d.failure != "" {
+		call.output = withDetails(call.output, d, name)
+		call.start = cmp.Or(call.start, call.output[0].time)
+	}
+	return call
+}
+
+func joinTexts(list []json.RawMessage) string {
+	var b strings.Builder
+	for _, raw := range list {
+		text, _ := rawjson.String(raw)
+		b.WriteString(text)
+	}
+	return b.String()
+}
+
+// readInput reads the system prompt and the messages of a request, oldest first.
+func (s *scribe) readInput(c *conversation, config fields, name string) (list []*chatMessage) {
+	for i, f := range c.messages {
+		fallback := message.Role("")
+		if s.row.name == FormatKdConv {
+			fallback = []message.Role{message.User, message.Assistant}[i%2]
+		}
+		m := s.readMessage(f, name+", message "+strconv.Itoa(i+1), fallback)
+		if f.present("import_problem") || c.key == "mapping" && !f.present("role") && !f.present("message") {
+			m.problem, m.parsed = nil, nil // the root of ChatGPT's tree has no message
+			if text := f.firstText("import_problem"); text != "" {
+				m.problem = errors.New(text)
+			}
+		}
+		m.key, list = strconv.Itoa(i), append(list, m)
+	}
+	if isReversed(list) {
+		slices.Reverse(list)
+	}
+	if !slices.ContainsFunc(list, func(m *chatMessage) bool { return m.parent != "" }) {
+		list = mergeItems(list)
+	}
+	if c.prompt != "" {
+		list = append(list, newMessage(name, message.User, c.prompt))
+		list[len(list)-1].key = "prompt"
+	}
+	for _, key := range systemKeys {
+		system, err := message.ParseSystem(rawjson.Value(config[key]))
+		if err != nil {
+			s.problem(name+", "+key, "%v", err)
+		}
+		list = append(fromParsed(name+", "+key, system), list...)
 	}
 	return list
 }
 
-// chatMessages are the messages of an item that is a conversation, and the key that they stand under.
-func chatMessages(it *item) (list []json.RawMessage, key string) {
-	if it.list != nil {
-		return messagesIn(it.list), ""
+// isReversed recognizes a list that has the newest message first.
+func isReversed(list []*chatMessage) bool {
+	if len(list) < 2 {
+		return false
 	}
-	for _, key := range listKeys() {
-		if list := elements(it.fields[key]); list != nil {
-			return messagesIn(list), key
-		}
+	first, last := list[0], list[len(list)-1]
+	if first.rest.firstText("object") == "thread.message" && compareTimes(first.time, last.time) == 0 {
+		return first.role == message.Assistant // the default order of the Assistants API, whose times are whole seconds
 	}
-	return nil, ""
+	times := make([]*timestamppb.Timestamp, len(list))
+	for i, m := range list {
+		times[i] = m.time
+	}
+	return first.time != nil && last.time != nil && !first.role.IsInstruction() && isNewestFirst(times)
 }
 
-// messagesIn returns the list when the first element that tells anything is a message.
-func messagesIn(list []json.RawMessage) []json.RawMessage {
-	for _, raw := range list {
-		if raw[0] == '[' {
+// withoutRepeats drops from an answer the input that it begins with, and a text that is there already.
+func withoutRepeats(answer, input, output []*chatMessage) []*chatMessage {
+	same := func(a, b *chatMessage) bool {
+		return len(a.parsed) > 0 && len(b.parsed) > 0 && digestOf(a.parsed[0]) == digestOf(b.parsed[0])
+	}
+	for _, m := range input {
+		if len(answer) > 0 && (len(answer) > 1 || answer[0].role != message.Assistant) && same(answer[0], m) {
+			answer = answer[1:]
+		}
+	}
+	known := slices.Concat(input[max(0, len(input)-1):], output)
+	if len(answer) == 1 {
+		if at := slices.IndexFunc(known, func(m *chatMessage) bool { return same(answer[0], m) }); at >= 0 {
+			known[at].fill(answer[0].details)
 			return nil
 		}
-		f, err := parseFields(raw)
-		switch {
-		case err != nil:
-		case f.hasList():
-			return nil
-		case f.isTurn():
-			return list
-		}
 	}
-	return nil
+	return answer
 }
 
-func (f fields) hasList() bool {
-	for _, key := range listKeys() {
-		if raw := f[key]; len(raw) > 0 && raw[0] == '[' {
-			return true
-		}
+// settingsIn reads the model, the sampling parameters and the tools of a request.
+func settingsIn(f fields) promptSpec {
+	spec := promptSpec{model: f.firstText("model", "modelId", "model_name", "default_model_slug"), temperature: f.number("temperature")}
+	for _, key := range []string{"max_tokens", "max_completion_tokens", "max_output_tokens", "maxOutputTokens", "maxTokens", "num_predict"} {
+		spec.maxTokens = cmp.Or(spec.maxTokens, f.whole(key))
 	}
-	return false
+	spec.tools = slices.Concat(toolsIn(f["tools"]), toolsIn(f["functions"]), toolsIn(f.object("toolConfig")["tools"]))
+	return spec
 }
 
-// isChat recognises a message by itself: it has a role, or ShareGPT's from and value.
-func (f fields) isChat() bool {
-	if _, ok := f.text("role"); ok {
-		return true
-	}
-	_, ok := f.text("from")
-	return ok && f.present("value")
-}
-
-// isTurn recognises a message inside a list of messages, where KdConv's need no more than their text.
-func (f fields) isTurn() bool {
-	_, ok := f.text("message")
-	return ok || f.isChat()
-}
-
-// anyMessage says whether one of the messages is such.
-func anyMessage(list []json.RawMessage, such func(fields) bool) bool {
-	for _, raw := range list {
-		if f, err := parseFields(raw); err == nil && such(f) {
-			return true
-		}
-	}
-	return false
-}
-
-// A dialect says how a chat format departs from OpenAI chat messages.
-type dialect struct {
-	// alternating speakers have no roles: even places ask, odd ones answer.
-	alternating bool
-	// actions says that a message's action is a tool call, whose result is the user message that follows.
-	actions bool
-	// stepsKey is the member in which an item keeps its steps, one for each assistant message.
-	stepsKey string
-}
-
-// A chat is a conversation that is being read, message by message.
-type chat struct {
-	*session
-	dialect
-	name     string // for reports
-	messages []json.RawMessage
-	fields   fields
-	steps    []fields
-
-	lastTurn turn   // of the latest assistant message
-	turns    []turn // those with calls
-	answers  int    // assistant messages so far
-}
-
-// A turn is the calls that one assistant message made.
-type turn struct {
-	calls []*callRef
-	// action says that the call stands in action, and its result in the user message that follows.
-	action bool
-}
-
-// readChat reads an item that is a conversation in some dialect.
-func readChat(it *item, out *scribe, d dialect) {
-	messages, key := it.list, ""
-	if it.fields != nil {
-		messages, key = chatMessages(it)
-	}
-	c := &chat{dialect: d, messages: messages, fields: it.fields.without(key)}
-	c.name = fmt.Sprintf("conversation %d", out.index+1)
-	c.session = out.session(sessionSpec{
-		where: c.name, created: c.fields.time(timeKeys()...), metadata: flatten(c.fields.without("trajectory", "tools", "system")),
-		model: c.fields.firstText("model"), temperature: c.fields.number("temperature"), tools: toolsIn(c.fields["tools"]),
-	})
-	if d.stepsKey != "" {
-		_ = json.Unmarshal(c.fields[d.stepsKey], &c.steps) // steps of another shape have nothing to offer
-	}
-	if system, ok := c.fields.text("system"); ok && system != "" {
-		c.system(c.name+", system", system)
-	}
-	for i, raw := range messages {
-		m, err := readMessage(raw, i, d)
-		if err == nil {
-			err = c.add(m)
-		}
-		if err != nil {
-			c.problem(c.at(i), "%v", err)
-		}
-	}
-}
-
-// at is the position of a message.
-func (c *chat) at(place int) string { return fmt.Sprintf("%s, message %d", c.name, place+1) }
-
-func (c *chat) add(m message) error {
-	if c.rec.CreatedAt == nil {
-		c.rec.CreatedAt = m.time
-	}
-	if len(m.content) > graph.MaxContentBytes {
-		return fmt.Errorf("content is %d bytes, at most %d", len(m.content), graph.MaxContentBytes)
-	}
-	switch m.role {
-	case roleSystem:
-		c.system(c.at(m.place), m.content)
-	case roleUser:
-		if call := c.awaitsObservation(); call != nil {
-			c.settle(call, m)
-			return nil
-		}
-		c.addPrompt(m)
-	case roleAssistant:
-		c.addResponse(m)
-	case roleTool:
-		return c.addResult(m)
-	default:
-		panic(fmt.Sprintf("role %d", m.role))
-	}
-	return nil
-}
-
-func (c *chat) addPrompt(m message) {
-	c.prompt(promptSpec{where: c.at(m.place), key: []string{strconv.Itoa(m.place)}, text: m.content, time: m.time, custom: m.custom()})
-}
-
-func (c *chat) addResponse(m message) {
-	to := c.lastOrOpening()
-	r := c.response(to, responseSpec{
-		where: c.at(m.place), key: []string{strconv.Itoa(m.place)}, text: m.content, time: m.time, model: m.fields.firstText("model"),
-		usage: m.usage(), latencyMs: m.fields.whole("latency_ms"), finishReason: m.fields.firstText("finish_reason"), custom: m.custom(),
-	})
-	if a := c.agent(agentSpec{name: m.agent}); a.ok {
-		c.handledBy(to.ref, a)
-		c.handledBy(r.ref, a)
-	}
-	c.addCalls(m, r)
-	c.answers++
-}
-
-// custom is what a message says besides what the records have a place for.
-func (m message) custom() []pair {
-	var pairs []pair
-	if len(m.other) > 0 {
-		pairs = append(pairs, entry("content_parts", strings.Join(m.other, ",")))
-	}
-	if m.role == roleUser && m.name != "" {
-		pairs = append(pairs, entry("name", m.name))
-	}
-	return append(pairs, flatten(m.fields.without(knownKeys()...))...)
-}
-
-// toolsIn lists the names of an item's tools, which may stand in a text.
+// toolsIn lists the names in tool definitions, which may be JSON text.
 func toolsIn(raw json.RawMessage) []string {
-	var text string
-	if json.Unmarshal(raw, &text) == nil {
-		raw = json.RawMessage(text)
+	var tools []any
+	for tool := range rawjson.Elements(embedded(raw)) {
+		tools = append(tools, tool)
 	}
-	var names []string
-	for _, raw := range elements(raw) {
-		f, err := parseFields(raw)
-		if err != nil {
-			continue
-		}
-		if nested := f.object("function"); nested != nil {
-			f = nested
-		}
-		names = append(names, f.firstText("name"))
-	}
-	return names
-}
-
-// usage reads usage under the names of either OpenAI interface.
-func (m message) usage() usage {
-	f := m.fields.object("usage")
-	u := usage{prompt: f.whole("prompt_tokens"), completion: f.whole("completion_tokens"), total: f.whole("total_tokens")}
-	if u.prompt == 0 {
-		u.prompt = f.whole("input_tokens")
-	}
-	if u.completion == 0 {
-		u.completion = f.whole("output_tokens")
-	}
-	return u
+	return message.ToolNames(tools)
 }

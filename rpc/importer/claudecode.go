@@ -380,7 +380,7 @@ func (s *claudeSession) tellTools(l *claudeLog, line *claudeLine, r *responseRef
 		if waiting := l.results[key]; len(waiting) > 0 {
 			b.calls[i].result, l.results[key] = l.key(waiting[0]), waiting[1:]
 		}
-		if f, err := parseFields(json.RawMessage(c.parameters)); err == nil && f.firstText("prompt") != "" {
+		if f := fieldsIn(c.parameters); f != nil && f.firstText("prompt") != "" {
 			s.tasks = append(s.tasks, claudeTask{prompt: f.firstText("prompt"), agent: f.firstText("subagent_type"), summary: f.firstText("description"), by: r})
 		}
 	}

@@ -9,9 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
 // fields are the members of a JSON object, each still as it stands in the file.
@@ -19,29 +18,94 @@ type fields map[string]json.RawMessage
 
 var errNoObject = errors.New("not a JSON object")
 
+// parseFields takes apart an object, which must be valid JSON.
 func parseFields(raw json.RawMessage) (fields, error) {
 	raw = bytes.TrimSpace(raw)
 	if len(raw) == 0 || raw[0] != '{' {
 		return nil, errNoObject
 	}
-	var f fields
-	if err := json.Unmarshal(raw, &f); err != nil {
-		return nil, err
+	f := fields{}
+	for key, value := range rawjson.Members(raw) {
+		f[key] = value
 	}
 	return f, nil
 }
 
+// elements are those of a JSON array; nil for any other value.
+func elements(raw json.RawMessage) []json.RawMessage {
+	if len(raw) == 0 || raw[0] != '[' {
+		return nil
+	}
+	return slices.AppendSeq([]json.RawMessage{}, rawjson.Elements(raw))
+}
+
+// jsonIn returns the object or array that a text holds.
+func jsonIn(text string) (json.RawMessage, bool) {
+	if text = strings.TrimSpace(text); text == "" || text[0] != '{' && text[0] != '[' {
+		return nil, false
+	}
+	if raw := replaceNonFinite([]byte(text)); json.Valid(raw) {
+		return raw, true
+	}
+	return nil, false
+}
+
+// fieldsIn returns the members of the object that a text holds, or nil.
+func fieldsIn(text string) fields {
+	raw, _ := jsonIn(text)
+	f, _ := parseFields(raw)
+	return f
+}
+
+// embedded returns the object or array that a string holds as JSON text, and any other value as it is.
+func embedded(raw json.RawMessage) json.RawMessage {
+	if len(raw) < 4 || raw[0] != '"' || !bytes.ContainsAny(raw[1:2], `{[ \`) {
+		return raw
+	}
+	text, _ := rawjson.String(raw)
+	if inner, ok := jsonIn(text); ok {
+		return inner
+	}
+	return raw
+}
+
+func quote(text string) json.RawMessage {
+	raw, _ := json.Marshal(text) // a string always encodes
+	return raw
+}
+
+// encode returns the object as JSON, with its keys sorted and its values as they are.
+func (f fields) encode() json.RawMessage {
+	raw := []byte{'{'}
+	for _, key := range f.keys() {
+		raw = append(append(append(append(raw, quote(key)...), ':'), f[key]...), ',')
+	}
+	return append(bytes.TrimSuffix(raw, []byte{','}), '}')
+}
+
 // text returns a member that is a string.
-func (f fields) text(key string) (string, bool) {
+func (f fields) text(key string) (string, bool) { return rawjson.String(f[key]) }
+
+// firstValue returns the first of the members that is not empty, as [fields.value] does.
+func (f fields) firstValue(keys ...string) string {
+	for _, key := range keys {
+		if f.filled(key) {
+			return f.value(key)
+		}
+	}
+	return ""
+}
+
+// filled reports whether a member is present and not an empty string, list or object.
+func (f fields) filled(key string) bool {
 	raw := f[key]
-	if len(raw) == 0 || raw[0] != '"' {
-		return "", false
-	}
-	var s string
-	if err := json.Unmarshal(raw, &s); err != nil {
-		return "", false
-	}
-	return s, true
+	return len(raw) > 0 && string(raw) != "null" && string(raw) != `""` && string(raw) != "[]" && string(raw) != "{}"
+}
+
+// embeddedObject returns a member that is an object, or an object as JSON text.
+func (f fields) embeddedObject(key string) fields {
+	o, _ := parseFields(embedded(f[key]))
+	return o
 }
 
 // textOrRaw returns a member that is a string, and one that is anything else but null as it stands in the file.
@@ -70,31 +134,29 @@ func (f fields) object(key string) fields {
 	return o
 }
 
-// whole returns a member that is a number, rounded to a whole one; else 0. Negative ones are 0, too.
-func (f fields) whole(key string) int64 {
-	n, err := strconv.ParseFloat(string(f[key]), 64)
-	if err != nil || !(n > 0) || n >= math.MaxInt64 {
-		return 0
-	}
-	return int64(math.Round(n))
-}
-
-// number returns a member that is a number; else nil.
+// number returns a member that is a finite number, also in a string; else nil.
 func (f fields) number(key string) *float64 {
-	n, err := strconv.ParseFloat(string(f[key]), 64)
-	if err != nil {
+	if !f.filled(key) {
+		return nil
+	}
+	n, err := strconv.ParseFloat(strings.Trim(string(f[key]), `" `), 64)
+	if err != nil || math.IsNaN(n) || math.IsInf(n, 0) {
 		return nil
 	}
 	return &n
 }
 
+// whole returns a member that is a number, rounded to a whole one; else 0. Negative ones are 0, too.
+func (f fields) whole(key string) int64 { return scaled(f.number(key), 1) }
+
 // seconds returns a member that is a number of seconds as milliseconds.
-func (f fields) seconds(key string) int64 {
-	n, err := strconv.ParseFloat(string(f[key]), 64)
-	if err != nil || !(n > 0) || n >= math.MaxInt64/1000 {
+func (f fields) seconds(key string) int64 { return scaled(f.number(key), 1000) }
+
+func scaled(n *float64, factor float64) int64 {
+	if n == nil || *n <= 0 || *n*factor >= math.MaxInt64 {
 		return 0
 	}
-	return int64(math.Round(n * 1000))
+	return int64(math.Round(*n * factor))
 }
 
 // present says that a member is there and not null.
@@ -108,49 +170,31 @@ func (f fields) keys() []string { return slices.Sorted(maps.Keys(f)) }
 
 // without returns a copy that lacks the keys.
 func (f fields) without(keys ...string) fields {
-	rest := maps.Clone(f)
+	rest := make(fields, len(f))
+	maps.Copy(rest, f)
 	for _, k := range keys {
 		delete(rest, k)
 	}
 	return rest
 }
 
-// milliseconds is the number from which on a time is taken as milliseconds: as seconds it lies beyond the year 5138.
-const milliseconds = 100_000_000_000
-
-// maxSeconds is the end of the times that the graph keeps, in 2262.
-const maxSeconds = math.MaxInt64 / int64(time.Second)
-
-// time returns the first of the members that holds a time: RFC 3339 text, or seconds or milliseconds since 1970. What
-// is no time, or lies outside the years 1970 to 2262, counts as unknown.
-func (f fields) time(keys ...string) *timestamppb.Timestamp {
-	for _, k := range keys {
-		if s, ok := f.text(k); ok {
-			if t, err := time.Parse(time.RFC3339Nano, strings.Replace(s, " ", "T", 1)); err == nil && inRange(t) {
-				return timestamppb.New(t)
-			}
-			continue
+// only returns a copy that has just the keys.
+func (f fields) only(keys ...string) fields {
+	few := fields{}
+	for _, key := range keys {
+		if raw := f[key]; raw != nil {
+			few[key] = raw
 		}
-		n, err := strconv.ParseFloat(string(f[k]), 64)
-		if err != nil || !(n > 0) {
-			continue
-		}
-		if n >= milliseconds {
-			n /= 1000
-		}
-		if n >= float64(maxSeconds) {
-			continue
-		}
-		whole, part := math.Modf(n)
-		// Microseconds are what a float64 holds of a present-day time.
-		return timestamppb.New(time.Unix(int64(whole), int64(math.Round(part*1e6))*1000))
 	}
-	return nil
+	return few
 }
 
-func inRange(t time.Time) bool {
-	return t.Unix() > 0 && t.Unix() < maxSeconds
+// with returns a copy with one more member, unless raw is nil.
+func (f fields) with(key string, raw json.RawMessage) fields {
+	if raw == nil {
+		return f
+	}
+	more := f.without()
+	more[key] = raw
+	return more
 }
-
-// timeKeys are the members in which messages and items keep a time.
-func timeKeys() []string { return []string{"timestamp", "created_at", "created"} }

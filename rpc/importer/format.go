@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -91,16 +92,21 @@ type item struct {
 	text io.Reader
 	// source is the file.
 	source Source
+
+	// found, format and claim cache what conversation and dialect return.
+	searched bool
+	found    *conversation
+	format   Format
+	claim    claim
 }
 
 // newItem takes a JSON value apart as far as formats need it to recognise it.
 func newItem(raw json.RawMessage, where string, source Source) (*item, error) {
 	it := &item{where: where, raw: raw, source: source}
-	switch raw[0] {
-	case '{':
-		return it, json.Unmarshal(raw, &it.fields)
-	case '[':
-		return it, json.Unmarshal(raw, &it.list)
+	if it.list = elements(raw); raw[0] == '{' {
+		var err error
+		it.fields, err = parseFields(raw)
+		return it, err
 	}
 	return it, nil
 }
@@ -119,7 +125,9 @@ type formatRow struct {
 func Formats() []Format {
 	names := []Format{FormatAuto}
 	for _, row := range formatTable() {
-		names = append(names, row.name)
+		if !slices.Contains(names, row.name) {
+			names = append(names, row.name)
+		}
 	}
 	return append(names, FormatOpenAILines)
 }

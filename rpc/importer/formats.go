@@ -56,8 +56,20 @@ const (
 	// FormatAnthropic is messages of the Anthropic API: requests with their system text beside the messages, logs of
 	// {request, response}, and lists of messages made of blocks (text, tool_use, tool_result, thinking, …).
 	FormatAnthropic Format = "anthropic"
-	// FormatOpenAI is OpenAI chat messages: a list of {role, content, tool_calls, …}, bare or under the key messages,
-	// conversations, traj or history, alone, in an array, or one a line.
+	// FormatChatGPT, FormatClaudeAI, FormatOpenWebUI and FormatLibreChat are the exports of those chat applications.
+	FormatChatGPT   Format = "chatgpt"
+	FormatClaudeAI  Format = "claude-ai"
+	FormatOpenWebUI Format = "open-webui"
+	FormatLibreChat Format = "librechat"
+	// FormatCodex is the rollout files of Codex CLI.
+	FormatCodex Format = "codex"
+	// FormatLangSmith is runs of LangSmith.
+	FormatLangSmith Format = "langsmith"
+	// FormatOTLP is OpenTelemetry spans and log records in OTLP/JSON.
+	FormatOTLP Format = "otlp"
+	// FormatPrompts is a prompt and its answer as texts, as in Alpaca.
+	FormatPrompts Format = "prompt-response"
+	// FormatOpenAI is chat messages in the form of OpenAI or of any provider that has no format of its own, in any container.
 	FormatOpenAI Format = "openai"
 	// FormatOpenAILines is FormatOpenAI read line by line whatever the file looks like.
 	FormatOpenAILines Format = "openai-jsonl"
@@ -70,10 +82,11 @@ func formatTable() []formatRow {
 	return []formatRow{
 		{FormatClaudeCode, claudeCode{}, unitFile, "claude-code/1"},
 		{FormatPiMono, piMono{}, unitFile, "pi-mono/1"},
+		{FormatCodex, codex{}, unitFile, "codex/1"},
+		{FormatGeminiCLI, geminiCLILog{}, unitFile, "gemini-cli/1"},
 		{FormatExport, ownExport{}, unitStream, ""},
 		{FormatOpenHands, openHands{}, unitValue, "openhands/1"},
 		{FormatWhoAndWhen, whoAndWhen{}, unitValue, "who-and-when/1"},
-		{FormatSWEAgent, sweAgent{}, unitValue, "1"},
 		{FormatOASST, oasst{}, unitValue, "oasst/1"},
 		{FormatOASSTMessages, oasstMessages{}, unitFile, "oasst/1"},
 		{FormatToolBench, toolBench{}, unitValue, "toolbench/1"},
@@ -85,17 +98,29 @@ func formatTable() []formatRow {
 		{FormatMTBench, mtBench{}, unitFile, "mt-bench/1"},
 		{FormatVicuna, vicunaEval{}, unitFile, "vicuna-eval/1"},
 		{FormatBFCL, bfcl{}, unitFile, "bfcl/1"},
-		{FormatShareGPT, shareGPT{}, unitValue, "sharegpt/1"},
-		{FormatKdConv, kdConv{}, unitValue, "1"},
 		{FormatInspect, inspectAI{}, unitValue, "inspect-ai/1"},
 		{FormatAutoGen, autogen{}, unitValue, "autogen/1"},
 		{FormatLangfuse, langfuse{}, unitValue, "langfuse/1"},
 		{FormatADK, adkSession{}, unitValue, "adk/1"},
 		{FormatADKEval, adkEvalSet{}, unitValue, "adk/1"},
 		{FormatADKEvalList, adkEvalList{}, unitValue, "adk/1"},
-		{FormatGemini, gemini{}, unitValue, "gemini/1"},
 		{FormatGeminiCLI, geminiCLI{}, unitValue, "gemini-cli/1"},
-		{FormatAnthropic, anthropic{}, unitValue, "anthropic/1"},
-		{FormatOpenAI, openAI{}, unitValue, "1"},
+		{FormatLangSmith, langSmith{}, unitValue, "langsmith/1"},
+		{FormatOTLP, otlpFile{}, unitValue, "otlp/1"},
+		chatRow(FormatChatGPT, "chatgpt/1"),
+		chatRow(FormatClaudeAI, "claude-ai/1"),
+		chatRow(FormatOpenWebUI, "open-webui/1"),
+		chatRow(FormatLibreChat, "librechat/1"),
+		chatRow(FormatSWEAgent, "1"),
+		chatRow(FormatShareGPT, "sharegpt/1"),
+		chatRow(FormatKdConv, "1"),
+		chatRow(FormatGemini, "gemini/1"),
+		chatRow(FormatAnthropic, "anthropic/1"),
+		chatRow(FormatPrompts, "prompt-response/1"),
+		chatRow(FormatOpenAI, "1"),
 	}
+}
+
+func chatRow(name Format, mapping string) formatRow {
+	return formatRow{name, chatFormat{name}, unitValue, mapping}
 }

@@ -159,7 +159,7 @@ func checkNode(t *testing.T, n *pb.Node) {
 		}
 		return
 	}
-	if err := graph.CheckNode("node", n); err != nil {
+	if err := check(n); err != nil {
 		t.Errorf("the graph refuses %v: %v", n, err)
 	}
 	var before pb.Node

@@ -1,7 +1,13 @@
 package importer
 
 import (
+	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"maps"
+	"slices"
 	"strconv"
 )
 
@@ -12,7 +18,7 @@ func (geminiCLI) claims(h head) claim {
 	f := h.first().fields
 	return claimIf(f.firstText("sessionId") != "" && anyMessage(elements(f["messages"]), func(m fields) bool {
 		kind := m.firstText("type")
-		return (kind == "user" || kind == "gemini") && m.present("content") && !m.hasRole()
+		return (kind == "user" || kind == "gemini") && m.present("content") && !m.present("role")
 	}))
 }
 
@@ -20,7 +26,7 @@ func (geminiCLI) claims(h head) claim {
 // that it says.
 func (geminiCLI) read(it *item, out *scribe) error {
 	f := it.fields
-	t := &googleTalk{session: out.session(sessionSpec{where: it.where, id: f.firstText("sessionId"), created: f.time("startTime"), metadata: flatten(f.pick("projectHash"))})}
+	t := geminiSession(it.where, f, out)
 	for i, raw := range elements(f["messages"]) {
 		where := fmt.Sprintf("%s, message %d", it.where, i+1)
 		m, err := parseFields(raw)
@@ -33,21 +39,80 @@ func (geminiCLI) read(it *item, out *scribe) error {
 	return nil
 }
 
+func geminiSession(where string, f fields, out *scribe) *googleTalk {
+	return &googleTalk{session: out.session(sessionSpec{where: where, id: f.firstText("sessionId"), created: out.time(f, "startTime"), metadata: flatten(f.pick("projectHash"))})}
+}
+
+// geminiCLILog reads the sessions of later versions, which append lines: a header, then messages and operations. A message
+// is written again, or patched, whenever it changes. Messages that were rewound stay, because their calls were made.
+type geminiCLILog struct{}
+
+func (geminiCLILog) claims(h head) claim {
+	f := h.first().fields
+	return claimIf(f.firstText("sessionId") != "" && f.present("projectHash") && !f.present("messages"))
+}
+
+func (geminiCLILog) read(it *item, out *scribe) error {
+	var header fields
+	var order []string
+	messages, places := map[string]fields{}, map[string]string{}
+	put := func(where string, m fields) {
+		id := cmp.Or(m.firstText("id"), where)
+		if messages[id] == nil {
+			order, messages[id], places[id] = append(order, id), fields{}, where
+		}
+		maps.Copy(messages[id], m)
+	}
+	for {
+		line, err := it.next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		f, patch := line.fields, line.fields.object("$patch")
+		for _, raw := range slices.Concat(elements(f["messages"]), elements(f.object("$set")["messages"]), elements(patch["updates"])) {
+			m, _ := parseFields(raw)
+			put(line.where, m)
+		}
+		switch {
+		case f.present("sessionId"):
+			if header == nil {
+				header = f
+			}
+		case patch.present("id"):
+			put(line.where, patch.only("id", "content"))
+		case f.present("type"):
+			put(line.where, f)
+		case patch == nil && !f.present("$set") && !f.present("$rewindTo"):
+			out.problem(line.where, "is neither a message nor a known operation%s", keysSeen(f))
+		}
+	}
+	t := geminiSession("", header, out)
+	for _, id := range order {
+		t.cliMessage(places[id], id, messages[id])
+	}
+	return nil
+}
+
 func (t *googleTalk) cliMessage(where, key string, m fields) {
-	b := readBlocks(m["content"], readPart)
+	content := m["content"]
+	if m.object("content") != nil { // a single part
+		content = listOf([]json.RawMessage{content})
+	}
+	b := readBlocks(content, readPart)
 	t.faults(where, b)
 	custom := append(b.custom(), flatten(m.without("type", "content", "timestamp", "model", "tokens", "toolCalls"))...)
-	at := m.time("timestamp")
+	at := t.time(m, "timestamp")
 	switch kind := m.firstText("type"); kind {
 	case "user":
-		t.prompt(promptSpec{where: where, key: []string{key}, text: b.text(), time: at, custom: custom})
-	case "gemini":
-		used := m.object("tokens")
-		for _, p := range flatten(used.without("input", "output", "total")) {
-			custom = append(custom, entry("usage."+p.key, p.value))
+		if b.says() { // else it repeats the results that the tool calls have
+			t.prompt(promptSpec{where: where, key: []string{key}, text: b.text(), time: at, custom: custom})
 		}
+	case "gemini":
 		r := t.response(t.lastOrOpening(), responseSpec{where: where, key: []string{key}, text: b.text(), time: at, model: m.firstText("model"), provider: "google",
-			usage: usage{prompt: used.whole("input"), completion: used.whole("output"), total: used.whole("total")}, custom: custom})
+			usage: readUsage(m.object("tokens")), custom: custom})
 		for i, raw := range elements(m["toolCalls"]) {
 			t.cliCall(fmt.Sprintf("%s, tool call %d", where, i+1), []string{key, strconv.Itoa(i)}, r, raw)
 		}
@@ -63,7 +128,7 @@ func (t *googleTalk) cliCall(where string, key []string, by *responseRef, raw []
 		t.problem(where, "%v", err)
 		return
 	}
-	c := t.call(by, callSpec{where: where, key: key, callID: f.firstText("id"), name: f.firstText("name"), parameters: f.value("args"), time: f.time("timestamp")})
+	c := t.call(by, callSpec{where: where, key: key, callID: f.firstText("id"), name: f.firstText("name"), parameters: f.value("args"), time: t.time(f, "timestamp")})
 	state := f.firstText("status")
 	if !c.ok || !f.present("result") && state != "error" && state != "cancelled" {
 		return

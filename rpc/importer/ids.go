@@ -10,10 +10,11 @@ import (
 // of which only the name is known, and edges, which are known by their ends.
 const sharedMapping = "1"
 
+var namespace = uuid.NewSHA1(uuid.NameSpaceURL, []byte("urn:llm-memory-graph:importer"))
+
 // derive returns the UUIDv5 of something that is known by its kind and the parts that identify it, under one version of
 // the mapping from files to records.
 func derive(mapping, kind string, parts ...string) string {
-	namespace := uuid.NewSHA1(uuid.NameSpaceURL, []byte("urn:llm-memory-graph:importer"))
 	name := mapping + "\x00" + kind + "\x00" + strings.Join(parts, "\x00")
 	return uuid.NewSHA1(namespace, []byte(name)).String()
 }

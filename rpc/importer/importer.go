@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"golang.org/x/text/encoding"
 
@@ -51,6 +52,8 @@ type Options struct {
 	// Encoding is the WHATWG label of the character encoding of files that have no byte order mark, such as
 	// windows-1252. Empty is UTF-8.
 	Encoding string
+	// Timezone is the zone of times that name none. nil is UTC, and a Note says so once.
+	Timezone *time.Location
 	// DryRun reads and counts, and sends nothing; the client may then be nil.
 	DryRun bool
 	// Strict stops at the first problem.
@@ -116,7 +119,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	run := &importRun{options: o, stop: stop, encoding: charset, shared: make(map[string]bool)}
+	run := &importRun{options: o, stop: stop, clock: &clock{zone: o.Timezone}, encoding: charset, shared: make(map[string]bool)}
 	run.sender = newSender(ctx, client, o.DryRun, func(from origin, reason string) {
 		run.problem(Problem{Source: from.source, Where: from.position(), Reason: reason})
 	})
@@ -147,6 +150,7 @@ type importRun struct {
 	options  Options
 	summary  Summary
 	sender   *sender
+	clock    *clock
 	encoding encoding.Encoding
 	shared   map[string]bool
 	stop     context.CancelCauseFunc
@@ -209,7 +213,7 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 		return s.Fault, nil
 	}
 	r.summary.Files++
-	read := &reader{source: s, format: r.options.Format, progress: r.options.Progress}
+	read := &reader{source: s, format: r.options.Format, clock: r.clock, progress: r.options.Progress}
 	read.problem = func(where, format string, args ...any) {
 		r.problem(Problem{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
 	}

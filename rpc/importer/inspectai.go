@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 )
 
 // inspectAI reads evaluation logs of Inspect: samples with their messages, and the events in which they came about. Each
@@ -50,7 +52,7 @@ func tellSample(out *scribe, where string, eval, sample fields) {
 		flatten(eval.without("dataset", "packages", "config", "revision", "metrics", "scorers"))...)
 	config := eval.object("model_generate_config")
 	t := &sampleTalk{attachments: sample.object("attachments"), prompts: make(map[string]*promptRef), others: make(map[string]bool), spans: make(map[string]fields)}
-	t.session = out.session(sessionSpec{where: where, created: eval.time("created"), model: eval.firstText("model"), temperature: config.number("temperature"), metadata: meta})
+	t.session = out.session(sessionSpec{where: where, created: out.time(eval, "created"), model: eval.firstText("model"), temperature: config.number("temperature"), metadata: meta})
 	called := false
 	for i, raw := range elements(sample["events"]) {
 		at := fmt.Sprintf("%s, event %d", where, i+1)
@@ -118,7 +120,7 @@ func (t *sampleTalk) model(where string, e fields) {
 	}
 	custom := flatten(e.pick("span_id", "role", "error", "retries", "cache"))
 	custom = append(custom, flatten(output.pick("error"))...)
-	t.respond(to, t.answerOf(where, m, output, responseSpec{time: e.time("timestamp"), finishReason: choice.firstText("stop_reason"), custom: custom}), m)
+	t.respond(to, t.answerOf(where, m, output, responseSpec{time: t.time(e, "timestamp"), finishReason: choice.firstText("stop_reason"), custom: custom}), m)
 	if a := t.speaker(e); a != nil {
 		t.handledBy(to.ref, a)
 		t.handledBy(t.answer.ref, a)
@@ -130,13 +132,9 @@ func (t *sampleTalk) answerOf(where string, m, output fields, spec responseSpec)
 	b := t.content(where, m)
 	t.others[messageID(m)] = true
 	spec.where, spec.text, spec.model = where, b.text(), output.firstText("model")
-	count := output.object("usage")
-	spec.usage = usage{prompt: count.whole("input_tokens"), completion: count.whole("output_tokens"), total: count.whole("total_tokens")}
+	spec.usage = readUsage(output.object("usage"))
 	spec.latencyMs = output.seconds("time")
 	spec.custom = append(append(b.custom(), spec.custom...), flatten(m.without("role", "content", "tool_calls", "model"))...)
-	for _, p := range flatten(count.without("input_tokens", "output_tokens", "total_tokens")) {
-		spec.custom = append(spec.custom, entry("usage."+p.key, p.value))
-	}
 	return spec
 }
 
@@ -184,12 +182,12 @@ func (t *sampleTalk) message(where, id string, m fields, last *promptRef, final 
 	switch {
 	case !known:
 		t.problem(where, "role %q is unknown", cutLong(m.firstText("role")))
-	case role == roleSystem:
+	case role.IsInstruction():
 		t.system(where, t.content(where, m).text())
-	case role == roleUser:
+	case role == message.User:
 		b := t.content(where, m)
 		config := t.now.object("config")
-		spec := promptSpec{where: where, text: b.text(), time: t.now.time("timestamp"), model: t.now.firstText("model"), temperature: config.number("temperature"),
+		spec := promptSpec{where: where, text: b.text(), time: t.time(t.now, "timestamp"), model: t.now.firstText("model"), temperature: config.number("temperature"),
 			maxTokens: config.whole("max_tokens"), tools: toolsIn(t.now["tools"]), root: last == nil,
 			custom: append(b.custom(), flatten(m.without("role", "content"))...)}
 		if last != nil {
@@ -197,7 +195,7 @@ func (t *sampleTalk) message(where, id string, m fields, last *promptRef, final 
 		}
 		last = t.prompt(spec)
 		t.prompts[id] = last
-	case role == roleAssistant:
+	case role == message.Assistant:
 		if !final {
 			output = nil
 		}
@@ -282,10 +280,10 @@ func (t *sampleTalk) tool(where string, e fields) {
 			t.problem(where, "is a tool call before any answer of a model")
 			return
 		}
-		call = t.call(answer, callSpec{where: where, callID: id, name: e.value("function"), parameters: t.resolve(where, e.value("arguments")), time: e.time("timestamp")})
+		call = t.call(answer, callSpec{where: where, callID: id, name: e.value("function"), parameters: t.resolve(where, e.value("arguments")), time: t.time(e, "timestamp")})
 	}
-	if call.ok && e.time("timestamp") != nil {
-		call.node.Timestamp = e.time("timestamp")
+	if call.ok && t.time(e, "timestamp") != nil {
+		call.node.Timestamp = t.time(e, "timestamp")
 	}
 	if string(e["pending"]) == "true" {
 		return
@@ -296,7 +294,7 @@ func (t *sampleTalk) tool(where string, e fields) {
 		text = failure.firstText("message")
 	}
 	t.others["call "+id] = true
-	t.result(call, resultSpec{where: where, text: text, failed: failure != nil || string(e["failed"]) == "true", time: e.time("completed"),
+	t.result(call, resultSpec{where: where, text: text, failed: failure != nil || string(e["failed"]) == "true", time: t.time(e, "completed"),
 		durationMs: e.seconds("working_time"), metadata: flatten(e.pick("span_id", "agent", "truncated"))})
 	if name := e.firstText("agent"); name != "" && t.answer != nil {
 		t.transfersTo(t.answer, t.agent(agentSpec{name: name}), handoff{reason: e.value("function")})

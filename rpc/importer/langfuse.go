@@ -4,138 +4,142 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
-// langfuse reads traces that were exported from Langfuse, with their observations. A generation is a prompt and a response,
-// a tool or a span with "tool" in its name is a call, an agent is an agent; chains and other spans have no record: their
-// names stand in the path of what is below them.
+// langfuse reads traces that were exported from Langfuse, with their observations. A generation is a model call, a tool or a
+// span with "tool" in its name is a tool run, an agent is an agent. Other spans have no record: their names are in the
+// path of what is below them.
 //
 // Traces of one session of Langfuse are one session, in whatever file they stand; one without is a session by itself.
 type langfuse struct{}
 
 func (langfuse) claims(h head) claim {
-	if f := h.first().fields; f.isObservation() && f.firstText("traceId") != "" {
+	f := h.first().fields
+	if f.isObservation() && f.firstText("traceId") != "" {
 		return claimPart
 	}
-	trace, observations := traceOf(h.first())
-	return claimIf(trace != nil && (anyMessage(observations, fields.isObservation) || len(observations) == 0 && trace.present("timestamp")))
+	t := traceOf(f)
+	if t == nil || !anyMessage(t.observations, fields.isObservation) && (len(t.observations) > 0 || !t.present("timestamp")) {
+		return claimNone
+	}
+	if t.firstText("sessionId") != "" { // its inputs may repeat the other traces of its session
+		return claimPart
+	}
+	return claimWhole
+}
+
+// A trace is a trace with its observations.
+type trace struct {
+	fields
+	observations []json.RawMessage
+	start        *timestamppb.Timestamp
 }
 
 // traceOf finds a trace and its observations, beside it or in it.
-func traceOf(it *item) (trace fields, observations []json.RawMessage) {
-	if trace = it.fields.object("trace"); trace != nil && trace.firstText("id") != "" && it.fields.present("observations") {
-		return trace, elements(it.fields["observations"])
+func traceOf(f fields) *trace {
+	if inner := f.object("trace"); inner.firstText("id") != "" && f.present("observations") {
+		return &trace{fields: inner, observations: elements(f["observations"])}
 	}
-	f := it.fields
 	if f.firstText("id") == "" || !f.present("timestamp") {
-		return nil, nil
+		return nil
 	}
 	if list := elements(f["observations"]); len(list) > 0 && list[0][0] != '"' {
-		return f, list
+		return &trace{fields: f, observations: list}
 	}
-	// Lists of traces name their observations or say nothing of them.
-	if _, exported := f["sessionId"]; exported && (f.present("input") || f.present("output")) || f.present("observations") {
-		return f, nil
+	// Lists of traces name their observations or say nothing of them. A table has no member for an empty cell.
+	_, exported := f["sessionId"]
+	if (exported || f.present("projectId") || f.present("bookmarked")) && (f.present("input") || f.present("output")) || f.present("observations") {
+		return &trace{fields: f}
 	}
-	return nil, nil
-}
-
-// tracesOf puts observations that were exported without their traces together again, in the order in which the traces come.
-func tracesOf(list []json.RawMessage) (traces []fields) {
-	steps, began := map[string][]json.RawMessage{}, map[string]json.RawMessage{}
-	var ids []string
-	for _, raw := range list {
-		f, err := parseFields(raw)
-		if err != nil {
-			f = fields{} // told as an observation of a trace without a name
-		}
-		id := f.firstText("traceId")
-		if steps[id] == nil {
-			ids = append(ids, id)
-		}
-		if at := f["startTime"]; began[id] == nil || at != nil && string(at) < string(began[id]) {
-			began[id] = at
-		}
-		steps[id] = append(steps[id], raw)
-	}
-	for _, id := range ids {
-		name, _ := json.Marshal(id) // a text always encodes
-		traces = append(traces, fields{"id": name, "timestamp": began[id], "observations": listOf(steps[id])})
-	}
-	return traces
+	return nil
 }
 
 func (f fields) isObservation() bool {
 	return f.firstText("type") != "" && f.firstText("id") != "" && f.present("startTime")
 }
 
+func (langfuse) read(it *item, out *scribe) error {
+	list := it.list
+	if list == nil {
+		list = []json.RawMessage{it.raw}
+	}
+	readTraces(list, out)
+	return nil
+}
+
+// readTraces reads traces, and observations that are listed apart from theirs.
+func readTraces(list []json.RawMessage, out *scribe) {
+	var traces []*trace
+	byID := map[string]*trace{}
+	for _, raw := range list {
+		f, _ := parseFields(raw)
+		next := traceOf(f)
+		if next == nil || f.present("traceId") {
+			next = &trace{fields: f.only("sessionId", "projectId", "userId").with("id", f["traceId"]).with("timestamp", f["startTime"]), observations: []json.RawMessage{raw}}
+		}
+		next.start = out.time(next.fields, "timestamp")
+		known := byID[next.firstText("id")]
+		if known == nil {
+			byID[next.firstText("id")], traces = next, append(traces, next)
+			continue
+		}
+		for key, raw := range next.fields {
+			if !known.filled(key) || key == "timestamp" && next.start != nil && compareTimes(next.start, known.start) < 0 {
+				known.fields[key] = raw
+			}
+		}
+		known.observations, known.start = append(known.observations, next.observations...), out.time(known.fields, "timestamp")
+	}
+	slices.SortStableFunc(traces, func(a, b *trace) int { return compareTimes(a.start, b.start) })
+	sessions := map[[2]string]*transcript{}
+	for _, one := range traces {
+		t := &traceWriter{trace: one, name: fmt.Sprintf("trace %q", cutLong(one.firstText("id")))}
+		rest := flatten(one.without("observations", "input", "output", "metadata", "updatedAt"))
+		key := [2]string{one.firstText("projectId"), one.firstText("sessionId")}
+		switch {
+		case key[1] == "" && out.row.name == FormatLangSmith:
+			t.transcript = newTranscript(out.session(sessionSpec{where: t.name, key: []string{"trace", one.firstText("id")}, created: one.start, metadata: rest}))
+		case key[1] == "":
+			t.transcript = newTranscript(out.session(sessionSpec{where: t.name, created: one.start, metadata: rest}))
+		default:
+			if sessions[key] == nil {
+				sessions[key] = newTranscript(out.session(sessionSpec{where: t.name, key: key[:], created: one.start,
+					metadata: flatten(one.pick("sessionId", "projectId", "userId"))}))
+			}
+			t.transcript, t.notes = sessions[key], prefixed("trace.", rest)
+		}
+		t.write()
+	}
+}
+
 // An observation is a step of a trace.
 type observation struct {
 	fields
-	where  string
-	index  int
-	id     string
-	kind   string
-	name   string
-	start  *timestamppb.Timestamp
-	parent *observation
-	// response is that of a generation, once it was told.
-	response *responseRef
+	where, id, kind, name string
+	start, end            *timestamppb.Timestamp
+	parent                *observation
 }
 
-// A traceTalk is a trace that is being told.
-type traceTalk struct {
-	*session
-	trace  fields
-	digest string // of all that the file says of the trace: keys of nodes begin with it
-	last   *observation
-	prompt *promptRef
-	// early are calls that were made before any generation.
-	early []*observation
-	// inputs are the messages of the inputs that were told, with their prompts.
-	inputs []toldInput
+// A traceWriter writes one trace into its session.
+type traceWriter struct {
+	*transcript
+	trace *trace
+	name  string
 	// notes go to the first prompt.
 	notes []pair
 }
 
-type toldInput struct {
-	messages []string
-	prompt   *promptRef
-}
-
-// maxInputs is how many earlier inputs of a trace a later one is compared with.
-const maxInputs = 32
-
-func (l langfuse) read(it *item, out *scribe) error {
-	if it.list != nil {
-		for _, f := range tracesOf(it.list) {
-			if err := l.read(&item{where: it.where, raw: f["observations"], fields: f, source: it.source}, out); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	trace, list := traceOf(it)
-	name := fmt.Sprintf("trace %q", cutLong(trace.firstText("id")))
-	rest := trace.without("observations", "input", "output", "metadata", "updatedAt")
-	t := &traceTalk{trace: trace, digest: sum(it.raw)}
-	spec := sessionSpec{where: name}
-	if id := trace.firstText("sessionId"); id != "" {
-		spec.key = []string{trace.firstText("projectId"), id}
-		spec.metadata = flatten(trace.pick("sessionId", "projectId"))
-		for _, p := range flatten(rest) {
-			t.notes = append(t.notes, entry("trace."+p.key, p.value))
-		}
-	} else {
-		spec.created, spec.metadata = trace.time("timestamp"), flatten(rest)
-	}
-	t.session = out.session(spec)
-	steps := t.steps(name, list)
+func (t *traceWriter) write() {
+	t.adoptsResults = true
+	steps := t.steps()
 	var spans []string
 	for _, o := range steps {
 		if o.kind == "" {
@@ -145,38 +149,87 @@ func (l langfuse) read(it *item, out *scribe) error {
 	if len(spans) > 0 {
 		t.notes = append(t.notes, entry("spans", strings.Join(spans, ", ")))
 	}
-	t.notes = append(t.notes, flatten(trace.pick("metadata"))...)
-	for _, o := range steps {
-		t.step(o)
+	t.notes = append(t.notes, flatten(t.trace.pick("metadata"))...)
+	generations := slices.DeleteFunc(slices.Clone(steps), func(o *observation) bool { return o.kind != kindGeneration })
+	called := len(generations) == 0
+	if !called {
+		// The trace's own input and output stand in for those that were not captured, and are otherwise metadata.
+		for _, key := range []string{"input", "output"} {
+			if o := generations[0]; len(generations) == 1 && !o.filled(key) {
+				o.fields = o.with(key, t.trace.fields[key])
+			} else if t.trace.filled(key) {
+				t.notes = append(t.notes, entry("trace."+key, textOf(unquoted(t.trace.fields[key]))))
+			}
+		}
 	}
-	t.rest(name)
-	return nil
+	if called && !t.writeWithoutGeneration(steps) {
+		return
+	}
+	var early []*observation // tool runs before any generation
+	for _, o := range steps {
+		switch {
+		case o.kind == kindGeneration:
+			t.generation(o)
+			for _, run := range early {
+				t.tool(run)
+			}
+			called, early = true, nil
+		case o.kind == kindTool && called:
+			t.tool(o)
+		case o.kind == kindTool:
+			early = append(early, o)
+		case o.kind == kindAgent:
+			if agent := t.agent(agentSpec{name: o.name}); o.speaker() != "" && called && t.last != nil { // an agent under an agent
+				t.transfersTo(t.last.responseRef, agent, handoff{reason: "span"})
+			}
+		}
+	}
+}
+
+// writeWithoutGeneration writes the input and output of the trace, or else of its first span, as a call.
+func (t *traceWriter) writeWithoutGeneration(steps []*observation) bool {
+	o := &observation{fields: t.trace.only("input", "output"), where: t.name, id: t.trace.firstText("id"), start: t.trace.start}
+	if !o.filled("input") && !o.filled("output") {
+		if at := slices.IndexFunc(steps, func(o *observation) bool { return o.kind != kindTool && (o.filled("input") || o.filled("output")) }); at >= 0 {
+			o = steps[at]
+		} else if !slices.ContainsFunc(steps, func(o *observation) bool { return o.kind == kindTool }) {
+			t.problem(t.name, "has neither a generation nor an input")
+			return false
+		}
+	}
+	t.generation(o)
+	return true
 }
 
 // steps puts the observations in the order of time, and finds their parents.
-func (t *traceTalk) steps(name string, list []json.RawMessage) []*observation {
+func (t *traceWriter) steps() []*observation {
 	var steps []*observation
 	byID := make(map[string]*observation)
-	for i, raw := range list {
-		where := fmt.Sprintf("%s, observation %d", name, i+1)
+	for i, raw := range t.trace.observations {
+		where := fmt.Sprintf("%s, observation %d", t.name, i+1)
 		f, err := parseFields(raw)
 		if err != nil || f.firstText("type") == "" {
 			t.problem(where, "is no observation: it has no type")
 			continue
 		}
-		o := &observation{fields: f, where: where, index: i, id: f.firstText("id"), name: f.firstText("name"), start: f.time("startTime")}
-		o.kind = kindOf(f.firstText("type"), o.name)
-		steps = append(steps, o)
-		byID[o.id] = o
+		o := &observation{fields: f, where: where, id: f.firstText("id"), name: f.firstText("name"), start: t.time(f, "startTime"), end: t.time(f, "endTime")}
+		if o.kind = kindOf(f.firstText("type"), o.name); byID[o.id] == nil || o.id == "" {
+			steps, byID[o.id] = append(steps, o), o
+		}
 	}
 	for _, o := range steps {
 		if parent := byID[o.firstText("parentObservationId")]; parent != o && o.firstText("parentObservationId") != "" {
 			o.parent = parent
 		}
 	}
-	slices.SortStableFunc(steps, func(a, b *observation) int {
-		return cmp.Or(cmp.Compare(a.start.GetSeconds(), b.start.GetSeconds()), cmp.Compare(a.start.GetNanos(), b.start.GetNanos()))
-	})
+	for _, o := range steps {
+		for p := range o.above { // a span around tool runs or generations is not one itself
+			if o.kind != "" && p.kind == kindTool && !strings.EqualFold(p.firstText("type"), kindTool) {
+				p.kind = ""
+			}
+		}
+	}
+	slices.SortStableFunc(steps, func(a, b *observation) int { return compareTimes(a.start, b.start) })
 	return steps
 }
 
@@ -188,14 +241,10 @@ const (
 
 // kindOf is what an observation becomes; empty is nothing.
 func kindOf(kind, name string) string {
-	switch strings.ToUpper(kind) {
-	case "GENERATION":
-		return kindGeneration
-	case "AGENT":
-		return kindAgent
-	case "TOOL":
-		return kindTool
-	case "SPAN":
+	switch kind = strings.ToLower(kind); kind {
+	case kindGeneration, kindAgent, kindTool:
+		return kind
+	case "span":
 		if strings.Contains(strings.ToLower(name), "tool") {
 			return kindTool
 		}
@@ -203,7 +252,7 @@ func kindOf(kind, name string) string {
 	return ""
 }
 
-// above calls yield for the ancestors, the nearest first. Parents of damaged files run in circles.
+// above yields the ancestors, the nearest first. Parents in corrupt files may form a cycle.
 func (o *observation) above(yield func(*observation) bool) {
 	for range maxNestedSpans {
 		if o = o.parent; o == nil || !yield(o) {
@@ -212,206 +261,128 @@ func (o *observation) above(yield func(*observation) bool) {
 	}
 }
 
-// path are the names of the ancestors, the outermost first.
-func (o *observation) path() string {
+// speaker is the name of the agent that an observation stands under, or "".
+func (o *observation) speaker() string {
+	for p := range o.above {
+		if p.kind == kindAgent {
+			return p.name
+		}
+	}
+	return ""
+}
+
+// custom has the id of an observation and the names of its ancestors, the outermost first.
+func (o *observation) custom() []pair {
 	var names []string
 	for p := range o.above {
 		names = append(names, p.name)
 	}
 	slices.Reverse(names)
-	return strings.Join(names, "/")
+	pairs := []pair{entry("observation_id", o.id), entry("name", o.name), entry("path", strings.Join(names, "/"))}
+	return slices.DeleteFunc(pairs, func(p pair) bool { return p.value == "" })
 }
 
-func (t *traceTalk) step(o *observation) {
-	switch o.kind {
-	case kindGeneration:
-		t.generation(o)
-	case kindAgent:
-		agent := t.agent(agentSpec{name: o.name})
-		if t.speaker(o) != nil && t.last != nil { // an agent under an agent
-			t.transfersTo(t.last.response, agent, handoff{reason: "span"})
+// generation writes what a model was asked and what it answered.
+func (t *traceWriter) generation(o *observation) {
+	c := t.inputOf(o)
+	request := o.embeddedObject("modelParameters").only("temperature", "max_tokens", "max_completion_tokens", "tools")
+	maps.Copy(request, c.rest)
+	c.rest = request
+	call := t.readCall(c, o.where)
+	call.key, call.start = t.trace.firstText("id")+" "+o.id, cmp.Or(o.start, t.trace.start)
+	call.settings.model = cmp.Or(o.firstText("model", "providedModelName"), call.settings.model)
+	call.settings.custom = slices.Concat(t.notes, o.custom(), flatten(o.pick("modelParameters", "promptName", "promptVersion").without("tools")))
+	if t.notes = nil; len(call.input) == 0 {
+		call.input = []*chatMessage{newMessage(o.where, message.User, "")}
+	}
+	raw := unquoted(o.fields["output"])
+	output := t.readAnswer(raw, o.where, 0)
+	if o.filled("output") && (output == nil || slices.ContainsFunc(output, func(m *chatMessage) bool { return m.problem != nil })) {
+		output = []*chatMessage{newMessage(o.where, message.Assistant, textOf(raw))}
+	}
+	// Durations are the time between the ends, because latency is in seconds or milliseconds by version.
+	d := details{time: o.end, model: call.settings.model, usage: usageIn(o.fields), latencyMs: o.took()}
+	if o.firstText("level") == "ERROR" {
+		d.failure = cmp.Or(o.firstText("statusMessage"), "error")
+	}
+	call.output = withDetails(withoutRepeats(output, call.input, nil), d, o.where)
+	for _, m := range call.output {
+		m.time, m.agent, m.custom = cmp.Or(o.end, m.time), cmp.Or(o.speaker(), m.agent), slices.Concat(m.custom, o.custom(), o.details())
+	}
+	t.addCall(call)
+}
+
+// inputOf finds the messages in the input of a generation. An input without any is one prompt.
+func (t *traceWriter) inputOf(o *observation) *conversation {
+	raw := unquoted(o.fields["input"])
+	f, _ := parseFields(embedded(raw))
+	if f.unwrapped().isMessage() {
+		raw, f = listOf([]json.RawMessage{embedded(raw)}), nil
+	}
+	c := findRequest(fields{"messages": raw}, 0)
+	if f != nil {
+		c = findRequest(f, 0)
+	}
+	if c == nil {
+		return &conversation{prompt: textOf(raw)}
+	}
+	// Langfuse lists tool definitions as messages.
+	c.messages = slices.DeleteFunc(c.messages, func(m fields) bool { return m.hasRole(message.Tool) && m.object("content").present("function") })
+	return c
+}
+
+// unquoted decodes a string that was encoded as JSON twice, as the cells of an exported table are.
+func unquoted(raw json.RawMessage) json.RawMessage {
+	if text, _ := rawjson.String(raw); len(text) > 1 && text[0] == '"' && json.Valid([]byte(text)) {
+		return json.RawMessage(strings.TrimSpace(text))
+	}
+	return raw
+}
+
+// textOf returns the one text in a value, such as the only argument of a traced function; else the value as JSON.
+func textOf(raw json.RawMessage) string {
+	for inner, depth := embedded(raw), 0; depth < maxEnvelopes; depth++ {
+		if text, ok := rawjson.String(inner); ok {
+			return text
 		}
-	case kindTool:
-		by := t.last
-		for p := range o.above {
-			if p.response != nil {
-				by = p
-				break
+		values := elements(inner)
+		f, _ := parseFields(inner)
+		for key, value := range f {
+			if f.filled(key) {
+				values = append(values, value)
 			}
 		}
-		if by == nil {
-			t.early = append(t.early, o)
-			return
+		if len(values) != 1 {
+			break
 		}
-		t.tool(by.response, o)
+		inner = values[0]
 	}
+	return fields{"": raw}.value("")
 }
 
-// speaker is the agent that an observation stands under.
-func (t *traceTalk) speaker(o *observation) *agentRef {
-	for p := range o.above {
-		if p.kind == kindAgent {
-			return t.agent(agentSpec{name: p.name})
-		}
+// tool writes the run of a tool.
+func (t *traceWriter) tool(o *observation) {
+	attributes := o.embeddedObject("metadata").object("attributes")
+	run := toolRun{key: t.trace.firstText("id") + " " + o.id, tookMs: o.took(), call: callSpec{where: o.where, name: cmp.Or(attributes.firstText("tool.name", "gen_ai.tool.name"), o.name),
+		time: o.start, parameters: cmp.Or(o.value("input"), attributes.value("tool.parameters")), metadata: append(o.custom(), o.details()...)}}
+	text, failed := o.value("output"), o.firstText("level") == "ERROR"
+	if m := unwrapMessage(o.fields["output"]); m.hasRole(message.Tool) && m.present("content") { // LangChain returns a message
+		text, run.call.callID = m.value("content"), m.firstText("tool_call_id")
 	}
-	return nil
+	if failed || o.present("output") {
+		run.result = &resultSpec{where: o.where, text: cmp.Or(text, o.firstText("statusMessage")), failed: failed}
+	}
+	t.addRun(run)
 }
 
-func (t *traceTalk) key(o *observation) []string { return []string{t.digest, strconv.Itoa(o.index)} }
-
-// generation tells what a model was asked and what it answered.
-func (t *traceTalk) generation(o *observation) {
-	set := o.object("modelParameters")
-	model := o.firstText("model")
-	spec := promptSpec{where: o.where, key: t.key(o), time: o.start, model: model, temperature: set.number("temperature"), maxTokens: set.whole("max_tokens"),
-		custom: append(t.notes, entry("observation_id", o.id), entry("name", o.name)), root: t.prompt == nil}
-	t.notes = nil
-	if path := o.path(); path != "" {
-		spec.custom = append(spec.custom, entry("path", path))
-	}
-	if t.prompt != nil {
-		spec.follows = []*promptRef{t.prompt}
-	}
-	spec.custom = append(spec.custom, flatten(o.pick("modelParameters", "promptName", "promptVersion"))...)
-	t.ask(o, &spec)
-	count := o.object("usageDetails")
-	if count == nil {
-		count = o.object("usage")
-	}
-	output := o.value("output")
-	answer := responseSpec{where: o.where, key: t.key(o), text: output, time: o.end(), model: model, latencyMs: o.took(), finishReason: finishReason(output),
-		usage: usage{prompt: count.whole("input"), completion: count.whole("output"), total: count.whole("total")}, custom: o.told()}
-	for _, p := range flatten(count.without("input", "output", "total")) {
-		answer.custom = append(answer.custom, entry("usage."+p.key, p.value))
-	}
-	o.response = t.response(t.prompt, answer)
-	t.last = o
-	if a := t.speaker(o); a != nil {
-		t.handledBy(t.prompt.ref, a)
-		t.handledBy(o.response.ref, a)
-	}
-	for _, e := range t.early {
-		t.tool(o.response, e)
-	}
-	t.early = nil
-}
-
-// ask tells the prompt of a generation. What its input repeats of an earlier one is left out: the prompt then follows
-// that one, and says how many messages are those of it.
-func (t *traceTalk) ask(o *observation, spec *promptSpec) {
-	spec.text = o.value("input")
-	messages := inputMessages(o.fields["input"], spec.text)
-	best := toldInput{}
-	for _, told := range t.inputs {
-		n := len(told.messages)
-		if n > len(best.messages) && n < len(messages) && slices.Equal(told.messages, messages[:n]) {
-			best = told
-		}
-	}
-	if n := len(best.messages); n > 0 {
-		spec.text = strings.Join(messages[n:], "\n")
-		spec.follows, spec.root = []*promptRef{best.prompt}, false
-		spec.custom = append(spec.custom, entry("input_repeats", strconv.Itoa(n)))
-	}
-	t.prompt = t.session.prompt(*spec)
-	if len(messages) > 0 {
-		if len(t.inputs) == maxInputs {
-			t.inputs = t.inputs[1:]
-		}
-		t.inputs = append(t.inputs, toldInput{messages, t.prompt})
-	}
-}
-
-// inputMessages are the messages of an input that is a list of them, or has one under messages, also as JSON in a text.
-func inputMessages(raw json.RawMessage, text string) []string {
-	if len(raw) > 0 && raw[0] == '"' {
-		if raw = json.RawMessage(strings.TrimSpace(text)); !json.Valid(raw) {
-			return nil
-		}
-	}
-	list := elements(raw)
-	if f, err := parseFields(raw); err == nil {
-		if list = elements(f["messages"]); list == nil {
-			list = elements(f["contents"])
-		}
-	}
-	var messages []string
-	for _, m := range list {
-		messages = append(messages, string(m))
-	}
-	return messages
-}
-
-// finishReason finds why an answer ended, in the shapes that SDKs write.
-func finishReason(output string) string {
-	f, err := parseFields(json.RawMessage(output))
-	if err != nil {
-		f = firstFields(json.RawMessage(output))
-	}
-	if reason := f.firstText("finish_reason", "finishReason", "stop_reason"); reason != "" {
-		return reason
-	}
-	if choice := firstFields(f["choices"]); choice != nil {
-		return choice.firstText("finish_reason")
-	}
-	return ""
-}
-
-// tool tells a call of a tool, and its result when it has one.
-func (t *traceTalk) tool(by *responseRef, o *observation) {
-	spec := callSpec{where: o.where, key: t.key(o), name: o.name, parameters: o.value("input"), time: o.start,
-		metadata: []pair{entry("observation_id", o.id), entry("path", o.path())}}
-	if spec.parameters == "" {
-		meta := o.object("metadata")
-		if text, ok := o.text("metadata"); ok {
-			meta, _ = parseFields(json.RawMessage(text))
-		}
-		spec.parameters = meta.object("attributes").value("tool.parameters")
-	}
-	call := t.call(by, spec)
-	failed := o.firstText("level") == "ERROR"
-	if !call.ok || !o.present("output") && !failed {
-		if call.ok {
-			call.node.DurationMs = o.took()
-			addMetadata(call.node.Metadata, o.told())
-		}
-		return
-	}
-	text := o.value("output")
-	if text == "" && failed {
-		text = o.firstText("statusMessage")
-	}
-	t.result(call, resultSpec{where: o.where, text: text, failed: failed, durationMs: o.took(), time: o.end(), metadata: o.told()})
-}
-
-func (o *observation) end() *timestamppb.Timestamp { return o.time("endTime") }
-
-// took is how long an observation took: the time between its ends, for latency is in seconds or in milliseconds, as the
-// version of the exporter has it.
 func (o *observation) took() int64 {
-	if o.end() != nil && o.start != nil {
-		return elapsed(o.start, o.end())
+	if o.end != nil && o.start != nil {
+		return elapsed(o.start, o.end)
 	}
 	return o.seconds("latency")
 }
 
-// told is what an observation says besides what the records have a place for.
-func (o *observation) told() []pair {
+// details is what an observation says besides what the records have a place for.
+func (o *observation) details() []pair {
 	return flatten(o.pick("level", "statusMessage", "version", "environment", "costDetails", "totalCost", "timeToFirstToken", "completionStartTime", "metadata"))
-}
-
-// rest tells what no generation came for: the input and output of the trace, and calls.
-func (t *traceTalk) rest(name string) {
-	if t.last != nil {
-		return
-	}
-	if len(t.early) == 0 && !t.trace.present("input") && !t.trace.present("output") {
-		t.problem(name, "has neither a generation nor an input")
-		return
-	}
-	p := t.session.prompt(promptSpec{where: name, key: []string{t.digest, "trace"}, text: t.trace.value("input"), time: t.trace.time("timestamp"), custom: t.notes, root: true})
-	r := t.response(p, responseSpec{where: name, key: []string{t.digest, "trace"}, text: t.trace.value("output"), custom: []pair{entry("synthetic", "true")}})
-	for _, o := range t.early {
-		t.tool(r, o)
-	}
 }

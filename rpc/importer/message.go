@@ -1,105 +1,491 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
-// A role is what a message is in a conversation.
-type role int
+// This file reads one message. Package message knows the forms of the providers; here are the names that applications
+// and data sets give to a role and a text, and what a log keeps beside a message.
 
-const (
-	roleSystem role = iota
-	roleUser
-	roleAssistant
-	roleTool
+// A chatMessage is one message of a file.
+type chatMessage struct {
+	where string
+	// key identifies the message within its session.
+	key string
+	// ids and parent place it in a tree. It has several ids if it was merged.
+	ids    []string
+	parent string
+	// parsed is the message, with the tool results that it carries.
+	parsed []message.Message
+	// isItem marks a part of a reply that is listed by itself, as the Responses API lists reasoning and tool calls.
+	isItem bool
+	// problem says why the message cannot be read; role is then what is known of it.
+	problem error
+	role    message.Role
+	// faults describe the parts that were left out.
+	faults []string
+	// rest has the members that have no place in the records.
+	rest   fields
+	custom []pair
+	action string // of SWE-agent
+	agent  string
+	details
+}
+
+// details are what a message, or a body around it, says about the call that produced it.
+type details struct {
+	time                   *timestamppb.Timestamp
+	model, finish, failure string
+	usage                  usage
+	latencyMs              int64
+}
+
+// fill takes from other what d lacks.
+func (d *details) fill(other details) {
+	d.time, d.model, d.finish = cmp.Or(d.time, other.time), cmp.Or(d.model, other.model), cmp.Or(d.finish, other.finish)
+	d.failure, d.usage, d.latencyMs = cmp.Or(d.failure, other.failure), d.usage.or(other.usage), cmp.Or(d.latencyMs, other.latencyMs)
+}
+
+func detailsIn(f fields) details {
+	d := details{
+		model:  f.firstText("model", "modelVersion", "model_version", "model_name", "modelId", "model_slug"),
+		finish: f.firstText("finish_reason", "stop_reason", "finishReason", "stopReason", "done_reason"),
+		usage:  usageIn(f), latencyMs: cmp.Or(f.whole("latency_ms"), f.whole("duration_ms"), f.whole("latencyMs"), f.whole("total_duration")/1e6),
+	}
+	for _, key := range []string{"response_metadata", "llm_output", "generation_info", "metrics", "info"} {
+		if inner := f.object(key); inner != nil {
+			d.fill(detailsIn(inner.without("response_metadata", "llm_output", "generation_info", "metrics", "info")))
+		}
+	}
+	return d
+}
+
+var (
+	roleKeys    = []string{"role", "from", "sender", "speaker", "author", "type", "sender_type", "message_type", "author_role", "who"}
+	contentKeys = []string{"content", "parts", "value", "message", "text", "body", "utterance", "msg"}
+	parentKeys  = []string{"parent", "parentId", "parent_id", "parentMessageId", "parent_message_id", "parent_message_uuid"}
+	// placedKeys are the members of a message that have a place in the records, or change when its conversation grows.
+	placedKeys = []string{"role", "from", "name", "tool_calls", "tool_call_id", "tool_call_ids", "function_call", "agent", "model", "usage",
+		"usage_metadata", "finish_reason", "stop_reason", "latency_ms", "duration_ms", "thought", "action", "reasoning_content", "toolInvocations",
+		"children", "childrenIds"}
 )
 
 // roleOf maps the names that roles go by.
-func roleOf(name string) (role, bool) {
-	switch strings.ToLower(name) {
-	case "system", "developer":
-		return roleSystem, true
-	case "user", "human":
-		return roleUser, true
-	case "assistant", "gpt", "chatgpt", "bing", "bard", "model", "ai", "function_call":
-		return roleAssistant, true
-	case "tool", "function", "observation":
-		return roleTool, true
+func roleOf(name string) (message.Role, bool) {
+	if role, ok := message.LangChainRole(name); ok {
+		return role, true
 	}
-	return 0, false
+	switch strings.ToLower(strings.TrimSpace(name)) {
+	case "user", "customer", "client", "prompter", "visitor", "me":
+		return message.User, true
+	case "assistant", "gpt", "chatgpt", "bing", "bard", "function_call", "bot", "chatbot", "agent", "claude", "gemini", "copilot", "llm":
+		return message.Assistant, true
+	case "observation", "ipython", "tool_response", "tool_result":
+		return message.Tool, true
+	}
+	return "", false
 }
 
-// A message is one message of a conversation, read.
-type message struct {
-	// place is its index in the conversation.
-	place   int
-	role    role
-	content string
-	// other lists the parts of content that are no text, as "2:image_url".
-	other  []string
-	name   string
-	agent  string
-	calls  []toolCall
-	callID []string
-	time   *timestamppb.Timestamp
-	fields fields
-	// action is the text of a SWE-agent command.
-	action string
-}
-
-// A toolCall is one call that a message makes.
-type toolCall struct {
-	id, name, parameters string
-}
-
-// knownKeys are the members of a message that have a place of their own in the records; the others become custom metadata.
-func knownKeys() []string {
-	return []string{"role", "from", "value", "content", "message", "name", "tool_calls", "tool_call_id", "tool_call_ids", "function_call", "agent",
-		"model", "usage", "finish_reason", "latency_ms", "duration_ms", "thought", "action", "timestamp", "created_at", "created"}
-}
-
-// readMessage reads a message of a conversation.
-func readMessage(raw json.RawMessage, place int, d dialect) (message, error) {
-	f, err := parseFields(raw)
-	if err != nil {
-		return message{}, err
+// speaker returns the role of a message and the member that names it. If no role is known, name is what stands in its place.
+func (f fields) speaker() (role message.Role, key, name string) {
+	if isUser := string(f["isCreatedByUser"]) + string(f["is_user"]) + string(f["isUser"]); isUser == "true" {
+		return message.User, "", ""
+	} else if isUser == "false" && !f.present("role") {
+		return message.Assistant, "", ""
 	}
-	m := message{place: place, fields: f, time: f.time(timeKeys()...)}
-	if err := m.readRole(d); err != nil {
-		return message{}, err
-	}
-	if err := m.readContent(); err != nil {
-		return message{}, err
-	}
-	m.name, _ = f.text("name")
-	m.agent = m.readAgent()
-	m.action, _ = f.text("action")
-	if m.calls, err = m.readCalls(); err != nil {
-		return message{}, err
-	}
-	m.readCallIDs()
-	return m, nil
-}
-
-func (m *message) readRole(d dialect) error {
-	name := m.fields.firstText("role", "from")
-	if name == "" && d.alternating {
-		m.role = roleUser
-		if m.place%2 == 1 {
-			m.role = roleAssistant
+	for _, key := range roleKeys {
+		text, ok := f.text(key)
+		if !ok {
+			text = f.object(key).firstText("role", "type")
 		}
-		return nil
+		if isType := strings.HasSuffix(key, "type"); text == "" || isType && (text == "function_call" || text == "tool_result" || text == "function") {
+			continue
+		} else if role, ok := roleOf(text); ok {
+			return role, key, text
+		} else if key == "role" {
+			return "", key, text
+		} else if !isType {
+			name = cmp.Or(name, text)
+		}
 	}
-	var ok bool
-	if m.role, ok = roleOf(name); !ok {
-		return fmt.Errorf("role %q is unknown", cutLong(name))
+	return "", "", name
+}
+
+// contentKey returns the member that holds a message's content: the first that is not empty, else the first.
+func (f fields) contentKey() (found string) {
+	for _, key := range contentKeys {
+		if f.filled(key) {
+			return key
+		}
+		if _, ok := f[key]; ok && found == "" {
+			found = key
+		}
 	}
-	return nil
+	return found
+}
+
+// isItem recognizes an item of the Responses API that is not a message.
+func (f fields) isItem() bool {
+	kind := f.firstText("type")
+	return !f.present("role") && (kind == "reasoning" || (strings.HasSuffix(kind, "_call") || strings.HasSuffix(kind, "_call_output")) &&
+		(f.present("call_id") || f.present("id") || f.present("arguments") || f.present("action")))
+}
+
+// isMessage recognizes a message by itself. f must be unwrapped.
+func (f fields) isMessage() bool {
+	role, key, name := f.speaker()
+	if key == "role" && f["role"][0] == '"' || f.isItem() || name != "" && f.present("from") && f.present("value") {
+		return true
+	}
+	return role != "" && (f.contentKey() != "" || f.present("tool_calls"))
+}
+
+// unwrapMessage returns the message of an element with the members of its wrapper: LangChain's serialization, a node of
+// ChatGPT, a row that has the message in one column, or a pair of role and text. It is nil if there is no object.
+func unwrapMessage(raw json.RawMessage) fields {
+	if pair := elements(raw); len(pair) == 2 && pair[1][0] == '"' {
+		name, _ := rawjson.String(pair[0])
+		if _, ok := roleOf(name); ok {
+			return fields{"role": pair[0], "content": pair[1]}
+		}
+	}
+	f, _ := parseFields(embedded(raw))
+	return f.unwrapped()
+}
+
+func (f fields) unwrapped() fields {
+	for range 2 {
+		if f == nil || f.present("role") {
+			return f
+		}
+		if class := elements(f["id"]); f.present("lc") && len(class) > 0 {
+			f = f.without("lc", "id").with("type", class[len(class)-1])
+		}
+		if node := f.object("message"); node.object("author") != nil && node.object("content").present("content_type") {
+			return chatGPTMessage(f, node)
+		}
+		if f.object("author") != nil && f.object("content").present("content_type") {
+			return chatGPTMessage(f, f)
+		}
+		for _, key := range []string{"message", "data", "kwargs", "msg", "payload", "item"} {
+			if inner := f.embeddedObject(key); inner != nil && (inner.isMessage() || inner.present("data") && inner.present("type") || f.wraps(inner)) {
+				f = f.without(key)
+				maps.Copy(f, inner)
+				break
+			}
+		}
+	}
+	return f
+}
+
+// wraps reports whether f names the role of the content in inner.
+func (f fields) wraps(inner fields) bool {
+	role, _, _ := f.speaker()
+	return role != "" && inner.contentKey() != ""
+}
+
+// readMessage reads an unwrapped message. fallback is the role of one that names none.
+func (s *scribe) readMessage(f fields, where string, fallback message.Role) *chatMessage {
+	m := &chatMessage{where: where}
+	if f == nil {
+		m.problem = errNoObject
+		return m
+	}
+	role, roleKey, name := f.speaker()
+	if m.role, m.isItem = role, f.isItem() || f.present("import_item"); role == "" && name == "" {
+		m.role = fallback
+	}
+	m.details, m.parent, m.action = detailsIn(f), f.firstValue(parentKeys...), f.firstText("action")
+	if id := f.firstValue("messageId", "message_id", "uuid", "id"); id != "" {
+		m.ids = []string{id}
+	}
+	timeKey, contentKey := "", f.contentKey()
+	m.time, timeKey = s.timeAndKey(f, timeKeys()...)
+	if m.role == "" && !m.isItem {
+		m.problem = fmt.Errorf("role %q is unknown", cutLong(name))
+		return m
+	}
+	if m.parsed, m.problem = m.parse(f, contentKey); m.problem != nil {
+		return m
+	}
+	if m.role == message.Assistant {
+		m.agent, m.failure = f.firstText("agent", "name"), errorIn(f)
+	}
+	for key, raw := range f {
+		placed := key == timeKey || key == contentKey || key == roleKey || key == "import_item" || slices.Contains(placedKeys, key) ||
+			key == "parts" || key == "type" && (f.isItem() || f.firstText(key) == "message") ||
+			f.isItem() && slices.Contains([]string{"arguments", "input", "output", "summary", "call_id", "encrypted_content"}, key) ||
+			slices.Contains(contentKeys, key) && (!f.filled(key) || f.value(key) == m.parsed[len(m.parsed)-1].Text())
+		if !placed && f.present(key) {
+			if m.rest == nil {
+				m.rest = fields{}
+			}
+			m.rest[key] = raw
+		}
+	}
+	return m
+}
+
+// parse gives a message to the parser under the names that it knows.
+func (m *chatMessage) parse(f fields, contentKey string) ([]message.Message, error) {
+	o := make(map[string]any, len(f)+2)
+	for key, raw := range f {
+		o[key] = rawjson.Value(raw)
+	}
+	if !f.isItem() {
+		o["role"] = string(m.role)
+		if contentKey != "" && contentKey != "parts" {
+			o["content"] = o[contentKey]
+		}
+		if n, ok := o["content"].(json.Number); ok || contentKey != "" && o["content"] == nil && o["parts"] == nil {
+			o["content"] = string(n)
+		}
+		m.findCalls(o, f)
+	}
+	parsed, err := message.Parse(o, "")
+	if err != nil && m.dropBadParts(o) {
+		parsed, err = message.Parse(o, "")
+	}
+	if err != nil {
+		return nil, errors.New(strings.TrimPrefix(err.Error(), "."))
+	}
+	if labels := partLabels(f["content"], f["parts"]); labels != "" {
+		m.custom = append(m.custom, entry("content_parts", labels))
+	}
+	var results []message.Message
+	for i := range parsed {
+		if p := &parsed[i]; p.Role != message.Tool {
+			results = append(results, m.readOtherParts(p)...)
+			addAttachments(p, f)
+			addTextCall(p, f)
+		}
+	}
+	return append(answerAll(parsed, f, m.role), results...), nil
+}
+
+// findCalls decodes tool calls that are JSON text: in a column of their own, or in place of the content.
+func (m *chatMessage) findCalls(o map[string]any, f fields) {
+	if text, ok := o["tool_calls"].(string); ok {
+		if o["tool_calls"] = rawjson.Value(embedded(f["tool_calls"])); text == "" {
+			o["tool_calls"] = nil
+		}
+	}
+	text, _ := o["content"].(string)
+	isCall := f.firstText("from", "role") == "function_call" // LLaMA-Factory
+	if !isCall && (m.role == message.User || !strings.HasPrefix(text, `[{"`)) {
+		return
+	}
+	calls, _ := jsonIn(text)
+	if first := firstFields(calls); isCall || first.present("id") && first.object("function").present("arguments") {
+		m.role, o["role"], o["content"], o["tool_calls"] = message.Assistant, "assistant", "", calls
+		if elements(calls) == nil {
+			o["tool_calls"] = []any{rawjson.Value(calls)}
+		}
+	}
+}
+
+// dropBadParts removes the parts that the parser refuses, if others are left, and keeps the reasons.
+func (m *chatMessage) dropBadParts(o map[string]any) (dropped bool) {
+	for _, key := range []string{"content", "parts"} {
+		raw, _ := o[key].(json.RawMessage)
+		var good []any
+		var faults []string
+		for i, part := range elements(raw) {
+			var refusal *message.Error
+			if _, err := message.Parse(map[string]any{"role": o["role"], "content": []any{rawjson.Value(part)}}, ""); errors.As(err, &refusal) {
+				faults = append(faults, fmt.Sprintf("%s[%d]: %s", key, i, refusal.Problem))
+			} else {
+				good = append(good, rawjson.Value(part))
+			}
+		}
+		if good != nil && faults != nil {
+			o[key], m.faults, dropped = good, faults, true
+		}
+	}
+	return dropped
+}
+
+// partLabels lists the parts that are neither text, reasoning nor tool use, as "2:image_url".
+func partLabels(lists ...json.RawMessage) string {
+	var labels []string
+	for i, raw := range slices.Concat(elements(lists[0]), elements(lists[1])) {
+		part, _ := parseFields(raw)
+		kind := part.firstText("type")
+		if keys := part.without("thought", "thoughtSignature").keys(); kind == "" && len(keys) > 0 {
+			kind = keys[0]
+		}
+		placed := func(word string) bool { return strings.Contains(strings.ToLower(kind), word) }
+		if kind != "" && !part.present("text") && !strings.HasPrefix(kind, "think") && kind != "step-start" &&
+			!slices.ContainsFunc([]string{"text", "tool", "function", "reasoning"}, placed) {
+			labels = append(labels, fmt.Sprintf("%d:%s", i, cutLong(kind)))
+		}
+	}
+	return strings.Join(labels, ",")
+}
+
+// readOtherParts reads the parts that the parser keeps as JSON: tools that the provider ran itself, and text under an
+// unknown type. It returns the results of those tools.
+func (m *chatMessage) readOtherParts(of *message.Message) (results []message.Message) {
+	for i, p := range of.Parts {
+		if p.Kind == message.Refusal {
+			of.Parts[i].Kind = message.Text
+		}
+		if p.Kind != message.Other {
+			continue
+		}
+		f := fieldsIn(p.Text)
+		call := message.ToolCall{ID: f.firstText("call_id", "tool_use_id", "id"), Name: f.firstText("name"), Arguments: f.firstValue("input", "arguments", "action", "code", "queries")}
+		result := message.NewText(message.Tool, f.firstValue("content", "output", "result", "results", "outputs"))
+		result.ToolCallID, result.IsError = call.ID, string(f["is_error"]) == "true"
+		code, outcome := f.eitherObject("executableCode"), f.eitherObject("codeExecutionResult")
+		switch kind := f.firstText("type"); {
+		case of.Role == message.Assistant && (strings.HasSuffix(kind, "_tool_use") || strings.HasSuffix(kind, "_call")):
+			call.Name = cmp.Or(call.Name, strings.TrimSuffix(kind, "_call"))
+			if of.ToolCalls = append(of.ToolCalls, call); len(result.Parts) > 0 {
+				results = append(results, result)
+			}
+		case strings.HasSuffix(kind, "_tool_result") || strings.HasSuffix(kind, "_call_output"):
+			results = append(results, result)
+		case code != nil && of.Role == message.Assistant:
+			of.ToolCalls = append(of.ToolCalls, message.ToolCall{Name: "code_execution", Arguments: code.value("code")})
+		case outcome != nil:
+			result = message.NewText(message.Tool, outcome.value("output"))
+			result.Name, result.IsError = "code_execution", outcome.present("outcome") && outcome.value("outcome") != "OUTCOME_OK"
+			results = append(results, result)
+		case f.firstText("text") != "":
+			of.Parts[i] = message.Part{Kind: message.Text, Text: f.firstText("text")}
+		default:
+			continue
+		}
+		if of.Parts[i].Kind == message.Other {
+			of.Parts[i] = message.Part{}
+		}
+	}
+	if m.isItem && len(results) > 0 && len(of.ToolCalls) == 0 {
+		of.Role = ""
+	}
+	return results
+}
+
+// addAttachments adds the text that Claude.ai extracted from attached files, which the model saw.
+func addAttachments(m *message.Message, f fields) {
+	for raw := range rawjson.Elements(f["attachments"]) {
+		if file, _ := parseFields(raw); file.firstText("extracted_content") != "" {
+			m.Parts = append(m.Parts, message.Part{Kind: message.Text, Text: file.firstText("extracted_content")})
+		}
+	}
+}
+
+// addTextCall adds the call that a ShareGPT message spells out as ToolBench's models were taught to.
+func addTextCall(m *message.Message, f fields) {
+	if m.Role != message.Assistant || !f.present("from") || len(m.ToolCalls) > 0 {
+		return
+	}
+	_, action, _ := strings.Cut(m.Text(), "\nAction: ")
+	if name, input, ok := strings.Cut(action, "\nAction Input: "); ok && strings.TrimSpace(name) != "" && len(name) <= graph.MaxNameBytes {
+		m.ToolCalls = []message.ToolCall{{Name: strings.TrimSpace(name), Arguments: input}}
+	}
+}
+
+// answerAll marks the results that failed, and repeats one that answers several calls.
+func answerAll(parsed []message.Message, f fields, role message.Role) []message.Message {
+	for i := range parsed {
+		r := &parsed[i]
+		if r.Role != message.Tool {
+			continue
+		}
+		status := strings.ToLower(f.firstText("status"))
+		if role == message.Tool {
+			r.IsError = r.IsError || strings.HasPrefix(r.Text(), "Error") || status == "error" || status == "failed" || status == "failure"
+			if r.Name = cmp.Or(r.Name, f.firstText("tool_name")); r.ToolCallID == f.firstText("id") && !f.filled("tool_call_id") {
+				r.ToolCallID = "" // the id is the message's own
+			}
+		}
+		if f.present("parts") { // Gemini has no flag
+			answer := fieldsIn(r.Text())
+			r.IsError = r.IsError || answer.present("error") || answer.firstText("status") == "error"
+		}
+	}
+	ids := elements(f["tool_call_ids"])
+	if len(ids) == 0 || len(parsed) != 1 || parsed[0].Role != message.Tool || f.present("tool_call_id") {
+		return parsed
+	}
+	all := slices.Repeat(parsed, len(ids))
+	for i, id := range ids {
+		all[i].ToolCallID, _ = rawjson.String(id)
+	}
+	return all
+}
+
+// errorIn returns the error that a body or a row reports, or "".
+func errorIn(f fields) string {
+	for _, key := range []string{"error", "error_str", "error_message", "errorMessage", "exception"} {
+		if f.filled(key) && !slices.Contains([]string{"false", "true", "0"}, f.value(key)) {
+			inner := f.embeddedObject(key)
+			return cmp.Or(inner.firstText("message", "content"), inner.object("error").firstText("message"), f.value(key))
+		}
+	}
+	return ""
+}
+
+// mergeItems joins the items of one reply, and drops what is left of an item that was only a result.
+func mergeItems(list []*chatMessage) []*chatMessage {
+	merged := list[:0]
+	for _, m := range list {
+		m.parsed = slices.DeleteFunc(m.parsed, func(p message.Message) bool { return p.Role == "" })
+		if n := len(merged); n == 0 || !merged[n-1].absorb(m) {
+			merged = append(merged, m)
+		}
+	}
+	return merged
+}
+
+func (m *chatMessage) absorb(next *chatMessage) bool {
+	if !m.isItem && !next.isItem || len(m.parsed) != 1 || len(next.parsed) == 0 || m.usage.stated() || next.parent != "" && !slices.Contains(m.ids, next.parent) {
+		return false
+	}
+	joined := message.Merge([]message.Message{m.parsed[0], next.parsed[0]})
+	if len(joined) != 1 || m.parsed[0].Has(message.Text) && next.parsed[0].Has(message.Text) {
+		return false
+	}
+	m.parsed, m.ids, m.isItem = append(joined, next.parsed[1:]...), append(m.ids, next.ids...), m.isItem && next.isItem
+	m.custom, m.faults, m.agent = append(m.custom, next.custom...), append(m.faults, next.faults...), cmp.Or(m.agent, next.agent)
+	if !next.isItem {
+		m.rest = next.rest
+	}
+	m.fill(next.details)
+	return true
+}
+
+// newMessage returns a message that is only text.
+func newMessage(where string, role message.Role, text string) *chatMessage {
+	return &chatMessage{where: where, role: role, parsed: []message.Message{message.NewText(role, text)}}
+}
+
+// fromParsed wraps messages that are parsed already.
+func fromParsed(where string, parsed []message.Message) (list []*chatMessage) {
+	for _, p := range parsed {
+		m := &chatMessage{where: where, role: p.Role, details: details{finish: p.FinishReason}}
+		var results []message.Message
+		if p.Role != message.Tool {
+			results = m.readOtherParts(&p)
+		}
+		m.parsed = append([]message.Message{p}, results...)
+		list = append(list, m)
+	}
+	return list
 }
 
 func cutLong(s string) string {
@@ -108,177 +494,4 @@ func cutLong(s string) string {
 		return cutText(s, limit) + "…"
 	}
 	return s
-}
-
-// readContent reads text, a list of parts, or nothing. The result of a tool may be any JSON; it is kept as it stands.
-func (m *message) readContent() error {
-	raw := m.fields["content"]
-	for _, key := range []string{"value", "message"} {
-		if raw == nil {
-			raw = m.fields[key]
-		}
-	}
-	if raw == nil || string(raw) == "null" {
-		return nil
-	}
-	switch raw[0] {
-	case '"':
-		return json.Unmarshal(raw, &m.content)
-	case '[':
-		if m.readParts(raw) {
-			return nil
-		}
-	}
-	if m.role != roleTool {
-		return fmt.Errorf("content is neither text nor a list of parts")
-	}
-	m.content, m.other = string(raw), nil
-	return nil
-}
-
-// readParts joins the text parts by line breaks and notes the others. It says false when an element is no part at all.
-func (m *message) readParts(raw json.RawMessage) bool {
-	var parts []json.RawMessage
-	if err := json.Unmarshal(raw, &parts); err != nil {
-		return false
-	}
-	var texts []string
-	for i, part := range parts {
-		if part[0] == '"' {
-			var s string
-			if err := json.Unmarshal(part, &s); err != nil {
-				return false
-			}
-			texts = append(texts, s)
-			continue
-		}
-		f, err := parseFields(part)
-		if err != nil {
-			return false
-		}
-		if s, ok := f.text("text"); ok {
-			texts = append(texts, s)
-			continue
-		}
-		kind := f.firstText("type")
-		if kind == "" {
-			return false
-		}
-		m.other = append(m.other, fmt.Sprintf("%d:%s", i, cutLong(kind)))
-	}
-	m.content = strings.Join(texts, "\n")
-	return true
-}
-
-// readAgent returns the speaker that the message names.
-func (m *message) readAgent() string {
-	agent := m.fields.firstText("agent")
-	if agent == "" && m.role == roleAssistant {
-		agent = m.fields.firstText("name")
-	}
-	if len(agent) > graph.MaxNameBytes {
-		return ""
-	}
-	return agent
-}
-
-func (m *message) readCallIDs() {
-	if id, ok := m.fields.text("tool_call_id"); ok {
-		m.callID = []string{id}
-		return
-	}
-	var ids []string
-	if err := json.Unmarshal(m.fields["tool_call_ids"], &ids); err == nil {
-		m.callID = ids
-	}
-}
-
-// readCalls reads the calls of a message. ShareGPT has them in texts: alone as JSON where the speaker is function_call, else
-// as ToolBench's models were taught to write them.
-func (m *message) readCalls() ([]toolCall, error) {
-	if m.fields.firstText("from") == "" {
-		return readCalls(m.fields)
-	}
-	if m.fields.firstText("from") == "function_call" {
-		raw := json.RawMessage(m.content)
-		list := elements(raw)
-		if list == nil {
-			list = []json.RawMessage{raw}
-		}
-		var calls []toolCall
-		for _, raw := range list {
-			f, err := parseFields(raw)
-			if err != nil {
-				return nil, fmt.Errorf("function_call: %w", err)
-			}
-			call, err := readCall(f)
-			if err != nil {
-				return nil, fmt.Errorf("function_call: %w", err)
-			}
-			calls = append(calls, call)
-		}
-		m.content = ""
-		return calls, nil
-	}
-	if _, action, ok := strings.Cut(m.content, "\nAction: "); ok && m.role == roleAssistant {
-		if name, input, ok := strings.Cut(action, "\nAction Input: "); ok && strings.TrimSpace(name) != "" && len(name) <= graph.MaxNameBytes {
-			return []toolCall{{name: strings.TrimSpace(name), parameters: input}}, nil
-		}
-	}
-	return readCalls(m.fields)
-}
-
-// readCalls reads tool_calls, or the function_call of older files.
-func readCalls(f fields) ([]toolCall, error) {
-	if old := f.object("function_call"); old != nil && !f.present("tool_calls") {
-		call, err := readCall(old)
-		return []toolCall{call}, err
-	}
-	if !f.present("tool_calls") {
-		return nil, nil
-	}
-	var raws []json.RawMessage
-	if err := json.Unmarshal(f["tool_calls"], &raws); err != nil {
-		return nil, fmt.Errorf("tool_calls is no list")
-	}
-	var calls []toolCall
-	for i, raw := range raws {
-		entry, err := parseFields(raw)
-		if err != nil {
-			return nil, fmt.Errorf("tool_calls[%d]: %w", i, err)
-		}
-		call, err := readCall(entry)
-		if err != nil {
-			return nil, fmt.Errorf("tool_calls[%d]: %w", i, err)
-		}
-		calls = append(calls, call)
-	}
-	return calls, nil
-}
-
-// readCall reads one call. Its parameters are the text of arguments; an object in their place is kept as it stands.
-func readCall(f fields) (toolCall, error) {
-	call := toolCall{id: f.firstText("id")}
-	body := f
-	for _, key := range []string{"function", "custom"} {
-		if nested := f.object(key); nested != nil {
-			body = nested
-		}
-	}
-	call.name = body.firstText("name")
-	if call.name == "" || len(call.name) > graph.MaxNameBytes {
-		return toolCall{}, fmt.Errorf("the tool's name is %d bytes, must be 1 to %d", len(call.name), graph.MaxNameBytes)
-	}
-	for _, key := range []string{"arguments", "input"} {
-		if !body.present(key) {
-			continue
-		}
-		s, ok := body.text(key)
-		if !ok {
-			s = string(body[key])
-		}
-		call.parameters = s
-		break
-	}
-	return call, nil
 }

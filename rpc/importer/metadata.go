@@ -30,8 +30,19 @@ type pair struct {
 // entry is a pair for metadata.
 func entry(key, value string) pair { return pair{key: key, value: value} }
 
+// prefixed returns the pairs with a prefix before each key.
+func prefixed(prefix string, pairs []pair) (all []pair) {
+	for _, p := range pairs {
+		all = append(all, entry(prefix+p.key, p.value))
+	}
+	return all
+}
+
 // flatten returns the members as pairs with dotted keys, the shallow ones first and then by key.
 func flatten(f fields) []pair {
+	if len(f) == 0 {
+		return nil
+	}
 	pairs := appendPairs(nil, f, "", 0)
 	slices.SortFunc(pairs, func(a, b pair) int {
 		if a.depth != b.depth {

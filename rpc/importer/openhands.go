@@ -4,9 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"time"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // openHands reads the event streams of OpenHands: runs with their events under history, and lists of events alone.
@@ -95,7 +92,7 @@ func (openHands) read(it *item, out *scribe) error {
 // event tells one event. What is neither asked, answered, called nor a result stands in the session's metadata.
 func (r *run) event(where string, f fields) {
 	if r.rec.CreatedAt == nil {
-		r.rec.CreatedAt = f.wallTime("timestamp")
+		r.rec.CreatedAt = r.time(f, "timestamp")
 	}
 	args := f.object("args")
 	action, source := f.firstText("action"), f.firstText("source")
@@ -109,7 +106,7 @@ func (r *run) event(where string, f fields) {
 	case action == "message" && source == "user":
 		text := args.value("content")
 		r.asked[text] = true
-		p := r.prompt(promptSpec{where: where, text: text, time: f.wallTime("timestamp"),
+		p := r.prompt(promptSpec{where: where, text: text, time: r.time(f, "timestamp"),
 			custom: flatten(args.without("content"))})
 		r.handle(p.ref)
 	case action == "message" && source == "agent" && !made:
@@ -164,8 +161,8 @@ func (r *run) answer(where string, f fields) *responseRef {
 		custom = append([]pair{entry("response_id", id)}, custom...)
 	}
 	to := r.lastOrOpening()
-	told := r.response(to, responseSpec{where: where, text: text, time: f.wallTime("timestamp"), model: made.firstText("model"),
-		usage: message{fields: made}.usage(), latencyMs: r.latencies[id], finishReason: choice.firstText("finish_reason"), custom: custom})
+	told := r.response(to, responseSpec{where: where, text: text, time: r.time(f, "timestamp"), model: made.firstText("model"),
+		usage: usageIn(made), latencyMs: r.latencies[id], finishReason: choice.firstText("finish_reason"), custom: custom})
 	r.responses[id] = told
 	r.handle(told.ref)
 	for _, a := range r.early {
@@ -184,16 +181,15 @@ func (r *run) answer(where string, f fields) *responseRef {
 func (r *run) act(where string, of *responseRef, f fields) *callRef {
 	meta := f.object("tool_call_metadata")
 	id := meta.firstText("tool_call_id")
-	spec := callSpec{where: where, callID: id, name: meta.firstText("function_name"), time: f.wallTime("timestamp"),
+	spec := callSpec{where: where, callID: id, name: meta.firstText("function_name"), time: r.time(f, "timestamp"),
 		parameters: f.value("args"), metadata: []pair{entry("action", f.firstText("action"))}}
 	if spec.name == "" {
 		spec.name = f.firstText("action")
 	}
 	if made, ok := r.made(f); ok {
-		calls, err := readCalls(firstFields(made["choices"]).object("message"))
-		for _, c := range calls {
-			if err == nil && c.id == id {
-				spec.parameters = c.parameters
+		for _, raw := range elements(firstFields(made["choices"]).object("message")["tool_calls"]) {
+			if c, _ := parseFields(raw); c.firstText("id") == id && c.object("function") != nil {
+				spec.parameters = c.object("function").value("arguments")
 			}
 		}
 	}
@@ -225,7 +221,7 @@ func (r *run) settle(where string, call *callRef, f fields) {
 	}
 	text := f.value("content")
 	kind := f.firstText("observation")
-	spec := resultSpec{where: where, text: text, failed: kind == "error" || code != nil && *code != 0, time: f.wallTime("timestamp"),
+	spec := resultSpec{where: where, text: text, failed: kind == "error" || code != nil && *code != 0, time: r.time(f, "timestamp"),
 		metadata: append([]pair{entry("observation", kind)}, flatten(extras)...)}
 	r.result(call, spec)
 }
@@ -241,17 +237,4 @@ func firstFields(raw json.RawMessage) fields {
 		return nil
 	}
 	return f
-}
-
-// wallTime is a time that may lack its zone; then it is taken as UTC.
-func (f fields) wallTime(key string) *timestamppb.Timestamp {
-	if t := f.time(key); t != nil {
-		return t
-	}
-	s, _ := f.text(key)
-	t, err := time.Parse("2006-01-02T15:04:05", strings.Replace(s, " ", "T", 1))
-	if err != nil || !inRange(t) {
-		return nil
-	}
-	return timestamppb.New(t)
 }

@@ -80,7 +80,7 @@ func tellPi(out *scribe, lines []piLine) error {
 		head = first
 	}
 	l := &piLog{results: make(map[string][]json.RawMessage), seen: make(map[string]int), prompts: make(map[string]*promptRef), provider: head.firstText("provider")}
-	l.session = out.session(sessionSpec{where: lines[0].where, id: out.fresh(head.firstText("id")), created: head.time("timestamp"), model: head.firstText("modelId"),
+	l.session = out.session(sessionSpec{where: lines[0].where, id: out.fresh(head.firstText("id")), created: out.time(head, "timestamp"), model: head.firstText("modelId"),
 		metadata: flatten(head.without("type", "timestamp"))})
 	if head != nil {
 		lines = lines[1:]
@@ -163,9 +163,9 @@ func (l *piLog) pending() []pair {
 
 func (l *piLog) message(it *item, m fields) {
 	f := it.fields
-	time := f.time("timestamp")
+	time := l.time(f, "timestamp")
 	if time == nil {
-		time = m.time("timestamp")
+		time = l.time(m, "timestamp")
 	}
 	b := readBlocks(m["content"], readPiBlock)
 	for _, fault := range b.faults {
@@ -209,7 +209,6 @@ func piRest(f, m fields) []pair {
 }
 
 func (l *piLog) tellAnswer(it *item, m fields, b *blocks, time *timestamppb.Timestamp) {
-	used := m.object("usage")
 	to := l.before(it.fields)
 	if to == nil {
 		to = l.opening()
@@ -218,13 +217,10 @@ func (l *piLog) tellAnswer(it *item, m fields, b *blocks, time *timestamppb.Time
 		l.provider = provider
 	}
 	spec := responseSpec{where: it.where, text: b.text(), time: time, model: m.firstText("model"), provider: m.firstText("provider"),
-		usage:        usage{prompt: used.whole("input"), completion: used.whole("output"), total: used.whole("totalTokens")},
+		usage:        readUsage(m.object("usage")),
 		finishReason: m.firstText("stopReason"), custom: append(b.custom(), l.pending()...)}
 	spec.custom = append(spec.custom, piRest(it.fields, m)...)
-	for _, p := range flatten(used.without("input", "output", "totalTokens")) {
-		spec.custom = append(spec.custom, entry("usage."+p.key, p.value))
-	}
-	spec.key = l.key("response", it.raw, to.id, spec.custom)
+	spec.key = l.key("response", it.raw, to.id, slices.Concat(spec.custom, prefixed("usage.", flatten(spec.usage.details))))
 	l.answer = l.response(to, spec)
 	for i, c := range b.calls {
 		if lines := l.results[c.id]; len(lines) > 0 {

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -29,9 +28,11 @@ type reader struct {
 	limit int
 
 	out *scribe
-	// parts are values that stand by themselves and are one item of partsRow together; partsBytes is their size.
-	parts      []json.RawMessage
-	partsRow   formatRow
+	// clock is that of the import; nil takes times without a zone as UTC.
+	clock     *clock
+	valueRows []formatRow
+	// parts are values that are read together at the end of the file; partsBytes is their size.
+	parts      []partList
 	partsBytes int
 }
 
@@ -43,7 +44,7 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 	}
 	r.limit = cmp.Or(r.limit, MaxConversationBytes)
 	r.out = newScribe(r.source, r.problem, yield)
-	r.out.noted = r.note
+	r.out.noted, r.out.clock = r.note, cmp.Or(r.clock, &clock{})
 	if l.empty {
 		r.problem("", "is empty")
 		return nil

@@ -9,7 +9,7 @@ import (
 )
 
 func TestReaderReports(t *testing.T) {
-	long := strings.Repeat("x", graph.MaxContentBytes+1)
+	long := strings.Repeat("x", maxTextBytes+1)
 	name := strings.Repeat("n", 257)
 	nest := strings.Repeat("[", 8) + `{"role":"user","content":"deep"}` + strings.Repeat("]", 8)
 	tests := []struct {
@@ -25,10 +25,10 @@ func TestReaderReports(t *testing.T) {
 		{"stray bracket after a document", "a.json", "[\n]\n]", FormatAuto, "invalid character"},
 		{"not UTF-8", "a.jsonl", "{\"role\":\"user\",\"content\":\"\xff\"}", FormatAuto, "is not valid UTF-8"},
 		{"too deep", "a.jsonl", nest, FormatAuto, "nested more than"},
-		{"content too long", "a.json", fmt.Sprintf(`[{"role":"user","content":%q}]`, long), FormatAuto, "1000001 bytes"},
-		{"parameters too long", "a.json", fmt.Sprintf(`[{"role":"assistant","tool_calls":[{"function":{"name":"f","arguments":%q}}]}]`, long), FormatAuto, "tool call 1: tool_invocation.parameters: is 1000001 bytes"},
+		{"content too long", "a.json", fmt.Sprintf(`[{"role":"user","content":%q}]`, long), FormatAuto, "16777217 bytes"},
+		{"parameters too long", "a.json", fmt.Sprintf(`[{"role":"assistant","tool_calls":[{"function":{"name":"f","arguments":%q}}]}]`, long), FormatAuto, "tool call 1: a text has 16777217 bytes"},
 		{"tool name too long", "a.json", fmt.Sprintf(`[{"role":"assistant","tool_calls":[{"function":{"name":%q}}]}]`, name), FormatAuto, "257 bytes"},
-		{"broken function_call", "a.json", `[{"role":"assistant","function_call":{}}]`, FormatAuto, "tool's name is 0 bytes"},
+		{"broken function_call", "a.json", `[{"role":"assistant","function_call":{}}]`, FormatAuto, "is a tool call without a name"},
 		{"another format", "a.json", `[{"messages":[{"message":"x"}]}]`, FormatOpenAI, "is kdconv, not openai"},
 		{"another format, by lines", "a.json", `[{"messages":[{"message":"x"}]}]`, FormatOpenAILines, "is kdconv, not openai"},
 		{"lines by order", "a.json", "{\"role\":\"user\",\n\"content\":\"x\"}", FormatOpenAILines, "line 1: is not JSON"},

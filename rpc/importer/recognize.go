@@ -3,27 +3,37 @@ package importer
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
+
+// This file chooses the format of a value, and finds the items inside lists and wrappers.
 
 // choose finds the format of an item.
 func choose(rows []formatRow, it *item) (formatRow, claim) {
+	h := head{values: []*item{it}}
 	for _, row := range rows {
-		if c := row.format.claims(head{values: []*item{it}}); c != claimNone {
+		if c := row.format.claims(h); c != claimNone {
 			return row, c
 		}
 	}
 	return formatRow{}, claimNone
 }
 
-// value takes one value: an item, a list of items, or a part of the item that the whole file is.
+// value takes one value: an item, a part of one, or a list or an object that holds items.
 func (r *reader) value(it *item, depth int) error {
 	if depth > maxNesting {
 		r.problem(it.where, "lists of conversations are nested more than %d deep", maxNesting)
 		return nil
 	}
-	row, c := choose(r.rows(unitValue), it)
+	if r.valueRows == nil {
+		r.valueRows = r.rows(unitValue)
+	}
+	row, c := choose(r.valueRows, it)
 	switch c {
 	case claimWhole:
 		return r.read(row, it)
@@ -34,89 +44,138 @@ func (r *reader) value(it *item, depth int) error {
 		r.problem(it.where, "is %s, not %s", other.name, r.format)
 		return nil
 	}
-	if it.list != nil {
-		return r.list(it.list, it.where, depth)
+	if plain := respelled(it); plain != nil && holdsItems(plain, maxNesting) {
+		return r.value(plain, depth)
 	}
-	inner, why := unwrap(it)
-	if why != "" {
-		r.problem(it.where, "%s", why)
+	switch {
+	case it.list != nil && holdsItems(it, depth):
+		return r.elements(it, depth)
+	case it.list != nil:
+		r.problem(it.where, "is no conversation: its list holds no messages%s", keysSeen(firstFields(it.raw)))
+	case it.fields != nil:
+		return r.members(it, depth)
+	case len(r.parts) > 0:
+		return r.part(r.parts[0].row, it) // its format says what is wrong with it
+	default:
+		r.problem(it.where, "is no conversation: %v", errNoObject)
+	}
+	return nil
+}
+
+// respelled returns an item without the encoding around it, or with the keys of a spreadsheet ("User Message") in the usual
+// spelling. It is nil if that changes nothing.
+func respelled(it *item) *item {
+	raw := embedded(it.raw)
+	if it.fields != nil {
+		plain := fields{}
+		for _, key := range it.fields.keys() {
+			plain[strings.ReplaceAll(strings.ToLower(strings.TrimSpace(key)), " ", "_")] = it.fields[key]
+		}
+		if slices.Equal(plain.keys(), it.fields.keys()) {
+			return nil
+		}
+		raw = plain.encode()
+	} else if raw[0] == it.raw[0] {
 		return nil
 	}
-	if inner != nil {
-		return r.value(inner, depth+1)
-	}
-	for _, key := range append(listKeys(), "data") { // data is what lists of APIs stand under
-		if list := elements(it.fields[key]); list != nil {
-			return r.list(list, it.where, depth)
-		}
-	}
-	if it.fields == nil && len(r.parts) > 0 {
-		return r.part(r.partsRow, it) // its format says what is wrong with it
-	}
-	r.unclaimed(it)
-	return nil
+	return it.child(raw, "")
 }
 
-// unclaimed reports a value that no format reads.
-func (r *reader) unclaimed(it *item) {
-	if it.fields == nil {
-		r.problem(it.where, "is no conversation: %v", errNoObject)
-		return
-	}
-	r.problem(it.where, "is of no known format: it has none of the keys %s with a list of messages", strings.Join(listKeys(), ", "))
+// child returns a value inside an item.
+func (it *item) child(raw json.RawMessage, name string) *item {
+	inner, _ := newItem(embedded(raw), strings.Trim(it.where+", "+name, ", "), it.source) // raw is a part of valid JSON
+	return inner
 }
 
-// list takes a list of items. It is one when the first element that tells anything is an item or a list.
-func (r *reader) list(list []json.RawMessage, where string, depth int) error {
-	for _, raw := range list {
-		it, err := newItem(raw, where, r.source)
-		if err != nil {
-			continue
-		}
-		if _, c := choose(rowsOf(unitValue), it); c == claimNone && it.list == nil {
-			if inner, why := unwrap(it); inner == nil && why == "" {
-				continue
-			}
-		}
-		return r.elements(list, where, depth)
+// holdsItems reports whether a value is an item, or has one inside within the limit of nesting.
+func holdsItems(it *item, depth int) bool {
+	if it.fields == nil && it.list == nil {
+		return false
 	}
-	r.problem(where, "is no conversation: its list holds no messages")
-	return nil
+	if _, c := choose(rowsOf(unitValue), it); c != claimNone || depth > maxNesting && it.list != nil && it.raw[1] == '[' {
+		return true
+	}
+	if depth > maxNesting {
+		return false
+	}
+	const lookAhead = 100
+	inner := slices.Concat(it.list[:min(len(it.list), lookAhead)], slices.Collect(maps.Values(it.fields)))
+	return slices.ContainsFunc(inner, func(raw json.RawMessage) bool { return holdsItems(it.child(raw, ""), depth+1) })
 }
 
-func (r *reader) elements(list []json.RawMessage, where string, depth int) error {
-	for i, raw := range list {
-		it, err := newItem(raw, fmt.Sprintf("%s, element %d", where, i+1), r.source)
-		if err == nil {
-			err = r.value(it, depth+1)
-		}
-		if err != nil {
+func (r *reader) elements(it *item, depth int) error {
+	for i, raw := range it.list {
+		if err := r.value(it.child(raw, "element "+strconv.Itoa(i+1)), depth+1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// part keeps a value that is one item together with others.
-func (r *reader) part(row formatRow, it *item) error {
-	if r.partsBytes+len(it.raw) > r.limit {
-		r.problem(it.where, "the conversation is larger than %d bytes", r.limit)
+// members reads the members of a wrapper that hold items. Messages that stand by themselves there are one conversation.
+func (r *reader) members(it *item, depth int) error {
+	rest := it.fields.without()
+	for key, raw := range rawjson.Members(it.raw) {
+		if inner := it.child(raw, cutLong(key)); rest[key] != nil && holdsItems(inner, depth+1) {
+			if err := r.value(inner, depth+1); err != nil {
+				return err
+			}
+			delete(rest, key)
+		}
+	}
+	if len(rest) == len(it.fields) {
+		if string(it.fields["chat_messages"]) == "[]" || it.fields.present("mapping") && it.fields.present("create_time") && !bytes.Contains(it.raw, []byte(`"author"`)) {
+			r.out.note(it.where, "is a conversation without messages") // exports keep those that were opened or deleted
+		} else if slices.ContainsFunc(listKeys, func(key string) bool { return string(it.fields[key]) == "[]" }) {
+			r.problem(it.where, "is no conversation: its list holds no messages")
+		} else {
+			r.problem(it.where, "is of no known format: it has no messages, and no prompt with an answer%s", keysSeen(it.fields))
+		}
 		return nil
 	}
-	if len(r.parts) == 0 {
-		r.partsRow = row
+	r.out.account(it.where, rest)
+	return nil
+}
+
+// A partList is the values of a file that are one item together.
+type partList struct {
+	row    formatRow
+	values []json.RawMessage
+}
+
+// part keeps a value that is one item together with others.
+func (r *reader) part(row formatRow, it *item) error {
+	_, isChat := row.format.(chatFormat)
+	if r.partsBytes+len(it.raw) > r.limit {
+		if isChat && it.fields.conversationID() == "" && (it.found == nil || it.found.groupID() == "") {
+			r.problem(it.where, "the conversation is larger than %d bytes", r.limit)
+			return nil
+		}
+		r.out.note(it.where, "more than %d bytes of rows precede this one; a conversation that continues past it is read in two parts", r.limit)
+		if err := r.flush(); err != nil {
+			return err
+		}
 	}
-	r.parts = append(r.parts, bytes.Clone(it.raw))
+	at := slices.IndexFunc(r.parts, func(p partList) bool {
+		_, alsoChat := p.row.format.(chatFormat)
+		return p.row.name == row.name || isChat && alsoChat
+	})
+	if at < 0 {
+		at, r.parts = len(r.parts), append(r.parts, partList{row: row})
+	}
+	r.parts[at].values = append(r.parts[at].values, bytes.Clone(it.raw))
 	r.partsBytes += len(it.raw)
 	return nil
 }
 
-// flush reads the values that stood by themselves as one item.
+// flush reads the values that were kept.
 func (r *reader) flush() error {
-	if len(r.parts) == 0 {
-		return nil
-	}
 	parts := r.parts
 	r.parts, r.partsBytes = nil, 0
-	return r.read(r.partsRow, &item{list: parts, source: r.source})
+	for _, p := range parts {
+		if err := r.read(p.row, &item{list: p.values, source: r.source}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

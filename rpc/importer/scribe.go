@@ -40,6 +40,9 @@ type scribe struct {
 	yield  func(Graph) error
 	noted  func(where, format string, args ...any) // nil where nobody listens
 
+	clock     *clock
+	notedTime bool // a value that is not a time was noted
+
 	row      formatRow
 	where    string // of the item
 	digest   string // of the file, once somebody asked for it
@@ -154,6 +157,9 @@ type session struct {
 	start    *promptRef
 	counts   map[string]int
 	waiting  []*templateRef // system texts that no prompt has instantiated yet
+	// texts has the first lines of the texts of the first indexed nodes and shared nodes; see hasText.
+	texts   map[string]bool
+	indexed [2]int
 }
 
 // session begins a session. Several may be open at the same time.
@@ -218,6 +224,9 @@ func check(n *pb.Node, texts ...string) error {
 		if !utf8.ValidString(t) {
 			return fmt.Errorf("is not valid UTF-8")
 		}
+	}
+	if n.Recording != nil { // its texts may be long
+		return graph.CheckRecorded(n)
 	}
 	return graph.CheckNode("", n)
 }

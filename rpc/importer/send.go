@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 )
 
 const (
@@ -87,7 +88,11 @@ func (s *sender) node(n *pb.Node, o origin) error {
 	if s.dry {
 		return s.ctx.Err()
 	}
-	if err := s.room(proto.Size(n)); err != nil {
+	size := proto.Size(n)
+	if record.HasLongText(n) { // the server takes such a node only by itself
+		size = max(size, maxChunkBytes)
+	}
+	if err := s.room(size); err != nil {
 		return err
 	}
 	s.now.req.Nodes, s.now.nodesOf = append(s.now.req.Nodes, n), append(s.now.nodesOf, o)

@@ -1,20 +1,54 @@
 package importer
 
-// sweAgent reads SWE-agent trajectories. They keep their messages under history and mark them with action or
-// message_type, or have a trajectory beside them.
-type sweAgent struct{}
+import (
+	"encoding/json"
+	"strings"
 
-func (sweAgent) claims(h head) claim {
-	it := h.first()
-	list, key := chatMessages(it)
-	if list == nil || key != "history" {
-		return claimNone
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// addTrajectory writes the history of a SWE-agent run. In its text variants a tool call is the action of an assistant
+// message, and the result is the next user message. The steps run beside the assistant messages, and add how long a call
+// took and the result of the last one.
+func (t *transcript) addTrajectory(history []*chatMessage, steps []json.RawMessage) {
+	var waiting *callRef
+	for i, m := range history {
+		if m.problem != nil || len(m.parsed) != 1 {
+			t.add(m)
+			continue
+		}
+		p := &m.parsed[0]
+		if p.Role == message.User && waiting != nil && !waiting.settled {
+			p.IsError = strings.HasPrefix(p.Text(), "Error")
+			t.addResult(m, *p, waiting)
+			continue
+		}
+		isAction := p.Role == message.Assistant && len(p.ToolCalls) == 0 && strings.TrimSpace(m.action) != ""
+		if isAction {
+			p.ToolCalls = []message.ToolCall{{Name: cutText(strings.Fields(m.action)[0], graph.MaxNameBytes), Arguments: m.action}}
+		}
+		if t.add(m); p.Role != message.Assistant {
+			continue
+		}
+		var step fields
+		if len(steps) > 0 {
+			step, _ = parseFields(steps[0])
+			steps = steps[1:]
+		}
+		if waiting = nil; len(t.last.calls) == 0 {
+			continue
+		}
+		call := t.last.calls[0]
+		if isAction {
+			waiting = call
+		}
+		if step == nil || step.firstText("action") != m.action {
+			continue
+		}
+		call.node.DurationMs = step.seconds("execution_time")
+		if text, ok := step.text("observation"); ok && i == len(history)-1 {
+			t.result(call, resultSpec{where: m.where, text: text, failed: strings.HasPrefix(text, "Error"), metadata: []pair{entry("result_from", "trajectory")}})
+		}
 	}
-	_, trajectory := it.fields["trajectory"]
-	return claimIf(trajectory || anyMessage(list, func(f fields) bool { return f.present("action") || f.present("message_type") }))
-}
-
-func (sweAgent) read(it *item, out *scribe) error {
-	readChat(it, out, dialect{actions: true, stepsKey: "trajectory"})
-	return nil
 }

@@ -1,7 +1,7 @@
 package importer
 
 import (
-	"fmt"
+	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -9,13 +9,16 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 )
 
 // Texts that stand where the graph wants one and the file has none.
 const (
 	startText = "(conversation start)"
 	emptyText = "(no text)"
-	unknown   = "unknown"
+	// unreadableText stands for a user message that was reported, so that its answer does not join an earlier prompt.
+	unreadableText = "(unreadable message)"
+	unknown        = "unknown"
 )
 
 const defaultTemperature = 0.7
@@ -65,14 +68,17 @@ func (s *session) prompt(spec promptSpec) *promptRef {
 	if spec.maxTokens > 0 && spec.maxTokens == int64(int32(spec.maxTokens)) {
 		meta.MaxTokens = proto.Int32(int32(spec.maxTokens))
 	}
-	p := &pb.PromptNode{SessionId: s.rec.Id, Content: spec.text, Timestamp: spec.time, Metadata: meta}
+	p := &pb.PromptNode{SessionId: s.rec.Id, Content: s.bounded(spec.where, spec.text, maxTextBytes), Timestamp: spec.time, Metadata: meta}
 	p.Id = s.nodeID(spec.id, "prompt", spec.key)
 	return s.addPrompt(spec, p)
 }
 
 func (s *session) addPrompt(spec promptSpec, p *pb.PromptNode) *promptRef {
 	told := &promptRef{node: p}
-	told.ref = s.add(spec.where, &pb.Node{Id: p.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: p}}, p.Content)
+	stated := slices.ContainsFunc([]*float64{spec.temperature, s.spec.temperature}, func(t *float64) bool { return t != nil && *t == p.Metadata.Temperature })
+	n := &pb.Node{Id: p.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: p},
+		Recording: recording(len(p.Content) > graph.MaxContentBytes, unless(p.Metadata.Model != unknown, "model"), unless(stated, "temperature"))}
+	told.ref = s.add(spec.where, n, p.Content)
 	if !told.ok {
 		return told
 	}
@@ -108,9 +114,6 @@ func (s *session) lastOrOpening() *promptRef {
 	return s.opening()
 }
 
-// A usage counts tokens; a total of 0 is the sum.
-type usage struct{ prompt, completion, total int64 }
-
 // A responseSpec says what a response is. Its text may be empty.
 type responseSpec struct {
 	where        string
@@ -129,8 +132,16 @@ type responseSpec struct {
 // A responseRef is a response that was told.
 type responseRef struct {
 	ref
-	node  *pb.ResponseNode
-	calls int
+	node      *pb.ResponseNode
+	recording *pb.Recording
+	calls     int
+}
+
+// setUsage gives a response that was written without token counts those that came later.
+func (r *responseRef) setUsage(u usage) {
+	if r.node.TokenUsage = u.record(); u.stated() && r.recording != nil {
+		r.recording.Unstated = slices.DeleteFunc(r.recording.Unstated, func(field string) bool { return field == "token_usage" })
+	}
 }
 
 // response tells a response to a prompt, with its RESPONDS_TO edge.
@@ -143,27 +154,22 @@ func (s *session) response(to *promptRef, spec responseSpec) *responseRef {
 	if spec.provider != "" {
 		addMetadata(custom, []pair{entry("provider", spec.provider)})
 	}
-	addMetadata(custom, spec.custom)
+	addMetadata(custom, slices.Concat(spec.custom, prefixed("usage.", flatten(spec.usage.details))))
 	meta := &pb.ResponseMetadata{Model: modelName(spec.model, s.spec.model), FinishReason: spec.finishReason, LatencyMs: max(0, spec.latencyMs), Custom: custom}
 	if spec.finishReason == "" || len(spec.finishReason) > graph.MaxNameBytes {
 		meta.FinishReason = "stop"
 	}
-	r := &pb.ResponseNode{PromptId: to.id, Content: spec.text, Timestamp: spec.time, TokenUsage: spec.usage.record(), Metadata: meta}
+	r := &pb.ResponseNode{PromptId: to.id, Content: s.bounded(spec.where, spec.text, maxTextBytes), Timestamp: spec.time, TokenUsage: spec.usage.record(), Metadata: meta}
 	r.Id = s.nodeID(spec.id, "response", spec.key)
-	told := &responseRef{node: r}
-	told.ref = s.add(spec.where, &pb.Node{Id: r.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: r}}, r.Content)
+	u := spec.usage
+	told := &responseRef{node: r, recording: recording(len(r.Content) > graph.MaxContentBytes || u.cached+u.cacheCreation+u.reasoning > 0,
+		unless(meta.Model != unknown, "model"), unless(meta.FinishReason == spec.finishReason, "finish_reason"),
+		unless(u.stated(), "token_usage"), unless(spec.latencyMs > 0, "latency_ms"))}
+	told.ref = s.add(spec.where, &pb.Node{Id: r.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: r}, Recording: told.recording}, r.Content)
 	s.link(edgeSpec{kind: pb.EdgeType_EDGE_TYPE_RESPONDS_TO, from: told.ref, to: to.ref, properties: map[string]string{
 		"latency_ms": strconv.FormatInt(meta.LatencyMs, 10), "model": meta.Model,
 	}})
 	return told
-}
-
-func (u usage) record() *pb.TokenUsage {
-	r := &pb.TokenUsage{PromptTokens: max(0, u.prompt), CompletionTokens: max(0, u.completion), TotalTokens: max(0, u.total)}
-	if r.TotalTokens == 0 {
-		r.TotalTokens = max(0, r.PromptTokens+r.CompletionTokens)
-	}
-	return r
 }
 
 // A callSpec says what a tool call is.
@@ -186,6 +192,7 @@ type callRef struct {
 	ref
 	callID  string
 	node    *pb.ToolInvocationNode
+	whole   *pb.Node
 	edge    *pb.Edge
 	settled bool
 }
@@ -196,7 +203,7 @@ func (s *session) call(of *responseRef, spec callSpec) *callRef {
 		s.problem(s.position(spec.where), "is left out with the response that made it")
 		return &callRef{}
 	}
-	t := &pb.ToolInvocationNode{ResponseId: of.id, ToolName: spec.name, Parameters: spec.parameters, Status: statusPending,
+	t := &pb.ToolInvocationNode{ResponseId: of.id, ToolName: spec.name, Parameters: s.bounded(spec.where, spec.parameters, maxParametersBytes), Status: statusPending,
 		Timestamp: spec.time, RetryCount: int32(max(0, spec.retry)), Metadata: make(map[string]string)}
 	if spec.running {
 		t.Status = statusRunning
@@ -207,8 +214,9 @@ func (s *session) call(of *responseRef, spec callSpec) *callRef {
 	addMetadata(t.Metadata, spec.metadata)
 	t.Id = s.nodeID(spec.id, "tool", spec.key)
 	told := &callRef{node: t, callID: spec.callID}
-	if told.ref = s.add(spec.where, &pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: t}},
-		t.Parameters, t.ToolName); !told.ok {
+	told.whole = &pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: t},
+		Recording: recording(len(t.Parameters) > graph.MaxContentBytes)}
+	if told.ref = s.add(spec.where, told.whole, t.Parameters, t.ToolName); !told.ok {
 		of.calls++
 		return told
 	}
@@ -236,9 +244,8 @@ func (s *session) result(of *callRef, spec resultSpec) {
 		s.problem(s.position(spec.where), "is left out with the tool call that it answers")
 		return
 	}
-	if err := checkText(spec.text); err != nil {
-		s.problem(s.position(spec.where), "the result %v", err)
-		return
+	if spec.text = s.bounded(spec.where, spec.text, maxTextBytes); len(spec.text) > graph.MaxContentBytes {
+		of.whole.Recording = &pb.Recording{}
 	}
 	of.settled = true
 	switch {
@@ -256,12 +263,36 @@ func (s *session) result(of *callRef, spec resultSpec) {
 	of.edge.Properties["success"] = "true"
 }
 
-// checkText says what is wrong with a content.
-func checkText(text string) error {
-	if len(text) > graph.MaxContentBytes {
-		return fmt.Errorf("is %d bytes, at most %d", len(text), graph.MaxContentBytes)
+// maxTextBytes bounds a text. The server keeps one above graph.MaxContentBytes in chunks. A tool call's parameters and result
+// travel in one request, so each may have a little less than half of it.
+const (
+	maxTextBytes       = record.MaxPartBytes
+	maxParametersBytes = graph.MaxCallBytes - maxTextBytes - 1<<20
+)
+
+// bounded cuts a text to a limit and reports that. The record stays, so that what refers to it keeps its place.
+func (s *session) bounded(where, text string, limit int) string {
+	if len(text) > limit {
+		s.problem(s.position(where), "a text has %d bytes; only the first %d are kept", len(text), limit)
 	}
-	return nil
+	return cutText(text, limit)
+}
+
+// recording returns the recording of a node: the fields that hold a default although the file does not state them. It is
+// nil if there is nothing to record, and no text or count needs feature level 2.
+func recording(needed bool, unstated ...string) *pb.Recording {
+	if unstated = slices.DeleteFunc(unstated, func(field string) bool { return field == "" }); len(unstated) == 0 && !needed {
+		return nil
+	}
+	return &pb.Recording{Unstated: unstated}
+}
+
+// unless returns the name of a field, or "" if it is stated.
+func unless(stated bool, field string) string {
+	if stated {
+		return ""
+	}
+	return field
 }
 
 // modelName is the first name that the graph takes.

@@ -30,7 +30,7 @@ func (toolBench) read(it *item, out *scribe) error {
 	}
 	s.step(root, nil, 0, place{})
 	if s.latest != nil {
-		s.latest.node.TokenUsage = usage{total: answer.whole("total_tokens")}.record()
+		s.latest.setUsage(usage{total: answer.whole("total_tokens")})
 	}
 	return nil
 }

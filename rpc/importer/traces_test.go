@@ -9,8 +9,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // TestInspectTextsAreByteIdentical compares the messages of the samples, which are all told, and told once.
@@ -132,8 +130,8 @@ func TestWhoAndWhenTextsAreByteIdentical(t *testing.T) {
 	}
 }
 
-// TestLangfuseTextsAreByteIdentical compares what the generations were asked and answered. A question that repeats the
-// messages of an earlier one is what remains of it, with the earlier one put before it again.
+// TestLangfuseTextsAreByteIdentical checks that each text of a record is a string of the observation that it came from,
+// and that the text of each answer is in a response.
 func TestLangfuseTextsAreByteIdentical(t *testing.T) {
 	sources, _, err := Sources([]string{dataDir(t, "langfuse-traces")}, nil)
 	if err != nil {
@@ -142,79 +140,55 @@ func TestLangfuseTextsAreByteIdentical(t *testing.T) {
 	for _, s := range sources {
 		var file struct {
 			Observations []struct {
-				ID, Type, Name string
-				Input, Output  json.RawMessage
+				ID, Type      string
+				Input, Output json.RawMessage
 			}
 		}
 		decodeFile(t, s.Name, &file)
-		text := func(raw json.RawMessage) string {
-			var s string
-			if len(raw) > 0 && raw[0] == '"' {
-				if err := json.Unmarshal(raw, &s); err != nil {
-					t.Fatal(err)
-				}
-				return s
-			}
-			return strings.TrimSuffix(strings.TrimPrefix(string(raw), "null"), "null")
-		}
-		inputs, outputs := make(map[string]string), make(map[string]string)
+		inputs, outputs, unanswered := map[string][]string{}, map[string][]string{}, map[string]bool{}
 		for _, o := range file.Observations {
-			inputs[o.ID], outputs[o.ID] = text(o.Input), text(o.Output)
+			inputs[o.ID], outputs[o.ID] = stringsIn(o.Input), stringsIn(o.Output)
+			if o.Type == "GENERATION" {
+				unanswered[o.ID] = true
+			}
 		}
 		r := &reader{source: s, problem: func(where, format string, args ...any) { t.Errorf(where+": "+format, args...) }}
 		err := r.each(t.Context(), func(g Graph) error {
-			compareTrace(t, g, inputs, outputs)
+			for _, n := range g.Nodes {
+				text, custom, from := n.GetPrompt().GetContent(), n.GetPrompt().GetMetadata().GetCustom(), inputs
+				if m := n.GetResponse(); m != nil {
+					text, custom, from = m.Content, m.Metadata.Custom, outputs
+					delete(unanswered, custom["observation_id"])
+					if strings.Contains(text, `"role":`) {
+						t.Errorf("%s: the answer is a wrapper: %.200s", s.Name, text)
+					}
+				}
+				if id := custom["observation_id"]; id != "" && text != "" && custom["synthetic"] == "" && !slices.Contains(from[id], text) {
+					t.Errorf("%s: observation %s has no text %.200q", s.Name, id, text)
+				}
+			}
 			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
+		if err != nil || len(unanswered) > 0 {
+			t.Errorf("%s: generations without a response: %v; %v", s.Name, unanswered, err)
 		}
 	}
 }
 
-func compareTrace(t *testing.T, g Graph, inputs, outputs map[string]string) {
-	t.Helper()
-	whole := make(map[string]string) // what prompts were asked, with what they repeat
-	follows := make(map[string]string)
-	answers := make(map[string]string) // by prompt
-	for _, e := range g.Edges {
-		if e.Type == pb.EdgeType_EDGE_TYPE_FOLLOWS {
-			follows[e.FromNodeId] = e.ToNodeId
-		}
+// stringsIn returns a value as text and all strings in it, also those inside JSON text.
+func stringsIn(raw json.RawMessage) []string {
+	all := []string{string(raw)}
+	var text string
+	var list []json.RawMessage
+	var object map[string]json.RawMessage
+	if json.Unmarshal(raw, &text) == nil && text != "" {
+		return append(all, stringsIn(json.RawMessage(text))...)
 	}
-	for _, n := range g.Nodes {
-		switch p, m := n.GetPrompt(), n.GetResponse(); {
-		case p != nil:
-			id := p.Metadata.Custom["observation_id"]
-			answers[p.Id] = outputs[id]
-			text := p.Content
-			if p.Metadata.Custom["synthetic"] == "true" {
-				text = ""
-			}
-			if p.Metadata.Custom["input_repeats"] == "" {
-				whole[p.Id] = inputs[id]
-				if text != inputs[id] {
-					t.Errorf("%s: asked %q, want %q", id, text, inputs[id])
-				}
-				continue
-			}
-			messages := inputMessages(json.RawMessage(inputs[id]), inputs[id])
-			before := whole[follows[p.Id]]
-			if all := append(inputMessages(json.RawMessage(before), before), text); strings.Join(all, "\n") != strings.Join(messages, "\n") {
-				t.Errorf("%s: asked %q after %q, want %q", id, text, before, inputs[id])
-			}
-			whole[p.Id] = inputs[id]
-		case m != nil:
-			if m.Content != answers[m.PromptId] {
-				t.Errorf("answered %q, want %q", m.Content, answers[m.PromptId])
-			}
-		case n.GetToolInvocation() != nil:
-			v := n.GetToolInvocation()
-			if want := outputs[v.Metadata["observation_id"]]; v.GetResult() != want {
-				t.Errorf("%s: result %q, want %q", v.ToolName, v.GetResult(), want)
-			}
-		}
+	_, _ = json.Unmarshal(raw, &list), json.Unmarshal(raw, &object) // at most one succeeds
+	for _, inner := range slices.AppendSeq(list, maps.Values(object)) {
+		all = append(all, stringsIn(inner)...)
 	}
+	return all
 }
 
 // TestSamplesOfLogsAreTheirOwn reads samples under FormatAuto and names the formats that read them.

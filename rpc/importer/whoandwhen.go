@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 )
 
 // whoAndWhen reads logs of agents that talk with each other about a question, in which somebody has marked the mistake:
@@ -56,6 +57,13 @@ func (whoAndWhen) read(it *item, out *scribe) error {
 		var custom []pair
 		if strconv.Itoa(i) == mistake {
 			custom = []pair{entry("mistake", "true"), entry("mistake_reason", f.value("mistake_reason"))}
+		}
+		if role, _ := roleOf(m.firstText("name", "role")); role == message.User {
+			// A human's message is a prompt. The first one usually repeats the question.
+			if text := m.value("content"); i > 0 || strings.TrimSpace(text) != strings.TrimSpace(question) {
+				p = t.prompt(promptSpec{where: where, text: text, custom: custom})
+			}
+			continue
 		}
 		t.message(where, p, m, custom)
 	}

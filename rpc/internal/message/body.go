@@ -38,7 +38,7 @@ func ParseRequest(v any) (Request, error) {
 	}
 	system, err := ParseSystem(o.value("system", "instructions", "systemInstruction", "system_instruction"))
 	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
-	r.Tools, _ = o.value("tools", "functions").([]any)
+	r.Tools, _ = asList(o.value("tools", "functions"))
 	for _, name := range parameterMembers {
 		if o[name] != nil {
 			if r.Parameters == nil {
@@ -109,7 +109,7 @@ func ToolNames(tools []any) []string {
 	var names []string
 	for _, v := range tools {
 		o, _ := asObject(v)
-		if list, ok := o.value("functionDeclarations", "function_declarations").([]any); ok {
+		if list, ok := asList(o.value("functionDeclarations", "function_declarations")); ok {
 			names = append(names, ToolNames(list)...)
 			continue
 		}

@@ -5,14 +5,48 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
 // object is a decoded JSON object. Its accessors take alternative keys and return the first member of the right type.
 type object map[string]any
 
 func asObject(v any) (object, bool) {
-	o, ok := v.(map[string]any)
-	return o, ok
+	raw, _ := v.(json.RawMessage)
+	if len(raw) == 0 || raw[0] != '{' {
+		o, ok := v.(map[string]any)
+		return o, ok
+	}
+	o := object{}
+	for key, value := range rawjson.Members(raw) {
+		o[key] = rawjson.Value(value)
+	}
+	return o, true
+}
+
+func asList(v any) ([]any, bool) {
+	raw, _ := v.(json.RawMessage)
+	if len(raw) == 0 || raw[0] != '[' {
+		list, ok := v.([]any)
+		return list, ok
+	}
+	var list []any
+	for value := range rawjson.Elements(raw) {
+		list = append(list, rawjson.Value(value))
+	}
+	return list, true
+}
+
+// objects returns the objects in a member that is a list.
+func (o object) objects(key string) (all []object) {
+	list, _ := asList(o[key])
+	for _, v := range list {
+		if inner, ok := asObject(v); ok {
+			all = append(all, inner)
+		}
+	}
+	return all
 }
 
 func (o object) value(keys ...string) any {
@@ -44,13 +78,15 @@ func (o object) object(keys ...string) object {
 
 func (o object) isTrue(keys ...string) bool { return o.value(keys...) == true }
 
-// JSONText returns a string as it is, nil as "", and any other value as compact JSON with sorted keys.
+// JSONText returns a string or undecoded JSON as it is, nil as "", and any other value as compact JSON with sorted keys.
 func JSONText(v any) string {
 	switch v := v.(type) {
 	case nil:
 		return ""
 	case string:
 		return v
+	case json.RawMessage:
+		return string(v)
 	}
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)

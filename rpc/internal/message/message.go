@@ -2,9 +2,10 @@
 // model in OpenAI chat form.
 //
 // It recognizes a message by its shape, not by its producer: OpenAI chat, the Responses API, Anthropic, Gemini, Bedrock
-// Converse, the Vercel AI SDK and the OpenTelemetry GenAI conventions. Input is decoded JSON: maps, slices, strings,
-// bools, nil, and numbers as float64, int64 or json.Number. A part of an unknown kind is kept as JSON, never dropped.
-// The package knows nothing of the graph.
+// Converse, LangChain, the Vercel AI SDK and the OpenTelemetry GenAI conventions. Input is decoded JSON: maps, slices,
+// strings, bools, nil, and numbers as float64, int64 or json.Number. An object or an array may also be a valid
+// json.RawMessage; tool arguments and results then keep their bytes. A part of an unknown kind is kept as JSON, never
+// dropped. The package knows nothing of the graph.
 package message
 
 import (

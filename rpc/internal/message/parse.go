@@ -18,7 +18,7 @@ func parseList(v any, fallback Role) ([]Message, *Error) {
 	if v == nil {
 		return nil, nil
 	}
-	list, ok := v.([]any)
+	list, ok := asList(v)
 	if !ok {
 		return parseMessage(v, fallback)
 	}
@@ -93,13 +93,13 @@ func parseMessage(v any, fallback Role) ([]Message, *Error) {
 		return nil, errorf("", "must be a message object, or a string")
 	}
 	if inner := wrapped(o); inner != nil {
-		messages, err := parseObject(inner, fallback)
+		messages, err := parseObject(fromLangChain(inner), fallback)
 		if reason := o.text("finish_reason", "finishReason", "stopReason", "done_reason"); reason != "" && err == nil {
 			messages[0].FinishReason = NormalizeFinishReason(reason)
 		}
 		return messages, err
 	}
-	return parseObject(o, fallback)
+	return parseObject(fromLangChain(o), fallback)
 }
 
 // wrapped returns the message in an OpenAI choice or a Gemini candidate, or nil.
@@ -111,6 +111,37 @@ func wrapped(o object) object {
 		return content
 	}
 	return o.object("message")
+}
+
+// LangChainRole returns the role of a LangChain message type or class name, such as "ai" or "HumanMessageChunk".
+func LangChainRole(name string) (Role, bool) {
+	return ParseRole(strings.TrimSuffix(strings.TrimSuffix(name, "Chunk"), "Message"))
+}
+
+// fromLangChain returns the members of a message that LangChain serialized with messages_to_dict, dumpd or model_dump.
+// It returns any other object as it is.
+func fromLangChain(o object) object {
+	kind := o.text("type")
+	if class, _ := asList(o["id"]); kind == "constructor" && len(class) > 0 {
+		kind, _ = class[len(class)-1].(string)
+	}
+	role, known := LangChainRole(kind)
+	if inner := o.object("kwargs", "data"); inner != nil && known && o["role"] == nil {
+		o = inner
+	} else if o["additional_kwargs"] == nil && (!known || kind == string(role)) {
+		return o
+	}
+	plain, extra := maps.Clone(o), o.object("additional_kwargs")
+	if known {
+		plain["type"] = string(role)
+	}
+	if len(o.objects("tool_calls"))+len(o.objects("invalid_tool_calls")) == 0 {
+		plain["tool_calls"], plain["function_call"] = extra["tool_calls"], extra["function_call"]
+	}
+	if plain["reasoning_content"] == nil {
+		plain["reasoning_content"] = extra["reasoning_content"]
+	}
+	return plain
 }
 
 func parseObject(o object, fallback Role) ([]Message, *Error) {
@@ -145,7 +176,7 @@ func parseObject(o object, fallback Role) ([]Message, *Error) {
 func unreadText(o object) string {
 	known := []string{"role", "type", "name", "id", "status", "model", "stop_reason", "tool_call_id", "toolCallId", "call_id"}
 	for _, key := range slices.Sorted(maps.Keys(o)) {
-		list, _ := o[key].([]any)
+		list, _ := asList(o[key])
 		if (o.text(key) != "" || len(list) > 0) && !slices.Contains(known, key) {
 			return key
 		}
@@ -167,8 +198,8 @@ func parseItem(o object, kind string, fallback Role) ([]Message, *Error) {
 // body reads the content and the tool calls of a message object.
 func (r *reader) body(o object) *Error {
 	key := "content"
-	if o[key] == nil && o["parts"] != nil {
-		key = "parts"
+	if _, isText := o[key].(string); o["parts"] != nil && (o[key] == nil || isText && len(o.objects("parts")) > 0) {
+		key = "parts" // the Vercel AI SDK repeats their text in content
 	}
 	if r.message.Role == Tool && !holdsResults(o[key]) {
 		r.message.ToolCallID = o.text("tool_call_id", "toolCallId", "call_id", "id")
@@ -187,15 +218,37 @@ func (r *reader) body(o object) *Error {
 		r.message.addText(Text, audio.text("transcript"))
 		r.message.Parts = append(r.message.Parts, Part{Kind: Audio, Data: audio.text("data"), FileID: audio.text("id")})
 	}
-	if call := o.object("function_call"); call != nil {
+	return r.toolCalls(o)
+}
+
+// toolCalls reads the calls that stand beside the content of a message.
+func (r *reader) toolCalls(o object) *Error {
+	for _, call := range o.objects("toolInvocations") {
+		if hasCall(r.message.ToolCalls, call.text("toolCallId")) {
+			continue
+		}
+		if err := r.toolRun(call); err != nil {
+			return err.under(".toolInvocations")
+		}
+	}
+	for _, call := range o.objects("invalid_tool_calls") {
+		if err := r.toolCall(call); err != nil {
+			r.message.add(Part{Kind: Other, Text: JSONText(map[string]any(call))})
+		}
+	}
+	if call := o.object("function_call"); call != nil && len(o.objects("tool_calls")) == 0 {
 		return r.toolCall(call).under(".function_call")
 	}
-	calls, ok := o.value("tool_calls", "toolCalls").([]any)
+	calls, ok := asList(o.value("tool_calls", "toolCalls"))
 	if !ok && o.value("tool_calls", "toolCalls") != nil {
 		return errorf(".tool_calls", "must be a list")
 	}
+	inContent := slices.Clone(r.message.ToolCalls)
 	for i, v := range calls {
 		call, _ := asObject(v)
+		if hasCall(inContent, call.text("id")) { // LangChain lists the calls of the content again
+			continue
+		}
 		if err := r.toolCall(call); err != nil {
 			return err.under(".tool_calls[%d]", i)
 		}
@@ -203,9 +256,13 @@ func (r *reader) body(o object) *Error {
 	return nil
 }
 
+func hasCall(calls []ToolCall, id string) bool {
+	return id != "" && slices.ContainsFunc(calls, func(c ToolCall) bool { return c.ID == id })
+}
+
 // content reads a string, a part, or a list of both.
 func (r *reader) content(v any) *Error {
-	list, ok := v.([]any)
+	list, ok := asList(v)
 	if !ok {
 		return r.element(v)
 	}
@@ -222,9 +279,10 @@ func (r *reader) element(v any) *Error {
 	case nil:
 	case string:
 		r.message.addText(Text, v)
-	case map[string]any:
-		return r.part(v)
 	default:
+		if o, ok := asObject(v); ok {
+			return r.part(o)
+		}
 		return errorf("", "must be a string, a part or a list of parts")
 	}
 	return nil

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"maps"
 	"slices"
 	"strings"
 )
@@ -21,6 +22,11 @@ var (
 func (r *reader) part(o object) *Error {
 	kind := o.text("type")
 	switch {
+	case kind == "step-start":
+	case o.object("toolInvocation", "tool_call") != nil:
+		return r.toolRun(o.object("toolInvocation", "tool_call"))
+	case o["state"] != nil && o["toolCallId"] != nil:
+		return r.toolRun(o)
 	case slices.Contains(callTypes, kind):
 		return r.toolCall(o)
 	case o.object(callMembers...) != nil:
@@ -30,6 +36,23 @@ func (r *reader) part(o object) *Error {
 	default:
 		p, _ := contentPart(o)
 		r.message.add(p)
+	}
+	return nil
+}
+
+// toolRun reads a part that holds a tool call together with its result, as the chat interfaces of the Vercel AI SDK and
+// LibreChat keep them.
+func (r *reader) toolRun(o object) *Error {
+	if name, ok := strings.CutPrefix(o.text("type"), "tool-"); ok && o.text("toolName") == "" {
+		o = maps.Clone(o)
+		o["toolName"] = name
+	}
+	if err := r.toolCall(o); err != nil {
+		return err
+	}
+	call := r.message.ToolCalls[len(r.message.ToolCalls)-1]
+	if value := o.value("errorText", "output", "result"); value != nil {
+		r.results = append(r.results, Message{Role: Tool, Name: call.Name, ToolCallID: call.ID, Parts: resultParts(value), IsError: o["errorText"] != nil})
 	}
 	return nil
 }
@@ -49,7 +72,10 @@ func contentPart(o object) (p Part, known bool) {
 		if hasText {
 			return Part{Kind: Text, Text: o.text("text", "content")}, true
 		}
-	case "thinking", "reasoning", "redacted_thinking":
+		if text, ok := o.object("text")["value"].(string); ok { // the Assistants API
+			return Part{Kind: Text, Text: text}, true
+		}
+	case "thinking", "think", "reasoning", "redacted_thinking":
 		return Part{Kind: Reasoning, Text: reasoningText(o)}, true
 	case "refusal":
 		return Part{Kind: Refusal, Text: o.text("refusal", "content")}, true
@@ -75,12 +101,12 @@ func contentPart(o object) (p Part, known bool) {
 
 // reasoningText returns the readable reasoning of a part. Signatures and encrypted reasoning are not content.
 func reasoningText(o object) string {
-	if text := o.text("thinking", "text", "content", "reasoning"); text != "" {
+	if text := o.text("thinking", "think", "text", "content", "reasoning"); text != "" {
 		return text
 	}
 	var texts []string
 	for _, key := range []string{"summary", "content"} {
-		list, _ := o[key].([]any)
+		list, _ := asList(o[key])
 		for _, v := range list {
 			if item, _ := asObject(v); item.text("text") != "" {
 				texts = append(texts, item.text("text"))
@@ -137,7 +163,7 @@ func resultOf(o object) object {
 
 // holdsResults reports whether the content of a tool message is a list of results rather than one result's value.
 func holdsResults(content any) bool {
-	list, _ := content.([]any)
+	list, _ := asList(content)
 	return slices.ContainsFunc(list, func(v any) bool {
 		o, _ := asObject(v)
 		return resultOf(o) != nil
@@ -163,7 +189,7 @@ func toolResult(o object) Message {
 
 // resultParts reads the value of a tool result: a list of text and media parts, or else any JSON, which becomes text.
 func resultParts(v any) []Part {
-	list, _ := v.([]any)
+	list, _ := asList(v)
 	var m Message
 	for _, item := range list {
 		o, _ := asObject(item)

@@ -32,27 +32,48 @@ func ParseUsage(usage map[string]any) (*Usage, error) {
 
 func parseUsage(o object) (*Usage, *Error) {
 	c := counts{object: o}
-	cached := c.first("cache_read_input_tokens", "cacheReadInputTokens", "input_cached_tokens", "input_cache_read")
-	created := c.first("cache_creation_input_tokens", "cacheWriteInputTokens", "input_cache_creation")
-	reasoning := c.first("thoughtsTokenCount", "thoughts_token_count", "output_reasoning_tokens", "output_reasoning")
+	cached := c.first("cache_read_input_tokens", "cacheReadInputTokens", "input_cached_tokens", "input_cache_read", "cacheRead")
+	created := c.first("cache_creation_input_tokens", "cacheWriteInputTokens", "input_cache_creation", "cacheWrite")
+	reasoning := c.first("thoughtsTokenCount", "thoughts_token_count", "output_reasoning_tokens", "output_reasoning", "thoughts")
 	u := &Usage{
 		Prompt: c.first("prompt_tokens", "input_tokens", "promptTokenCount", "prompt_token_count", "promptTokens", "inputTokens", "input", "prompt_eval_count") +
-			c.first("toolUsePromptTokenCount", "tool_use_prompt_token_count"),
+			c.first("toolUsePromptTokenCount", "tool_use_prompt_token_count", "tool"),
 		Completion: c.first("completion_tokens", "output_tokens", "candidatesTokenCount", "candidates_token_count", "completionTokens", "outputTokens", "output", "eval_count") +
 			reasoning,
 		Cached: max(cached, c.first("cached_tokens", "prompt_tokens_details.cached_tokens", "input_tokens_details.cached_tokens", "input_token_details.cache_read",
-			"cachedContentTokenCount", "cached_content_token_count", "cachedInputTokens", "prompt_cache_hit_tokens")),
-		CacheCreation: max(created, c.first("cache_creation_tokens", "input_token_details.cache_creation")),
+			"cachedContentTokenCount", "cached_content_token_count", "cachedInputTokens", "prompt_cache_hit_tokens", "cached_input_tokens", "cached",
+			"prompt_details.cache_read", "inputTokenDetails.cacheReadTokens", "input_tokens_cache_read")),
+		CacheCreation: max(created, c.first("cache_creation_tokens", "input_token_details.cache_creation", "prompt_details.cache_write",
+			"inputTokenDetails.cacheWriteTokens", "input_tokens_cache_write")),
 		Reasoning: max(reasoning, c.first("reasoning_tokens", "completion_tokens_details.reasoning_tokens", "output_tokens_details.reasoning_tokens",
-			"output_token_details.reasoning", "reasoningTokens")),
+			"output_token_details.reasoning", "reasoningTokens", "reasoning_output_tokens", "completion_details.reasoning",
+			"outputTokenDetails.reasoningTokens")),
 	}
 	if o["prompt_tokens"] == nil { // proxies such as LiteLLM repeat Anthropic's members beside a count that includes them
 		u.Prompt += cached + created
+	}
+	if o["input"] != nil { // Langfuse subtracts every detail from the counts
+		u.Prompt += c.first("input_audio_tokens", "input_audio")
+		u.Completion += c.first("output_audio_tokens", "output_audio") + c.first("output_accepted_prediction_tokens") + c.first("output_rejected_prediction_tokens")
+	}
+	if o.value("input_tokens_cache_read", "input_tokens_cache_write") != nil {
+		u.addByTotal(c.first("total_tokens"))
 	}
 	if c.err != nil || !c.found {
 		return nil, c.err
 	}
 	return u, nil
+}
+
+// addByTotal corrects the counts of Inspect, which include cached and reasoning tokens or not, by version and provider.
+// Its total always does.
+func (u *Usage) addByTotal(total int64) {
+	if cached := u.Cached + u.CacheCreation; cached > u.Prompt || u.Prompt+cached+u.Completion <= total {
+		u.Prompt += cached
+	}
+	if u.Prompt+u.Completion+u.Reasoning <= total {
+		u.Completion += u.Reasoning
+	}
 }
 
 // counts reads the members of a usage object, and keeps the first error.
@@ -66,7 +87,7 @@ type counts struct {
 func (c *counts) first(paths ...string) int64 {
 	for _, path := range paths {
 		v := c.object[path]
-		if outer, inner, nested := strings.Cut(path, "."); nested {
+		if outer, inner, nested := strings.Cut(path, "."); nested && v == nil {
 			v = c.object.object(outer)[inner]
 		}
 		if v == nil {

@@ -91,6 +91,11 @@ func FromTraces(req *tracecollector.ExportTraceServiceRequest) (*Request, error)
 	if err := checkCount(items, "spans"); err != nil {
 		return nil, err
 	}
+	r.addTraces(req)
+	return r, nil
+}
+
+func (r *Request) addTraces(req *tracecollector.ExportTraceServiceRequest) {
 	for _, resource := range req.GetResourceSpans() {
 		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
 		for _, scope := range resource.GetScopeSpans() {
@@ -103,7 +108,6 @@ func FromTraces(req *tracecollector.ExportTraceServiceRequest) (*Request, error)
 			}
 		}
 	}
-	return r, nil
 }
 
 func (r *Request) addSpan(s *span) {
@@ -136,6 +140,11 @@ func FromLogs(req *logscollector.ExportLogsServiceRequest) (*Request, error) {
 	if err := checkCount(items, "log records"); err != nil {
 		return nil, err
 	}
+	r.addLogs(req)
+	return r, nil
+}
+
+func (r *Request) addLogs(req *logscollector.ExportLogsServiceRequest) {
 	repeats := map[string]int{}
 	for _, resource := range req.GetResourceLogs() {
 		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
@@ -152,7 +161,6 @@ func FromLogs(req *logscollector.ExportLogsServiceRequest) (*Request, error) {
 			}
 		}
 	}
-	return r, nil
 }
 
 // addEvent adds a log record, which is given as a span with its attributes, name and time.

@@ -116,14 +116,20 @@ func promptText(m message.Message) string {
 	return "[" + strings.Join(kinds, ", ") + "]"
 }
 
-// texts returns the texts of a node in the order of graph.TextFields.
-func texts(n *pb.Node) (all [3]string) {
+// Texts returns the texts of a node in the order of graph.TextFields.
+func Texts(n *pb.Node) (all [3]string) {
 	for i, field := range graph.TextFields() {
 		if text := graph.TextField(n, field); text != nil {
 			all[i] = *text
 		}
 	}
 	return all
+}
+
+// HasLongText reports whether a node with a recording has a text that [Attach] would move into chunks.
+func HasLongText(n *pb.Node) bool {
+	all := Texts(n)
+	return n.GetRecording() != nil && n.GetNodeData() != nil && max(len(all[0]), len(all[1]), len(all[2])) > graph.MaxContentBytes
 }
 
 func dropAttachment(n *pb.Node, field string) {

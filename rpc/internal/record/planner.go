@@ -173,7 +173,7 @@ func (p *planner) put(n *pb.Node, parts string) *write {
 	p.pending[n.Id] = w
 	p.remember(n)
 	p.bytes += nodeOverhead + len(parts)
-	for _, text := range texts(n) {
+	for _, text := range Texts(n) {
 		p.bytes += len(text)
 	}
 	return w

@@ -20,7 +20,7 @@ func (p *planner) screen(n *pb.Node, l *layout, field string) bool {
 		return true
 	}
 	graph.SetID(n, n.Id)
-	before, recording := texts(n), n.Recording
+	before, recording := Texts(n), n.Recording
 	var ok bool
 	if n.Type == messageType {
 		ok = p.screenText(n, "role", recording.Role, field, &recording.Text) && p.screenText(n, "part", "name", field, &recording.Name)
@@ -29,7 +29,7 @@ func (p *planner) screen(n *pb.Node, l *layout, field string) bool {
 		ok = p.pass(n, p.nodes[n.Id] != nil, field)
 		n.Recording = recording
 	}
-	for i, text := range texts(n) {
+	for i, text := range Texts(n) {
 		if text != before[i] && ok {
 			markChanged(n, graph.TextFields()[i])
 		}

@@ -1,0 +1,163 @@
+package importer
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+)
+
+// This file reports text that looks like a message and is in no record.
+
+const (
+	// maxAccountDepth is how deep the members of an item are searched.
+	maxAccountDepth = 8
+	// maxUnaccounted is how many texts of one item are reported one by one.
+	maxUnaccounted = 5
+)
+
+// accountParts reports the parts of an unknown kind that have text.
+func (s *scribe) accountParts(where string, m message.Message) {
+	for _, p := range m.Parts {
+		if p.Kind != message.Other {
+			continue
+		}
+		f := fieldsIn(p.Text)
+		if text := proseIn(f, 0); text != "" {
+			s.problem(where, "a part of unknown kind is in no record%s: %q", keysSeen(f), cutLong(text))
+		}
+	}
+}
+
+// proseIn returns a text of an object that has several words, or stands under a name that contents have.
+func proseIn(f fields, depth int) string {
+	for _, key := range f.keys() {
+		if text := f.firstText(key); key != "title" && (strings.Contains(strings.TrimSpace(text), " ") || text != "" && slices.Contains(contentKeys, key)) {
+			return text
+		}
+		if text := joinLines(elements(f[key])); strings.Contains(text, " ") {
+			return text
+		}
+		if inner, _ := parseFields(append(elements(f[key]), f[key])[0]); inner != nil && depth < maxEnvelopes {
+			if text := proseIn(inner, depth+1); text != "" {
+				return text
+			}
+		}
+	}
+	return ""
+}
+
+// account reports the messages and answers among the members of an item whose text is in no record of the sessions that
+// are being written. They may be in metadata, which does not count.
+func (s *scribe) account(where string, rest fields) {
+	if len(rest) == 0 {
+		return
+	}
+	a := &audit{scribe: s, where: where}
+	for _, key := range rest.keys() {
+		if !slices.Contains(systemKeys, key) && key != "tools" && key != "functions" {
+			a.walk(key, key, rest[key], 0)
+		}
+	}
+	if a.found > maxUnaccounted {
+		s.problem(where, "%d more texts look like messages and are in no record", a.found-maxUnaccounted)
+	}
+}
+
+type audit struct {
+	*scribe
+	where string
+	found int
+}
+
+func (a *audit) walk(path, key string, raw json.RawMessage, depth int) {
+	if raw = embedded(raw); depth > maxAccountDepth || len(raw) == 0 {
+		return
+	}
+	switch raw[0] {
+	case '"':
+		if text, _ := rawjson.String(raw); looksLikeAnswer(key) && strings.Contains(strings.TrimSpace(text), " ") {
+			a.check(path, text)
+		}
+	case '[':
+		for i, element := range elements(raw) {
+			if element[0] == '{' || element[0] == '[' || looksLikeAnswer(key) {
+				a.walk(path+"["+strconv.Itoa(i)+"]", key, element, depth+1)
+			}
+		}
+	case '{':
+		f, _ := parseFields(raw)
+		if role, _, _ := f.speaker(); role != "" && f.contentKey() != "" || key == "delta" {
+			content := f[f.contentKey()]
+			a.check(path, cmp.Or(joinLines([]json.RawMessage{content}), firstFields(content).firstText("text", "content")))
+			return
+		}
+		for _, name := range f.keys() {
+			a.walk(path+"."+name, name, f[name], depth+1)
+		}
+	}
+}
+
+// looksLikeAnswer recognizes the names under which logs keep what a model wrote.
+func looksLikeAnswer(key string) bool {
+	key = plainKey(key)
+	for _, other := range []string{"expected", "reference", "gold", "true", "correct", "ideal", "target"} {
+		if strings.HasPrefix(key, other) {
+			return false
+		}
+	}
+	return slices.ContainsFunc([]string{"response", "completion", "reply", "answer", "generatedtext", "modeloutput", "llmoutput", "outputtext"},
+		func(word string) bool { return strings.HasSuffix(key, word) }) || key == "output"
+}
+
+func (a *audit) check(path, text string) {
+	if text = strings.TrimSpace(text); text == "" || a.hasText(text) {
+		return
+	}
+	if a.found++; a.found <= maxUnaccounted {
+		a.problem(strings.TrimPrefix(a.where+", "+cutText(path, 200), ", "), "looks like a message and is in no prompt, response or tool result: %q", cutLong(text))
+	}
+}
+
+// hasText reports whether a record of the open sessions has a text, or has it as its first line or lines.
+func (s *scribe) hasText(text string) bool {
+	for _, one := range s.sessions {
+		if one.texts == nil {
+			one.texts = map[string]bool{}
+		}
+		for _, n := range slices.Concat(one.graph.Nodes[one.indexed[0]:], one.graph.Shared[one.indexed[1]:]) {
+			t := n.GetToolInvocation()
+			for _, known := range []string{n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetTemplate().GetTemplateText(), t.GetResult(), t.GetError()} {
+				one.texts[firstLine(known)] = true
+			}
+		}
+		one.indexed = [2]int{len(one.graph.Nodes), len(one.graph.Shared)}
+	}
+	return len(s.sessions) > 0 && s.sessions[len(s.sessions)-1].texts[firstLine(text)]
+}
+
+func firstLine(text string) string {
+	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	return strings.TrimSpace(line)
+}
+
+// keysSeen names the keys of an object for a report.
+func keysSeen(f fields) string {
+	const maxKeys = 12
+	if f == nil {
+		return ""
+	}
+	var names []string
+	for _, key := range f.keys()[:min(len(f), maxKeys)] {
+		names = append(names, strconv.Quote(cutLong(key)))
+	}
+	if len(f) > maxKeys {
+		names = append(names, fmt.Sprintf("and %d more", len(f)-maxKeys))
+	}
+	return " (keys: " + cmp.Or(strings.Join(names, ", "), "none") + ")"
+}

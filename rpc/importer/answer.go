@@ -1,0 +1,171 @@
+package importer
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+)
+
+// This file reads what a model returned, in whatever a log wraps it.
+
+var (
+	// bodyKeys are the members under which a log or an SDK keeps a response body or its message.
+	bodyKeys = []string{"body", "json", "data", "response", "result", "output", "outputBodyJson", "message", "messages", "chunks", "events"}
+	textKeys = []string{"content", "text", "response", "completion", "output_text", "generated_text", "generation", "outputText", "output", "answer", "body", "result"}
+)
+
+// isBody recognizes a response body, an error body, a stream, or a model's messages.
+func isBody(raw json.RawMessage, depth int) bool {
+	if len(raw) == 0 || depth > maxEnvelopes {
+		return false
+	}
+	if raw[0] == '[' {
+		return messagesIn(elements(raw)) != nil || streamOf(raw) != nil
+	}
+	f, _ := parseFields(raw)
+	return f != nil && (f.isBody() || f.unwrapped().isMessage() || f.object("error") != nil || f.object("content").present("parts") ||
+		slices.ContainsFunc(bodyKeys, func(key string) bool { return isBody(embedded(f[key]), depth+1) }))
+}
+
+// streamOf assembles a streamed response from a list of events, server-sent events or JSON lines. It is nil for anything else.
+func streamOf(raw json.RawMessage) *message.Response {
+	var events []any
+	add := func(text string) {
+		for line := range strings.Lines(text) {
+			if event, ok := jsonIn(strings.TrimPrefix(line, "data:")); ok {
+				events = append(events, event)
+			}
+		}
+	}
+	if text, ok := rawjson.String(raw); ok {
+		// Prose that quotes a stream is not one.
+		if start := strings.TrimSpace(text); !slices.ContainsFunc([]string{"data:", "event:", "id:", ":", "{"}, func(p string) bool { return strings.HasPrefix(start, p) }) {
+			return nil
+		}
+		add(text)
+	}
+	for element := range rawjson.Elements(raw) {
+		if text, ok := rawjson.String(element); ok {
+			add(text)
+		} else {
+			events = append(events, element)
+		}
+	}
+	if r, ok := message.Assemble(events); ok {
+		return &r
+	}
+	return nil
+}
+
+// readAnswer reads the messages of an answer. It returns nil for an object or a list of no known shape.
+func (s *scribe) readAnswer(raw json.RawMessage, where string, depth int) []*chatMessage {
+	if len(raw) == 0 || string(raw) == "null" || depth > maxEnvelopes {
+		return nil
+	}
+	if inner := embedded(raw); raw[0] == '"' && isBody(inner, depth) && !isModelJSON(inner) {
+		raw = inner
+	}
+	if raw[0] == '{' {
+		f, _ := parseFields(raw)
+		return s.readBody(f, where, depth)
+	}
+	if r := streamOf(raw); r != nil {
+		list := fromParsed(where, r.Messages)
+		return withDetails(list, details{model: r.Model, usage: usageFrom(r.Usage), failure: r.Error, time: s.time(firstFields(raw), "created", "created_at")}, where)
+	}
+	if raw[0] != '[' {
+		return []*chatMessage{newMessage(where, message.Assistant, fields{"": raw}.value(""))}
+	}
+	var list []*chatMessage
+	for _, f := range messagesIn(elements(raw)) {
+		list = append(list, s.readMessage(f, where, message.Assistant))
+	}
+	if list != nil {
+		return mergeItems(list)
+	}
+	if firstFields(raw).present("type") && !firstFields(raw).present("message") { // the blocks of one message
+		return []*chatMessage{s.readMessage(fields{"content": raw}, where, message.Assistant)}
+	}
+	for element := range rawjson.Elements(raw) { // alternatives
+		one := s.readAnswer(element, where, depth+1)
+		if one == nil {
+			return nil
+		}
+		list = append(list, one...)
+	}
+	return list
+}
+
+// isModelJSON reports whether JSON in an answer's text is more likely what the model wrote than a provider's message.
+func isModelJSON(raw json.RawMessage) bool {
+	f, _ := parseFields(raw)
+	role, _, name := f.speaker()
+	return name != "" && role != message.Assistant && role != message.Tool
+}
+
+// readBody reads an answer that is an object.
+func (s *scribe) readBody(f fields, where string, depth int) []*chatMessage {
+	if m := f.unwrapped(); m.isMessage() && !f.isBody() {
+		return []*chatMessage{s.readMessage(m.without("index"), where, message.Assistant)}
+	}
+	d := detailsIn(f)
+	d.time, d.failure = s.time(f, "created", "created_at", "createTime", "create_time", "timestamp"), errorIn(f)
+	d.finish = cmp.Or(d.finish, f.object("incomplete_details").firstText("reason"))
+	var list []*chatMessage
+	for _, choice := range slices.Concat(elements(f["choices"]), elements(f["candidates"]), elements(f["generations"])) {
+		list = append(list, s.readAnswer(choice, where, depth+1)...)
+	}
+	for _, m := range list {
+		if id := f.firstText("responseId", "id"); id != "" {
+			m.custom = append(m.custom, entry("response_id", id))
+		}
+		if f.present("candidates") {
+			m.custom = append(m.custom, entry("provider", "google"))
+		}
+	}
+	if content := f.object("content"); list == nil && (content.present("parts") || content.present("role")) {
+		list = []*chatMessage{s.readMessage(content, where, message.Assistant)}
+	}
+	for _, key := range bodyKeys {
+		if list == nil && (isBody(embedded(f[key]), depth+1) || f.object(key) != nil || f.filled(key) && streamOf(f[key]) != nil) {
+			list = s.readAnswer(f[key], where, depth+1)
+		}
+	}
+	if list == nil && (f.filled("tool_calls") || firstFields(f["content"]) != nil) {
+		list = []*chatMessage{s.readMessage(f, where, message.Assistant)}
+	}
+	// A text under a usual name is the answer if the object has nothing else, or is recognizably a provider's.
+	if text := f.firstText(textKeys...); list == nil && text != "" && (len(f) == 1 || d.model != "" || d.finish != "" || d.usage.stated() ||
+		slices.ContainsFunc([]string{"status", "status_code", "index", "type", "done", "id"}, f.present)) {
+		list = []*chatMessage{newMessage(where, message.Assistant, text)}
+	}
+	if status := cmp.Or(f.whole("status_code"), f.whole("status")); status >= 400 && (len(list) == 0 || list[0].failure == "") {
+		list, d.failure = nil, cmp.Or(d.failure, f.firstValue("body", "message", "detail", "text"), "HTTP status "+strconv.FormatInt(status, 10))
+	}
+	if list == nil && d.failure == "" && d.finish == "" {
+		return nil
+	}
+	return withDetails(list, d, where)
+}
+
+// withDetails completes the messages of one call. The first that the model wrote gets the tokens, so they count once.
+func withDetails(list []*chatMessage, d details, where string) []*chatMessage {
+	if len(list) == 0 {
+		list = []*chatMessage{newMessage(where, message.Assistant, "")}
+	}
+	if slices.ContainsFunc(list, func(m *chatMessage) bool { return m.usage.stated() }) {
+		d.usage = usage{}
+	}
+	for _, m := range list {
+		if m.role == message.Assistant || m.isItem {
+			m.fill(d)
+			d.usage, d.latencyMs = usage{}, 0
+		}
+	}
+	return list
+}

@@ -1,0 +1,141 @@
+package importer
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// codex reads the rollout files of Codex CLI: a line that describes the session, then items of the Responses API. Since
+// late 2025 each line is {timestamp, type, payload}, and events for the user interface repeat the messages.
+type codex struct{}
+
+func (codex) claims(h head) claim {
+	f := h.first().fields
+	kind := f.firstText("type")
+	_, isOld := f["instructions"]
+	return claimIf((kind == "session_meta" || kind == "response_item" || kind == "turn_context") && f.object("payload") != nil ||
+		isOld && f.present("id") && f.present("timestamp") && len(f.without("id", "timestamp", "instructions", "git")) == 0)
+}
+
+// A codexLog is a rollout that is being read.
+type codexLog struct {
+	*scribe
+	meta     fields
+	model    string
+	messages []*chatMessage
+	// total is the session's token count at the last event; an event that repeats it reports no new call.
+	total string
+	// shown are the messages of events, which must also be among the items.
+	shown []*chatMessage
+}
+
+func (codex) read(it *item, out *scribe) error {
+	log := &codexLog{scribe: out}
+	for {
+		line, err := it.next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		log.line(line)
+	}
+	id := log.meta.firstText("id")
+	t := newTranscript(out.session(sessionSpec{id: id, created: out.time(log.meta, "timestamp"),
+		metadata: append([]pair{entry("session_id", id)}, flatten(log.meta.without("id", "timestamp", "instructions", "base_instructions"))...)}))
+	t.system("", cmp.Or(log.meta.firstText("instructions"), log.meta.object("base_instructions").firstText("text")))
+	if log.messages == nil {
+		log.messages, log.shown = log.shown, nil
+	}
+	for _, m := range mergeItems(log.messages) {
+		t.settings.model = m.model
+		t.add(m)
+	}
+	for _, m := range log.shown {
+		// The event of the last line may precede its item. An item may have text around what the user typed.
+		if text := m.parsed[0].Text(); compareTimes(m.time, t.now) < 0 && !out.hasText(text) &&
+			!slices.ContainsFunc(t.graph.Nodes, func(n *pb.Node) bool { return strings.Contains(n.GetPrompt().GetContent(), strings.TrimSpace(text)) }) {
+			out.problem(m.where, "an event has a message that no item has: %q", cutLong(text))
+		}
+	}
+	return nil
+}
+
+func (l *codexLog) line(it *item) {
+	f, payload := it.fields, it.fields.object("payload")
+	switch kind := f.firstText("type"); {
+	case l.meta == nil && kind == "session_meta":
+		l.meta = payload
+	case l.meta == nil && kind == "" && f.present("id"):
+		l.meta = f
+	case kind == "turn_context":
+		l.model = cmp.Or(payload.firstText("model"), l.model)
+	case kind == "event_msg":
+		l.event(it.where, payload, l.time(f, "timestamp"))
+	case kind == "compacted":
+		l.add(newMessage(it.where, message.System, payload.firstText("message")))
+	case kind == "response_item" && (payload.isMessage() || payload.present("call_id")):
+		l.add(l.readMessage(payload.with("timestamp", f["timestamp"]), it.where, ""))
+	case payload == nil && f.isMessage():
+		l.add(l.readMessage(f, it.where, ""))
+	case f == nil:
+		l.problem(it.where, "is no entry of a log: %v", errNoObject)
+	default: // state, snapshots and encrypted summaries
+		l.account(it.where, f)
+	}
+}
+
+func (l *codexLog) add(m *chatMessage) {
+	m.key, m.model = strconv.Itoa(len(l.messages)), l.model
+	if m.role == message.User && len(m.parsed) == 1 {
+		// Codex sends its own context in the user's role.
+		for _, prefix := range []string{"<environment_context>", "<user_instructions>", "# AGENTS.md instructions", "<turn_aborted>"} {
+			if strings.HasPrefix(m.parsed[0].Text(), prefix) {
+				m.role, m.parsed[0].Role = message.System, message.System
+			}
+		}
+	}
+	for i, p := range m.parsed {
+		if p.Role == message.Tool {
+			result := fieldsIn(p.Text())
+			m.parsed[i].IsError = p.IsError || result.object("metadata").whole("exit_code") > 0 ||
+				strings.HasPrefix(p.Text(), "Exit code: ") && !strings.HasPrefix(p.Text(), "Exit code: 0")
+		}
+	}
+	l.messages = append(l.messages, m)
+}
+
+func (l *codexLog) event(where string, e fields, at *timestamppb.Timestamp) {
+	switch kind := e.firstText("type"); kind {
+	case "user_message", "agent_message":
+		m := newMessage(where, message.User, e.firstText("message"))
+		if kind == "agent_message" {
+			m = newMessage(where, message.Assistant, e.firstText("message"))
+		}
+		m.key, m.time, m.model = where, at, l.model
+		l.shown = append(l.shown, m)
+	case "token_count":
+		info := e.object("info")
+		total := info.value("total_token_usage")
+		if info == nil || total != "" && total == l.total {
+			return
+		}
+		l.total = total
+		for _, m := range slices.Backward(l.messages[max(0, len(l.messages)-maxLookBack):]) {
+			if len(m.parsed) > 0 && m.parsed[0].Role == message.Assistant {
+				m.usage = m.usage.or(readUsage(info.object("last_token_usage")))
+				return
+			}
+		}
+	}
+}

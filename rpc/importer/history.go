@@ -1,0 +1,199 @@
+package importer
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// This file writes logs of model calls, in which each call repeats the conversation so far.
+
+// A modelCall is a request with its answer.
+type modelCall struct {
+	// key identifies the call within its session.
+	key           string
+	input, output []*chatMessage
+	settings      promptSpec
+	start         *timestamppb.Timestamp
+}
+
+// written has the messages that a transcript wrote, by their digests.
+type written struct {
+	// prompts is keyed by the id of the prompt before ("" for none) and the digest.
+	prompts map[[2]string]*promptRef
+	// exchanges is keyed by the digests of a prompt and of its response. It finds a history whose beginning was trimmed.
+	exchanges map[[2]string]*promptRef
+	// answers is keyed by the id of the prompt and the digest; with "" for the id it has the latest anywhere.
+	answers  map[[2]string][]*answered
+	digests  map[*promptRef]string
+	executed map[*callRef]bool
+}
+
+// digestOf identifies a message apart from what clients rewrite: reasoning, and the formatting of tool arguments.
+func digestOf(p message.Message) string {
+	parts := [][]byte{[]byte(p.Role), []byte(strings.TrimSpace(p.Text()))}
+	for _, c := range p.ToolCalls {
+		parts = append(parts, []byte(c.Name))
+	}
+	return sum(parts...)
+}
+
+// A replay is the position in the input of a call.
+type replay struct {
+	prompt *promptRef
+	// waiting has the calls of the last assistant message whose results have not come yet.
+	waiting []*callRef
+	used    map[*promptRef]bool
+	seen    map[[2]string]int
+}
+
+// addCall writes what is new in the input of a call, and its output.
+func (t *transcript) addCall(c modelCall) {
+	if t.prompts == nil {
+		t.prompts, t.exchanges = map[[2]string]*promptRef{}, map[[2]string]*promptRef{}
+		t.answers, t.digests = map[[2]string][]*answered{}, map[*promptRef]string{}
+	}
+	t.settings, t.now = c.settings, cmp.Or(c.start, t.now)
+	input := singles(c.input)
+	r := &replay{used: map[*promptRef]bool{}, seen: map[[2]string]int{}}
+	// A question that comes without a history is new even if it was asked before.
+	alone := len(slices.DeleteFunc(slices.Clone(input), func(m *chatMessage) bool { return m.role.IsInstruction() })) == 1
+	for i, m := range input {
+		if m.key = c.key + " " + strconv.Itoa(i); alone && m.role == message.User || !t.replays(r, m, input[i+1:]) {
+			t.addNew(r, m)
+		}
+	}
+	for i, m := range singles(c.output) {
+		m.key = c.key + " output " + strconv.Itoa(i)
+		t.addNew(r, m)
+	}
+}
+
+// singles splits messages that carry tool results, so that each has one role.
+func singles(list []*chatMessage) (all []*chatMessage) {
+	for _, m := range list {
+		if m.problem != nil {
+			all = append(all, m)
+		}
+		for i, p := range m.parsed {
+			one := *m
+			if one.role, one.parsed = p.Role, m.parsed[i:i+1]; len(m.parsed) > 1 && p.Role == message.Tool {
+				one.custom, one.rest, one.latencyMs = nil, nil, 0
+			}
+			all = append(all, &one)
+		}
+	}
+	return all
+}
+
+// replays reports whether a message was written before, and moves on to it.
+func (t *transcript) replays(r *replay, m *chatMessage, later []*chatMessage) bool {
+	if m.problem != nil {
+		return false
+	}
+	p := m.parsed[0]
+	key := [2]string{r.prompt.identity(), digestOf(p)}
+	switch p.Role {
+	case message.User:
+		known := t.prompts[key]
+		if len(later) > 0 && later[0].problem == nil {
+			if exact := t.exchanges[[2]string{key[1], digestOf(later[0].parsed[0])}]; known == nil || key[0] == "" && exact != nil {
+				known = exact
+			}
+		}
+		if known == nil || r.used[known] {
+			return false
+		}
+		r.prompt, r.used[known], t.at = known, true, known
+	case message.Assistant:
+		known := t.answers[key]
+		if r.seen[key] >= len(known) {
+			return false
+		}
+		a := known[r.seen[key]]
+		if at := slices.IndexFunc(known, func(a *answered) bool {
+			return len(a.calls) > 0 && len(p.ToolCalls) > 0 && a.calls[0].callID != "" && a.calls[0].callID == p.ToolCalls[0].ID
+		}); at >= 0 {
+			a = known[at]
+		}
+		r.seen[key]++
+		r.prompt, r.waiting, t.at, t.last = a.prompt, slices.Clone(a.calls), a.prompt, a
+	case message.Tool:
+		at := slices.IndexFunc(r.waiting, func(c *callRef) bool {
+			return c.answeredBy(p.ToolCallID, p.Name) || c.callID == "" && c.answeredBy("", p.Name)
+		})
+		if at < 0 {
+			return p.ToolCallID != "" && t.lookBack(func(c *callRef) bool { return c.settled && c.callID == p.ToolCallID }) != nil
+		}
+		if call := r.waiting[at]; !call.settled {
+			m.time = cmp.Or(m.time, t.now)
+			t.addResult(m, p, call)
+		}
+		r.waiting = slices.Delete(r.waiting, at, at+1)
+	default:
+		return false
+	}
+	return true
+}
+
+// addNew writes a message and remembers it.
+func (t *transcript) addNew(r *replay, m *chatMessage) {
+	if t.add(m); m.problem != nil {
+		return
+	}
+	digest := digestOf(m.parsed[0])
+	switch m.role {
+	case message.User:
+		t.prompts[[2]string{r.prompt.identity(), digest}], t.digests[t.at] = t.at, digest
+		r.prompt, r.used[t.at] = t.at, true
+	case message.Assistant:
+		key := [2]string{t.at.identity(), digest}
+		t.answers[key], t.answers[[2]string{"", digest}] = append(t.answers[key], t.last), []*answered{t.last}
+		t.exchanges[[2]string{t.digests[t.at], digest}] = t.at
+		r.seen[key]++
+		r.prompt, r.waiting = t.at, slices.Clone(t.last.calls)
+	}
+}
+
+// A toolRun is the span of a trace in which a tool ran.
+type toolRun struct {
+	key  string
+	call callSpec
+	// result is nil if the span has none.
+	result *resultSpec
+	tookMs int64
+}
+
+// addRun completes the call that a span ran: the one with its id, else an open one with its name. Without one it adds a call.
+func (t *transcript) addRun(run toolRun) {
+	if t.executed == nil {
+		t.executed = map[*callRef]bool{}
+	}
+	matches := func(sameArguments bool) *callRef {
+		return t.lookBack(func(c *callRef) bool {
+			if run.call.callID != "" && c.callID != "" {
+				return c.callID == run.call.callID && !t.executed[c]
+			}
+			return !t.executed[c] && !c.settled && strings.HasSuffix(run.call.name, c.node.ToolName) &&
+				(!sameArguments || compact([]byte(c.node.Parameters)) == compact([]byte(run.call.parameters)))
+		})
+	}
+	call := cmp.Or(matches(true), matches(false))
+	if call == nil {
+		call = t.extraCall(&chatMessage{where: run.call.where, key: run.key, details: details{time: run.call.time}}, run.call)
+	} else {
+		call.node.Timestamp = cmp.Or(run.call.time, call.node.Timestamp)
+		addMetadata(call.node.Metadata, run.call.metadata)
+	}
+	if t.executed[call] = true; !call.ok {
+		return
+	}
+	if call.node.DurationMs = run.tookMs; run.result != nil {
+		t.result(call, *run.result)
+	}
+}

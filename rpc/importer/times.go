@@ -1,0 +1,151 @@
+package importer
+
+import (
+	"cmp"
+	"encoding/json"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+)
+
+// A clock interprets the times of one import.
+type clock struct {
+	// zone is that of times that name none. nil means UTC, which is noted once.
+	zone  *time.Location
+	noted bool
+}
+
+// timeKeys are the members in which messages and items keep a time.
+func timeKeys() []string {
+	return []string{"timestamp", "created_at", "created", "createdAt", "create_time", "createTime", "startTime", "start_time", "started_at",
+		"time", "ts", "datetime", "date", "sent_at", "created_utc", "request_time", "@timestamp"}
+}
+
+// time returns the first of the members that holds a time, or nil.
+func (s *scribe) time(f fields, keys ...string) *timestamppb.Timestamp {
+	t, _ := s.timeAndKey(f, keys...)
+	return t
+}
+
+// timeAndKey also returns the member's name. The first value of a file that is not a time is noted.
+func (s *scribe) timeAndKey(f fields, keys ...string) (*timestamppb.Timestamp, string) {
+	c := cmp.Or(s.clock, &clock{})
+	for _, key := range keys {
+		if !f.filled(key) || string(f[key]) == "0" {
+			continue
+		}
+		t, zoneless := parseTime(f[key], cmp.Or(c.zone, time.UTC))
+		// Members with these names also hold durations and offsets.
+		if ambiguous := key == "time" || key == "ts" || key == "date"; ambiguous && t.GetSeconds() < minEpochText {
+			continue
+		}
+		if t == nil {
+			if !s.notedTime {
+				s.notedTime = true
+				s.note(s.where, "%s %q is not a time between 1970 and 2262 in a known form; such values are not used as times", key, cutLong(f.value(key)))
+			}
+			continue
+		}
+		if zoneless && c.zone == nil && !c.noted {
+			c.noted = true
+			s.note(s.where, "times without a zone, such as %q, are taken as UTC; --timezone names another", cutLong(f.value(key)))
+		}
+		return t, key
+	}
+	return nil, ""
+}
+
+// time is [scribe.time] for formats whose times always have a zone.
+func (f fields) time(keys ...string) *timestamppb.Timestamp { return new(scribe).time(f, keys...) }
+
+const (
+	// maxSeconds is the end of the times that the graph keeps, in 2262.
+	maxSeconds = math.MaxInt64 / int64(time.Second)
+	// minEpochText, in 1973, keeps a date such as "20260301" from passing for a count of seconds.
+	minEpochText = 100_000_000
+	// maxEpochSeconds is in the year 5138. A larger count is in a smaller unit.
+	maxEpochSeconds = 100_000_000_000
+)
+
+// parseTime reads a time in text or as a count since 1970, also as MongoDB and Firestore wrap one.
+func parseTime(raw json.RawMessage, zone *time.Location) (stamp *timestamppb.Timestamp, zoneless bool) {
+	if f, err := parseFields(raw); err == nil {
+		if seconds := cmp.Or(f.whole("seconds"), f.whole("_seconds")); seconds > 0 {
+			return inRange(time.Unix(seconds, cmp.Or(f.whole("nanos"), f.whole("nanoseconds"), f.whole("_nanoseconds")))), false
+		}
+		if raw = f["$date"]; f.object("$date") != nil {
+			raw = f.object("$date")["$numberLong"]
+		}
+	}
+	text, quoted := rawjson.String(raw)
+	if !quoted {
+		return epoch(string(raw)), false
+	}
+	text = strings.TrimSpace(text)
+	if t := epoch(text); t.GetSeconds() >= minEpochText {
+		return t, false
+	}
+	if len(text) >= 10 && text[4] == '/' {
+		text = strings.Replace(text, "/", "-", 2)
+	}
+	if len(text) > 10 && text[4] == '-' && text[10] == ' ' {
+		text = text[:10] + "T" + text[11:]
+	}
+	const seconds = "2006-01-02T15:04:05"
+	for _, layout := range []string{
+		time.RFC3339, seconds + "Z0700", seconds + "Z07", seconds + " Z07:00", seconds + " Z0700", seconds + " Z0700 MST", seconds + " UTC",
+		seconds + " GMT", "2006-01-02T15:04Z07:00", "20060102T150405Z0700", time.RFC1123Z, "Mon, 02 Jan 2006 15:04:05 GMT",
+	} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return inRange(t), false
+		}
+	}
+	for _, layout := range []string{seconds, "2006-01-02T15:04", time.DateOnly, "20060102T150405", time.ANSIC} {
+		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
+			return inRange(t), true
+		}
+	}
+	return nil, false
+}
+
+// epoch reads seconds, milliseconds, microseconds or nanoseconds since 1970; the magnitude says which.
+func epoch(text string) *timestamppb.Timestamp {
+	if text == "" || text[0] < '0' || text[0] > '9' || strings.Contains(text, ":") {
+		return nil
+	}
+	n, err := strconv.ParseFloat(text, 64)
+	if err != nil || !(n > 0) {
+		return nil
+	}
+	perSecond := int64(1)
+	for ; n >= maxEpochSeconds && perSecond < 1e9; perSecond *= 1000 {
+		n /= 1000
+	}
+	if n >= float64(maxSeconds) {
+		return nil
+	}
+	if exact, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return inRange(time.Unix(exact/perSecond, exact%perSecond*(1e9/perSecond)))
+	}
+	whole, part := math.Modf(n)
+	// Microseconds are what a float64 holds of a present-day time.
+	return inRange(time.Unix(int64(whole), int64(math.Round(part*1e6))*1000))
+}
+
+// inRange returns a time that the graph keeps, or nil.
+func inRange(t time.Time) *timestamppb.Timestamp {
+	if t.Unix() <= 0 || t.Unix() >= maxSeconds {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+// compareTimes orders times; an unknown one comes first.
+func compareTimes(a, b *timestamppb.Timestamp) int {
+	return cmp.Or(cmp.Compare(a.GetSeconds(), b.GetSeconds()), cmp.Compare(a.GetNanos(), b.GetNanos()))
+}

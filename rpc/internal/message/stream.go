@@ -1,0 +1,180 @@
+package message
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// IsChunk reports whether a value is an event of a streamed response, and cannot be a whole response.
+func IsChunk(v any) bool {
+	o, _ := asObject(v)
+	kind := o.text("type")
+	return slices.ContainsFunc(o.objects("choices"), func(c object) bool { return c["delta"] != nil && c["message"] == nil }) ||
+		o["object"] == "chat.completion.chunk" || o["done"] == false && o["model"] != nil ||
+		strings.HasPrefix(kind, "response.") || strings.HasPrefix(kind, "content_block_") || strings.HasPrefix(kind, "message_") ||
+		o.value("messageStart", "contentBlockStart", "contentBlockDelta", "contentBlockStop", "messageStop") != nil
+}
+
+// Assemble joins the events of a streamed response: of OpenAI chat and completions, the Responses API, Anthropic, Gemini,
+// Bedrock Converse or Ollama. ok is false if the values are not such events.
+func Assemble(events []any) (r Response, ok bool) {
+	s := &stream{choices: map[float64]*streamedChoice{}, usage: object{}}
+	for _, v := range events {
+		o, _ := asObject(v)
+		ok = ok || IsChunk(map[string]any(o)) || len(events) > 1 && o.value("candidates", "choices") != nil
+		if whole := o.object("response"); len(whole.objects("output")) > 0 {
+			if r, err := ParseResponse(map[string]any(whole)); err == nil {
+				return r, true
+			}
+		}
+		s.add(o)
+	}
+	for _, index := range slices.Sorted(maps.Keys(s.choices)) {
+		s.Messages = append(s.Messages, s.choices[index].message())
+	}
+	s.Usage, _ = parseUsage(s.usage) // a count that is not a number is not stated
+	return s.Response, ok
+}
+
+type stream struct {
+	Response
+	choices map[float64]*streamedChoice
+	usage   object
+}
+
+type streamedChoice struct {
+	text, reasoning, refusal strings.Builder
+	finish                   string
+	other                    []Part
+	calls                    []*streamedCall
+	// open has the calls by the index that their deltas name.
+	open map[float64]*streamedCall
+}
+
+type streamedCall struct {
+	ToolCall
+	deltas strings.Builder
+}
+
+func (s *stream) choice(index any) *streamedChoice {
+	n, _ := number(index)
+	if s.choices[n] == nil {
+		s.choices[n] = &streamedChoice{open: map[float64]*streamedCall{}}
+	}
+	return s.choices[n]
+}
+
+func (s *stream) add(o object) {
+	for _, from := range []object{o, o.object("message", "response", "metadata")} {
+		s.ID, s.Model = cmp.Or(s.ID, from.text("id", "responseId")), cmp.Or(s.Model, from.text("model", "modelVersion"))
+		for key, count := range from.object("usage", "usageMetadata") {
+			if count != nil {
+				s.usage[key] = count
+			}
+		}
+		if from["error"] != nil {
+			s.Error = cmp.Or(from.object("error").text("message"), JSONText(from["error"]))
+		}
+	}
+	for _, c := range slices.Concat(o.objects("choices"), o.objects("candidates")) {
+		choice := s.choice(c["index"])
+		choice.text.WriteString(c.text("text"))
+		choice.addDelta(c.object("delta", "message"))
+		choice.addParts(c["content"])
+		choice.finish = cmp.Or(c.text("finish_reason", "finishReason"), choice.finish)
+	}
+	if o["done"] != nil { // Ollama
+		choice := s.choice(nil)
+		choice.text.WriteString(o.text("response"))
+		choice.reasoning.WriteString(o.text("thinking"))
+		choice.addParts(o["message"])
+		choice.finish, s.usage["prompt_eval_count"], s.usage["eval_count"] = o.text("done_reason"), o["prompt_eval_count"], o["eval_count"]
+	} else if o.value("choices", "candidates", "error") == nil {
+		s.choice(nil).addBlockEvent(o)
+	}
+}
+
+// addDelta adds a delta of OpenAI chat.
+func (c *streamedChoice) addDelta(delta object) {
+	c.text.WriteString(delta.text("content"))
+	c.reasoning.WriteString(delta.text("reasoning_content", "reasoning"))
+	c.refusal.WriteString(delta.text("refusal"))
+	for _, call := range delta.objects("tool_calls") {
+		function := call.object("function")
+		c.call(call["index"], call.text("id"), function.text("name")).deltas.WriteString(JSONText(function["arguments"]))
+	}
+	if function := delta.object("function_call"); function != nil {
+		c.call(nil, "", function.text("name")).deltas.WriteString(function.text("arguments"))
+	}
+}
+
+// addParts adds a message whose text is a fragment and whose tool calls are complete.
+func (c *streamedChoice) addParts(v any) {
+	messages, _ := parseList(v, Assistant) // a chunk without content is not a message
+	for _, m := range messages {
+		for _, p := range m.Parts {
+			switch p.Kind {
+			case Text:
+				c.text.WriteString(p.Text)
+			case Reasoning:
+				c.reasoning.WriteString(p.Text)
+			default:
+				c.other = append(c.other, p)
+			}
+		}
+		for _, call := range m.ToolCalls {
+			c.calls = append(c.calls, &streamedCall{ToolCall: call})
+		}
+	}
+}
+
+// addBlockEvent adds an event of Anthropic, Bedrock or the Responses API.
+func (c *streamedChoice) addBlockEvent(o object) {
+	if inner := o.object("contentBlockStart", "contentBlockDelta", "messageStop"); inner != nil {
+		o = inner
+	}
+	index, delta := o.value("index", "contentBlockIndex", "output_index"), o.object("delta")
+	block := o.object("content_block", "item")
+	if start := o.object("start"); start != nil {
+		block = start.object("toolUse")
+	}
+	if block.text("name") != "" {
+		c.call(index, block.text("call_id", "toolUseId", "id"), block.text("name")).Arguments = JSONText(block.value("input", "arguments"))
+	}
+	if arguments := cmp.Or(delta.text("partial_json"), delta.object("toolUse").text("input")); arguments != "" {
+		c.call(index, "", "").deltas.WriteString(arguments)
+	}
+	if o["type"] == "response.output_text.delta" {
+		c.text.WriteString(o.text("delta"))
+	}
+	c.text.WriteString(block.text("text") + delta.text("text"))
+	c.reasoning.WriteString(delta.text("thinking") + delta.object("reasoningContent").text("text"))
+	c.finish = cmp.Or(delta.text("stop_reason"), o.text("stopReason"), c.finish)
+}
+
+// call returns the call that a delta continues, or a new one. Some providers give all calls the same index.
+func (c *streamedChoice) call(index any, id, name string) *streamedCall {
+	n, _ := number(index)
+	call := c.open[n]
+	if call == nil || id != "" && call.ID != "" && id != call.ID {
+		call = &streamedCall{}
+		c.open[n], c.calls = call, append(c.calls, call)
+	}
+	call.ID, call.Name = cmp.Or(call.ID, id), cmp.Or(call.Name, name)
+	return call
+}
+
+func (c *streamedChoice) message() Message {
+	m := Message{Role: Assistant, FinishReason: NormalizeFinishReason(c.finish)}
+	m.addText(Reasoning, c.reasoning.String())
+	m.addText(Text, c.text.String())
+	m.addText(Refusal, c.refusal.String())
+	m.Parts = append(m.Parts, c.other...)
+	for _, call := range c.calls {
+		call.Arguments = cmp.Or(call.deltas.String(), call.Arguments)
+		m.ToolCalls = append(m.ToolCalls, call.ToolCall)
+	}
+	return m
+}

@@ -1,0 +1,32 @@
+package rawjson
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"slices"
+	"testing"
+	"unicode/utf8"
+)
+
+// FuzzAgreesWithEncodingJSON also checks that invalid text causes no panic.
+func FuzzAgreesWithEncodingJSON(f *testing.F) {
+	for _, seed := range []string{
+		`{"a\"": "\\", "b" : [1, {"c": "]}\\\""}], "a\"": null,"":-1.5e3}`, "[ true,\n\"\\ud800\" ,[[]],{} ]", `{"a`, `["\`, `{"a":`, `[`, `"`,
+	} {
+		f.Add([]byte(seed))
+	}
+	same := func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		raw = bytes.TrimSpace(raw)
+		members, elements := maps.Collect(Members(raw)), slices.Collect(Elements(raw))
+		var object map[string]json.RawMessage
+		if utf8.Valid(raw) && json.Unmarshal(raw, &object) == nil && !maps.EqualFunc(members, object, same) {
+			t.Errorf("members of %s: got %s, want %s", raw, members, object)
+		}
+		var list []json.RawMessage
+		if json.Unmarshal(raw, &list) == nil && !slices.EqualFunc(elements, list, same) {
+			t.Errorf("elements of %s: got %s, want %s", raw, elements, list)
+		}
+	})
+}
