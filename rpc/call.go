@@ -115,7 +115,8 @@ func shortName(fullMethod string) string {
 	}
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
-	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" {
+	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" ||
+		service == "ProvenanceService/" {
 		return fullMethod[last:]
 	}
 	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]

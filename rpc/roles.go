@@ -53,6 +53,8 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.CallService_RecordCall_FullMethodName: auth.Writer,
 	graphgrpc.CallService_GetContext_FullMethodName: auth.Reader,
 
+	graphgrpc.ProvenanceService_Provenance_FullMethodName: auth.Reader,
+
 	exportTraces: auth.Writer,
 	exportLogs:   auth.Writer,
 

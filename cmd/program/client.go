@@ -80,6 +80,8 @@ type verb struct {
 	use, short, long, example string
 	args                      cobra.PositionalArgs
 	kind                      kind
+	// formats are the values of --output that the command supports besides table, json and yaml.
+	formats []render.Format
 	// flags adds the command's own flags.
 	flags func(*cobra.Command)
 	run   func(context.Context, *call, []string) error
@@ -110,13 +112,13 @@ type call struct {
 func (p *program) client(v verb) *cobra.Command {
 	var c connection
 	cmd := &cobra.Command{Use: v.use, Short: v.short, Long: v.long, Example: v.example, Args: v.args}
-	c.addFlags(cmd, v.kind)
+	c.addFlags(cmd, v.kind, v.formats...)
 	p.addSecurityFlags(cmd)
 	if v.flags != nil {
 		v.flags(cmd)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		format, err := parseOutput(c.output)
+		format, err := parseOutput(c.output, v.formats...)
 		if err != nil {
 			return err
 		}
@@ -169,7 +171,7 @@ func (p *program) loadSecurity(cmd *cobra.Command, getenv func(string) string) e
 	return cmp.Or(p.tls.load(cmd, getenv), p.apiKey.load(cmd, getenv))
 }
 
-func (c *connection) addFlags(cmd *cobra.Command, k kind) {
+func (c *connection) addFlags(cmd *cobra.Command, k kind, formats ...render.Format) {
 	f := cmd.Flags()
 	timeout := defaultTimeout
 	if k == streaming || k == upload || k == download || k == watching {
@@ -181,8 +183,9 @@ func (c *connection) addFlags(cmd *cobra.Command, k kind) {
 	f.BoolVarP(&c.verbose, "verbose", "v", false, "print the revision of each reply to standard error")
 	c.output = string(render.FormatTable)
 	if k != download {
-		f.StringVarP(&c.output, "output", "o", c.output, "table, json or yaml")
-		_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
+		names, choice := outputFormats(formats)
+		f.StringVarP(&c.output, "output", "o", c.output, choice)
+		_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 	}
 	switch k {
 	case read, streaming, download:
@@ -298,10 +301,18 @@ func parseEnum[E ~int32](what, prefix string, names map[int32]string, s string) 
 	return 0, usagef("%s %q is unknown; use one of %s", what, s, strings.Join(known, ", "))
 }
 
-func parseOutput(s string) (render.Format, error) {
-	switch f := render.Format(s); f {
-	case render.FormatTable, render.FormatJSON, render.FormatYAML:
-		return f, nil
+func parseOutput(s string, extra ...render.Format) (render.Format, error) {
+	names, choice := outputFormats(extra)
+	if !slices.Contains(names, s) {
+		return "", usagef("--output %q is unknown; use %s", s, choice)
 	}
-	return "", usagef("--output %q is unknown; use table, json or yaml", s)
+	return render.Format(s), nil
+}
+
+// outputFormats returns the values of --output, as a list and as a phrase.
+func outputFormats(extra []render.Format) (names []string, choice string) {
+	for _, f := range append([]render.Format{render.FormatTable, render.FormatJSON, render.FormatYAML}, extra...) {
+		names = append(names, string(f))
+	}
+	return names, strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1]
 }

@@ -54,6 +54,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newEncryptionCommand(),
 		p.newRecordCommand(),
 		p.newContextCommand(),
+		p.newWhyCommand(),
 		p.newSessionCommand(),
 		p.newNodeCommand(),
 		p.newEdgeCommand(),

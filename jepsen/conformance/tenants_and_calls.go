@@ -51,6 +51,8 @@ func tenantAndCallCases() []Case {
 			Calls: []string{setReadAuditing, auditList, auditVerify}},
 		{Name: "members_without_a_key_report_plaintext", Section: "encryption", Run: plaintextMembers, Calls: []string{encryptionStatus}},
 		{Name: "a_call_is_recorded_once_with_its_context", Section: "calls", Run: recordedCall, Calls: []string{recordCall, getContext}},
+		{Name: "provenance_leads_upstream_and_downstream", Section: "provenance", Run: provenance,
+			Calls: []string{graphgrpc.ProvenanceService_Provenance_FullMethodName}},
 		{Name: "a_session_is_read_whole", Section: "sessions", Run: wholeSession, Calls: []string{readSession}},
 		{Name: "a_span_and_its_log_records_become_a_call", Section: "otlp", Run: otlpCall, Calls: []string{exportTraces, exportLogs}},
 	}
@@ -169,6 +171,22 @@ func recordedCall(t *testing.T, e *Env) {
 	wantEqual(t, "response", first.GetResponseId(), got.GetResponseId())
 	wantEqual(t, "nodes of the context", []string{first.GetPromptId()}, got.GetNodeIds())
 	refusal(calls.GetContext(t.Context(), &graphpb.GetContextRequest{ResponseId: unique("call")}))(t, codes.NotFound)
+}
+
+func provenance(t *testing.T, e *Env) {
+	call := must(graphgrpc.NewCallServiceClient(e.Conn).RecordCall(t.Context(), &graphpb.RecordCallRequest{
+		SessionKey: unique("chat"), Input: structpb.NewStringValue("question"), Output: structpb.NewStringValue("answer"),
+	}))(t)
+	client := graphgrpc.NewProvenanceServiceClient(e.Conn)
+	texts := func(id, direction string) (all []string) {
+		for _, n := range must(client.Provenance(t.Context(), &graphpb.ProvenanceRequest{NodeId: id, Direction: direction}))(t).GetNodes() {
+			all = append(all, n.GetText())
+		}
+		return all
+	}
+	wantEqual(t, "upstream", []string{"answer", "question"}, texts(call.GetResponseId(), "upstream"))
+	wantEqual(t, "downstream", []string{"question", "answer"}, texts(call.GetPromptId(), "downstream"))
+	refusal(client.Provenance(t.Context(), &graphpb.ProvenanceRequest{NodeId: unique("node")}))(t, codes.NotFound)
 }
 
 func wholeSession(t *testing.T, e *Env) {

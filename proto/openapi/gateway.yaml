@@ -96,6 +96,8 @@ http:
     - {selector: llm.memory.graph.v1.PluginService.Enable, post: "/v1/plugins/{name}/enable", body: "*"}
     - {selector: llm.memory.graph.v1.PluginService.Disable, post: "/v1/plugins/{name}/disable", body: "*"}
 
+    - {selector: llm.memory.graph.v1.ProvenanceService.Provenance, get: "/v1/nodes/{node_id}/provenance"}
+
     - {selector: llm.memory.graph.v1.RegistryService.Status, get: "/v1/registry"}
     - {selector: llm.memory.graph.v1.RegistryService.Model, get: "/v1/registry/models/{model_id}"}
     - {selector: llm.memory.graph.v1.RegistryService.Usage, get: "/v1/registry/sessions/{session_id}/usage"}

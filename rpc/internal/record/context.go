@@ -149,16 +149,24 @@ type Context struct {
 	entries  []*pb.ContextEntry
 }
 
-// ReadContext returns the context of the response with an id or, if there is none, of the newest with that call id.
-func ReadContext(v View, id string) (*Context, error) {
-	c := &Context{reader: newReader(v)}
-	if c.Response = c.node(id); c.Response == nil {
+// FindNode returns the node with an id or, if there is none, the newest response with that call id, or nil.
+func FindNode(v View, id string) (*pb.Node, error) {
+	r := newReader(v)
+	n := r.node(id)
+	if n == nil {
 		for at, err := range v.Lookup(0, callKey(id, 0)) {
-			if c.Response = c.nodeAt(at); !c.ok(err) || c.Response != nil {
+			if n = r.nodeAt(at); !r.ok(err) || n != nil {
 				break
 			}
 		}
 	}
+	return n, r.err
+}
+
+// ReadContext returns the context of the response with an id or, if there is none, of the newest with that call id.
+func ReadContext(v View, id string) (*Context, error) {
+	c := &Context{reader: newReader(v)}
+	c.Response, c.err = FindNode(v, id)
 	switch {
 	case c.err != nil:
 		return nil, c.err

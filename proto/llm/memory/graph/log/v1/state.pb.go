@@ -115,6 +115,7 @@ type StateRecord struct {
 	//	*StateRecord_Archive
 	//	*StateRecord_Policy
 	//	*StateRecord_Erasure
+	//	*StateRecord_Vector
 	//	*StateRecord_Tenant
 	//	*StateRecord_ApiKey
 	//	*StateRecord_AuditHead
@@ -288,6 +289,15 @@ func (x *StateRecord) GetErasure() *StateErasure {
 	return nil
 }
 
+func (x *StateRecord) GetVector() *StateVector {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_Vector); ok {
+			return x.Vector
+		}
+	}
+	return nil
+}
+
 func (x *StateRecord) GetTenant() *StateTenant {
 	if x != nil {
 		if x, ok := x.Record.(*StateRecord_Tenant); ok {
@@ -393,6 +403,10 @@ type StateRecord_Erasure struct {
 	Erasure *StateErasure `protobuf:"bytes,14,opt,name=erasure,proto3,oneof"`
 }
 
+type StateRecord_Vector struct {
+	Vector *StateVector `protobuf:"bytes,85,opt,name=vector,proto3,oneof"`
+}
+
 type StateRecord_Tenant struct {
 	Tenant *StateTenant `protobuf:"bytes,38,opt,name=tenant,proto3,oneof"`
 }
@@ -442,6 +456,8 @@ func (*StateRecord_Archive) isStateRecord_Record() {}
 func (*StateRecord_Policy) isStateRecord_Record() {}
 
 func (*StateRecord_Erasure) isStateRecord_Record() {}
+
+func (*StateRecord_Vector) isStateRecord_Record() {}
 
 func (*StateRecord_Tenant) isStateRecord_Record() {}
 
@@ -1438,6 +1454,76 @@ func (x *StateInvocations) GetNext() uint64 {
 	return 0
 }
 
+// StateVector is the embedding of a node, as in SetVectors.
+type StateVector struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tenant uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Of the node.
+	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	Model         uint64 `protobuf:"fixed64,3,opt,name=model,proto3" json:"model,omitempty"`
+	Values        []byte `protobuf:"bytes,4,opt,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateVector) Reset() {
+	*x = StateVector{}
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateVector) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateVector) ProtoMessage() {}
+
+func (x *StateVector) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateVector.ProtoReflect.Descriptor instead.
+func (*StateVector) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *StateVector) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *StateVector) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *StateVector) GetModel() uint64 {
+	if x != nil {
+		return x.Model
+	}
+	return 0
+}
+
+func (x *StateVector) GetValues() []byte {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
 // StatePlugin is what the cluster wants of a plugin. The bytes of modules are not part of the state.
 type StatePlugin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1449,7 +1535,7 @@ type StatePlugin struct {
 
 func (x *StatePlugin) Reset() {
 	*x = StatePlugin{}
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1547,7 @@ func (x *StatePlugin) String() string {
 func (*StatePlugin) ProtoMessage() {}
 
 func (x *StatePlugin) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1560,7 @@ func (x *StatePlugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatePlugin.ProtoReflect.Descriptor instead.
 func (*StatePlugin) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StatePlugin) GetSetting() []byte {
@@ -1495,7 +1581,7 @@ type StateJob struct {
 
 func (x *StateJob) Reset() {
 	*x = StateJob{}
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1593,7 @@ func (x *StateJob) String() string {
 func (*StateJob) ProtoMessage() {}
 
 func (x *StateJob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1606,7 @@ func (x *StateJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateJob.ProtoReflect.Descriptor instead.
 func (*StateJob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StateJob) GetState() []byte {
@@ -1541,7 +1627,7 @@ type StatePolicy struct {
 
 func (x *StatePolicy) Reset() {
 	*x = StatePolicy{}
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1639,7 @@ func (x *StatePolicy) String() string {
 func (*StatePolicy) ProtoMessage() {}
 
 func (x *StatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1652,7 @@ func (x *StatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatePolicy.ProtoReflect.Descriptor instead.
 func (*StatePolicy) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StatePolicy) GetPolicy() []byte {
@@ -1587,7 +1673,7 @@ type StateTenant struct {
 
 func (x *StateTenant) Reset() {
 	*x = StateTenant{}
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1685,7 @@ func (x *StateTenant) String() string {
 func (*StateTenant) ProtoMessage() {}
 
 func (x *StateTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1698,7 @@ func (x *StateTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTenant.ProtoReflect.Descriptor instead.
 func (*StateTenant) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StateTenant) GetTenant() []byte {
@@ -1633,7 +1719,7 @@ type StateErasure struct {
 
 func (x *StateErasure) Reset() {
 	*x = StateErasure{}
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +1731,7 @@ func (x *StateErasure) String() string {
 func (*StateErasure) ProtoMessage() {}
 
 func (x *StateErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +1744,7 @@ func (x *StateErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateErasure.ProtoReflect.Descriptor instead.
 func (*StateErasure) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StateErasure) GetErasure() []byte {
@@ -1682,7 +1768,7 @@ type StateArchive struct {
 
 func (x *StateArchive) Reset() {
 	*x = StateArchive{}
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1780,7 @@ func (x *StateArchive) String() string {
 func (*StateArchive) ProtoMessage() {}
 
 func (x *StateArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_log_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1793,7 @@ func (x *StateArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateArchive.ProtoReflect.Descriptor instead.
 func (*StateArchive) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_llm_memory_graph_log_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StateArchive) GetTenant() uint32 {
@@ -1735,7 +1821,7 @@ var File_llm_memory_graph_log_v1_state_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xf2\b\n" +
+	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xb2\t\n" +
 	"\vStateRecord\x12>\n" +
 	"\x06system\x18\x01 \x01(\v2$.llm.memory.graph.log.v1.StateSystemH\x00R\x06system\x12>\n" +
 	"\x06events\x18\x02 \x01(\v2$.llm.memory.graph.log.v1.StateEventsH\x00R\x06events\x12A\n" +
@@ -1752,6 +1838,7 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\aarchive\x18\f \x01(\v2%.llm.memory.graph.log.v1.StateArchiveH\x00R\aarchive\x12>\n" +
 	"\x06policy\x18\r \x01(\v2$.llm.memory.graph.log.v1.StatePolicyH\x00R\x06policy\x12A\n" +
 	"\aerasure\x18\x0e \x01(\v2%.llm.memory.graph.log.v1.StateErasureH\x00R\aerasure\x12>\n" +
+	"\x06vector\x18U \x01(\v2$.llm.memory.graph.log.v1.StateVectorH\x00R\x06vector\x12>\n" +
 	"\x06tenant\x18& \x01(\v2$.llm.memory.graph.log.v1.StateTenantH\x00R\x06tenant\x12\x19\n" +
 	"\aapi_key\x18, \x01(\fH\x00R\x06apiKey\x12\x1f\n" +
 	"\n" +
@@ -1859,7 +1946,12 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\x10StateInvocations\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +
-	"\x04next\x18\x03 \x01(\x04R\x04next\"'\n" +
+	"\x04next\x18\x03 \x01(\x04R\x04next\"o\n" +
+	"\vStateVector\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x14\n" +
+	"\x05model\x18\x03 \x01(\x06R\x05model\x12\x16\n" +
+	"\x06values\x18\x04 \x01(\fR\x06values\"'\n" +
 	"\vStatePlugin\x12\x18\n" +
 	"\asetting\x18\x01 \x01(\fR\asetting\" \n" +
 	"\bStateJob\x12\x14\n" +
@@ -1888,7 +1980,7 @@ func file_llm_memory_graph_log_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_log_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_llm_memory_graph_log_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_llm_memory_graph_log_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_llm_memory_graph_log_v1_state_proto_goTypes = []any{
 	(StateCounter_Kind)(0),   // 0: llm.memory.graph.log.v1.StateCounter.Kind
 	(*StateRecord)(nil),      // 1: llm.memory.graph.log.v1.StateRecord
@@ -1903,12 +1995,13 @@ var file_llm_memory_graph_log_v1_state_proto_goTypes = []any{
 	(*StateSession)(nil),     // 10: llm.memory.graph.log.v1.StateSession
 	(*StateCounter)(nil),     // 11: llm.memory.graph.log.v1.StateCounter
 	(*StateInvocations)(nil), // 12: llm.memory.graph.log.v1.StateInvocations
-	(*StatePlugin)(nil),      // 13: llm.memory.graph.log.v1.StatePlugin
-	(*StateJob)(nil),         // 14: llm.memory.graph.log.v1.StateJob
-	(*StatePolicy)(nil),      // 15: llm.memory.graph.log.v1.StatePolicy
-	(*StateTenant)(nil),      // 16: llm.memory.graph.log.v1.StateTenant
-	(*StateErasure)(nil),     // 17: llm.memory.graph.log.v1.StateErasure
-	(*StateArchive)(nil),     // 18: llm.memory.graph.log.v1.StateArchive
+	(*StateVector)(nil),      // 13: llm.memory.graph.log.v1.StateVector
+	(*StatePlugin)(nil),      // 14: llm.memory.graph.log.v1.StatePlugin
+	(*StateJob)(nil),         // 15: llm.memory.graph.log.v1.StateJob
+	(*StatePolicy)(nil),      // 16: llm.memory.graph.log.v1.StatePolicy
+	(*StateTenant)(nil),      // 17: llm.memory.graph.log.v1.StateTenant
+	(*StateErasure)(nil),     // 18: llm.memory.graph.log.v1.StateErasure
+	(*StateArchive)(nil),     // 19: llm.memory.graph.log.v1.StateArchive
 }
 var file_llm_memory_graph_log_v1_state_proto_depIdxs = []int32{
 	2,  // 0: llm.memory.graph.log.v1.StateRecord.system:type_name -> llm.memory.graph.log.v1.StateSystem
@@ -1920,22 +2013,23 @@ var file_llm_memory_graph_log_v1_state_proto_depIdxs = []int32{
 	10, // 6: llm.memory.graph.log.v1.StateRecord.session:type_name -> llm.memory.graph.log.v1.StateSession
 	11, // 7: llm.memory.graph.log.v1.StateRecord.counter:type_name -> llm.memory.graph.log.v1.StateCounter
 	12, // 8: llm.memory.graph.log.v1.StateRecord.invocations:type_name -> llm.memory.graph.log.v1.StateInvocations
-	13, // 9: llm.memory.graph.log.v1.StateRecord.plugin:type_name -> llm.memory.graph.log.v1.StatePlugin
-	14, // 10: llm.memory.graph.log.v1.StateRecord.job:type_name -> llm.memory.graph.log.v1.StateJob
-	18, // 11: llm.memory.graph.log.v1.StateRecord.archive:type_name -> llm.memory.graph.log.v1.StateArchive
-	15, // 12: llm.memory.graph.log.v1.StateRecord.policy:type_name -> llm.memory.graph.log.v1.StatePolicy
-	17, // 13: llm.memory.graph.log.v1.StateRecord.erasure:type_name -> llm.memory.graph.log.v1.StateErasure
-	16, // 14: llm.memory.graph.log.v1.StateRecord.tenant:type_name -> llm.memory.graph.log.v1.StateTenant
-	3,  // 15: llm.memory.graph.log.v1.StateSystem.last_event:type_name -> llm.memory.graph.log.v1.StateEventKey
-	3,  // 16: llm.memory.graph.log.v1.StateSystem.trimmed:type_name -> llm.memory.graph.log.v1.StateEventKey
-	3,  // 17: llm.memory.graph.log.v1.StateEvents.first:type_name -> llm.memory.graph.log.v1.StateEventKey
-	5,  // 18: llm.memory.graph.log.v1.StateEvents.events:type_name -> llm.memory.graph.log.v1.StateEvent
-	0,  // 19: llm.memory.graph.log.v1.StateCounter.kind:type_name -> llm.memory.graph.log.v1.StateCounter.Kind
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	14, // 9: llm.memory.graph.log.v1.StateRecord.plugin:type_name -> llm.memory.graph.log.v1.StatePlugin
+	15, // 10: llm.memory.graph.log.v1.StateRecord.job:type_name -> llm.memory.graph.log.v1.StateJob
+	19, // 11: llm.memory.graph.log.v1.StateRecord.archive:type_name -> llm.memory.graph.log.v1.StateArchive
+	16, // 12: llm.memory.graph.log.v1.StateRecord.policy:type_name -> llm.memory.graph.log.v1.StatePolicy
+	18, // 13: llm.memory.graph.log.v1.StateRecord.erasure:type_name -> llm.memory.graph.log.v1.StateErasure
+	13, // 14: llm.memory.graph.log.v1.StateRecord.vector:type_name -> llm.memory.graph.log.v1.StateVector
+	17, // 15: llm.memory.graph.log.v1.StateRecord.tenant:type_name -> llm.memory.graph.log.v1.StateTenant
+	3,  // 16: llm.memory.graph.log.v1.StateSystem.last_event:type_name -> llm.memory.graph.log.v1.StateEventKey
+	3,  // 17: llm.memory.graph.log.v1.StateSystem.trimmed:type_name -> llm.memory.graph.log.v1.StateEventKey
+	3,  // 18: llm.memory.graph.log.v1.StateEvents.first:type_name -> llm.memory.graph.log.v1.StateEventKey
+	5,  // 19: llm.memory.graph.log.v1.StateEvents.events:type_name -> llm.memory.graph.log.v1.StateEvent
+	0,  // 20: llm.memory.graph.log.v1.StateCounter.kind:type_name -> llm.memory.graph.log.v1.StateCounter.Kind
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_state_proto_init() }
@@ -1958,6 +2052,7 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 		(*StateRecord_Archive)(nil),
 		(*StateRecord_Policy)(nil),
 		(*StateRecord_Erasure)(nil),
+		(*StateRecord_Vector)(nil),
 		(*StateRecord_Tenant)(nil),
 		(*StateRecord_ApiKey)(nil),
 		(*StateRecord_AuditHead)(nil),
@@ -1970,7 +2065,7 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_state_proto_rawDesc), len(file_llm_memory_graph_log_v1_state_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,179 @@
+package render
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// relationPhrases words each relation from the dependent node (upstream) and from its source (downstream). A relation that
+// is not listed is shown by its name.
+var relationPhrases = map[string][2]string{
+	"saw":               {"saw", "seen by"},
+	"responds_to":       {"answers", "answered by"},
+	"invoked_by":        {"called by", "called"},
+	"handled_by":        {"handled by", "handled"},
+	"instantiates":      {"rendered from", "rendered as"},
+	"inherits":          {"inherits from", "inherited by"},
+	"references":        {"references", "referenced by"},
+	"received_handoff":  {"hand-off from", "handed off to"},
+	"continues_handoff": {"took over from", "taken over by"},
+	"member":            {"contains", "contains"},
+}
+
+func relationPhrase(e *pb.ProvenanceEdge, downstream bool) string {
+	phrases := relationPhrases[e.GetRelation()]
+	phrase := phrases[0]
+	if downstream {
+		phrase = phrases[1]
+	}
+	return cmp.Or(phrase, oneLine(e.GetRelation()))
+}
+
+// provenanceHeading says what a node is, such as "tool get_weather (failed)". It is sanitized.
+func provenanceHeading(n *pb.ProvenanceNode) string {
+	kind := NodeTypeName(n.GetType())
+	switch n.GetType() {
+	case pb.NodeType_NODE_TYPE_UNSPECIFIED:
+		kind = "node"
+	case pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
+		kind = "tool"
+	case pb.NodeType_NODE_TYPE_MESSAGE:
+		kind = cmp.Or(n.GetRole(), "message")
+	}
+	notes := []string{n.GetModel(), n.GetVersion()}
+	if n.GetStatus() != "success" {
+		notes = append(notes, n.GetStatus())
+	}
+	switch {
+	case n.GetDeleted():
+		notes = append(notes, "deleted")
+	case n.GetRefused():
+		notes = append(notes, "refused")
+	case n.GetChanged():
+		notes = append(notes, "changed")
+	}
+	heading := Truncate(oneLine(strings.ToLower(kind)+" "+n.GetName()), MaxCellWidth)
+	if notes = slices.DeleteFunc(notes, func(s string) bool { return s == "" }); len(notes) > 0 {
+		heading += " (" + oneLine(strings.Join(notes, ", ")) + ")"
+	}
+	return heading
+}
+
+// provenanceText returns the text of a node as one sanitized line.
+func provenanceText(n *pb.ProvenanceNode) string {
+	text := oneLine(n.GetText())
+	if n.GetArguments() != "" {
+		return strings.TrimSuffix(Truncate(oneLine(n.GetArguments()), 30)+" → "+text, " → ")
+	}
+	return text
+}
+
+// A provenanceBranch is a line of the tree.
+type provenanceBranch struct {
+	node *pb.ProvenanceNode
+	edge *pb.ProvenanceEdge
+	// repeated marks a node that has its children in another place.
+	repeated bool
+}
+
+type provenanceDrawer struct {
+	treeDrawer
+	downstream bool
+	branches   map[string][]*provenanceBranch
+	inferred   bool
+}
+
+// ProvenanceTree draws a provenance graph as a tree. Each node is expanded once, at its least depth.
+func ProvenanceTree(p *pb.ProvenanceResponse, o TreeOptions) string {
+	if len(p.GetNodes()) == 0 {
+		return ""
+	}
+	d := &provenanceDrawer{treeDrawer: treeDrawer{TreeOptions: o}, downstream: p.GetDirection() == "downstream"}
+	d.arrange(p)
+	start := p.Nodes[0]
+	d.drawBranch(&provenanceBranch{node: start}, "", "", start.GetSessionId())
+	if len(p.Nodes) == 1 && !p.GetTruncated() {
+		d.lines = append(d.lines, "└─ nothing "+oneLine(p.GetDirection()))
+	}
+	if d.inferred {
+		d.lines = append(d.lines, "? inferred from the order of events, not recorded")
+	}
+	if p.GetTruncated() {
+		d.lines = append(d.lines, "truncated at the nodes marked [more]: raise --depth or --limit, or start at one of them")
+	}
+	return strings.Join(d.lines, "\n")
+}
+
+// arrange assigns the edges to their parents. Of two edges between the same nodes, the one that is not "saw" is drawn.
+func (d *provenanceDrawer) arrange(p *pb.ProvenanceResponse) {
+	nodes, placed := map[string]*pb.ProvenanceNode{}, map[string]bool{p.Nodes[0].GetId(): true}
+	for _, n := range p.Nodes {
+		nodes[n.GetId()] = n
+	}
+	d.branches = map[string][]*provenanceBranch{}
+	drawn := map[[2]string]*provenanceBranch{}
+	for _, e := range p.GetEdges() {
+		parent, child := e.GetFromNodeId(), e.GetToNodeId()
+		if d.downstream {
+			parent, child = child, parent
+		}
+		if b := drawn[[2]string{parent, child}]; b != nil && b.edge.GetRelation() == "saw" {
+			b.edge = e
+			continue
+		}
+		// The order of the conversation already shows which response answers a prompt or calls a tool.
+		if r := e.GetRelation(); placed[child] && (r == "responds_to" || r == "invoked_by") {
+			continue
+		}
+		b := &provenanceBranch{node: nodes[child], edge: e, repeated: placed[child]}
+		d.branches[parent], drawn[[2]string{parent, child}], placed[child] = append(d.branches[parent], b), b, true
+	}
+}
+
+// drawBranch draws a node and its children. session is that of its parent.
+func (d *provenanceDrawer) drawBranch(b *provenanceBranch, branch, below, session string) {
+	n, head := b.node, branch
+	if b.edge != nil {
+		head += relationPhrase(b.edge, d.downstream)
+		if b.edge.GetInferred() {
+			head, d.inferred = head+"?", true
+		}
+		head += " "
+	}
+	var notes []string
+	if d.IDs || n.GetDeleted() || n.GetTruncated() {
+		notes = append(notes, Sanitize(n.GetId()))
+	}
+	if id := n.GetSessionId(); id != "" && id != session {
+		notes = append(notes, "session "+Sanitize(id))
+	}
+	if n.GetTruncated() {
+		notes = append(notes, "more")
+	}
+	bracketed := ""
+	if len(notes) > 0 {
+		bracketed = "[" + strings.Join(notes, "] [") + "]"
+	}
+	d.lines = append(d.lines, strings.TrimRight(d.line(head+provenanceHeading(n)+"  ", provenanceText(n), bracketed), " "))
+	if properties := b.edge.GetProperties(); len(properties) > 0 {
+		trunk := "   "
+		if !b.repeated && len(d.branches[n.GetId()]) > 0 {
+			trunk = "│  "
+		}
+		d.lines = append(d.lines, d.line(below+trunk, oneLine(KeyValues(properties)), ""))
+	}
+	if b.repeated {
+		return
+	}
+	children := d.branches[n.GetId()]
+	for i, child := range children {
+		if i < len(children)-1 {
+			d.drawBranch(child, below+"├─ ", below+"│  ", n.GetSessionId())
+		} else {
+			d.drawBranch(child, below+"└─ ", below+"   ", n.GetSessionId())
+		}
+	}
+}

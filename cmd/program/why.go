@@ -1,0 +1,55 @@
+package program
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+func (p *program) newWhyCommand() *cobra.Command {
+	req, downstream := &pb.ProvenanceRequest{}, false
+	var tree render.TreeOptions
+	return p.client(verb{
+		use: "why NODE", short: "Show what is behind a node, or what came of it", args: cobra.ExactArgs(1),
+		long: `Show what is behind a node: the messages that the model saw, tool results, templates, agents, hand-offs and
+references, across sessions. With --downstream, show what later saw the node or was made from it. NODE is the id of a
+node or a session, or the call_id of a recorded response. A relation that was not recorded, but inferred from the order
+of events, has a question mark in the tree and a dashed line in a diagram.`,
+		example: `  memory-graph why chatcmpl-9
+  memory-graph why 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e --downstream --ids
+  memory-graph why chatcmpl-9 -o dot | dot -Tsvg > why.svg`,
+		formats: []render.Format{render.FormatDOT, render.FormatMermaid},
+		flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			f.BoolVar(&downstream, "downstream", false, "show what later saw the node or was made from it")
+			f.Int32Var(&req.Depth, "depth", 0, "most relations to follow from the node, at most 100 (default 10)")
+			f.Int32Var(&req.Limit, "limit", 0, "most nodes to show, at most 2000 (default 200)")
+			f.BoolVar(&req.RecordedOnly, "recorded-only", false, "leave out inferred relations")
+			f.BoolVar(&tree.IDs, "ids", false, "show the id of each node in the tree")
+		},
+		run: func(ctx context.Context, c *call, args []string) error {
+			if req.NodeId = args[0]; downstream {
+				req.Direction = "downstream"
+			}
+			if err := c.resolveNodeIDs(ctx, &req.NodeId); err != nil {
+				return err
+			}
+			reply, err := graphgrpc.NewProvenanceServiceClient(c.conn).Provenance(ctx, req)
+			if err != nil {
+				return err
+			}
+			switch c.out.Format {
+			case render.FormatDOT:
+				return c.out.Text(render.ProvenanceDOT(reply))
+			case render.FormatMermaid:
+				return c.out.Text(render.ProvenanceMermaid(reply))
+			}
+			tree.Width = c.out.Width
+			return c.out.Show(reply, func() string { return render.ProvenanceTree(reply, tree) })
+		},
+	})
+}
