@@ -176,6 +176,8 @@ func (a *applier) dispatchSetting(c *logpb.Command) (Result, error) {
 		return Result{}, a.appendAudit(op.AppendAudit)
 	case *logpb.Command_SetReadAuditing:
 		return Result{}, a.setReadAuditing(op.SetReadAuditing)
+	case *logpb.Command_SetVectors:
+		return Result{}, a.setVectors(op.SetVectors)
 	case *logpb.Command_SetJob:
 		return Result{}, a.setJob(op.SetJob.State)
 	case *logpb.Command_SetErasure:

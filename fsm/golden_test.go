@@ -210,6 +210,7 @@ func goldenLogs() map[string][]*logpb.Command {
 		"set_read_auditing": with(raise(2), setReadAuditing(true)),
 		"write_records":     with(raise(2), goldenRecords()),
 		"rearrange":         with(raise(2), goldenRecords(), goldenRearrange()),
+		"set_vectors":       with(raise(2), createNodes(aPrompt("p3", "s1")), goldenVectors()),
 		"set_hold":          with(setHold("s1", "case 12"), setHold("s1", "")),
 		"remove_plugin":     with(setPlugin(module), setPlugin(aPlugin("a")), removePlugin("a", 5)),
 	}
@@ -329,6 +330,16 @@ func goldenRecords() *logpb.Command {
 		{Operation: &logpb.RecordWrite_Delete{Delete: "q2"}},
 	}}
 	return command(func(c *logpb.Command) { c.Operation = &logpb.Command_WriteRecords{WriteRecords: w} })
+}
+
+// goldenVectors offers a vector for every position. Only the prompts with the text of aPrompt take it.
+func goldenVectors() *logpb.Command {
+	set := &logpb.SetVectors{Model: 7}
+	for at := range uint64(40) {
+		digest := graph.EmbeddingDigest(graph.EmbeddingText(aPrompt("p3", "s1")))
+		set.Vectors = append(set.Vectors, &logpb.NodeVector{Position: at, TextDigest: digest, Values: []byte{127, 0, 129}})
+	}
+	return command(func(c *logpb.Command) { c.Operation = &logpb.Command_SetVectors{SetVectors: set} })
 }
 
 // goldenRearrange merges the session of goldenRecords into the first, and stores a pending node.

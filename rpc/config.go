@@ -94,6 +94,8 @@ type Config struct {
 	Cluster Cluster
 	// Fleet implements PluginService; nil disables that service.
 	Fleet Fleet
+	// Embedding adds vectors to search if its URL is not empty. See [Server.RunEmbedding].
+	Embedding EmbeddingConfig
 	// Registry implements RegistryService; nil if no model registry is configured.
 	Registry *Registry
 	// Tracing exports spans of calls; nil for none.

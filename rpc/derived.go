@@ -14,6 +14,9 @@ const derivedWait = 10 * time.Second
 // derivedConsumers returns the derived data that this node maintains. It deletes any other.
 func (s *Server) derivedConsumers() []derived.Consumer {
 	var consumers []derived.Consumer
+	if s.embedding != nil {
+		consumers = append(consumers, s.embedding.Consumer())
+	}
 	return consumers
 }
 

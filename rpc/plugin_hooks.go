@@ -73,6 +73,8 @@ func hookRecords(c *logpb.Command) ([]hookRecord, error) {
 		return nil, nil
 	case *logpb.Command_Import:
 		return importHookRecords(op.Import), nil
+	case *logpb.Command_SetVectors: // they are computed from text that has passed the plugins
+		return nil, nil
 	case *logpb.Command_WriteRecords: // its records passed the plugins while they were planned
 		return nil, nil
 	case *logpb.Command_Bootstrap, *logpb.Command_Sweep, *logpb.Command_TrimEvents, *logpb.Command_RaiseFeatureLevel,

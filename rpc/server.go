@@ -25,6 +25,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/embedding"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
@@ -67,6 +68,8 @@ type Server struct {
 	scanning chan struct{}
 	// conversations orders the recorded calls of one session.
 	conversations conversationLocks
+	// embedding is nil unless an embedding endpoint is configured.
+	embedding *embedding.Job
 	// indexer maintains derived data.
 	indexer *derived.Indexer
 	// eventStreams counts the open event streams.
@@ -127,6 +130,9 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		OnPartialClose: func() { s.metrics.Closed(telemetry.PartialRequests) },
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
+	if s.embedding, err = s.newEmbeddingJob(); err != nil {
+		return nil, fmt.Errorf("rpc configuration: %w", err)
+	}
 	s.tls = newServerTLS(certs, s.logger, s.metrics.Registry())
 	s.chain = s.newChain()
 	if s.gateway, err = s.newGateway(); err != nil {
@@ -240,6 +246,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.streams.Wait()
 	s.tls.watching.Wait()
 	s.authenticator.Close()
+	if s.embedding != nil {
+		s.embedding.Client.Close()
+	}
 	s.audit.Close()
 	return err
 }

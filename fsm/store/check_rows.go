@@ -216,6 +216,8 @@ func (c *check) ofTenant(key, value []byte) {
 		}
 	case kindTime, kindAttribute, kindLookup:
 		c.index(key, value)
+	case kindVector:
+		c.vector(key, value)
 	case kindCounter:
 		c.counter(key, value)
 	default:

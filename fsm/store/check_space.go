@@ -19,6 +19,7 @@ func Space(key []byte) string {
 		kindNode: "node", kindNodeID: "node id", kindEdge: "edge", kindEdgeID: "edge id", kindOut: "edges out",
 		kindIn: "edges in", kindTime: "time index", kindSession: "session index", kindAttribute: "attribute index",
 		kindState: "session", kindCounter: "counter", kindInvocations: "invocations", kindArchive: "archive", kindLookup: "lookup index",
+		kindVector: "vector",
 	}
 	if kind := int(key[tenantPrefixBytes-1]); kind < len(names) && names[kind] != "" {
 		return names[kind]

@@ -101,6 +101,8 @@ func (d *describer) row() string {
 		return d.counter()
 	case kindInvocations:
 		return fmt.Sprintf("invocations of response %d", d.be64())
+	case kindVector:
+		return fmt.Sprintf("vector of node %d", d.be64())
 	case kindArchive:
 		return fmt.Sprintf("archive of session %d", d.be64())
 	default:

@@ -20,7 +20,7 @@ func covered(key []byte) bool {
 		return true
 	case key[0] == spaceTenant && len(key) >= tenantPrefixBytes:
 		switch key[tenantPrefixBytes-1] {
-		case kindNode, kindEdge, kindState, kindCounter, kindInvocations, kindArchive:
+		case kindNode, kindEdge, kindState, kindCounter, kindInvocations, kindArchive, kindVector:
 			return true
 		}
 	}

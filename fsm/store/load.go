@@ -145,6 +145,8 @@ func (l *Load) put(r *logpb.StateRecord) error {
 			return withKey(key, err)
 		}
 		return l.placed(key, r.Archive.Position, encodeSetting(a))
+	case *logpb.StateRecord_Vector:
+		return l.vector(r.Vector)
 	case *logpb.StateRecord_Invocations:
 		i := r.Invocations
 		return l.placed(positionKey(graph.Tenant(i.Tenant), kindInvocations, graph.Position(i.Position)), i.Position, encodeNumber(i.Next))

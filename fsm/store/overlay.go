@@ -230,7 +230,7 @@ func (o *overlay) revert() {
 const classes = spaceTenant + tenantKinds
 
 // tenantKinds exceeds every kind of row of a tenant. Two kinds must not share a class.
-const tenantKinds = 0x40
+const tenantKinds = 0x60
 
 // class tells apart rows that lie in different parts of the store.
 func class(key []byte) int {

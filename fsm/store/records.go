@@ -57,7 +57,8 @@ func (sn *Snapshot) Records(fn func(*logpb.StateRecord) error) error {
 		for _, part := range []struct {
 			kind byte
 			fn   func(t graph.Tenant, key, value []byte) error
-		}{{kindNode, w.node}, {kindEdge, w.edge}, {kindState, w.session}, {kindCounter, w.counter}, {kindInvocations, w.invocations}, {kindArchive, w.archive}} {
+		}{{kindNode, w.node}, {kindEdge, w.edge}, {kindState, w.session}, {kindCounter, w.counter}, {kindInvocations, w.invocations}, {kindArchive, w.archive},
+			{kindVector, w.vector}} {
 			err := w.each(prefixRange(tenantKey(t, part.kind, 0)), func(key, value []byte) error { return part.fn(t, key, value) })
 			if err != nil {
 				return err

@@ -126,7 +126,11 @@ func (x *Tx) ReplaceNode(old graph.NodeRecord, modified graph.Revision, node *pb
 	for _, k := range next {
 		kept[string(k)] = true
 	}
-	for _, k := range indexKeys(x.tenant, old, x.mustDecode(old)) {
+	was := x.mustDecode(old)
+	if graph.EmbeddingText(was) != graph.EmbeddingText(node) {
+		x.removeVector(old.Position)
+	}
+	for _, k := range indexKeys(x.tenant, old, was) {
 		if kept[string(k)] {
 			delete(kept, string(k))
 			continue
@@ -140,7 +144,7 @@ func (x *Tx) ReplaceNode(old graph.NodeRecord, modified graph.Revision, node *pb
 	}
 }
 
-// RemoveNode removes a node's row, index entries, counters, and a response's invocation counter.
+// RemoveNode removes a node's row, index entries, counters and vector, and a response's invocation counter.
 func (x *Tx) RemoveNode(rec graph.NodeRecord) {
 	node := x.mustDecode(rec)
 	typ := node.Type
@@ -150,6 +154,9 @@ func (x *Tx) RemoveNode(rec graph.NodeRecord) {
 		x.batch.rows.remove(k)
 	}
 	x.countNode(rec, typ, -1)
+	if !graph.Hidden(typ) {
+		x.removeVector(rec.Position)
+	}
 	if typ == pb.NodeType_NODE_TYPE_RESPONSE {
 		x.batch.take(positionKey(x.tenant, kindInvocations, rec.Position))
 	}

@@ -69,6 +69,7 @@ type Config struct {
 	Archive                    Archive
 	Backups                    Backups
 	Observatory                Observatory
+	Embedding                  Embedding
 	Encryption                 Encryption
 	// Warnings describe settings that [Load] ignored or found suspicious. The server logs them at startup.
 	Warnings []string
@@ -103,6 +104,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.Archive.addFlags(cmd)
 	c.Backups.addFlags(cmd)
 	c.Observatory.addFlags(cmd)
+	c.Embedding.addFlags(cmd)
 	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "to encrypt the data directory and backups")
 	f.BoolVar(&c.reflection, "reflection", true, "enable gRPC server reflection (ENABLE_REFLECTION)")
 	f.BoolVar(&c.health, "health", true, "enable the grpc.health.v1 service (ENABLE_HEALTH)")
@@ -130,6 +132,7 @@ func (c *Config) keyVariables() map[string]*string {
 		VaultKeyVariable:       &c.Archive.keyFromEnv,
 		ArchiveKeyVariable:     &c.Archive.archiveKeyFromEnv,
 		ObservatoryKeyVariable: &c.Observatory.keyFromEnv,
+		embeddingKeyVariable:   &c.Embedding.keyFromEnv,
 	}
 }
 
@@ -166,7 +169,7 @@ func (c *Config) Validate() error {
 	add(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
 	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(),
 		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
-		c.Backups.validate(), c.Observatory.validate())...)
+		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate())...)
 }
 
 // Node returns the configuration of the Raft node. The node calls fail when it cannot continue.

@@ -36,6 +36,10 @@ type leaderJobs struct {
 	// observatory is nil unless configured.
 	observatory *observatory.Sender
 
+	// embedding has no URL unless configured. server is set by start.
+	embedding rpc.EmbeddingConfig
+	server    *rpc.Server
+
 	// archiver and vault are nil unless a vault is configured.
 	archiver atomic.Pointer[archival.Archiver]
 	vault    vault.Vault
@@ -57,6 +61,9 @@ type leaderJobs struct {
 
 // prepare creates the clients of external services.
 func (j *leaderJobs) prepare() (err error) {
+	if j.embedding, err = j.config.Embedding.Endpoint(); err != nil {
+		return err
+	}
 	onRegistryAttempt := func(a outbound.Attempt) { j.metrics.RegistryCalled(a.Operation, a.Status) }
 	if j.registry, err = j.config.Registry.NewClient(onRegistryAttempt); err != nil {
 		return err
@@ -80,15 +87,19 @@ func (j *leaderJobs) open(node *cluster.Node) {
 		if j.observatory != nil {
 			all = append(all, newObservatoryJob(node, j.observatory))
 		}
+		var optional []jobs.Duty
+		if j.embedding.URL != "" {
+			optional = append(optional, jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }})
+		}
 		j.Runner = jobs.New(jobs.Config{
 			Jobs: all, Machine: node.Machine(), Log: nodeapi.NewLog(node), LeadingTerm: node.LeadingTerm, Logger: j.logger,
-			Duties: []jobs.Duty{
+			Duties: append([]jobs.Duty{
 				{Name: "archival", Run: j.runArchival},
 				{Name: "retention", Run: j.runRetention},
 				{Name: "erasure", Run: j.runErasure},
 				{Name: "backups", Run: j.backups.run},
 				{Name: jobs.ArchiveDeletion},
-			},
+			}, optional...),
 			ReplayErasures: j.replayErasures,
 			Delivered:      func(job string, events int, took time.Duration, err error) { j.metrics.JobRan(job, events, took, err) },
 		})
@@ -98,7 +109,7 @@ func (j *leaderJobs) open(node *cluster.Node) {
 // start opens the vault and the backup repository, and starts the runner. From then until stop, the jobs run whenever
 // this node is the leader.
 func (j *leaderJobs) start(server *rpc.Server) error {
-	j.metrics = server.Metrics()
+	j.server, j.metrics = server, server.Metrics()
 	dataDir := j.config.DataDir
 	if j.config.InMemory {
 		dataDir = ""

@@ -170,7 +170,7 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	api.Fit, api.Unfit = node.Fit, func() error { return nodeapi.LogError(node.Unfit()) }
 	api.NodeID, api.History = node.Identity().NodeID, node
 	api.Plugins, api.Fleet = plugins.host, plugins.fleet
-	api.Registry = jobs.registryService()
+	api.Registry, api.Embedding = jobs.registryService(), jobs.embedding
 	api.AwaitErasureReplay = c.Backups.To != ""
 	return api
 }

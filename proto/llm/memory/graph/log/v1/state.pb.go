@@ -1460,7 +1460,7 @@ type StateVector struct {
 	Tenant uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Of the node.
 	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
-	Model         uint64 `protobuf:"fixed64,3,opt,name=model,proto3" json:"model,omitempty"`
+	Model         uint64 `protobuf:"varint,3,opt,name=model,proto3" json:"model,omitempty"`
 	Values        []byte `protobuf:"bytes,4,opt,name=values,proto3" json:"values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1950,7 +1950,7 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\vStateVector\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x14\n" +
-	"\x05model\x18\x03 \x01(\x06R\x05model\x12\x16\n" +
+	"\x05model\x18\x03 \x01(\x04R\x05model\x12\x16\n" +
 	"\x06values\x18\x04 \x01(\fR\x06values\"'\n" +
 	"\vStatePlugin\x12\x18\n" +
 	"\asetting\x18\x01 \x01(\fR\asetting\" \n" +

@@ -27,7 +27,7 @@ const (
 type SetVectors struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the model and its settings. Vectors of different models are never compared.
-	Model         uint64        `protobuf:"fixed64,1,opt,name=model,proto3" json:"model,omitempty"`
+	Model         uint64        `protobuf:"varint,1,opt,name=model,proto3" json:"model,omitempty"`
 	Vectors       []*NodeVector `protobuf:"bytes,2,rep,name=vectors,proto3" json:"vectors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -82,7 +82,7 @@ type NodeVector struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Position uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
 	// The first 8 bytes of the SHA-256 of the node's text.
-	TextDigest uint64 `protobuf:"fixed64,2,opt,name=text_digest,json=textDigest,proto3" json:"text_digest,omitempty"`
+	TextDigest uint64 `protobuf:"varint,2,opt,name=text_digest,json=textDigest,proto3" json:"text_digest,omitempty"`
 	// One int8 for each dimension. Empty if the endpoint refused the text.
 	Values        []byte `protobuf:"bytes,3,opt,name=values,proto3" json:"values,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -147,12 +147,12 @@ const file_llm_memory_graph_log_v1_vectors_proto_rawDesc = "" +
 	"%llm/memory/graph/log/v1/vectors.proto\x12\x17llm.memory.graph.log.v1\"a\n" +
 	"\n" +
 	"SetVectors\x12\x14\n" +
-	"\x05model\x18\x01 \x01(\x06R\x05model\x12=\n" +
+	"\x05model\x18\x01 \x01(\x04R\x05model\x12=\n" +
 	"\avectors\x18\x02 \x03(\v2#.llm.memory.graph.log.v1.NodeVectorR\avectors\"a\n" +
 	"\n" +
 	"NodeVector\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
-	"\vtext_digest\x18\x02 \x01(\x06R\n" +
+	"\vtext_digest\x18\x02 \x01(\x04R\n" +
 	"textDigest\x12\x16\n" +
 	"\x06values\x18\x03 \x01(\fR\x06valuesBXZVgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1;logpbb\x06proto3"
 

@@ -1,0 +1,57 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+)
+
+// embeddingKeyVariable is the environment variable that holds the embedding endpoint's API key.
+const embeddingKeyVariable = "EMBEDDING_API_KEY"
+
+// Embedding holds the settings of the endpoint that computes vectors for search.
+type Embedding struct {
+	endpoint            rpc.EmbeddingConfig
+	keyFile, keyFromEnv string
+}
+
+func (c *Embedding) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&c.endpoint.URL, "embedding-url", "", "OpenAI-compatible API that receives stored text and queries, so that search also "+
+		"ranks by meaning, such as https://api.openai.com/v1; empty searches by words only (EMBEDDING_URL)")
+	f.StringVar(&c.endpoint.Model, "embedding-model", "text-embedding-3-small",
+		"embedding model; a change embeds all text again (EMBEDDING_MODEL)")
+	f.StringVar(&c.keyFile, "embedding-api-key-file", "", "file with the embedding endpoint's API key (or set the key in "+embeddingKeyVariable+")")
+	f.IntVar(&c.endpoint.BatchSize, "embedding-batch-size", 32, "most texts in one embedding request, 1 to 256 (EMBEDDING_BATCH_SIZE)")
+	f.Float64Var(&c.endpoint.MinSimilarity, "embedding-min-similarity", 0.4,
+		"cosine similarity from which a node is a hit without a word of the query, 0 to 1 (EMBEDDING_MIN_SIMILARITY)")
+	_ = cmd.MarkFlagFilename("embedding-api-key-file")
+}
+
+// Endpoint returns the settings with the key. The URL is empty if no endpoint is configured.
+func (c *Embedding) Endpoint() (rpc.EmbeddingConfig, error) {
+	endpoint := c.endpoint
+	if endpoint.URL == "" { // other programs read EMBEDDING_API_KEY too, so it alone is no error
+		if c.keyFile != "" {
+			return endpoint, errors.New("--embedding-api-key-file is set without an endpoint: set --embedding-url")
+		}
+		return endpoint, nil
+	}
+	text, err := readKey("embedding-api-key-file", c.keyFile, c.keyFromEnv)
+	if err != nil {
+		return endpoint, err
+	}
+	if endpoint.Key, err = outbound.NewKey(text); err != nil {
+		return endpoint, fmt.Errorf("embedding API key: %w", err)
+	}
+	return endpoint, endpoint.Validate()
+}
+
+func (c *Embedding) validate() error {
+	_, err := c.Endpoint()
+	return err
+}

@@ -1,0 +1,42 @@
+package rpc
+
+import (
+	"context"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/embedding"
+)
+
+// EmbeddingConfig describes the OpenAI-compatible endpoint that computes vectors for search.
+type EmbeddingConfig = embedding.Config
+
+// newEmbeddingJob returns nil if no endpoint is configured.
+func (s *Server) newEmbeddingJob() (*embedding.Job, error) {
+	if s.cfg.Embedding.URL == "" {
+		return nil, nil
+	}
+	client, err := embedding.NewClient(s.cfg.Embedding)
+	if err != nil {
+		return nil, err
+	}
+	return embedding.NewJob(embedding.JobConfig{
+		Client: client, Store: s.machine.Store(), Logger: s.logger.Named("embedding"),
+		OnBatch: func(texts int, took time.Duration, err error) { s.metrics.JobRan("embedding", texts, took, err) },
+		Propose: func(ctx context.Context, t graph.Tenant, v *logpb.SetVectors) error {
+			ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+			defer cancel()
+			_, err := s.proposeInternal(ctx, t, &logpb.Command{Operation: &logpb.Command_SetVectors{SetVectors: v}})
+			return err
+		},
+	}), nil
+}
+
+// RunEmbedding gives existing and new text its vectors until ctx is done. Call it while this node is the leader. It returns
+// at once if no endpoint is configured.
+func (s *Server) RunEmbedding(ctx context.Context) {
+	if s.embedding != nil {
+		s.embedding.Run(ctx)
+	}
+}

@@ -1,0 +1,203 @@
+package rpc
+
+import (
+	"context"
+	"encoding/json"
+	"hash/fnv"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+)
+
+// A fakeEmbedder is an embedding endpoint with no model: each word is one dimension, which synonyms share.
+type fakeEmbedder struct {
+	*httptest.Server
+	mu sync.Mutex
+	// outage is the status of every reply, if it is not 0.
+	outage int
+	// embedded are the texts of the successful requests.
+	embedded []string
+}
+
+func newFakeEmbedder(t *testing.T) *fakeEmbedder {
+	f := &fakeEmbedder{}
+	f.Server = httptest.NewServer(f)
+	t.Cleanup(f.Close)
+	return f
+}
+
+func (f *fakeEmbedder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var req struct{ Input []string }
+	status := f.outage
+	if json.NewDecoder(r.Body).Decode(&req) != nil || r.URL.Path != "/v1/embeddings" || r.Header.Get("Authorization") != "Bearer key" {
+		status = http.StatusUnauthorized
+	}
+	var data []obj
+	for i, text := range slices.Backward(req.Input) {
+		if strings.Contains(text, "poison") || len(text) > 1000 {
+			status = http.StatusBadRequest
+		} else if strings.Contains(text, "crash") {
+			status = http.StatusInternalServerError
+		}
+		vector := make([]float64, 512)
+		for word := range strings.FieldsSeq(strings.NewReplacer("puppy", "dog", "kitten", "cat").Replace(text)) {
+			h := fnv.New32a()
+			_, _ = h.Write([]byte(word))
+			vector[h.Sum32()%512] -= 0.01
+		}
+		data = append(data, obj{"index": i, "embedding": vector})
+	}
+	if status != 0 {
+		http.Error(w, "internal detail", status)
+		return
+	}
+	f.embedded = append(f.embedded, req.Input...)
+	_ = json.NewEncoder(w).Encode(obj{"data": data}) // the client may be gone
+}
+
+func (f *fakeEmbedder) setOutage(status int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.outage = status
+}
+
+func (f *fakeEmbedder) count(text string) (n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, embedded := range f.embedded {
+		if embedded == text {
+			n++
+		}
+	}
+	return n
+}
+
+func (f *fakeEmbedder) model(name string) func(*Config) {
+	key, _ := outbound.NewKey("key")
+	return func(c *Config) {
+		c.Embedding = EmbeddingConfig{URL: f.URL + "/v1", Key: key, Model: name, BatchSize: 4, MinSimilarity: 0.4}
+	}
+}
+
+// runEmbedding runs the job as a leader would, until stop is called or the test ends.
+func (r *rig) runEmbedding() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { r.server.RunEmbedding(ctx) })
+	stop = func() { cancel(); running.Wait() }
+	r.t.Cleanup(stop)
+	return stop
+}
+
+// awaitVectors waits until the default tenant has so many vectors of a model, and so many refused texts, and no others.
+func (r *rig) awaitVectors(model string, vectors, refused int) {
+	r.t.Helper()
+	for timeout := time.After(time.Minute); ; {
+		changed, snap := r.log.machine.Changed(), r.log.machine.Store().Snapshot()
+		var got [3]int
+		err := snap.View(graph.DefaultTenant).Vectors(func(v store.Vector) bool {
+			switch {
+			case v.Model != graph.EmbeddingDigest(model):
+				got[2]++
+			case len(v.Values) == 0:
+				got[1]++
+			default:
+				got[0]++
+			}
+			return true
+		})
+		snap.Close()
+		if err == nil && got == [3]int{vectors, refused} {
+			r.checkState()
+			return
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			r.t.Fatalf("vectors, refused texts and vectors of other models: got %v (%v), want %d, %d and 0", got, err, vectors, refused)
+		}
+	}
+}
+
+func (r *rig) setPromptText(id, text string) {
+	r.t.Helper()
+	must[*pb.Node](r.t)(r.UpdateNode(r.ctx(), &pb.UpdateNodeRequest{Node: &pb.Node{Id: id, NodeData: &pb.Node_Prompt{
+		Prompt: &pb.PromptNode{SessionId: r.nodeByID(id).SessionId, Content: text},
+	}}}))
+}
+
+func TestVectorsFollowTheirNodes(t *testing.T) {
+	f := newFakeEmbedder(t)
+	r := start(t, f.model("a"))
+	session := r.session().Id
+	var prompts []string
+	for _, text := range []string{"one", "poison", "two", "crash", strings.Repeat("long ", 1000), "three", "four"} {
+		prompts = append(prompts, r.prompt(session, text).Id)
+	}
+	r.response(prompts[0], " ")
+	stop := r.runEmbedding()
+	r.awaitVectors("a", 5, 2)
+	r.turn("k", "s:rules", "five", "a:six")
+	r.setPromptText(prompts[1], "healed")
+	r.setPromptText(prompts[2], "two")
+	r.awaitVectors("a", 8, 1)
+
+	stop()
+	r.setPromptText(prompts[0], "changed without a leader")
+	must[*emptypb.Empty](t)(r.DeleteNode(r.ctx(), &pb.DeleteNodeRequest{NodeId: prompts[5]}))
+	r.awaitVectors("a", 6, 1)
+	stop = r.runEmbedding()
+	r.awaitVectors("a", 7, 1)
+	if two, rules := f.count("two"), f.count("rules"); two != 1 || rules != 0 {
+		t.Errorf("an unchanged text was embedded %d times and a system prompt %d times, want 1 and 0", two, rules)
+	}
+
+	stop()
+	if err := r.server.Close(); err != nil {
+		t.Fatal(err)
+	}
+	r = startOn(t, r.log, f.model("b"))
+	r.runEmbedding()
+	r.awaitVectors("b", 7, 1)
+	must[*emptypb.Empty](t)(r.DeleteSession(r.ctx(), &pb.DeleteSessionRequest{SessionId: session}))
+	r.awaitVectors("b", 2, 0)
+}
+
+func TestAnEndpointThatRefusesEverythingLosesNoText(t *testing.T) {
+	f := newFakeEmbedder(t)
+	f.setOutage(http.StatusNotFound) // an unknown model
+	r := start(t, f.model("a"))
+	r.prompt(r.session().Id, "one")
+	failed := make(chan error, 100)
+	r.server.embedding.OnBatch = func(_ int, _ time.Duration, err error) { failed <- err }
+	r.runEmbedding()
+	if err := <-failed; err == nil {
+		t.Error("the batch has not failed")
+	}
+	f.setOutage(0)
+	r.awaitVectors("a", 1, 0)
+}
+
+func TestVectorsLeaveWithAnArchivedSessionAndComeBack(t *testing.T) {
+	a := startArchiveRig(t, newFakeEmbedder(t).model("a"))
+	a.runEmbedding()
+	id := a.turn("k", "one", "a:two").SessionId
+	a.awaitVectors("a", 2, 0)
+	a.archiveNow(id)
+	a.awaitVectors("a", 0, 0)
+	a.restoreNow(id)
+	a.awaitVectors("a", 2, 0)
+}
