@@ -81,7 +81,7 @@ func TestDoctorRecognizesItsRunningNode(t *testing.T) {
 	if r := execute(t, "", "tls", "--dir", certs, "--valid-for", "1h"); r.code != exitOK {
 		t.Fatal(r.err)
 	}
-	startDev(t, on(other)...).stop(t)
+	startDevWith(t, map[string]string{"ENCRYPTION_KEY": strings.Repeat("ab", 32)}, on(other)...).stop(t)
 	keys := map[string]string{"API_KEYS": keyForTests}
 	secure := []string{"--tls-cert", filepath.Join(certs, "server.pem"), "--tls-key", filepath.Join(certs, "server.key"), "--disk-reserve", "0"}
 	s := startDevWith(t, keys, on(dir, secure...)...)
@@ -97,5 +97,5 @@ func TestDoctorRecognizesItsRunningNode(t *testing.T) {
 	_, text = diagnose(t, nil, args(dir)...)
 	wantAll(t, text, "warn ports: a server is running, and refuses")
 	_, text = diagnose(t, keys, args(other)...)
-	wantAll(t, text, "fail ports: the process on the API port is not this node")
+	wantAll(t, text, "fail ports: the process on the API port is not this node", "fail data: data directory "+other+" is encrypted")
 }

@@ -78,7 +78,7 @@ func Run(ctx context.Context, o Options) []Finding {
 		run  func(context.Context) []Finding
 	}{
 		{"settings", d.settings}, {"ports", d.ports}, {"descriptors", d.descriptors}, {"memory", d.memory},
-		{"clock", d.clock}, {"disk", d.disk}, {"fsync", d.fsync}, {"certificates", d.certificates},
+		{"clock", d.clock}, {"data", d.data}, {"disk", d.disk}, {"fsync", d.fsync}, {"certificates", d.certificates},
 		{"peers", d.peers}, {"vault", d.vault}, {"backups", d.backups},
 	}
 	results := make([][]Finding, len(checks))

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
@@ -72,6 +73,22 @@ func checkMemory(plan config.MemoryPlan, cgroup, physical int64, resident float6
 			fix("raise --memory, or lower --max-connections and --plugin-memory")
 	}
 	return found(OK, "%s from %s; the store cache has %s", size(planned), plan.Source, size(int64(plan.Cache)))
+}
+
+// data finds what would stop the node from opening its data directory, as far as the directory's identity shows it.
+func (d *doctor) data(context.Context) []Finding {
+	dir := identity.Folder(d.Config.DataDir)
+	meta, err := identity.Load(dir)
+	if errors.Is(err, identity.ErrNone) || errors.Is(err, fs.ErrNotExist) {
+		return one(found(OK, "%s holds no node yet", dir))
+	}
+	if err != nil {
+		return one(found(Fail, "%v", err).fix("run as the server's user and check --data-dir; if the directory is corrupt, replace the node"))
+	}
+	if err := identity.CheckKeys(dir, d.Config.Encryption.Keys); err != nil {
+		return one(found(Fail, "%v", err).fix("add that key to --encryption-key-file"))
+	}
+	return one(found(OK, "%s holds node %s", dir, meta.NodeID))
 }
 
 // existingDir returns the data directory, or the nearest ancestor that exists.

@@ -71,11 +71,15 @@ func (p panel) model(kind string, at object) object {
 	}
 	defaults := object{"unit": p.unit}
 	options := object{
-		"legend":  object{"showLegend": true, "displayMode": "list", "placement": "bottom"},
+		"legend":  object{"showLegend": true, "displayMode": "list", "placement": "bottom", "calcs": []string{}},
 		"tooltip": object{"mode": "multi", "sort": "desc"},
 	}
 	if kind == "stat" {
-		options = object{"colorMode": "none", "graphMode": "none", "reduceOptions": object{"calcs": []string{"lastNotNull"}}}
+		options = object{
+			"colorMode": "none", "graphMode": "none", "justifyMode": "auto", "orientation": "auto", "textMode": "value",
+			"wideLayout": true, "showPercentChange": false, "percentChangeColorMode": "standard",
+			"reduceOptions": object{"calcs": []string{"lastNotNull"}},
+		}
 		if p.unit == "percentunit" {
 			defaults["decimals"] = 3 // 99.95 % must not round to 100 %
 		}
@@ -109,7 +113,9 @@ func (d dashboard) model() object {
 	}
 	y := statHeight
 	for _, s := range d.sections {
-		panels = append(panels, object{"type": "row", "title": s.title, "collapsed": false, "gridPos": position(0, y, gridWidth, 1)})
+		panels = append(panels, object{
+			"type": "row", "title": s.title, "collapsed": false, "panels": []object{}, "gridPos": position(0, y, gridWidth, 1),
+		})
 		top := y + 1
 		for i, p := range s.graphs {
 			x, row := i*graphWidth%gridWidth, i*graphWidth/gridWidth
@@ -124,7 +130,11 @@ func (d dashboard) model() object {
 	return object{
 		"uid": "memory-graph-" + d.name, "title": "Memory Graph / " + d.title, "tags": tags, "schemaVersion": 39,
 		"editable": false, "graphTooltip": 1, "refresh": "30s", "time": object{"from": "now-1h", "to": "now"},
-		"links": []object{{"type": "dashboards", "title": "Memory Graph", "tags": tags, "includeVars": true, "keepTime": true}},
+		"links": []object{{
+			"type": "dashboards", "title": "Memory Graph", "tags": tags, "includeVars": true, "keepTime": true,
+			"asDropdown": false, "targetBlank": false, "icon": "dashboard", "tooltip": "",
+		}},
+		"annotations": object{"list": []object{}},
 		"templating": object{"list": []object{
 			variable("job", "", false), variable("namespace", `{job="$job"}`, true),
 			variable("instance", `{job="$job",namespace=~"$namespace"}`, true),
