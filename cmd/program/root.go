@@ -48,6 +48,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newRegistryServerCommand(),
 		p.newVaultServerCommand(),
 		p.newTLSCommand(),
+		p.newSecretsCommand(),
 		p.newClusterCommand(),
 		p.newDoctorCommand(),
 		p.newCheckCommand(),

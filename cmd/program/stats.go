@@ -39,7 +39,7 @@ func (p *program) newStatsCommand() *cobra.Command {
 func (p *program) newHealthCommand() *cobra.Command {
 	cmd := p.client(verb{
 		use: "health", short: "Check the server's health; exit code 0 if it is serving, else 1", args: cobra.NoArgs,
-		example: "  memory-graph health --address 127.0.0.1:50051 --timeout 2s",
+		example: "  memory-graph health --address 127.0.0.1:50051 --timeout 2s\n  memory-graph health --url http://127.0.0.1:8081/health",
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&p.tls.probe, "probe", false, "for container health checks: use TLS if the server at the loopback "+
 				"--address does, without verifying its certificate or sending credentials")
@@ -59,6 +59,7 @@ func (p *program) newHealthCommand() *cobra.Command {
 			return err
 		},
 	})
+	p.addHealthURL(cmd)
 	cmd.GroupID = groupClient
 	return cmd
 }
