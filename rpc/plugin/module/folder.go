@@ -56,7 +56,8 @@ func ReadDir(name string) ([]*Module, error) {
 		places  = map[string]string{}
 	)
 	for _, e := range entries {
-		if e.Type().IsRegular() && filepath.Ext(e.Name()) != ".wasm" {
+		// The root of an ext4 volume has a directory lost+found.
+		if e.Type().IsRegular() && filepath.Ext(e.Name()) != ".wasm" || e.Name() == "lost+found" {
 			continue
 		}
 		place := filepath.Join(name, e.Name())

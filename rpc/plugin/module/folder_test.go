@@ -72,6 +72,14 @@ func TestAllPluginsOfAFolderAreRead(t *testing.T) {
 	}
 }
 
+func TestTheRootOfAVolumeIsAPluginDirectory(t *testing.T) {
+	dir := t.TempDir()
+	write(t, dir+"/lost+found/#12", nil)
+	if all, err := module.ReadDir(dir); len(all) != 0 || err != nil {
+		t.Errorf("got %d and %v", len(all), err)
+	}
+}
+
 func TestLinksAreNotFollowed(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir+"/real/plugin.json", []byte(manifest))
