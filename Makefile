@@ -290,3 +290,4 @@ include .ci/security.mk
 include .ci/otlp.mk
 include jepsen/openapi/openapi.mk
 include jepsen/internal/operations/operations.mk
+include deploy/deploy.mk

@@ -19,62 +19,128 @@ const (
 	manifest    = "kubernetes/memory-graph.yaml"
 )
 
-// composeCluster is what of a compose file with several nodes this folder uses; a key that is not here fails the test.
+// composeCluster has the keys that the compose file of the cluster uses; any other key fails the test.
 type composeCluster struct {
-	Name     string                       `yaml:"name"`
-	Node     clusterService               `yaml:"x-node"`
-	Services map[string]clusterService    `yaml:"services"`
-	Secrets  map[string]map[string]string `yaml:"secrets"`
-	Volumes  map[string]struct{}          `yaml:"volumes"`
+	Name     string                    `yaml:"name"`
+	Services map[string]clusterService `yaml:"services"`
+	Volumes  map[string]struct{}       `yaml:"volumes"`
+	Anchors  map[string]any            `yaml:",inline"`
 }
 
 type clusterService struct {
-	service `yaml:",inline"`
-	Secrets []string `yaml:"secrets"`
+	service     `yaml:",inline"`
+	PullPolicy  string                       `yaml:"pull_policy"`
+	DependsOn   map[string]map[string]string `yaml:"depends_on"`
+	NetworkMode string                       `yaml:"network_mode"`
+	User        string                       `yaml:"user"`
+	Tmpfs       []string                     `yaml:"tmpfs"`
 }
 
-func TestComposeOfACluster(t *testing.T) {
-	text, err := os.ReadFile(clusterfile)
-	if err != nil {
-		t.Fatal(err)
-	}
+func readComposeCluster(t *testing.T) composeCluster {
+	t.Helper()
 	var c composeCluster
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	decoder := yaml.NewDecoder(strings.NewReader(readText(t, clusterfile)))
 	decoder.KnownFields(true)
 	if err := decoder.Decode(&c); err != nil {
 		t.Fatal(err)
 	}
-	known, single := literals(t), onlyService(t)
-	if len(c.Services) != 3 {
-		t.Errorf("%d nodes, want three", len(c.Services))
+	for key := range c.Anchors {
+		if !strings.HasPrefix(key, "x-") {
+			t.Errorf("unknown key %s", key)
+		}
 	}
-	published := map[string]bool{}
-	for name, node := range c.Services {
+	return c
+}
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestComposeOfACluster(t *testing.T) {
+	c, known, single := readComposeCluster(t), literals(t), onlyService(t)
+	settings := readSettings(t, known, readText(t, "docker/node.yaml"))
+	for name, value := range settings {
+		if file, _ := value.(string); strings.HasSuffix(name, "-file") && !slices.Contains(c.Services["init"].Command, file) {
+			t.Errorf("init does not create %s", file)
+		}
+	}
+	if settings["cluster-secret-file"] == nil || settings["api-keys-file"] == nil {
+		t.Errorf("the nodes lack a cluster secret or require no key: %v", settings)
+	}
+	for _, name := range []string{"n1", "n2", "n3"} {
+		node := c.Services[name]
 		checkCommand(t, known, node.Command)
 		for variable := range node.Environment {
 			if !slices.Contains(known, variable) {
 				t.Errorf("the program reads no %s", variable)
 			}
 		}
-		if node.Environment["NODE_ID"] != name || node.Environment["PEER_ADDR"] != name || !strings.Contains(strings.Join(node.Command, " "), "n1,n2,n3") {
+		if node.Environment["NODE_ID"] != name || node.Environment["PEER_ADDR"] != name || !cmp.Equal(settings["join"], []any{"n1", "n2", "n3"}) {
 			t.Errorf("%s: the others do not reach it: %v", name, node.Environment)
 		}
-		if node.Environment["CLUSTER_SECRET_FILE"] != "/run/secrets/cluster" || !slices.Equal(node.Secrets, []string{"cluster"}) || c.Secrets["cluster"]["file"] == "" {
-			t.Errorf("%s has no secret", name)
-		}
-		if !slices.Equal(node.Volumes, []string{name + ":/data"}) {
+		if !slices.Contains(node.Volumes, name+":/data") || !slices.Contains(node.Volumes, "./node.yaml:"+node.Environment["MEMORY_GRAPH_CONFIG"]+":ro") {
 			t.Errorf("%s: volumes %v", name, node.Volumes)
 		}
-		if diff := cmp.Diff(single.Healthcheck.Test, node.Healthcheck.Test); diff != "" || !node.ReadOnly || !slices.Equal(node.CapDrop, []string{"ALL"}) {
-			t.Errorf("%s runs otherwise than one node does: %s", name, diff)
-		}
-		for _, mapping := range node.Ports {
-			if !strings.HasPrefix(mapping, "127.0.0.1:") || published[mapping] {
-				t.Errorf("%s: port %s is published beyond this machine, or twice", name, mapping)
-			}
-			published[mapping] = true
+		if diff := cmp.Diff(single.Healthcheck.Test, node.Healthcheck.Test); diff != "" {
+			t.Errorf("%s has another health check than a single node: %s", name, diff)
 		}
 	}
+}
+
+func TestComposeOfAClusterIsConfined(t *testing.T) {
+	c, published := readComposeCluster(t), []string{}
+	for name, s := range c.Services {
+		if !s.ReadOnly || !slices.Equal(s.CapDrop, []string{"ALL"}) || !slices.Contains(s.SecurityOpt, "no-new-privileges:true") {
+			t.Errorf("%s may do more than it needs to", name)
+		}
+		if name != "init" && (s.Restart != "unless-stopped" || len(s.Healthcheck.Test) == 0 ||
+			s.DependsOn["init"]["condition"] != "service_completed_successfully") {
+			t.Errorf("%s lacks a restart policy or a health check, or does not wait for its secrets", name)
+		}
+		published = append(published, s.Ports...)
+	}
+	slices.Sort(published)
+	if diff := cmp.Diff([]string{
+		"127.0.0.1:3000:3000", "127.0.0.1:50051:50051", "127.0.0.1:50061:50051", "127.0.0.1:50071:50051",
+		"127.0.0.1:9090:9090", "127.0.0.1:9091:9090",
+	}, published); diff != "" {
+		t.Errorf("published ports:\n%s", diff)
+	}
+	if c.Services["grafana"].Environment["GF_USERS_ALLOW_SIGN_UP"] != "false" {
+		t.Error("anyone can sign up to Grafana")
+	}
+}
+
+// A new volume belongs to root unless the image has a directory at its mount point.
+func TestImageHasEveryMountPoint(t *testing.T) {
+	owned := strings.Fields(regexp.MustCompile(`mkdir -m 0700 (.*)`).FindStringSubmatch(readText(t, dockerfile))[1])
+	image := onlyService(t).Image
+	for name, s := range readComposeCluster(t).Services {
+		for _, volume := range s.Volumes {
+			if target := strings.Split(volume, ":")[1]; s.Image == image && volume[0] != '.' && !slices.Contains(owned, target[1:]) {
+				t.Errorf("%s mounts %s, which the image lacks", name, target)
+			}
+		}
+	}
+}
+
+// readSettings parses a server's configuration file, whose keys the program must know.
+func readSettings(t *testing.T, known []string, text string) (settings map[string]any) {
+	t.Helper()
+	if err := yaml.Unmarshal([]byte(text), &settings); err != nil {
+		t.Fatal(err)
+	}
+	for name := range settings {
+		if !slices.Contains(known, name) {
+			t.Errorf("the program has no setting %s", name)
+		}
+	}
+	return settings
 }
 
 // checkCommand: the program knows the command and its flags.
@@ -150,7 +216,10 @@ func TestTheManifestFormsACluster(t *testing.T) {
 		{set, "spec template spec containers memory-graph image", onlyService(t).Image},
 		{set, "spec template spec containers memory-graph securityContext readOnlyRootFilesystem", true},
 		{set, "spec template spec containers memory-graph readinessProbe httpGet path", "/ready"},
-		{set, "spec template spec volumes cluster secret secretName", "memory-graph-cluster"},
+		{set, "spec template spec volumes secrets secret secretName", "memory-graph-secrets"},
+		{set, "spec template spec volumes config configMap name", "memory-graph-config"},
+		{set, "spec template spec securityContext fsGroupChangePolicy", "OnRootMismatch"},
+		{set, "metadata namespace", "llm-memory-graph"}, {all["Service/memory-graph"], "spec type", "ClusterIP"},
 	} {
 		if got := want.of.at(t, strings.Fields(want.path)...); got != want.want {
 			t.Errorf("%s is %v, want %v", want.path, got, want.want)
@@ -204,12 +273,13 @@ func TestTheManifestIsWhatTheProgramKnows(t *testing.T) {
 }
 
 func TestTheManifestWorksOnIPv6(t *testing.T) {
-	set := readManifest(t)["StatefulSet/memory-graph"]
+	all := readManifest(t)
+	set := all["StatefulSet/memory-graph"]
 	container := object(set.at(t, "spec", "template", "spec", "containers", "memory-graph").(map[string]any))
-	args := container.at(t, "args").([]any)
-	for _, flag := range []any{"--grpc-host", "--metrics-host"} {
-		if i := slices.Index(args, flag); i < 0 || args[i+1] != "::" {
-			t.Errorf("%s does not listen on both address families: %v", flag, args)
+	settings := readSettings(t, literals(t), all["ConfigMap/memory-graph-config"].at(t, "data", "config.yaml").(string))
+	for _, name := range []string{"grpc-host", "metrics-host"} {
+		if settings[name] != "::" {
+			t.Errorf("%s does not listen on both address families: %v", name, settings)
 		}
 	}
 	for _, e := range container.at(t, "env").([]any) {

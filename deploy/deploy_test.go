@@ -49,6 +49,7 @@ type service struct {
 		Timeout     string   `yaml:"timeout"`
 		Retries     int      `yaml:"retries"`
 		StartPeriod string   `yaml:"start_period"`
+		Disable     bool     `yaml:"disable"`
 	} `yaml:"healthcheck"`
 	Restart         string   `yaml:"restart"`
 	StopGracePeriod string   `yaml:"stop_grace_period"`
@@ -307,8 +308,8 @@ func underscore(kind token.Token) string {
 
 func TestNoSecretHasADefault(t *testing.T) {
 	pattern := regexp.MustCompile(`(?i)[a-z_]*(password|passwd|secret|api_?key|token)[a-z_]*["']?[ \t]*[:=][ \t]*["']?[^\s"'$?]`)
-	// What only says where a secret is.
-	place := regexp.MustCompile(`(?i)(secret_file|secrets|secret|secretname)["']?[ \t]*[:=][ \t]*["']?[/\[{a-z]`)
+	// What only says where a secret is, or whether one is mounted.
+	place := regexp.MustCompile(`(?i)(secret_file|secrets|secret|secretname)["']?[ \t]*[:=][ \t]*["']?[/\[{a-z]|keys?_file: /|^automountServiceAccountToken: `)
 	secret := func(text string) string {
 		for _, found := range pattern.FindAllString(text, -1) {
 			if named := place.FindString(found); named == "" || strings.Contains(strings.ToUpper(found), "CLUSTER_SECRET=") || strings.Contains(strings.ToUpper(found), "CLUSTER_SECRET:") {
@@ -323,6 +324,8 @@ func TestNoSecretHasADefault(t *testing.T) {
 		"CLUSTER_SECRET: abc":                          true,
 		"API_KEY: ${API_KEY:?set it}":                  false,
 		"CLUSTER_SECRET_FILE: /run/secrets/cluster":    false,
+		"API_KEYS: /abc":                               true,
+		"API_KEYS_FILE: /secrets/operator.key":         false,
 		"secrets: [cluster]":                           false,
 		"secret: { secretName: memory-graph-cluster }": false,
 	} {
@@ -330,7 +333,7 @@ func TestNoSecretHasADefault(t *testing.T) {
 			t.Errorf("the pattern finds a default in %q: %v, want %v", text, !want, want)
 		}
 	}
-	for _, folder := range []string{"docker", "kubernetes"} {
+	for _, folder := range []string{"docker", "kubernetes", "release"} {
 		err := filepath.WalkDir(folder, func(name string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() {
 				return err

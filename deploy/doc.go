@@ -1,5 +1,5 @@
-// Package deploy is the folder of how the server is run: the container image and a one-node compose file.
+// Package deploy holds the files that install and run the server: the image, compose files, the Helm chart, release
+// packaging, alerts and dashboards.
 //
-// It holds no code but that of npm/, which repairs the published npm client, only the test that keeps these files in step with the program: the commands, flags, ports and environment
-// names that they use exist, nothing runs as root, and no password has a default.
+// Its tests keep those files in step with the program, and need no other tools. jepsen/internal/deployment runs them.
 package deploy

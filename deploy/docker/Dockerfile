@@ -9,16 +9,17 @@ COPY . .
 ARG VERSION=dev
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
       -ldflags="-s -w -X main.version=${VERSION}" -o /out/memory-graph ./cmd/memory-graph \
- && mkdir -p -m 0700 /out/owned/data
+ && mkdir -p /out/owned/secrets && cd /out/owned \
+ && mkdir -m 0700 data backups plugins secrets/nodes secrets/registry secrets/vault secrets/grafana
 
 FROM scratch
 LABEL org.opencontainers.image.title="llm-memory-graph" \
       org.opencontainers.image.description="A durable graph of what LLM applications said, saw and did" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /out/memory-graph /memory-graph
-# Whom to trust: backups, vaults and the registry are reached over HTTPS.
+# CA certificates: backups, vaults and the registry are reached over HTTPS.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-# The data folder belongs to the user that the server runs as; a new volume takes that over.
+# Mount points that belong to the server's user. A new volume inherits the owner, so nothing has to run as root.
 COPY --from=build --chown=65532:65532 /out/owned/ /
 USER 65532:65532
 VOLUME ["/data"]

@@ -1,5 +1,5 @@
 # One durable node:  docker compose -f deploy/docker/compose.yaml up --build --wait
-# Its ports are published to this machine only: it has no TLS and no credentials (docs/TLS.md adds TLS).
+# It has no TLS and no credentials, so its ports are published on loopback only. See docs/INSTALL.md.
 name: memory-graph
 
 services:

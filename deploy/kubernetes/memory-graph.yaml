@@ -1,78 +1,192 @@
-# Three nodes in Kubernetes 1.30 or later, each with a volume of its own.
-#   memory-graph cluster secret > cluster.secret
-#   kubectl create secret generic memory-graph-cluster --from-file=cluster.secret
-#   kubectl apply -f deploy/kubernetes/memory-graph.yaml
-#   kubectl port-forward service/memory-graph 50051 & memory-graph cluster status
-# Clients inside reach memory-graph:50051; give the Go client the names of the pods, memory-graph-0.memory-graph-peers:50051 and so
-# on, so that it can move between them. As given, the API has no TLS and no credentials: see docs/TLS.md, or add a NetworkPolicy.
-#
-# To replace the secret: two lines in the Secret, the new one last; when all pods have read it, the new one first; then alone.
-# To take a node away for good: memory-graph cluster remove NODE first, then fewer replicas, then delete its claim.
-# Before you apply another image: `memory-graph cluster health` must exit with 0. Kubernetes replaces one pod after the other, and waits for each, but not for one that was down before.
-# After replicas: 0 begin with as many as there were, and add others when these are ready.
+# `make manifests` renders deploy/kubernetes/memory-graph.yaml from the Helm chart's default values; do not edit that file.
+# The pods wait for the Secret memory-graph-secrets, which you create: see docs/INSTALL.md.
 apiVersion: v1
-kind: Service
+kind: Namespace
 metadata:
-  name: memory-graph-peers
-  labels: { app: memory-graph }
-spec:
-  # Nodes find each other before any of them is ready: ready is who has a leader.
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: { app: memory-graph }
-  ports:
-    - { name: peer, port: 50052 }
-    - { name: gossip, port: 50053 }
-    - { name: gossip-udp, port: 50053, protocol: UDP }
+  name: llm-memory-graph
+  labels:
+    pod-security.kubernetes.io/enforce: restricted
+    pod-security.kubernetes.io/warn: restricted
 ---
-apiVersion: v1
-kind: Service
+# Source: memory-graph/templates/networkpolicy.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
 metadata:
   name: memory-graph
-  labels: { app: memory-graph }
+  namespace: "llm-memory-graph"
+  labels:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
 spec:
-  selector: { app: memory-graph }
-  ports:
-    - { name: grpc, port: 50051, appProtocol: grpc }
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: memory-graph
+      app.kubernetes.io/instance: "memory-graph"
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: 50051, protocol: TCP }]
+      from:
+        - namespaceSelector: {}
+    - ports: [{ port: 9090, protocol: TCP }]
+      from:
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring
+    - ports: [{ port: 50052, protocol: TCP }, { port: 50053, protocol: TCP }, { port: 50053, protocol: UDP }]
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: memory-graph
+              app.kubernetes.io/instance: "memory-graph"
 ---
+# Source: memory-graph/templates/nodes.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: memory-graph
+  namespace: "llm-memory-graph"
+  labels:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: { app: memory-graph }
+    matchLabels:
+      app.kubernetes.io/name: memory-graph
+      app.kubernetes.io/instance: "memory-graph"
+      app.kubernetes.io/component: voter
 ---
+# Source: memory-graph/templates/config.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: memory-graph
+  namespace: "llm-memory-graph"
+  labels:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
+automountServiceAccountToken: false
+---
+# Source: memory-graph/templates/config.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: memory-graph-config
+  namespace: "llm-memory-graph"
+  labels:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
+data:
+  config.yaml: |
+    api-key-required: true
+    api-keys-file: /secrets/operator.key
+    data-dir: /data
+    grpc-host: '::'
+    http-allowed-hosts:
+    - memory-graph
+    - memory-graph-read
+    - '*.svc'
+    - '*.svc.cluster.local'
+    log-json: true
+    metrics-host: '::'
+---
+# Source: memory-graph/templates/nodes.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: memory-graph-peers
+  namespace: "llm-memory-graph"
+  labels:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
+spec:
+  # Nodes must find each other before any of them is ready, because readiness needs a leader.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
+    app.kubernetes.io/component: voter
+  ports:
+    - { name: metrics, port: 9090 }
+    - { name: peer, port: 50052 }
+    - { name: gossip, port: 50053 }
+    - { name: gossip-udp, port: 50053, protocol: UDP }
+---
+# Source: memory-graph/templates/nodes.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: memory-graph
+  namespace: "llm-memory-graph"
+  labels:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
+    app.kubernetes.io/component: voter
+  ports:
+    # gRPC and HTTP/1.1 share this port, so a service mesh must not assume either.
+    - { name: api, port: 50051 }
+---
+# Source: memory-graph/templates/nodes.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: memory-graph
-  labels: { app: memory-graph }
+  namespace: "llm-memory-graph"
+  labels:
+    app.kubernetes.io/name: memory-graph
+    app.kubernetes.io/instance: "memory-graph"
 spec:
   serviceName: memory-graph-peers
   replicas: 3
-  # All at once: one alone never becomes ready, and after an outage each is needed by the others.
+  # No pod becomes ready before a majority of the voters runs. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
-  # A pod counts as updated when it has been ready for a while: the next one is replaced only then.
   minReadySeconds: 10
   selector:
-    matchLabels: { app: memory-graph }
+    matchLabels:
+      app.kubernetes.io/name: memory-graph
+      app.kubernetes.io/instance: "memory-graph"
+      app.kubernetes.io/component: voter
   template:
     metadata:
-      labels: { app: memory-graph }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090" }
+      labels:
+        app.kubernetes.io/name: memory-graph
+        app.kubernetes.io/instance: "memory-graph"
+        app.kubernetes.io/component: voter
+      annotations:
+        checksum/config: 20c9f49268d51fe3dee0cfe8dd63edcacfd6e820b5bd625992407fd0171ee105
+        prometheus.io/path: /metrics
+        prometheus.io/port: "9090"
+        prometheus.io/scheme: http
+        prometheus.io/scrape: "true"
     spec:
-      terminationGracePeriodSeconds: 65 # with the sleep of preStop
-      enableServiceLinks: false # a service named metrics would set METRICS_PORT, which is a setting of the server
+      serviceAccountName: memory-graph
+      terminationGracePeriodSeconds: 65 # includes the preStop sleep
+      enableServiceLinks: false # a Service named metrics would set METRICS_PORT, which the server reads
       affinity:
         podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: { app: memory-graph }
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: voter
+                  app.kubernetes.io/instance: memory-graph
+                  app.kubernetes.io/name: memory-graph
+              topologyKey: kubernetes.io/hostname
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/component: voter
+              app.kubernetes.io/instance: memory-graph
+              app.kubernetes.io/name: memory-graph
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -83,45 +197,58 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: memory-graph
-          image: llm-memory-graph:dev
-          # "::" is every IPv4 and IPv6 address. With 0.0.0.0 the probes of an IPv6 pod would fail.
-          args: ["server", "--data-dir", "/data", "--grpc-host", "::", "--metrics-host", "::", "--bootstrap-expect", "3"]
+          image: "llm-memory-graph:dev"
+          imagePullPolicy: IfNotPresent
+          # No setting is an argument, so that `kubectl exec POD -- /memory-graph doctor` sees them all.
+          args: [server]
           env:
+            - { name: MEMORY_GRAPH_CONFIG, value: /config/config.yaml }
+            - { name: BOOTSTRAP_EXPECT, value: "3" }
             - { name: NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
-            # A name, looked up at every connection: a pod that comes back with another address is the same node.
+            # Peers resolve the name at every connection, so a pod may come back with another address.
             - { name: PEER_ADDR, value: "$(NODE_ID).memory-graph-peers.$(POD_NAMESPACE).svc:50052" }
             - { name: GOSSIP_ADDR, value: "$(POD_IP)" } # the default port, 50053
             - { name: JOIN, value: "memory-graph-peers.$(POD_NAMESPACE).svc:50053" }
-            - { name: HTTP_ALLOWED_HOSTS, value: "memory-graph,*.svc,*.svc.cluster.local" }
-            - { name: CLUSTER_SECRET_FILE, value: /etc/memory-graph/cluster.secret }
+            - { name: CLUSTER_SECRET_FILE, value: /secrets/cluster.secret }
+            # For client commands in the pod.
+            - { name: MEMORY_GRAPH_API_KEY_FILE, value: /secrets/operator.key }
           ports:
-            - { name: grpc, containerPort: 50051 }
+            - { name: api, containerPort: 50051 }
             - { name: metrics, containerPort: 9090 }
             - { name: peer, containerPort: 50052 }
             - { name: gossip, containerPort: 50053 }
             - { name: gossip-udp, containerPort: 50053, protocol: UDP }
-          # The ports open when the log is read, however long that takes.
+          # The metrics port needs no credentials. It opens once the store is open, which may take up to 30 minutes.
           startupProbe: { tcpSocket: { port: metrics }, periodSeconds: 5, failureThreshold: 360 }
-          # Ready is who serves linearizable reads and writes: it has a leader and is not far behind it. A pod
-          # that came back without its volume is so only when it votes.
-          readinessProbe: { httpGet: { path: /ready, port: metrics }, periodSeconds: 3, failureThreshold: 2 }
-          # Alive is who runs. A node whose disk hangs ends by itself; one without a leader must not be restarted for that.
+          # Ready means that the node has a leader, has caught up and, if it is a voter, has its vote.
+          readinessProbe:
+            httpGet: { path: /ready, port: metrics, scheme: HTTP }
+            periodSeconds: 3
+            timeoutSeconds: 3
+            failureThreshold: 2
+          # A node without a leader must not be restarted for that. One whose disk hangs exits by itself.
           livenessProbe: { tcpSocket: { port: metrics }, periodSeconds: 10, failureThreshold: 6 }
-          # The service sends connections until every machine has heard that the pod goes: it takes them meanwhile.
+          # The Service sends connections until every machine knows that the pod is terminating.
           lifecycle: { preStop: { sleep: { seconds: 5 } } }
           resources:
-            requests: { cpu: 500m, memory: 1Gi }
-            limits: { memory: 2Gi }
-          securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: ["ALL"] } }
+            limits:
+              cpu: "2"
+              memory: 4Gi
+            requests:
+              cpu: "1"
+              memory: 2Gi
+          securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:
             - { name: data, mountPath: /data }
-            - { name: cluster, mountPath: /etc/memory-graph, readOnly: true }
+            - { name: config, mountPath: /config, readOnly: true }
+            - { name: secrets, mountPath: /secrets, readOnly: true }
       volumes:
-        - { name: cluster, secret: { secretName: memory-graph-cluster, defaultMode: 288 } } # 0440
+        - { name: config, configMap: { name: memory-graph-config } }
+        - { name: secrets, secret: { secretName: "memory-graph-secrets", defaultMode: 288 } } # 0440
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
-        accessModes: ["ReadWriteOnce"]
-        resources: { requests: { storage: 20Gi } }
+        accessModes: [ReadWriteOnce]
+        resources: { requests: { storage: "100Gi" } }

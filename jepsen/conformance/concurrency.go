@@ -195,6 +195,10 @@ func oddMetadata(t *testing.T, e *Env) {
 		{"some-bin", "\x00\xff"},
 	} {
 		ctx := with(t.Context(), pairs...)
+		if pairs[0] == "authorization" && e.target.Key != "" {
+			refusal(e.unchecked().GetSession(ctx, &graphpb.GetSessionRequest{SessionId: session}))(t, codes.Unauthenticated)
+			continue
+		}
 		_, read := e.Graph.GetSession(ctx, &graphpb.GetSessionRequest{SessionId: session})
 		_, wrote := e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session, Content: "q"})
 		_, deleted := e.Graph.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: unique("nobody")})

@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"context"
+	"crypto/tls"
 	"hash/fnv"
 	"path/filepath"
 	"testing"
@@ -35,6 +36,12 @@ type Target struct {
 	Brief bool
 	// HTTP makes the calls over HTTP/JSON; nil for gRPC.
 	HTTP *httpclient.Client
+	// Key is an operator key, for servers that require one.
+	Key string
+	// TLS is the client's configuration for the API and the metrics port; nil for plaintext.
+	TLS *tls.Config
+	// Except names the cases that do not apply to the server's configuration, each with the reason.
+	Except map[string]string
 }
 
 // Env is what a case has in hand.
@@ -67,14 +74,14 @@ func connect(t *testing.T, target Target, addresses, metrics []string, calls *ca
 	at := int(sum.Sum32() % uint32(len(addresses)))
 	rules, spread := &rules{t: t, calls: calls}, &spread{}
 	if target.Through == Random {
-		spread.open(t, addresses)
+		spread.open(t, addresses, target.dialOptions())
 	}
 	dial := func(unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) (*grpc.ClientConn, error) {
 		options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary, spread.unary), grpc.WithChainStreamInterceptor(stream, spread.stream)}
 		if h := target.HTTP; h != nil {
 			options = append(options, grpc.WithChainUnaryInterceptor(h.Unary), grpc.WithChainStreamInterceptor(h.Stream))
 		}
-		return cluster.Dial(addresses[at], options...)
+		return cluster.Dial(addresses[at], append(options, target.dialOptions()...)...)
 	}
 	conn, err := dial(rules.unary, rules.stream)
 	if err != nil {

@@ -29,8 +29,12 @@ type page struct {
 
 func (e *Env) get(t *testing.T, path string) page {
 	t.Helper()
-	request := must(http.NewRequestWithContext(open(t), http.MethodGet, "http://"+e.MetricsAddress+path, nil))(t)
-	reply := must(http.DefaultClient.Do(request))(t)
+	scheme, client := "http://", http.DefaultClient
+	if config := e.target.TLS; config != nil {
+		scheme, client = "https://", &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	}
+	request := must(http.NewRequestWithContext(open(t), http.MethodGet, scheme+e.MetricsAddress+path, nil))(t)
+	reply := must(client.Do(request))(t)
 	defer func() { _ = reply.Body.Close() }()
 	text := must(io.ReadAll(reply.Body))(t)
 	return page{code: reply.StatusCode, kind: reply.Header.Get("Content-Type"), text: string(text)}

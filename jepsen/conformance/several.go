@@ -94,10 +94,10 @@ func (s *several) Logs() string { return s.LastLogs(200) }
 // spread sends each call to any of its connections; without one, where it was going.
 type spread struct{ conns []*grpc.ClientConn }
 
-func (s *spread) open(t *testing.T, addresses []string) {
+func (s *spread) open(t *testing.T, addresses []string, options []grpc.DialOption) {
 	t.Helper()
 	for _, address := range addresses {
-		conn, err := cluster.Dial(address)
+		conn, err := cluster.Dial(address, options...)
 		if err != nil {
 			t.Fatal(err)
 		}

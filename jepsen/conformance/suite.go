@@ -20,6 +20,9 @@ func Run(t *testing.T, target Target) {
 			continue
 		}
 		t.Run(c.Name, func(t *testing.T) {
+			if reason := target.Except[c.Name]; reason != "" {
+				t.Skip(reason)
+			}
 			t.Parallel()
 			calls := newCallLog()
 			c.Run(t, newEnv(t, target.of(c), calls))

@@ -229,8 +229,9 @@ func importVerbatim(t *testing.T, e *Env) {
 	session := nodes[0].GetId()
 	for _, want := range nodes {
 		got := e.node(t, want.GetId())
-		got.Revision = 0
+		got.Revision, want.WrittenBy = 0, e.writtenBy(t)
 		if want.GetSession() != nil {
+			want.GetSession().WrittenBy = want.WrittenBy
 			got.SessionId = want.GetSessionId() // whether a session belongs to itself is not said
 		}
 		wantEqual(t, "node", want, got)
@@ -240,7 +241,7 @@ func importVerbatim(t *testing.T, e *Env) {
 	wantEqual(t, "edges of the response", 2, len(e.edges(t, nodes[2].GetId(), outgoing, 0)))
 	wantEqual(t, "edges of the tool call", 0, len(e.edges(t, nodes[3].GetId(), both, 0)))
 	got := e.onlyEdge(t, nodes[1].GetId(), outgoing, belongsTo)
-	got.Revision = 0
+	got.Revision, edges[0].WrittenBy = 0, e.writtenBy(t)
 	wantEqual(t, "edge", edges[0], got)
 	e.wantQuery(t, "nodes of the session", &graphpb.QueryRequest{SessionId: &session}, reversed(nodeIDs(nodes)))
 }

@@ -1,0 +1,126 @@
+# docs/INSTALL.md explains these values. values.schema.json refuses unknown ones.
+
+# No image is published: build deploy/docker/Dockerfile and push it to your registry.
+image:
+  repository: llm-memory-graph
+  tag: "" # the chart's appVersion if empty
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# A Secret that you create; NAME-secrets if empty. Each key is a file:
+#   cluster.secret             always
+#   operator.key               with auth.required
+#   data.key                   with encryption.enabled
+#   registry.key               with registry.url
+#   archive.key                with vault.url
+#   vault.key                  with a vault.url of http or https
+existingSecret: ""
+
+auth:
+  required: true
+
+encryption:
+  enabled: false
+
+tls:
+  enabled: false
+  # A Secret of the type kubernetes.io/tls; NAME-tls if empty. You create it, unless cert-manager does.
+  secretName: ""
+  # Serve the metrics port over TLS too.
+  metrics: false
+  certManager:
+    enabled: false
+    issuerRef: {} # { name: ..., kind: ClusterIssuer }
+    extraDNSNames: []
+
+# Further server settings, by flag name (docs/CONFIGURATION.md). A change restarts the pods, one at a time.
+config:
+  log-json: true
+
+voters:
+  # 3 or 5. From 5 to 3, first run `memory-graph cluster remove` for the last two.
+  count: 3
+  # required: one voter per machine. preferred: voters may share one, which then is a single point of failure.
+  antiAffinity: required
+  storage: { size: 100Gi, className: "" }
+  resources:
+    requests: { cpu: "1", memory: 2Gi }
+    limits: { cpu: "2", memory: 4Gi }
+  nodeSelector: {}
+  tolerations: []
+
+readReplicas:
+  enabled: false
+  # Without autoscaling.
+  count: 3
+  # A gRPC client keeps its connection, so without this limit a new replica would get no load. 0 disables it.
+  maxConnectionAgeSeconds: 300
+  antiAffinity: preferred
+  storage: { size: 100Gi, className: "" }
+  resources:
+    requests: { cpu: "1", memory: 2Gi }
+    limits: { cpu: "2", memory: 4Gi }
+  nodeSelector: {}
+  tolerations: []
+  # The targets are averages per pod; 0 leaves one out. Utilization is a percentage of the request.
+  autoscaling:
+    enabled: true
+    minReplicas: 3
+    maxReplicas: 10
+    cpuUtilization: 70
+    memoryUtilization: 80
+    # Needs prometheus-adapter with deploy/helm/prometheus-adapter-values.yaml.
+    requestsPerSecond: 1000
+
+# The leader takes and verifies scheduled backups. Set url or existingClaim.
+backup:
+  url: "" # s3://bucket/prefix; give credentials through extraEnvFrom or the service account
+  existingClaim: "" # a ReadWriteMany claim
+  interval: 24h
+  keep: 7
+
+registry:
+  url: ""
+
+vault:
+  url: ""
+
+plugins:
+  # A volume source with plugin files, from `memory-graph plugin build`, that all pods mount:
+  # { persistentVolumeClaim: { claimName: my-plugins } }, or for up to 1 MiB { configMap: { name: my-plugins } }.
+  volume: {}
+
+service:
+  # Another type requires tls.enabled and auth.required.
+  type: ClusterIP
+  annotations: {}
+
+networkPolicy:
+  enabled: true
+  # Peers that may reach the API: every pod. Add an ipBlock for clients outside the cluster.
+  apiFrom:
+    - namespaceSelector: {}
+  # Peers that may reach the metrics port, which has no authentication: this namespace and `monitoring`.
+  metricsFrom:
+    - podSelector: {}
+    - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } }
+
+monitoring:
+  # prometheus.io/* annotations on the pods.
+  annotations: true
+  # These two need the Prometheus Operator.
+  serviceMonitor: { enabled: false, interval: 15s, tlsConfig: {} }
+  prometheusRule: { enabled: false }
+  # Labels of the two objects above, for the selectors of your Prometheus.
+  labels: {}
+  # A ConfigMap for Grafana's dashboard sidecar.
+  dashboards: { enabled: false }
+
+serviceAccount:
+  annotations: {}
+
+podAnnotations: {}
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
