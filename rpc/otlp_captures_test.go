@@ -60,7 +60,12 @@ func eachCapture(t *testing.T, test func(*testing.T, capture)) {
 	if len(found) == 0 {
 		t.Skipf("no OTLP captures in %s (set MEMORY_GRAPH_CASES)", root)
 	}
-	for _, path := range found {
+	eachCaptureOf(t, found, test)
+}
+
+// eachCaptureOf runs a test for each capture, given the paths of their expected.json.
+func eachCaptureOf(t *testing.T, paths []string, test func(*testing.T, capture)) {
+	for _, path := range paths {
 		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) {
 			c := capture{files: must[[]string](t)(filepath.Glob(filepath.Join(filepath.Dir(path), "[0-9]*")))}
 			err := json.Unmarshal(must[[]byte](t)(os.ReadFile(path)), &c.want)

@@ -5,6 +5,7 @@ package otlp
 import (
 	"cmp"
 	"maps"
+	"regexp"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 )
@@ -14,13 +15,30 @@ type requestBody struct {
 	tools            []any
 }
 
+// toolsOf returns the tool definitions of a request. Gemini has them in groups, within its configuration.
+func toolsOf(request object) []any {
+	tools := asList(request["tools"])
+	for _, group := range asList(request.object("config")["tools"]) {
+		tools = append(tools, asList(asObject(group)["function_declarations"])...)
+	}
+	return tools
+}
+
+// pythonObject matches the repr of a message that an instrumentation could not serialize. It is not what the user wrote.
+var pythonObject = regexp.MustCompile(`^\w+Message\(\w+=`)
+
 func readRequest(v any) requestBody {
 	o := asObject(v)
 	if o == nil || o["role"] != nil {
 		return requestBody{messages: plainMessages(v)}
 	}
+	if list := asList(o["messages"]); len(list) > 0 {
+		if text, _ := list[0].(string); pythonObject.MatchString(text) {
+			return requestBody{}
+		}
+	}
 	return requestBody{
-		messages: plainMessages(o.value("messages", "input", "contents", "prompt")), tools: asList(o["tools"]),
+		messages: plainMessages(o.value("messages", "input", "contents", "prompt")), tools: toolsOf(o),
 		system: firstValue(o.value("system", "instructions", "system_instruction"), o.object("config").value("system_instruction")),
 	}
 }

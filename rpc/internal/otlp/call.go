@@ -45,7 +45,7 @@ func (s *span) usage(r reply) *message.Usage {
 	u.Completion, hasOutput = a.count("gen_ai.usage.output_tokens", "gen_ai.usage.completion_tokens", "llm.token_count.completion",
 		"ai.usage.outputTokens", "ai.usage.completionTokens")
 	if !hasInput || !hasOutput || s.truncated {
-		for _, o := range []object{a.object("langfuse.observation.usage_details"), r.usage} {
+		for _, o := range []object{a.object("langfuse.observation.usage_details"), a.object("gen_ai.usage.raw"), r.usage} {
 			whole, err := message.ParseUsage(o)
 			if s.leaveOut("the usage", err); whole != nil {
 				return whole

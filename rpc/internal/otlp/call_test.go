@@ -121,6 +121,41 @@ var conventions = map[string]struct{ span, want string }{
 	"a decorated tool": {`traceloop.span.kind=tool
 		traceloop.entity.input={"args":[],"kwargs":{"a":1}}
 		traceloop.entity.output="T"`, `step{"a":1} "T"`},
+	"a masked session id is no key": {`gen_ai.operation.name=chat
+		gen_ai.conversation.id=__REDACTED__
+		session.id=[Scrubbed due to 'session']
+		gen_ai.prompt=Q`, "u:Q ->"},
+	"elided content": {`gen_ai.operation.name=generate_content
+		@gen_ai.user.message
+		content=<elided>
+		@gen_ai.choice
+		content=<elided>`, "->"},
+	"a placeholder of Logfire":      {"gen_ai.operation.name=chat\nlogfire.span_type=pending_span", ""},
+	"a completion of OpenInference": {"openinference.span.kind=LLM\nllm.prompts=Q\noutput.value=A", "u:Q -> a:A"},
+	"dropped attributes and a body of Python objects": {`openinference.span.kind=LLM
+		dropped
+		input.value={"messages":["ChatMessage(role=<MessageRole.USER: 'user'>)"]}
+		llm.input_messages.7.message.content=a reply that lost its role
+		llm.input_messages.8.message.role=user
+		llm.input_messages.8.message.content=Q
+		output.value=assistant: A
+		llm.output_messages.0.message.content=A`, "u:Q -> a:A"},
+	"a result of text blocks": {`gen_ai.tool.name=f
+		gen_ai.tool.call.result=[{"text":"T"},{"type":"text","text":"U"}]`, `f "T\nU"`},
+	"a result with a member text": {`gen_ai.tool.name=f
+		gen_ai.tool.call.result=[{"id":1,"text":"T"}]`, `f "[{\"id\":1,\"text\":\"T\"}]"`},
+	"a ToolOutput": {`openinference.span.kind=TOOL
+		input.value={"kwargs":{"a":1}}
+		output.value={"blocks":[{"text":"T"}],"tool_name":"f","raw_input":{}}`, `step{"a":1} "T"`},
+	"results without their calls": {`gen_ai.operation.name=chat
+		gen_ai.input.messages=[{"role":"tool","tool_call_id":"b","content":"S"},"Q",{"role":"tool","tool_call_id":"c","content":"T"}]`, `t:bS u:Q t:cT ->c  "T"`},
+	"a completion of LlamaIndex": {`@LLMCompletionEndEvent
+		prompt=Q
+		response.text=null
+		response.raw.id=null
+		response.additional_kwargs.prompt_tokens=2`, "u:Q -> a:null 2+0"},
+	"a stream of LlamaIndex": {`@LLMChatStartEvent
+		messages=[{"role":"user","blocks":[{"block_type":"text","text":"Q"}]}]`, "u:Q -> span 3031323334353637: the output was left out: " + errStreamNotExported.Error()},
 	"totals of an agent": {"gen_ai.operation.name=invoke_agent\ngen_ai.request.model=m\ngen_ai.usage.input_tokens=9", ""},
 	"embeddings":         {"gen_ai.operation.name=embeddings\ngen_ai.request.model=m", ""},
 	"JSON that is too deep": {"gen_ai.operation.name=chat\ngen_ai.input.messages=" + strings.Repeat("[", maxDepth+1),

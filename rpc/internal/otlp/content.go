@@ -92,6 +92,7 @@ func (s *span) input(c *record.Call, r reply) []message.Message {
 			return flat
 		},
 		func() []message.Message { return s.parseText("gen_ai.prompt", message.User) },
+		func() []message.Message { return s.parse("llm.prompts", a["llm.prompts"], message.User) },
 	)
 	if !slices.ContainsFunc(input, hasContent) { // without content, the roles alone would match every other call
 		return nil
@@ -119,7 +120,7 @@ func (s *span) output(r reply) []message.Message {
 		return s.flattened("llm.output_messages.", "gen_ai.completion.", message.Assistant)
 	}
 	fromBody := func() []message.Message { return s.parse("the output", r.messages, message.Assistant) }
-	if s.truncated {
+	if _, isText := r.messages.(string); s.truncated && !isText { // text has no tool calls, and may begin with the role
 		flattened, fromBody = fromBody, flattened
 	}
 	return asOutput(first(
@@ -152,7 +153,9 @@ func asOutput(messages []message.Message) []message.Message {
 func (s *span) flattened(openInference, openLLMetry string, fallback message.Role) []message.Message {
 	var list []any
 	for _, o := range s.attributes.indexed(openInference) {
-		list = append(list, openInferenceMessage(o, fallback))
+		if !s.truncated || o["message.role"] != nil || fallback != message.User { // a reply without its role would become a prompt
+			list = append(list, openInferenceMessage(o, fallback))
+		}
 	}
 	if list == nil {
 		for _, o := range s.attributes.indexed(openLLMetry) {

@@ -19,6 +19,8 @@ const (
 	choiceEvent = "gen_ai.choice"
 	// detailsEvent has the attributes of a whole call.
 	detailsEvent = "gen_ai.client.inference.operation.details"
+	// elided is what Google's instrumentations send in place of content that they do not capture.
+	elided = "<elided>"
 )
 
 var eventRoles = map[string]message.Role{
@@ -47,7 +49,11 @@ func parseEvent(name string, body object) ([]message.Message, error) {
 		}
 	}
 	if content := asObject(m["content"]); content["parts"] != nil { // a Gemini content
-		m["content"] = content["parts"]
+		if m["content"] = content["parts"]; role == message.User && content["role"] == "model" { // all of a history is sent as user events
+			role = message.Assistant
+		}
+	} else if m["content"] == elided {
+		m["content"] = nil
 	}
 	if role == message.System && m["role"] == "developer" {
 		role = message.Developer

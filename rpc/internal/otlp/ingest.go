@@ -193,8 +193,8 @@ func (r *round) updatePending(results []record.Result) error {
 		case e.pending != nil && (result.Err != nil || result.NodeID != ""):
 			remove = append(remove, e.pending)
 		case result.Err != nil:
-			r.reject(1, e.SpanID, result.Err)
-		case e.pending == nil && result.NodeID == "" && !r.Request.traces[e.TraceID].known[e.SpanID]:
+			r.reject(min(len(e.SpanID), 1), e.SpanID, result.Err) // one without a span is a part of a call
+		case e.pending == nil && result.NodeID == "" && !r.Request.traces[e.TraceID].known[executionID(e.Execution)]:
 			unmatched = append(unmatched, e.Execution)
 		}
 	}
@@ -239,7 +239,7 @@ func Expire(store Store) error {
 		for _, pending := range expired {
 			var p parts
 			if json.Unmarshal(pending.Data, &p) == nil && p.Execution != nil {
-				p.Execution.Create = true
+				p.Execution.Create = p.Execution.Name != ""
 				batch.Executions = append(batch.Executions, p.Execution)
 			}
 		}

@@ -116,7 +116,7 @@ func (r *Request) addSpan(s *span) {
 	case modelSpan:
 		c := s.call()
 		l.Call, l.Model, l.Failed, l.NoContent, l.End = true, c.Model, s.failed, len(c.Input)+len(c.Output) == 0, c.End
-		t.calls = append(t.calls, c)
+		t.calls, t.executions = append(t.calls, c), append(t.executions, unpairedResults(c)...)
 	case toolSpan:
 		if e := s.execution(); e != nil {
 			t.executions = append(t.executions, e)

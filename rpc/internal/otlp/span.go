@@ -3,14 +3,13 @@ package otlp
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 )
 
 // A span is one that is being translated.
@@ -32,6 +31,8 @@ type event struct {
 	body object
 }
 
+const maxStreamSeconds = 24 * 60 * 60
+
 func newSpan(raw *tracepb.Span, resource object) *span {
 	s := &span{
 		traceID: hexID(raw.GetTraceId(), traceIDBytes), id: hexID(raw.GetSpanId(), spanIDBytes), parentID: hexID(raw.GetParentSpanId(), spanIDBytes),
@@ -40,13 +41,21 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 		status: raw.GetStatus().GetMessage(), truncated: raw.GetDroppedAttributesCount() > 0,
 	}
 	s.failed = raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_ERROR || s.attributes["langfuse.observation.level"] == "ERROR"
+	var llamaIndex []event
 	for _, e := range raw.GetEvents() {
 		switch name := e.GetName(); {
 		case name == detailsEvent, name == "gen_ai.content.prompt", name == "gen_ai.content.completion":
 			s.addAttributes(attributesOf(e.GetAttributes(), 0))
 		case name == "exception", name == choiceEvent, eventRoles[name] != "":
 			s.events = append(s.events, event{name, attributesOf(e.GetAttributes(), 0)})
+		case slices.Contains(llamaIndexEvents, name):
+			llamaIndex = append(llamaIndex, event{name, attributesOf(e.GetAttributes(), 0)})
 		}
+	}
+	s.addLlamaIndex(llamaIndex)
+	// Logfire reports a streamed reply when it ends, in a span of no length.
+	if seconds, _ := s.attributes["duration"].(float64); s.attributes["logfire.span_type"] == "log" && seconds > 0 && seconds < maxStreamSeconds && !s.end.IsZero() {
+		s.start = s.end.Add(-time.Duration(seconds * float64(time.Second)))
 	}
 	return s
 }
@@ -92,6 +101,9 @@ var kinds = []struct {
 
 func (s *span) kind() kind {
 	a := s.attributes
+	if s.isPreliminary() || s.isWrapper() {
+		return otherSpan
+	}
 	if operation := a.text("ai.operationId"); operation == "ai.toolCall" {
 		return toolSpan
 	} else if strings.HasSuffix(operation, ".doGenerate") || strings.HasSuffix(operation, ".doStream") {
@@ -115,6 +127,23 @@ func (s *span) kind() kind {
 	return otherSpan
 }
 
+// isPreliminary reports whether a Logfire span only announces what another span will report whole. It is a placeholder
+// for a span that has begun, or a request that opened a stream: that has no reply, and its sibling repeats the input.
+func (s *span) isPreliminary() bool {
+	a := s.attributes
+	return a["logfire.span_type"] == "pending_span" || a["logfire.span_type"] == "span" && a["request_data"] != nil && !s.failed &&
+		a.value("response_data", "events", "gen_ai.output.messages", "gen_ai.response.id", "gen_ai.usage.input_tokens") == nil
+}
+
+// isWrapper reports whether an OpenInference span has the kind LLM only because it is a method of a model object, such as
+// LlamaIndex's OpenAI.predict. Its input and output values are those of the method. The call, if any, is a span below it.
+func (s *span) isWrapper() bool {
+	a := s.attributes
+	return strings.Contains(a.text("llm.invocation_parameters"), `"is_chat_model"`) && strings.Contains(s.name, ".") &&
+		!strings.HasSuffix(s.name, "chat") && !strings.HasSuffix(s.name, "complete") &&
+		a.value("llm.token_count.prompt", "llm.output_messages.0.message.role") == nil
+}
+
 // isLeaf reports whether no model call can be below the span, so that nothing needs its parent link.
 func (s *span) isLeaf() bool { return s.attributes.value("db.system", "db.system.name") != nil }
 
@@ -130,10 +159,21 @@ var (
 	}
 )
 
+// identifier returns the first of the attributes that has a value which the SDK did not mask. Logfire masks every
+// attribute with "session" in its name by default, and as a key the mask would join all conversations.
+func (s *span) identifier(keys []string) string {
+	for _, key := range keys {
+		if id := s.attributes.text(key); id != "" && id != redacted && !strings.HasPrefix(id, "[Scrubbed due to ") {
+			return id
+		}
+	}
+	return ""
+}
+
 // scope returns what the span says about the calls at and below it.
 func (s *span) scope() scope {
 	a := s.attributes
-	sc := scope{Session: a.text(sessionKeys...), User: a.name(userKeys...), Agent: a.name("gen_ai.agent.name", "agent.name")}
+	sc := scope{Session: s.identifier(sessionKeys), User: clip(s.identifier(userKeys), graph.MaxNameBytes), Agent: a.name("gen_ai.agent.name", "agent.name")}
 	if sc.Agent == "" && s.kind() == agentSpan {
 		sc.Agent = a.name("agent_name", "graph.node.id", "traceloop.entity.name")
 		if sc.Agent == "" && a["langfuse.observation.type"] != nil {
@@ -157,78 +197,4 @@ func (s *span) errorText() string {
 		}
 	}
 	return text
-}
-
-// execution returns the run of a tool span, or nil if it is a hand-off or stands for several runs.
-func (s *span) execution() *record.Execution {
-	a := s.attributes
-	e := &record.Execution{
-		TraceID: s.traceID, SpanID: s.id, Start: s.start, End: s.end, Failed: s.failed, Error: s.errorText(),
-		Name:       a.name("gen_ai.tool.name", "tool.name", "ai.toolCall.name", "traceloop.entity.name"),
-		ToolCallID: a.name("gen_ai.tool.call.id", "tool.id", "tool_call.id", "ai.toolCall.id"),
-	}
-	if e.Name == "" && strings.HasPrefix(s.name, "handoff to ") || e.Name == "(merged tools)" {
-		return nil
-	}
-	e.Name = cmp.Or(e.Name, clip(strings.TrimPrefix(s.name, "execute_tool "), graph.MaxNameBytes))
-	e.ToolCallID = cmp.Or(e.ToolCallID, a.object("metadata").name("lc_tool_call_id"))
-	arguments := a.value("gen_ai.tool.call.arguments", "tool_arguments", "ai.toolCall.args", "ai.toolCall.input", "input.value",
-		"traceloop.entity.input", "langfuse.observation.input", "gcp.vertex.agent.tool_call_args")
-	result := a.value("gen_ai.tool.call.result", "tool_response", "ai.toolCall.result", "ai.toolCall.output", "output.value",
-		"langfuse.observation.output", "gcp.vertex.agent.tool_response")
-	if result == nil && a["traceloop.entity.output"] != nil { // it is always encoded as JSON, even a string
-		result = a["traceloop.entity.output"]
-		if v, err := decodeJSON(a.text("traceloop.entity.output")); err == nil {
-			result = v
-		}
-	}
-	for _, event := range s.events {
-		if event.name == "gen_ai.tool.message" && arguments == nil {
-			arguments = event.body.value("content")
-		} else if event.name == choiceEvent && result == nil {
-			result = event.body.value("message")
-		}
-	}
-	// Decorators report the arguments of the Python function, and LangChain the message that it made of the result.
-	if o := asObject(decoded(arguments)); len(o) == 2 && o["args"] != nil && len(asList(o["args"])) == 0 && o["kwargs"] != nil {
-		arguments = o["kwargs"]
-	}
-	if o := asObject(decoded(result)); o["type"] == "tool" && o.object("data")["tool_call_id"] != nil {
-		data := o.object("data")
-		result, e.ToolCallID, e.Failed = data["content"], cmp.Or(e.ToolCallID, data.name("tool_call_id")), e.Failed || data["status"] == "error"
-	}
-	if e.Arguments = message.JSONText(arguments); result != nil {
-		e.Result = new(message.JSONText(result))
-	}
-	if handoffTarget(e.Name, e.Arguments) != "" {
-		return nil
-	}
-	return e
-}
-
-// handoffTarget returns the agent to which a tool call transfers control, or "". Frameworks offer the model one tool
-// without arguments for each agent, or one that takes the name. A transfer of anything else has arguments.
-func handoffTarget(name, arguments string) string {
-	target, ok := strings.CutPrefix(name, "transfer_to_")
-	if !ok {
-		return ""
-	}
-	o := asObject(decoded(arguments))
-	if target == "agent" && o["agent_name"] != nil {
-		return o.name("agent_name")
-	}
-	if arguments == "" || o != nil && len(o) == 0 {
-		return target
-	}
-	return ""
-}
-
-func markHandoffs(lists ...[]message.Message) {
-	for _, list := range lists {
-		for _, m := range list {
-			for i, c := range m.ToolCalls {
-				m.ToolCalls[i].Handoff = handoffTarget(c.Name, c.Arguments)
-			}
-		}
-	}
 }

@@ -108,7 +108,7 @@ type trace struct {
 
 	links     map[string]*link
 	fragments map[string][]*fragment
-	// known has the ids of the fragments, and of the spans of the executions that waited. stored has the ids of the links
+	// known has the ids of the fragments, and of the executions that waited. stored has the ids of the links
 	// and fragments that wait.
 	known, stored map[string]bool
 	// before has the links whose effect is recorded. changed has the spans with a link or a fragment whose effect is not.
@@ -123,6 +123,9 @@ type waitingExecution struct {
 	*record.Execution
 	pending *record.Pending
 }
+
+// executionID identifies an execution in its trace. One that is taken from a call's input has no span.
+func executionID(e *record.Execution) string { return cmp.Or(e.SpanID, "call "+e.ToolCallID) }
 
 func newTrace(id string) *trace {
 	return &trace{
@@ -156,7 +159,7 @@ func (t *trace) addStored(p parts, from *record.Pending) {
 		t.stored[f.ID] = true
 	}
 	if e := p.Execution; e != nil {
-		t.retry, t.known[e.SpanID] = t.retry || !t.known[e.SpanID], true
+		t.retry, t.known[executionID(e)] = t.retry || !t.known[executionID(e)], true
 		t.waiting = append(t.waiting, waitingExecution{e, from})
 	}
 }

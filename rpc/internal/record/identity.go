@@ -100,12 +100,18 @@ func (p *planner) findCall(c *call, own *session) *pb.Node {
 			continue
 		}
 		for n := range p.lookup(key, maxCandidates) {
-			if n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && (i == 0 || !p.contradicts(c, n)) {
+			if n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && (i == 0 && !hasOtherID(n, byID) || i == 1 && !p.contradicts(c, n)) {
 				return n
 			}
 		}
 	}
 	return p.findNested(c, own)
+}
+
+// hasOtherID reports whether a response has a call id, and no report gave it the one with the lookup key byID. Calls can
+// share a span: a log record that is emitted when a stream ends has the id of the span around the call.
+func hasOtherID(response *pb.Node, byID []byte) bool {
+	return byID != nil && response.Recording.Call.CallId != "" && !hasKey(response, byID)
 }
 
 func spanKey(c *call, spanID string) []byte {
@@ -137,6 +143,21 @@ func (p *planner) findNested(c *call, own *session) *pb.Node {
 		}
 	}
 	return nil
+}
+
+// innerSpansFirst changes an order of calls so that a model span precedes the one directly above it. Log records may have
+// made a response for the inner span already, and the outer span finds that only through the inner one.
+func innerSpansFirst(calls []*Call, order []int) {
+	places := map[[2]string]int{}
+	for at, i := range order {
+		c := calls[i]
+		parent, own := [2]string{c.TraceID, c.ParentSpanID}, at
+		if above, ok := places[parent]; ok && c.ParentSpanID != "" {
+			order[above], order[at] = order[at], order[above]
+			places[parent], own = at, above
+		}
+		places[[2]string{c.TraceID, c.SpanID}] = own
+	}
 }
 
 // agrees reports whether the response of a nested span may be that of the call. Libraries format one output differently

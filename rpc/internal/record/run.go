@@ -68,6 +68,7 @@ func Run(server *Server, b Batch) (Results, error) {
 		order[i] = i
 	}
 	slices.SortStableFunc(order[:len(b.Calls)], func(i, j int) int { return compareCalls(b.Calls[i], b.Calls[j]) })
+	innerSpansFirst(b.Calls, order[:len(b.Calls)])
 	slices.SortStableFunc(order[len(b.Calls):], func(i, j int) int {
 		return b.Executions[i-len(b.Calls)].Start.Compare(b.Executions[j-len(b.Calls)].Start)
 	})
