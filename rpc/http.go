@@ -45,6 +45,9 @@ func (c Config) validateHTTP() error {
 func messageLimit(fullMethod string) int {
 	d, _ := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(strings.TrimPrefix(fullMethod, "/"), "/", ".")))
 	if method, ok := d.(protoreflect.MethodDescriptor); ok {
+		if method.IsStreamingClient() { // a long text is imported over gRPC only
+			return graph.MaxRequestBytes
+		}
 		return admission.MaxRequestBytes(method.Input())
 	}
 	return graph.MaxRequestBytes

@@ -26,7 +26,7 @@ func TestImportKeepsLongTextsWholeAndShowsThemToPlugins(t *testing.T) {
 			t.Errorf("got %v, want %d created", got, created)
 		}
 	}
-	answer := must[*pb.ResponseNode](t)(r.AddResponse(r.ctx(), &pb.AddResponseRequest{PromptId: "p", Content: "a"}))
+	answer := must[*pb.ResponseNode](t)(r.AddResponse(r.ctx(), &pb.AddResponseRequest{PromptId: "p", Content: "a", TokenUsage: &pb.TokenUsage{}}))
 	r.wantContext(answer.Id, obj{"role": "user", "content": padding + "***."})
 
 	_, err := r.importChunks(annotatedPrompt("q", session, padding+"forbidden"))

@@ -124,21 +124,23 @@ func (a *audit) check(path, text string) {
 	}
 }
 
-// hasText reports whether a record of the open sessions has a text, or has it as its first line or lines.
+// hasText reports whether a record of the latest session begins with the first line of a text.
 func (s *scribe) hasText(text string) bool {
-	for _, one := range s.sessions {
-		if one.texts == nil {
-			one.texts = map[string]bool{}
-		}
-		for _, n := range slices.Concat(one.graph.Nodes[one.indexed[0]:], one.graph.Shared[one.indexed[1]:]) {
-			t := n.GetToolInvocation()
-			for _, known := range []string{n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetTemplate().GetTemplateText(), t.GetResult(), t.GetError()} {
-				one.texts[firstLine(known)] = true
-			}
-		}
-		one.indexed = [2]int{len(one.graph.Nodes), len(one.graph.Shared)}
+	if len(s.sessions) == 0 {
+		return false
 	}
-	return len(s.sessions) > 0 && s.sessions[len(s.sessions)-1].texts[firstLine(text)]
+	one := s.sessions[len(s.sessions)-1]
+	if one.texts == nil {
+		one.texts = map[string]bool{}
+	}
+	for _, n := range slices.Concat(one.graph.Nodes[one.indexed[0]:], one.graph.Shared[one.indexed[1]:]) {
+		t := n.GetToolInvocation()
+		for _, known := range []string{n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetTemplate().GetTemplateText(), t.GetResult(), t.GetError()} {
+			one.texts[firstLine(known)] = true
+		}
+	}
+	one.indexed = [2]int{len(one.graph.Nodes), len(one.graph.Shared)}
+	return one.texts[firstLine(text)]
 }
 
 func firstLine(text string) string {

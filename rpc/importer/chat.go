@@ -35,7 +35,7 @@ func (it *item) dialect() (Format, claim) {
 	}
 	it.format = FormatOpenAI
 	c := it.conversation()
-	if it.fields != nil && (c == nil || !c.hasRequest()) && (message.IsChunk(it.raw) || it.fields.present("done") && it.fields.present("model")) {
+	if it.isChunk() {
 		it.claim = claimPart
 	} else if c != nil {
 		it.format, it.claim = c.dialect(), claimWhole
@@ -159,17 +159,7 @@ func (s *scribe) readCall(c *conversation, name string) modelCall {
 	call := modelCall{start: s.time(c.rest, timeKeys()...), settings: settingsIn(config), input: s.readInput(c, config, name)}
 	for _, a := range c.answers {
 		where := name + ", " + a.key
-		list := s.readAnswer(a.raw, where, 0)
-		if texts := elements(a.raw); strings.HasSuffix(a.key, "chunks") && len(list) > 1 && texts[0][0] == '"' {
-			list = []*chatMessage{newMessage(where, message.Assistant, joinTexts(texts))}
-		}
-		if list == nil && strings.HasPrefix(a.key, "res") && errorIn(c.rest) == "" {
-			f, _ := parseFields(a.raw)
-			s.problem(where, "holds no answer in a known form%s", keysSeen(f))
-		} else if list == nil && errorIn(c.rest) == "" { // structured output
-			list = []*chatMessage{newMessage(where, message.Assistant, string(a.raw))}
-		}
-		for _, m := range withoutRepeats(list, call.input, call.output) {
+		for _, m := range withoutRepeats(s.readMember(c, a, where), call.input, call.output) {
 			if len(c.answers) > 1 {
 				m.custom = append(m.custom, entry("source", a.key))
 			}
@@ -190,6 +180,29 @@ func (s *scribe) readCall(c *conversation, name string) modelCall {
 		call.start = cmp.Or(call.start, call.output[0].time)
 	}
 	return call
+}
+
+// readMember reads an answer with what its conversation says about it.
+func (s *scribe) readMember(c *conversation, a member, where string) []*chatMessage {
+	list := s.readAnswer(a.raw, where, 0)
+	only := func(text string) []*chatMessage { return []*chatMessage{newMessage(where, message.Assistant, text)} }
+	f, _ := parseFields(a.raw)
+	switch texts := elements(a.raw); {
+	case max(c.rest.whole("status"), c.rest.whole("status_code"), c.rest.whole("statusCode"))/100 >= 4 && (list == nil || a.raw[0] == '"' && list[0].failure == ""):
+		return withDetails(nil, details{failure: fields{"": a.raw}.value("")}, where)
+	case len(list) > 1 && len(texts) > 0 && texts[0][0] == '"' && (strings.HasSuffix(a.key, "chunks") || string(c.rest["stream"]) == "true"):
+		return only(joinTexts(texts))
+	case list != nil || errorIn(c.rest) != "":
+		return list
+	case !strings.HasPrefix(a.key, "res"): // structured output
+		return only(string(a.raw))
+	case f.firstText(textKeys...) != "":
+		list = only(f.firstText(textKeys...))
+		list[0].rest = f.without(textKeys...)
+	default:
+		s.problem(where, "holds no answer in a known form%s", keysSeen(f))
+	}
+	return list
 }
 
 func joinTexts(list []json.RawMessage) string {
@@ -218,7 +231,12 @@ func (s *scribe) readInput(c *conversation, config fields, name string) (list []
 		m.key, list = strconv.Itoa(i), append(list, m)
 	}
 	if isReversed(list) {
-		slices.Reverse(list)
+		// Turns that are listed newest first may each keep their own order, under one time.
+		if list[0].role != message.User || list[1].role != message.Assistant || compareTimes(list[0].time, list[1].time) != 0 {
+			slices.Reverse(list)
+		} else {
+			slices.SortStableFunc(list, func(a, b *chatMessage) int { return compareTimes(a.time, b.time) })
+		}
 	}
 	if !slices.ContainsFunc(list, func(m *chatMessage) bool { return m.parent != "" }) {
 		list = mergeItems(list)

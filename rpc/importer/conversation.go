@@ -39,12 +39,13 @@ var (
 	listKeys = []string{"mapping", "chat_messages", "messagesTree", "messages", "conversations", "conversation", "traj", "history", "contents",
 		"input", "prompt", "chat_history", "turns", "dialogue", "dialog", "exchanges"}
 	requestKeys = []string{"request", "request_body", "requestBody", "req", "params", "body", "json", "kwargs", "chat", "input", "inputs",
-		"proxy_server_request", "inputBodyJson", "values", "channel_values"}
-	promptKeys = []string{"prompt", "instruction", "question", "query", "user_message", "user_input", "user_prompt", "input", "inputs", "request", "human",
+		"proxy_server_request", "payload", "inputBodyJson", "values", "channel_values"}
+	promptKeys = []string{"prompt", "instruction", "question", "query", "problem", "user_message", "user_input", "user_prompt", "input", "inputs", "request", "human",
 		"contents", "messages", "message", "user"}
 	answerKeys = []string{"response", "response_body", "responseBody", "response_obj", "res", "output", "outputs", "completion", "answer", "reply", "result",
 		"assistant", "assistant_message", "assistant_response", "ai_response", "bot_response", "bot", "ai", "generation", "generated_text", "response_text",
-		"output_text", "chunks", "response_chunks", "stream", "events", "chosen", "rejected", "responses", "completions"}
+		"output_text", "chunks", "response_chunks", "stream", "events", "chosen", "rejected", "responses", "completions",
+		"model_output", "model_response", "llm_output", "llm_response", "preferred_output", "non_preferred_output", "solution"}
 	systemKeys = []string{"system", "instructions", "systemInstruction", "system_instruction", "system_prompt"}
 	// secretKeys are members of a logged request that may hold credentials.
 	secretKeys = []string{"headers", "extra_headers", "request_headers", "api_key", "apiKey", "authorization"}
@@ -187,7 +188,7 @@ func (c *conversation) isRequest() bool {
 
 // groupID returns what joins a call with other rows of its file: its conversation or, for half a call, its request id.
 func (c *conversation) groupID() string {
-	asks := c.hasRequest() && (c.messages == nil || !c.messages[len(c.messages)-1].hasRole(message.Assistant))
+	asks := c.asks()
 	answers := len(c.answers) > 0 || c.hasRequest() && errorIn(c.rest) != ""
 	request := c.rest.firstValue("request_id", "requestId", "req_id")
 	if id := c.rest.conversationID(); id != "" && (answers || asks && request != "") {
@@ -205,6 +206,11 @@ func (c *conversation) isFailedBatch() bool {
 }
 
 func (c *conversation) hasRequest() bool { return c.messages != nil || c.prompt != "" }
+
+// asks reports whether the request ends with something to answer.
+func (c *conversation) asks() bool {
+	return c.hasRequest() && (c.messages == nil || !c.messages[len(c.messages)-1].hasRole(message.Assistant))
+}
 
 // findAnswers moves the answers out of rest.
 func (c *conversation) findAnswers() {
@@ -238,6 +244,16 @@ func (c *conversation) findAnswers() {
 		}
 		c.answers = append(c.answers, member{key, f[key]})
 		delete(f, key)
+	}
+	for _, key := range []string{"body", "data", "payload", "content", "text"} {
+		if c.answers != nil || !f.filled(key) {
+			continue
+		}
+		if inner := f.embeddedObject(key); inner.isBody() || inner.isAnthropicReply() ||
+			(key == "content" || key == "text") && c.asks() && f.present("model") && f.firstText(key) != "" {
+			c.answers = []member{{key, f[key]}}
+			delete(f, key)
+		}
 	}
 }
 
@@ -399,6 +415,9 @@ func (f fields) conversationID() string {
 		if at := slices.Index(conversationIDs, plainKey(key)); at >= 0 && (at < best || at == best && f.value(key) < id) {
 			best, id = at, f.value(key)
 		}
+	}
+	for _, key := range []string{"conversation", "thread", "chat", "session"} {
+		id = cmp.Or(id, f.object(key).firstValue("id", "uuid"))
 	}
 	if inner := f.embeddedObject("metadata"); id == "" && inner != nil {
 		return inner.without("metadata").conversationID()

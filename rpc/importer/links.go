@@ -51,8 +51,9 @@ func (s *scribe) template(spec templateSpec) *templateRef {
 	told.ref = s.share(&s.loose, spec.where, &pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TEMPLATE, NodeData: &pb.Node_Template{Template: t}}, t.TemplateText, t.Name)
 	if told.ok && spec.parent != nil && spec.parent.ok {
 		told.depth = spec.parent.depth + 1
-		s.connect(&s.loose, edgeSpec{kind: pb.EdgeType_EDGE_TYPE_INHERITS, from: told.ref, to: spec.parent.ref,
-			properties: map[string]string{"inheritance_depth": strconv.Itoa(told.depth)}})
+		inherits := edgeSpec{kind: pb.EdgeType_EDGE_TYPE_INHERITS, from: told.ref, to: spec.parent.ref,
+			properties: map[string]string{"inheritance_depth": strconv.Itoa(told.depth)}}
+		s.connect(&s.loose, inherits.id(), inherits)
 	}
 	return told
 }
@@ -215,7 +216,7 @@ func (s *session) link(spec edgeSpec) *pb.Edge {
 		return nil
 	}
 	home.edges[id] = true
-	return home.connect(&home.graph, spec)
+	return home.connect(&home.graph, id, spec)
 }
 
 func (e edgeSpec) id() string {
@@ -223,8 +224,8 @@ func (e edgeSpec) id() string {
 }
 
 // connect adds an edge, unless it breaks a rule: that is reported.
-func (s *scribe) connect(into *Graph, spec edgeSpec) *pb.Edge {
-	e := &pb.Edge{Id: spec.id(), FromNodeId: spec.from.id, ToNodeId: spec.to.id, Type: spec.kind, Properties: spec.properties}
+func (s *scribe) connect(into *Graph, id string, spec edgeSpec) *pb.Edge {
+	e := &pb.Edge{Id: id, FromNodeId: spec.from.id, ToNodeId: spec.to.id, Type: spec.kind, Properties: spec.properties}
 	if err := graph.CheckImportEdge("", e); err != nil {
 		s.problem(s.where, "%v", err)
 		return e

@@ -78,7 +78,7 @@ var (
 	parentKeys  = []string{"parent", "parentId", "parent_id", "parentMessageId", "parent_message_id", "parent_message_uuid"}
 	// placedKeys are the members of a message that have a place in the records, or change when its conversation grows.
 	placedKeys = []string{"role", "from", "name", "tool_calls", "tool_call_id", "tool_call_ids", "function_call", "agent", "model", "usage",
-		"usage_metadata", "finish_reason", "stop_reason", "latency_ms", "duration_ms", "thought", "action", "reasoning_content", "toolInvocations",
+		"usage_metadata", "finish_reason", "stop_reason", "latency_ms", "duration_ms", "thought", "action", "reasoning_content", "thinking", "toolInvocations",
 		"children", "childrenIds"}
 )
 
@@ -221,7 +221,7 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 		return m
 	}
 	if m.role == message.Assistant {
-		m.agent, m.failure = f.firstText("agent", "name"), errorIn(f)
+		m.agent, m.failure = f.firstText("agent", "name"), cmp.Or(errorIn(f), m.failure)
 	}
 	for key, raw := range f {
 		placed := key == timeKey || key == contentKey || key == roleKey || key == "import_item" || slices.Contains(placedKeys, key) ||
@@ -364,6 +364,8 @@ func (m *chatMessage) readOtherParts(of *message.Message) (results []message.Mes
 			result = message.NewText(message.Tool, outcome.value("output"))
 			result.Name, result.IsError = "code_execution", outcome.present("outcome") && outcome.value("outcome") != "OUTCOME_OK"
 			results = append(results, result)
+		case kind == "error" && of.Role == message.Assistant: // LibreChat
+			m.failure = cmp.Or(errorIn(f), f.value("text"))
 		case f.firstText("text") != "":
 			of.Parts[i] = message.Part{Kind: message.Text, Text: f.firstText("text")}
 		default:

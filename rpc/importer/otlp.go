@@ -50,22 +50,17 @@ func (otlpFile) read(it *item, out *scribe) error {
 	if len(calls) == 0 {
 		out.problem("", "has no span of a model call in a known convention")
 	}
-	var groups []*spanGroup
-	byKey, byTrace := map[[2]string]*spanGroup{}, map[string]*spanGroup{}
-	for _, c := range mergeReports(calls) {
-		key := [2]string{"session", c.SessionKey}
-		if c.SessionKey == "" {
-			key = [2]string{"trace", cmp.Or(c.TraceID, c.CallID, strconv.FormatInt(c.End.UnixNano(), 10))}
+	groups := groupCalls(mergeReports(calls))
+	byKey, byTrace := map[string]*spanGroup{}, map[string]*spanGroup{}
+	for _, g := range groups {
+		for _, c := range g.calls {
+			byKey[c.SessionKey], byTrace[c.TraceID] = g, g
 		}
-		if byKey[key] == nil {
-			byKey[key] = &spanGroup{key: key[:]}
-			groups = append(groups, byKey[key])
-		}
-		byKey[key].calls, byTrace[c.TraceID] = append(byKey[key].calls, c), byKey[key]
 	}
+	delete(byKey, "")
 	slices.SortStableFunc(executions, func(a, b *record.Execution) int { return a.Start.Compare(b.Start) })
 	for _, e := range executions {
-		if g := cmp.Or(byKey[[2]string{"session", e.SessionKey}], byTrace[e.TraceID]); g != nil {
+		if g := cmp.Or(byKey[e.SessionKey], byTrace[e.TraceID]); g != nil {
 			g.executions = append(g.executions, e)
 		} else {
 			out.problem("span "+e.SpanID, "is a run of tool %q in a trace without a model call", cutLong(e.Name))
@@ -77,21 +72,57 @@ func (otlpFile) read(it *item, out *scribe) error {
 	return nil
 }
 
+// groupCalls assigns calls to sessions. One without a session key joins the other calls of its trace, or else the one
+// call whose input and output its history repeats.
+func groupCalls(calls []*record.Call) (groups []*spanGroup) {
+	byKey, byHistory := map[[2]string]*spanGroup{}, map[string][]*spanGroup{}
+	for _, c := range calls {
+		key := [2]string{"session", c.SessionKey}
+		if c.SessionKey == "" {
+			key = [2]string{"trace", cmp.Or(c.TraceID, c.CallID, strconv.FormatInt(c.End.UnixNano(), 10))}
+		}
+		history, continued := c.Service, []*spanGroup(nil)
+		for i, m := range slices.Concat(c.Input, c.Output) {
+			if m.Role == message.User || m.Role == message.Assistant {
+				if history = sum([]byte(history), []byte(digestOf(m))); i < len(c.Input) && byHistory[history] != nil {
+					continued = byHistory[history]
+				}
+			}
+		}
+		if byKey[key] == nil && c.SessionKey == "" && len(continued) == 1 {
+			byKey[key] = continued[0]
+		} else if byKey[key] == nil {
+			byKey[key] = &spanGroup{key: key[:]}
+			groups = append(groups, byKey[key])
+		}
+		if byKey[key].calls = append(byKey[key].calls, c); len(c.Input) > 0 && len(c.Output) > 0 {
+			byHistory[history] = append(byHistory[history], byKey[key])
+		}
+	}
+	return groups
+}
+
 // mergeReports joins the reports of one call, and orders the calls by time. A call is reported twice by its span and its
 // log records, or by a span of a framework around one of an SDK.
 func mergeReports(reports []*record.Call) (calls []*record.Call) {
-	bySpan, byParent := map[string]*record.Call{}, map[string]*record.Call{}
+	bySpan, byParent, byID := map[string]*record.Call{}, map[string]*record.Call{}, map[string]*record.Call{}
 	for _, c := range reports {
 		span, parent := c.TraceID+c.SpanID, c.TraceID+c.ParentSpanID
 		known := bySpan[span]
 		if near := cmp.Or(bySpan[parent], byParent[span]); known == nil && near != nil && sameCall(near, c) {
 			known = near
 		}
+		if same := byID[c.CallID]; known == nil && same != nil && !same.Start.After(c.End) && !c.Start.After(same.End) {
+			known = same // some providers repeat ids, so the times must overlap
+		}
 		if known == nil || c.SpanID == "" {
 			known, calls = c, append(calls, c)
 		}
 		if bySpan[span] = known; c.ParentSpanID != "" {
 			byParent[parent] = known
+		}
+		if c.CallID != "" {
+			byID[c.CallID] = known
 		}
 		if len(c.Input) > len(known.Input) {
 			known.Input = c.Input

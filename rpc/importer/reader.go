@@ -31,6 +31,7 @@ type reader struct {
 	// clock is that of the import; nil takes times without a zone as UTC.
 	clock     *clock
 	valueRows []formatRow
+	open      *openRequest
 	// parts are values that are read together at the end of the file; partsBytes is their size.
 	parts      []partList
 	partsBytes int

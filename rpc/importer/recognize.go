@@ -33,12 +33,18 @@ func (r *reader) value(it *item, depth int) error {
 	if r.valueRows == nil {
 		r.valueRows = r.rows(unitValue)
 	}
+	if joined, err := r.joinsRequest(it); joined || err != nil {
+		return err
+	}
 	row, c := choose(r.valueRows, it)
-	switch c {
-	case claimWhole:
-		return r.read(row, it)
-	case claimPart:
+	switch _, isChat := row.format.(chatFormat); {
+	case c == claimPart, isChat && r.hasChatParts() && it.isAnswer():
 		return r.part(row, it)
+	case isChat && it.isUnanswered():
+		r.open = &openRequest{row: row, item: it}
+		return nil
+	case c == claimWhole:
+		return r.read(row, it)
 	}
 	if other, c := choose(rowsOf(unitValue), it); c != claimNone {
 		r.problem(it.where, "is %s, not %s", other.name, r.format)
@@ -128,6 +134,9 @@ func (r *reader) members(it *item, depth int) error {
 			r.out.note(it.where, "is a conversation without messages") // exports keep those that were opened or deleted
 		} else if slices.ContainsFunc(listKeys, func(key string) bool { return string(it.fields[key]) == "[]" }) {
 			r.problem(it.where, "is no conversation: its list holds no messages")
+		} else if at := slices.IndexFunc(listKeys, func(key string) bool { return firstFields(it.fields[key]) != nil }); at >= 0 {
+			r.problem(it.where, "is of no known format%s: the elements of %q have no known role and text%s", keysSeen(it.fields), listKeys[at],
+				keysSeen(firstFields(it.fields[listKeys[at]])))
 		} else {
 			r.problem(it.where, "is of no known format: it has no messages, and no prompt with an answer%s", keysSeen(it.fields))
 		}
@@ -156,10 +165,7 @@ func (r *reader) part(row formatRow, it *item) error {
 			return err
 		}
 	}
-	at := slices.IndexFunc(r.parts, func(p partList) bool {
-		_, alsoChat := p.row.format.(chatFormat)
-		return p.row.name == row.name || isChat && alsoChat
-	})
+	at := slices.IndexFunc(r.parts, func(p partList) bool { return p.row.name == row.name || isChat && p.isChat() })
 	if at < 0 {
 		at, r.parts = len(r.parts), append(r.parts, partList{row: row})
 	}
@@ -168,8 +174,18 @@ func (r *reader) part(row formatRow, it *item) error {
 	return nil
 }
 
+func (r *reader) hasChatParts() bool { return slices.ContainsFunc(r.parts, partList.isChat) }
+
+func (p partList) isChat() bool {
+	_, is := p.row.format.(chatFormat)
+	return is
+}
+
 // flush reads the values that were kept.
 func (r *reader) flush() error {
+	if err := r.readRequest(); err != nil {
+		return err
+	}
 	parts := r.parts
 	r.parts, r.partsBytes = nil, 0
 	for _, p := range parts {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -44,18 +45,16 @@ func readRows(list []json.RawMessage, out *scribe) {
 	endStream := func() {
 		if len(chunks) > 0 {
 			f, _ := parseFields(chunks[0])
-			raw := listOf(chunks)
-			if streamOf(raw) == nil {
-				raw = chunks[0]
-			}
-			rows = append(rows, row{place: len(rows), raw: raw, fields: f, call: &conversation{answers: []member{{"response", raw}}}})
+			answer := streamAnswer(chunks)
+			rows = append(rows, row{place: len(rows), raw: answer.raw, fields: f, call: &conversation{answers: []member{answer}}})
 		}
 		chunks = nil
 	}
 	for i, raw := range list {
 		f, _ := parseFields(raw)
-		c := findConversation(f)
-		if (c == nil || !c.hasRequest()) && (message.IsChunk(raw) || f.present("done") && f.present("model")) {
+		it := &item{raw: raw, fields: f}
+		c := it.conversation()
+		if it.isChunk() {
 			if before := firstFields(listOf(chunks[:min(1, len(chunks))])); f.firstText("type") == "message_start" || f.firstText("type") == "response.created" ||
 				f.firstText("id") != "" && f.firstText("id") != before.firstText("id") {
 				endStream()
@@ -84,15 +83,22 @@ func groupRows(rows []row, isTable bool) []rowGroup {
 		}
 		return r.fields.conversationID()
 	})
-	for _, key := range []string{"channel_id", "channel", "room_id", "case_id", "customer_id", "user_id", "userId"} {
-		if !isTable || len(groups) != 1 || groups[0].id != "" {
-			break
+	if !isTable || len(groups) != 1 || groups[0].id != "" {
+		return groups
+	}
+	owners := []string{"channel_id", "channel", "room_id", "case_id", "customer_id", "user_id", "userId"}
+	for _, key := range append(owners, rows[0].fields.keys()...) {
+		if !slices.Contains(owners, key) && !strings.HasSuffix(plainKey(key), "id") {
+			continue
 		}
 		split := groupBy(rows, func(r row) string { return r.fields.value(key) })
-		if len(split) > 1 && !slices.ContainsFunc(split, func(g rowGroup) bool {
+		asked := !slices.ContainsFunc(split, func(g rowGroup) bool {
 			return !slices.ContainsFunc(g.rows, func(r row) bool { return r.fields.hasRole(message.User) })
-		}) {
-			groups = split
+		})
+		// Any other id may be that of a turn, unless the rows of its values are interleaved.
+		interleaved := slices.ContainsFunc(split, func(g rowGroup) bool { return g.rows[len(g.rows)-1].place-g.rows[0].place >= len(g.rows) })
+		if len(split) > 1 && asked && (interleaved || slices.Contains(owners, key)) {
+			return split
 		}
 	}
 	return groups

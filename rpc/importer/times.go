@@ -41,7 +41,7 @@ func (s *scribe) timeAndKey(f fields, keys ...string) (*timestamppb.Timestamp, s
 		}
 		t, zoneless := parseTime(f[key], cmp.Or(c.zone, time.UTC))
 		// Members with these names also hold durations and offsets.
-		if ambiguous := key == "time" || key == "ts" || key == "date"; ambiguous && t.GetSeconds() < minEpochText {
+		if ambiguous := key == "time" || key == "ts" || key == "date"; ambiguous && t.GetSeconds() < minEpochText && f.number(key) != nil {
 			continue
 		}
 		if t == nil {

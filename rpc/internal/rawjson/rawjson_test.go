@@ -13,6 +13,7 @@ import (
 func FuzzAgreesWithEncodingJSON(f *testing.F) {
 	for _, seed := range []string{
 		`{"a\"": "\\", "b" : [1, {"c": "]}\\\""}], "a\"": null,"":-1.5e3}`, "[ true,\n\"\\ud800\" ,[[]],{} ]", `{"a`, `["\`, `{"a":`, `[`, `"`,
+		`"\ud83d\ude42\ud83d\u0041\udc00\u00e9\b\f\n\r\t\/\\\""`, `"\u12"`,
 	} {
 		f.Add([]byte(seed))
 	}
@@ -23,6 +24,10 @@ func FuzzAgreesWithEncodingJSON(f *testing.F) {
 		var object map[string]json.RawMessage
 		if utf8.Valid(raw) && json.Unmarshal(raw, &object) == nil && !maps.EqualFunc(members, object, same) {
 			t.Errorf("members of %s: got %s, want %s", raw, members, object)
+		}
+		var want string
+		if got, _ := String(raw); utf8.Valid(raw) && json.Unmarshal(raw, &want) == nil && got != want {
+			t.Errorf("string %s: got %q, want %q", raw, got, want)
 		}
 		var list []json.RawMessage
 		if json.Unmarshal(raw, &list) == nil && !slices.EqualFunc(elements, list, same) {

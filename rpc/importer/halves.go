@@ -1,0 +1,76 @@
+package importer
+
+import (
+	"encoding/json"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+)
+
+// This file joins a request with the answer that follows it as a value of its own, or as the chunks of a stream.
+
+// An openRequest is a request whose answer may follow.
+type openRequest struct {
+	row    formatRow
+	item   *item
+	chunks []json.RawMessage
+	bytes  int
+}
+
+// isChunk recognizes an event of a stream that stands by itself. Ollama's last one looks like a whole answer.
+func (it *item) isChunk() bool {
+	if c := it.conversation(); it.fields == nil || c != nil && c.hasRequest() {
+		return false
+	}
+	return message.IsChunk(it.raw) || it.fields.present("done") && it.fields.present("model")
+}
+
+// isAnswer recognizes an answer without its request. That of a batch belongs to a request in another file.
+func (it *item) isAnswer() bool {
+	c := it.conversation()
+	return c != nil && !c.hasRequest() && len(c.answers) > 0 && !c.rest.present("custom_id")
+}
+
+// isUnanswered recognizes a request to a model that has no answer in its item.
+func (it *item) isUnanswered() bool {
+	c := it.conversation()
+	return c != nil && c.asks() && len(c.answers) == 0 && errorIn(c.rest) == "" && !c.rest.present("custom_id") && c.rest.present("model")
+}
+
+// streamAnswer returns chunks as an answer.
+func streamAnswer(chunks []json.RawMessage) member {
+	if len(chunks) == 1 && !message.IsChunk(chunks[0]) {
+		return member{"response", chunks[0]}
+	}
+	return member{"response", listOf(chunks)}
+}
+
+// joinsRequest adds a value to the open request if it is its answer or a chunk of it. Otherwise it reads the request.
+func (r *reader) joinsRequest(it *item) (bool, error) {
+	open := r.open
+	switch {
+	case open == nil:
+		return false, nil
+	case it.isChunk() && open.bytes+len(it.raw) <= r.limit:
+		if open.chunks, open.bytes = append(open.chunks, it.raw), open.bytes+len(it.raw); string(it.fields["done"]) != "true" {
+			return true, nil
+		}
+	case it.isAnswer() && open.chunks == nil && it.found.groupID() == "":
+		open.item.found.answers = it.found.answers
+		open.item.found.within(it.found.rest, "")
+	default:
+		return false, r.readRequest()
+	}
+	return true, r.readRequest()
+}
+
+// readRequest reads the open request, if there is one.
+func (r *reader) readRequest() error {
+	open := r.open
+	if r.open = nil; open == nil {
+		return nil
+	}
+	if open.chunks != nil {
+		open.item.found.answers = []member{streamAnswer(open.chunks)}
+	}
+	return r.read(open.row, open.item)
+}
