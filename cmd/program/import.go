@@ -1,6 +1,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ type importFlags struct {
 	timezone string
 	dryRun   bool
 	strict   bool
+	follow   bool
 	// withoutPlugins is for exports: their records have passed the plugins once.
 	withoutPlugins bool
 }
@@ -39,8 +41,9 @@ func (p *program) newImportCommand() *cobra.Command {
 		use: "import PATH…", short: "Import an export, or logs written by other programs", args: cobra.MinimumNArgs(1), kind: upload,
 		long: `Import files written by memory-graph export, chat files, session logs, trajectories, traces and prompt
 collections. The format of each file and item is detected from its content. A directory is searched
-recursively for .json, .jsonl, .ndjson, .traj, .csv and .yaml files, including gzipped ones; - is standard
-input. Importing the same file again changes nothing, and completes an interrupted import.
+recursively for .json, .jsonl, .ndjson, .traj, .csv, .tsv, .yaml, .zip and .eval files, including those compressed
+with gzip or zstd; - is standard input. Importing a file again adds only what is new in it, and completes an
+interrupted import. With --follow the command keeps running and imports files as they appear and grow.
 
 Unreadable files and records, and records that conflict with a stored one, are reported and skipped. Symbolic
 links to files are followed; links to directories inside a directory are reported and skipped. --verbose
@@ -49,12 +52,14 @@ reports every problem instead of only the first few.`,
   memory-graph import --without-plugins graph.jsonl.gz
   memory-graph import runs/ more.json.gz -o json
   curl -s https://example.com/chat.json | memory-graph import -
+  memory-graph import --follow ~/.claude/projects
   memory-graph import --dry-run runs/`,
 		flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&f.format, "format", names[0], "one of "+strings.Join(names, ", "))
 			cmd.Flags().StringVar(&f.encoding, "encoding", "", "character encoding of files without a byte order mark, such as windows-1252 (default UTF-8)")
 			cmd.Flags().StringVar(&f.timezone, "timezone", "", "zone of times that name none: Europe/Berlin, Local or +01:00 (default UTC)")
 			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "parse and count the records without sending them")
+			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused")
 			cmd.Flags().BoolVar(&f.withoutPlugins, "without-plugins", false, "bypass the server's plugins; meant for exports, whose records have already passed them")
 			_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
@@ -65,7 +70,7 @@ reports every problem instead of only the first few.`,
 	return cmd
 }
 
-func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (err error) {
+func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) error {
 	format, err := importer.ParseFormat(f.format)
 	if err != nil {
 		return usageError{err}
@@ -74,13 +79,25 @@ func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (
 	if err != nil {
 		return usageError{err}
 	}
-	sources, done, err := importer.Sources(paths, c.stdin)
+	options := importer.Options{
+		Format: format, Timezone: zone, Encoding: f.encoding, DryRun: f.dryRun, Strict: f.strict, WithoutPlugins: f.withoutPlugins, Graph: c.graph,
+	}
+	return untilInterrupted(ctx, func() error {
+		if f.follow {
+			return c.followPaths(ctx, paths, options)
+		}
+		return c.importOnce(ctx, paths, options)
+	})
+}
+
+func (c *call) importOnce(ctx context.Context, paths []string, options importer.Options) (err error) {
+	sources, done, err := importer.Sources(paths, interruptibleReader{ctx, c.stdin})
 	defer func() { err = errors.Join(err, done()) }()
 	if err != nil {
 		return err
 	}
 	if len(sources) == 0 { // those that cannot be read are among them
-		return fmt.Errorf("%s: contains no .json, .jsonl, .ndjson, .traj, .csv or .yaml file", strings.Join(paths, ", "))
+		return fmt.Errorf("%s: contains no .json, .jsonl, .ndjson, .traj, .csv, .tsv, .yaml, .zip or .eval file", strings.Join(paths, ", "))
 	}
 	var first string
 	problems, notes, items := 0, 0, 0
@@ -89,42 +106,45 @@ func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) (
 		most = maxOfFile
 	}
 	progress, finish := c.progress(sources)
-	summary, err := importer.Import(ctx, c.transfer, sources, importer.Options{
-		Format: format, Timezone: zone, Encoding: f.encoding, DryRun: f.dryRun, Strict: f.strict, WithoutPlugins: f.withoutPlugins, Progress: progress,
-		Problem: func(p importer.Problem) {
-			problems++
-			if ofFile[p.Source]++; c.verbose || told < maxProblems && ofFile[p.Source] <= most {
-				told++
-				fmt.Fprintf(c.stderr, "skipped: %s\n", render.Sanitize(p.String()))
-			}
-		},
-		Note: func(n importer.Note) {
-			if notes++; notes <= maxProblems {
-				fmt.Fprintf(c.stderr, "omitted: %s\n", render.Sanitize(n.String()))
-			}
-		},
-		Item: func(string, importer.Format) { items++ },
-		Session: func(id string) {
-			if first == "" {
-				first = id
-			}
-		},
-	})
+	options.Progress = progress
+	options.Problem = func(p importer.Problem) {
+		problems++
+		if ofFile[p.Source]++; c.verbose || told < maxProblems && ofFile[p.Source] <= most {
+			told++
+			c.printProblem(p)
+		}
+	}
+	options.Note = func(n importer.Note) {
+		if notes++; notes <= maxProblems || c.verbose {
+			c.printNote(n)
+		}
+	}
+	options.Item = func(string, importer.Format) { items++ }
+	options.Session = func(id string) { first = cmp.Or(first, id) }
+	summary, err := importer.Import(ctx, c.transfer, sources, options)
 	finish()
 	if problems > told {
 		fmt.Fprintf(c.stderr, "skipped: %d more; --verbose lists all\n", problems-told)
 	}
-	if notes > maxProblems {
+	if notes > maxProblems && !c.verbose {
 		fmt.Fprintf(c.stderr, "omitted: parts of %d more files\n", notes-maxProblems)
 	}
-	shown := c.out.ShowValue(summary, func() string { return importText(summary, first, f.dryRun, err == nil) })
+	shown := c.out.ShowValue(summary, func() string { return importText(summary, first, options.DryRun, err == nil) })
 	if err != nil {
 		return errors.Join(err, shown)
 	}
-	if summary.Records() == 0 && (items == 0 || summary.Skipped > 0) {
+	if summary.Records() == 0 && summary.FilesAlreadyImported == 0 && (items == 0 || summary.Skipped > 0) {
 		return fmt.Errorf("%s: nothing found; formats are %v", strings.Join(paths, ", "), importer.Formats())
 	}
 	return shown
+}
+
+func (c *call) printProblem(p importer.Problem) {
+	fmt.Fprintf(c.stderr, "skipped: %s\n", render.Sanitize(p.String()))
+}
+
+func (c *call) printNote(n importer.Note) {
+	fmt.Fprintf(c.stderr, "omitted: %s\n", render.Sanitize(n.String()))
 }
 
 // progress returns a report of bytes that moves a bar on a terminal, and what ends it.
@@ -157,6 +177,12 @@ func importText(s importer.Summary, first string, dryRun, whole bool) string {
 		return text + "nothing was sent (--dry-run)"
 	}
 	text += fmt.Sprintf("%d records created, %d already existed", s.Created, s.Unchanged)
+	if s.Updated > 0 {
+		text += fmt.Sprintf(", %d completed", s.Updated)
+	}
+	if s.FilesAlreadyImported > 0 {
+		text += fmt.Sprintf("; %d files were imported by an earlier release", s.FilesAlreadyImported)
+	}
 	if !whole {
 		return text + ", as far as the server confirmed; run the import again to complete it"
 	}

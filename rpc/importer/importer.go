@@ -60,6 +60,10 @@ type Options struct {
 	Strict bool
 	// WithoutPlugins keeps the records from the plugins of the server: for exports, whose records have passed them once.
 	WithoutPlugins bool
+	// Graph is a client of the server that the import writes to. With it, the import compares each session with the stored
+	// one: it completes the tool calls and responses of a log that has grown, and recognises what release fab1516 imported.
+	// Without it, both may be stored a second time.
+	Graph graphgrpc.MemoryGraphServiceClient
 	// Problem, when set, is called for each problem, never at the same time.
 	Problem func(Problem)
 	// Note, when set, is called for each note, never at the same time as Problem or itself.
@@ -98,6 +102,10 @@ type Summary struct {
 	// Created and Unchanged count nodes and edges as the server answered; both are 0 on a dry run.
 	Created   int64 `json:"created"`
 	Unchanged int64 `json:"unchanged"`
+	// Updated counts stored tool invocations and responses that a grown log has completed.
+	Updated int64 `json:"updated,omitempty"`
+	// FilesAlreadyImported are those of Files that were not read because release fab1516 imported them.
+	FilesAlreadyImported int64 `json:"files_already_imported,omitempty"`
 }
 
 // Stopped is the error of an import under Options.Strict.
@@ -119,18 +127,25 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	run := &importRun{options: o, stop: stop, clock: &clock{zone: o.Timezone}, encoding: charset, shared: make(map[string]bool)}
+	run := &importRun{options: o, stop: stop, clock: &clock{zone: o.Timezone}, encoding: charset}
 	run.sender = newSender(ctx, client, o.DryRun, func(from origin, reason string) {
 		run.problem(Problem{Source: from.source, Where: from.position(), Reason: reason})
 	})
 	defer run.sender.abort()
 	run.sender.withoutPlugins = o.WithoutPlugins
+	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note}
+	if o.Graph != nil && !o.DryRun {
+		run.merger.stored = &storedGraph{ctx: ctx, graph: o.Graph, transfer: client}
+	}
 	err = run.sources(ctx, sources)
+	if err == nil {
+		err = run.merger.flush()
+	}
 	if err == nil {
 		err = run.sender.finish()
 	}
 	done := run.sender.abort()
-	run.summary.Created, run.summary.Unchanged = done.created, done.unchanged
+	run.summary.Created, run.summary.Unchanged, run.summary.Updated = done.created, done.unchanged+run.merger.unchanged, run.merger.updated
 	var stopped *Stopped
 	if errors.As(context.Cause(ctx), &stopped) {
 		err = stopped
@@ -141,10 +156,6 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	return run.summary, err
 }
 
-// maxShared bounds the ids of agents and templates that a run remembers so as to send and count each once. Beyond it,
-// it forgets and begins again: sending one twice is harmless, and its count is then too high.
-const maxShared = 100_000
-
 // An importRun is what one call of Import keeps between conversations.
 type importRun struct {
 	options  Options
@@ -152,8 +163,10 @@ type importRun struct {
 	sender   *sender
 	clock    *clock
 	encoding encoding.Encoding
-	shared   map[string]bool
-	stop     context.CancelCauseFunc
+	merger   *merger
+	// counted are the agents, templates and records of keyed sessions, which count once.
+	counted idSet
+	stop    context.CancelCauseFunc
 
 	problems sync.Mutex // guards summary.Skipped and the calls of options.Problem and options.Note
 }
@@ -189,7 +202,7 @@ func (r *importRun) sources(ctx context.Context, sources []Source) error {
 		if unreadable == nil {
 			continue
 		}
-		if unread++; first == nil {
+		if unread++; first == nil && !s.growing {
 			first = fmt.Errorf("%s: %w", s.Name, unreadable)
 		}
 		r.problem(Problem{Source: s.Name, Reason: unreadable.Error()})
@@ -213,7 +226,16 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 		return s.Fault, nil
 	}
 	r.summary.Files++
-	read := &reader{source: s, format: r.options.Format, clock: r.clock, progress: r.options.Progress}
+	unreadable, err = r.read(ctx, s)
+	if errors.Is(unreadable, errReadWhole) {
+		*s.cursor = cursor{}
+		return r.read(ctx, s)
+	}
+	return unreadable, err
+}
+
+func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) {
+	read := &reader{source: s, stored: r.merger.stored, format: r.options.Format, clock: r.clock, progress: r.options.Progress}
 	read.problem = func(where, format string, args ...any) {
 		r.problem(Problem{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
 	}
@@ -222,6 +244,10 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 	}
 	read.note = func(where, format string, args ...any) {
 		r.note(Note{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
+	}
+	if s.cursor != nil {
+		read.cursor = *s.cursor
+		defer func() { *s.cursor = read.cursor }()
 	}
 	unreadable = read.each(ctx, func(g Graph) error {
 		if err = ctx.Err(); err == nil {
@@ -232,62 +258,41 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 	if err == nil {
 		err = ctx.Err()
 	}
+	if failed := new(serverError); err == nil && errors.As(unreadable, failed) {
+		err = failed.error
+	}
 	if err != nil {
 		return nil, err
+	}
+	if read.legacy.whole {
+		r.summary.FilesAlreadyImported++
 	}
 	return unreadable, nil
 }
 
-// graph sends and counts the records of one session, without the agents and templates that went before. Of a session that
-// several files tell of, it leaves out all that went before.
+// graph counts the records of one session and passes them on. Agents, templates and the records of a session that
+// several files describe count once.
 func (r *importRun) graph(g Graph, source string) error {
-	at := func(i int) origin {
-		if i < len(g.Lines) {
-			return origin{source: source, line: g.Lines[i]}
-		}
-		return origin{source: source, where: g.Where}
-	}
 	for _, n := range g.Shared {
-		if err := r.node(n, true, origin{source: source, where: g.Where}); err != nil {
-			return err
+		if r.counted.add(n.Id) {
+			r.summary.count(n)
 		}
 	}
-	for i, n := range g.Nodes {
-		if err := r.node(n, g.Keyed, at(i)); err != nil {
-			return err
+	for _, n := range g.Nodes {
+		if n.Type == pb.NodeType_NODE_TYPE_SESSION && r.options.Session != nil {
+			r.options.Session(n.Id)
+		}
+		if !g.Keyed || r.counted.add(n.Id) {
+			r.summary.count(n)
 		}
 	}
-	for i, e := range g.Edges {
-		if g.Keyed && r.wasSent(e.Id) {
-			continue
-		}
-		r.summary.Edges++
-		if err := r.sender.edge(e, at(len(g.Nodes)+i)); err != nil {
-			return err
+	for _, e := range g.Edges {
+		if !g.Keyed || r.counted.add(e.Id) {
+			r.summary.Edges++
 		}
 	}
-	return nil
-}
-
-func (r *importRun) node(n *pb.Node, once bool, from origin) error {
-	if n.Type == pb.NodeType_NODE_TYPE_SESSION && r.options.Session != nil {
-		r.options.Session(n.Id)
-	}
-	if once && r.wasSent(n.Id) {
+	if r.options.DryRun {
 		return nil
 	}
-	r.summary.count(n)
-	return r.sender.node(n, from)
-}
-
-// wasSent says that a record was sent before, and remembers that it now is.
-func (r *importRun) wasSent(id string) bool {
-	if r.shared[id] {
-		return true
-	}
-	if len(r.shared) >= maxShared {
-		clear(r.shared)
-	}
-	r.shared[id] = true
-	return false
+	return r.merger.add(g, source)
 }

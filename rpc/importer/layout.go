@@ -1,11 +1,14 @@
 package importer
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 )
 
 // A layout is what the first bytes of a file say about it.
@@ -16,6 +19,8 @@ type layout struct {
 	json bool
 	// empty is a file of separators only.
 	empty bool
+	// export is a file that `memory-graph export` wrote.
+	export bool
 	// cr says that lines end with CR alone.
 	cr bool
 	// table is set once the file has been recognised as CSV.
@@ -39,14 +44,15 @@ func inspect(s Source) (layout, error) {
 	// An array that is the whole file is streamed, whatever the name says.
 	array := scan.first == '[' && (scan.ended && !scan.more || scan.size > MaxConversationBytes)
 	return layout{
-		lines: hasSuffix(s.Name, lineSuffixes()) && !scan.indented && !array || scan.more,
-		json:  scan.first == '{' || scan.first == '[',
-		empty: scan.first == 0,
-		cr:    scan.cr && !scan.lf,
+		lines:  hasSuffix(s.Name, lineSuffixes()) && !scan.indented && !array || scan.more,
+		json:   scan.first == '{' || scan.first == '[',
+		export: bytes.HasPrefix(scan.begin, []byte(jsonl.Prefix)),
+		empty:  scan.first == 0,
+		cr:     scan.cr && !scan.lf,
 	}, nil
 }
 
-// digest is the SHA-256 of the unzipped text of a file, in hex. With a position it names what is made from the file.
+// digest is the SHA-256 of the unzipped text of a file, in hex.
 func digest(s Source) (string, error) {
 	sum := sha256.New()
 	if err := s.copyTo(sum); err != nil {
@@ -62,6 +68,7 @@ var errSeen = errors.New("seen enough")
 // documents. It does not check the text.
 type layoutScanner struct {
 	framer
+	begin       []byte
 	first, last byte // the first and the latest character that is not a separator
 	size        int  // of the first value so far
 	ended       bool // the first value is over
@@ -73,6 +80,7 @@ type layoutScanner struct {
 
 // Write scans p. It fails with errSeen when the rest cannot change the result.
 func (s *layoutScanner) Write(p []byte) (int, error) {
+	s.begin = append(s.begin, p[:min(len(p), len(jsonl.Prefix)-len(s.begin))]...)
 	for i, b := range p {
 		separator := b <= ' ' || !s.quoted && strings.IndexByte(separators, b) >= 0
 		switch {

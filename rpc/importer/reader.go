@@ -26,6 +26,17 @@ type reader struct {
 	reads func(Format)
 	// limit is how many bytes may be held in memory at a time; 0 means MaxConversationBytes.
 	limit int
+	// stored is nil without a server.
+	stored *storedGraph
+
+	// cursor is where reading begins, and afterwards where it ended.
+	cursor cursor
+	// resumed says that source is only the lines that were appended to a file.
+	resumed bool
+	// wholeFile says that a format has read the file as one item.
+	wholeFile bool
+	// legacy is the part of the file that release fab1516 imported.
+	legacy legacyImport
 
 	out *scribe
 	// clock is that of the import; nil takes times without a zone as UTC.
@@ -39,15 +50,14 @@ type reader struct {
 
 // each calls yield for every session that is read, in order, and stops at its first error.
 func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
-	l, err := inspect(r.source)
-	if err != nil {
+	l, err := r.prepare(yield)
+	if err != nil || r.legacy.whole {
 		return err
 	}
-	r.limit = cmp.Or(r.limit, MaxConversationBytes)
-	r.out = newScribe(r.source, r.problem, yield)
-	r.out.noted, r.out.clock = r.note, cmp.Or(r.clock, &clock{})
 	if l.empty {
-		r.problem("", "is empty")
+		if !r.source.growing {
+			r.problem("", "is empty")
+		}
 		return nil
 	}
 	text, closer, err := r.source.text(r.progress)
@@ -64,9 +74,41 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 	return err
 }
 
+// prepare finds the layout of the source and the place where reading begins.
+func (r *reader) prepare(yield func(Graph) error) (l layout, err error) {
+	if r.resumed = r.cursor.end.bytes > 0; r.resumed {
+		r.source = r.source.from(r.cursor.end.bytes)
+		l = layout{lines: true, json: true, cr: r.cursor.cr}
+	} else if l, err = inspect(r.source); err != nil {
+		return l, err
+	}
+	r.limit = cmp.Or(r.limit, MaxConversationBytes)
+	r.out = newScribe(r.source, r.problem, yield)
+	r.out.noted, r.out.clock, r.out.index = r.note, cmp.Or(r.clock, &clock{}), r.cursor.index
+	r.out.identities.stored, r.out.identities.repeats = r.stored, r.cursor.repeats
+	if r.stored == nil || r.resumed || r.cursor.noLegacy || !l.json && !l.lines || l.export {
+		return l, nil
+	}
+	r.legacy, r.out.digest, err = r.stored.findLegacyImport(r.source, l)
+	const advice = "; to import it anew, first delete the sessions whose %s is %s"
+	switch {
+	case r.legacy.whole:
+		r.out.note("", legacyNote+advice, sourceKey, r.legacy.source)
+	case r.legacy.source != "":
+		r.cursor.end = r.legacy.end
+		r.out.note("", "the part up to line %d "+legacyNote+advice, r.legacy.end.lines, sourceKey, r.legacy.source)
+	default:
+		r.cursor.noLegacy = true
+	}
+	return l, err
+}
+
 func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 	if r.format == FormatOpenAILines {
 		r.format, l.lines = FormatOpenAI, true
+	}
+	if _, err := io.CopyN(io.Discard, text, r.legacy.end.bytes); err != nil {
+		return err
 	}
 	begin, failed := text.Peek(headBytes)
 	if errors.Is(failed, io.EOF) {
@@ -92,8 +134,11 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 		}
 		l.table = newTable(text, header)
 	}
-	in := newSplitter(text, splitter{ctx: ctx, source: r.source, problem: r.problem, limit: r.limit, layout: l})
+	in := newSplitter(text, splitter{ctx: ctx, source: r.source, problem: r.problem, limit: r.limit, layout: l, complete: r.cursor.end})
 	err := r.values(in)
+	if r.cursor.end = (lineOffset{}); l.lines && !r.wholeFile && err == nil {
+		r.cursor.end, r.cursor.cr, r.cursor.index, r.cursor.repeats = in.complete, l.cr, r.out.index, r.out.identities.repeats
+	}
 	if in.nonFinite != "" {
 		r.out.note(in.nonFinite, "NaN is read as null, and Infinity as a string, here and in the rest of the file")
 	}
@@ -139,6 +184,7 @@ func (r *reader) values(in *splitter) error {
 			return r.flush()
 		}
 		if err == nil {
+			r.out.identities.top = it
 			err = r.value(it, 0)
 		}
 		if err != nil {
@@ -201,6 +247,11 @@ func (l *lookahead) next() (*item, error) {
 }
 
 func (r *reader) read(row formatRow, it *item) error {
+	if it.raw == nil {
+		if r.wholeFile = true; r.resumed {
+			return errReadWhole
+		}
+	}
 	if r.reads != nil {
 		r.reads(row.name)
 	}

@@ -134,6 +134,11 @@ func (d *delivery) sendAlone(c *chunk) error {
 func (d *delivery) refuse(c *chunk, refusal error) {
 	message := status.Convert(refusal).Message()
 	for i, n := range c.req.Nodes {
+		// A session that is identified by its content differs only in the file that it was first read from.
+		if status.Code(refusal) == codes.AlreadyExists && c.nodesOf[i].line == 0 && n.GetSession().GetMetadata()[indexKey] != "" {
+			d.sum.unchanged++
+			continue
+		}
 		d.refused(c.nodesOf[i], message)
 		if status.Code(refusal) != codes.AlreadyExists {
 			d.lose(n.Id, absent)

@@ -25,6 +25,8 @@ type Graph struct {
 	// has a line of its own.
 	Where string
 	Lines []int
+	// grownTo is set if the session is stored under the identity of a shorter version of its file.
+	grownTo string
 }
 
 // A scribe writes down what a format reads in a file. Readers call its methods in the order in which things happened, and
@@ -43,25 +45,31 @@ type scribe struct {
 	clock     *clock
 	notedTime bool // a value that is not a time was noted
 
-	row      formatRow
-	where    string // of the item
-	digest   string // of the file, once somebody asked for it
-	index    int    // counts the sessions of the file that have no key
-	sessions []*session
+	row        formatRow
+	where      string // of the item
+	digest     string // of the file, once somebody asked for it
+	identities identifier
+	index      int // counts the sessions of the file that have no key
+	sessions   []*session
 	// loose are templates and agents that no session told of.
 	loose Graph
 	// given are the ids of the file that were kept, so that each is used once.
 	given map[string]bool
 	held  int // bytes of the file that were read since release
-	err   error
+	// tooLong is a session with more than maxSessionNodes nodes, which release reports and drops.
+	tooLong *session
+	err     error
 }
 
 func newScribe(source Source, report func(where, format string, args ...any), yield func(Graph) error) *scribe {
-	return &scribe{source: source, report: report, yield: yield, given: make(map[string]bool)}
+	return &scribe{source: source, report: report, yield: yield, identities: identifier{source: source}, given: make(map[string]bool)}
 }
 
 // begin prepares for an item of a format.
-func (s *scribe) begin(row formatRow, it *item) { s.row, s.where = row, it.where }
+func (s *scribe) begin(row formatRow, it *item) {
+	s.row, s.where = row, it.where
+	s.identities.begin(it)
+}
 
 // end yields what the item told.
 func (s *scribe) end() error { return s.release() }
@@ -75,6 +83,10 @@ func (s *scribe) release() error {
 	s.held = 0
 	sessions := s.sessions
 	s.sessions = nil
+	if long := s.tooLong; long != nil {
+		s.tooLong, sessions = nil, nil
+		s.problem(long.position(""), "has a session of more than %d messages and tool calls, which is the limit; %s", maxSessionNodes, splitAdvice)
+	}
 	for _, one := range sessions {
 		if err := s.yield(one.close()); err != nil {
 			return err
@@ -94,7 +106,11 @@ func (s *scribe) finish() error {
 }
 
 // problem reports what was left out of the file, and where in it.
-func (s *scribe) problem(where, format string, args ...any) { s.report(where, format, args...) }
+func (s *scribe) problem(where, format string, args ...any) {
+	if s.tooLong == nil && s.err == nil {
+		s.report(where, format, args...)
+	}
+}
 
 // note tells of lines that are no records by what they are, and so are left out of every file.
 func (s *scribe) note(where, format string, args ...any) {
@@ -131,8 +147,8 @@ type sessionSpec struct {
 	// id is the id that the file has; kept when it is a UUID.
 	id string
 	// key identifies the session without the file that it stands in: the same key is the same session in every file that
-	// this format reads, and every file must tell the same record of it. Without id and key a session is known by the
-	// digest of the file and its place in it.
+	// this format reads, and every file must tell the same record of it. Without id and key a session is known by its
+	// content: see identifier.
 	key     []string
 	created *timestamppb.Timestamp
 	closed  bool
@@ -165,16 +181,18 @@ type session struct {
 // session begins a session. Several may be open at the same time.
 func (s *scribe) session(spec sessionSpec) *session {
 	one := &session{scribe: s, spec: spec, ordinal: len(s.sessions), edges: make(map[string]bool), counts: make(map[string]int)}
-	one.rec = &pb.Session{IsActive: !spec.closed, CreatedAt: spec.created, Metadata: map[string]string{"import_format": string(s.row.name)}}
+	one.rec = &pb.Session{IsActive: !spec.closed, CreatedAt: spec.created, Metadata: map[string]string{formatKey: string(s.row.name), versionKey: importerVersion}}
 	if lower, ok := uuidText(spec.id); ok && len(spec.key) == 0 {
 		one.spec.key = []string{"id", lower}
 	}
 	if one.graph.Keyed = len(one.spec.key) > 0; one.graph.Keyed {
 		one.identity = append([]string{"key"}, one.spec.key...)
 	} else {
-		one.identity = []string{s.fileDigest(), strconv.Itoa(s.index)}
-		one.rec.Metadata["import_index"] = strconv.Itoa(s.index)
-		one.rec.Metadata["import_source"] = s.fileDigest()[:min(16, len(s.fileDigest()))]
+		if s.err == nil {
+			one.identity, one.graph.grownTo, s.err = s.identities.next(s.row.mapping)
+		}
+		one.rec.Metadata[indexKey] = strconv.Itoa(s.index)
+		one.rec.Metadata[sourceKey] = s.fileDigest()[:min(16, len(s.fileDigest()))]
 		s.index++
 	}
 	one.rec.Id = s.id(spec.id, "session", one.identity...)
@@ -231,8 +249,17 @@ func check(n *pb.Node, texts ...string) error {
 	return graph.CheckNode("", n)
 }
 
+// maxSessionNodes bounds the nodes of one session in one file. With its edges, a node takes about 2 KB of memory.
+const maxSessionNodes = 100_000
+
 // add puts a node of the session down, with its BELONGS_TO edge, unless it breaks a rule or its id is taken.
 func (s *session) add(where string, n *pb.Node, texts ...string) ref {
+	if len(s.graph.Nodes) > maxSessionNodes {
+		s.tooLong = s
+	}
+	if s.tooLong != nil || s.err != nil {
+		return ref{}
+	}
 	n.SessionId = s.rec.Id
 	if err := check(n, texts...); err != nil {
 		s.problem(s.position(where), "%v", err)

@@ -46,6 +46,8 @@ type chunk struct {
 	req              pb.ImportRequest
 	size             int
 	nodesOf, edgesOf []origin
+	// synced, if set, makes the chunk a barrier without records. It is closed when all chunks before it are committed.
+	synced chan struct{}
 }
 
 func (c *chunk) records() int { return len(c.req.Nodes) + len(c.req.Edges) }
@@ -85,9 +87,6 @@ func newSender(ctx context.Context, client graphgrpc.GraphTransferServiceClient,
 }
 
 func (s *sender) node(n *pb.Node, o origin) error {
-	if s.dry {
-		return s.ctx.Err()
-	}
 	size := proto.Size(n)
 	if record.HasLongText(n) { // the server takes such a node only by itself
 		size = max(size, maxChunkBytes)
@@ -100,9 +99,6 @@ func (s *sender) node(n *pb.Node, o origin) error {
 }
 
 func (s *sender) edge(e *pb.Edge, o origin) error {
-	if s.dry {
-		return s.ctx.Err()
-	}
 	if err := s.room(proto.Size(e)); err != nil {
 		return err
 	}
@@ -136,6 +132,26 @@ func (s *sender) pass() error {
 		if s.err == nil {
 			return errors.New("sending has stopped")
 		}
+		return s.err
+	}
+}
+
+// sync waits until the server has committed the records so far.
+func (s *sender) sync() error {
+	if s.now != nil {
+		if err := s.pass(); err != nil {
+			return err
+		}
+	}
+	synced := make(chan struct{})
+	s.now = &chunk{synced: synced}
+	if err := s.pass(); err != nil {
+		return err
+	}
+	select {
+	case <-synced:
+		return nil
+	case <-s.done:
 		return s.err
 	}
 }
@@ -190,6 +206,12 @@ type delivery struct {
 
 func (d *delivery) run(queue <-chan *chunk) error {
 	for c := range queue {
+		if c.synced != nil {
+			if err := d.settle(); err != nil {
+				return err
+			}
+			close(c.synced)
+		}
 		if err := d.send(c); err != nil {
 			return err
 		}

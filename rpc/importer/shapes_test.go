@@ -153,7 +153,7 @@ func at(ts interface {
 func attributes(m map[string]string) string {
 	var all []string
 	for k, v := range m {
-		if k != "import_source" {
+		if k != sourceKey && k != versionKey {
 			all = append(all, fmt.Sprintf("%s=%q", k, v))
 		}
 	}

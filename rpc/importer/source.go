@@ -37,6 +37,10 @@ type Source struct {
 	interrupted func() error
 	// growing says that the file may be in the middle of a write, so an incomplete end is not a problem.
 	growing bool
+	// cursor, if set, says where reading begins, and is advanced to where it ends.
+	cursor *cursor
+	// info describes a file on disk.
+	info fs.FileInfo
 }
 
 // Stdin is the path that stands for standard input.
@@ -264,10 +268,14 @@ func file(path string) (Source, error) {
 		if err != nil {
 			return nil, withoutPath(err)
 		}
-		return f, nil
+		// Every pass must see the same text, also of a log that is being written.
+		return struct {
+			io.ReadSeeker
+			io.Closer
+		}{io.NewSectionReader(f, 0, info.Size()), f}, nil
 	}
 	beside := func(other string) (Source, error) {
 		return file(filepath.Join(filepath.Dir(path), filepath.FromSlash(other)))
 	}
-	return Source{Name: path, Open: open, Size: info.Size(), Beside: beside}, nil
+	return Source{Name: path, Open: open, Size: info.Size(), Beside: beside, info: info}, nil
 }

@@ -31,13 +31,13 @@ type splitter struct {
 
 	// read returns the next valid value and its position, nil for one that it has reported, and io.EOF at the end.
 	read func() (raw json.RawMessage, where string, err error)
-	// complete is the end of the last whole line that was read.
+	// complete is how far lines have been read, without a half-written record at the end of a growing file.
 	complete lineOffset
 	// nonFinite is the position of the first value in which NaN or Infinity was replaced.
 	nonFinite string
 }
 
-// A lineOffset is the end of a line: the bytes of decoded text and the lines before it.
+// A lineOffset is a place between records: the bytes of decoded text and the line breaks before it.
 type lineOffset struct {
 	bytes int64
 	lines int

@@ -21,6 +21,7 @@ type lineSplitter struct {
 
 	where      string
 	line, rest []byte // rest is the part of line that is still to be read
+	trimmed    int    // separators after line
 	resyncs    int
 }
 
@@ -41,6 +42,8 @@ func (s *lineSplitter) next() (json.RawMessage, string, error) {
 	case !errors.Is(err, io.EOF):
 		s.problem(s.where, cutOff, err)
 		return nil, "", io.EOF
+	default:
+		s.complete.bytes += size
 	}
 	if size > int64(s.limit) {
 		s.problem(s.where, "is longer than %d bytes", s.limit)
@@ -50,7 +53,7 @@ func (s *lineSplitter) next() (json.RawMessage, string, error) {
 		return raw, s.where, nil
 	}
 	s.line, s.resyncs = bytes.TrimRight(line, separators), 0
-	s.rest = s.line
+	s.rest, s.trimmed = s.line, len(line)-len(s.line)
 	return nil, "", nil
 }
 
@@ -74,6 +77,10 @@ func (s *lineSplitter) record() json.RawMessage {
 		s.problem(s.where, "is not JSON: column %d: %s", column, reason)
 	case !s.source.growing:
 		s.problem(s.where, "is not JSON: column %d: %s; if the file is still being written, import it again later", column, reason)
+	default: // the next import reads it again
+		s.complete.bytes -= int64(len(s.rest) + s.trimmed)
+		s.rest = nil
+		return nil
 	}
 	s.rest = s.resync()
 	return nil

@@ -1,0 +1,129 @@
+package importer
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// A followRig follows a directory without a server.
+type followRig struct {
+	*follower
+	t        *testing.T
+	sessions []string
+	problems []string
+	bytes    int
+}
+
+func newFollowRig(t *testing.T, dir string) *followRig {
+	r := &followRig{t: t}
+	r.follower = newFollower(nil, []string{dir}, Options{DryRun: true, Progress: func(n int) { r.bytes += n },
+		Session: func(id string) { r.sessions = append(r.sessions, id) }, Problem: func(p Problem) { r.problems = append(r.problems, p.Where) }})
+	return r
+}
+
+// catchUp polls until changed files have been seen unchanged, and returns the prompts and bytes that were read.
+func (r *followRig) catchUp() (prompts int64, bytes int) {
+	r.t.Helper()
+	r.bytes = 0
+	for range 2 {
+		summary, _, err := r.poll(r.t.Context())
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		prompts += summary.Prompts
+	}
+	return prompts, r.bytes
+}
+
+func TestFollowReadsOnlyWhatWasAppended(t *testing.T) {
+	dir := t.TempDir()
+	path, a, b := filepath.Join(dir, "log.jsonl"), chatLine("a")+"\n", chatLine("b")+"\n"
+	r, text := newFollowRig(t, dir), ""
+	for i, step := range []struct {
+		more    string
+		prompts int64
+		bytes   int
+	}{
+		{a + a, 2, 2 * len(a)}, {b[:9], 0, 9}, {b[9:], 1, len(b)}, {a[:len(a)-1], 1, len(a) - 1}, {"\noops\n" + a, 1, 6 + len(a)},
+	} {
+		text += step.more
+		writeFile(t, path, text)
+		if prompts, bytes := r.catchUp(); prompts != step.prompts || bytes != step.bytes {
+			t.Errorf("step %d: %d prompts in %d bytes, want %d in %d", i, prompts, bytes, step.prompts, step.bytes)
+		}
+	}
+	if _, bytes := r.catchUp(); bytes != 0 {
+		t.Errorf("%d bytes of an unchanged file were read", bytes)
+	}
+	atOnce := newFollowRig(t, dir)
+	atOnce.catchUp()
+	if diff := cmp.Diff(atOnce.sessions, r.sessions); diff != "" || !slices.Equal(r.problems, []string{"line 5"}) {
+		t.Errorf("problems at %q; sessions (-at once +followed):\n%s", r.problems, diff)
+	}
+
+	writeFile(t, path, b+text)
+	if prompts, _ := r.catchUp(); prompts != 6 {
+		t.Errorf("%d prompts of a rewritten file, want 6", prompts)
+	}
+	if err := os.Rename(path, path+".old"); err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, path, b)
+	if prompts, _ := r.catchUp(); prompts != 1 {
+		t.Errorf("%d prompts after a rotation, want 1", prompts)
+	}
+}
+
+func TestFollowRereadsLinesThatBelongTogether(t *testing.T) {
+	dir := t.TempDir()
+	r, text := newFollowRig(t, dir), `{"unknown":1}`+"\n"
+	for want := range int64(3) {
+		writeFile(t, filepath.Join(dir, "log.jsonl"), text)
+		if prompts, _ := r.catchUp(); prompts != want {
+			t.Errorf("%d prompts, want %d", prompts, want)
+		}
+		text += `{"role":"user","content":"x"}` + "\n"
+	}
+}
+
+func TestLongSessionIsRefused(t *testing.T) {
+	out := newScribe(textSource("x", "{}"), func(_, format string, _ ...any) { t.Log(format) }, func(Graph) error {
+		t.Error("the session was passed on")
+		return nil
+	})
+	s := out.session(sessionSpec{})
+	s.graph.Nodes = slices.Repeat(s.graph.Nodes, maxSessionNodes)
+	if first, second := s.prompt(promptSpec{text: "a"}), s.prompt(promptSpec{text: "b"}); !first.ok || second.ok {
+		t.Errorf("at the limit %v, above it %v", first.ok, second.ok)
+	}
+	if err := out.release(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestPrefixesOfALongerText(t *testing.T) {
+	prefixes := func(text string, json bool, step int) []contentDigest {
+		p := newPrefixScanner(json)
+		for part := range slices.Chunk([]byte(text), step) {
+			_, _ = p.Write(part)
+		}
+		return p.finish()
+	}
+	for _, tt := range []struct {
+		short, long string
+		json        bool
+	}{
+		{"[\n {\n  \"a\": \"b c\" \n }\n]", "[\n {\n  \"a\": \"b c\" \n },\n {}\n]", true},
+		{`{"a":1}` + "\r\n" + `{"b":"half`, `{"a":1}` + "\r\n" + `{"b":"half way"}`, true},
+		{"a,b\r\n1,2", "a,b\r\n1,2\r\n3,4\r\n", false},
+	} {
+		short, long := prefixes(tt.short, tt.json, 1), prefixes(tt.long, tt.json, 100)
+		if at := slices.Index(long, short[len(short)-1]); at < 0 || at == len(long)-1 {
+			t.Errorf("%q is prefix %d of the %d of %q", tt.short, at, len(long), tt.long)
+		}
+	}
+}

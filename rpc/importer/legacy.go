@@ -1,0 +1,102 @@
+package importer
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"strconv"
+)
+
+// Release fab1516 derived the id of a session without a key from a mapping version, the SHA-256 of the file and the
+// session's index in it. These lists are frozen.
+func legacyLogMappings() []string { return []string{"1", "sharegpt/1", "anthropic/1", "gemini/1"} }
+
+func legacyMappings() []string {
+	return append(legacyLogMappings(), "claude-code/1", "pi-mono/1", "openhands/1", "who-and-when/1", "oasst/1", "toolbench/1",
+		"intercode/1", "taskmaster/1", "inspect-ai/1", "autogen/1", "langfuse/1", "adk/1", "gemini-cli/1")
+}
+
+// legacyNote begins the notes about what release fab1516 imported.
+const legacyNote = "was imported by an earlier release and is left as it is"
+
+// A legacyImport is the part of a file that release fab1516 imported.
+type legacyImport struct {
+	// whole says that it is all of the file. Otherwise it is the lines before end, to which more were appended.
+	whole bool
+	end   lineOffset
+	// source is the import_source of its sessions; empty if there is no such import.
+	source string
+}
+
+// findLegacyImport looks for sessions that release fab1516 made of the file or, for a log, of its first lines. It also
+// returns the digest of the file. A file that cannot be read to its end has no such sessions, and no digest.
+func (s *storedGraph) findLegacyImport(source Source, l layout) (found legacyImport, digest string, err error) {
+	text, closer, err := source.text(nil)
+	if err != nil {
+		return found, "", err
+	}
+	defer func() { err = errors.Join(err, closer.Close()) }()
+	p := &legacyProbe{stored: s}
+	sum, at := sha256.New(), lineOffset{}
+	for more := true; more; {
+		part, err := text.ReadSlice('\n')
+		sum.Write(part)
+		at.bytes += int64(len(part))
+		switch {
+		case errors.Is(err, io.EOF):
+			more = false
+		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
+			return found, "", nil // reading the file reports the error
+		case err == nil && l.lines:
+			at.lines++
+			if err := p.add(legacyImport{end: at}, hex.EncodeToString(sum.Sum(nil)), legacyLogMappings(), 0); err != nil {
+				return found, "", err
+			}
+		}
+	}
+	// The first sessions may have been deleted since, so later ones are tried too.
+	const minSessionBytes = 16
+	digest = hex.EncodeToString(sum.Sum(nil))
+	for index := int64(0); index <= at.bytes/minSessionBytes; index += max(1, index/2) {
+		if err := p.add(legacyImport{whole: true}, digest, legacyMappings(), index); err != nil {
+			return found, "", err
+		}
+	}
+	err = p.flush()
+	return p.found, digest, err
+}
+
+// A legacyProbe looks up session ids in batches, and keeps the last candidate that exists.
+type legacyProbe struct {
+	stored     *storedGraph
+	ids        []string
+	candidates []legacyImport
+	found      legacyImport
+}
+
+func (p *legacyProbe) add(candidate legacyImport, digest string, mappings []string, index int64) error {
+	if len(p.ids)+len(mappings) > lookupBatch {
+		if err := p.flush(); err != nil {
+			return err
+		}
+	}
+	candidate.source = digest[:16]
+	for _, mapping := range mappings {
+		p.ids = append(p.ids, derive(mapping, "session", digest, strconv.FormatInt(index, 10)))
+		p.candidates = append(p.candidates, candidate)
+	}
+	return nil
+}
+
+func (p *legacyProbe) flush() error {
+	sessions, err := p.stored.sessions(p.ids)
+	for i, id := range p.ids {
+		if sessions[id] != nil {
+			p.found = p.candidates[i]
+		}
+	}
+	p.ids, p.candidates = nil, nil
+	return err
+}

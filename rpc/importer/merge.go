@@ -1,0 +1,257 @@
+package importer
+
+import (
+	"fmt"
+
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// mergeSessions and mergeBytes bound the sessions that are looked up together.
+const (
+	mergeSessions = 250
+	mergeBytes    = 4 << 20
+)
+
+// A merger passes to the sender what the server does not have yet. It looks sessions up in batches, and compares those
+// that are stored node by node.
+type merger struct {
+	sender  *sender
+	stored  *storedGraph // nil: everything is sent
+	problem func(Problem)
+	note    func(Note)
+
+	batch []sourcedGraph
+	bytes int
+	// sources has the file of each session that the server may not have committed yet.
+	sources map[string]string
+	// handled are the agents, templates and records of keyed sessions that were sent or found stored.
+	handled idSet
+	// noted is the last file that got the note about release fab1516.
+	noted              string
+	unchanged, updated int64
+}
+
+type sourcedGraph struct {
+	Graph
+	source string
+}
+
+// sessionID is empty for templates without a session, and for the records of an export, which the server compares.
+func (g Graph) sessionID() string {
+	if len(g.Nodes) == 0 || len(g.Lines) > 0 {
+		return ""
+	}
+	return g.Nodes[0].GetSession().GetId()
+}
+
+func (m *merger) add(g Graph, source string) error {
+	id := g.sessionID()
+	if m.stored == nil || id == "" {
+		if err := m.flush(); err != nil {
+			return err
+		}
+		return m.write(sourcedGraph{g, source}, nil)
+	}
+	// A lookup must see what an earlier file has said about the same session.
+	if from, ok := m.sources[id]; ok && from != source || m.sources == nil || len(m.sources) >= maxShared {
+		if err := m.sync(); err != nil {
+			return err
+		}
+	}
+	m.sources[id], m.batch = source, append(m.batch, sourcedGraph{g, source})
+	for _, n := range g.Nodes {
+		m.bytes += proto.Size(n)
+	}
+	if len(m.batch) < mergeSessions && m.bytes < mergeBytes {
+		return nil
+	}
+	return m.flush()
+}
+
+// sync waits until the server has committed all that was added.
+func (m *merger) sync() error {
+	m.sources = make(map[string]string)
+	if err := m.flush(); err != nil {
+		return err
+	}
+	return m.sender.sync()
+}
+
+func (m *merger) flush() error {
+	if len(m.batch) == 0 {
+		return nil
+	}
+	batch := m.batch
+	m.batch, m.bytes = nil, 0
+	ids := make([]string, len(batch))
+	for i, g := range batch {
+		ids[i] = g.sessionID()
+	}
+	sessions, err := m.stored.sessions(ids)
+	if err == nil {
+		err = m.stored.load(sessions)
+	}
+	if err != nil {
+		return err
+	}
+	matchers := make(map[string]*matcher)
+	for id, s := range sessions {
+		matchers[id] = newMatcher(s)
+	}
+	for i, g := range batch {
+		if err := m.write(g, matchers[ids[i]]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// write sends the records of a graph that are new. stored is nil if the session is.
+func (m *merger) write(g sourcedGraph, stored *matcher) error {
+	var actions map[string]action
+	if stored != nil {
+		actions = stored.match(g.Graph)
+		if stored.legacy && m.noted != g.source {
+			m.noted = g.source
+			m.note(Note{Source: g.source, Reason: fmt.Sprintf("session %s %s; only later messages are added", stored.id, legacyNote)})
+		}
+	}
+	if stored != nil && stored.legacy {
+		g.Graph = withoutLegacyLinks(g.Graph, stored, actions)
+	}
+	for _, n := range g.Shared {
+		if m.handled.add(n.Id) {
+			if err := m.sender.node(n, origin{source: g.source, where: g.Where}); err != nil {
+				return err
+			}
+		}
+	}
+	for i, n := range g.Nodes {
+		if err := m.node(g, n, actions[n.Id], g.origin(i)); err != nil {
+			return err
+		}
+	}
+	for i, e := range g.Edges {
+		replaced := actions[e.FromNodeId] == actionReplace || actions[e.ToNodeId] == actionReplace
+		switch {
+		case g.Keyed && !m.handled.add(e.Id) && !replaced:
+		case stored != nil && stored.hasEdge(e) && !replaced:
+			m.unchanged++
+		default:
+			if err := m.sender.edge(e, g.origin(len(g.Nodes)+i)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// origin is the position of the record with an index among the nodes and then the edges.
+func (g sourcedGraph) origin(i int) origin {
+	if i < len(g.Lines) {
+		return origin{source: g.source, line: g.Lines[i]}
+	}
+	return origin{source: g.source, where: g.Where}
+}
+
+func (m *merger) node(g sourcedGraph, n *pb.Node, a action, from origin) error {
+	first := !g.Keyed || m.handled.add(n.Id)
+	switch {
+	case a == actionUpdate || a == actionReplace:
+		return m.complete(n, a, from)
+	case !first || a == actionOmit:
+	case a == actionKeep:
+		m.unchanged++
+	default:
+		markGrowth(n, g.grownTo)
+		return m.sender.node(n, from)
+	}
+	return nil
+}
+
+// markGrowth records on a prompt or response which version of the file added it. See identifier.grewAlong.
+func markGrowth(n *pb.Node, grownTo string) {
+	for _, custom := range []map[string]string{n.GetPrompt().GetMetadata().GetCustom(), n.GetResponse().GetMetadata().GetCustom()} {
+		if grownTo != "" && custom != nil && len(custom) < graph.MaxMetadataEntries {
+			custom[sourceKey] = grownTo // addMetadata has reserved the bytes
+		}
+	}
+}
+
+// complete updates or replaces a stored node.
+func (m *merger) complete(n *pb.Node, a action, from origin) (err error) {
+	if a == actionReplace {
+		_, err = m.stored.graph.DeleteNode(m.stored.ctx, &pb.DeleteNodeRequest{NodeId: n.Id})
+	} else {
+		_, err = m.stored.graph.UpdateNode(m.stored.ctx, &pb.UpdateNodeRequest{Node: withoutTime(n)})
+	}
+	switch {
+	case err == nil && a == actionReplace:
+		return m.sender.node(n, from)
+	case err == nil:
+		m.updated++
+	case isRefusal(err) || hasReason(err, graph.ReasonHeld):
+		m.problem(Problem{Source: from.source, Where: from.position(), Reason: "cannot be completed: " + status.Convert(err).Message()})
+	default:
+		return serverError{err}
+	}
+	return nil
+}
+
+// withoutTime returns the data of a node without its timestamp, which an update cannot change.
+func withoutTime(n *pb.Node) *pb.Node {
+	n = proto.CloneOf(&pb.Node{Id: n.Id, Type: n.Type, NodeData: n.NodeData})
+	if r := n.GetResponse(); r != nil {
+		r.Timestamp = nil
+	}
+	if t := n.GetToolInvocation(); t != nil {
+		t.Timestamp = nil
+	}
+	return n
+}
+
+// withoutLegacyLinks removes from the graph of a session that release fab1516 imported the edges, agents and templates
+// that are not stored and belong to no new node.
+func withoutLegacyLinks(g Graph, stored *matcher, actions map[string]action) Graph {
+	isNew := make(map[string]bool)
+	for _, n := range g.Nodes {
+		isNew[n.Id] = actions[n.Id] == actionSend
+	}
+	shared, edges, linked := g.Shared, g.Edges, make(map[string]bool)
+	g.Shared, g.Edges = nil, nil
+	for _, e := range edges {
+		omitted := actions[e.FromNodeId] == actionOmit || actions[e.ToNodeId] == actionOmit
+		if needed := !omitted && (isNew[e.FromNodeId] || isNew[e.ToNodeId]); needed || stored.hasEdge(e) {
+			g.Edges, linked[e.ToNodeId] = append(g.Edges, e), linked[e.ToNodeId] || needed
+		}
+	}
+	for _, n := range shared {
+		if linked[n.Id] {
+			g.Shared = append(g.Shared, n)
+		}
+	}
+	return g
+}
+
+// maxShared bounds an idSet. Beyond it, the set forgets and begins again: sending a record twice is harmless, and its
+// count is then too high.
+const maxShared = 100_000
+
+// An idSet remembers recent ids. The zero value is empty.
+type idSet struct{ ids map[string]bool }
+
+// add reports whether the id is new.
+func (s *idSet) add(id string) bool {
+	if s.ids[id] {
+		return false
+	}
+	if s.ids == nil || len(s.ids) >= maxShared {
+		s.ids = make(map[string]bool)
+	}
+	s.ids[id] = true
+	return true
+}
