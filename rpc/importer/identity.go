@@ -37,6 +37,11 @@ const (
 // A contentDigest is the first half of a SHA-256.
 type contentDigest [16]byte
 
+func itemDigest(text []byte) contentDigest {
+	sum := sha256.Sum256(bytes.TrimRight(text, closers))
+	return contentDigest(sum[:])
+}
+
 func (d contentDigest) String() string { return hex.EncodeToString(d[:]) }
 
 // short is the form in metadata.
@@ -95,7 +100,11 @@ func (i *identifier) begin(it *item) {
 
 // next returns the identity of the next session. grownTo is set if the session is stored under the identity of a shorter
 // version of the text, and is then the digest of the present one.
-func (i *identifier) next(mapping string) (identity []string, grownTo string, err error) {
+func (i *identifier) next(mapping string, content []byte) (identity []string, grownTo string, err error) {
+	if i.text == nil && content != nil {
+		d := itemDigest(content)
+		return contentIdentity(d, i.repeats.next(d), 0), "", nil
+	}
 	if i.text == nil {
 		if i.filePrefixes == nil {
 			if i.filePrefixes, err = prefixesOf(i.source); err != nil {
@@ -106,8 +115,7 @@ func (i *identifier) next(mapping string) (identity []string, grownTo string, er
 		return i.adopt(mapping, i.filePrefixes, 0, i.fileOrdinal-1)
 	}
 	if i.ordinal++; i.ordinal == 1 {
-		whole := sha256.Sum256(bytes.TrimRight(i.text, closers))
-		i.digest = contentDigest(whole[:])
+		i.digest = itemDigest(i.text)
 		i.repeat = i.repeats.next(i.digest)
 		if i.document && i.stored != nil {
 			p := newPrefixScanner(true)

@@ -108,7 +108,8 @@ func readTraces(list []json.RawMessage, out *scribe) {
 		case key[1] == "" && out.row.name == FormatLangSmith:
 			t.transcript = newTranscript(out.session(sessionSpec{where: t.name, key: []string{"trace", one.firstText("id")}, created: one.start, metadata: rest}))
 		case key[1] == "":
-			t.transcript = newTranscript(out.session(sessionSpec{where: t.name, created: one.start, metadata: rest}))
+			t.transcript = newTranscript(out.session(sessionSpec{where: t.name, content: one.only("id", "projectId", "name", "timestamp").encode(),
+				created: one.start, metadata: rest}))
 		default:
 			if sessions[key] == nil {
 				sessions[key] = newTranscript(out.session(sessionSpec{where: t.name, key: key[:], created: one.start,

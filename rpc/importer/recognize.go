@@ -146,6 +146,9 @@ func (r *reader) members(it *item, depth int) error {
 	return nil
 }
 
+// maxParts bounds the rows that are held until the end of a file.
+const maxParts = maxSessionNodes
+
 // A partList is the values of a file that are one item together.
 type partList struct {
 	row    formatRow
@@ -155,12 +158,16 @@ type partList struct {
 // part keeps a value that is one item together with others.
 func (r *reader) part(row formatRow, it *item) error {
 	_, isChat := row.format.(chatFormat)
-	if r.partsBytes+len(it.raw) > r.limit {
+	held := 0
+	for _, p := range r.parts {
+		held += len(p.values)
+	}
+	if r.partsBytes+len(it.raw) > r.limit || held >= maxParts {
 		if isChat && it.fields.conversationID() == "" && (it.found == nil || it.found.groupID() == "") {
-			r.problem(it.where, "the conversation is larger than %d bytes", r.limit)
+			r.problem(it.where, "the conversation is larger than %d bytes or %d rows", r.limit, maxParts)
 			return nil
 		}
-		r.out.note(it.where, "more than %d bytes of rows precede this one; a conversation that continues past it is read in two parts", r.limit)
+		r.out.note(it.where, "%d bytes or %d rows precede this one; a conversation that continues past it is read in two parts", r.limit, maxParts)
 		if err := r.flush(); err != nil {
 			return err
 		}

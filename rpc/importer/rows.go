@@ -138,6 +138,9 @@ func (s *scribe) readGroups(groups []rowGroup) {
 		}
 		steps := s.readSteps(g.rows, name)
 		spec := sessionSpec{where: name, created: steps[0].time}
+		if g.rows[0].call != nil {
+			spec.content = g.rows[0].raw
+		}
 		if g.id != "" {
 			// Ids such as "1" recur in unrelated files, so the first row is part of the key. It stays when the log grows.
 			first := steps[0].raw

@@ -149,7 +149,9 @@ type sessionSpec struct {
 	// key identifies the session without the file that it stands in: the same key is the same session in every file that
 	// this format reads, and every file must tell the same record of it. Without id and key a session is known by its
 	// content: see identifier.
-	key     []string
+	key []string
+	// content identifies a session without a key among those of an item that is the whole file: its first row, say.
+	content []byte
 	created *timestamppb.Timestamp
 	closed  bool
 	// metadata is added as far as it fits, in order; see flatten.
@@ -189,7 +191,7 @@ func (s *scribe) session(spec sessionSpec) *session {
 		one.identity = append([]string{"key"}, one.spec.key...)
 	} else {
 		if s.err == nil {
-			one.identity, one.graph.grownTo, s.err = s.identities.next(s.row.mapping)
+			one.identity, one.graph.grownTo, s.err = s.identities.next(s.row.mapping, spec.content)
 		}
 		one.rec.Metadata[indexKey] = strconv.Itoa(s.index)
 		one.rec.Metadata[sourceKey] = s.fileDigest()[:min(16, len(s.fileDigest()))]
