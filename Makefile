@@ -288,6 +288,7 @@ clean: ## remove what was built
 include .ci/compat.mk
 include .ci/security.mk
 include .ci/otlp.mk
+include .ci/search.mk
 include jepsen/openapi/openapi.mk
 include jepsen/internal/operations/operations.mk
 include deploy/deploy.mk

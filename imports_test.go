@@ -96,7 +96,7 @@ var layers = []layer{
 	},
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
-	{dir: "rpc/internal/search", dirs: []string{"rpc/internal/derived", "fsm", "graph", "proto"}, modules: []string{xtext, "github.com/blevesearch/snowballstem"}},
+	{dir: "rpc/internal/search", dirs: []string{"rpc/internal/derived", "fsm", "graph", "proto"}, modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/rawjson"},
 	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}},
 	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
@@ -200,6 +200,7 @@ var (
 		"rpc/backups":    {"rpc"},
 		// Certificates for tests.
 		"rpc/internal/portmux": {"jepsen"},
+		"rpc/internal/search":  {"jepsen"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
 		// The example plugins are tested in a host, on real conversations.

@@ -45,6 +45,13 @@ func NewQuery(req *pb.QueryRequest) (*Query, error) {
 	return q, err
 }
 
+// Selects reports whether a node meets every condition of the query.
+func (q *Query) Selects(n *pb.Node) bool {
+	at := Time(n)
+	return (q.session == "" || q.session == n.GetSessionId()) && (q.nodeType == 0 || q.nodeType == n.GetType()) &&
+		(q.after == nil || at >= *q.after) && (q.before == nil || at <= *q.before) && all(q.filters, n)
+}
+
 // Sessions selects all sessions.
 func Sessions() *Query { return &Query{nodeType: session, most: MaxScanRows} }
 

@@ -81,6 +81,7 @@ var auditExceptions = map[string]auditMode{
 	graphgrpc.TenantService_Usage_FullMethodName:           auditNever,
 	graphgrpc.PluginService_List_FullMethodName:            auditNever,
 	graphgrpc.PluginService_Show_FullMethodName:            auditNever,
+	graphgrpc.SearchService_Status_FullMethodName:          auditNever,
 	graphgrpc.RegistryService_Status_FullMethodName:        auditNever,
 	graphgrpc.RegistryService_Model_FullMethodName:         auditNever,
 	graphgrpc.RegistryService_Usage_FullMethodName:         auditNever,

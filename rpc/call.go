@@ -116,7 +116,7 @@ func shortName(fullMethod string) string {
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
 	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" ||
-		service == "ProvenanceService/" {
+		service == "ProvenanceService/" || fullMethod[last:] == "Search" {
 		return fullMethod[last:]
 	}
 	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]

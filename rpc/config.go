@@ -54,6 +54,8 @@ type Config struct {
 	Credentials Credentials
 	// AuditRetention is how many records each chain of the audit log retains. 0 keeps what the cluster has: at first 1,000,000.
 	AuditRetention uint64
+	// SearchOff disables search on this node, and deletes its index.
+	SearchOff bool
 	// Reflection and Health offer server reflection and grpc.health.v1.
 	Reflection, Health bool
 	// Disk returns this node's disk usage, for metrics; nil for a node without a disk.

@@ -4,8 +4,11 @@ import (
 	"context"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
 )
 
 // derivedWait is how long a call waits for derived data to catch up before it reports the progress instead.
@@ -17,12 +20,28 @@ func (s *Server) derivedConsumers() []derived.Consumer {
 	if s.embedding != nil {
 		consumers = append(consumers, s.embedding.Consumer())
 	}
+	if !s.cfg.SearchOff {
+		consumers = append(consumers, search.Consumer())
+	}
 	return consumers
 }
 
 // startIndexer maintains derived data until the server stops.
 func (s *Server) startIndexer() {
-	s.indexer = derived.New(s.machine.Store(), s.logger.Named("index"), s.derivedConsumers()...)
+	consumers := s.derivedConsumers()
+	s.indexer = derived.New(s.machine.Store(), s.logger.Named("index"), consumers...)
+	for _, c := range consumers {
+		s.metrics.Registry().MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "memory_graph_index_progress_ratio", Help: "How much of this node's data an index has passed, from 0 to 1. Node-local.",
+			ConstLabels: prometheus.Labels{"index": c.Name},
+		}, func() float64 {
+			progress, _ := s.indexer.Progress(c.Name) // the indexer logs the error
+			return progress
+		}))
+	}
+	s.metrics.Registry().MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "memory_graph_index_failures_total", Help: "Failed updates of this node's indexes. Node-local.",
+	}, func() float64 { return float64(s.indexer.Failures.Load()) }))
 	s.streams.Go(func() { s.indexer.Run(s.stop, s.machine.Changed) })
 }
 
@@ -31,6 +50,11 @@ func (s *Server) beginDerivedRead(ctx context.Context, consumer string) (*readSt
 	if err := s.awaitConsistency(ctx); err != nil {
 		return nil, nil, err
 	}
+	return s.openDerived(ctx, consumer)
+}
+
+// openDerived is beginDerivedRead for a call that has already waited for its consistency.
+func (s *Server) openDerived(ctx context.Context, consumer string) (*readState, *derived.Reader, error) {
 	if err := s.requireLevel2(ctx, consumer); err != nil {
 		return nil, nil, err
 	}

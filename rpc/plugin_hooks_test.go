@@ -98,6 +98,7 @@ var unseen = map[string]string{
 	"is about plugins":                                  "PluginList PluginShow PluginEnable PluginDisable PluginConfigure PluginReload PluginInstall PluginRemove",
 	"summarizes nodes that GetNode returns":             "Provenance",
 	"is about models":                                   "RegistryStatus RegistryModel RegistryUsage",
+	"is about an index":                                 "SearchStatus",
 	"moves what has passed plugins when it was written": "ArchiveArchive ArchiveArchiveIdle ArchiveVerify ArchiveRekey ArchiveRestore ArchiveShow ArchiveList ArchiveDelete",
 	"says how long something is kept":                   "ArchiveHold ArchiveListPolicies ArchiveSetPolicy ArchiveRemovePolicy ArchiveListDue",
 	"forgets what no plugin may keep":                   "ErasureErase ErasureShow ErasureList ErasureKey",
@@ -143,6 +144,7 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 		"InstantiateTemplate": {&pb.InstantiateTemplateRequest{TemplateId: tpl.Id, SessionId: s.Id}, sdk.BeforeCreateNode},
 		"Import":              {&pb.ImportRequest{Nodes: agentChunk("c").Nodes}, sdk.BeforeCreateNode},
 		"Query":               {&pb.QueryRequest{}, sdk.BeforeQuery},
+		"Search":              {&pb.SearchRequest{Q: "x"}, sdk.BeforeQuery},
 		"StreamQuery":         {&pb.QueryRequest{}, sdk.BeforeQuery},
 	}
 	guarding.Store(true)

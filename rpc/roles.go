@@ -50,6 +50,9 @@ var methodRoles = map[string]auth.Role{
 
 	graphgrpc.SessionService_Read_FullMethodName: auth.Reader,
 
+	graphgrpc.SearchService_Search_FullMethodName: auth.Reader,
+	graphgrpc.SearchService_Status_FullMethodName: auth.Reader,
+
 	graphgrpc.CallService_RecordCall_FullMethodName: auth.Writer,
 	graphgrpc.CallService_GetContext_FullMethodName: auth.Reader,
 

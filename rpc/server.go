@@ -159,6 +159,7 @@ func (s *Server) registerServices() {
 	services, cfg := transports{s.grpc, s.gateway}, s.cfg
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	graphgrpc.RegisterCallServiceServer(services, &callService{Server: s})
+	graphgrpc.RegisterSearchServiceServer(services, &searchService{Server: s})
 	s.registerOTLP(services)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
 	graphgrpc.RegisterSessionServiceServer(services, &sessionService{transfer: &transferService{Server: s}})

@@ -60,6 +60,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newNodeCommand(),
 		p.newEdgeCommand(),
 		p.newQueryCommand(),
+		p.newSearchCommand(),
 		p.newEventsCommand(),
 		p.newTemplateCommand(),
 		p.newImportCommand(),

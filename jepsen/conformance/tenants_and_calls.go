@@ -53,6 +53,8 @@ func tenantAndCallCases() []Case {
 		{Name: "a_call_is_recorded_once_with_its_context", Section: "calls", Run: recordedCall, Calls: []string{recordCall, getContext}},
 		{Name: "provenance_leads_upstream_and_downstream", Section: "provenance", Run: provenance,
 			Calls: []string{graphgrpc.ProvenanceService_Provenance_FullMethodName}},
+		{Name: "a_search_sees_a_write_and_not_a_deleted_record", Section: "search", Run: searchedPrompt,
+			Calls: []string{graphgrpc.SearchService_Search_FullMethodName, graphgrpc.SearchService_Status_FullMethodName}},
 		{Name: "a_session_is_read_whole", Section: "sessions", Run: wholeSession, Calls: []string{readSession}},
 		{Name: "a_span_and_its_log_records_become_a_call", Section: "otlp", Run: otlpCall, Calls: []string{exportTraces, exportLogs}},
 	}
@@ -187,6 +189,23 @@ func provenance(t *testing.T, e *Env) {
 	wantEqual(t, "upstream", []string{"answer", "question"}, texts(call.GetResponseId(), "upstream"))
 	wantEqual(t, "downstream", []string{"question", "answer"}, texts(call.GetPromptId(), "downstream"))
 	refusal(client.Provenance(t.Context(), &graphpb.ProvenanceRequest{NodeId: unique("node")}))(t, codes.NotFound)
+}
+
+func searchedPrompt(t *testing.T, e *Env) {
+	search, word := graphgrpc.NewSearchServiceClient(e.Conn), strings.ReplaceAll(uuid.NewString(), "-", "")
+	call := must(graphgrpc.NewCallServiceClient(e.Conn).RecordCall(t.Context(), &graphpb.RecordCallRequest{
+		SessionKey: unique("chat"), Input: structpb.NewStringValue("about " + word), Output: structpb.NewStringValue("answer"),
+	}))(t)
+	found := func() (ids []string) {
+		for _, hit := range must(search.Search(t.Context(), &graphpb.SearchRequest{Q: strings.ToUpper(word)}))(t).GetHits() {
+			ids = append(ids, hit.GetNode().GetId())
+		}
+		return ids
+	}
+	wantEqual(t, "hits", []string{call.GetPromptId()}, found())
+	wantEqual(t, "state of the index", "ready", must(search.Status(t.Context(), &graphpb.SearchStatusRequest{}))(t).GetState())
+	must(graphgrpc.NewMemoryGraphServiceClient(e.Conn).DeleteSession(t.Context(), &graphpb.DeleteSessionRequest{SessionId: call.GetSessionId()}))(t)
+	wantEqual(t, "hits after the deletion", 0, len(found()))
 }
 
 func wholeSession(t *testing.T, e *Env) {

@@ -32,6 +32,9 @@ http:
     - {selector: llm.memory.graph.v1.MemoryGraphService.Health, get: "/v1/health"}
     - {selector: llm.memory.graph.v1.MemoryGraphService.GetMetrics, get: "/v1/metrics"}
 
+    - {selector: llm.memory.graph.v1.SearchService.Search, get: "/v1/search", additional_bindings: [{post: "/v1/search", body: "*"}]}
+    - {selector: llm.memory.graph.v1.SearchService.Status, get: "/v1/search/status"}
+
     - {selector: llm.memory.graph.v1.GraphTransferService.Import, post: "/v1/import", body: "*"}
     - {selector: llm.memory.graph.v1.GraphTransferService.Export, get: "/v1/export", additional_bindings: [{post: "/v1/export", body: "*"}]}
 

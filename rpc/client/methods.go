@@ -71,7 +71,7 @@ func kindOf(fullMethod string) kind {
 		if method == "List" || method == "Verify" {
 			return reads
 		}
-	case registryService, graphgrpc.ProvenanceService_ServiceDesc.ServiceName:
+	case registryService, graphgrpc.ProvenanceService_ServiceDesc.ServiceName, graphgrpc.SearchService_ServiceDesc.ServiceName:
 		return reads
 	case erasureService:
 		if method != "Erase" {

@@ -52,6 +52,7 @@ type Config struct {
 	logLevel                   string
 	logJSON                    bool
 	limits                     limits
+	search                     onOff
 	reflection, health         bool
 	snapshotThreshold          uint64
 	snapshotInterval           time.Duration
@@ -106,6 +107,8 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.Observatory.addFlags(cmd)
 	c.Embedding.addFlags(cmd)
 	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "to encrypt the data directory and backups")
+	c.search = true
+	f.Var(&c.search, "search", "on, or off to disable search on this node and delete its index (MEMORY_GRAPH_SEARCH)")
 	f.BoolVar(&c.reflection, "reflection", true, "enable gRPC server reflection (ENABLE_REFLECTION)")
 	f.BoolVar(&c.health, "health", true, "enable the grpc.health.v1 service (ENABLE_HEALTH)")
 	f.Uint64Var(&c.snapshotThreshold, "snapshot-threshold", cluster.DefaultSnapshotThreshold,
@@ -204,6 +207,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
 	cfg.EncryptedAtRest, cfg.BackupKeys = c.Encryption.Keys.Encrypts(), c.Encryption.Keys
+	cfg.SearchOff = !bool(c.search)
 	cfg.Reflection, cfg.Health = c.reflection, c.health
 	return cfg
 }

@@ -43,6 +43,7 @@ var envBindings = [...]envBinding{
 	{name: "RAFT_MAX_LOG_BYTES", flag: "max-log-bytes"},
 	{name: "ENABLE_REFLECTION", flag: "reflection"},
 	{name: "ENABLE_PPROF", flag: "pprof"},
+	{name: "MEMORY_GRAPH_SEARCH", flag: "search"},
 	{name: "ENABLE_HEALTH", flag: "health"},
 	{name: "HTTP_ALLOWED_HOSTS", flag: "http-allowed-hosts"},
 	{name: "HTTP_CORS_ORIGINS", flag: "http-cors-origins"},

@@ -42,6 +42,7 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"RAFT_MAX_LOG_BYTES":               {"2GiB", "2GiB", "1048577", "1048577"},
 		"ENABLE_REFLECTION":                {"false", "false", "true", "true"},
 		"ENABLE_PPROF":                     {"1", "true", "false", "false"},
+		"MEMORY_GRAPH_SEARCH":              {"OFF", "off", "true", "on"},
 		"ENABLE_HEALTH":                    {"0", "false", "true", "true"},
 		"MEMORY_GRAPH_MEMORY":              {"512MiB", "512MiB", "auto", "auto"},
 		"DISK_RESERVE":                     {"512MiB", "512MiB", "0", "0"},

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -47,6 +48,9 @@ const (
 
 // Indexer keeps the rows of its consumers current, and deletes all other derived rows.
 type Indexer struct {
+	// Failures counts the steps of Run that failed.
+	Failures atomic.Uint64
+
 	store     *store.Store
 	logger    hclog.Logger
 	consumers []Consumer
@@ -79,6 +83,7 @@ func (x *Indexer) Run(ctx context.Context, changed func() <-chan struct{}) {
 		applied := changed()
 		more, err := x.Step()
 		if err != nil {
+			x.Failures.Add(1)
 			x.logger.Error("updating derived data failed", "error", err)
 			x.pause(ctx, nil, time.After(retryDelay), nil)
 		} else if !more && x.pause(ctx, applied, x.rebuildTimer(), x.wake) {

@@ -1,0 +1,110 @@
+package program
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+// searchFlags are the flags of `search`. Those that need no conversion are read into request.
+type searchFlags struct {
+	request         *pb.SearchRequest
+	types, metadata []string
+	after, before   string
+	explain, index  bool
+}
+
+func (p *program) newSearchCommand() *cobra.Command {
+	f := searchFlags{request: &pb.SearchRequest{}}
+	cmd := p.client(verb{
+		use: "search TEXT...", short: "Find prompts, responses, tool calls and templates by their words", args: cobra.ArbitraryArgs,
+		long: `Find prompts, responses, tool calls and templates by their words, best first. Case, accents and English word
+endings do not matter. A node matches if it has one of the words; "a phrase in double quotes" is required, and -word is
+excluded. Put the whole text in single quotes, so that the shell and the flag parser leave those alone.
+
+--after and --before take the same times as in query.`,
+		example: `  memory-graph search refund policy
+  memory-graph search '"connection reset" -staging' --type tool --status failed --after 7d
+  memory-graph search invoice --sessions --metadata user=ada
+  memory-graph search --index`,
+		flags: f.add,
+		run: func(ctx context.Context, c *call, args []string) error {
+			service := graphgrpc.NewSearchServiceClient(c.conn)
+			if f.index != (len(args) == 0) {
+				return usagef("give either the text to search for, or --index")
+			}
+			if f.index {
+				status, err := service.Status(ctx, &pb.SearchStatusRequest{})
+				if err != nil {
+					return err
+				}
+				return c.out.Show(status, func() string { return render.SearchStatus(status) })
+			}
+			if err := f.complete(ctx, c, strings.Join(args, " ")); err != nil {
+				return err
+			}
+			reply, err := service.Search(ctx, f.request)
+			if err != nil {
+				return err
+			}
+			for _, warning := range reply.Warnings {
+				fmt.Fprintln(p.stderr, "warning:", render.Sanitize(warning))
+			}
+			bold := p.terminalWidth() > 0 && p.getenv("NO_COLOR") == "" && p.getenv("TERM") != "dumb"
+			return c.out.Show(reply, func() string {
+				return render.SearchResults(reply, render.SearchOptions{Width: c.out.Width, Bold: bold, Explain: f.explain})
+			})
+		},
+	})
+	cmd.GroupID = groupClient
+	return cmd
+}
+
+func (s *searchFlags) add(cmd *cobra.Command) {
+	f, r := cmd.Flags(), s.request
+	f.StringVar(&r.SessionId, "session", "", "only nodes of this session")
+	f.StringArrayVar(&s.metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
+	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, or message for system prompts; may be repeated")
+	f.StringVar(&r.Model, "model", "", "only prompts and responses of this model")
+	f.StringVar(&r.Agent, "agent", "", "only what the agent with this name or id handled")
+	f.StringVar(&r.Status, "status", "", "only tool calls that are pending, running, success or failed; failed includes model calls")
+	f.StringVar(&s.after, "after", "", "only nodes at or after this time")
+	f.StringVar(&s.before, "before", "", "only nodes at or before this time")
+	f.BoolVar(&r.GroupBySession, "sessions", false, "group the hits by session")
+	f.BoolVar(&r.MatchesOnly, "matches-only", false, "leave out turns that match only through their neighbors")
+	f.Int32Var(&r.Limit, "limit", 0, "hits or sessions per page, up to 100; 0 means 10")
+	f.StringVar(&r.PageToken, "page-token", "", "continue from the token that the previous page returned")
+	f.BoolVar(&s.explain, "explain", false, "show each signal's share of the score")
+	f.BoolVar(&s.index, "index", false, "show the state of the node's index instead of searching")
+	types := cobra.FixedCompletions([]string{"prompt", "response", "tool", "template", "message"}, cobra.ShellCompDirectiveNoFileComp)
+	_ = cmd.RegisterFlagCompletionFunc("type", types)
+}
+
+// complete fills in the fields of the request that need conversion.
+func (s *searchFlags) complete(ctx context.Context, c *call, text string) (err error) {
+	r := s.request
+	r.Q = strings.ToValidUTF8(text, " ")
+	for _, name := range s.types {
+		t, err := parseEnum[pb.NodeType]("node type", "NODE_TYPE_", pb.NodeType_name, name)
+		if err != nil {
+			return err
+		}
+		r.Types = append(r.Types, t)
+	}
+	if r.SessionMetadata, err = parsePairs("metadata", s.metadata); err != nil {
+		return err
+	}
+	if r.After, r.Before, err = parseTimeRange(s.after, s.before, c.now()); err != nil {
+		return err
+	}
+	if c.warnIfFuture("after", r.After); r.SessionId != "" {
+		r.SessionId, err = c.resolveSession(ctx, r.SessionId)
+	}
+	return err
+}

@@ -1,0 +1,286 @@
+package search
+
+import (
+	"strings"
+	"sync"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/blevesearch/snowballstem"
+	"github.com/blevesearch/snowballstem/english"
+	"golang.org/x/text/unicode/norm"
+)
+
+// A term is the 64-bit hash of a folded and stemmed word, or of a label. The index stores no text.
+type term uint64
+
+// hashOf is FNV-1a with a final mix, because the high bits choose a term's page.
+func hashOf[T string | []byte](s T) term {
+	h := uint64(14695981039346656037)
+	for i := range len(s) {
+		h = (h ^ uint64(s[i])) * 1099511628211
+	}
+	h = (h ^ h>>32) * 0xd6e8feb86659fd93
+	return term(h ^ h>>32)
+}
+
+// A token is a term at a range of bytes.
+type token struct {
+	term       term
+	start, end int
+	// span is 0 for a part: a word, a piece of an identifier, or one character of a script without spaces. A whole
+	// identifier, or a pair of such characters, comes just before its parts, and span is their number.
+	span int
+	// stop marks a stop word, and character a token of a script without spaces.
+	stop, character bool
+}
+
+// Limits of analysis, in bytes. Longer words and identifiers are still terms, but are not stemmed, split at capitals or
+// kept whole, respectively.
+const (
+	maxStemmed    = 40
+	maxCamelCase  = 64
+	maxIdentifier = 128
+)
+
+// An analyzer splits text into tokens. It is not safe for concurrent use.
+type analyzer struct {
+	// cache maps the hash of a word as written to its term. Stemming costs ten times as much as all the rest.
+	cache  [1 << 16]cachedWord
+	parts  []token
+	folded []byte
+}
+
+type cachedWord struct {
+	written, term term
+	stop          bool
+}
+
+var analyzers = sync.Pool{New: func() any { return new(analyzer) }}
+
+type class uint8
+
+const (
+	separator class = iota
+	lower           // also letters without case
+	upper
+	digit
+	mark     // continues the character before it
+	unspaced // of a script that is written without spaces
+	symbol   // an emoji, for example
+)
+
+func classAt(text string, i int) (c class, size int) {
+	if i >= len(text) {
+		return separator, 0
+	}
+	switch b := text[i]; {
+	case b-'a' < 26:
+		return lower, 1
+	case b-'A' < 26:
+		return upper, 1
+	case b-'0' < 10:
+		return digit, 1
+	case b < utf8.RuneSelf:
+		return separator, 1
+	}
+	r, size := utf8.DecodeRuneInString(text[i:])
+	switch {
+	case unicode.IsMark(r), r == 0xad, r == 0xff9e, r == 0xff9f, r >= 0x1160 && r <= 0x11ff: // soft hyphen, voicing marks, Hangul vowels and finals
+		return mark, size
+	case r >= 0xe00 && unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Hangul, unicode.Thai, unicode.Lao,
+		unicode.Khmer, unicode.Myanmar), r == 'ー', r == 'ｰ':
+		return unspaced, size
+	case unicode.IsUpper(r):
+		return upper, size
+	case unicode.IsLetter(r):
+		return lower, size
+	case unicode.IsNumber(r):
+		return digit, size
+	case r != utf8.RuneError && unicode.Is(unicode.So, r) && (r >= 0x1f000 || r >= 0x2600 && r < 0x2800 || r >= 0x2b00 && r < 0x2c00):
+		return symbol, size
+	}
+	return separator, size
+}
+
+func (c class) inWord() bool { return c >= lower && c <= digit }
+
+// tokens calls emit with the tokens of a text, in order.
+func (a *analyzer) tokens(text string, emit func(token)) {
+	for i := 0; i < len(text); {
+		switch c, size := classAt(text, i); {
+		case c.inWord():
+			i = a.identifier(text, i, emit)
+		case c == unspaced:
+			i = a.characters(text, i, emit)
+		case c == symbol:
+			emit(a.token(text, i, i+size))
+			i += size
+		default:
+			i += size
+		}
+	}
+}
+
+// identifier emits the words from start on that are joined by `_`, `-`, `.` or `@`, and returns their end.
+func (a *analyzer) identifier(text string, start int, emit func(token)) (end int) {
+	a.parts = a.parts[:0]
+	for next := start; ; {
+		end = a.word(text, next)
+		for next = end; next < len(text) && text[next] == '_'; {
+			next++
+		}
+		if next == end && end < len(text) && (text[end] == '-' || text[end] == '.' || text[end] == '@') {
+			next++
+		}
+		if next == end || end-start > maxIdentifier {
+			break
+		}
+		if c, _ := classAt(text, next); !c.inWord() {
+			break
+		}
+	}
+	if len(a.parts) > 1 && end-start <= maxIdentifier {
+		whole := a.token(text, start, end)
+		whole.span = len(a.parts)
+		emit(whole)
+	}
+	for _, part := range a.parts {
+		emit(part)
+	}
+	return end
+}
+
+// word appends the parts of the word at start, split where a capital begins one, and returns its end.
+func (a *analyzer) word(text string, start int) (end int) {
+	capitals := false
+	for end = start; end < len(text); {
+		if text[end]-'a' < 26 {
+			end++
+			continue
+		}
+		c, size := classAt(text, end)
+		if !c.inWord() && c != mark {
+			break
+		}
+		capitals = capitals || c == upper && end > start
+		end += size
+	}
+	if capitals && end-start <= maxCamelCase && !looksRandom(text[start:end]) {
+		for i, before := start, separator; i < end; {
+			c, size := classAt(text, i)
+			after, _ := classAt(text, i+size)
+			// The S of HTTPServer begins a part, but the L of URLs does not.
+			if c == upper && (before == lower || before == upper && after == lower && text[i+size:end] != "s") {
+				a.parts, start = append(a.parts, a.token(text, start, i)), i
+			}
+			if i += size; c != mark {
+				before = c
+			}
+		}
+	}
+	a.parts = append(a.parts, a.token(text, start, end))
+	return end
+}
+
+// looksRandom reports whether a word is more like base64 than like camel case: it often changes between digits and
+// letters, or has single small letters. Its parts would be noise.
+func looksRandom(word string) bool {
+	const limit = 5
+	oddities := 0
+	for i := 1; i < len(word) && oddities < limit; i++ {
+		if (word[i]-'0' < 10) != (word[i-1]-'0' < 10) {
+			oddities++
+		}
+		if word[i-1]-'a' < 26 && word[i]-'a' >= 26 && (i == 1 || word[i-2]-'a' >= 26) {
+			oddities++
+		}
+	}
+	return oddities >= limit
+}
+
+// characters emits each character of a run without spaces, and each pair of neighbors. It returns the end of the run.
+func (a *analyzer) characters(text string, start int, emit func(token)) int {
+	characterEnd := func(i int) int {
+		c, size := classAt(text, i)
+		for ok := c == unspaced; ok; ok = c == mark {
+			i += size
+			c, size = classAt(text, i)
+		}
+		return i
+	}
+	for end := characterEnd(start); end > start; {
+		next := characterEnd(end)
+		if next > end {
+			emit(token{term: a.token(text, start, next).term, start: start, end: next, span: 2, character: true})
+		}
+		emit(token{term: a.token(text, start, end).term, start: start, end: end, character: true})
+		start, end = end, next
+	}
+	return start
+}
+
+func (a *analyzer) token(text string, start, end int) token {
+	written := hashOf(text[start:end])
+	w := &a.cache[uint16(written)]
+	if w.written != written {
+		w.written = written
+		w.term, w.stop = a.termOf(text[start:end])
+	}
+	return token{term: w.term, start: start, end: end, stop: w.stop}
+}
+
+// termOf folds and stems a word. It drops the separators of an identifier, so get_weather is getWeather, except between
+// digits, so 3.14 is not 314.
+func (a *analyzer) termOf(word string) (t term, stop bool) {
+	if strings.ContainsFunc(word, func(r rune) bool { return r >= utf8.RuneSelf }) {
+		word = foldUnicode(word)
+	}
+	folded, letters := a.folded[:0], true
+	for i := range len(word) {
+		b := word[i]
+		if b-'A' < 26 {
+			b += 'a' - 'A'
+		}
+		if b == '_' || b == '-' || b == '.' || b == '@' {
+			if i == 0 || i+1 == len(word) || word[i-1]-'0' >= 10 || word[i+1]-'0' >= 10 {
+				continue
+			}
+		}
+		folded, letters = append(folded, b), letters && b-'a' < 26
+	}
+	if a.folded = folded; !letters || len(folded) > maxStemmed {
+		return hashOf(folded), false
+	}
+	env := snowballstem.NewEnv(string(folded))
+	english.Stem(env)
+	return hashOf(env.Current()), stopWords[string(folded)]
+}
+
+// letterFolds are the letters that have no decomposition into a base letter and an accent.
+var letterFolds = strings.NewReplacer("ß", "ss", "æ", "ae", "œ", "oe", "ø", "o", "ł", "l", "đ", "d", "ð", "d", "þ", "th", "ı", "i", "ς", "σ")
+
+// foldUnicode removes case, width and accents. Marks that are vowels, as in Devanagari, or that voice kana, stay.
+func foldUnicode(word string) string {
+	word = strings.Map(func(r rune) rune {
+		if r >= 0x300 && r <= 0x36f || r >= 0x591 && r <= 0x65f && unicode.IsMark(r) || r == 0xad || r >= 0xfe00 && r <= 0xfe0f {
+			return -1
+		}
+		return unicode.ToLower(r)
+	}, norm.NFKD.String(word))
+	return letterFolds.Replace(word)
+}
+
+// stopWords are indexed, for phrases, but a query ignores them unless it has no other word.
+var stopWords = func() map[string]bool {
+	set := map[string]bool{}
+	for word := range strings.FieldsSeq(`a about after again all also am an and any are as at be because been before being both
+		but by can could d did didn do does doesn doing don during each for from had has have having he her here hers herself
+		him himself his how i if in into is isn it its itself just ll m me might more most my myself no nor not of on once only or other our
+		ours re s she should so some such t than that the their theirs them themselves then there these they this those
+		through to too until ve very was wasn we were what when where which while who whom whose why will with would you your
+		yours yourself`) {
+		set[word] = true
+	}
+	return set
+}()

@@ -1,0 +1,239 @@
+package search
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"unicode"
+
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+)
+
+// Name is that of the consumer of derived data.
+const Name = "search"
+
+// formatVersion must rise when a row format changes, or a node yields other terms. A removal analyzes the old text again,
+// and would otherwise leave terms behind.
+const formatVersion = 1
+
+// Consumer returns the consumer that maintains the index.
+func Consumer() derived.Consumer {
+	w := &writer{analyzer: new(analyzer), slots: map[term]int{}}
+	version := hashOf(fmt.Sprint(formatVersion, " ", unicode.Version, " ", norm.Version))
+	return derived.Consumer{Name: Name, FirstKind: kindDirectory, LastKind: lastKind, Version: uint64(version) | 1, Apply: w.apply}
+}
+
+// writer applies changes to an index. It keeps its buffers between steps.
+type writer struct {
+	*index
+	analyzer *analyzer
+	// hasAgents is false if no node can have an agent, which saves a seek for each.
+	hasAgents bool
+	// names holds the changes to the counts of names.
+	names map[nameKey]int64
+
+	// The postings of the new nodes: slots maps a term to its index in lists.
+	slots map[term]int
+	lists [][]posting
+}
+
+type nameKey struct {
+	name  term
+	agent graph.Position
+}
+
+func (k nameKey) bytes() []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(k.name)), uint64(k.agent))
+}
+
+func (w *writer) apply(tx *derived.Tx, changes []derived.Change) (err error) {
+	if w.index, err = openIndex(tx); err != nil {
+		return err
+	}
+	defer func() { w.index = nil }()
+	agents, err := tx.View.CountNodes(0, agentType)
+	if err != nil {
+		return err
+	}
+	w.hasAgents, w.names = agents > 0, map[nameKey]int64{}
+	var created []*store.NodeVersion
+	edits := segmentEdits{}
+	for _, c := range changes {
+		switch t := cmp.Or(c.New, c.Old).Type; {
+		case t == chunkType:
+			err = w.editOwners(edits, cmp.Or(c.New, c.Old))
+		case t == agentType:
+			_, _, err = w.countNames(c)
+		case isIndexed(t) && c.Old == nil:
+			created = append(created, c.New)
+		case isIndexed(t):
+			var before, after *pb.Node
+			if before, after, err = w.countNames(c); err == nil {
+				err = w.edit(edits, c.Position, before, after, c.New)
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("node at position %d: %w", c.Position, err)
+		}
+	}
+	for _, i := range slices.Sorted(maps.Keys(edits)) {
+		if err := w.rewrite(i, edits[i]); err != nil {
+			return err
+		}
+	}
+	if err := w.add(created); err != nil {
+		return err
+	}
+	if len(edits)+len(created) > 0 {
+		if err := w.mergeSegments(); err != nil {
+			return err
+		}
+		w.saveDirectory()
+	}
+	return w.saveNames()
+}
+
+// countNames decodes both sides of a change, and counts the names of speakers and agents that come and go.
+func (w *writer) countNames(c derived.Change) (before, after *pb.Node, err error) {
+	count := func(v *store.NodeVersion, by int64) (*pb.Node, error) {
+		if v == nil {
+			return nil, nil
+		}
+		n, err := v.Node()
+		if key := (nameKey{name: w.analyzer.name(nameOf(n))}); key.name != 0 {
+			if v.Type == agentType {
+				key.agent = v.Position
+			}
+			w.names[key] += by
+		}
+		return n, err
+	}
+	if before, err = count(c.Old, -1); err == nil {
+		after, err = count(c.New, 1)
+	}
+	return before, after, err
+}
+
+func (w *writer) saveNames() error {
+	for key, by := range w.names {
+		b, err := w.tx.Get(kindName, key.bytes())
+		if err != nil {
+			return err
+		}
+		if count, _ := binary.Varint(b); count+by <= 0 {
+			w.tx.Delete(kindName, key.bytes())
+		} else if by != 0 {
+			w.tx.Set(kindName, key.bytes(), binary.AppendVarint(nil, count+by))
+		}
+	}
+	return nil
+}
+
+// terms calls emit with every occurrence of a term in a node, and returns the node's length.
+func (w *writer) terms(n *pb.Node, emit func(term)) (length int, err error) {
+	fields, err := fieldsOf(w.tx.View, n)
+	hasWords := 0
+	for _, f := range fields {
+		w.analyzer.tokens(f.text, func(t token) {
+			if hasWords = 1; t.span == 0 && !t.stop {
+				length++
+			}
+			emit(t.term)
+		})
+	}
+	for _, t := range labelsOf(n) {
+		emit(t)
+	}
+	return min(max(length, hasWords), math.MaxUint16), err
+}
+
+// analyze is terms, and returns the node's document.
+func (w *writer) analyze(rec graph.NodeRecord, n *pb.Node, emit func(term)) (d document, err error) {
+	d = document{position: rec.Position, session: rec.Session, time: graph.Time(n), nodeType: n.Type, speaker: uint32(w.analyzer.name(nameOf(n)))}
+	if d.length, err = w.terms(n, emit); err != nil {
+		return d, err
+	}
+	if n.Type == toolType {
+		response, _, err := w.tx.View.NodeByID(n.GetToolInvocation().GetResponseId())
+		d.actor = response.Position
+		return d, err
+	}
+	if !w.hasAgents || !isTurn(n.Type) {
+		return d, nil
+	}
+	agents, err := agentsOf(w.tx.View, rec.Position)
+	if len(agents) == 1 {
+		d.actor = agents[0]
+	} else if len(agents) > 1 {
+		d.actor = severalAgents
+	}
+	return d, err
+}
+
+// count adds a document to the statistics, or with by = -1 subtracts it.
+func (x *index) count(d document, by int) {
+	x.texts += uint64(by * min(d.length, 1))
+	x.length += uint64(by * d.length)
+	if d.nodeType == sessionType {
+		x.sessions += uint64(by)
+	}
+}
+
+// maxKeptLists bounds the buffers that outlast a step.
+const maxKeptLists = 1 << 17
+
+// add indexes new nodes as a new segment.
+func (w *writer) add(created []*store.NodeVersion) error {
+	if len(created) == 0 {
+		return nil
+	}
+	defer func() {
+		if clear(w.slots); len(w.lists) > maxKeptLists {
+			w.slots, w.lists = map[term]int{}, nil
+		}
+	}()
+	docs := make([]document, len(created))
+	for i, v := range created {
+		_, n, err := w.countNames(derived.Change{New: v})
+		if err == nil {
+			docs[i], err = w.analyze(v.NodeRecord, n, func(t term) { w.post(t, int32(i)) })
+		}
+		if err != nil {
+			return fmt.Errorf("node at position %d: %w", v.Position, err)
+		}
+		w.count(docs[i], 1)
+	}
+	lists := make([]list, len(w.slots))
+	var buffer []byte
+	for i, t := range slices.Sorted(maps.Keys(w.slots)) {
+		slot := w.slots[t]
+		if lists[i], buffer = encodeList(t, w.lists[slot], buffer); cap(w.lists[slot]) > 16 && len(w.lists[slot]) < cap(w.lists[slot])/4 {
+			w.lists[slot] = nil // or in time every slot would be as large as the commonest term's
+		}
+	}
+	w.segments = append(w.segments, w.writeSegment(docs, lists))
+	return nil
+}
+
+func (w *writer) post(t term, doc int32) {
+	slot, known := w.slots[t]
+	if !known {
+		if slot = len(w.slots); slot == len(w.lists) {
+			w.lists = append(w.lists, nil)
+		}
+		w.slots[t], w.lists[slot] = slot, w.lists[slot][:0]
+	}
+	if l := w.lists[slot]; len(l) > 0 && l[len(l)-1].doc == doc {
+		l[len(l)-1].count++
+	} else {
+		w.lists[slot] = append(l, posting{doc, 1})
+	}
+}

@@ -1,0 +1,211 @@
+package search
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// A word of a query matches its whole term, or else all its parts.
+type word struct {
+	token
+	parts []term
+}
+
+// A phrase is words that follow each other.
+type phrase []word
+
+// query is a parsed query. Every text parses: what is no operator is a word or a separator.
+type query struct {
+	text string
+	// words are scored, and include those of the required phrases. Their offsets are in text.
+	words []word
+	// parts are the parts of all words outside exclusions, in which names are looked for.
+	parts              []token
+	required, excluded []phrase
+	// bigrams are those of the required phrases, which select far fewer documents than their single characters.
+	bigrams []term
+}
+
+const quotes = `"“”„`
+
+func (a *analyzer) parse(text string) *query {
+	q := &query{text: text}
+	for i := 0; i < len(text); {
+		r, size := utf8.DecodeRuneInString(text[i:])
+		if unicode.IsSpace(r) {
+			i += size
+			continue
+		}
+		// Not --verbose, -5 or a dash between words.
+		next, _ := utf8.DecodeRuneInString(text[i+size:])
+		before, _ := utf8.DecodeLastRuneInString(text[:i])
+		exclude := r == '-' && (i == 0 || unicode.IsSpace(before)) && (unicode.IsLetter(next) || strings.ContainsRune(quotes, next))
+		if exclude {
+			i++
+		}
+		start, end, after, quoted := clause(text, i)
+		words, sequence := a.words(text, start, end)
+		switch i = after; {
+		case len(sequence) == 0:
+		case exclude:
+			q.excluded = append(q.excluded, sequence)
+		default:
+			q.add(words, sequence, quoted)
+			a.tokens(text[start:end], func(t token) {
+				if t.start, t.end = t.start+start, t.end+start; t.span == 0 {
+					q.parts = append(q.parts, t)
+				}
+			})
+		}
+	}
+	if slices.ContainsFunc(q.words, func(w word) bool { return !w.stop }) {
+		q.words = slices.DeleteFunc(q.words, func(w word) bool { return w.stop })
+	}
+	return q
+}
+
+func (q *query) add(words []word, sequence phrase, quoted bool) {
+	if q.words = append(q.words, words...); !quoted {
+		return
+	}
+	q.required = append(q.required, sequence)
+	for _, w := range words {
+		if w.character {
+			q.bigrams = append(q.bigrams, w.term)
+		}
+	}
+}
+
+// clause returns the range of the quoted phrase or of the run without spaces at i, and where the next clause may begin. A
+// quote that is not closed, or that is inside a word, is a separator.
+func clause(text string, i int) (start, end, after int, quoted bool) {
+	r, size := utf8.DecodeRuneInString(text[i:])
+	if n := strings.IndexAny(text[i+size:], quotes); n >= 0 && strings.ContainsRune(quotes, r) {
+		_, closing := utf8.DecodeRuneInString(text[i+size+n:])
+		return i + size, i + size + n, i + size + n + closing, true
+	}
+	n := strings.IndexFunc(text[i:], unicode.IsSpace)
+	if n < 0 {
+		n = len(text) - i
+	}
+	return i, i + n, i + n, false
+}
+
+// words analyzes text[start:end]. It returns the words to score and the sequence that a phrase must match. They differ
+// in scripts without spaces: pairs of characters are scored, and single characters follow each other.
+func (a *analyzer) words(text string, start, end int) (scored []word, sequence phrase) {
+	missing, pairedUntil := 0, 0
+	a.tokens(text[start:end], func(t token) {
+		t.start, t.end = t.start+start, t.end+start
+		switch {
+		case missing > 0:
+			w := &sequence[len(sequence)-1]
+			w.parts, missing = append(w.parts, t.term), missing-1
+			scored[len(scored)-1] = *w
+		case t.character && t.span > 0:
+			scored, pairedUntil = append(scored, word{token: t}), t.end
+		case t.end <= pairedUntil:
+			sequence = append(sequence, word{token: t})
+		default:
+			scored, sequence, missing = append(scored, word{token: t}), append(sequence, word{token: t}), t.span
+		}
+	})
+	return scored, sequence
+}
+
+// in reports whether a text has the phrase.
+func (p phrase) in(a *analyzer, text string) (found bool) {
+	// A partial match has matched some words, and some parts of the next. It continues at the part numbered at.
+	type partial struct{ words, parts, at int }
+	var open []partial
+	at := 0
+	a.tokens(text, func(t token) {
+		if found || t.character && t.span > 0 {
+			return
+		}
+		advance := func(m partial) {
+			w := p[m.words]
+			if m.parts == 0 && t.term == w.term || t.span == 0 && m.parts+1 == len(w.parts) && t.term == w.parts[m.parts] {
+				m = partial{m.words + 1, 0, at + max(t.span, 1)}
+			} else if t.span == 0 && m.parts < len(w.parts) && t.term == w.parts[m.parts] {
+				m = partial{m.words, m.parts + 1, at + 1}
+			} else {
+				return
+			}
+			if found = found || m.words == len(p); !found && !slices.Contains(open, m) {
+				open = append(open, m)
+			}
+		}
+		for _, m := range open {
+			if m.at == at {
+				advance(m)
+			}
+		}
+		if advance(partial{}); t.span == 0 {
+			at++
+			open = slices.DeleteFunc(open, func(m partial) bool { return m.at < at })
+		}
+	})
+	return found
+}
+
+// A date is named in a query. Year and day are 0 if it does not give them.
+type date struct {
+	year  int
+	month time.Month
+	day   int
+}
+
+var (
+	isoDate   = regexp.MustCompile(`\b(\d{4})-(0[1-9]|1[0-2])(?:-(\d\d))?(?:\b|T)`)
+	namedDate = regexp.MustCompile(`(?i)(\b(?:in|of|during|since|until|last|early|late) )?(?:\b(\d\d?)(?:st|nd|rd|th)? (?:of )?)?` +
+		`\b(january|february|march|april|may|june|july|august|september|october|november|december|jan|feb|mar|apr|jun|jul|aug|sept?|oct|nov|dec)\b\.?` +
+		`(?: (\d\d?)(?:st|nd|rd|th)?\b)?(?:,? ?(\d{4})\b)?`)
+)
+
+// maxDates bounds the dates of a query that are used.
+const maxDates = 8
+
+// datesIn finds ISO dates, and English month names with an optional day and year.
+func datesIn(text string) (dates []date) {
+	number := func(s string) int {
+		n, _ := strconv.Atoi(s) // 0 if absent
+		return n
+	}
+	for _, m := range isoDate.FindAllStringSubmatch(text, maxDates) {
+		dates = append(dates, date{number(m[1]), time.Month(number(m[2])), number(m[3])})
+	}
+	for _, m := range namedDate.FindAllStringSubmatch(text, maxDates) {
+		name := strings.ToLower(m[3])
+		if ambiguous := len(name) == 3 || name == "march"; ambiguous && m[1]+m[2]+m[4]+m[5] == "" {
+			continue
+		}
+		month := strings.Index("jan feb mar apr may jun jul aug sep oct nov dec", name[:3])/4 + 1
+		dates = append(dates, date{number(m[5]), time.Month(month), max(number(m[2]), number(m[4]))})
+	}
+	return dates
+}
+
+// sameMonth is how well a time matches a date of which it has the month but not the day.
+const sameMonth = 0.6
+
+// dateMatch returns how well a time, in UTC, matches the best of the dates, from 0 to 1. The days next to a date count
+// as that date, because the query has no time zone.
+func dateMatch(dates []date, unixNanos int64) (best float64) {
+	year, month, day := time.Unix(0, unixNanos).UTC().Date()
+	for _, d := range dates {
+		switch {
+		case d.month != month || d.year != 0 && d.year != year:
+		case d.day == 0 || max(d.day-day, day-d.day) <= 1:
+			return 1
+		default:
+			best = sameMonth
+		}
+	}
+	return best
+}

@@ -1,0 +1,306 @@
+package search
+
+import (
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+)
+
+// The weights of the signals, each of which is from 0 to 1. Words and neighbors together weigh 1.
+var (
+	sessionWeight = 0.5
+	speakerWeight = 0.3
+	dateWeight    = 0.5
+	lengthWeight  = 0.3
+	// nameWeight scales a query's word that names a speaker. It stays a term, because an agent may be called Billing.
+	nameWeight = 0.1
+)
+
+// neighborWeights is how much of the terms of the two turns before and the two after count for a turn.
+var neighborWeights = [...]float64{0.25, 0.5, 1, 0.25, 0.125}
+
+const (
+	// seeds is how many of the best matches by words are ranked with the graph.
+	seeds = 64
+	// A session of up to maxWholeSession nodes is scored as a whole; of a longer one, window turns on each side of a seed.
+	maxWholeSession = 256
+	window          = 16
+)
+
+// A Signal is a further source of candidates and scores, such as the similarity of embeddings.
+type Signal struct {
+	// Name is the key in a hit's signals.
+	Name   string
+	Weight float64
+	// Scores returns up to a few hundred nodes, each with a value from 0 to 1. They are candidates even if they have no word
+	// of the query, and must pass its filters. text is the query without exclusions and without the name of a speaker.
+	Scores func(text string) (map[graph.Position]float64, error)
+}
+
+// A candidate is a document that is ranked with all signals.
+type candidate struct {
+	match
+	document
+	// counts has the count of each of the searcher's terms.
+	counts []float64
+	// words is its own BM25, context that with its neighbors, and run that of its run as one document.
+	words, context, run float64
+	signals             map[string]float64
+}
+
+// A run is consecutive turns of a session, or one node that is no turn.
+type run []*candidate
+
+// rank scores the seeds, the turns around them and the candidates of further signals. It returns them, and the divisor
+// that turns a BM25 into the words signal.
+func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate, scale float64, err error) {
+	dates := datesIn(s.query.text)
+	extra, refs, err := s.furtherCandidates(dates, signals)
+	if err != nil {
+		return nil, 0, err
+	}
+	pool = map[ref]*candidate{}
+	for i, m := range best {
+		refs = slices.Insert(refs, i, m.ref)
+	}
+	runs, err := s.loadRuns(refs, pool)
+	if err != nil {
+		return nil, 0, err
+	}
+	s.countTerms(pool)
+	var bestSession float64
+	longest, complete := 1, false
+	for _, r := range runs {
+		s.scoreRun(r)
+	}
+	for _, c := range pool {
+		ok, err := s.admits(c.ref, nil)
+		if err != nil {
+			return nil, 0, err
+		}
+		if !ok {
+			delete(pool, c.ref)
+			continue
+		}
+		scale, bestSession, longest = max(scale, c.words, c.context), max(bestSession, c.run), max(longest, c.length)
+		complete = complete || len(s.terms) >= s.topics && !slices.Contains(c.counts, 0)
+	}
+	// Where one node has every word, the query is a look-up, and a turn without any of them would only puzzle.
+	contextHits := !s.request.MatchesOnly && !complete && s.topics > 1
+	scale = max(scale, math.SmallestNonzeroFloat64)
+	for _, c := range pool {
+		c.signals = map[string]float64{}
+		for i, signal := range signals {
+			c.add(signal.Name, signal.Weight*extra[i][c.position])
+		}
+		if c.words == 0 && c.score == 0 && (!contextHits || c.context == 0) {
+			delete(pool, c.ref)
+			continue
+		}
+		c.add("words", c.words/scale)
+		c.add("neighbors", (c.context-c.words)/scale)
+		c.add("session", sessionWeight*c.run/bestSession)
+		c.add("date", dateWeight*dateMatch(dates, c.time))
+		if !complete {
+			c.add("length", lengthWeight*math.Log1p(float64(c.length))/math.Log1p(float64(longest)))
+		}
+		if err := s.addSpeaker(c); err != nil {
+			return nil, 0, err
+		}
+	}
+	return pool, scale, nil
+}
+
+// add ignores a share that is negative or not a number.
+func (c *candidate) add(signal string, share float64) {
+	if share > 0 {
+		c.signals[signal] = share
+		c.score += share
+	}
+}
+
+func (s *searcher) addSpeaker(c *candidate) error {
+	if s.speaker == nil {
+		return nil
+	}
+	handled, err := s.handledBy(c.document, s.speaker.agents)
+	if handled || c.speaker == uint32(s.speaker.name) {
+		c.add("speaker", speakerWeight)
+	}
+	return err
+}
+
+// furtherCandidates returns the scores of each signal, and the documents that are candidates although their words alone
+// may not rank among the seeds: those of the signals, and the best matches at the dates that the query names.
+func (s *searcher) furtherCandidates(dates []date, signals []Signal) (scores []map[graph.Position]float64, refs []ref, err error) {
+	if len(dates) > 0 {
+		dated, err := s.top(seeds/2, func(d document) bool { return dateMatch(dates, d.time) > 0 })
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, m := range dated {
+			refs = append(refs, m.ref)
+		}
+	}
+	for _, signal := range signals {
+		values, err := signal.Scores(s.topicText())
+		if err != nil {
+			return nil, nil, err
+		}
+		scores = append(scores, values)
+		for _, at := range slices.Sorted(maps.Keys(values)) {
+			r, found, err := s.find(at)
+			if err != nil {
+				return nil, nil, err
+			}
+			if found {
+				refs = append(refs, r)
+			}
+		}
+	}
+	return scores, refs, nil
+}
+
+// topicText returns the query without its exclusions and the name of its speaker.
+func (s *searcher) topicText() string {
+	text := []byte(s.query.text)
+	blank := func(start, end int) {
+		for i := start; i < end; i++ {
+			text[i] = ' '
+		}
+	}
+	for _, p := range s.query.excluded {
+		blank(p[0].start-1, p[len(p)-1].end)
+	}
+	if s.speaker != nil && s.topics > 0 {
+		for _, m := range s.speaker.mentions {
+			blank(m[0], m[1])
+		}
+	}
+	return string(text)
+}
+
+// loadRuns loads the run around each document that is in none yet, and puts their turns into pool.
+func (s *searcher) loadRuns(refs []ref, pool map[ref]*candidate) (runs []run, err error) {
+	for _, seed := range refs {
+		if pool[seed] != nil {
+			continue
+		}
+		d, err := s.document(seed)
+		if err != nil {
+			return nil, err
+		}
+		members, err := s.turnsAround(d)
+		if err != nil {
+			return nil, err
+		}
+		var r run
+		for _, at := range members {
+			member, found, err := s.find(at)
+			if err == nil && found && pool[member] == nil {
+				pool[member] = &candidate{match: match{ref: member}, counts: make([]float64, len(s.terms))}
+				pool[member].document, err = s.document(member)
+			}
+			if err != nil {
+				return nil, err
+			}
+			if found {
+				r = append(r, pool[member])
+			}
+		}
+		runs = append(runs, r)
+	}
+	return runs, nil
+}
+
+// turnsAround returns the positions of a document's run, in the order of the conversation.
+func (s *searcher) turnsAround(d document) ([]graph.Position, error) {
+	if !isTurn(d.nodeType) || d.session == 0 {
+		return []graph.Position{d.position}, nil
+	}
+	turns := func(w graph.Walk, limit int) (list []graph.Position, err error) {
+		for e, err := range s.view.Walk(w) {
+			if err != nil || len(list) == limit {
+				return list, err
+			}
+			if isTurn(e.Type) {
+				list = append(list, e.Position)
+			}
+		}
+		return list, nil
+	}
+	size, err := s.view.CountNodes(d.session, 0)
+	if err != nil {
+		return nil, err
+	}
+	if size <= maxWholeSession {
+		return turns(graph.Walk{Session: d.session, OldestFirst: true}, maxWholeSession)
+	}
+	place := &graph.Place{Time: d.time, Position: d.position}
+	before, err := turns(graph.Walk{Session: d.session, From: place}, window)
+	if err != nil {
+		return nil, err
+	}
+	slices.Reverse(before)
+	after, err := turns(graph.Walk{Session: d.session, From: place, OldestFirst: true}, window)
+	return slices.Concat(before, []graph.Position{d.position}, after), err
+}
+
+// countTerms fills in the counts of the candidates, decoding each list once.
+func (s *searcher) countTerms(pool map[ref]*candidate) {
+	bySegment := map[int][]*candidate{}
+	for r, c := range pool {
+		bySegment[r.segment] = append(bySegment[r.segment], c)
+	}
+	for segment, candidates := range bySegment {
+		for n, t := range s.terms {
+			s.buffer = t.lists[segment].decode(s.buffer[:0])
+			for _, c := range candidates {
+				if i, found := slices.BinarySearchFunc(s.buffer, posting{doc: int32(c.doc)}, byDoc); found {
+					c.counts[n] = float64(s.buffer[i].count)
+				}
+			}
+		}
+	}
+}
+
+func (s *searcher) bm25(counts []float64, relativeLength float64) (score float64) {
+	for i, t := range s.terms {
+		if counts[i] > 0 {
+			score += t.weight * saturate(counts[i], relativeLength)
+		}
+	}
+	return score
+}
+
+// scoreRun computes the three BM25 scores of each turn. A turn in two windows keeps the higher ones.
+func (s *searcher) scoreRun(r run) {
+	perWord := 1 / s.averageLength()
+	total, blended, totalLength := make([]float64, len(s.terms)), make([]float64, len(s.terms)), 0
+	for i, c := range r {
+		c.words = s.bm25(c.counts, float64(c.length)*perWord)
+		clear(blended)
+		var length, weights float64
+		for j := max(i-2, 0); j < min(i+3, len(r)); j++ {
+			weight := neighborWeights[j-i+2]
+			length, weights = length+weight*float64(r[j].length), weights+weight
+			for n, count := range r[j].counts {
+				blended[n] += weight * count
+			}
+		}
+		if !slices.Equal(blended, c.counts) {
+			c.context = max(c.context, s.bm25(blended, length/weights*perWord))
+		}
+		for n, count := range c.counts {
+			total[n] += count
+		}
+		totalLength += c.length
+	}
+	averageRun := min(float64(s.length)/float64(max(s.sessions, 1)), maxWholeSession*s.averageLength())
+	score := s.bm25(total, float64(totalLength)/max(averageRun, 1))
+	for _, c := range r {
+		c.run = max(c.run, score)
+	}
+}

@@ -1,0 +1,208 @@
+package search
+
+import (
+	"cmp"
+	"container/heap"
+	"math"
+	"slices"
+)
+
+// The parameters of BM25.
+const (
+	k1 = 1.2
+	b  = 0.75
+)
+
+// saturate is the part of BM25 that depends on a document: its count of a term, and its length over the average.
+func saturate(count, relativeLength float64) float64 {
+	return count * (k1 + 1) / (count + k1*(1-b+b*relativeLength))
+}
+
+// postings is the lists of one term, or of an intersection of terms, with one list for each segment.
+type postings struct {
+	terms []term
+	lists []list
+	docs  int
+	// weight is the inverse document frequency, times the weight of the term in the query.
+	weight float64
+}
+
+// postingsOf returns the documents that have all the terms, each with its lowest count.
+func (x *index) postingsOf(terms ...term) (*postings, error) {
+	p := &postings{terms: terms, lists: make([]list, len(x.segments))}
+	for i, s := range x.segments {
+		for n, t := range terms {
+			l, err := x.list(s, t)
+			if err != nil {
+				return nil, err
+			}
+			if n > 0 {
+				l, _ = encodeList(0, intersect(p.lists[i].decode(nil), l.decode(nil)), nil)
+			}
+			if p.lists[i] = l; l.docs == 0 {
+				break
+			}
+		}
+		p.docs += p.lists[i].docs
+	}
+	return p, nil
+}
+
+func intersect(a, other []posting) []posting {
+	both := a[:0]
+	for _, p := range a {
+		for len(other) > 0 && other[0].doc < p.doc {
+			other = other[1:]
+		}
+		if len(other) > 0 && other[0].doc == p.doc {
+			both = append(both, posting{p.doc, min(p.count, other[0].count)})
+		}
+	}
+	return both
+}
+
+// postingsOfWord returns the postings of the whole word and, for an identifier, those of its parts.
+func (x *index) postingsOfWord(w word) ([]*postings, error) {
+	whole, err := x.postingsOf(w.term)
+	if err != nil || len(w.parts) == 0 {
+		return []*postings{whole}, err
+	}
+	// The last part first: in an id it is the rarest, and an empty intersection ends the look-ups in a segment.
+	terms := slices.Clone(w.parts)
+	slices.Reverse(terms)
+	parts, err := x.postingsOf(terms...)
+	return []*postings{whole, parts}, err
+}
+
+// A query uses its first maxWords distinct words, and scores the maxTerms rarest terms among them.
+const (
+	maxWords = 128
+	maxTerms = 32
+)
+
+// loadTerms reads the postings of the query's words, highest weight first.
+func (s *searcher) loadTerms() error {
+	seen := map[term]bool{}
+	for _, w := range s.query.words {
+		if seen[w.term] || len(seen) == maxWords {
+			continue
+		}
+		seen[w.term] = true
+		either, err := s.postingsOfWord(w)
+		if err = cmp.Or(err, s.ctx.Err()); err != nil {
+			return err
+		}
+		for _, p := range either {
+			p.weight = math.Log(1 + (float64(s.texts)-float64(p.docs)+0.5)/(float64(p.docs)+0.5))
+			if s.speaker.mentionedBy(w) {
+				p.weight *= nameWeight
+			}
+			if p.docs > 0 {
+				s.terms = append(s.terms, p)
+			}
+		}
+		if !s.speaker.mentionedBy(w) {
+			s.topics++
+		}
+	}
+	slices.SortStableFunc(s.terms, func(a, b *postings) int { return cmp.Compare(b.weight, a.weight) })
+	s.terms = s.terms[:min(len(s.terms), maxTerms)]
+	return nil
+}
+
+// A match is a document with its score.
+type match struct {
+	ref
+	score float64
+}
+
+// compareMatches puts the best first, and of equals the newest.
+func compareMatches(a, b match) int { return cmp.Or(cmp.Compare(b.score, a.score), b.compare(a.ref)) }
+
+// worstFirst is a heap.
+type worstFirst []match
+
+func (h worstFirst) Len() int           { return len(h) }
+func (h worstFirst) Less(i, j int) bool { return compareMatches(h[i], h[j]) > 0 }
+func (h worstFirst) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *worstFirst) Push(m any)        { *h = append(*h, m.(match)) }
+func (h *worstFirst) Pop() any          { panic("the worst match is replaced, not removed") }
+
+// top returns the k documents with the highest BM25 that pass the filter and extra, best first. It reads no node, and
+// reads a document's page only if its score would enter the result.
+func (s *searcher) top(k int, extra func(document) bool) ([]match, error) {
+	var best worstFirst
+	threshold := 0.0
+	for i := len(s.segments) - 1; i >= 0; i-- { // newest first, so an equal score need not enter
+		scores, err := s.scoreSegment(i, threshold)
+		if err = cmp.Or(err, s.ctx.Err()); err != nil {
+			return nil, err
+		}
+		for doc := len(scores) - 1; doc >= 0; doc-- {
+			if scores[doc] <= threshold {
+				continue
+			}
+			m := match{ref{i, doc}, scores[doc]}
+			if ok, err := s.admits(m.ref, extra); err != nil {
+				return nil, err
+			} else if !ok {
+				continue
+			}
+			if len(best) < k {
+				heap.Push(&best, m)
+			} else {
+				best[0] = m
+				heap.Fix(&best, 0)
+			}
+			if len(best) == k {
+				threshold = best[0].score
+			}
+		}
+	}
+	slices.SortFunc(best, compareMatches)
+	return best, nil
+}
+
+// scoreSegment returns the BM25 of each document, valid until the next call. It adds the rarest term first, and returns
+// nil as soon as the remaining terms cannot lift any document above threshold (MaxScore).
+func (s *searcher) scoreSegment(i int, threshold float64) ([]float64, error) {
+	if !s.admitsAny(i) {
+		return nil, nil
+	}
+	remaining := 0.0
+	for _, t := range s.terms {
+		if t.lists[i].docs > 0 {
+			remaining += t.weight * (k1 + 1)
+		}
+	}
+	if remaining <= threshold {
+		return nil, nil
+	}
+	segment := s.segments[i]
+	if err := s.loadHead(segment); err != nil {
+		return nil, err
+	}
+	s.scores = append(s.scores[:0], make([]float64, segment.docs)...)
+	scores, highest, perWord := s.scores, 0.0, 1/s.averageLength()
+	for _, t := range s.terms {
+		if t.lists[i].docs == 0 {
+			continue
+		}
+		if highest+remaining <= threshold {
+			return nil, nil
+		}
+		s.buffer = t.lists[i].decode(s.buffer[:0])
+		for _, p := range s.buffer {
+			if score := scores[p.doc]; score+remaining > threshold {
+				score += t.weight * saturate(float64(p.count), float64(segment.length(int(p.doc)))*perWord)
+				if scores[p.doc] = score; score > highest {
+					highest = score
+				}
+			}
+		}
+		remaining -= t.weight * (k1 + 1)
+	}
+	return scores, nil
+}
+
+func (x *index) averageLength() float64 { return float64(max(x.length, 1)) / float64(max(x.texts, 1)) }

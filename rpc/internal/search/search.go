@@ -1,0 +1,242 @@
+// Package search finds nodes by their text: the analysis, the inverted index, and ranking by BM25 and the graph.
+//
+// The index is derived data of one tenant, and so are its statistics. Results depend only on the tenant's nodes, not on
+// the order in which they were indexed. The package knows no transport and no embedding model. See DESIGN.md.
+package search
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+)
+
+// Options are what a search needs besides its request.
+type Options struct {
+	// Offset is the number of results on earlier pages.
+	Offset int
+	// Signals add candidates and scores.
+	Signals []Signal
+	// Accept, if not nil, must accept a node for it to be a hit.
+	Accept func(*pb.Node) bool
+	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early. It
+	// must accept the first.
+	Fits func(proto.Message) (bool, error)
+}
+
+// maxCandidates bounds the matches that one search considers, and so the nodes that it reads to check phrases.
+const maxCandidates = 32768
+
+// hitsPerSession bounds the hits of a session in a grouped reply.
+const hitsPerSession = 3
+
+// searcher is one search.
+type searcher struct {
+	*filter
+	ctx      context.Context
+	view     graph.View
+	request  *pb.SearchRequest
+	options  Options
+	analyzer *analyzer
+	query    *query
+	speaker  *speaker
+	// terms are those that score. topics counts the words of the query that are no name, whether or not any node has them.
+	terms  []*postings
+	topics int
+
+	scores []float64
+	buffer []posting
+}
+
+// Search answers a validated request. next is the offset of the next page, or 0 if there is none.
+func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o Options) (reply *pb.SearchResponse, next int, err error) {
+	view := rows.Snapshot.View(rows.Tenant)
+	view.Watch(ctx.Err)
+	s := &searcher{ctx: ctx, view: view, request: req, options: o, analyzer: analyzers.Get().(*analyzer)}
+	defer analyzers.Put(s.analyzer)
+	s.query = s.analyzer.parse(req.Q)
+	x, err := openIndex(rows.Tx)
+	if err != nil || len(s.query.words) == 0 {
+		return &pb.SearchResponse{}, 0, err
+	}
+	if s.filter, err = newFilter(x, view, req, s.query); err != nil {
+		return nil, 0, err
+	}
+	if s.speaker, err = x.speakerOf(s.query); err != nil {
+		return nil, 0, err
+	}
+	if err := s.loadTerms(); err != nil {
+		return nil, 0, err
+	}
+	p := &page{searcher: s, limit: cmp.Or(int(req.Limit), DefaultLimit), reply: &pb.SearchResponse{}, groups: map[graph.Position]*pb.SearchSession{}}
+	exhausted, err := s.eachResult(p.add, func() bool { return p.more })
+	if !exhausted && !p.more {
+		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf("only the best %d matches were considered: narrow the query", maxCandidates))
+	}
+	if next = o.Offset + p.results; p.more && next > MaxOffset {
+		p.more, p.reply.Warnings = false, append(p.reply.Warnings, fmt.Sprintf("paging ends after %d results: narrow the query", MaxOffset))
+	}
+	if !p.more {
+		next = 0
+	}
+	return p.reply, next, err
+}
+
+// eachResult calls visit with the documents that pass the filter, best first, in rounds of growing size until enough says
+// so. Those outside the ranked pool have only the words signal, so the order is the same on every page.
+func (s *searcher) eachResult(visit func(*candidate) error, enough func() bool) (exhausted bool, err error) {
+	var pool map[ref]*candidate
+	var scale float64
+	visited := 0
+	for k := seeds; k <= maxCandidates && !enough(); k *= 8 {
+		best, err := s.top(k, nil)
+		if err == nil && pool == nil {
+			pool, scale, err = s.rank(best, s.options.Signals)
+		}
+		if err != nil {
+			return false, err
+		}
+		results := make([]match, 0, len(pool)+len(best))
+		for _, c := range pool {
+			results = append(results, c.match)
+		}
+		for i := range best {
+			if best[i].score /= scale; pool[best[i].ref] == nil {
+				results = append(results, best[i])
+			}
+		}
+		slices.SortFunc(results, compareMatches)
+		for _, m := range results[visited:] {
+			if len(best) == k && compareMatches(m, best[k-1]) > 0 {
+				break // a match that is not retrieved yet may come first
+			}
+			c := pool[m.ref]
+			if visited++; c == nil {
+				c = &candidate{match: m, signals: map[string]float64{"words": m.score}}
+				c.document, err = s.document(m.ref)
+			}
+			if err = cmp.Or(err, s.ctx.Err()); err == nil {
+				err = visit(c)
+			}
+			if err != nil {
+				return false, err
+			}
+		}
+		if len(best) < k {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// page collects one page of results.
+type page struct {
+	*searcher
+	limit int
+	reply *pb.SearchResponse
+	// skipped and results count hits or, when grouping, sessions. more is set once there is a result beyond the page.
+	skipped, results int
+	more             bool
+	// groups holds the sessions so far; nil for those of earlier pages.
+	groups map[graph.Position]*pb.SearchSession
+}
+
+func (p *page) add(c *candidate) error {
+	group, grouped := p.groups[c.session]
+	if grouped && (group == nil || len(group.Hits) == hitsPerSession) || !grouped && p.more {
+		return nil
+	}
+	onPage := grouped || p.skipped == p.options.Offset && p.results < p.limit
+	n, fields, ok, err := p.read(c, onPage)
+	if err != nil || !ok {
+		return err
+	}
+	if !onPage {
+		if p.more = p.skipped == p.options.Offset; !p.more {
+			p.skipped++
+			p.startGroup(c, nil)
+		}
+		return nil
+	}
+	hit := &pb.SearchHit{Node: n, Score: c.score, Signals: c.signals}
+	p.snippet(hit, fields)
+	var result proto.Message = hit
+	if p.request.GroupBySession && !grouped {
+		session, _, err := p.node(c.session)
+		if err != nil {
+			return err
+		}
+		group = &pb.SearchSession{Session: session.GetSession(), Score: c.score, Hits: []*pb.SearchHit{hit}}
+		result = group
+	}
+	if p.options.Fits != nil {
+		if fits, err := p.options.Fits(result); err != nil || !fits {
+			p.more = p.more || !grouped
+			return err
+		}
+	}
+	switch {
+	case grouped:
+		group.Hits = append(group.Hits, hit)
+		return nil
+	case group != nil:
+		p.reply.Sessions = append(p.reply.Sessions, group)
+		p.startGroup(c, group)
+	default:
+		p.reply.Hits = append(p.reply.Hits, hit)
+	}
+	p.results++
+	return nil
+}
+
+func (p *page) startGroup(c *candidate, group *pb.SearchSession) {
+	if p.request.GroupBySession {
+		p.groups[c.session] = group
+	}
+}
+
+func (s *searcher) node(at graph.Position) (*pb.Node, bool, error) {
+	rec, ok, err := s.view.NodeAt(at)
+	if err != nil || !ok {
+		return nil, false, err
+	}
+	n, err := graph.Present(s.view, rec)
+	return n, err == nil, err
+}
+
+// read makes the checks that need the node. If there are none, it reads the node only if it is wanted.
+func (s *searcher) read(c *candidate, wanted bool) (n *pb.Node, fields []field, ok bool, err error) {
+	if !wanted && s.options.Accept == nil && len(s.query.required)+len(s.query.excluded) == 0 {
+		return nil, nil, true, nil
+	}
+	if n, ok, err = s.node(c.position); !ok || s.options.Accept != nil && !s.options.Accept(n) {
+		return nil, nil, false, err
+	}
+	if fields, err = fieldsOf(s.view, n); err != nil {
+		return nil, nil, false, err
+	}
+	has := func(p phrase) bool {
+		return slices.ContainsFunc(fields, func(f field) bool { return s.ctx.Err() == nil && p.in(s.analyzer, f.text) })
+	}
+	lacks := func(p phrase) bool { return !has(p) }
+	ok = !slices.ContainsFunc(s.query.required, lacks) && !slices.ContainsFunc(s.query.excluded, has)
+	return n, fields, ok, s.ctx.Err()
+}
+
+// Size returns how many nodes with text a tenant's index has, and its uncompressed size.
+func Size(rows *derived.Reader) (nodes, bytes int64, err error) {
+	x, err := openIndex(rows.Tx)
+	if err != nil {
+		return 0, 0, err
+	}
+	for _, s := range x.segments {
+		bytes += int64(s.bytes)
+	}
+	return int64(x.texts), bytes, nil
+}
