@@ -97,6 +97,7 @@ var layers = []layer{
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
 	{dir: "rpc/internal/search", dirs: []string{"rpc/internal/derived", "fsm", "graph", "proto"}, modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
+	{dir: "rpc/internal/usage", dirs: []string{"rpc/internal/derived", "fsm/store", "graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/rawjson"},
 	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}},
 	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},

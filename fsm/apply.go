@@ -188,6 +188,8 @@ func (a *applier) dispatchSetting(c *logpb.Command) (Result, error) {
 		return Result{}, a.createAPIKey(op.CreateApiKey.Key)
 	case *logpb.Command_RevokeApiKey:
 		return Result{}, a.revokeAPIKey(op.RevokeApiKey.Name)
+	case *logpb.Command_UpdatePrices:
+		return Result{}, a.updatePrices(op.UpdatePrices)
 	case *logpb.Command_SetPolicy:
 		return Result{}, a.setPolicy(op.SetPolicy.Policy)
 	case *logpb.Command_RemovePolicy:

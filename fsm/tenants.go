@@ -157,8 +157,8 @@ func (a *applier) updateTenant(u *logpb.UpdateTenant) error {
 	return nil
 }
 
-// deleteTenant starts the erasure of a tenant, and removes its keys and retention policies. The erasure worker deletes
-// the rest. The proposer has looked for legal holds, which apply cannot do in bounded time; every hold changes the
+// deleteTenant starts the erasure of a tenant, and removes its keys, prices and retention policies. The erasure worker
+// deletes the rest. The proposer has looked for legal holds, which apply cannot do in bounded time; every hold changes the
 // tenant's row.
 func (a *applier) deleteTenant(d *logpb.DeleteTenant) error {
 	t, err := a.liveTenant(d.Erasure.GetOfTenant())
@@ -183,6 +183,7 @@ func (a *applier) deleteTenant(d *logpb.DeleteTenant) error {
 			a.batch.RemoveAPIKey(k.Name)
 		}
 	}
+	a.batch.PutPrices(id, nil)
 	t.State, t.Erasure = tenantDeleting, d.Erasure.Name
 	a.putTenant(t)
 	return nil

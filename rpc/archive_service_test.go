@@ -94,7 +94,12 @@ type archiveRig struct {
 
 func startArchiveRig(t *testing.T, configure ...func(*Config)) *archiveRig {
 	t.Helper()
-	r := start(t, configure...)
+	return startArchiveRigOn(t, newMemoryLog(t), configure...)
+}
+
+func startArchiveRigOn(t *testing.T, log *memoryLog, configure ...func(*Config)) *archiveRig {
+	t.Helper()
+	r := startOn(t, log, configure...)
 	folder, err := vault.Open("file://"+t.TempDir(), vault.Options{Spool: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)

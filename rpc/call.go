@@ -116,7 +116,7 @@ func shortName(fullMethod string) string {
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
 	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" ||
-		service == "ProvenanceService/" || fullMethod[last:] == "Search" {
+		service == "ProvenanceService/" || service == "UsageService/" || fullMethod[last:] == "Search" {
 		return fullMethod[last:]
 	}
 	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]
@@ -135,7 +135,7 @@ func (c *call) reserveReply(bytes int) error {
 
 // isRead reports whether a unary call changes nothing, so that its reply may be refused.
 func (c *call) isRead() bool {
-	return c.method == "Query" || slices.ContainsFunc([]string{"Get", "List", "BatchGet"}, func(p string) bool { return strings.HasPrefix(c.method, p) })
+	return c.method == "Query" || slices.ContainsFunc([]string{"Get", "List", "Usage", "BatchGet"}, func(p string) bool { return strings.HasPrefix(c.method, p) })
 }
 
 // holdsSnapshot reports whether a stream keeps a store snapshot open while it sends.

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
@@ -56,6 +57,8 @@ type Config struct {
 	AuditRetention uint64
 	// SearchOff disables search on this node, and deletes its index.
 	SearchOff bool
+	// UsageMetadataKeys are the session metadata keys that get usage rollups. Another set rebuilds them.
+	UsageMetadataKeys []string
 	// Reflection and Health offer server reflection and grpc.health.v1.
 	Reflection, Health bool
 	// Disk returns this node's disk usage, for metrics; nil for a node without a disk.
@@ -138,7 +141,7 @@ func DefaultConfig() Config {
 
 // Validate reports every problem at once.
 func (c Config) Validate() error {
-	problems := []error{c.Credentials.validate(), c.validateHTTP()}
+	problems := []error{c.Credentials.validate(), c.validateHTTP(), usage.CheckMetadataKeys(c.UsageMetadataKeys)}
 	if c.Version == "" {
 		problems = append(problems, errors.New("version is empty"))
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/usage"
 )
 
 // derivedWait is how long a call waits for derived data to catch up before it reports the progress instead.
@@ -16,7 +17,7 @@ const derivedWait = 10 * time.Second
 
 // derivedConsumers returns the derived data that this node maintains. It deletes any other.
 func (s *Server) derivedConsumers() []derived.Consumer {
-	var consumers []derived.Consumer
+	consumers := []derived.Consumer{usage.Consumer(s.cfg.UsageMetadataKeys)}
 	if s.embedding != nil {
 		consumers = append(consumers, s.embedding.Consumer())
 	}

@@ -78,6 +78,12 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.ArchiveService_RemovePolicy_FullMethodName: auth.Admin,
 	graphgrpc.ArchiveService_ListDue_FullMethodName:      auth.Admin,
 
+	graphgrpc.UsageService_Usage_FullMethodName:                auth.Reader,
+	graphgrpc.UsageService_ListSessionSummaries_FullMethodName: auth.Reader,
+	graphgrpc.UsageService_GetSessionSummary_FullMethodName:    auth.Reader,
+	graphgrpc.UsageService_ListPrices_FullMethodName:           auth.Reader,
+	graphgrpc.UsageService_UpdatePrices_FullMethodName:         auth.Admin,
+
 	graphgrpc.ErasureService_Erase_FullMethodName: auth.Admin,
 	graphgrpc.ErasureService_Show_FullMethodName:  auth.Admin,
 	graphgrpc.ErasureService_List_FullMethodName:  auth.Admin,

@@ -84,10 +84,11 @@ func specifiedRole(method string) auth.Role {
 	}{
 		{auth.None, `grpc\.health\.v1\.Health/.*|MemoryGraphService/Health`},
 		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|SessionService/Read|KeyService/WhoAmI|CallService/GetContext`},
+		{auth.Reader, `UsageService/(Usage|List.*|Get.*)`},
 		{auth.Reader, `ProvenanceService/Provenance`},
 		{auth.Reader, `SearchService/.*`},
 		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCall|(Trace|Logs)Service/Export`},
-		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key)Service/.*|TenantService/Usage|AuditService/List`},
+		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key)Service/.*|TenantService/Usage|AuditService/List|UsageService/UpdatePrices`},
 	} {
 		if regexp.MustCompile(`(` + rule.pattern + `)$`).MatchString(method) {
 			return rule.role

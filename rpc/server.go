@@ -175,6 +175,7 @@ func (s *Server) registerServices() {
 	}
 	graphgrpc.RegisterArchiveServiceServer(services, &archiveService{Server: s})
 	graphgrpc.RegisterAuditServiceServer(services, &auditService{Server: s})
+	graphgrpc.RegisterUsageServiceServer(services, &usageService{server: s})
 	graphgrpc.RegisterErasureServiceServer(services, &erasureService{Server: s})
 	graphgrpc.RegisterTenantServiceServer(services, &tenantService{Server: s})
 	graphgrpc.RegisterRegistryServiceServer(services, &registryService{Registry: cfg.Registry})

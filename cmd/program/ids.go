@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -53,9 +56,34 @@ var uuidPrefix = regexp.MustCompile(`^[0-9a-f]{4}[0-9a-f-]{0,31}$`)
 // maxCandidates is how many ids the error for an ambiguous prefix lists.
 const maxCandidates = 5
 
-// resolveSession expands a unique prefix to a session id by listing the sessions. It returns anything else unchanged, for
-// the server to validate. Only commands that read use it: a mistyped prefix must not delete a session.
+// resolveSession returns the session that an id, a unique prefix of one or, failing those, a session_key names. Only commands
+// that read use it: a mistyped prefix must not delete a session.
 func (c *call) resolveSession(ctx context.Context, given string) (string, error) {
+	id, err := c.expandSessionPrefix(ctx, given)
+	_, notAnID := graph.CheckSessionID("id", given)
+	if notAnID == nil { // a key may be a UUID too
+		_, err = c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: given})
+		if err != nil && status.Code(err) != codes.NotFound {
+			return "", err
+		}
+	}
+	if given == "" || err == nil && (notAnID == nil || id != given) {
+		return id, nil
+	}
+	list, listErr := c.usage().ListSessionSummaries(ctx, &pb.ListSessionSummariesRequest{SessionKey: given, Limit: 1})
+	switch code := status.Code(listErr); {
+	case len(list.GetSessions()) > 0:
+		return list.Sessions[0].GetId(), nil
+	case err != nil || code == codes.Unimplemented || code == codes.FailedPrecondition: // an older server finds no keys
+		return id, err
+	case listErr != nil:
+		return "", listErr
+	}
+	return "", fmt.Errorf("%q is neither a session's UUID nor a session_key; list the sessions with: memory-graph session list", given)
+}
+
+// expandSessionPrefix expands a unique prefix to a session id by listing the sessions. It returns anything else unchanged.
+func (c *call) expandSessionPrefix(ctx context.Context, given string) (string, error) {
 	prefix := strings.ToLower(given)
 	if !uuidPrefix.MatchString(prefix) {
 		return given, nil

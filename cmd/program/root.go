@@ -57,6 +57,8 @@ func (p *program) commands() []*cobra.Command {
 		p.newContextCommand(),
 		p.newWhyCommand(),
 		p.newSessionCommand(),
+		p.newUsageCommand(),
+		p.newPriceCommand(),
 		p.newNodeCommand(),
 		p.newEdgeCommand(),
 		p.newQueryCommand(),

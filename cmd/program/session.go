@@ -14,7 +14,7 @@ func (p *program) newSessionCommand() *cobra.Command {
 	return p.group("session", "Create, read, close and delete sessions", `  memory-graph session list
   memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11`,
 		p.newSessionCreateCommand(), p.newSessionGetCommand(), p.newSessionShowCommand(), p.newSessionListCommand(),
-		p.newSessionCloseCommand(), p.newSessionDeleteCommand())
+		p.newSessionTotalsCommand(), p.newSessionCloseCommand(), p.newSessionDeleteCommand())
 }
 
 func sessionFacts(s *pb.Session) string {
@@ -58,26 +58,6 @@ func (p *program) newSessionGetCommand() *cobra.Command {
 				return err
 			}
 			return c.out.Show(s, func() string { return sessionFacts(s) })
-		},
-	})
-}
-
-func (p *program) newSessionListCommand() *cobra.Command {
-	req := &pb.ListSessionsRequest{}
-	return p.client(verb{
-		use: "list", short: "List sessions, newest first", args: cobra.NoArgs,
-		example: "  memory-graph session list --limit 20",
-		flags: func(cmd *cobra.Command) {
-			cmd.Flags().Int32Var(&req.Limit, "limit", 0, "sessions per page, up to 10000; 0 means the server's default of 100")
-			cmd.Flags().Int32Var(&req.Offset, "offset", 0, "number of sessions to skip; --page-token is faster")
-			cmd.Flags().StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
-		},
-		run: func(ctx context.Context, c *call, _ []string) error {
-			list, err := c.graph.ListSessions(ctx, req)
-			if err != nil {
-				return err
-			}
-			return c.out.Show(list, func() string { return sessionRows(list) })
 		},
 	})
 }
@@ -143,7 +123,8 @@ func (p *program) newSessionShowCommand() *cobra.Command {
 		long: `Show a session as a tree of prompts, responses and tool calls, with status, duration, agents, templates, token
 counts and timestamps. Long texts are truncated to one line unless --full is set.
 
-ID is a session id, or a prefix of at least 4 characters that only one session has.`,
+ID is a session id, a prefix of at least 4 characters that only one session has, or a session_key, which stands for
+the newest session with that key.`,
 		example: `  memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph session show 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --full | less`,
 		flags: func(cmd *cobra.Command) {

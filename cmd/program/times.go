@@ -89,6 +89,32 @@ func parseTimeRange(afterFlag, beforeFlag string, now time.Time) (after, before 
 	return after, before, nil
 }
 
+// parseHalfOpenRange reads the flags prefix+"after", which is inclusive, and prefix+"before", which is not. A date alone is
+// midnight in zone. Equal bounds select the whole day, minute or second that they spell out.
+func parseHalfOpenRange(prefix, afterFlag, beforeFlag, zone string, now time.Time) (after, before *timestamppb.Timestamp, err error) {
+	location, err := time.LoadLocation(zone)
+	if err != nil {
+		return nil, nil, usagef("--time-zone %q: want an IANA time zone such as Europe/Berlin", zone)
+	}
+	parse := func(name, value string, isEnd bool) (*timestamppb.Timestamp, error) {
+		t, unit, ok := parseAbsoluteTime(value)
+		if !ok {
+			return parseTime(prefix+name, value, now)
+		}
+		if isEnd && afterFlag == beforeFlag {
+			t = t.Add(max(unit, 1))
+		}
+		if unit == day {
+			t = time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, location)
+		}
+		return timestamppb.New(t), nil
+	}
+	if after, err = parse("after", afterFlag, false); err == nil {
+		before, err = parse("before", beforeFlag, true)
+	}
+	return after, before, err
+}
+
 // warnIfFuture explains an empty result in advance. It is not an error, because imported records can have any time.
 func (p *program) warnIfFuture(flag string, from *timestamppb.Timestamp) {
 	if from != nil && from.AsTime().After(p.now()) {

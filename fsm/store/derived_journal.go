@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"encoding/binary"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -20,7 +21,8 @@ type NodeVersion struct {
 	State graph.SessionState
 }
 
-// NodeChange is the net effect of writes to one node. Old is nil for a creation, and New for a removal.
+// NodeChange is the net effect of writes to one node. Old is nil for a creation, and New for a removal. They are
+// equal if the node has only gained or lost its parent, agent or template.
 type NodeChange struct {
 	Tenant   graph.Tenant
 	Position graph.Position
@@ -29,8 +31,21 @@ type NodeChange struct {
 
 // journal returns the journal rows for the writes of a batch, whose previous values are loaded. commitMu must be held.
 func (b *Batch) journal(writes []*write) (rows []*write, err error) {
+	var relinked map[graph.Position]bool
 	for _, w := range writes {
-		if len(w.before) == 0 || !changesNode(w) {
+		var at graph.Position
+		value := w.before
+		if class(w.key) == spaceTenant+kindEdge {
+			if at = relinkedNode(w); at == 0 || uint64(at) > b.highest || relinked[at] {
+				continue
+			}
+			if relinked == nil {
+				relinked = map[graph.Position]bool{}
+			}
+			relinked[at], value = true, []byte{rowFormat}
+		} else if len(w.before) > 0 && changesNode(w) {
+			at = graph.Position(binary.BigEndian.Uint64(w.key[tenantPrefixBytes:]))
+		} else {
 			continue
 		}
 		if !b.gen.journaled {
@@ -38,8 +53,8 @@ func (b *Batch) journal(writes []*write) (rows []*write, err error) {
 				return nil, withKey(derivedStateKey, err)
 			}
 		}
-		key := slices.Concat(journalPrefix, w.key[1:tenantPrefixBytes-1], w.key[tenantPrefixBytes:], w.key[tenantPrefixBytes-1:tenantPrefixBytes])
-		rows = append(rows, &write{key: be64(key, uint64(b.system.revision())), value: w.before})
+		key := slices.Concat(journalPrefix, w.key[1:tenantPrefixBytes-1], be64(nil, uint64(at)), w.key[tenantPrefixBytes-1:tenantPrefixBytes])
+		rows = append(rows, &write{key: be64(key, uint64(b.system.revision())), value: value})
 	}
 	if len(rows) > 0 {
 		rows = append(rows, &write{key: journalHeadKey, value: encodeNumber(uint64(b.system.revision()))})
@@ -53,6 +68,25 @@ func changesNode(w *write) bool {
 	return c == spaceTenant+kindNode || c == spaceTenant+kindState && (w.deleted || !bytes.HasPrefix(w.before, w.value[:2]))
 }
 
+// relinkedNode returns the node that gains or loses a parent, an agent or a template by the write of an edge, or 0.
+func relinkedNode(w *write) graph.Position {
+	row := w.value
+	if w.deleted {
+		row = w.before
+	}
+	if len(row) == 0 {
+		return 0
+	}
+	switch e, _ := decodeEdge(row, 0); e.Type { // the digest has refused a corrupt row
+	case pb.EdgeType_EDGE_TYPE_HANDLED_BY, pb.EdgeType_EDGE_TYPE_INSTANTIATES, pb.EdgeType_EDGE_TYPE_RESPONDS_TO:
+		return e.From
+	case pb.EdgeType_EDGE_TYPE_INVOKES:
+		return e.To
+	default:
+		return 0
+	}
+}
+
 func journalHead(rows reader) (graph.Revision, error) {
 	b, ok, err := rows.get(journalHeadKey)
 	if err != nil || !ok {
@@ -62,7 +96,7 @@ func journalHead(rows reader) (graph.Revision, error) {
 	return graph.Revision(head), withKey(journalHeadKey, err)
 }
 
-// journalEntry is a journal row: the previous node, or the previous state of a session.
+// journalEntry is a journal row: the previous node, the previous state of a session, or neither for a relinked node.
 type journalEntry struct {
 	tenant   graph.Tenant
 	position graph.Position
@@ -76,6 +110,9 @@ func (e *journalEntry) read(key, value []byte) (err error) {
 	kind := p.take(1 + 8)
 	if p.end(); p.err != nil {
 		return p.err
+	}
+	if kind[0] == kindEdge {
+		return nil
 	}
 	if kind[0] == kindState {
 		r, err := decodeState(value, e.position)

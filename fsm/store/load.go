@@ -126,6 +126,8 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		return loadSetting[logpb.JobState](l, r.Job.State, jobKey)
 	case *logpb.StateRecord_ApiKey:
 		return loadSetting[logpb.APIKey](l, r.ApiKey, apiKeyKey)
+	case *logpb.StateRecord_Prices:
+		return l.prices(r.Prices)
 	case *logpb.StateRecord_Policy:
 		return l.policy(r.Policy.Policy)
 	case *logpb.StateRecord_Tenant:

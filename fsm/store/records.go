@@ -44,6 +44,9 @@ func (sn *Snapshot) Records(fn func(*logpb.StateRecord) error) error {
 	if err := w.audit(); err != nil {
 		return err
 	}
+	if err := w.each(prefixRange(pricesPrefix), w.prices); err != nil {
+		return err
+	}
 	if err := w.events(); err != nil {
 		return err
 	}

@@ -52,6 +52,12 @@ http:
     - {selector: llm.memory.graph.v1.ArchiveService.RemovePolicy, delete: "/v1/retention/policies/{name}"}
     - {selector: llm.memory.graph.v1.ArchiveService.ListDue, get: "/v1/retention/due"}
 
+    - {selector: llm.memory.graph.v1.UsageService.Usage, get: "/v1/usage", additional_bindings: [{post: "/v1/usage", body: "*"}]}
+    - {selector: llm.memory.graph.v1.UsageService.ListSessionSummaries, get: "/v1/session-summaries", additional_bindings: [{post: "/v1/session-summaries:query", body: "*"}]}
+    - {selector: llm.memory.graph.v1.UsageService.GetSessionSummary, get: "/v1/sessions/{session_id}/summary"}
+    - {selector: llm.memory.graph.v1.UsageService.ListPrices, get: "/v1/prices"}
+    - {selector: llm.memory.graph.v1.UsageService.UpdatePrices, post: "/v1/prices", body: "*"}
+
     - {selector: llm.memory.graph.v1.ErasureService.Erase, post: "/v1/erasures", body: "*"}
     - {selector: llm.memory.graph.v1.ErasureService.List, get: "/v1/erasures"}
     - {selector: llm.memory.graph.v1.ErasureService.Show, get: "/v1/erasures/{erasure_id}"}

@@ -67,6 +67,10 @@ func kindOf(fullMethod string) kind {
 		if method == "List" || method == "WhoAmI" {
 			return reads
 		}
+	case graphgrpc.UsageService_ServiceDesc.ServiceName:
+		if method != "UpdatePrices" {
+			return reads
+		}
 	case auditService:
 		if method == "List" || method == "Verify" {
 			return reads

@@ -61,6 +61,7 @@ type Config struct {
 	diskReserve                reserveSize
 	TLS                        rpc.TLSConfig
 	http                       rpc.HTTPConfig
+	usageKeys                  []string
 	credentials                Credentials
 	memory                     memory
 	Peers                      Peers
@@ -93,6 +94,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	f.BoolVar(&c.logJSON, "log-json", false, "log as JSON, one object per line")
 	c.addTLSFlags(cmd)
 	c.addHTTPFlags(cmd)
+	c.addUsageFlags(cmd)
 	f.Var(&c.memory, "memory", "memory that the server may use, such as 512MiB; it sizes the caches and request budgets. "+
 		"At least "+formatSize(minMemory)+"; auto uses the cgroup limit (MEMORY_GRAPH_MEMORY)")
 	c.limits = defaultLimits()
@@ -204,6 +206,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 		cfg.Logger = logger.Named("rpc")
 	}
 	cfg.TLS, cfg.HTTP = c.TLS, c.httpConfig()
+	cfg.UsageMetadataKeys = c.usageMetadataKeys()
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
 	cfg.EncryptedAtRest, cfg.BackupKeys = c.Encryption.Keys.Encrypts(), c.Encryption.Keys

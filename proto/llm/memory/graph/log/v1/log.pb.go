@@ -362,6 +362,7 @@ type Command struct {
 	//	*Command_RevokeApiKey
 	//	*Command_AppendAudit
 	//	*Command_SetReadAuditing
+	//	*Command_UpdatePrices
 	//	*Command_SetVectors
 	//	*Command_WriteRecords
 	Operation     isCommand_Operation `protobuf_oneof:"operation"`
@@ -729,6 +730,15 @@ func (x *Command) GetSetReadAuditing() *SetReadAuditing {
 	return nil
 }
 
+func (x *Command) GetUpdatePrices() *UpdatePrices {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_UpdatePrices); ok {
+			return x.UpdatePrices
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetVectors() *SetVectors {
 	if x != nil {
 		if x, ok := x.Operation.(*Command_SetVectors); ok {
@@ -879,6 +889,10 @@ type Command_SetReadAuditing struct {
 	SetReadAuditing *SetReadAuditing `protobuf:"bytes,48,opt,name=set_read_auditing,json=setReadAuditing,proto3,oneof"`
 }
 
+type Command_UpdatePrices struct {
+	UpdatePrices *UpdatePrices `protobuf:"bytes,80,opt,name=update_prices,json=updatePrices,proto3,oneof"`
+}
+
 type Command_SetVectors struct {
 	SetVectors *SetVectors `protobuf:"bytes,85,opt,name=set_vectors,json=setVectors,proto3,oneof"`
 }
@@ -950,6 +964,8 @@ func (*Command_RevokeApiKey) isCommand_Operation() {}
 func (*Command_AppendAudit) isCommand_Operation() {}
 
 func (*Command_SetReadAuditing) isCommand_Operation() {}
+
+func (*Command_UpdatePrices) isCommand_Operation() {}
 
 func (*Command_SetVectors) isCommand_Operation() {}
 
@@ -3869,12 +3885,12 @@ var File_llm_memory_graph_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a#llm/memory/graph/log/v1/audit.proto\x1a$llm/memory/graph/log/v1/tenant.proto\x1a%llm/memory/graph/log/v1/vectors.proto\x1a\"llm/memory/graph/log/v1/keys.proto\x1a%llm/memory/graph/log/v1/records.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
+	"!llm/memory/graph/log/v1/log.proto\x12\x17llm.memory.graph.log.v1\x1a#llm/memory/graph/log/v1/audit.proto\x1a$llm/memory/graph/log/v1/tenant.proto\x1a%llm/memory/graph/log/v1/vectors.proto\x1a\"llm/memory/graph/log/v1/keys.proto\x1a$llm/memory/graph/log/v1/prices.proto\x1a%llm/memory/graph/log/v1/records.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"E\n" +
 	"\x05Entry\x12<\n" +
 	"\bcommands\x18\x01 \x03(\v2 .llm.memory.graph.log.v1.StampedR\bcommands\"9\n" +
 	"\aStamped\x12\x14\n" +
 	"\x05stamp\x18\x01 \x01(\x03R\x05stamp\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\x91\x15\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\"\xdf\x15\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1d\n" +
 	"\n" +
@@ -3923,7 +3939,8 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\x0ecreate_api_key\x18, \x01(\v2%.llm.memory.graph.log.v1.CreateAPIKeyH\x00R\fcreateApiKey\x12M\n" +
 	"\x0erevoke_api_key\x18- \x01(\v2%.llm.memory.graph.log.v1.RevokeAPIKeyH\x00R\frevokeApiKey\x12I\n" +
 	"\fappend_audit\x18/ \x01(\v2$.llm.memory.graph.log.v1.AppendAuditH\x00R\vappendAudit\x12V\n" +
-	"\x11set_read_auditing\x180 \x01(\v2(.llm.memory.graph.log.v1.SetReadAuditingH\x00R\x0fsetReadAuditing\x12F\n" +
+	"\x11set_read_auditing\x180 \x01(\v2(.llm.memory.graph.log.v1.SetReadAuditingH\x00R\x0fsetReadAuditing\x12L\n" +
+	"\rupdate_prices\x18P \x01(\v2%.llm.memory.graph.log.v1.UpdatePricesH\x00R\fupdatePrices\x12F\n" +
 	"\vset_vectors\x18U \x01(\v2#.llm.memory.graph.log.v1.SetVectorsH\x00R\n" +
 	"setVectors\x12L\n" +
 	"\rwrite_records\x18< \x01(\v2%.llm.memory.graph.log.v1.WriteRecordsH\x00R\fwriteRecordsB\v\n" +
@@ -4269,15 +4286,16 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*RevokeAPIKey)(nil),      // 52: llm.memory.graph.log.v1.RevokeAPIKey
 	(*AppendAudit)(nil),       // 53: llm.memory.graph.log.v1.AppendAudit
 	(*SetReadAuditing)(nil),   // 54: llm.memory.graph.log.v1.SetReadAuditing
-	(*SetVectors)(nil),        // 55: llm.memory.graph.log.v1.SetVectors
-	(*WriteRecords)(nil),      // 56: llm.memory.graph.log.v1.WriteRecords
-	(*v1.Session)(nil),        // 57: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 58: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 59: llm.memory.graph.v1.Edge
-	(v1.EventType)(0),         // 60: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 61: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 62: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 63: llm.memory.graph.v1.TokenUsage
+	(*UpdatePrices)(nil),      // 55: llm.memory.graph.log.v1.UpdatePrices
+	(*SetVectors)(nil),        // 56: llm.memory.graph.log.v1.SetVectors
+	(*WriteRecords)(nil),      // 57: llm.memory.graph.log.v1.WriteRecords
+	(*v1.Session)(nil),        // 58: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 59: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 60: llm.memory.graph.v1.Edge
+	(v1.EventType)(0),         // 61: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 62: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 63: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 64: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
@@ -4313,46 +4331,47 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	52, // 30: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
 	53, // 31: llm.memory.graph.log.v1.Command.append_audit:type_name -> llm.memory.graph.log.v1.AppendAudit
 	54, // 32: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
-	55, // 33: llm.memory.graph.log.v1.Command.set_vectors:type_name -> llm.memory.graph.log.v1.SetVectors
-	56, // 34: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
-	57, // 35: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
-	46, // 36: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	34, // 37: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	58, // 38: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	58, // 39: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	59, // 40: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	58, // 41: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	58, // 42: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	59, // 43: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	47, // 44: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
-	24, // 45: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
-	26, // 46: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
-	0,  // 47: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
-	28, // 48: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
-	34, // 49: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	1,  // 50: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	57, // 51: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
-	30, // 52: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
-	29, // 53: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
-	34, // 54: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	38, // 55: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	37, // 56: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
-	2,  // 57: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
-	40, // 58: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
-	41, // 59: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
-	38, // 60: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	60, // 61: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	61, // 62: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	62, // 63: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	43, // 64: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	63, // 65: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	48, // 66: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	45, // 67: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	68, // [68:68] is the sub-list for method output_type
-	68, // [68:68] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	55, // 33: llm.memory.graph.log.v1.Command.update_prices:type_name -> llm.memory.graph.log.v1.UpdatePrices
+	56, // 34: llm.memory.graph.log.v1.Command.set_vectors:type_name -> llm.memory.graph.log.v1.SetVectors
+	57, // 35: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
+	58, // 36: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	46, // 37: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	34, // 38: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	59, // 39: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	59, // 40: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	60, // 41: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	59, // 42: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	59, // 43: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	60, // 44: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	47, // 45: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	24, // 46: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
+	26, // 47: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
+	0,  // 48: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
+	28, // 49: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
+	34, // 50: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	1,  // 51: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
+	58, // 52: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	30, // 53: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
+	29, // 54: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
+	34, // 55: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	38, // 56: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	37, // 57: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
+	2,  // 58: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
+	40, // 59: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
+	41, // 60: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
+	38, // 61: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	61, // 62: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	62, // 63: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	63, // 64: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	43, // 65: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	64, // 66: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	48, // 67: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	45, // 68: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -4364,6 +4383,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 	file_llm_memory_graph_log_v1_tenant_proto_init()
 	file_llm_memory_graph_log_v1_vectors_proto_init()
 	file_llm_memory_graph_log_v1_keys_proto_init()
+	file_llm_memory_graph_log_v1_prices_proto_init()
 	file_llm_memory_graph_log_v1_records_proto_init()
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[2].OneofWrappers = []any{
 		(*Command_Bootstrap)(nil),
@@ -4398,6 +4418,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_RevokeApiKey)(nil),
 		(*Command_AppendAudit)(nil),
 		(*Command_SetReadAuditing)(nil),
+		(*Command_UpdatePrices)(nil),
 		(*Command_SetVectors)(nil),
 		(*Command_WriteRecords)(nil),
 	}

@@ -118,6 +118,7 @@ type StateRecord struct {
 	//	*StateRecord_Vector
 	//	*StateRecord_Tenant
 	//	*StateRecord_ApiKey
+	//	*StateRecord_Prices
 	//	*StateRecord_AuditHead
 	//	*StateRecord_AuditRecord
 	//	*StateRecord_AuditedTenants
@@ -316,6 +317,15 @@ func (x *StateRecord) GetApiKey() []byte {
 	return nil
 }
 
+func (x *StateRecord) GetPrices() []byte {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_Prices); ok {
+			return x.Prices
+		}
+	}
+	return nil
+}
+
 func (x *StateRecord) GetAuditHead() []byte {
 	if x != nil {
 		if x, ok := x.Record.(*StateRecord_AuditHead); ok {
@@ -416,6 +426,11 @@ type StateRecord_ApiKey struct {
 	ApiKey []byte `protobuf:"bytes,44,opt,name=api_key,json=apiKey,proto3,oneof"`
 }
 
+type StateRecord_Prices struct {
+	// An encoded Prices.
+	Prices []byte `protobuf:"bytes,80,opt,name=prices,proto3,oneof"`
+}
+
 type StateRecord_AuditHead struct {
 	// An encoded AuditHead, llm.memory.graph.v1.AuditRecord and AuditedTenants.
 	AuditHead []byte `protobuf:"bytes,47,opt,name=audit_head,json=auditHead,proto3,oneof"`
@@ -462,6 +477,8 @@ func (*StateRecord_Vector) isStateRecord_Record() {}
 func (*StateRecord_Tenant) isStateRecord_Record() {}
 
 func (*StateRecord_ApiKey) isStateRecord_Record() {}
+
+func (*StateRecord_Prices) isStateRecord_Record() {}
 
 func (*StateRecord_AuditHead) isStateRecord_Record() {}
 
@@ -1821,7 +1838,7 @@ var File_llm_memory_graph_log_v1_state_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xb2\t\n" +
+	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xcc\t\n" +
 	"\vStateRecord\x12>\n" +
 	"\x06system\x18\x01 \x01(\v2$.llm.memory.graph.log.v1.StateSystemH\x00R\x06system\x12>\n" +
 	"\x06events\x18\x02 \x01(\v2$.llm.memory.graph.log.v1.StateEventsH\x00R\x06events\x12A\n" +
@@ -1840,7 +1857,8 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\aerasure\x18\x0e \x01(\v2%.llm.memory.graph.log.v1.StateErasureH\x00R\aerasure\x12>\n" +
 	"\x06vector\x18U \x01(\v2$.llm.memory.graph.log.v1.StateVectorH\x00R\x06vector\x12>\n" +
 	"\x06tenant\x18& \x01(\v2$.llm.memory.graph.log.v1.StateTenantH\x00R\x06tenant\x12\x19\n" +
-	"\aapi_key\x18, \x01(\fH\x00R\x06apiKey\x12\x1f\n" +
+	"\aapi_key\x18, \x01(\fH\x00R\x06apiKey\x12\x18\n" +
+	"\x06prices\x18P \x01(\fH\x00R\x06prices\x12\x1f\n" +
 	"\n" +
 	"audit_head\x18/ \x01(\fH\x00R\tauditHead\x12#\n" +
 	"\faudit_record\x180 \x01(\fH\x00R\vauditRecord\x12)\n" +
@@ -2055,6 +2073,7 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 		(*StateRecord_Vector)(nil),
 		(*StateRecord_Tenant)(nil),
 		(*StateRecord_ApiKey)(nil),
+		(*StateRecord_Prices)(nil),
 		(*StateRecord_AuditHead)(nil),
 		(*StateRecord_AuditRecord)(nil),
 		(*StateRecord_AuditedTenants)(nil),

@@ -1,0 +1,123 @@
+package program
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// sessionFilter holds the flags with which `session list` lists summaries.
+type sessionFilter struct {
+	flags                                    *pflag.FlagSet
+	req                                      *pb.ListSessionSummariesRequest
+	totals                                   bool
+	metadata                                 []string
+	after, before, activeAfter, activeBefore string
+}
+
+func newSessionFilter() *sessionFilter {
+	f := pflag.NewFlagSet("filter", pflag.ContinueOnError)
+	s := &sessionFilter{flags: f, req: &pb.ListSessionSummariesRequest{}}
+	f.BoolVar(&s.totals, "totals", false, "show turns, calls, tokens, cost and failures; every filter implies it")
+	f.StringArrayVar(&s.metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
+	f.StringVar(&s.req.SessionKey, "session-key", "", "only sessions with this session_key")
+	f.StringVar(&s.after, "after", "", "only sessions started at or after this time: a date, RFC 3339, or a duration ago such as 7d")
+	f.StringVar(&s.before, "before", "", "only sessions started before this time")
+	f.StringVar(&s.activeAfter, "active-after", "", "only sessions with a call or tool invocation at or after this time")
+	f.StringVar(&s.activeBefore, "active-before", "", "only sessions with a call or tool invocation before this time")
+	f.BoolVar(&s.req.HasFailure, "failed", false, "only sessions with a failed call or tool invocation")
+	f.Var(optionalText{&s.req.Model}, "model", "only sessions that used this model")
+	f.Var(optionalText{&s.req.Agent}, "agent", "only sessions with a call of the agent with this name")
+	f.Var(optionalText{&s.req.Tool}, "tool", "only sessions that invoked this tool")
+	f.Var(optionalText{&s.req.Template}, "template", "only sessions with a call from the template with this name")
+	return s
+}
+
+func (s *sessionFilter) isSet() (set bool) {
+	s.flags.VisitAll(func(f *pflag.Flag) { set = set || f.Changed })
+	return set
+}
+
+func (p *program) newSessionListCommand() *cobra.Command {
+	req, filter := &pb.ListSessionsRequest{}, newSessionFilter()
+	return p.client(verb{
+		use: "list", short: "List sessions, newest first; filter them and show their totals", args: cobra.NoArgs,
+		formats: []render.Format{render.FormatCSV},
+		example: `  memory-graph session list --totals --limit 20
+  memory-graph session list --failed --metadata user=ada --after 7d`,
+		flags: func(cmd *cobra.Command) {
+			cmd.Flags().Int32Var(&req.Limit, "limit", 0, "sessions per page, up to 10000, or 1000 with totals; 0 means the server's default of 100")
+			cmd.Flags().Int32Var(&req.Offset, "offset", 0, "number of sessions to skip; --page-token is faster")
+			cmd.Flags().StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
+			cmd.Flags().AddFlagSet(filter.flags)
+		},
+		run: func(ctx context.Context, c *call, _ []string) error {
+			if filter.isSet() || c.out.Format == render.FormatCSV {
+				return c.listSummaries(ctx, filter, req)
+			}
+			list, err := c.graph.ListSessions(ctx, req)
+			if err != nil {
+				return err
+			}
+			return c.out.Show(list, func() string { return sessionRows(list) })
+		},
+	})
+}
+
+func (c *call) listSummaries(ctx context.Context, f *sessionFilter, paging *pb.ListSessionsRequest) (err error) {
+	if paging.Offset != 0 {
+		return usagef("--offset does not work with totals or filters; use --page-token")
+	}
+	req := f.req
+	req.Limit, req.PageToken = paging.Limit, paging.PageToken
+	if req.Metadata, err = parsePairs("metadata", f.metadata); err != nil {
+		return err
+	}
+	if req.After, req.Before, err = parseHalfOpenRange("", f.after, f.before, "", c.now()); err != nil {
+		return err
+	}
+	if req.ActiveAfter, req.ActiveBefore, err = parseHalfOpenRange("active-", f.activeAfter, f.activeBefore, "", c.now()); err != nil {
+		return err
+	}
+	list, err := c.usage().ListSessionSummaries(ctx, req)
+	if err != nil {
+		return err
+	}
+	more := ""
+	if token := list.GetNextPageToken(); token != "" {
+		more = "there are more; continue with --page-token " + render.Sanitize(token) + "\n"
+	}
+	if c.out.Format == render.FormatCSV {
+		fmt.Fprint(c.stderr, more)
+		return c.out.CSV(render.SessionSummaryCSV(list.GetSessions()))
+	}
+	return c.out.Show(list, func() string {
+		if len(list.GetSessions()) == 0 {
+			return "no sessions match"
+		}
+		return render.SessionSummaryTable(list.GetSessions()...) + "\n" + more
+	})
+}
+
+func (p *program) newSessionTotalsCommand() *cobra.Command {
+	return p.client(verb{
+		use: "totals ID", short: "Show a session's turns, calls, tokens, cost and failures", args: cobra.ExactArgs(1),
+		example: "  memory-graph session totals ticket-4711",
+		run: func(ctx context.Context, c *call, args []string) error {
+			id, err := c.resolveSession(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			s, err := c.usage().GetSessionSummary(ctx, &pb.GetSessionSummaryRequest{SessionId: id})
+			if err != nil {
+				return err
+			}
+			return c.out.Show(s, func() string { return render.SessionSummaryFields(s) })
+		},
+	})
+}

@@ -1,0 +1,99 @@
+package program
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+// An optionalText is a flag whose empty value differs from its absence.
+type optionalText struct{ value **string }
+
+func (o optionalText) Set(s string) error { *o.value = &s; return nil }
+func (o optionalText) Type() string       { return "string" }
+func (o optionalText) String() string     { return *cmp.Or(*o.value, new("")) }
+
+func (c *call) usage() graphgrpc.UsageServiceClient { return graphgrpc.NewUsageServiceClient(c.conn) }
+
+func (p *program) newUsageCommand() *cobra.Command {
+	req := &pb.UsageRequest{}
+	var by, metadata []string
+	var after, before, session string
+	cmd := p.client(verb{
+		use: "usage", short: "Show calls, tokens, cost, latency and failures by model, agent, tool or time", args: cobra.NoArgs,
+		formats: []render.Format{render.FormatCSV},
+		long: `usage sums the model calls and tool invocations in the graph, by their own timestamps. Deleted and archived
+sessions do not count. Cost comes from the price table (memory-graph price), which is empty until you fill it.`,
+		example: `  memory-graph usage --by model,day --after 30d
+  memory-graph usage --by tool --sort tool_failures
+  memory-graph usage --by metadata.team,month --time-zone Europe/Berlin -o csv`,
+		flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			f.StringSliceVar(&by, "by", []string{"model"},
+				"group by model, agent, tool, template, template_version, session, metadata.KEY, and one of hour, day, week and month")
+			f.StringVar(&after, "after", "", "from this time on: a date, RFC 3339, or a duration ago such as 7d")
+			f.StringVar(&before, "before", "", "up to this time, which is not included")
+			f.StringVar(&req.TimeZone, "time-zone", "", "IANA zone of the groups, and of dates in --after and --before (default UTC)")
+			f.Var(optionalText{&req.Model}, "model", "only this model")
+			f.Var(optionalText{&req.Agent}, "agent", "only the agent with this name")
+			f.Var(optionalText{&req.Tool}, "tool", "only invocations of this tool")
+			f.Var(optionalText{&req.Template}, "template", "only the template with this name")
+			f.StringVar(&session, "session", "", "only this session: its id or session_key")
+			f.StringArrayVar(&metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
+			f.StringVar(&req.OrderBy, "sort", "", "highest first by calls, total_tokens, cost, failed_calls, tool_calls or tool_failures")
+			f.Int32Var(&req.Limit, "limit", 0, "rows, up to 100000; 0 means 10000")
+		},
+		run: func(ctx context.Context, c *call, _ []string) (err error) {
+			if req.After, req.Before, err = parseHalfOpenRange("", after, before, req.TimeZone, p.now()); err != nil {
+				return err
+			}
+			if req.Metadata, err = parsePairs("metadata", metadata); err != nil {
+				return err
+			}
+			if session != "" {
+				if req.SessionId, err = c.resolveSession(ctx, session); err != nil {
+					return err
+				}
+			}
+			req.GroupBy = dimensions(by)
+			return c.showUsage(ctx, req)
+		},
+	})
+	cmd.GroupID = groupClient
+	return cmd
+}
+
+// dimensions returns the values of --by as the server spells them in its groups.
+func dimensions(by []string) (names []string) {
+	for name := range strings.SplitSeq(strings.Join(by, ","), ",") {
+		if name = strings.TrimSpace(name); !strings.Contains(name, ".") {
+			name = strings.ToLower(name)
+		}
+		if name != "" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (c *call) showUsage(ctx context.Context, req *pb.UsageRequest) error {
+	reply, err := c.usage().Usage(ctx, req)
+	if err != nil {
+		return err
+	}
+	if reply.GetTruncated() {
+		fmt.Fprintf(c.stderr, "warning: only the first %d groups are shown; raise --limit, filter, or shorten the time range\n", len(reply.GetRows()))
+	}
+	if c.out.Format == render.FormatCSV {
+		return c.out.CSV(render.UsageCSV(req.GroupBy, reply))
+	}
+	return c.out.Show(reply, func() string { return render.UsageTable(req.GroupBy, reply) })
+}

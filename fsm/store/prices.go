@@ -1,0 +1,72 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// kindPrices is the kind of system row of a price table, whose tenant follows. Stored: never renumber.
+const kindPrices = 0x20
+
+var pricesPrefix = []byte{spaceSystem, kindPrices}
+
+func pricesKey(t graph.Tenant) []byte { return be32(extend(pricesPrefix), uint32(t)) }
+
+// Prices returns the price table of a tenant, ordered by model.
+func (sn *Snapshot) Prices(t graph.Tenant) ([]*pb.ModelPrice, error) {
+	return readPrices(sn.reader(), t)
+}
+
+// Prices is like [Snapshot.Prices], with the changes of the batch.
+func (b *Batch) Prices(t graph.Tenant) ([]*pb.ModelPrice, error) { return readPrices(b.rows, t) }
+
+func readPrices(rows reader, t graph.Tenant) ([]*pb.ModelPrice, error) {
+	key := pricesKey(t)
+	value, ok, err := rows.get(key)
+	if err != nil || !ok {
+		return nil, withKey(key, err)
+	}
+	row, err := decodeMessage[logpb.Prices](value)
+	return row.GetPrices(), withKey(key, err)
+}
+
+// PutPrices replaces the price table of a tenant. An empty table has no row.
+func (b *Batch) PutPrices(t graph.Tenant, prices []*pb.ModelPrice) {
+	if len(prices) == 0 {
+		b.take(pricesKey(t))
+		return
+	}
+	b.rows.set(pricesKey(t), encodeSetting(&logpb.Prices{Tenant: uint32(t), Prices: prices}))
+}
+
+func (w *recordWalk) prices(_, value []byte) error {
+	row, err := decodeMessage[logpb.Prices](value)
+	if err != nil {
+		return err
+	}
+	w.record.Record = &logpb.StateRecord_Prices{Prices: graph.Encode(row)}
+	return w.fn(&w.record)
+}
+
+func (l *Load) prices(encoded []byte) error {
+	row, err := decodeMessage[logpb.Prices](append([]byte{rowFormat}, encoded...))
+	if err != nil {
+		return fmt.Errorf("price table: %w", err)
+	}
+	return l.covered(pricesKey(graph.Tenant(row.Tenant)), encodeSetting(row))
+}
+
+func (c *check) prices(key, value []byte) {
+	switch row, err := decodeMessage[logpb.Prices](value); {
+	case err != nil:
+		c.fault(FaultValue, key, "%v", err)
+	case !bytes.Equal(pricesKey(graph.Tenant(row.Tenant)), key):
+		c.fault(FaultValue, key, "holds the prices of tenant %d", row.Tenant)
+	case !bytes.Equal(encodeSetting(row), value):
+		c.fault(FaultForm, key, "is not canonically encoded")
+	}
+}

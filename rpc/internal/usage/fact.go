@@ -1,0 +1,203 @@
+package usage
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const (
+	sessionType  = pb.NodeType_NODE_TYPE_SESSION
+	promptType   = pb.NodeType_NODE_TYPE_PROMPT
+	responseType = pb.NodeType_NODE_TYPE_RESPONSE
+	toolType     = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
+	agentType    = pb.NodeType_NODE_TYPE_AGENT
+	templateType = pb.NodeType_NODE_TYPE_TEMPLATE
+
+	respondsTo   = pb.EdgeType_EDGE_TYPE_RESPONDS_TO
+	invokes      = pb.EdgeType_EDGE_TYPE_INVOKES
+	handledBy    = pb.EdgeType_EDGE_TYPE_HANDLED_BY
+	instantiates = pb.EdgeType_EDGE_TYPE_INSTANTIATES
+)
+
+// maxAmount is the highest token count or duration that is taken as stated. It keeps one absurd value from overflowing
+// the sums.
+const maxAmount = 1_000_000_000_000
+
+// A fact is what one call or tool invocation adds to the rollups.
+type fact struct {
+	time int64
+	cell
+	totals
+}
+
+func (f *fact) encode() []byte { return f.totals.append(f.cell.append(appendOrdered(nil, f.time))) }
+
+func (f *fact) decode(value []byte) error {
+	d := decoder{rest: value}
+	f.time, f.cell = d.ordered(), d.cell()
+	return cmp.Or(d.err, f.totals.decode(d.rest))
+}
+
+// isCall reports whether a response stands for a model call. Importers mark the responses that they make up as synthetic.
+func isCall(n *pb.Node) bool {
+	return !n.GetRecording().GetInferred() && n.GetRecording().GetCall().GetChoice() == 0 && !isSynthetic(n.GetResponse().GetMetadata().GetCustom())
+}
+
+func isSynthetic(custom map[string]string) bool { return custom["synthetic"] == "true" }
+
+// statedModel returns "" for the default.
+func statedModel(name string) string {
+	if name == "unknown" {
+		return ""
+	}
+	return name
+}
+
+func amount(n int64) int64 {
+	if n > maxAmount {
+		return 0
+	}
+	return n
+}
+
+// single returns the totals of one call or invocation, without tokens. A duration of 0 is the default unless zeroIsStated.
+func single(failed bool, ms int64, zeroIsStated bool) (t totals) {
+	t.counters[count] = 1
+	if failed {
+		t.counters[failures] = 1
+	}
+	if amount(ms) > 0 || ms == 0 && zeroIsStated {
+		t.counters[durationSum], t.durations = ms, histogram{{binOf(ms), 1}}
+	}
+	return t
+}
+
+func callTotals(n *pb.Node) totals {
+	metadata, u := n.GetResponse().GetMetadata(), n.GetResponse().GetTokenUsage()
+	t := single(n.GetRecording().GetCall().GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
+		n.GetRecording().GetCall() != nil && !slices.Contains(n.Recording.Unstated, "latency_ms"))
+	c := &t.counters
+	c[promptTokens], c[completionTokens], c[totalTokens] = amount(u.GetPromptTokens()), amount(u.GetCompletionTokens()), amount(u.GetTotalTokens())
+	if c[promptTokens]+c[completionTokens] == 0 {
+		c[withoutTokens] = 1
+		return t
+	}
+	c[cachedTokens], c[cacheCreationTokens] = amount(u.GetCachedTokens()), amount(u.GetCacheCreationTokens())
+	c[reasoningTokens] = amount(u.GetReasoningTokens())
+	c[uncachedTokens] = max(0, c[promptTokens]-c[cachedTokens]-c[cacheCreationTokens])
+	return t
+}
+
+// A deriver reads facts from the graph during one step of the indexer.
+type deriver struct {
+	view graph.View
+	// removed holds the nodes that the step removes. The view still shows those that are only under a tombstone.
+	removed map[graph.Position]bool
+	// cells caches the cells of responses, which their tool invocations share.
+	cells map[graph.Position]cell
+	// Most tenants have no agents or no templates, which saves looking for edges to them.
+	hasAgents, hasTemplates bool
+	// err is the first error of the view.
+	err error
+}
+
+func newDeriver(view graph.View) *deriver {
+	agents, err := view.CountNodes(0, agentType)
+	templates, otherErr := view.CountNodes(0, templateType)
+	return &deriver{
+		view: view, removed: map[graph.Position]bool{}, cells: map[graph.Position]cell{},
+		hasAgents: agents > 0, hasTemplates: templates > 0, err: cmp.Or(err, otherErr),
+	}
+}
+
+// node returns the node at a position and its session, or nil.
+func (d *deriver) node(at graph.Position) (*pb.Node, graph.Position) {
+	if at == 0 || d.removed[at] {
+		return nil, 0
+	}
+	n, rec, err := nodeAt(d.view, at)
+	d.err = cmp.Or(d.err, err)
+	return n, rec.Session
+}
+
+// nodeAt returns nil if there is no such node.
+func nodeAt(view graph.View, at graph.Position) (*pb.Node, graph.NodeRecord, error) {
+	rec, ok, err := view.NodeAt(at)
+	if err != nil || !ok {
+		return nil, rec, err
+	}
+	n, err := rec.Node()
+	return n, rec, err
+}
+
+// neighbor returns the other end of the first edge of a walk, or 0.
+func (d *deriver) neighbor(w graph.EdgeWalk) graph.Position {
+	if w.Node == 0 {
+		return 0
+	}
+	for e, err := range d.view.Edges(w) {
+		if d.err = cmp.Or(d.err, err); err != nil {
+			break
+		}
+		if other := otherEnd(e, w); !d.removed[other] {
+			return other
+		}
+	}
+	return 0
+}
+
+func otherEnd(e graph.EdgeRecord, w graph.EdgeWalk) graph.Position {
+	if w.Incoming {
+		return e.From
+	}
+	return e.To
+}
+
+// fact returns the encoded fact of a response or a tool invocation, or nil if it counts for nothing.
+func (d *deriver) fact(at graph.Position, n *pb.Node) []byte {
+	f := fact{time: graph.Time(n)}
+	switch tool := n.GetToolInvocation(); {
+	case tool != nil:
+		response := d.neighbor(graph.EdgeWalk{Node: at, Type: invokes, Incoming: true})
+		var cached bool
+		if f.cell, cached = d.cells[response]; !cached {
+			n, _ := d.node(response)
+			f.cell = d.cellOf(response, n)
+		}
+		f.tool, f.totals = tool.ToolName, single(tool.Status == "failed", tool.DurationMs, false)
+	case n.GetResponse() != nil && isCall(n):
+		f.cell, f.totals = d.cellOf(at, n), callTotals(n)
+	default:
+		return nil
+	}
+	return f.encode()
+}
+
+// cellOf returns the cell of a response. Its prompt gives the template, and the agent and model that it lacks. A recorded
+// call takes no model from its prompt, which may be that of an earlier call.
+func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
+	c := cell{model: statedModel(n.GetResponse().GetMetadata().GetModel())}
+	needsModel := c.model == "" && n.GetRecording() == nil
+	if d.hasAgents {
+		c.agent = d.neighbor(graph.EdgeWalk{Node: at, Type: handledBy})
+	}
+	var prompt graph.Position
+	if needsModel || d.hasTemplates || d.hasAgents && c.agent == 0 {
+		prompt = d.neighbor(graph.EdgeWalk{Node: at, Type: respondsTo})
+	}
+	if d.hasAgents && c.agent == 0 {
+		c.agent = d.neighbor(graph.EdgeWalk{Node: prompt, Type: handledBy})
+	}
+	if d.hasTemplates {
+		c.template = d.neighbor(graph.EdgeWalk{Node: prompt, Type: instantiates})
+	}
+	if needsModel {
+		p, _ := d.node(prompt)
+		c.model = statedModel(p.GetPrompt().GetMetadata().GetModel())
+	}
+	d.cells[at] = c
+	return c
+}

@@ -1,0 +1,280 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+)
+
+// Bounds on the memory and the reply of a query.
+const (
+	maxLabelBytes     = 64 << 20
+	maxCachedSeries   = 100_000
+	maxUnpricedModels = 1000
+)
+
+// A series is a group without its period.
+type series struct {
+	// values has one for each dimension; that of the period is empty.
+	values  []string
+	periods map[int64]*tally
+}
+
+// A target is where the rows of a cell go. Its series is nil if the filters exclude them.
+type target struct {
+	cell   cell
+	series *series
+}
+
+// An aggregation is a running query.
+type aggregation struct {
+	*Reader
+	*Query
+	// A query reads either the rollups of one metadata key ("" for none), or the hours of one session after another.
+	rollupKey string
+	position  graph.Position
+	session   *pb.Session
+	// targets caches by the part of a row's key that follows its bucket.
+	targets            map[string]target
+	series             map[string]*series
+	groups, labelBytes int
+}
+
+// A level is a table of buckets. Below the finest level are the facts.
+type level struct {
+	kind   byte
+	prefix []byte
+	width  int64
+}
+
+// Usage runs a query.
+func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error) {
+	a := &aggregation{Reader: r, Query: q, targets: map[string]target{}, series: map[string]*series{}}
+	scans := q.sessionID != "" || slices.Contains(q.groupBy, "session") || len(q.metadataKeys) > 1
+	if len(q.metadataKeys) == 1 {
+		a.rollupKey = q.metadataKeys[0]
+		scans = scans || !slices.Contains(r.MetadataKeys, a.rollupKey)
+	}
+	var err error
+	if scans {
+		err = a.readSessions(ctx)
+	} else {
+		prefix := appendText(nil, a.rollupKey)
+
+		err = a.read(ctx, []level{{kindDay, prefix, day}, {kindHour, prefix, hour}}, q.span)
+	}
+	if err != nil {
+		return nil, err
+	}
+	reply := a.reply()
+	reply.Scanned = scans
+	return reply, nil
+}
+
+func (a *aggregation) readSessions(ctx context.Context) error {
+	read := func(place graph.Place, session *pb.Session) (bool, error) {
+		a.position, a.session = place.Position, session
+		clear(a.targets)
+		return true, a.read(ctx, []level{{kindSessionHour, sessionKey(place.Position), hour}}, a.span)
+	}
+	if a.sessionID == "" {
+		return a.eachSession(ctx, &SessionFilter{metadata: a.req.Metadata, started: allTime, active: a.span}, nil, read)
+	}
+	session, at, err := a.sessionByID(a.sessionID)
+	if err == nil {
+		_, err = read(graph.Place{Position: at}, session)
+	}
+	return err
+}
+
+// read adds the buckets of the first level that lie within s and within one period. It reads the others from the next level.
+func (a *aggregation) read(ctx context.Context, levels []level, s span) error {
+	if len(levels) == 0 {
+		return a.readFacts(ctx, s)
+	}
+	for l := levels[0]; s.from < s.to; {
+		split, err := a.readWholeBuckets(ctx, l, s)
+		if err != nil || split == nil {
+			return err
+		}
+		if err := a.read(ctx, levels[1:], *split); err != nil {
+			return err
+		}
+		s.from = split.to
+	}
+	return nil
+}
+
+// readWholeBuckets stops at the first bucket that must be split, and returns its part of s.
+func (a *aggregation) readWholeBuckets(ctx context.Context, l level, s span) (split *span, err error) {
+	keyOf := func(bucket int64) []byte { return appendOrdered(slices.Clip(l.prefix), bucket) }
+	first := bucketOf(s.from, l.width)
+	current, period := first-1, int64(0)
+	var t totals
+	r := derived.Range{Kind: l.kind, From: keyOf(first), To: keyOf(bucketOf(s.to-1, l.width) + 1)}
+	err = a.Rows.Scan(r, func(key, value []byte) (bool, error) {
+		d := decoder{rest: key[len(l.prefix):]}
+		if bucket := d.ordered(); bucket != current {
+			from, to := bucketStart(bucket, l.width), bucketStart(bucket+1, l.width)
+			if current, period = bucket, a.periodOf(from); from < s.from || to > s.to || a.periodOf(to-1) != period {
+				split = &span{max(from, s.from), min(to, s.to)}
+				return false, d.err
+			}
+		}
+		if err := cmp.Or(d.err, t.decode(value), ctx.Err()); err != nil {
+			return false, err
+		}
+		return true, a.add(period, d.rest, &t)
+	})
+	return split, err
+}
+
+func (a *aggregation) readFacts(ctx context.Context, s span) error {
+	values := map[graph.Position]string{}
+	var key []byte
+	return a.eachFact(ctx, a.position, s, func(session graph.Position, f *fact) (bool, error) {
+		if _, known := values[session]; !known && a.session == nil && a.rollupKey != "" {
+			n, _, err := nodeAt(a.View, session)
+			if err != nil {
+				return false, err
+			}
+			values[session] = n.GetSession().GetMetadata()[a.rollupKey]
+		}
+		key = append(f.cell.append(key[:0]), values[session]...)
+		return true, a.add(a.periodOf(f.time), key, &f.totals)
+	})
+}
+
+// add counts a row. key is its cell, followed by its metadata value.
+func (a *aggregation) add(period int64, key []byte, t *totals) error {
+	to, ok := a.targets[string(key)]
+	if !ok {
+		var err error
+		if to, err = a.resolve(key); err != nil {
+			return err
+		}
+		if len(a.targets) >= maxCachedSeries {
+			clear(a.targets)
+		}
+		if len(key) <= 4*graph.MaxNameBytes {
+			a.targets[string(key)] = to
+		}
+	}
+	if to.series == nil {
+		return nil
+	}
+	group := to.series.periods[period]
+	if group == nil {
+		if a.groups++; a.groups > maxGroups || a.labelBytes > maxLabelBytes {
+			return &graph.Error{Kind: graph.Exhausted, Reason: "USAGE_GROUPS", Message: fmt.Sprintf(
+				"the query has more than %d groups, or %d MiB of group names; group by less, filter, or shorten the time range", maxGroups, maxLabelBytes>>20)}
+		}
+		group = &tally{}
+		to.series.periods[period] = group
+	}
+	group.of(to.cell).add(t, 1)
+	return nil
+}
+
+// resolve applies the filters to the key of a row, and finds its series.
+func (a *aggregation) resolve(key []byte) (target, error) {
+	d := decoder{rest: key}
+	c, metadata := d.cell(), a.session.GetMetadata()
+	if a.session == nil {
+		metadata = map[string]string{a.rollupKey: string(d.rest)}
+	}
+	agent, err := a.nameAt(c.agent)
+	template, otherErr := a.nameAt(c.template)
+	matches := func(filter *string, value string) bool { return filter == nil || *filter == value }
+	if err := cmp.Or(d.err, err, otherErr); err != nil || c.tool == "" && slices.Contains(a.groupBy, "tool") ||
+		!matches(a.req.Model, c.model) || !matches(a.req.Tool, c.tool) || !matches(a.req.Agent, agent.name) ||
+		!matches(a.req.Template, template.name) || !hasMetadata(metadata, a.req.Metadata) {
+		return target{}, err
+	}
+	named := map[string]string{
+		"model": c.model, "tool": c.tool, "agent": agent.name, "template": template.name, "template_version": template.version,
+		"session": a.session.GetId(),
+	}
+	values := make([]string, len(a.groupBy))
+	var id []byte
+	for i, dimension := range a.groupBy {
+		values[i] = named[dimension]
+		if key, ok := strings.CutPrefix(dimension, metadataPrefix); ok {
+			values[i] = metadata[key]
+		}
+		id = appendText(id, values[i])
+	}
+	if a.series[string(id)] == nil {
+		a.series[string(id)] = &series{values: values, periods: map[int64]*tally{}}
+		a.labelBytes += len(id)
+	}
+	return target{c, a.series[string(id)]}, nil
+}
+
+// A result is a group with its row.
+type result struct {
+	values []string
+	period int64
+	row    *pb.UsageRow
+}
+
+func (a *aggregation) compare(x, y result) int {
+	if a.orderBy != nil {
+		if order := cmp.Compare(a.orderBy(y.row), a.orderBy(x.row)); order != 0 {
+			return order
+		}
+	}
+	for i, dimension := range a.groupBy {
+		order := strings.Compare(x.values[i], y.values[i])
+		if dimension == a.period {
+			order = cmp.Compare(x.period, y.period)
+		}
+		if order != 0 {
+			return order
+		}
+	}
+	return 0
+}
+
+func (a *aggregation) reply() *pb.UsageResponse {
+	var total tally
+	results := make([]result, 0, a.groups)
+	for _, s := range a.series {
+		for period, group := range s.periods {
+			total.add(group)
+			results = append(results, result{s.values, period, group.row(a.priceOf)})
+		}
+	}
+	slices.SortFunc(results, a.compare)
+	reply, size := &pb.UsageResponse{Total: total.row(a.priceOf)}, 0
+	for _, r := range results[:min(len(results), cmp.Or(int(a.req.Limit), defaultRows))] {
+		r.row.Group = make(map[string]string, len(a.groupBy))
+		for i, dimension := range a.groupBy {
+			r.row.Group[dimension] = r.values[i]
+		}
+		if a.period != "" {
+			r.row.Group[a.period] = a.formatPeriod(r.period)
+		}
+		if size += proto.Size(r.row) + framingBytes; size > maxReplyBytes {
+			break
+		}
+		reply.Rows = append(reply.Rows, r.row)
+	}
+	reply.Truncated = len(reply.Rows) < len(results)
+	for _, model := range slices.Sorted(maps.Keys(total.calls)) {
+		c := &total.calls[model].counters
+		if model != "" && c[count] > c[withoutTokens] && a.priceOf(model) == nil && len(reply.UnpricedModels) < maxUnpricedModels {
+			reply.UnpricedModels = append(reply.UnpricedModels, model)
+		}
+	}
+	return reply
+}

@@ -1,0 +1,144 @@
+// Package usage keeps the rollups behind UsageService as derived data, and answers its queries.
+//
+// Its rows are a function of the current graph. They hold no prices, and agents and templates only by position, so a
+// price edit or a rename needs no rebuild. DESIGN.md has the layout.
+package usage
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+)
+
+// format is the version of the rows. Raising it rebuilds them.
+const format = 1
+
+// The kinds of derived rows.
+const (
+	kindFact        = 0x20 // session, node → time, cell, totals
+	kindSession     = 0x21 // session → header
+	kindSessionHour = 0x22 // session, hour, cell → totals
+	kindHour        = 0x23 // metadata key, hour, cell, metadata value → totals
+	kindDay         = 0x24 // the same by UTC day
+	kindTerm        = 0x25 // term, ^started, ^session → count
+)
+
+// Widths of buckets, in nanoseconds.
+const (
+	hour = int64(time.Hour)
+	day  = 24 * hour
+)
+
+// bucketOf returns the number of the bucket that holds t.
+func bucketOf(t, width int64) int64 {
+	if t%width < 0 {
+		return t/width - 1
+	}
+	return t / width
+}
+
+// bucketStart returns the first instant of a bucket, limited to what int64 holds.
+func bucketStart(bucket, width int64) int64 {
+	switch {
+	case bucket < math.MinInt64/width:
+		return math.MinInt64
+	case bucket > math.MaxInt64/width:
+		return math.MaxInt64
+	}
+	return bucket * width
+}
+
+// A cell is one combination of the dimensions that every rollup has. tool is empty for model calls.
+type cell struct {
+	model, tool     string
+	agent, template graph.Position
+}
+
+func (c cell) append(b []byte) []byte {
+	return appendNumber(appendNumber(appendText(appendText(b, c.model), c.tool), int64(c.agent)), int64(c.template))
+}
+
+func appendText(b []byte, s string) []byte { return append(appendNumber(b, int64(len(s))), s...) }
+
+// appendOrdered appends 8 bytes that sort as n does.
+func appendOrdered(b []byte, n int64) []byte {
+	return binary.BigEndian.AppendUint64(b, uint64(n)^1<<63)
+}
+
+func sessionKey(session graph.Position) []byte { return appendOrdered(nil, int64(session)) }
+
+func factKey(session, node graph.Position) []byte {
+	return appendOrdered(sessionKey(session), int64(node))
+}
+
+// appendPlace appends the sort key of a session, so that the newest comes first.
+func appendPlace(b []byte, p graph.Place) []byte {
+	return appendOrdered(appendOrdered(b, ^p.Time), ^int64(p.Position))
+}
+
+// A term is a property under which sessions are indexed. No term is a prefix of another.
+type term string
+
+const (
+	anySession   term = "*"
+	failureTerm  term = "f"
+	dayTermStart term = "d"
+)
+
+func modelTerm(name string) term          { return term(appendText([]byte("m"), name)) }
+func toolTerm(name string) term           { return term(appendText([]byte("o"), name)) }
+func agentTerm(at graph.Position) term    { return term(appendNumber([]byte("a"), int64(at))) }
+func templateTerm(at graph.Position) term { return term(appendNumber([]byte("t"), int64(at))) }
+func dayTerm(bucket int64) term           { return term(appendOrdered([]byte(dayTermStart), bucket)) }
+
+// metadataTerm is a digest, because an entry may have 16 KiB.
+func metadataTerm(key, value string) term {
+	sum := sha256.Sum256(append(appendText(nil, key), value...))
+	return "k" + term(sum[:16])
+}
+
+var errCorrupt = fmt.Errorf("usage row: %w", store.ErrDamaged)
+
+// A decoder reads keys and values. After an error it returns zeros.
+type decoder struct {
+	rest []byte
+	err  error
+}
+
+func (d *decoder) take(n int64) []byte {
+	if n < 0 || n > int64(len(d.rest)) {
+		d.rest, d.err = nil, errCorrupt
+		return nil
+	}
+	b := d.rest[:n]
+	d.rest = d.rest[n:]
+	return b
+}
+
+func (d *decoder) number() int64 {
+	n, size := binary.Uvarint(d.rest)
+	if size <= 0 {
+		d.rest, d.err = nil, errCorrupt
+		return 0
+	}
+	d.rest = d.rest[size:]
+	return int64(n)
+}
+
+func (d *decoder) ordered() int64 {
+	if b := d.take(8); b != nil {
+		return int64(binary.BigEndian.Uint64(b) ^ 1<<63)
+	}
+	return 0
+}
+
+func (d *decoder) text() string { return string(d.take(d.number())) }
+
+func (d *decoder) cell() cell {
+	return cell{d.text(), d.text(), graph.Position(d.number()), graph.Position(d.number())}
+}

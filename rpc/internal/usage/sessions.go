@@ -1,0 +1,164 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+)
+
+// Limits of a session summary.
+const (
+	firstPromptRunes = 200
+	maxNames         = 100
+	// maxSkippedPrompts bounds the search for a first prompt that an importer has not made up.
+	maxSkippedPrompts = 8
+)
+
+// sessionAt returns nil if there is no session at a position.
+func (r *Reader) sessionAt(at graph.Position) (*pb.Session, error) {
+	rec, ok, err := r.View.NodeAt(at)
+	if err != nil || !ok {
+		return nil, err
+	}
+	n, err := graph.Present(r.View, rec)
+	return n.GetSession(), err
+}
+
+func (r *Reader) sessionByID(id string) (session *pb.Session, at graph.Position, err error) {
+	rec, ok, err := r.View.NodeByID(id)
+	if ok {
+		session, err = r.sessionAt(rec.Position)
+	}
+	if err == nil && session == nil {
+		err = &graph.Error{Kind: graph.NotFound, ResourceType: "session", ResourceName: id, Message: "Session not found: " + id}
+	}
+	return session, rec.Position, err
+}
+
+// Session returns the summary of the session with a valid id.
+func (r *Reader) Session(ctx context.Context, id string) (*pb.SessionSummary, error) {
+	session, at, err := r.sessionByID(id)
+	if err != nil {
+		return nil, err
+	}
+	return r.summarize(ctx, at, session)
+}
+
+// Sessions returns the page that follows a cursor, and the cursor of the next page if there is one.
+func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Place) (page []*pb.SessionSummary, next *graph.Place, err error) {
+	var last graph.Place
+	size := 0
+	err = r.eachSession(ctx, f, after, func(place graph.Place, session *pb.Session) (bool, error) {
+		if active, err := r.isActive(ctx, place.Position, f.active); err != nil || !active {
+			return true, err
+		}
+		summary, err := r.summarize(ctx, place.Position, session)
+		if size += proto.Size(summary) + framingBytes; err != nil || len(page) == f.limit || size > maxReplyBytes {
+			next = &last
+			return false, err
+		}
+		page, last = append(page, summary), place
+		return true, nil
+	})
+	return page, next, err
+}
+
+func (r *Reader) isActive(ctx context.Context, session graph.Position, s span) (active bool, err error) {
+	if s == allTime {
+		return true, nil
+	}
+	err = r.eachFact(ctx, session, s, func(graph.Position, *fact) (bool, error) { active = true; return false, nil })
+	return active, err
+}
+
+func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.Session) (*pb.SessionSummary, error) {
+	state, _, err := r.View.Session(at)
+	turns, otherErr := r.View.CountNodes(at, promptType)
+	s := &pb.SessionSummary{
+		Id: session.Id, CreatedAt: session.CreatedAt, UpdatedAt: session.UpdatedAt, Metadata: session.Metadata, IsActive: session.IsActive,
+		WrittenBy: session.WrittenBy, StartedAt: session.CreatedAt, LastActivityAt: session.CreatedAt, Turns: turns,
+		State: map[graph.SessionState]string{graph.SessionActive: "active", graph.SessionClosed: "closed", graph.SessionArchived: "archived"}[state.State],
+	}
+	return s, cmp.Or(err, otherErr, r.addBeginning(s, at), r.addLastActivity(s, at), r.addUsage(ctx, s, at))
+}
+
+func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
+	skipped := 0
+	for e, err := range r.View.Walk(graph.Walk{Session: at, Type: promptType, OldestFirst: true}) {
+		n, _, otherErr := nodeAt(r.View, e.Position)
+		if err := cmp.Or(err, otherErr); err != nil {
+			return err
+		}
+		if e.Time < s.StartedAt.AsTime().UnixNano() {
+			s.StartedAt = graph.Timestamp(e.Time)
+		}
+		if !isSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
+			s.FirstPrompt = firstRunes(n.GetPrompt().GetContent(), firstPromptRunes)
+			break
+		}
+		if skipped++; skipped == maxSkippedPrompts {
+			break
+		}
+	}
+	return nil
+}
+
+// firstRunes returns a copy, so that a page does not keep long texts in memory.
+func firstRunes(text string, n int) string {
+	var runes []rune
+	for _, r := range text {
+		if runes = append(runes, r); len(runes) == n {
+			break
+		}
+	}
+	return string(runes)
+}
+
+func (r *Reader) addLastActivity(s *pb.SessionSummary, at graph.Position) error {
+	var latest []int64
+	for _, typ := range []pb.NodeType{promptType, responseType, toolType} {
+		for e, err := range r.View.Walk(graph.Walk{Session: at, Type: typ}) {
+			if err != nil {
+				return err
+			}
+			latest = append(latest, e.Time)
+			break
+		}
+	}
+	if len(latest) > 0 {
+		s.LastActivityAt = graph.Timestamp(slices.Max(latest))
+	}
+	return nil
+}
+
+func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Position) error {
+	var sum tally
+	var t totals
+	models, agents, tools := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	prefix := sessionKey(at)
+	err := r.Rows.Scan(derived.Range{Kind: kindSessionHour, Prefix: prefix}, func(key, value []byte) (bool, error) {
+		d := decoder{rest: key[len(prefix):]}
+		_, c := d.ordered(), d.cell()
+		agent, err := r.nameAt(c.agent)
+		if err := cmp.Or(err, d.err, t.decode(value), ctx.Err()); err != nil {
+			return false, err
+		}
+		sum.of(c).add(&t, 1)
+		models[c.model], agents[agent.name], tools[c.tool] = true, true, true
+		return true, nil
+	})
+	s.Usage, s.Models, s.Agents, s.Tools = sum.row(r.priceOf), sortedNames(models), sortedNames(agents), sortedNames(tools)
+	return err
+}
+
+func sortedNames(set map[string]bool) []string {
+	delete(set, "")
+	return slices.Sorted(maps.Keys(set))[:min(len(set), maxNames)]
+}

@@ -1,0 +1,124 @@
+package usage
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"slices"
+)
+
+// The counters of totals, in stored order. Trailing zeros are not stored, so those that index rows need come first.
+const (
+	count = iota
+	failures
+	durationSum
+	withoutTokens
+	promptTokens
+	completionTokens
+	totalTokens
+	uncachedTokens // input that was neither read from the provider's cache nor written to it
+	cachedTokens
+	cacheCreationTokens
+	reasoningTokens
+	numCounters
+)
+
+// totals are the sums over some calls, or over some tool invocations. They can be subtracted as well as added.
+type totals struct {
+	counters  [numCounters]int64
+	durations histogram
+}
+
+func (t *totals) add(other *totals, sign int64) {
+	for i, n := range other.counters {
+		t.counters[i] += sign * n
+	}
+	t.durations.add(other.durations, sign)
+}
+
+func (t *totals) isZero() bool { return t.counters == [numCounters]int64{} && len(t.durations) == 0 }
+
+func (t *totals) append(b []byte) []byte {
+	b = appendNumber(b, int64(len(t.durations)))
+	for _, bin := range t.durations {
+		b = appendNumber(appendNumber(b, bin.index), bin.count)
+	}
+	end := numCounters
+	for end > 0 && t.counters[end-1] == 0 {
+		end--
+	}
+	for _, n := range t.counters[:end] {
+		b = appendNumber(b, n)
+	}
+	return b
+}
+
+func appendNumber(b []byte, n int64) []byte { return binary.AppendUvarint(b, uint64(n)) }
+
+// decode replaces t and reuses its memory. An absent row is zero.
+func (t *totals) decode(value []byte) error {
+	*t = totals{durations: t.durations[:0]}
+	if len(value) == 0 {
+		return nil
+	}
+	d := decoder{rest: value}
+	for n := d.number(); n > 0 && d.err == nil; n-- {
+		t.durations = append(t.durations, bin{d.number(), d.number()})
+	}
+	for i := 0; i < numCounters && len(d.rest) > 0; i++ {
+		t.counters[i] = d.number()
+	}
+	return d.err
+}
+
+// A histogram counts durations in milliseconds: exactly below 64, and above that in 32 bins for each power of two. It
+// holds the bins that are not empty, in order. Unlike HdrHistogram's or a t-digest's, its counts can be subtracted.
+type histogram []bin
+
+type bin struct{ index, count int64 }
+
+const binsPerOctave = 32
+
+func binOf(ms int64) int64 {
+	shift := max(0, bits.Len64(uint64(ms))-bits.Len64(binsPerOctave))
+	return int64(shift)*binsPerOctave + ms>>shift
+}
+
+// middle returns the duration that stands for a bin.
+func (b bin) middle() float64 {
+	shift := max(0, b.index/binsPerOctave-1)
+	return float64((b.index-shift*binsPerOctave)<<shift) + float64(int64(1)<<shift-1)/2
+}
+
+func (h *histogram) add(other histogram, sign int64) {
+	bins, i := *h, 0
+	for _, b := range other {
+		for i < len(bins) && bins[i].index < b.index {
+			i++
+		}
+		if i == len(bins) || bins[i].index != b.index {
+			bins = slices.Insert(bins, i, bin{index: b.index})
+		}
+		if bins[i].count += sign * b.count; bins[i].count == 0 {
+			bins = slices.Delete(bins, i, i+1)
+		}
+	}
+	*h = bins
+}
+
+func (h histogram) size() (n int64) {
+	for _, b := range h {
+		n += b.count
+	}
+	return n
+}
+
+// percentile returns the duration of the nearest rank.
+func (h histogram) percentile(p int64) float64 {
+	rank := (h.size()*p + 99) / 100
+	for _, b := range h {
+		if rank -= b.count; rank <= 0 {
+			return b.middle()
+		}
+	}
+	return 0
+}
