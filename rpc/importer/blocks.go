@@ -112,6 +112,9 @@ func (b *blocks) element(i int, part json.RawMessage, read func(*blocks, fields)
 			return
 		}
 		b.other = append(b.other, fmt.Sprintf("%d:%s", i, cutLong(kind)))
+		if text := proseIn(f, 0); text != "" {
+			b.faults = append(b.faults, fmt.Sprintf("content[%d], of the unknown kind %q, is in no record: %q", i, cutLong(kind), cutLong(text)))
+		}
 	}
 }
 

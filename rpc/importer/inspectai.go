@@ -66,7 +66,21 @@ func tellSample(out *scribe, where string, eval, sample fields) {
 	}
 	if !called {
 		t.input(where, elements(sample["messages"]), sample.object("output"))
+		return
 	}
+	// Messages that a solver added after the last model call are in no event.
+	messages := elements(sample["messages"])
+	known := len(messages)
+	for ; known > 0; known-- {
+		if m, err := parseFields(messages[known-1]); err != nil || t.others[messageID(m)] || t.hasText(t.content(where, m).text()) {
+			break
+		}
+	}
+	if known < len(messages) {
+		t.now = nil
+		t.input(where, messages[known:], nil)
+	}
+	t.account(where, sample.only("messages"))
 }
 
 func (t *sampleTalk) event(where string, e fields) {

@@ -156,3 +156,12 @@ func TestCases(t *testing.T) {
 		})
 	}
 }
+
+func TestInspectKeepsMessagesAfterTheLastCall(t *testing.T) {
+	const asked, answer = `{"id":"1","role":"user","content":"q"}`, `{"id":"2","role":"assistant","content":"a"}`
+	got := story(t, textSource("a.json", `{"eval":{"task":"t"},"samples":[{"messages":[`+asked+`,`+answer+`,{"id":"3","role":"user","content":"late"}],
+		"events":[{"event":"model","input":[`+asked+`],"output":{"choices":[{"message":`+answer+`}]}}]}]}`), FormatAuto)
+	if !strings.Contains(got, `prompt p2 "late"`) || strings.Contains(got, "!") {
+		t.Errorf("got\n%s", got)
+	}
+}

@@ -167,6 +167,9 @@ func (s *scribe) readGroups(groups []rowGroup) {
 			t.account(fmt.Sprintf("%s, call %d", name, st.place+1), st.row.call.rest)
 		}
 		t.addAll(messages)
+		if s.err = s.release(); s.err != nil {
+			return
+		}
 	}
 }
 
