@@ -10,7 +10,7 @@ ARG VERSION=dev
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
       -ldflags="-s -w -X main.version=${VERSION}" -o /out/memory-graph ./cmd/memory-graph \
  && mkdir -p /out/owned/secrets && cd /out/owned \
- && mkdir -m 0700 data backups plugins secrets/nodes secrets/registry secrets/vault secrets/grafana
+ && mkdir -m 0700 data tmp backups plugins secrets/nodes secrets/registry secrets/vault secrets/grafana
 
 FROM scratch
 LABEL org.opencontainers.image.title="llm-memory-graph" \

@@ -67,6 +67,7 @@ services:
     volumes:
       - n1:/data
       - &config ./node.yaml:/config/config.yaml:ro
+      - &tmp tmp:/tmp # for commands such as `backup verify`
       - &backups backups:/backups
       - &plugins plugins:/plugins
       - &node-files node-secrets:/secrets/nodes:ro
@@ -76,12 +77,12 @@ services:
     <<: *node
     environment: { <<: *node-environment, NODE_ID: n2, PEER_ADDR: n2 }
     ports: ["127.0.0.1:50061:50051"]
-    volumes: ["n2:/data", *config, *backups, *plugins, *node-files, *registry-files, *vault-files]
+    volumes: ["n2:/data", *config, *tmp, *backups, *plugins, *node-files, *registry-files, *vault-files]
   n3:
     <<: *node
     environment: { <<: *node-environment, NODE_ID: n3, PEER_ADDR: n3 }
     ports: ["127.0.0.1:50071:50051"]
-    volumes: ["n3:/data", *config, *backups, *plugins, *node-files, *registry-files, *vault-files]
+    volumes: ["n3:/data", *config, *tmp, *backups, *plugins, *node-files, *registry-files, *vault-files]
 
   registry:
     <<: *memory-graph
@@ -145,6 +146,7 @@ volumes:
   n1: {}
   n2: {}
   n3: {}
+  tmp: {}
   backups: {}
   plugins: {}
   registry: {}

@@ -242,9 +242,11 @@ spec:
           securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: tmp, mountPath: /tmp } # for commands such as `backup verify`
             - { name: config, mountPath: /config, readOnly: true }
             - { name: secrets, mountPath: /secrets, readOnly: true }
       volumes:
+        - { name: tmp, emptyDir: {} }
         - { name: config, configMap: { name: memory-graph-config } }
         - { name: secrets, secret: { secretName: "memory-graph-secrets", defaultMode: 288 } } # 0440
   volumeClaimTemplates:

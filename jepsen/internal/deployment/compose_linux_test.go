@@ -88,6 +88,9 @@ func TestComposeOfTheCluster(t *testing.T) {
 	session := n1.recordCall(t)
 	n1.awaitOutput(t, "registry usage -o json "+session, "4711")
 	n1.awaitOutput(t, "backup list /backups", "verified")
+	must(n1.cli(t, "backup verify /backups"))(t)
+	n1.awaitOutput(t, "cluster health", "")
+	n1.doctorSeesTheNode(t)
 	s.conform(t, map[string]string{
 		"without_a_registry_nobody_is_asked": "the stack has a registry",
 		"without_a_vault_nothing_leaves":     "the stack has a vault",

@@ -23,6 +23,7 @@ type statefulSet struct {
 			Containers                    []podContainer
 			Volumes                       []struct {
 				Name                  string
+				EmptyDir              *struct{}
 				ConfigMap             struct{ Name string }
 				Secret                struct{ SecretName string }
 				PersistentVolumeClaim struct{ ClaimName string }
@@ -128,7 +129,9 @@ func (k *kubelet) pod(t *testing.T, setName string, ordinal int) pod {
 
 	volumes, configMaps := map[string]string{set.VolumeClaimTemplates[0].Metadata.Name: t.TempDir()}, map[string]string{}
 	for _, v := range podSpec.Volumes {
-		if source := v.ConfigMap.Name + v.Secret.SecretName; k.files[source] != nil {
+		if v.EmptyDir != nil {
+			volumes[v.Name] = t.TempDir()
+		} else if source := v.ConfigMap.Name + v.Secret.SecretName; k.files[source] != nil {
 			volumes[v.Name], configMaps[v.Name] = t.TempDir(), source
 		} else if volumes[v.Name] = k.claims[v.PersistentVolumeClaim.ClaimName]; volumes[v.Name] == "" {
 			t.Fatalf("the source of the volume %+v does not exist", v)

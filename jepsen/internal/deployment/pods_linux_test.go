@@ -51,7 +51,7 @@ func startProduction(t *testing.T) (*kubelet, service) {
 		key: k.createSecret(t, "cluster.secret", "operator.key", "data.key")["operator.key"],
 		tls: must(client.TLSFiles{CA: pki + "/ca.pem"}.Load())(t),
 	}
-	s.tls.ServerName = "memory-graph." + namespace + ".svc"
+	s.tls.ServerName = "memory-graph-peers." + namespace + ".svc"
 	s.nodes = startVoters(t, k)
 	useTLS(s.nodes[0])
 	return k, s
@@ -69,6 +69,8 @@ func TestPodsOfTheProductionProfile(t *testing.T) {
 	first.refusesCallsWithoutAKey(t)
 	first.awaitOutput(t, "plugin list", pluginName)
 	first.awaitOutput(t, "backup list /backups", "verified")
+	first.awaitOutput(t, "cluster health", "")
+	first.doctorSeesTheNode(t)
 	const encrypted = "the case expects a node without encryption at rest"
 	s.conform(t, map[string]string{
 		"members_without_a_key_report_plaintext":     encrypted,
@@ -119,7 +121,7 @@ func awaitMembers(t *testing.T, c *container, replicas int) {
 	t.Helper()
 	type member struct{ ID, Role string }
 	wrongRole := func(m member) bool {
-		return (m.Role == "ROLE_VOTER") == strings.HasPrefix(m.ID, "memory-graph-read-")
+		return (m.Role == "voter") == strings.HasPrefix(m.ID, "memory-graph-read-")
 	}
 	eventually(t, "members", func() error {
 		out, err := c.cli(t, "cluster status -o json")

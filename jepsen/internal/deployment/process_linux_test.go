@@ -2,6 +2,7 @@ package deployment
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -227,7 +228,9 @@ func (c *container) exec(ctx context.Context, t *testing.T, command ...string) *
 		}
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Env = "/", []string{"AWS_EC2_METADATA_DISABLED=true", "MEMORY_GRAPH_ADDRESS=" + c.ip + ":50051"}
+	cmd.Dir, cmd.Env = "/", []string{
+		"AWS_EC2_METADATA_DISABLED=true", "MEMORY_GRAPH_ADDRESS=" + c.ip + ":50051", "TMPDIR=" + cmp.Or(c.mounts["/tmp"], "/nonexistent"),
+	}
 	for name, value := range c.env {
 		cmd.Env = append(cmd.Env, name+"="+c.value(t, name, value))
 	}

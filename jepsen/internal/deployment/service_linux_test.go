@@ -88,6 +88,14 @@ func (c *container) awaitOutput(t *testing.T, args, want string) {
 	})
 }
 
+// doctorSeesTheNode requires that doctor, run in the container, finds the node from the container's settings. Its exit
+// code also judges this machine's disk and clock, so it is ignored.
+func (c *container) doctorSeesTheNode(t *testing.T) {
+	t.Helper()
+	out, _ := c.cli(t, "doctor")
+	wantAll(t, out, "is running on "+c.ip, "3 voters are healthy", "the newest verified backup")
+}
+
 // recordCall records a model call, reads it back, and returns the id of its session.
 func (c *container) recordCall(t *testing.T) string {
 	t.Helper()

@@ -107,6 +107,7 @@ spec:
       securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
       volumeMounts:
         - { name: data, mountPath: /data }
+        - { name: tmp, mountPath: /tmp } # for commands such as `backup verify`
         - { name: config, mountPath: /config, readOnly: true }
         - { name: secrets, mountPath: /secrets, readOnly: true }
         {{- if $v.tls.enabled }}
@@ -122,6 +123,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
   volumes:
+    - { name: tmp, emptyDir: {} }
     - { name: config, configMap: { name: {{ $name }}-config } }
     - { name: secrets, secret: { secretName: {{ include "memory-graph.secretName" .root | quote }}, defaultMode: 288 } } # 0440
     {{- if $v.tls.enabled }}

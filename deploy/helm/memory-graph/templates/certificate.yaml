@@ -13,7 +13,7 @@ spec:
   ipAddresses: [127.0.0.1]
   dnsNames:
     - localhost
-    {{- range $host := list "%s" "%s-read" "*.%s-peers" "*.%s-read-peers" }}
+    {{- range $host := list "%s" "%s-read" "%s-peers" "*.%s-peers" "*.%s-read-peers" }}
     {{- range list "" ".NS" ".NS.svc" ".NS.svc.cluster.local" }}
     - {{ print (printf $host $name) (replace "NS" $.Release.Namespace .) | quote }}
     {{- end }}

@@ -12,23 +12,32 @@ import (
 	"testing"
 )
 
-// TestTheClientBuildsForWindows: what the files of the program use of package syscall is there, too. Compiling it all for another system would
-// take minutes.
-func TestTheClientBuildsForWindows(t *testing.T) {
-	windows := build.Default
-	windows.GOOS, windows.CgoEnabled = "windows", false
+func TestTheClientBuildsForWindows(t *testing.T) { checkSyscallNames(t, "windows", "amd64") }
+
+func TestTheProgramBuildsForEveryReleasePlatform(t *testing.T) {
+	checkSyscallNames(t, "linux", "arm64")
+	checkSyscallNames(t, "darwin", "amd64")
+	checkSyscallNames(t, "darwin", "arm64")
+}
+
+// checkSyscallNames requires that a platform has every name of package syscall that the program uses there. Compiling
+// for it, as `make release` does, would take minutes.
+func checkSyscallNames(t *testing.T, goos, goarch string) {
+	t.Helper()
+	platform := build.Default
+	platform.GOOS, platform.GOARCH, platform.CgoEnabled = goos, goarch, false
 	// A test binary built with -trimpath does not know GOROOT.
 	root, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	windows.GOROOT = strings.TrimSpace(string(root))
-	there := namesOf(t, windows, "syscall")
+	platform.GOROOT = strings.TrimSpace(string(root))
+	there := namesOf(t, platform, "syscall")
 	for _, f := range goFiles(t) {
 		if f.test || f.inside("jepsen") || f.inside(".ci") {
 			continue
 		}
-		if builds, err := windows.MatchFile(f.dir, path.Base(f.name)); err != nil {
+		if builds, err := platform.MatchFile(f.dir, path.Base(f.name)); err != nil {
 			t.Error(err)
 		} else if !builds {
 			continue
@@ -39,7 +48,7 @@ func TestTheClientBuildsForWindows(t *testing.T) {
 				return true
 			}
 			if x, ok := s.X.(*ast.Ident); ok && x.Name == "syscall" && !there[s.Sel.Name] {
-				t.Errorf("%s: Windows has no syscall.%s: put it into a file with a build constraint", f.position(s), s.Sel.Name)
+				t.Errorf("%s: %s/%s has no syscall.%s: put it into a file with a build constraint", f.position(s), goos, goarch, s.Sel.Name)
 			}
 			return true
 		})
