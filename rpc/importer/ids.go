@@ -1,7 +1,7 @@
 package importer
 
 import (
-	"strings"
+	"crypto/sha1" // #nosec G505 -- for UUIDv5
 
 	"github.com/google/uuid"
 )
@@ -15,8 +15,19 @@ var namespace = uuid.NewSHA1(uuid.NameSpaceURL, []byte("urn:llm-memory-graph:imp
 // derive returns the UUIDv5 of something that is known by its kind and the parts that identify it, under one version of
 // the mapping from files to records.
 func derive(mapping, kind string, parts ...string) string {
-	name := mapping + "\x00" + kind + "\x00" + strings.Join(parts, "\x00")
-	return uuid.NewSHA1(namespace, []byte(name)).String()
+	// This is uuid.NewSHA1 without its allocations.
+	name := append(make([]byte, 0, 256), namespace[:]...)
+	name = append(append(append(append(name, mapping...), 0), kind...), 0)
+	for i, part := range parts {
+		if i > 0 {
+			name = append(name, 0)
+		}
+		name = append(name, part...)
+	}
+	sum := sha1.Sum(name) // #nosec G401 -- RFC 9562 specifies SHA-1
+	id := uuid.UUID(sum[:])
+	id[6], id[8] = id[6]&0x0f|0x50, id[8]&0x3f|0x80
+	return id.String()
 }
 
 // uuidText returns a UUID of the hyphenated form in lower case.

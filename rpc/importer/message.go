@@ -198,12 +198,17 @@ func (f fields) wraps(inner fields) bool {
 
 // readMessage reads an unwrapped message. fallback is the role of one that names none.
 func (s *scribe) readMessage(f fields, where string, fallback message.Role) *chatMessage {
-	m := &chatMessage{where: where}
 	if f == nil {
-		m.problem = errNoObject
-		return m
+		return &chatMessage{where: where, problem: errNoObject}
 	}
 	role, roleKey, name := f.speaker()
+	// Most messages are only a role and a text. Reading them here spares a hundred lookups of absent members.
+	if len(f) == 2 && roleKey == "role" && name == string(role) && role != "" && role != message.Tool {
+		if text, _ := f.text("content"); text != "" && text[0] != '[' {
+			return newMessage(where, role, text)
+		}
+	}
+	m := &chatMessage{where: where}
 	if m.role, m.isItem = role, f.isItem() || f.present("import_item"); role == "" && name == "" {
 		m.role = fallback
 	}
