@@ -83,8 +83,7 @@ func (c *conversation) dialect() Format {
 
 func (chatFormat) read(it *item, out *scribe) error {
 	if it.raw == nil {
-		readRows(it.list, out)
-		return nil
+		return readRows(it.list, out)
 	}
 	c := it.conversation()
 	name := fmt.Sprintf("conversation %d", out.index+1)
@@ -116,6 +115,7 @@ func (chatFormat) read(it *item, out *scribe) error {
 		if m.key = strconv.Itoa(len(c.messages) + i); out.row.name == FormatAnthropic && c.hasRequest() {
 			m.key = "response"
 		}
+		m.key += c.answerID
 	}
 	if out.row.name == FormatSWEAgent {
 		t.addTrajectory(call.input, elements(c.request["trajectory"]))

@@ -27,6 +27,8 @@ type conversation struct {
 	messages []fields
 	prompt   string
 	answers  []member
+	// answerID identifies an answer that is not part of the item, and so not of the session's identity.
+	answerID string
 }
 
 type member struct {

@@ -90,6 +90,18 @@ func TestFollowRereadsLinesThatBelongTogether(t *testing.T) {
 	}
 }
 
+func TestFollowWaitsForTheAnswerToARequest(t *testing.T) {
+	const request, answer = `{"model":"m","messages":[{"role":"user","content":"a"}]}` + "\n", `{"choices":[{"message":{"role":"assistant","content":"b"}}]}` + "\n"
+	dir := t.TempDir()
+	r, text := newFollowRig(t, dir), request+answer+request
+	writeFile(t, filepath.Join(dir, "log.jsonl"), text)
+	r.catchUp()
+	writeFile(t, filepath.Join(dir, "log.jsonl"), text+answer)
+	if _, bytes := r.catchUp(); bytes != len(request+answer) || len(r.sessions) != 3 || r.sessions[1] != r.sessions[2] {
+		t.Errorf("%d bytes, sessions %q; want the last request again, under the same id", bytes, r.sessions)
+	}
+}
+
 func TestLongSessionIsRefused(t *testing.T) {
 	out := newScribe(textSource("x", "{}"), func(_, format string, _ ...any) { t.Log(format) }, func(Graph) error {
 		t.Error("the session was passed on")

@@ -90,6 +90,8 @@ type item struct {
 	next func() (*item, error)
 	// text is the whole file of a unitText or unitStream, without a byte order mark.
 	text io.Reader
+	// start is where the value begins if it is a whole line, else zero.
+	start lineOffset
 	// source is the file.
 	source Source
 

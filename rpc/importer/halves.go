@@ -55,7 +55,7 @@ func (r *reader) joinsRequest(it *item) (bool, error) {
 			return true, nil
 		}
 	case it.isAnswer() && open.chunks == nil && it.found.groupID() == "":
-		open.item.found.answers = it.found.answers
+		open.item.found.answers, open.item.found.answerID = it.found.answers, sum(it.raw)
 		open.item.found.within(it.found.rest, "")
 	default:
 		return false, r.readRequest()
@@ -70,7 +70,7 @@ func (r *reader) readRequest() error {
 		return nil
 	}
 	if open.chunks != nil {
-		open.item.found.answers = []member{streamAnswer(open.chunks)}
+		open.item.found.answers, open.item.found.answerID = []member{streamAnswer(open.chunks)}, sum(open.chunks[0])
 	}
 	return r.read(open.row, open.item)
 }

@@ -46,6 +46,8 @@ type reader struct {
 	// parts are values that are read together at the end of the file; partsBytes is their size.
 	parts      []partList
 	partsBytes int
+	// partsEnd is the conversation that the last of the parts names.
+	partsEnd string
 }
 
 // each calls yield for every session that is read, in order, and stops at its first error.
@@ -136,8 +138,8 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 	}
 	in := newSplitter(text, splitter{ctx: ctx, source: r.source, problem: r.problem, limit: r.limit, layout: l, complete: r.cursor.end})
 	err := r.values(in)
-	if r.cursor.end = (lineOffset{}); l.lines && !r.wholeFile && err == nil {
-		r.cursor.end, r.cursor.cr, r.cursor.index, r.cursor.repeats = in.complete, l.cr, r.out.index, r.out.identities.repeats
+	if !l.lines || r.wholeFile || err != nil {
+		r.cursor.end = lineOffset{}
 	}
 	if in.nonFinite != "" {
 		r.out.note(in.nonFinite, "NaN is read as null, and Infinity as a string, here and in the rest of the file")
@@ -181,6 +183,7 @@ func (r *reader) values(in *splitter) error {
 	for {
 		it, err := first.next()
 		if errors.Is(err, io.EOF) {
+			r.advance(in)
 			return r.flush()
 		}
 		if err == nil {
@@ -190,6 +193,14 @@ func (r *reader) values(in *splitter) error {
 		if err != nil {
 			return err
 		}
+	}
+}
+
+// advance moves the cursor to the end of the file, or to a request at its end whose answer may follow.
+func (r *reader) advance(in *splitter) {
+	r.cursor.end, r.cursor.cr, r.cursor.index, r.cursor.repeats = in.complete, in.layout.cr, r.out.index, r.out.identities.repeats
+	if r.open != nil && r.source.cursor != nil {
+		r.cursor.end, r.cursor.repeats = r.open.item.start, r.cursor.repeats.clone()
 	}
 }
 

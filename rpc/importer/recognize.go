@@ -3,6 +3,7 @@ package importer
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -146,7 +147,7 @@ func (r *reader) members(it *item, depth int) error {
 	return nil
 }
 
-// maxParts bounds the rows that are held until the end of a file.
+// maxParts is how many rows are held before they are read, at the next row that begins another conversation.
 const maxParts = maxSessionNodes
 
 // A partList is the values of a file that are one item together.
@@ -162,9 +163,17 @@ func (r *reader) part(row formatRow, it *item) error {
 	for _, p := range r.parts {
 		held += len(p.values)
 	}
-	if r.partsBytes+len(it.raw) > r.limit || held >= maxParts {
-		if isChat && it.fields.conversationID() == "" && (it.found == nil || it.found.groupID() == "") {
-			r.problem(it.where, "the conversation is larger than %d bytes or %d rows", r.limit, maxParts)
+	id := it.fields.conversationID()
+	if id == "" && it.found != nil {
+		id = it.found.groupID()
+	}
+	if isChat && id == "" && held >= maxSessionNodes {
+		return fmt.Errorf("%s: the conversation has more than %d messages, which is the limit; %s", it.where, maxSessionNodes, splitAdvice)
+	}
+	continues := id != "" && id == r.partsEnd && held <= maxParts+maxSessionNodes
+	if r.partsEnd = id; r.partsBytes+len(it.raw) > r.limit || held >= maxParts && !continues {
+		if isChat && id == "" {
+			r.problem(it.where, "the conversation is larger than %d bytes", r.limit)
 			return nil
 		}
 		r.out.note(it.where, "%d bytes or %d rows precede this one; a conversation that continues past it is read in two parts", r.limit, maxParts)

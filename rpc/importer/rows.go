@@ -39,7 +39,7 @@ func rowsOfMessages(messages []fields) []row {
 }
 
 // readRows reads the values of a file that are parts of conversations.
-func readRows(list []json.RawMessage, out *scribe) {
+func readRows(list []json.RawMessage, out *scribe) error {
 	var rows []row
 	var chunks []json.RawMessage
 	endStream := func() {
@@ -71,7 +71,15 @@ func readRows(list []json.RawMessage, out *scribe) {
 		}
 	}
 	endStream()
-	out.readGroups(groupRows(rows, true))
+	groups := groupRows(rows, true)
+	for i := range groups { // one at a time, because records take several times the memory of their rows
+		out.readGroups(groups[i : i+1])
+		groups[i] = rowGroup{}
+		if err := out.release(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // groupRows splits rows by the conversation that they name; one that names none stays with the row before. In a table,

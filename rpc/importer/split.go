@@ -33,6 +33,8 @@ type splitter struct {
 	read func() (raw json.RawMessage, where string, err error)
 	// complete is how far lines have been read, without a half-written record at the end of a growing file.
 	complete lineOffset
+	// start is that of the item that was read last.
+	start lineOffset
 	// nonFinite is the position of the first value in which NaN or Infinity was replaced.
 	nonFinite string
 }
@@ -80,6 +82,7 @@ func (s *splitter) next() (*item, error) {
 			s.problem(where, "%v", err)
 			continue
 		}
+		it.start = s.start
 		return it, nil
 	}
 }

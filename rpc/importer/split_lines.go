@@ -33,6 +33,7 @@ func (s *lineSplitter) next() (json.RawMessage, string, error) {
 		return nil, "", io.EOF
 	}
 	line, size, err := readLineTo(s.text, s.layout.lineEnd(), s.limit)
+	s.start = s.complete
 	s.where, s.ended = "line "+strconv.Itoa(s.complete.lines+1), err != nil
 	switch {
 	case err == nil:
@@ -52,7 +53,7 @@ func (s *lineSplitter) next() (json.RawMessage, string, error) {
 	if raw := s.valid(bytes.TrimSpace(line), s.where); raw != nil {
 		return raw, s.where, nil
 	}
-	s.line, s.resyncs = bytes.TrimRight(line, separators), 0
+	s.line, s.resyncs, s.start = bytes.TrimRight(line, separators), 0, lineOffset{}
 	s.rest, s.trimmed = s.line, len(line)-len(s.line)
 	return nil, "", nil
 }
