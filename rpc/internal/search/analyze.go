@@ -11,17 +11,22 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// A term is the 64-bit hash of a folded and stemmed word, or of a label. The index stores no text.
+// A term is the hash of a folded and stemmed word, or of a label, in the high termBytes. The index stores no text. Among
+// 100 million distinct words, a query's word is mistaken for another once in three million times.
 type term uint64
 
+const termBytes = 6
+
+func newTerm[T string | []byte](s T) term { return term(hashOf(s) &^ (1<<(64-8*termBytes) - 1)) }
+
 // hashOf is FNV-1a with a final mix, because the high bits choose a term's page.
-func hashOf[T string | []byte](s T) term {
+func hashOf[T string | []byte](s T) uint64 {
 	h := uint64(14695981039346656037)
 	for i := range len(s) {
 		h = (h ^ uint64(s[i])) * 1099511628211
 	}
 	h = (h ^ h>>32) * 0xd6e8feb86659fd93
-	return term(h ^ h>>32)
+	return h ^ h>>32
 }
 
 // A token is a term at a range of bytes.
@@ -52,8 +57,9 @@ type analyzer struct {
 }
 
 type cachedWord struct {
-	written, term term
-	stop          bool
+	written uint64
+	// term has its lowest bit set for a stop word.
+	term term
 }
 
 var analyzers = sync.Pool{New: func() any { return new(analyzer) }}
@@ -224,10 +230,12 @@ func (a *analyzer) token(text string, start, end int) token {
 	written := hashOf(text[start:end])
 	w := &a.cache[uint16(written)]
 	if w.written != written {
-		w.written = written
-		w.term, w.stop = a.termOf(text[start:end])
+		t, stop := a.termOf(text[start:end])
+		if *w = (cachedWord{written, t}); stop {
+			w.term |= 1
+		}
 	}
-	return token{term: w.term, start: start, end: end, stop: w.stop}
+	return token{term: w.term &^ 1, start: start, end: end, stop: w.term&1 != 0}
 }
 
 // termOf folds and stems a word. It drops the separators of an identifier, so get_weather is getWeather, except between
@@ -249,13 +257,23 @@ func (a *analyzer) termOf(word string) (t term, stop bool) {
 		}
 		folded, letters = append(folded, b), letters && b-'a' < 26
 	}
-	if a.folded = folded; !letters || len(folded) > maxStemmed {
-		return hashOf(folded), false
+	if a.folded = folded; !letters || len(folded) == 0 || len(folded) > maxStemmed {
+		return newTerm(folded), false
+	}
+	stop = stopWords[string(folded)]
+	if base, ok := irregular[string(folded)]; ok {
+		folded = append(folded[:0], base...)
+	}
+	if strings.IndexByte(suffixEnds, folded[len(folded)-1]) < 0 {
+		return newTerm(folded), stop
 	}
 	env := snowballstem.NewEnv(string(folded))
 	english.Stem(env)
-	return hashOf(env.Current()), stopWords[string(folded)]
+	return newTerm(env.Current()), stop
 }
+
+// suffixEnds are the last letters of the suffixes that the stemmer knows. It leaves all other words unchanged.
+const suffixEnds = "cdegilmnrsty"
 
 // letterFolds are the letters that have no decomposition into a base letter and an accent.
 var letterFolds = strings.NewReplacer("ß", "ss", "æ", "ae", "œ", "oe", "ø", "o", "ł", "l", "đ", "d", "ð", "d", "þ", "th", "ı", "i", "ς", "σ")
@@ -270,17 +288,3 @@ func foldUnicode(word string) string {
 	}, norm.NFKD.String(word))
 	return letterFolds.Replace(word)
 }
-
-// stopWords are indexed, for phrases, but a query ignores them unless it has no other word.
-var stopWords = func() map[string]bool {
-	set := map[string]bool{}
-	for word := range strings.FieldsSeq(`a about after again all also am an and any are as at be because been before being both
-		but by can could d did didn do does doesn doing don during each for from had has have having he her here hers herself
-		him himself his how i if in into is isn it its itself just ll m me might more most my myself no nor not of on once only or other our
-		ours re s she should so some such t than that the their theirs them themselves then there these they this those
-		through to too until ve very was wasn we were what when where which while who whom whose why will with would you your
-		yours yourself`) {
-		set[word] = true
-	}
-	return set
-}()

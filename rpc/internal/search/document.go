@@ -134,7 +134,7 @@ func label(name string, values ...string) term {
 		b = appendUvarints(b, uint64(len(v)))
 		b = append(b, v...)
 	}
-	return hashOf("\x00" + name + "\x00" + string(b))
+	return newTerm("\x00" + name + "\x00" + string(b))
 }
 
 func labelsOf(n *pb.Node) (labels []term) {

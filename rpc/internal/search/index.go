@@ -22,13 +22,13 @@ const Name = "search"
 
 // formatVersion must rise when a row format changes, or a node yields other terms. A removal analyzes the old text again,
 // and would otherwise leave terms behind.
-const formatVersion = 1
+const formatVersion = 2
 
 // Consumer returns the consumer that maintains the index.
 func Consumer() derived.Consumer {
-	w := &writer{analyzer: new(analyzer), slots: map[term]int{}}
+	w := &writer{analyzer: new(analyzer)}
 	version := hashOf(fmt.Sprint(formatVersion, " ", unicode.Version, " ", norm.Version))
-	return derived.Consumer{Name: Name, FirstKind: kindDirectory, LastKind: lastKind, Version: uint64(version) | 1, Apply: w.apply}
+	return derived.Consumer{Name: Name, FirstKind: kindDirectory, LastKind: lastKind, Version: version | 1, Apply: w.apply}
 }
 
 // writer applies changes to an index. It keeps its buffers between steps.
@@ -40,9 +40,8 @@ type writer struct {
 	// names holds the changes to the counts of names.
 	names map[nameKey]int64
 
-	// The postings of the new nodes: slots maps a term to its index in lists.
-	slots map[term]int
-	lists [][]posting
+	// occurrences holds those of the new nodes, and spare is the second buffer for sorting them.
+	occurrences, spare []occurrence
 }
 
 type nameKey struct {
@@ -157,7 +156,7 @@ func (w *writer) terms(n *pb.Node, emit func(term)) (length int, err error) {
 
 // analyze is terms, and returns the node's document.
 func (w *writer) analyze(rec graph.NodeRecord, n *pb.Node, emit func(term)) (d document, err error) {
-	d = document{position: rec.Position, session: rec.Session, time: graph.Time(n), nodeType: n.Type, speaker: uint32(w.analyzer.name(nameOf(n)))}
+	d = document{position: rec.Position, session: rec.Session, time: graph.Time(n), nodeType: n.Type, speaker: uint32(w.analyzer.name(nameOf(n)) >> 32)}
 	if d.length, err = w.terms(n, emit); err != nil {
 		return d, err
 	}
@@ -187,53 +186,92 @@ func (x *index) count(d document, by int) {
 	}
 }
 
-// maxKeptLists bounds the buffers that outlast a step.
-const maxKeptLists = 1 << 17
+// An occurrence is one token of a document.
+type occurrence struct {
+	term term
+	doc  int32
+}
+
+// maxKeptOccurrences bounds the buffers that outlast a step.
+const maxKeptOccurrences = 1 << 19
 
 // add indexes new nodes as a new segment.
 func (w *writer) add(created []*store.NodeVersion) error {
 	if len(created) == 0 {
 		return nil
 	}
-	defer func() {
-		if clear(w.slots); len(w.lists) > maxKeptLists {
-			w.slots, w.lists = map[term]int{}, nil
-		}
-	}()
+	size := 0
+	for _, v := range created {
+		size += len(v.Wire)
+	}
+	w.occurrences = slices.Grow(w.occurrences[:0], size/6)
 	docs := make([]document, len(created))
 	for i, v := range created {
 		_, n, err := w.countNames(derived.Change{New: v})
 		if err == nil {
-			docs[i], err = w.analyze(v.NodeRecord, n, func(t term) { w.post(t, int32(i)) })
+			docs[i], err = w.analyze(v.NodeRecord, n, func(t term) { w.occurrences = append(w.occurrences, occurrence{t, int32(i)}) })
 		}
 		if err != nil {
 			return fmt.Errorf("node at position %d: %w", v.Position, err)
 		}
 		w.count(docs[i], 1)
 	}
-	lists := make([]list, len(w.slots))
-	var buffer []byte
-	for i, t := range slices.Sorted(maps.Keys(w.slots)) {
-		slot := w.slots[t]
-		if lists[i], buffer = encodeList(t, w.lists[slot], buffer); cap(w.lists[slot]) > 16 && len(w.lists[slot]) < cap(w.lists[slot])/4 {
-			w.lists[slot] = nil // or in time every slot would be as large as the commonest term's
-		}
+	w.sortOccurrences()
+	w.segments = append(w.segments, w.writeSegment(docs, invert(w.occurrences)))
+	if cap(w.occurrences) > maxKeptOccurrences {
+		w.occurrences, w.spare = nil, nil
 	}
-	w.segments = append(w.segments, w.writeSegment(docs, lists))
 	return nil
 }
 
-func (w *writer) post(t term, doc int32) {
-	slot, known := w.slots[t]
-	if !known {
-		if slot = len(w.slots); slot == len(w.lists) {
-			w.lists = append(w.lists, nil)
+// sortOccurrences sorts by term, and keeps the order of documents. A radix sort of the high bits reads memory in order,
+// where a hash table of the terms would miss the CPU's cache for most tokens.
+func (w *writer) sortOccurrences() {
+	const digitBits, sortedBits = 8, 24
+	w.spare = slices.Grow(w.spare[:0], len(w.occurrences))[:len(w.occurrences)]
+	for shift := 64 - sortedBits; shift < 64; shift += digitBits {
+		var next [1 << digitBits]int
+		for _, o := range w.occurrences {
+			next[byte(o.term>>shift)]++
 		}
-		w.slots[t], w.lists[slot] = slot, w.lists[slot][:0]
+		start := 0
+		for digit, count := range next {
+			next[digit], start = start, start+count
+		}
+		for _, o := range w.occurrences {
+			digit := byte(o.term >> shift)
+			w.spare[next[digit]] = o
+			next[digit]++
+		}
+		w.occurrences, w.spare = w.spare, w.occurrences
 	}
-	if l := w.lists[slot]; len(l) > 0 && l[len(l)-1].doc == doc {
-		l[len(l)-1].count++
-	} else {
-		w.lists[slot] = append(l, posting{doc, 1})
+	for rest := w.occurrences; len(rest) > 0; {
+		n, mixed := 1, false
+		for ; n < len(rest) && (rest[n].term^rest[0].term)>>(64-sortedBits) == 0; n++ {
+			mixed = mixed || rest[n].term != rest[0].term
+		}
+		if mixed {
+			slices.SortStableFunc(rest[:n], func(a, b occurrence) int { return cmp.Compare(a.term, b.term) })
+		}
+		rest = rest[n:]
 	}
+}
+
+// invert turns sorted occurrences into lists.
+func invert(occurrences []occurrence) []list {
+	lists, buffer := make([]list, 0, len(occurrences)/8), make([]byte, 0, 2*len(occurrences))
+	var postings []posting
+	for i, o := range occurrences {
+		if last := len(postings) - 1; last >= 0 && postings[last].doc == o.doc {
+			postings[last].count++
+		} else {
+			postings = append(postings, posting{o.doc, 1})
+		}
+		if i+1 == len(occurrences) || occurrences[i+1].term != o.term {
+			var l list
+			l, buffer = encodeList(o.term, postings, buffer)
+			lists, postings = append(lists, l), postings[:0]
+		}
+	}
+	return lists
 }

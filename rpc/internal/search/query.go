@@ -22,6 +22,8 @@ type phrase []word
 // query is a parsed query. Every text parses: what is no operator is a word or a separator.
 type query struct {
 	text string
+	// asks is set if the text ends with a question mark. Quotes in a question mark titles, and require nothing.
+	asks bool
 	// words are scored, and include those of the required phrases. Their offsets are in text.
 	words []word
 	// parts are the parts of all words outside exclusions, in which names are looked for.
@@ -31,10 +33,14 @@ type query struct {
 	bigrams []term
 }
 
+// maxPhraseWords bounds the part of a phrase that is compared, and so the work for each token of a text.
+const maxPhraseWords = 64
+
 const quotes = `"“”„`
 
 func (a *analyzer) parse(text string) *query {
-	q := &query{text: text}
+	last, _ := utf8.DecodeLastRuneInString(strings.TrimSpace(text))
+	q := &query{text: text, asks: last == '?' || last == '？'}
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRuneInString(text[i:])
 		if unicode.IsSpace(r) {
@@ -50,12 +56,13 @@ func (a *analyzer) parse(text string) *query {
 		}
 		start, end, after, quoted := clause(text, i)
 		words, sequence := a.words(text, start, end)
+		sequence = sequence[:min(len(sequence), maxPhraseWords)]
 		switch i = after; {
 		case len(sequence) == 0:
 		case exclude:
 			q.excluded = append(q.excluded, sequence)
 		default:
-			q.add(words, sequence, quoted)
+			q.add(words, sequence, quoted && !q.asks)
 			a.tokens(text[start:end], func(t token) {
 				if t.start, t.end = t.start+start, t.end+start; t.span == 0 {
 					q.parts = append(q.parts, t)
@@ -69,8 +76,8 @@ func (a *analyzer) parse(text string) *query {
 	return q
 }
 
-func (q *query) add(words []word, sequence phrase, quoted bool) {
-	if q.words = append(q.words, words...); !quoted {
+func (q *query) add(words []word, sequence phrase, required bool) {
+	if q.words = append(q.words, words...); !required {
 		return
 	}
 	q.required = append(q.required, sequence)
@@ -137,7 +144,7 @@ func (p phrase) in(a *analyzer, text string) (found bool) {
 			} else {
 				return
 			}
-			if found = found || m.words == len(p); !found && !slices.Contains(open, m) {
+			if found = found || m.words == len(p); !found && (len(w.parts) == 0 || !slices.Contains(open, m)) {
 				open = append(open, m)
 			}
 		}

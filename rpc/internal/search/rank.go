@@ -9,7 +9,7 @@ import (
 )
 
 // The weights of the signals, each of which is from 0 to 1. Words and neighbors together weigh 1.
-var (
+const (
 	sessionWeight = 0.5
 	speakerWeight = 0.3
 	dateWeight    = 0.5
@@ -87,8 +87,9 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 		scale, bestSession, longest = max(scale, c.words, c.context), max(bestSession, c.run), max(longest, c.length)
 		complete = complete || len(s.terms) >= s.topics && !slices.Contains(c.counts, 0)
 	}
-	// Where one node has every word, the query is a look-up, and a turn without any of them would only puzzle.
-	contextHits := !s.request.MatchesOnly && !complete && s.topics > 1
+	// In a look-up of words that one node has, a hit without any of them would be unexpected.
+	question := !complete && s.topics > 1 || s.query.asks
+	contextHits := !s.request.MatchesOnly && question
 	scale = max(scale, math.SmallestNonzeroFloat64)
 	for _, c := range pool {
 		c.signals = map[string]float64{}
@@ -103,7 +104,7 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 		c.add("neighbors", (c.context-c.words)/scale)
 		c.add("session", sessionWeight*c.run/bestSession)
 		c.add("date", dateWeight*dateMatch(dates, c.time))
-		if !complete {
+		if question {
 			c.add("length", lengthWeight*math.Log1p(float64(c.length))/math.Log1p(float64(longest)))
 		}
 		if err := s.addSpeaker(c); err != nil {
@@ -126,7 +127,7 @@ func (s *searcher) addSpeaker(c *candidate) error {
 		return nil
 	}
 	handled, err := s.handledBy(c.document, s.speaker.agents)
-	if handled || c.speaker == uint32(s.speaker.name) {
+	if handled || c.speaker == uint32(s.speaker.name>>32) {
 		c.add("speaker", speakerWeight)
 	}
 	return err

@@ -248,9 +248,15 @@ type mergeSource struct {
 	renumber []int32
 }
 
-func mergeLists(sources []mergeSource) (merged []list) {
+func mergeLists(sources []mergeSource) []list {
+	lists, size := 0, 0
+	for _, s := range sources {
+		for _, l := range s.lists {
+			lists, size = lists+1, size+len(l.data)+1
+		}
+	}
+	merged, buffer := make([]list, 0, lists), make([]byte, 0, size)
 	var postings []posting
-	var buffer []byte
 	for {
 		var next *list
 		for _, s := range sources {

@@ -69,7 +69,7 @@ type document struct {
 	time              int64
 	// actor is the agent of a prompt or response, and the response of a tool invocation.
 	actor graph.Position
-	// speaker is the low bits of the term of its name, or 0.
+	// speaker is the high bits of the term of its name, or 0.
 	speaker uint32
 	// length counts the words that are not stop words. It is at least 1 if there is any word.
 	length   int
@@ -248,20 +248,31 @@ func (l list) decode(into []posting) []posting {
 	return into
 }
 
+// appendTo writes the term, the size with a low bit that says whether a number of documents above 1 follows, and the data.
 func (l list) appendTo(page []byte) []byte {
-	return append(appendUvarints(le.AppendUint64(page, uint64(l.term)), uint64(l.docs), uint64(len(l.data))), l.data...)
+	page = binary.BigEndian.AppendUint64(page, uint64(l.term))[:len(page)+termBytes]
+	if size := uint64(len(l.data)) << 1; l.docs == 1 {
+		page = binary.AppendUvarint(page, size)
+	} else {
+		page = appendUvarints(page, size|1, uint64(l.docs))
+	}
+	return append(page, l.data...)
 }
 
 // eachList calls fn with the lists of a page of postings, in order of term, until it returns false.
 func (x *index) eachList(s *segment, bucket int, fn func(list) bool) error {
 	page, err := x.tx.Get(kindPostings, s.key(bucket))
 	for len(page) > 0 {
-		var docs, size uint64
-		rest := readUvarints(page[min(8, len(page)):], &docs, &size)
-		if rest == nil || size > uint64(len(rest)) || docs > size {
+		var t [8]byte
+		docs, size := uint64(1), uint64(0)
+		rest := readUvarints(page[copy(t[:termBytes], page):], &size)
+		if size&1 != 0 {
+			rest = readUvarints(rest, &docs)
+		}
+		if size >>= 1; rest == nil || size > uint64(len(rest)) || docs > size {
 			return errDamaged
 		}
-		if !fn(list{term(le.Uint64(page)), int(docs), rest[:size]}) {
+		if !fn(list{term(binary.BigEndian.Uint64(t[:])), int(docs), rest[:size]}) {
 			break
 		}
 		page = rest[size:]
@@ -298,7 +309,7 @@ func (x *index) writeSegment(docs []document, lists []list) *segment {
 	s.bytes = uint64(len(head) + len(docs)*docBytes)
 	size := 0
 	for _, l := range lists {
-		size += 10 + len(l.data)
+		size += termBytes + 1 + len(l.data)
 	}
 	for size>>s.bits > bucketBytes {
 		s.bits++
