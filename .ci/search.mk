@@ -3,6 +3,14 @@
 
 NODES := 1000000
 
-bench-search: build ## measure search and usage: ranking on LoCoMo, latency against SQLite FTS5, and the cost of indexing (NODES=1000000; needs python3)
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench . -benchtime 1x ./jepsen/internal/search -args -nodes $(NODES)
+EMBEDDING_VENV := $(BIN)/embedding-venv
+
+$(EMBEDDING_VENV)/installed: jepsen/internal/search/testdata/embedding-requirements.txt
+	python3 -m venv --clear $(EMBEDDING_VENV)
+	$(EMBEDDING_VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	touch $@
+
+bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure search and usage: ranking on LoCoMo, latency against SQLite FTS5, and the cost of indexing (NODES=1000000; needs python3; VECTORS=1 also downloads and runs all-MiniLM-L6-v2)
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench . -benchtime 1x ./jepsen/internal/search -args -nodes $(NODES) \
+		$(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python)
 	$(GO) test -timeout 2h -run '^$$' -bench Usage ./rpc/internal/usage -args -nodes $(NODES)

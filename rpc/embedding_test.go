@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"hash/fnv"
 	"net/http"
 	"net/http/httptest"
@@ -17,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
@@ -132,6 +134,19 @@ func (r *rig) awaitVectors(model string, vectors, refused int) {
 	}
 }
 
+// checkRecordsLoad loads the records of a backup, which fails unless they give the same digest.
+func (r *rig) checkRecordsLoad() {
+	r.t.Helper()
+	snap, restored := r.log.machine.Store().Snapshot(), store.OpenMemory()
+	defer snap.Close()
+	load := must[*store.Load](r.t)(restored.Load())
+	err := errors.Join(snap.Records(load.Put), load.Check())
+	load.Close()
+	if err := errors.Join(err, restored.Close()); err != nil {
+		r.t.Error(err)
+	}
+}
+
 func (r *rig) setPromptText(id, text string) {
 	r.t.Helper()
 	must[*pb.Node](r.t)(r.UpdateNode(r.ctx(), &pb.UpdateNodeRequest{Node: &pb.Node{Id: id, NodeData: &pb.Node_Prompt{
@@ -172,6 +187,7 @@ func TestVectorsFollowTheirNodes(t *testing.T) {
 	r = startOn(t, r.log, f.model("b"))
 	r.runEmbedding()
 	r.awaitVectors("b", 7, 1)
+	r.checkRecordsLoad()
 	must[*emptypb.Empty](t)(r.DeleteSession(r.ctx(), &pb.DeleteSessionRequest{SessionId: session}))
 	r.awaitVectors("b", 2, 0)
 }
@@ -200,4 +216,74 @@ func TestVectorsLeaveWithAnArchivedSessionAndComeBack(t *testing.T) {
 	a.awaitVectors("a", 0, 0)
 	a.restoreNow(id)
 	a.awaitVectors("a", 2, 0)
+}
+
+func TestSearchWithVectors(t *testing.T) {
+	f := newFakeEmbedder(t)
+	r := start(t, f.model("a"))
+	r.runEmbedding()
+	quiet, busy := r.session().Id, r.session().Id
+	r.prompt(quiet, "my old dog")
+	r.prompt(r.session().Id, "the cat sat on a mat and slept there all day long")
+	want := func(req *pb.SearchRequest, warnings int, texts ...string) {
+		t.Helper()
+		reply := must[*pb.SearchResponse](t)(graphgrpc.NewSearchServiceClient(r.conn).Search(r.ctx(), req))
+		var got []string
+		for _, hit := range reply.Hits {
+			if got = append(got, hit.Node.GetPrompt().GetContent()); (hit.Signals["vector"] > 0) == (warnings > 0) {
+				t.Errorf("%v: signals are %v", req, hit.Signals)
+			}
+		}
+		if !slices.Equal(got, texts) || len(reply.Warnings) != warnings || strings.Contains(strings.Join(reply.Warnings, ""), "internal detail") {
+			t.Errorf("%v: got %q with warnings %q, want %q with %d", req, got, reply.Warnings, texts, warnings)
+		}
+	}
+	r.awaitVectors("a", 2, 0)
+	want(&pb.SearchRequest{Q: "puppy"}, 0, "my old dog")
+	want(&pb.SearchRequest{Q: "puppy", WordsOnly: true}, 0)
+	want(&pb.SearchRequest{Q: "puppy -old"}, 0)
+	want(&pb.SearchRequest{Q: "xyzzy"}, 0)
+	want(&pb.SearchRequest{Q: "kitten"}, 0) // below the floor
+	want(&pb.SearchRequest{Q: "cat"}, 0, "the cat sat on a mat and slept there all day long")
+
+	// Closer nodes that a filter excludes do not crowd out one that it admits.
+	after := r.prompt(quiet, "a big dog").Timestamp
+	question := r.prompt(busy, "which?").Id
+	for range 70 {
+		r.response(question, "dog")
+	}
+	r.awaitVectors("a", 74, 0)
+	want(&pb.SearchRequest{Q: "puppy", After: after, Types: []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT}}, 0, "a big dog")
+	want(&pb.SearchRequest{Q: "puppy", After: after, SessionId: quiet}, 0, "a big dog")
+
+	f.setOutage(http.StatusServiceUnavailable)
+	want(&pb.SearchRequest{Q: "cat"}, 1, "the cat sat on a mat and slept there all day long")
+}
+
+func TestTheTextOfASuspendedTenantWaits(t *testing.T) {
+	f := newFakeEmbedder(t)
+	r := start(t, f.model("a"))
+	r.createTenant("acme", nil)
+	acme := r.adminOf("acme")
+	acme.prompt(acme.session().Id, "dog of acme")
+	r.updateTenant(&pb.UpdateTenantRequest{Name: "acme", Suspended: new(true)})
+	batches := make(chan error, 100)
+	r.server.embedding.OnBatch = func(_ int, _ time.Duration, err error) { batches <- err }
+	r.runEmbedding()
+	for _, text := range []string{"one", "two"} { // the second comes after a round over all tenants
+		r.prompt(r.session().Id, text)
+		if err := <-batches; err != nil || f.count("dog of acme") != 0 {
+			t.Fatalf("batch: %v; the suspended tenant's text was sent %d times", err, f.count("dog of acme"))
+		}
+	}
+	r.updateTenant(&pb.UpdateTenantRequest{Name: "acme", Suspended: new(false)})
+	if err := <-batches; err != nil {
+		t.Fatal(err)
+	}
+	for tenant, want := range map[*rig]int{r: 0, acme: 1} {
+		reply := must[*pb.SearchResponse](t)(graphgrpc.NewSearchServiceClient(tenant.conn).Search(tenant.ctx(), &pb.SearchRequest{Q: "puppy"}))
+		if len(reply.Hits) != want {
+			t.Errorf("got %v, want %d hits", reply.Hits, want)
+		}
+	}
 }

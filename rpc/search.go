@@ -58,10 +58,15 @@ func (s *searchService) Search(ctx context.Context, given *pb.SearchRequest) (*p
 		full, err := budget.add(m)
 		return !full, err
 	}
+	vectors := &vectorSearch{server: s.Server, ctx: ctx, state: st, sessionID: req.SessionId}
+	if s.embedding != nil && !req.WordsOnly {
+		options.Signals = append(options.Signals, vectors.signal())
+	}
 	reply, next, err := search.Search(ctx, rows, req, options)
 	if err != nil {
 		return nil, err
 	}
+	reply.Warnings = append(reply.Warnings, vectors.warnings...)
 	if next > 0 {
 		reply.NextPageToken = pages.sign(uint64(next), 0)
 	}

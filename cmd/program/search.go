@@ -77,6 +77,7 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 	f.StringVar(&s.after, "after", "", "only nodes at or after this time")
 	f.StringVar(&s.before, "before", "", "only nodes at or before this time")
 	f.BoolVar(&r.GroupBySession, "sessions", false, "group the hits by session")
+	f.BoolVar(&r.WordsOnly, "words-only", false, "do not rank by vectors, even if the server has them")
 	f.BoolVar(&r.MatchesOnly, "matches-only", false, "leave out turns that match only through their neighbors")
 	f.Int32Var(&r.Limit, "limit", 0, "hits or sessions per page, up to 100; 0 means 10")
 	f.StringVar(&r.PageToken, "page-token", "", "continue from the token that the previous page returned")

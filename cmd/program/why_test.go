@@ -28,7 +28,7 @@ func TestWhy(t *testing.T) {
 ├─ saw system  Be brief.
 ├─ answers prompt  Rain?
 │  └─ rendered from template ask (1.0.0)  {{q}}?
-│        template_version=1.0.0  variable_bindings={"q":"Rain"}
+│        template_version=1.0.0 variable_bindings={"q":"Rain"}
 ├─ saw response
 ├─ saw tool weather  {} → sunny
 └─ handled by agent helper
@@ -39,7 +39,7 @@ func TestWhy(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"c1 --downstream", "response\n├─ seen by response (gpt-4o)  No.\n└─ called tool weather  {} → sunny\n"},
 		{"c2 --downstream", "└─ nothing downstream"},
-		{"c2 --limit 2", "[more]\n└─ saw system  Be brief.\ntruncated at"},
+		{"c2 --limit 2", "] [more]\ntruncated at"},
 		{"c2 -o json", `"relation": "handled_by"`},
 		{"c2 -o svg", "use table, json, yaml, dot or mermaid"},
 		{"c2 --depth 101", "must be 1 to 100"},

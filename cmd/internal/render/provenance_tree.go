@@ -157,7 +157,11 @@ func (d *provenanceDrawer) drawBranch(b *provenanceBranch, branch, below, sessio
 	if len(notes) > 0 {
 		bracketed = "[" + strings.Join(notes, "] [") + "]"
 	}
-	d.lines = append(d.lines, strings.TrimRight(d.line(head+provenanceHeading(n)+"  ", provenanceText(n), bracketed), " "))
+	head, text := head+provenanceHeading(n), provenanceText(n)
+	if text != "" {
+		head += "  "
+	}
+	d.lines = append(d.lines, d.line(head, text, bracketed))
 	if properties := b.edge.GetProperties(); len(properties) > 0 {
 		trunk := "   "
 		if !b.repeated && len(d.branches[n.GetId()]) > 0 {

@@ -53,7 +53,10 @@ func (c sample) load(b *testing.B, s *server) map[string]string {
 
 // BenchmarkLoCoMo reports the share of questions with an evidence turn among the first ten hits, with an empty store for
 // each conversation.
-func BenchmarkLoCoMo(b *testing.B) {
+func BenchmarkLoCoMo(b *testing.B) { benchmarkLoCoMo(b, func(*server, int) {}) }
+
+// benchmarkLoCoMo starts the servers with args, and calls loaded before it asks the questions of a conversation.
+func benchmarkLoCoMo(b *testing.B, loaded func(s *server, turns int), args ...string) {
 	files, _ := filepath.Glob(filepath.Join(cmp.Or(os.Getenv("MEMORY_GRAPH_CASES"), "../../../../shared/cases"), "locomo", "*.json"))
 	if len(files) == 0 {
 		b.Skip("no locomo/*.json in MEMORY_GRAPH_CASES, by default ../shared/cases")
@@ -66,8 +69,9 @@ func BenchmarkLoCoMo(b *testing.B) {
 	}
 	var questions, found float64
 	for _, c := range samples {
-		s := start(b, b.TempDir())
+		s := start(b, b.TempDir(), args...)
 		turnOf := c.load(b, s)
+		loaded(s, len(turnOf))
 		for _, qa := range c.QA {
 			var evidence []string
 			for _, m := range turnID.FindAllStringSubmatch(strings.Join(qa.Evidence, " "), -1) {

@@ -103,6 +103,10 @@ func (c *Client) embed(ctx context.Context, via *outbound.Client, texts ...strin
 	}
 	request := map[string]any{"model": c.Model, "input": texts, "encoding_format": "float"}
 	if err := via.JSON(ctx, outbound.Request{Operation: "embed", Method: http.MethodPost, Path: c.path}, request, &reply); err != nil {
+		// A refusal may quote the request, and errors are logged.
+		if status, ok := errors.AsType[*outbound.StatusError](err); ok && (len(texts) > 1 || texts[0] != probeText) {
+			return nil, fmt.Errorf("embedding endpoint: %w", &outbound.StatusError{Status: status.Status, Text: http.StatusText(status.Status)})
+		}
 		return nil, err
 	}
 	if len(reply.Data) != len(texts) {

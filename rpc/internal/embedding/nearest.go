@@ -45,8 +45,8 @@ func products(a, b []byte) (ab, bb int32) {
 	return ab, bb
 }
 
-// A Neighbour is a node and the cosine similarity of its vector to a query.
-type Neighbour struct {
+// A Neighbor is a node and the cosine similarity of its vector to a query.
+type Neighbor struct {
 	Position   graph.Position
 	Similarity float64
 }
@@ -54,7 +54,7 @@ type Neighbour struct {
 // Nearest returns the nodes with a positive similarity, most similar first. They include nodes under a tombstone. If
 // session is not 0, only its members are compared. complete is false if there were more than MaxCompared vectors, of which
 // it took the newest.
-func (q *Query) Nearest(view *store.View, session graph.Position) (all []Neighbour, complete bool, err error) {
+func (q *Query) Nearest(view *store.View, session graph.Position) (all []Neighbor, complete bool, err error) {
 	read := 0
 	compare := func(v store.Vector) bool {
 		if read++; read > MaxCompared {
@@ -62,7 +62,7 @@ func (q *Query) Nearest(view *store.View, session graph.Position) (all []Neighbo
 		}
 		if v.Model == q.model && len(v.Values) == len(q.values) {
 			if ab, bb := products(q.values, v.Values); ab > 0 {
-				all = append(all, Neighbour{v.Position, float64(ab) / q.norm / math.Sqrt(float64(bb))})
+				all = append(all, Neighbor{v.Position, float64(ab) / q.norm / math.Sqrt(float64(bb))})
 			}
 		}
 		return true
@@ -72,7 +72,7 @@ func (q *Query) Nearest(view *store.View, session graph.Position) (all []Neighbo
 	} else {
 		err = sessionVectors(view, session, compare)
 	}
-	slices.SortFunc(all, func(a, b Neighbour) int {
+	slices.SortFunc(all, func(a, b Neighbor) int {
 		return cmp.Or(cmp.Compare(b.Similarity, a.Similarity), cmp.Compare(b.Position, a.Position))
 	})
 	return all, read <= MaxCompared, err

@@ -34,9 +34,16 @@ type Signal struct {
 	// Name is the key in a hit's signals.
 	Name   string
 	Weight float64
-	// Scores returns up to a few hundred nodes, each with a value from 0 to 1. They are candidates even if they have no word
-	// of the query, and must pass its filters. text is the query without exclusions and without the name of a speaker.
-	Scores func(text string) (map[graph.Position]float64, error)
+	// Scores gets the query without exclusions and without the name of a speaker, and the query's filters as admits.
+	Scores func(text string, admits func(graph.Position) (bool, error)) (Scores, error)
+}
+
+// Scores are the values of a signal, from 0 to 1.
+type Scores struct {
+	// Matches are up to a few dozen nodes that are hits even if they have no word of the query.
+	Matches map[graph.Position]float64
+	// Boosts count only for nodes that are hits for another reason.
+	Boosts map[graph.Position]float64
 }
 
 // A candidate is a document that is ranked with all signals.
@@ -94,11 +101,14 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 	for _, c := range pool {
 		c.signals = map[string]float64{}
 		for i, signal := range signals {
-			c.add(signal.Name, signal.Weight*extra[i][c.position])
+			c.add(signal.Name, signal.Weight*extra[i].Matches[c.position])
 		}
 		if c.words == 0 && c.score == 0 && (!contextHits || c.context == 0) {
 			delete(pool, c.ref)
 			continue
+		}
+		for i, signal := range signals {
+			c.add(signal.Name, signal.Weight*extra[i].Boosts[c.position])
 		}
 		c.add("words", c.words/scale)
 		c.add("neighbors", (c.context-c.words)/scale)
@@ -135,7 +145,7 @@ func (s *searcher) addSpeaker(c *candidate) error {
 
 // furtherCandidates returns the scores of each signal, and the documents that are candidates although their words alone
 // may not rank among the seeds: those of the signals, and the best matches at the dates that the query names.
-func (s *searcher) furtherCandidates(dates []date, signals []Signal) (scores []map[graph.Position]float64, refs []ref, err error) {
+func (s *searcher) furtherCandidates(dates []date, signals []Signal) (scores []Scores, refs []ref, err error) {
 	if len(dates) > 0 {
 		dated, err := s.top(seeds/2, func(d document) bool { return dateMatch(dates, d.time) > 0 })
 		if err != nil {
@@ -146,12 +156,12 @@ func (s *searcher) furtherCandidates(dates []date, signals []Signal) (scores []m
 		}
 	}
 	for _, signal := range signals {
-		values, err := signal.Scores(s.topicText())
+		values, err := signal.Scores(s.topicText(), s.admitsPosition)
 		if err != nil {
 			return nil, nil, err
 		}
 		scores = append(scores, values)
-		for _, at := range slices.Sorted(maps.Keys(values)) {
+		for _, at := range slices.Sorted(maps.Keys(values.Matches)) {
 			r, found, err := s.find(at)
 			if err != nil {
 				return nil, nil, err
@@ -162,6 +172,14 @@ func (s *searcher) furtherCandidates(dates []date, signals []Signal) (scores []m
 		}
 	}
 	return scores, refs, nil
+}
+
+func (s *searcher) admitsPosition(at graph.Position) (bool, error) {
+	r, found, err := s.find(at)
+	if err != nil || !found {
+		return false, err
+	}
+	return s.admits(r, nil)
 }
 
 // topicText returns the query without its exclusions and the name of its speaker.

@@ -1,0 +1,43 @@
+package embedding
+
+import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
+)
+
+const (
+	// maxMatches bounds the nodes that are hits by their vector alone, and maxScored those that get a score.
+	maxMatches = 64
+	maxScored  = 1000
+	// minBaselineNodes is the number of scored nodes from which the last one is taken to be unrelated to the query.
+	minBaselineNodes = 100
+)
+
+// Scores turns the result of [Query.Nearest] into a signal. Models differ in the similarity that they give to unrelated
+// texts, so the values are scaled from that of the last scored node to that of the first.
+func (c *Client) Scores(nearest []Neighbor, admits func(graph.Position) (bool, error)) (search.Scores, error) {
+	scores := search.Scores{Matches: map[graph.Position]float64{}, Boosts: map[graph.Position]float64{}}
+	var scored []Neighbor
+	for i := 0; i < len(nearest) && len(scored) < maxScored; i++ {
+		if ok, err := admits(nearest[i].Position); err != nil {
+			return scores, err
+		} else if ok {
+			scored = append(scored, nearest[i])
+		}
+	}
+	if len(scored) == 0 {
+		return scores, nil
+	}
+	low, high := 0.0, max(scored[0].Similarity, c.MinSimilarity)
+	if last := scored[len(scored)-1].Similarity; len(scored) >= minBaselineNodes {
+		low = min(last, c.MinSimilarity*0.9) // so that a match has a value above 0
+	}
+	for i, n := range scored {
+		if value := (n.Similarity - low) / (high - low); i < maxMatches && n.Similarity >= c.MinSimilarity {
+			scores.Matches[n.Position] = value
+		} else {
+			scores.Boosts[n.Position] = value
+		}
+	}
+	return scores, nil
+}
