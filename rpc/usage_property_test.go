@@ -365,6 +365,27 @@ func (h *usageHistory) removeEverything(archive bool) {
 	}
 }
 
+func TestUsageCountsACallOnceWhileItsPartsArriveAndItsSessionIsMerged(t *testing.T) {
+	first := say("q1", callsTools("c1"))
+	second := slices.Concat(first, say(toolResult("c1", "found"), "a:r1"))
+	requests := slices.Concat(messageLogs(1, 2, first...), eachSpan(chatSpan(1, 2, 1), toolSpan(1, 3, 1, "found"), chatSpan(1, 4, 1, second...),
+		chatSpan(2, 6, 5, slices.Concat(second, say("q2", "a:r2"))...), keySpan(1, 1, 0, "k"), keySpan(2, 5, 0, "k")))
+	for seed := range uint64(10) {
+		r := start(t, func(c *Config) { c.UsageMetadataKeys = []string{"session_key"} })
+		h := &usageHistory{archiveRig: &archiveRig{rig: r}, Rand: rand.New(rand.NewPCG(seed, 28))}
+		h.Shuffle(len(requests), func(i, j int) { requests[i], requests[j] = requests[j], requests[i] })
+		for _, req := range requests {
+			r.ingest(req)
+			h.look()
+			h.compare(r)
+		}
+		rows := must[*pb.UsageResponse](t)(r.usage().Usage(r.ctx(), &pb.UsageRequest{GroupBy: []string{"metadata.session_key"}})).Rows
+		if len(rows) != 1 || rows[0].Group["metadata.session_key"] != "k" || rows[0].Calls != 3 || rows[0].TotalTokens != 33 || rows[0].ToolCalls != 1 {
+			t.Errorf("seed %d: got %v, want 3 calls with 33 tokens and 1 tool call under the key k", seed, rows)
+		}
+	}
+}
+
 func newPebbleLog(t *testing.T) *memoryLog {
 	dir := t.TempDir() // first, so that it is removed after the store is closed
 	l := newBlankLog(t)

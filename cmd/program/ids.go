@@ -56,30 +56,37 @@ var uuidPrefix = regexp.MustCompile(`^[0-9a-f]{4}[0-9a-f-]{0,31}$`)
 // maxCandidates is how many ids the error for an ambiguous prefix lists.
 const maxCandidates = 5
 
-// resolveSession returns the session that an id, a unique prefix of one or, failing those, a session_key names. Only commands
-// that read use it: a mistyped prefix must not delete a session.
-func (c *call) resolveSession(ctx context.Context, given string) (string, error) {
+// readSession calls read with the session that an id or a unique prefix of one names or, failing that, with the newest that
+// has this session_key. Only commands that read use it: a mistyped prefix must not delete a session.
+func readSession[T any](ctx context.Context, c *call, given string, read func(id string) (T, error)) (result T, err error) {
 	id, err := c.expandSessionPrefix(ctx, given)
-	_, notAnID := graph.CheckSessionID("id", given)
-	if notAnID == nil { // a key may be a UUID too
-		_, err = c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: given})
-		if err != nil && status.Code(err) != codes.NotFound {
-			return "", err
-		}
+	if err == nil {
+		result, err = read(id)
 	}
-	if given == "" || err == nil && (notAnID == nil || id != given) {
-		return id, nil
+	_, notAnID := graph.CheckSessionID("id", id)
+	if err == nil || given == "" || notAnID == nil && status.Code(err) != codes.NotFound {
+		return result, err
 	}
 	list, listErr := c.usage().ListSessionSummaries(ctx, &pb.ListSessionSummariesRequest{SessionKey: given, Limit: 1})
-	switch code := status.Code(listErr); {
+	switch {
 	case len(list.GetSessions()) > 0:
-		return list.Sessions[0].GetId(), nil
-	case err != nil || code == codes.Unimplemented || code == codes.FailedPrecondition: // an older server finds no keys
-		return id, err
-	case listErr != nil:
-		return "", listErr
+		return read(list.Sessions[0].GetId())
+	case status.Code(err) != codes.InvalidArgument:
+		return result, err
+	case listErr == nil:
+		return result, fmt.Errorf("no session has the session_key %q, nor is that an id: %w", given, err)
+	case status.Code(listErr) == codes.Unimplemented: // an older server
+		return result, err
 	}
-	return "", fmt.Errorf("%q is neither a session's UUID nor a session_key; list the sessions with: memory-graph session list", given)
+	return result, listErr
+}
+
+// resolveSession returns the id of the session that readSession finds.
+func (c *call) resolveSession(ctx context.Context, given string) (string, error) {
+	s, err := readSession(ctx, c, given, func(id string) (*pb.Session, error) {
+		return c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
+	})
+	return s.GetId(), err
 }
 
 // expandSessionPrefix expands a unique prefix to a session id by listing the sessions. It returns anything else unchanged.

@@ -49,11 +49,9 @@ func (p *program) newSessionGetCommand() *cobra.Command {
 		use: "get ID", short: "Show a session's state and metadata, without its content", args: cobra.ExactArgs(1),
 		example: "  memory-graph session get 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 -o json",
 		run: func(ctx context.Context, c *call, args []string) error {
-			id, err := c.resolveSession(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			s, err := c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
+			s, err := readSession(ctx, c, args[0], func(id string) (*pb.Session, error) {
+				return c.graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
+			})
 			if err != nil {
 				return err
 			}
@@ -133,11 +131,9 @@ the newest session with that key.`,
 			cmd.Flags().IntVar(&draw.Width, "width", 0, "line width in columns; 0 means the terminal's width")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
-			id, err := c.resolveSession(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			story, err := render.FetchSessionTree(ctx, c.conn, id)
+			story, err := readSession(ctx, c, args[0], func(id string) (*render.SessionTree, error) {
+				return render.FetchSessionTree(ctx, c.conn, id)
+			})
 			if err != nil {
 				return err
 			}

@@ -2,7 +2,6 @@ package program
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -47,7 +46,6 @@ func (p *program) newSessionListCommand() *cobra.Command {
 	req, filter := &pb.ListSessionsRequest{}, newSessionFilter()
 	return p.client(verb{
 		use: "list", short: "List sessions, newest first; filter them and show their totals", args: cobra.NoArgs,
-		formats: []render.Format{render.FormatCSV},
 		example: `  memory-graph session list --totals --limit 20
   memory-graph session list --failed --metadata user=ada --after 7d`,
 		flags: func(cmd *cobra.Command) {
@@ -57,7 +55,7 @@ func (p *program) newSessionListCommand() *cobra.Command {
 			cmd.Flags().AddFlagSet(filter.flags)
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
-			if filter.isSet() || c.out.Format == render.FormatCSV {
+			if filter.isSet() {
 				return c.listSummaries(ctx, filter, req)
 			}
 			list, err := c.graph.ListSessions(ctx, req)
@@ -92,15 +90,11 @@ func (c *call) listSummaries(ctx context.Context, f *sessionFilter, paging *pb.L
 	if token := list.GetNextPageToken(); token != "" {
 		more = "there are more; continue with --page-token " + render.Sanitize(token) + "\n"
 	}
-	if c.out.Format == render.FormatCSV {
-		fmt.Fprint(c.stderr, more)
-		return c.out.CSV(render.SessionSummaryCSV(list.GetSessions()))
-	}
 	return c.out.Show(list, func() string {
 		if len(list.GetSessions()) == 0 {
 			return "no sessions match"
 		}
-		return render.SessionSummaryTable(list.GetSessions()...) + "\n" + more
+		return render.SessionSummaryTable(list.GetSessions()) + "\n" + more
 	})
 }
 
@@ -109,11 +103,9 @@ func (p *program) newSessionTotalsCommand() *cobra.Command {
 		use: "totals ID", short: "Show a session's turns, calls, tokens, cost and failures", args: cobra.ExactArgs(1),
 		example: "  memory-graph session totals ticket-4711",
 		run: func(ctx context.Context, c *call, args []string) error {
-			id, err := c.resolveSession(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			s, err := c.usage().GetSessionSummary(ctx, &pb.GetSessionSummaryRequest{SessionId: id})
+			s, err := readSession(ctx, c, args[0], func(id string) (*pb.SessionSummary, error) {
+				return c.usage().GetSessionSummary(ctx, &pb.GetSessionSummaryRequest{SessionId: id})
+			})
 			if err != nil {
 				return err
 			}

@@ -51,7 +51,7 @@ func TestUsageAndPrices(t *testing.T) {
 	run("", exitOK, "3 of 3", "session", "list")
 	run("", exitOK, "cost 0.0030", "session", "totals", "4711")
 	run("", exitOK, "Hello", "session", "show", "c")
-	run("", exitFailed, "nor a session_key", "session", "show", "d")
+	run("", exitFailed, "no session has the session_key", "session", "show", "d")
 
 	saved := run("", exitOK, "", "price", "list", "-o", "json")
 	run("", exitOK, "no prices", "price", "remove", "m")
@@ -63,7 +63,7 @@ func TestUsageAndPrices(t *testing.T) {
 
 func TestAnErasedSubjectLeavesNoUsageValueInAnyFile(t *testing.T) {
 	data, values := t.TempDir(), []string{"zoe-7f3a@example.com", "tuned-for-zoe-91c4"}
-	s := startDevWith(t, nil, "--data-dir", data, "--grpc-port", "0", "--metrics-port", "0", "--usage-metadata-keys", "user")
+	s := startDevWith(t, nil, "--data-dir", data, "--grpc-port", "0", "--metrics-port", "0", "--usage-metadata", "user")
 	if r := execute(t, usageCall("a", values[1], values[0], "2026-03-01T10:00:00Z")+usageCall("b", "m", "ada", "2026-03-01T10:00:00Z"),
 		"record", "--address", s.api); r.code != exitOK {
 		t.Fatalf("%+v", r)

@@ -47,7 +47,7 @@ var envBindings = [...]envBinding{
 	{name: "ENABLE_HEALTH", flag: "health"},
 	{name: "HTTP_ALLOWED_HOSTS", flag: "http-allowed-hosts"},
 	{name: "HTTP_CORS_ORIGINS", flag: "http-cors-origins"},
-	{name: "USAGE_METADATA_KEYS", flag: "usage-metadata-keys"},
+	{name: "USAGE_METADATA", flag: "usage-metadata"},
 	{name: "REDOC_URL", flag: "redoc-url"},
 	{name: "API_KEYS_FILE", flag: "api-keys-file"},
 	{name: "API_KEY_REQUIRED", flag: "api-key-required"},

@@ -51,7 +51,7 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"TLS_CA_CERT_PATH":                 {"ca", "ca", "other", "other"},
 		"METRICS_TLS":                      {"1", "true", "false", "false"},
 		"HTTP_ALLOWED_HOSTS":               {"a,b", "[a,b]", "c", "[c]"},
-		"USAGE_METADATA_KEYS":              {"a,b", "[a,b]", "c", "[c]"},
+		"USAGE_METADATA":                   {"a,b", "[a,b]", "c", "[c]"},
 		"HTTP_CORS_ORIGINS":                {"http://a,http://b", "[http://a,http://b]", "*", "[*]"},
 		"REDOC_URL":                        {"/a.js", "/a.js", "/b.js", "/b.js"},
 		"API_KEYS_FILE":                    {"/a", "/a", "/b", "/b"},

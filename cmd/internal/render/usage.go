@@ -166,7 +166,7 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 }
 
 // SessionSummaryTable formats sessions with their totals, one row each.
-func SessionSummaryTable(sessions ...*pb.SessionSummary) string {
+func SessionSummaryTable(sessions []*pb.SessionSummary) string {
 	var rows [][]string
 	for _, s := range sessions {
 		u := s.GetUsage()
@@ -188,15 +188,4 @@ func SessionSummaryFields(s *pb.SessionSummary) string {
 		"tool calls", fmt.Sprintf("%d (%d failed)", u.GetToolCalls(), u.GetToolFailures()), "models", strings.Join(s.GetModels(), ", "),
 		"agents", strings.Join(s.GetAgents(), ", "), "tools", strings.Join(s.GetTools(), ", "), "metadata", KeyValues(s.GetMetadata()),
 		"first prompt", oneLine(s.GetFirstPrompt()))
-}
-
-// SessionSummaryCSV returns the heading and the rows of sessions, with every figure.
-func SessionSummaryCSV(sessions []*pb.SessionSummary) (heading []string, rows [][]string) {
-	for _, s := range sessions {
-		rows = append(rows, append([]string{
-			s.GetId(), s.GetMetadata()["session_key"], s.GetState(), Timestamp(s.GetStartedAt()), Timestamp(s.GetLastActivityAt()),
-			integer(s.GetTurns()), strings.Join(s.GetModels(), " "), s.GetFirstPrompt(),
-		}, usageCells(s.GetUsage())...))
-	}
-	return append([]string{"id", "session_key", "state", "started_at", "last_activity_at", "turns", "models", "first_prompt"}, usageHeading...), rows
 }

@@ -111,7 +111,7 @@ func BenchmarkUsage(b *testing.B) {
 			b.ReportMetric(float64(indexing.Microseconds())/float64(*benchNodes), "index-µs/node")
 		})
 	}
-	for _, c := range [][2]string{{"model,day"}, {"agent,template"}, {"tool"}, {"model,hour"}, {"model,day", "Europe/Berlin"}, {"metadata.team,day"}, {"metadata.user"}} {
+	for _, c := range [][2]string{{"model,day"}, {"agent,template"}, {"tool"}, {"agent,tool"}, {"model,hour"}, {"model,day", "Europe/Berlin"}, {"metadata.team,day"}, {"metadata.user"}} {
 		q, err := NewQuery(&pb.UsageRequest{GroupBy: c[:1], TimeZone: c[1], After: timestamppb.New(monthStart.Add(90 * time.Minute))})
 		succeed(b, err)
 		run(strings.TrimSpace(c[0]+" "+c[1]), func(r *Reader) error { _, err := r.Usage(b.Context(), q); return err })

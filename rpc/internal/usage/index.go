@@ -324,10 +324,13 @@ func (s *step) spread(h *header, key []byte, before, after *totals) {
 	dayBucket := bucketOf(hourBucket, day/hour)
 	s.ok(d.err)
 	roll := func(kind byte, bucket int64, name, value string) {
-		s.key = append(c.append(appendOrdered(appendText(append(s.key[:0], kind), name), bucket)), value...)
-		t := s.rollups.at(s.key)
-		t.add(after, 1)
-		t.add(before, -1)
+		for p := range numProjections {
+			s.key = appendOrdered(appendRollup(append(s.key[:0], kind), p, name), bucket)
+			s.key = append(c.project(p).append(s.key), value...)
+			t := s.rollups.at(s.key)
+			t.add(after, 1)
+			t.add(before, -1)
+		}
 	}
 	roll(kindHour, hourBucket, "", "")
 	roll(kindDay, dayBucket, "", "")

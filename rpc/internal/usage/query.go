@@ -68,7 +68,7 @@ func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error)
 	if scans {
 		err = a.readSessions(ctx)
 	} else {
-		prefix := appendText(nil, a.rollupKey)
+		prefix := appendRollup(nil, q.projection(), a.rollupKey)
 
 		err = a.read(ctx, []level{{kindDay, prefix, day}, {kindHour, prefix, hour}}, q.span)
 	}

@@ -154,6 +154,21 @@ func (q *Query) addDimension(name string) error {
 	return nil
 }
 
+// projection returns the coarsest that has what the query groups or filters by.
+func (q *Query) projection() projection {
+	needs := func(filter *string, dimension string) bool {
+		return filter != nil || slices.Contains(q.groupBy, dimension)
+	}
+	switch {
+	case !needs(q.req.Agent, "agent") && !needs(q.req.Template, "template") && !needs(nil, "template_version"):
+		return withoutAgentsAndTemplates
+	case !needs(q.req.Tool, "tool"):
+		return withoutToolNames
+	default:
+		return wholeCells
+	}
+}
+
 // periodOf identifies the period that holds an instant: an hour by its start, and the others by their first local date as
 // if it were in UTC, which unlike local midnight always exists. It is in Unix seconds.
 func (q *Query) periodOf(instant int64) int64 {

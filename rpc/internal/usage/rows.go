@@ -16,14 +16,14 @@ import (
 )
 
 // format is the version of the rows. Raising it rebuilds them.
-const format = 1
+const format = 2
 
 // The kinds of derived rows.
 const (
 	kindFact        = 0x20 // session, node → time, cell, totals
 	kindSession     = 0x21 // session → header
 	kindSessionHour = 0x22 // session, hour, cell → totals
-	kindHour        = 0x23 // metadata key, hour, cell, metadata value → totals
+	kindHour        = 0x23 // projection, metadata key, hour, cell, metadata value → totals
 	kindDay         = 0x24 // the same by UTC day
 	kindTerm        = 0x25 // term, ^started, ^session → count
 )
@@ -61,6 +61,31 @@ type cell struct {
 
 func (c cell) append(b []byte) []byte {
 	return appendNumber(appendNumber(appendText(appendText(b, c.model), c.tool), int64(c.agent)), int64(c.template))
+}
+
+// A projection is a rollup's choice of dimensions. Most queries need few, and whole cells can be as many as the calls.
+type projection byte
+
+const (
+	wholeCells projection = iota
+	withoutAgentsAndTemplates
+	withoutToolNames
+	numProjections
+)
+
+func (c cell) project(p projection) cell {
+	switch {
+	case p == withoutAgentsAndTemplates:
+		c.agent, c.template = 0, 0
+	case p == withoutToolNames && c.tool != "":
+		c.tool = "*"
+	}
+	return c
+}
+
+// appendRollup appends the prefix of the rows of a rollup.
+func appendRollup(b []byte, p projection, metadataKey string) []byte {
+	return appendText(append(b, byte(p)), metadataKey)
 }
 
 func appendText(b []byte, s string) []byte { return append(appendNumber(b, int64(len(s))), s...) }
