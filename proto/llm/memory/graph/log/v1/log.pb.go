@@ -362,9 +362,9 @@ type Command struct {
 	//	*Command_RevokeApiKey
 	//	*Command_AppendAudit
 	//	*Command_SetReadAuditing
+	//	*Command_WriteRecords
 	//	*Command_UpdatePrices
 	//	*Command_SetVectors
-	//	*Command_WriteRecords
 	Operation     isCommand_Operation `protobuf_oneof:"operation"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -730,6 +730,15 @@ func (x *Command) GetSetReadAuditing() *SetReadAuditing {
 	return nil
 }
 
+func (x *Command) GetWriteRecords() *WriteRecords {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_WriteRecords); ok {
+			return x.WriteRecords
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetUpdatePrices() *UpdatePrices {
 	if x != nil {
 		if x, ok := x.Operation.(*Command_UpdatePrices); ok {
@@ -743,15 +752,6 @@ func (x *Command) GetSetVectors() *SetVectors {
 	if x != nil {
 		if x, ok := x.Operation.(*Command_SetVectors); ok {
 			return x.SetVectors
-		}
-	}
-	return nil
-}
-
-func (x *Command) GetWriteRecords() *WriteRecords {
-	if x != nil {
-		if x, ok := x.Operation.(*Command_WriteRecords); ok {
-			return x.WriteRecords
 		}
 	}
 	return nil
@@ -889,16 +889,16 @@ type Command_SetReadAuditing struct {
 	SetReadAuditing *SetReadAuditing `protobuf:"bytes,48,opt,name=set_read_auditing,json=setReadAuditing,proto3,oneof"`
 }
 
+type Command_WriteRecords struct {
+	WriteRecords *WriteRecords `protobuf:"bytes,60,opt,name=write_records,json=writeRecords,proto3,oneof"`
+}
+
 type Command_UpdatePrices struct {
 	UpdatePrices *UpdatePrices `protobuf:"bytes,80,opt,name=update_prices,json=updatePrices,proto3,oneof"`
 }
 
 type Command_SetVectors struct {
 	SetVectors *SetVectors `protobuf:"bytes,85,opt,name=set_vectors,json=setVectors,proto3,oneof"`
-}
-
-type Command_WriteRecords struct {
-	WriteRecords *WriteRecords `protobuf:"bytes,60,opt,name=write_records,json=writeRecords,proto3,oneof"`
 }
 
 func (*Command_Bootstrap) isCommand_Operation() {}
@@ -965,11 +965,11 @@ func (*Command_AppendAudit) isCommand_Operation() {}
 
 func (*Command_SetReadAuditing) isCommand_Operation() {}
 
+func (*Command_WriteRecords) isCommand_Operation() {}
+
 func (*Command_UpdatePrices) isCommand_Operation() {}
 
 func (*Command_SetVectors) isCommand_Operation() {}
-
-func (*Command_WriteRecords) isCommand_Operation() {}
 
 // Bootstrap is the first command of a cluster.
 type Bootstrap struct {
@@ -3940,10 +3940,10 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\x0erevoke_api_key\x18- \x01(\v2%.llm.memory.graph.log.v1.RevokeAPIKeyH\x00R\frevokeApiKey\x12I\n" +
 	"\fappend_audit\x18/ \x01(\v2$.llm.memory.graph.log.v1.AppendAuditH\x00R\vappendAudit\x12V\n" +
 	"\x11set_read_auditing\x180 \x01(\v2(.llm.memory.graph.log.v1.SetReadAuditingH\x00R\x0fsetReadAuditing\x12L\n" +
+	"\rwrite_records\x18< \x01(\v2%.llm.memory.graph.log.v1.WriteRecordsH\x00R\fwriteRecords\x12L\n" +
 	"\rupdate_prices\x18P \x01(\v2%.llm.memory.graph.log.v1.UpdatePricesH\x00R\fupdatePrices\x12F\n" +
 	"\vset_vectors\x18U \x01(\v2#.llm.memory.graph.log.v1.SetVectorsH\x00R\n" +
-	"setVectors\x12L\n" +
-	"\rwrite_records\x18< \x01(\v2%.llm.memory.graph.log.v1.WriteRecordsH\x00R\fwriteRecordsB\v\n" +
+	"setVectorsB\v\n" +
 	"\toperation\"{\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -4286,9 +4286,9 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*RevokeAPIKey)(nil),      // 52: llm.memory.graph.log.v1.RevokeAPIKey
 	(*AppendAudit)(nil),       // 53: llm.memory.graph.log.v1.AppendAudit
 	(*SetReadAuditing)(nil),   // 54: llm.memory.graph.log.v1.SetReadAuditing
-	(*UpdatePrices)(nil),      // 55: llm.memory.graph.log.v1.UpdatePrices
-	(*SetVectors)(nil),        // 56: llm.memory.graph.log.v1.SetVectors
-	(*WriteRecords)(nil),      // 57: llm.memory.graph.log.v1.WriteRecords
+	(*WriteRecords)(nil),      // 55: llm.memory.graph.log.v1.WriteRecords
+	(*UpdatePrices)(nil),      // 56: llm.memory.graph.log.v1.UpdatePrices
+	(*SetVectors)(nil),        // 57: llm.memory.graph.log.v1.SetVectors
 	(*v1.Session)(nil),        // 58: llm.memory.graph.v1.Session
 	(*v1.Node)(nil),           // 59: llm.memory.graph.v1.Node
 	(*v1.Edge)(nil),           // 60: llm.memory.graph.v1.Edge
@@ -4331,9 +4331,9 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	52, // 30: llm.memory.graph.log.v1.Command.revoke_api_key:type_name -> llm.memory.graph.log.v1.RevokeAPIKey
 	53, // 31: llm.memory.graph.log.v1.Command.append_audit:type_name -> llm.memory.graph.log.v1.AppendAudit
 	54, // 32: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
-	55, // 33: llm.memory.graph.log.v1.Command.update_prices:type_name -> llm.memory.graph.log.v1.UpdatePrices
-	56, // 34: llm.memory.graph.log.v1.Command.set_vectors:type_name -> llm.memory.graph.log.v1.SetVectors
-	57, // 35: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
+	55, // 33: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
+	56, // 34: llm.memory.graph.log.v1.Command.update_prices:type_name -> llm.memory.graph.log.v1.UpdatePrices
+	57, // 35: llm.memory.graph.log.v1.Command.set_vectors:type_name -> llm.memory.graph.log.v1.SetVectors
 	58, // 36: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
 	46, // 37: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
 	34, // 38: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
@@ -4418,9 +4418,9 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_RevokeApiKey)(nil),
 		(*Command_AppendAudit)(nil),
 		(*Command_SetReadAuditing)(nil),
+		(*Command_WriteRecords)(nil),
 		(*Command_UpdatePrices)(nil),
 		(*Command_SetVectors)(nil),
-		(*Command_WriteRecords)(nil),
 	}
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}

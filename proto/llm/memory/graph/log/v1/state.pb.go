@@ -115,13 +115,13 @@ type StateRecord struct {
 	//	*StateRecord_Archive
 	//	*StateRecord_Policy
 	//	*StateRecord_Erasure
-	//	*StateRecord_Vector
 	//	*StateRecord_Tenant
 	//	*StateRecord_ApiKey
-	//	*StateRecord_Prices
 	//	*StateRecord_AuditHead
 	//	*StateRecord_AuditRecord
 	//	*StateRecord_AuditedTenants
+	//	*StateRecord_Prices
+	//	*StateRecord_Vector
 	Record        isStateRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -290,15 +290,6 @@ func (x *StateRecord) GetErasure() *StateErasure {
 	return nil
 }
 
-func (x *StateRecord) GetVector() *StateVector {
-	if x != nil {
-		if x, ok := x.Record.(*StateRecord_Vector); ok {
-			return x.Vector
-		}
-	}
-	return nil
-}
-
 func (x *StateRecord) GetTenant() *StateTenant {
 	if x != nil {
 		if x, ok := x.Record.(*StateRecord_Tenant); ok {
@@ -312,15 +303,6 @@ func (x *StateRecord) GetApiKey() []byte {
 	if x != nil {
 		if x, ok := x.Record.(*StateRecord_ApiKey); ok {
 			return x.ApiKey
-		}
-	}
-	return nil
-}
-
-func (x *StateRecord) GetPrices() []byte {
-	if x != nil {
-		if x, ok := x.Record.(*StateRecord_Prices); ok {
-			return x.Prices
 		}
 	}
 	return nil
@@ -348,6 +330,24 @@ func (x *StateRecord) GetAuditedTenants() []byte {
 	if x != nil {
 		if x, ok := x.Record.(*StateRecord_AuditedTenants); ok {
 			return x.AuditedTenants
+		}
+	}
+	return nil
+}
+
+func (x *StateRecord) GetPrices() []byte {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_Prices); ok {
+			return x.Prices
+		}
+	}
+	return nil
+}
+
+func (x *StateRecord) GetVector() *StateVector {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_Vector); ok {
+			return x.Vector
 		}
 	}
 	return nil
@@ -413,10 +413,6 @@ type StateRecord_Erasure struct {
 	Erasure *StateErasure `protobuf:"bytes,14,opt,name=erasure,proto3,oneof"`
 }
 
-type StateRecord_Vector struct {
-	Vector *StateVector `protobuf:"bytes,85,opt,name=vector,proto3,oneof"`
-}
-
 type StateRecord_Tenant struct {
 	Tenant *StateTenant `protobuf:"bytes,38,opt,name=tenant,proto3,oneof"`
 }
@@ -424,11 +420,6 @@ type StateRecord_Tenant struct {
 type StateRecord_ApiKey struct {
 	// An encoded APIKey.
 	ApiKey []byte `protobuf:"bytes,44,opt,name=api_key,json=apiKey,proto3,oneof"`
-}
-
-type StateRecord_Prices struct {
-	// An encoded Prices.
-	Prices []byte `protobuf:"bytes,80,opt,name=prices,proto3,oneof"`
 }
 
 type StateRecord_AuditHead struct {
@@ -442,6 +433,15 @@ type StateRecord_AuditRecord struct {
 
 type StateRecord_AuditedTenants struct {
 	AuditedTenants []byte `protobuf:"bytes,49,opt,name=audited_tenants,json=auditedTenants,proto3,oneof"`
+}
+
+type StateRecord_Prices struct {
+	// An encoded Prices.
+	Prices []byte `protobuf:"bytes,80,opt,name=prices,proto3,oneof"`
+}
+
+type StateRecord_Vector struct {
+	Vector *StateVector `protobuf:"bytes,85,opt,name=vector,proto3,oneof"`
 }
 
 func (*StateRecord_System) isStateRecord_Record() {}
@@ -472,19 +472,19 @@ func (*StateRecord_Policy) isStateRecord_Record() {}
 
 func (*StateRecord_Erasure) isStateRecord_Record() {}
 
-func (*StateRecord_Vector) isStateRecord_Record() {}
-
 func (*StateRecord_Tenant) isStateRecord_Record() {}
 
 func (*StateRecord_ApiKey) isStateRecord_Record() {}
-
-func (*StateRecord_Prices) isStateRecord_Record() {}
 
 func (*StateRecord_AuditHead) isStateRecord_Record() {}
 
 func (*StateRecord_AuditRecord) isStateRecord_Record() {}
 
 func (*StateRecord_AuditedTenants) isStateRecord_Record() {}
+
+func (*StateRecord_Prices) isStateRecord_Record() {}
+
+func (*StateRecord_Vector) isStateRecord_Record() {}
 
 // StateSystem is what a replica knows besides the graph, without what is of its Raft.
 type StateSystem struct {
@@ -1855,14 +1855,14 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\aarchive\x18\f \x01(\v2%.llm.memory.graph.log.v1.StateArchiveH\x00R\aarchive\x12>\n" +
 	"\x06policy\x18\r \x01(\v2$.llm.memory.graph.log.v1.StatePolicyH\x00R\x06policy\x12A\n" +
 	"\aerasure\x18\x0e \x01(\v2%.llm.memory.graph.log.v1.StateErasureH\x00R\aerasure\x12>\n" +
-	"\x06vector\x18U \x01(\v2$.llm.memory.graph.log.v1.StateVectorH\x00R\x06vector\x12>\n" +
 	"\x06tenant\x18& \x01(\v2$.llm.memory.graph.log.v1.StateTenantH\x00R\x06tenant\x12\x19\n" +
-	"\aapi_key\x18, \x01(\fH\x00R\x06apiKey\x12\x18\n" +
-	"\x06prices\x18P \x01(\fH\x00R\x06prices\x12\x1f\n" +
+	"\aapi_key\x18, \x01(\fH\x00R\x06apiKey\x12\x1f\n" +
 	"\n" +
 	"audit_head\x18/ \x01(\fH\x00R\tauditHead\x12#\n" +
 	"\faudit_record\x180 \x01(\fH\x00R\vauditRecord\x12)\n" +
-	"\x0faudited_tenants\x181 \x01(\fH\x00R\x0eauditedTenantsB\b\n" +
+	"\x0faudited_tenants\x181 \x01(\fH\x00R\x0eauditedTenants\x12\x18\n" +
+	"\x06prices\x18P \x01(\fH\x00R\x06prices\x12>\n" +
+	"\x06vector\x18U \x01(\v2$.llm.memory.graph.log.v1.StateVectorH\x00R\x06vectorB\b\n" +
 	"\x06record\"\x90\x04\n" +
 	"\vStateSystem\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x12\n" +
@@ -2036,8 +2036,8 @@ var file_llm_memory_graph_log_v1_state_proto_depIdxs = []int32{
 	19, // 11: llm.memory.graph.log.v1.StateRecord.archive:type_name -> llm.memory.graph.log.v1.StateArchive
 	16, // 12: llm.memory.graph.log.v1.StateRecord.policy:type_name -> llm.memory.graph.log.v1.StatePolicy
 	18, // 13: llm.memory.graph.log.v1.StateRecord.erasure:type_name -> llm.memory.graph.log.v1.StateErasure
-	13, // 14: llm.memory.graph.log.v1.StateRecord.vector:type_name -> llm.memory.graph.log.v1.StateVector
-	17, // 15: llm.memory.graph.log.v1.StateRecord.tenant:type_name -> llm.memory.graph.log.v1.StateTenant
+	17, // 14: llm.memory.graph.log.v1.StateRecord.tenant:type_name -> llm.memory.graph.log.v1.StateTenant
+	13, // 15: llm.memory.graph.log.v1.StateRecord.vector:type_name -> llm.memory.graph.log.v1.StateVector
 	3,  // 16: llm.memory.graph.log.v1.StateSystem.last_event:type_name -> llm.memory.graph.log.v1.StateEventKey
 	3,  // 17: llm.memory.graph.log.v1.StateSystem.trimmed:type_name -> llm.memory.graph.log.v1.StateEventKey
 	3,  // 18: llm.memory.graph.log.v1.StateEvents.first:type_name -> llm.memory.graph.log.v1.StateEventKey
@@ -2070,13 +2070,13 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 		(*StateRecord_Archive)(nil),
 		(*StateRecord_Policy)(nil),
 		(*StateRecord_Erasure)(nil),
-		(*StateRecord_Vector)(nil),
 		(*StateRecord_Tenant)(nil),
 		(*StateRecord_ApiKey)(nil),
-		(*StateRecord_Prices)(nil),
 		(*StateRecord_AuditHead)(nil),
 		(*StateRecord_AuditRecord)(nil),
 		(*StateRecord_AuditedTenants)(nil),
+		(*StateRecord_Prices)(nil),
+		(*StateRecord_Vector)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
