@@ -92,6 +92,7 @@ func growingLogsAddWhatIsNew(t *testing.T, binary string) {
 	a, b, c := conversationLine("a"), conversationLine("b"), conversationLine("c")
 	for name, states := range map[string][]string{
 		"Claude Code":            appended(claudeLog("6f1f0b52-9d0c-4b7e-8a55-0c8f4f1d2a01", "a.go")...),
+		"a long result":          appended(claudeLog("6f1f0b52-9d0c-4b7e-8a55-0c8f4f1d2a02", strings.Repeat("x", 1_100_000))[:5]...)[6:],
 		"no UUID":                appended(claudeLog("mine", "a.go")...),
 		"conversations":          append(appended(a, a, b), b+c, c+b+a+a),
 		"messages":               appended(hello, call, `{"role":"tool","tool_call_id":"c","content":"done"}`+"\n", `{"role":"assistant","content":"Done."}`+"\n"),
@@ -108,6 +109,15 @@ func growingLogsAddWhatIsNew(t *testing.T, binary string) {
 		importedCounts(t, atOnce, path)
 		if diff := cmp.Diff(graphWithoutIDs(t, atOnce), graphWithoutIDs(t, stepwise)); diff != "" {
 			t.Fatalf("%s (-at once +stepwise):\n%s", name, diff)
+		}
+	}
+	// Of two files that exist side by side, the longer is not a later state of the shorter.
+	const question = `{"role":"user","content":"Well?"}` + "\n"
+	short := saveLog(t, filepath.Join(t.TempDir(), "short.jsonl"), question)
+	for _, address := range []string{stepwise, atOnce} {
+		importedCounts(t, address, short)
+		if out := mustAt(t, address, "import", short, saveLog(t, path, question+question)); !strings.Contains(out, "6 records created") {
+			t.Errorf("two files: %s", out)
 		}
 	}
 	// Another conversation that begins like a stored one is a session of its own.

@@ -139,6 +139,8 @@ func (i *identifier) adopt(mapping string, prefixes []contentDigest, repeat, ord
 		return own, "", nil
 	}
 	i.lookups += len(prefixes)
+	// Two files of one import exist side by side, so neither is a later state of the other.
+	i.stored.present.add(derive(mapping, "session", own...))
 	for end := len(prefixes); end > 0; end -= lookupBatch {
 		batch := prefixes[max(0, end-lookupBatch):end]
 		ids := make([]string, len(batch))
@@ -150,11 +152,11 @@ func (i *identifier) adopt(mapping string, prefixes []contentDigest, repeat, ord
 			return nil, "", err
 		}
 		for n, id := range slices.Backward(ids) {
-			if found[id] == nil {
-				continue
-			}
-			if batch[n] == whole {
+			if found[id] != nil && batch[n] == whole {
 				return own, "", nil
+			}
+			if found[id] == nil || i.stored.present.ids[id] {
+				continue
 			}
 			if ok, err := i.grewAlong(found[id], prefixes); ok || err != nil {
 				return contentIdentity(batch[n], repeat, ordinal), whole.short(), err

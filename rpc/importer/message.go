@@ -494,11 +494,3 @@ func fromParsed(where string, parsed []message.Message) (list []*chatMessage) {
 	}
 	return list
 }
-
-func cutLong(s string) string {
-	const limit = 40
-	if len(s) > limit {
-		return cutText(s, limit) + "…"
-	}
-	return s
-}

@@ -117,3 +117,12 @@ func cutText(s string, limit int) string {
 	}
 	return s[:limit]
 }
+
+// cutLong shortens a text for a report.
+func cutLong(s string) string {
+	const limit = 40
+	if len(s) > limit {
+		return cutText(s, limit) + "…"
+	}
+	return s
+}

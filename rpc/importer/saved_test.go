@@ -118,6 +118,7 @@ func TestDamageIsLocated(t *testing.T) {
 		{"crash, NULs, then a record", "x.jsonl", a[:12] + "\x00\x00" + b + "\n", "!line 1: is not JSON: column 13", " | b"},
 		{"nested object is no record", "x.jsonl", a[:len(a)-2] + "\n", "!line 1: is not JSON", "end of JSON input"},
 		{"half-written line", "x.jsonl", a + "\n" + b[:20], "a | !line 2: is not JSON", "import it again later"},
+		{"header only", "x.csv", "role,content\n", "!line 1: is the header of a table", ""},
 		{"long array", "x.jsonl", `{"messages":[` + strings.Repeat("{},", maxListObjects) + "{}]}\n" + b, "!line 1: has an array of 100001 objects", " | b"},
 	} {
 		if got := promptsIn(t, textSource(tt.file, tt.text)); !strings.HasPrefix(got, tt.begins) || !strings.HasSuffix(got, tt.ends) {

@@ -27,6 +27,8 @@ type storedGraph struct {
 	ctx      context.Context
 	graph    graphgrpc.MemoryGraphServiceClient
 	transfer graphgrpc.GraphTransferServiceClient
+	// present has the sessions that the files of this import are identified with as a whole.
+	present idSet
 }
 
 // A storedSession is a session that an import created.

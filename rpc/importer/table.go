@@ -119,10 +119,14 @@ func (t *csvTable) next(problem func(where, format string, args ...any)) (record
 type rowSplitter struct {
 	*splitter
 	table *csvTable
+	rows  int
 }
 
 func (s *rowSplitter) next() (json.RawMessage, string, error) {
 	record, where, err := s.table.next(s.problem)
+	if s.rows++; s.rows == 1 && errors.Is(err, io.EOF) && !s.source.growing {
+		s.problem("line "+strconv.Itoa(s.table.line), "is the header of a table, and no readable row follows it")
+	}
 	if err != nil {
 		return nil, "", err
 	}
