@@ -130,6 +130,8 @@ func store() dashboard {
 			show("Graph nodes of the largest tenants", "short", "", query{"{{tenant}}", "topk(10, max by (tenant) ($tenant_nodes))"}),
 			show("Storage quota used", "percentunit", "Empty if no tenant has a quota.",
 				query{"{{tenant}}", "topk(10, max by (tenant) ($tenant_stored_bytes / $tenant_quota_bytes))"}),
+			show("Index progress", "percentunit", "On the node that is furthest behind; low while an index is built.", by("min", "index", "$index_progress_ratio")),
+			show("Index failures", "ops", "The node's log has the cause.", rateBy("instance", "index_failures_total")),
 		}},
 	}}
 }
