@@ -99,6 +99,7 @@ var layers = []layer{
 	{dir: "rpc/internal/search", dirs: []string{"rpc/internal/derived", "fsm", "graph", "proto"}, modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/usage", dirs: []string{"rpc/internal/derived", "fsm/store", "graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/rawjson"},
+	{dir: "rpc/internal/memory", dirs: []string{"rpc/internal/derived", "rpc/internal/rawjson", "fsm", "graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}},
 	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/otlp", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph"}, modules: []string{protobuf, otelProto}},

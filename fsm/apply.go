@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -245,6 +246,11 @@ func writeRecords(change *graph.Change, w *logpb.WriteRecords) (Result, error) {
 	result := Result{Instant: change.Instant}
 	if n != nil {
 		result.Nodes = []*pb.Node{n}
+	}
+	if err == nil {
+		var more []*pb.Node
+		more, err = replayNodes(change.Tx, w.ResultIds, math.MaxUint64)
+		result.Nodes = append(result.Nodes, more...)
 	}
 	return result, err
 }

@@ -25,7 +25,7 @@ func CheckErasure(e *logpb.Erasure) error {
 		return graph.Invalidf("name", "is 1 to %d of a-z, 0-9, - and _", maxSystemNameBytes)
 	case e.Step <= 0 || e.Step > logpb.ErasureStep_ERASURE_STEP_DONE:
 		return graph.Invalidf("step", "%v is none", e.Step)
-	case len(e.Sessions) == 0 && !e.AllDeleted || len(e.Sessions) > graph.MaxErasedSessions:
+	case len(e.Sessions) == 0 && !e.AllDeleted && e.Memories == 0 || len(e.Sessions) > graph.MaxErasedSessions:
 		return graph.Invalidf("sessions", "has %d entries, 1 to %d", len(e.Sessions), graph.MaxErasedSessions)
 	case len(e.Receipt) > maxReceiptBytes:
 		return graph.Invalidf("receipt", "has %d bytes, at most %d", len(e.Receipt), maxReceiptBytes)

@@ -211,6 +211,7 @@ func goldenLogs() map[string][]*logpb.Command {
 		"set_read_auditing": with(raise(2), setReadAuditing(true)),
 		"write_records":     with(raise(2), goldenRecords()),
 		"rearrange":         with(raise(2), goldenRecords(), goldenRearrange()),
+		"memories":          with(raise(2), goldenMemories()),
 		"set_vectors":       with(raise(2), createNodes(aPrompt("p3", "s1")), goldenVectors()),
 		"set_hold":          with(setHold("s1", "case 12"), setHold("s1", "")),
 		"remove_plugin":     with(setPlugin(module), setPlugin(aPlugin("a")), removePlugin("a", 5)),
@@ -329,6 +330,22 @@ func goldenRecords() *logpb.Command {
 		})}},
 		{Operation: &logpb.RecordWrite_Link{Link: &pb.Edge{FromNodeId: "q1", ToNodeId: "m1", Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES}}},
 		{Operation: &logpb.RecordWrite_Delete{Delete: "q2"}},
+	}}
+	return command(func(c *logpb.Command) { c.Operation = &logpb.Command_WriteRecords{WriteRecords: w} })
+}
+
+// goldenMemories stores a memory that is derived from a prompt, and supersedes it.
+func goldenMemories() *logpb.Command {
+	node := func(m *pb.Memory) *pb.Node {
+		m.Namespace, m.Key = []string{"users", "ada"}, "drink"
+		return &pb.Node{Id: m.Id, Type: pb.NodeType_NODE_TYPE_MEMORY, Recording: &pb.Recording{Memory: m}}
+	}
+	w := &logpb.WriteRecords{Nodes: []*logpb.NodeCondition{{Id: "p1"}}, ResultIds: []string{"fact2"}, Writes: []*logpb.RecordWrite{
+		{Operation: &logpb.RecordWrite_Create{Create: node(&pb.Memory{Id: "fact1", Text: "tea"})}},
+		{Operation: &logpb.RecordWrite_Replace{Replace: node(&pb.Memory{Id: "fact1", Text: "tea", SupersededBy: "fact2"})}},
+		{Operation: &logpb.RecordWrite_Create{Create: node(&pb.Memory{
+			Id: "fact2", Json: `"coffee"`, Supersedes: "fact1", SourceIds: []string{"p1"}, SessionIds: []string{uuidOf("s1")},
+		})}},
 	}}
 	return command(func(c *logpb.Command) { c.Operation = &logpb.Command_WriteRecords{WriteRecords: w} })
 }

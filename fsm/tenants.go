@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -292,7 +293,8 @@ func writesRecords(c *logpb.Command) bool {
 		*logpb.Command_RevokeApiKey:
 		return false
 	}
-	return true
+	writes := c.GetWriteRecords().GetWrites()
+	return len(writes) == 0 || slices.ContainsFunc(writes, func(w *logpb.RecordWrite) bool { return w.GetDelete() == "" })
 }
 
 // skipsIdempotencyRecord reports whether the result of a command is not stored: its tenant is being erased, or the

@@ -32,8 +32,10 @@ func EmbeddingText(n *pb.Node) string {
 		t := d.ToolInvocation
 		text = t.GetToolName() + "\n" + clip(t.GetParameters(), maxEmbeddingBytes/4) + "\n" +
 			clip(t.GetError(), maxEmbeddingBytes) + clip(t.GetResult(), maxEmbeddingBytes)
+	case nil:
+		text = MemoryValue(n.GetRecording().GetMemory())
 	}
-	return clip(strings.TrimSpace(text), maxEmbeddingBytes)
+	return clip(strings.TrimSpace(WithoutRecalled(text)), maxEmbeddingBytes)
 }
 
 // EmbeddingDigest identifies the result of [EmbeddingText] in a command.

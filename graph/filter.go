@@ -88,7 +88,7 @@ func metadataOf(n *pb.Node) map[string]string {
 	case *pb.Node_Template:
 		return d.Template.GetMetadata()
 	default:
-		return nil
+		return n.GetRecording().GetMemory().GetMetadata()
 	}
 }
 

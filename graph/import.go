@@ -143,6 +143,9 @@ func (c *Change) membership(n *pb.Node) (Position, error) {
 		n.SessionId = ""
 		return 0, nil
 	}
+	if n.Type == memory {
+		return 0, c.checkMemoryKeyFree(n)
+	}
 	if p := n.GetPrompt(); p != nil && n.SessionId != p.SessionId {
 		return 0, invalid("node.session_id", "differs from prompt.session_id")
 	}
@@ -167,6 +170,7 @@ func (c *Change) stamp(n *pb.Node) {
 	if unset(n.CreatedAt) {
 		n.CreatedAt = now
 	}
+	c.stampMemory(n)
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Prompt:
 		if unset(d.Prompt.Timestamp) {

@@ -27,7 +27,7 @@ func (s *sweep) removePending(rec NodeRecord) error {
 		keys = append(keys, PendingKey(key))
 	}
 	for i := 0; i < len(keys); i++ {
-		found, err := s.lookup(keys[i])
+		found, err := lookup(s.view, keys[i])
 		if err != nil {
 			return err
 		}
@@ -51,8 +51,8 @@ func (s *sweep) removePending(rec NodeRecord) error {
 	return nil
 }
 
-func (s *sweep) lookup(key []byte) (found []Position, err error) {
-	index, ok := s.view.(LookupView)
+func lookup(v View, key []byte) (found []Position, err error) {
+	index, ok := v.(LookupView)
 	if !ok || len(key) != LookupKeyBytes {
 		return nil, nil
 	}

@@ -23,7 +23,9 @@ func (r *recordWriter) rearrange(m *logpb.Rearrange) error {
 		err = r.checkNoHold(into.rec.Position)
 	}
 	if err == nil && m.FromSessionId != "" {
-		err = r.mergeSession(m.FromSessionId, into)
+		if err = r.mergeSession(m.FromSessionId, into); err == nil {
+			err = r.moveMemorySources(m.FromSessionId, into.id)
+		}
 	}
 	if err == nil {
 		err = r.detach(m.DetachedResponseId, into)

@@ -17,11 +17,12 @@ const (
 	contextEntry  = pb.NodeType_NODE_TYPE_CONTEXT_ENTRY
 	chunk         = pb.NodeType_NODE_TYPE_CHUNK
 	pending       = pb.NodeType_NODE_TYPE_PENDING
+	memory        = pb.NodeType_NODE_TYPE_MEMORY
 )
 
-var hiddenTypes = [...]pb.NodeType{storedMessage, contextEntry, chunk, pending}
+var hiddenTypes = [...]pb.NodeType{storedMessage, contextEntry, chunk, pending, memory}
 
-// Hidden reports whether a node type is internal to recorded calls.
+// Hidden reports whether a node type is internal to recorded calls, or is that of memories.
 func Hidden(t pb.NodeType) bool { return slices.Contains(hiddenTypes[:], t) }
 
 // CountListed is [View.CountNodes] for all types that are not hidden.
@@ -69,7 +70,7 @@ func LookupKeys(n *pb.Node) (keys [][]byte, inSession bool) {
 	if e := r.GetEntry(); n.GetType() == contextEntry && len(e.GetDigest()) == LookupKeyBytes {
 		return [][]byte{EntryKey(e.Digest, e.ParentId)}, true
 	}
-	for _, key := range slices.Concat(r.GetKeys(), r.GetSessionKeys()) {
+	for _, key := range slices.Concat(r.GetKeys(), r.GetSessionKeys(), memoryKeys(r)) {
 		if len(key) == LookupKeyBytes && !slices.ContainsFunc(keys, func(k []byte) bool { return slices.Equal(k, key) }) {
 			keys = append(keys, key)
 		}
@@ -128,7 +129,7 @@ func (c *checker) recording(n *pb.Node) {
 		c.fail("pending", "cannot be imported")
 	}
 	c.text("text", r.Text, false)
-	if size := proto.Size(r) - len(r.Text); size > maxRecordingBytes {
+	if size := proto.Size(r) - len(r.Text) - len(MemoryValue(r.Memory)); size > maxRecordingBytes {
 		c.fail("", "is %d bytes, at most %d", size, maxRecordingBytes)
 	}
 	for _, keys := range [][][]byte{r.Keys, r.SessionKeys} {
@@ -144,6 +145,14 @@ func (c *checker) recording(n *pb.Node) {
 	}
 	if r.Text != "" && !Hidden(n.Type) {
 		c.fail("text", "must be empty in %v", n.Type)
+	}
+	if (n.Type == memory) != (r.Memory != nil) {
+		c.fail("memory", "must be set in a memory, and absent from any other node")
+	} else if r.Memory != nil {
+		c.under("memory", func() { c.storedMemory(n) })
+	}
+	if len(r.Call.GetMemoryIds()) > maxRecalled {
+		c.fail("call.memory_ids", "has %d entries, at most %d", len(r.Call.MemoryIds), maxRecalled)
 	}
 	messages := 0
 	for _, run := range r.Call.GetContext() {

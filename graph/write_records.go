@@ -1,7 +1,9 @@
 package graph
 
 import (
+	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"math"
 
@@ -14,6 +16,13 @@ const ReasonPlanStale = "PLAN_STALE"
 
 func planStale() error {
 	return &Error{Kind: Stale, Reason: ReasonPlanStale, Message: "the session was written to concurrently; try again"}
+}
+
+// NodeDigest identifies the stored state of a node in a condition. A revision could not: the commands of one log entry
+// share it.
+func NodeDigest(rec NodeRecord) []byte {
+	sum := sha256.Sum256(rec.Wire)
+	return sum[:LookupKeyBytes]
 }
 
 // WriteRecords applies writes that were planned against a snapshot, if what the plan read is unchanged. It returns the
@@ -68,6 +77,17 @@ func (c *Change) checkConditions(w *logpb.WriteRecords) error {
 			break
 		}
 		if uint64(newest) != k.Newest {
+			return planStale()
+		}
+	}
+	for _, n := range w.Nodes {
+		rec, ok, err := c.Tx.NodeByID(n.GetId())
+		switch {
+		case err != nil:
+			return err
+		case !ok:
+			return &Error{Kind: NotFound, Reason: ReasonPlanStale, Message: "a node was deleted concurrently; try again"}
+		case len(n.Digest) > 0 && !bytes.Equal(n.Digest, NodeDigest(rec)):
 			return planStale()
 		}
 	}
@@ -139,7 +159,7 @@ func (r *recordWriter) create(n *pb.Node, followsID string) error {
 	case session:
 		n.GetSession().IsActive = true
 		return r.importSession(n)
-	case agent, template, pending:
+	case agent, template, pending, memory:
 		n.SessionId = ""
 		r.stamp(n)
 		r.putNode(n, 0)
@@ -202,7 +222,7 @@ func (r *recordWriter) linkToParent(created nodeRef, n *pb.Node, followsID strin
 	return nil
 }
 
-// replace stores a new version of a member of a session, or of the session itself. Unlike UpdateNode it may set the
+// replace stores a new version of a session, of one of its members or of a memory. Unlike UpdateNode it may set the
 // recording, the timestamp and a missing prompt, which a later report of a call completes.
 func (r *recordWriter) replace(n *pb.Node) error {
 	if err := validateNode("node", n); err != nil {
@@ -215,8 +235,10 @@ func (r *recordWriter) replace(n *pb.Node) error {
 	if old.Type != n.Type || old.SessionId != n.SessionId {
 		return invalid("node", "cannot change its type or its session")
 	}
-	if _, err := r.enter(old.SessionId); err != nil {
-		return err
+	if n.Type != memory {
+		if _, err := r.enter(old.SessionId); err != nil {
+			return err
+		}
 	}
 	if err := r.checkNoHold(rec.Session); errors.Is(err, Precondition) {
 		return planStale() // a hold does not move updated_at

@@ -50,6 +50,8 @@ func auditModeOf(fullMethod string) auditMode {
 var auditExceptions = map[string]auditMode{
 	graphgrpc.MemoryGraphService_CloseSession_FullMethodName:        auditReadingWrite,
 	graphgrpc.MemoryGraphService_InstantiateTemplate_FullMethodName: auditReadingWrite,
+	graphgrpc.MemoryService_Put_FullMethodName:                      auditReadingWrite,
+	graphgrpc.MemoryService_Batch_FullMethodName:                    auditReadingWrite,
 
 	graphgrpc.ClusterService_Remove_FullMethodName:         auditRepair,
 	graphgrpc.ClusterService_Promote_FullMethodName:        auditRepair,

@@ -42,7 +42,9 @@ func (r *rig) createEachType(ctx context.Context, text string) map[string]string
 	agent := must[*pb.Node](t)(r.CreateNode(ctx, &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: text}}}}))
 	edge := must[*pb.Edge](t)(r.CreateEdge(ctx,
 		&pb.CreateEdgeRequest{Edge: &pb.Edge{FromNodeId: prompt.Id, ToNodeId: agent.Id, Type: pb.EdgeType_EDGE_TYPE_HANDLED_BY}}))
+	remembered := must[*pb.Memory](t)(r.memories().Put(ctx, putAt(text, text)))
 	return map[string]string{
+		"memory":     remembered.Id,
 		"session_id": session.Id, "prompt_id": prompt.Id, "from_node_id": prompt.Id, "response_id": response.Id, "node_id": tool.Id,
 		"template_id": template.Id, "to_node_id": agent.Id, "edge_id": edge.Id,
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/usage"
 )
@@ -17,7 +18,7 @@ const derivedWait = 10 * time.Second
 
 // derivedConsumers returns the derived data that this node maintains. It deletes any other.
 func (s *Server) derivedConsumers() []derived.Consumer {
-	consumers := []derived.Consumer{usage.Consumer(s.cfg.UsageMetadataKeys)}
+	consumers := []derived.Consumer{memory.Consumer(), usage.Consumer(s.cfg.UsageMetadataKeys)}
 	if s.embedding != nil {
 		consumers = append(consumers, s.embedding.Consumer())
 	}

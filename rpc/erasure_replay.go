@@ -145,7 +145,10 @@ func (a erasureApplier) plan(ctx context.Context, receipts map[string]erasure.Re
 			return nil, err
 		}
 		for _, p := range byTenant[t] {
-			if len(p.Sessions) > 0 || p.AllDeleted {
+			if err := p.addMemories(st); err != nil {
+				return nil, err
+			}
+			if len(p.Sessions) > 0 || p.Memories > 0 || p.AllDeleted {
 				p.draft.Store(p.Erasure)
 				planned = append(planned, p.Erasure)
 			}
@@ -224,7 +227,8 @@ func addRestored(st *readState, plans []replayPlan) error {
 	return nil
 }
 
-// addDeleted adds the listed sessions that were deleted before the backup was taken and that its events refer to.
+// addDeleted adds the listed sessions that were deleted before the backup was taken and that its events or
+// memories refer to.
 func (a erasureApplier) addDeleted(st *readState, t graph.Tenant, plans []replayPlan) error {
 	gone := map[string]bool{}
 	for _, p := range plans {
@@ -239,7 +243,8 @@ func (a erasureApplier) addDeleted(st *readState, t graph.Tenant, plans []replay
 	at, err := a.machine.FormerPositions(t, gone)
 	for _, p := range plans {
 		for _, id := range p.receipt.Sessions {
-			if at[id] != 0 {
+			remembered, failed := st.hasDerivedMemories(id)
+			if err = cmp.Or(err, failed); at[id] != 0 || gone[id] && remembered {
 				p.Sessions, p.draft.FirstRevision = append(p.Sessions, &logpb.ErasedSession{Id: id, Position: uint64(at[id])}), 0
 			}
 		}
@@ -387,12 +392,15 @@ func (a erasureApplier) sweep(ctx context.Context) error {
 	}
 }
 
-// eraseTraces removes the ids of the erasures' sessions from events and idempotency records, in one pass.
+// eraseTraces deletes the erasures' memories, and removes the ids of their sessions from events and idempotency records.
 func (a erasureApplier) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.Erasure) error {
-	sessions := map[graph.Position]bool{}
+	if err := a.eraseMemories(ctx, t, of); err != nil {
+		return err
+	}
+	sessions := map[graph.Position]bool{0: false} // an empty map would select all sessions
 	for _, e := range of {
 		for _, s := range e.Sessions {
-			sessions[graph.Position(s.Position)] = true
+			sessions[graph.Position(s.Position)] = s.Position != 0
 		}
 	}
 	if slices.ContainsFunc(of, (*logpb.Erasure).GetAllDeleted) {

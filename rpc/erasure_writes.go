@@ -42,6 +42,11 @@ func references(c *logpb.Command) iter.Seq[reference] {
 					return
 				}
 			}
+			for _, n := range op.WriteRecords.Nodes {
+				if len(n.Digest) == 0 && !yield(reference{"node", "Node", n.Id}) { // the source of a memory
+					return
+				}
+			}
 		case *logpb.Command_Import:
 			if id := op.Import.RestoredSession; id != "" {
 				yield(reference{"session", "Session", id})

@@ -47,7 +47,10 @@ func (a *erasureService) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.E
 	if id == "" {
 		err = p.addSubject(st, req.GetMetadataKey(), req.GetMetadataValue())
 	} else if err = p.addSession(st, id); errors.Is(err, graph.NotFound) && req.GetDeletedBefore() {
-		err = a.addDeletedSession(p, id)
+		err = a.addDeletedSession(st, p, id)
+	}
+	if err == nil && id != "" {
+		err = p.addMemories(st)
 	}
 	if err != nil {
 		return nil, err
@@ -97,10 +100,14 @@ func (st *readState) newErasurePlan(name string, t graph.Tenant) *erasurePlan {
 	}}
 }
 
-// addDeletedSession adds a session that no longer exists but that an event still refers to.
-func (a *erasureService) addDeletedSession(p *erasurePlan, id string) error {
+// addDeletedSession adds a session that no longer exists but that an event or a memory still refers to.
+func (a *erasureService) addDeletedSession(st *readState, p *erasurePlan, id string) error {
+	remembered, err := st.hasDerivedMemories(id)
+	if err != nil {
+		return err
+	}
 	at, err := a.machine.FormerPositions(graph.Tenant(p.OfTenant), map[string]bool{id: true})
-	if err == nil && at[id] == 0 {
+	if err == nil && at[id] == 0 && !remembered {
 		err = &graph.Error{Kind: graph.NotFound, ResourceType: "session", ResourceName: id,
 			Message: fmt.Sprintf("no record or event refers to session %s; to purge all earlier deletions from disk, erase by subject", id)}
 	}
@@ -140,7 +147,10 @@ func (p *erasurePlan) addSubject(st *readState, key, value string) error {
 		p.draft.Unmatched = erasure.NewUnmatched(key, subject.unmatched)
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "no session matches, but "+p.draft.Unmatched.Warning
 	}
-	if len(p.Sessions) == 0 && !p.AllDeleted {
+	if err := p.addMemories(st); err != nil {
+		return err
+	}
+	if len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted {
 		return refusal
 	}
 	return nil
@@ -243,7 +253,7 @@ func (a *erasureService) erasures(ctx context.Context) (own []*logpb.Erasure, se
 func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 	shown := &pb.Erasure{
 		ErasureId: e.Name, State: strings.ToLower(strings.TrimPrefix(e.Step.String(), "ERASURE_STEP_")), Sessions: int32(len(e.Sessions)) + int32(e.TenantSessions), Nodes: e.Nodes, Edges: e.Edges,
-		StartedAt: graph.Timestamp(e.Started), Problem: e.Problem,
+		StartedAt: graph.Timestamp(e.Started), Problem: e.Problem, Memories: e.Memories,
 	}
 	if e.WholeTenant {
 		shown.DeletedTenant = e.TenantName
@@ -406,7 +416,7 @@ func orphaned(snap *store.Snapshot, t graph.Tenant) (bool, error) {
 	return false, nil
 }
 
-// EraseTraces takes ids out of the events and outcomes that tell of the sessions of an erasure.
+// EraseTraces deletes the memories of an erasure, and removes the ids of its sessions from events and outcomes.
 func (e Erasures) EraseTraces(ctx context.Context, of *logpb.Erasure) error {
 	return e.applier().eraseTraces(ctx, graph.Tenant(of.OfTenant), of)
 }

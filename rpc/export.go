@@ -38,11 +38,12 @@ func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStream
 		t.metrics.Streamed(callOf(ctx).method, len(r.Nodes))
 		return stream.Send(r)
 	}
+	subject, err := st.newSubjectMatcher(tenantOf(ctx), req.GetMetadataKey(), req.GetMetadataValue())
+	if err != nil {
+		return err
+	}
+	ex.hasMemory = exportedMemories(req, subject)
 	if len(ids) > 0 || req.GetUpdatedSince() != nil || req.GetMetadataKey() != "" {
-		subject, err := st.newSubjectMatcher(tenantOf(ctx), req.GetMetadataKey(), req.GetMetadataValue())
-		if err != nil {
-			return err
-		}
 		if err := ex.choose(ids, func(at graph.Position) (bool, error) { return st.fits(at, req, subject) }); err != nil {
 			return err
 		}
@@ -101,6 +102,8 @@ type export struct {
 	unmatched int64
 	// crossing says that there are edges between sessions, which come last.
 	crossing bool
+	// hasMemory selects the memories of the export. It is nil if there are none.
+	hasMemory func(*pb.Node) bool
 
 	message pb.ExportResponse
 	size    int
@@ -169,10 +172,13 @@ func (ex *export) reach() error {
 	return nil
 }
 
-// run sends agents and templates, then session by session, then the edges between sessions: so an import finds both ends
-// of an edge near the edge.
+// run sends agents, templates and memories, then session by session, then the edges between sessions: so an import finds
+// both ends of an edge near the edge.
 func (ex *export) run() error {
 	if err := ex.shared(ex.node); err != nil {
+		return err
+	}
+	if err := ex.memories(); err != nil {
 		return err
 	}
 	if err := ex.shared(ex.sharedEdges); err != nil {

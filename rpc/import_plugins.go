@@ -48,6 +48,8 @@ func (s *Server) runBeforeHooksOnRecorded(ctx context.Context, caller *plugin.Ca
 func (s *Server) runBeforeHooksOnHidden(ctx context.Context, caller *plugin.Caller, n *pb.Node, one *hookRecord) error {
 	r := n.GetRecording()
 	switch {
+	case r.GetMemory() != nil:
+		return s.newMemoryHooks(ctx, caller).beforeImport(n, one)
 	case n.Type == pb.NodeType_NODE_TYPE_CHUNK:
 		one.refusal = graph.Invalidf(one.path+"text", "is a chunk, which plugins cannot check; import an export with without_plugins (--without-plugins)")
 	case r.GetText() != "":

@@ -21,7 +21,7 @@ const (
 	exportLogs   = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
 )
 
-// expiryInterval is how often a node looks for pending parts of traces that have expired.
+// expiryInterval is how often a node looks for memories and pending parts of traces that have expired.
 const expiryInterval = time.Minute
 
 func (s *Server) registerOTLP(services grpc.ServiceRegistrar) {
@@ -100,7 +100,7 @@ func (s *Server) ingest(ctx context.Context, r *otlp.Request) error {
 	return err
 }
 
-// runExpiry deletes expired parts of traces until ctx is done. Every node does, because deleting twice is harmless.
+// runExpiry deletes expired memories and parts of traces until ctx is done. Every node does, because deleting twice is harmless.
 func (s *Server) runExpiry(ctx context.Context) {
 	ticker := time.NewTicker(expiryInterval)
 	defer ticker.Stop()
@@ -112,6 +112,9 @@ func (s *Server) runExpiry(ctx context.Context) {
 		}
 		if err := s.expirePending(ctx); err != nil && ctx.Err() == nil {
 			s.logger.Debug("expired parts of traces remain until the next attempt", "error", err)
+		}
+		if err := s.expireMemories(ctx); err != nil && ctx.Err() == nil {
+			s.logger.Debug("expired memories remain on disk until the next attempt", "error", err)
 		}
 	}
 }

@@ -99,6 +99,7 @@ var unseen = map[string]string{
 	"is about plugins":                                  "PluginList PluginShow PluginEnable PluginDisable PluginConfigure PluginReload PluginInstall PluginRemove",
 	"summarizes nodes that GetNode returns":             "Provenance",
 	"is about models":                                   "RegistryStatus RegistryModel RegistryUsage",
+	"reads memories by key, or their namespaces":        "MemoryGet MemoryBatchGet MemoryListNamespaces",
 	"is about an index":                                 "SearchStatus",
 	"moves what has passed plugins when it was written": "ArchiveArchive ArchiveArchiveIdle ArchiveVerify ArchiveRekey ArchiveRestore ArchiveShow ArchiveList ArchiveDelete",
 	"says how long something is kept":                   "ArchiveHold ArchiveListPolicies ArchiveSetPolicy ArchiveRemovePolicy ArchiveListDue",
@@ -146,6 +147,11 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 		"Import":              {&pb.ImportRequest{Nodes: agentChunk("c").Nodes}, sdk.BeforeCreateNode},
 		"Query":               {&pb.QueryRequest{}, sdk.BeforeQuery},
 		"Search":              {&pb.SearchRequest{Q: "x"}, sdk.BeforeQuery},
+		"MemoryPut":           {&pb.PutMemoryRequest{Text: "x"}, sdk.BeforeCreateNode},
+		"MemoryBatch":         {&pb.BatchMemoriesRequest{Puts: []*pb.PutMemoryRequest{{Text: "x"}}}, sdk.BeforeCreateNode},
+		"MemoryDelete":        {&pb.MemoryRef{Id: r.remember("k", "x").Id}, sdk.BeforeDeleteNode},
+		"MemoryList":          {&pb.ListMemoriesRequest{}, sdk.BeforeQuery},
+		"MemoryRecall":        {&pb.RecallRequest{Q: "x"}, sdk.BeforeQuery},
 		"StreamQuery":         {&pb.QueryRequest{}, sdk.BeforeQuery},
 	}
 	guarding.Store(true)

@@ -58,6 +58,15 @@ var methodRoles = map[string]auth.Role{
 
 	graphgrpc.ProvenanceService_Provenance_FullMethodName: auth.Reader,
 
+	graphgrpc.MemoryService_Put_FullMethodName:            auth.Writer,
+	graphgrpc.MemoryService_Delete_FullMethodName:         auth.Writer,
+	graphgrpc.MemoryService_Batch_FullMethodName:          auth.Writer,
+	graphgrpc.MemoryService_Get_FullMethodName:            auth.Reader,
+	graphgrpc.MemoryService_BatchGet_FullMethodName:       auth.Reader,
+	graphgrpc.MemoryService_List_FullMethodName:           auth.Reader,
+	graphgrpc.MemoryService_ListNamespaces_FullMethodName: auth.Reader,
+	graphgrpc.MemoryService_Recall_FullMethodName:         auth.Reader,
+
 	exportTraces: auth.Writer,
 	exportLogs:   auth.Writer,
 

@@ -85,6 +85,8 @@ func specifiedRole(method string) auth.Role {
 		{auth.None, `grpc\.health\.v1\.Health/.*|MemoryGraphService/Health`},
 		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|SessionService/Read|KeyService/WhoAmI|CallService/GetContext`},
 		{auth.Reader, `UsageService/(Usage|List.*|Get.*)`},
+		{auth.Writer, `MemoryService/(Put|Delete|Batch)`},
+		{auth.Reader, `MemoryService/(Get|BatchGet|List|ListNamespaces|Recall)`},
 		{auth.Reader, `ProvenanceService/Provenance`},
 		{auth.Reader, `SearchService/.*`},
 		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCall|(Trace|Logs)Service/Export`},

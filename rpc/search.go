@@ -11,6 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
 )
 
@@ -27,46 +28,32 @@ func (s *searchService) Search(ctx context.Context, given *pb.SearchRequest) (*p
 	if err := search.Validate(given); err != nil {
 		return nil, err
 	}
-	if s.cfg.SearchOff {
-		return nil, errSearchOff
-	}
 	defer s.metrics.Read()()
 	req := proto.CloneOf(given)
 	hooked, options, err := s.prepareSearch(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	st, rows, err := s.openDerived(ctx, search.Name)
+	run, err := s.beginSearch(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer rows.Close()
+	defer run.rows.Close()
 	selection := proto.CloneOf(given)
 	selection.Limit, selection.PageToken = 0, ""
-	pages := st.pageTokens(ctx, selection)
+	pages := run.state.pageTokens(ctx, selection)
 	if options.Offset, err = pages.index(req.PageToken, search.MaxOffset); err != nil {
 		return nil, err
 	}
-	select {
-	case s.scanning <- struct{}{}:
-		defer func() { <-s.scanning }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if memories, err := run.state.view.CountNodes(0, memory.Type); err != nil {
+		return nil, err
+	} else if now := s.cfg.Clock(); memories > 0 { // with a test, the search also reads the nodes of earlier pages
+		options.Accept = acceptsBoth(options.Accept, func(n *pb.Node) bool { return n.Type != memory.Type || memory.Current(memory.Of(n), now) })
 	}
-	budget := &pageBudget{paged: true, reserve: callOf(ctx).reserveReply}
-	options.Fits = func(m proto.Message) (bool, error) {
-		full, err := budget.add(m)
-		return !full, err
-	}
-	vectors := &vectorSearch{server: s.Server, ctx: ctx, state: st, sessionID: req.SessionId}
-	if s.embedding != nil && !req.WordsOnly {
-		options.Signals = append(options.Signals, vectors.signal())
-	}
-	reply, next, err := search.Search(ctx, rows, req, options)
+	reply, next, err := run.search(req, options)
 	if err != nil {
 		return nil, err
 	}
-	reply.Warnings = append(reply.Warnings, vectors.warnings...)
 	if next > 0 {
 		reply.NextPageToken = pages.sign(uint64(next), 0)
 	}
@@ -76,6 +63,50 @@ func (s *searchService) Search(ctx context.Context, given *pb.SearchRequest) (*p
 	}
 	hooked.finish(hits)
 	return reply, nil
+}
+
+// A searchRun is the searches of one call, on one snapshot. The caller closes rows.
+type searchRun struct {
+	server *Server
+	ctx    context.Context
+	state  *readState
+	rows   *derived.Reader
+	// similar holds the nodes that embeddings matched in the last search.
+	similar map[graph.Position]float64
+}
+
+// beginSearch opens the index for a call that has passed prepareSearch.
+func (s *Server) beginSearch(ctx context.Context) (*searchRun, error) {
+	if s.cfg.SearchOff {
+		return nil, errSearchOff
+	}
+	st, rows, err := s.openDerived(ctx, search.Name)
+	return &searchRun{server: s, ctx: ctx, state: st, rows: rows}, err
+}
+
+// search returns a page that fits into a reply, and the offset of the next page or 0.
+func (r *searchRun) search(req *pb.SearchRequest, options search.Options) (*pb.SearchResponse, int, error) {
+	s, ctx := r.server, r.ctx
+	select {
+	case s.scanning <- struct{}{}:
+		defer func() { <-s.scanning }()
+	case <-ctx.Done():
+		return nil, 0, ctx.Err()
+	}
+	budget := &pageBudget{paged: true, reserve: callOf(ctx).reserveReply}
+	options.Fits = func(m proto.Message) (bool, error) {
+		full, err := budget.add(m)
+		return !full, err
+	}
+	vectors := &vectorSearch{server: s, ctx: ctx, state: r.state, sessionID: req.SessionId}
+	if s.embedding != nil && !req.WordsOnly {
+		options.Signals = append(options.Signals, vectors.signal())
+	}
+	reply, next, err := search.Search(ctx, r.rows, req, options)
+	if err == nil {
+		reply.Warnings, r.similar = append(reply.Warnings, vectors.warnings...), vectors.matches
+	}
+	return reply, next, err
 }
 
 // prepareSearch waits for the call's consistency, and shows the search to plugins as a query whose content filter is the

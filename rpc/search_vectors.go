@@ -19,6 +19,8 @@ type vectorSearch struct {
 	// sessionID is that of the search's filter, if it has one.
 	sessionID string
 	warnings  []string
+	// matches are the nodes that were similar enough to be hits without a word of the query.
+	matches map[graph.Position]float64
 }
 
 func (v *vectorSearch) signal() search.Signal {
@@ -54,5 +56,7 @@ func (v *vectorSearch) scores(text string, admits func(graph.Position) (bool, er
 	if !complete {
 		v.warnings = append(v.warnings, fmt.Sprintf("only the newest %d vectors were compared: older nodes are found by their words", embedding.MaxCompared))
 	}
-	return s.embedding.Client.Scores(nearest, admits)
+	scores, err := s.embedding.Client.Scores(nearest, admits)
+	v.matches = scores.Matches
+	return scores, err
 }

@@ -164,6 +164,7 @@ func (s *Server) registerServices() {
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
 	graphgrpc.RegisterSessionServiceServer(services, &sessionService{transfer: &transferService{Server: s}})
 	graphgrpc.RegisterProvenanceServiceServer(services, &provenanceService{Server: s})
+	graphgrpc.RegisterMemoryServiceServer(services, &memoryService{Server: s})
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
 	graphgrpc.RegisterBackupServiceServer(services, &backupService{Server: s})
 	graphgrpc.RegisterEncryptionServiceServer(services, &encryptionService{status: cfg.EncryptionStatus})

@@ -173,7 +173,7 @@ func (a erasureApplier) emptyTenant(ctx context.Context, t graph.Tenant, each pa
 	deleteNode := func(n *logpb.ErasedSession) error {
 		return a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_DeleteNode{DeleteNode: &logpb.DeleteNode{NodeId: n.Id}}})
 	}
-	for _, typ := range []pb.NodeType{sessionType, pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE, pb.NodeType_NODE_TYPE_PENDING} {
+	for _, typ := range []pb.NodeType{sessionType, pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE, pb.NodeType_NODE_TYPE_PENDING, pb.NodeType_NODE_TYPE_MEMORY} {
 		remove := deleteNode
 		if typ == sessionType {
 			remove = deleteSession

@@ -32,6 +32,7 @@ func (f *forgetful) furnish() (held string) {
 	f.t.Helper()
 	own, _, held := f.subject()
 	f.agent("zebra")
+	f.remember("zebra/zebra", "zebra")
 	must[*pb.TemplateNode](f.t)(f.CreateTemplate(f.ctx(), &pb.CreateTemplateRequest{Template: &pb.TemplateNode{Name: "zebra", TemplateText: "zebra"}}))
 	var many []*pb.Node // more rows than one command deletes
 	for range graph.MaxBatchNodes {

@@ -137,6 +137,7 @@ func erasureText(e *pb.Erasure) string {
 		members = append(members, m.GetNodeId()+" "+instantText(m.GetPurgedAt()))
 	}
 	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", whole(uint64(e.GetSessions())), "nodes", whole(uint64(e.GetNodes())), "edges", whole(uint64(e.GetEdges())),
+		"memories", memoriesText(e),
 		"started", instantText(e.GetStartedAt()), "finished", instantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
 }
@@ -222,7 +223,7 @@ exists in the graph.`,
 			if err != nil {
 				return err
 			}
-			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)) + int32(r.TenantSessions), Nodes: r.Nodes, Edges: r.Edges}
+			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)) + int32(r.TenantSessions), Nodes: r.Nodes, Edges: r.Edges, Memories: r.Memories}
 			if r.TenantDeleted {
 				e.DeletedTenant = r.Tenant
 			}
@@ -259,6 +260,9 @@ func (c *call) verifySubject(ctx context.Context, r erasure.Receipt, subject str
 			if s := n.GetSession(); s != nil && s.GetCreatedAt().AsTime().Before(r.Started) {
 				return 0, fmt.Errorf("session %s matches %s and predates the erasure, but still exists; if a backup was restored since, erase it again", s.GetId(), subject)
 			}
+			if m := n.GetRecording().GetMemory(); m != nil && m.GetUpdatedAt().AsTime().Before(r.Started) {
+				return 0, fmt.Errorf("memory %s matches %s and predates the erasure, but still exists; erase the subject again", m.GetId(), subject)
+			}
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -272,6 +276,14 @@ func (c *call) warnUnmatched(key string, sessions int64) {
 	if sessions > 0 {
 		fmt.Fprintln(c.stderr, render.Sanitize("warning: "+erasure.NewUnmatched(key, sessions).Warning))
 	}
+}
+
+// memoriesText is the table field for the memories of an erasure, empty if it has none.
+func memoriesText(e *pb.Erasure) string {
+	if e.GetMemories() == 0 {
+		return ""
+	}
+	return whole(uint64(e.GetMemories()))
 }
 
 // unmatchedText is the table field for the sessions that an erasure could not compare with its subject.

@@ -56,6 +56,8 @@ func (p *program) commands() []*cobra.Command {
 		p.newRecordCommand(),
 		p.newContextCommand(),
 		p.newWhyCommand(),
+		p.newMemoryCommand(),
+		p.newRecallCommand(),
 		p.newSessionCommand(),
 		p.newUsageCommand(),
 		p.newPriceCommand(),

@@ -2,7 +2,6 @@ package program
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -53,9 +52,7 @@ excluded. Put the whole text in single quotes, so that the shell and the flag pa
 			if err != nil {
 				return err
 			}
-			for _, warning := range reply.Warnings {
-				fmt.Fprintln(p.stderr, "warning:", render.Sanitize(warning))
-			}
+			c.printWarnings(reply.Warnings)
 			bold := p.terminalWidth() > 0 && p.getenv("NO_COLOR") == "" && p.getenv("TERM") != "dumb"
 			return c.out.Show(reply, func() string {
 				return render.SearchResults(reply, render.SearchOptions{Width: c.out.Width, Bold: bold, Explain: f.explain})
@@ -70,7 +67,7 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 	f, r := cmd.Flags(), s.request
 	f.StringVar(&r.SessionId, "session", "", "only nodes of this session")
 	f.StringArrayVar(&s.metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
-	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, or message for system prompts; may be repeated")
+	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, memory, or message for system prompts; may be repeated")
 	f.StringVar(&r.Model, "model", "", "only prompts and responses of this model")
 	f.StringVar(&r.Agent, "agent", "", "only what the agent with this name or id handled")
 	f.StringVar(&r.Status, "status", "", "only tool calls that are pending, running, success or failed; failed includes model calls")
@@ -83,7 +80,7 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 	f.StringVar(&r.PageToken, "page-token", "", "continue from the token that the previous page returned")
 	f.BoolVar(&s.explain, "explain", false, "show each signal's share of the score")
 	f.BoolVar(&s.index, "index", false, "show the state of the node's index instead of searching")
-	types := cobra.FixedCompletions([]string{"prompt", "response", "tool", "template", "message"}, cobra.ShellCompDirectiveNoFileComp)
+	types := cobra.FixedCompletions([]string{"prompt", "response", "tool", "template", "memory", "message"}, cobra.ShellCompDirectiveNoFileComp)
 	_ = cmd.RegisterFlagCompletionFunc("type", types)
 }
 

@@ -279,7 +279,7 @@ func (r *rules) belongs(key []byte, row store.NodeRow) {
 		if rec.Session != rec.Position {
 			r.fault(FaultMember, key, "is a session and belongs to position %d instead of itself", rec.Session)
 		}
-	case pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE, pb.NodeType_NODE_TYPE_PENDING:
+	case pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE, pb.NodeType_NODE_TYPE_PENDING, pb.NodeType_NODE_TYPE_MEMORY:
 		if rec.Session != 0 || n.SessionId != "" {
 			r.fault(FaultMember, key, "is %v, which cannot belong to a session, but belongs to %q at position %d", n.Type, n.SessionId, rec.Session)
 		}

@@ -154,7 +154,7 @@ func (x *Tx) RemoveNode(rec graph.NodeRecord) {
 		x.batch.rows.remove(k)
 	}
 	x.countNode(rec, typ, -1)
-	if !graph.Hidden(typ) {
+	if !graph.Hidden(typ) || typ == pb.NodeType_NODE_TYPE_MEMORY {
 		x.removeVector(rec.Position)
 	}
 	if typ == pb.NodeType_NODE_TYPE_RESPONSE {

@@ -105,6 +105,15 @@ http:
     - {selector: llm.memory.graph.v1.PluginService.Enable, post: "/v1/plugins/{name}/enable", body: "*"}
     - {selector: llm.memory.graph.v1.PluginService.Disable, post: "/v1/plugins/{name}/disable", body: "*"}
 
+    - {selector: llm.memory.graph.v1.MemoryService.Put, post: "/v1/memories", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryService.List, get: "/v1/memories", additional_bindings: [{post: "/v1/memories/search", body: "*"}]}
+    - {selector: llm.memory.graph.v1.MemoryService.Get, get: "/v1/memories/{id}", additional_bindings: [{get: "/v1/memory"}]}
+    - {selector: llm.memory.graph.v1.MemoryService.Delete, delete: "/v1/memories/{id}", additional_bindings: [{delete: "/v1/memory"}]}
+    - {selector: llm.memory.graph.v1.MemoryService.Batch, post: "/v1/memories/batch", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryService.BatchGet, post: "/v1/memories/batch-get", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryService.ListNamespaces, get: "/v1/namespaces"}
+    - {selector: llm.memory.graph.v1.MemoryService.Recall, post: "/v1/recall", body: "*", additional_bindings: [{get: "/v1/recall"}]}
+
     - {selector: llm.memory.graph.v1.ProvenanceService.Provenance, get: "/v1/nodes/{node_id}/provenance"}
 
     - {selector: llm.memory.graph.v1.RegistryService.Status, get: "/v1/registry"}

@@ -55,6 +55,11 @@ func kindOf(fullMethod string) kind {
 			return writes
 		}
 		return reads
+	case graphgrpc.MemoryService_ServiceDesc.ServiceName:
+		if slices.Contains([]string{"Put", "Delete", "Batch"}, method) {
+			return writes
+		}
+		return reads
 	case clusterService:
 		if slices.Contains([]string{"Status", "Members", "Health", "Digest", "Jobs"}, method) {
 			return reads

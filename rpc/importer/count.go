@@ -36,7 +36,7 @@ func (s *Summary) count(n *pb.Node) {
 		s.Agents++
 	case pb.NodeType_NODE_TYPE_TEMPLATE:
 		s.Templates++
-	case pb.NodeType_NODE_TYPE_MESSAGE, pb.NodeType_NODE_TYPE_CONTEXT_ENTRY, pb.NodeType_NODE_TYPE_CHUNK: // hidden, as in every count
+	case pb.NodeType_NODE_TYPE_MESSAGE, pb.NodeType_NODE_TYPE_CONTEXT_ENTRY, pb.NodeType_NODE_TYPE_CHUNK, pb.NodeType_NODE_TYPE_MEMORY: // hidden, as in every count
 	default:
 		panic(fmt.Sprintf("import built a node of type %v", n.Type))
 	}

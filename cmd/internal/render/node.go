@@ -74,6 +74,9 @@ func summary(n *pb.Node) string {
 	case *pb.Node_Template:
 		return d.Template.GetName() + " " + d.Template.GetVersion() + "  " + d.Template.GetTemplateText()
 	default: // a hidden node
+		if m := n.GetRecording().GetMemory(); m != nil {
+			return MemoryPath(m.GetNamespace(), m.GetKey()) + "  " + m.GetText() + m.GetJson()
+		}
 		return strings.TrimSpace(n.GetRecording().GetRole() + n.GetRecording().GetEntry().GetRole() + "  " + n.GetRecording().GetText())
 	}
 }
@@ -147,6 +150,9 @@ func NodeFields(n *pb.Node) string {
 			"capabilities", strings.Join(a.GetCapabilities(), ", "), "metadata", KeyValues(a.GetMetadata()))
 	case *pb.Node_Template:
 		pairs = append(pairs, TemplatePairs(d.Template)...)
+	}
+	if m := n.GetRecording().GetMemory(); m != nil {
+		return Memory(m)
 	}
 	return Fields(pairs...)
 }

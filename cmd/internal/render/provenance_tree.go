@@ -20,6 +20,9 @@ var relationPhrases = map[string][2]string{
 	"references":        {"references", "referenced by"},
 	"received_handoff":  {"hand-off from", "handed off to"},
 	"continues_handoff": {"took over from", "taken over by"},
+	"recalled":          {"recalled", "recalled by"},
+	"derived_from":      {"derived from", "source of"},
+	"supersedes":        {"supersedes", "superseded by"},
 	"member":            {"contains", "contains"},
 }
 

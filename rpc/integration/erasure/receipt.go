@@ -39,9 +39,11 @@ type Receipt struct {
 	// AllDeleted says that everything was erased that had been deleted before, whosever it was.
 	AllDeleted bool `json:"all_deleted,omitempty"`
 	// Sessions are the ids of those that were erased, with so many nodes and edges.
-	Sessions []string  `json:"sessions"`
-	Nodes    int64     `json:"nodes"`
-	Edges    int64     `json:"edges"`
+	Sessions []string `json:"sessions"`
+	Nodes    int64    `json:"nodes"`
+	Edges    int64    `json:"edges"`
+	// Memories is how many memories were derived from them or named the subject, at the start.
+	Memories int64     `json:"memories,omitempty"`
 	Started  time.Time `json:"started"`
 	// Finished is zero in the order that lies with the backups until there is a receipt.
 	Finished     time.Time `json:"finished"`

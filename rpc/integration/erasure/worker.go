@@ -456,13 +456,16 @@ func (w *Worker) tell(ctx context.Context, sessions []string, e *logpb.Erasure) 
 func receiptOf(e *logpb.Erasure, now State) Receipt {
 	r := Receipt{
 		Version: receiptVersion, Erasure: e.Name, Cluster: now.Cluster, Lineage: now.Lineage, Revision: now.Revision, BeganAt: e.BeganAt, AllDeleted: e.AllDeleted, Subject: e.Subject, Salt: e.Salt, Nodes: e.Nodes, Edges: e.Edges,
-		Started: time.Unix(0, e.Started).UTC(), DigestBefore: e.DigestBefore, Backups: []string{}, Elsewhere: []string{},
+		Started: time.Unix(0, e.Started).UTC(), DigestBefore: e.DigestBefore, Memories: e.Memories, Backups: []string{}, Elsewhere: []string{},
 	}
 	if e.TenantName != "" {
 		r.Version, r.Tenant, r.TenantID, r.TenantDeleted, r.TenantSessions = tenantReceiptVersion, e.TenantName, e.OfTenant, e.WholeTenant, e.TenantSessions
 	}
 	draft := DraftOf(e)
 	r.MaskedSubject, r.Unmatched = draft.MaskedSubject, draft.Unmatched
+	if e.Memories > 0 {
+		r.Sessions = []string{} // there may be none
+	}
 	for _, s := range e.Sessions {
 		r.Sessions = append(r.Sessions, s.Id)
 	}

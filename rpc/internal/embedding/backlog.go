@@ -36,7 +36,7 @@ type backlogs struct {
 }
 
 func hasText(t pb.NodeType) bool {
-	return !graph.Hidden(t) && t != pb.NodeType_NODE_TYPE_SESSION && t != pb.NodeType_NODE_TYPE_AGENT
+	return t == pb.NodeType_NODE_TYPE_MEMORY || !graph.Hidden(t) && t != pb.NodeType_NODE_TYPE_SESSION && t != pb.NodeType_NODE_TYPE_AGENT
 }
 
 // Consumer returns the consumer of node changes that reports new work to the job.

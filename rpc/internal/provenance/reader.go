@@ -38,6 +38,10 @@ type node struct {
 	parentID string
 	call     *pb.ModelCall
 	entry    *pb.ContextEntry
+	// created is the commit timestamp. The rest is of a memory.
+	created, updated int64
+	sourceIDs        []string
+	supersedes       string
 }
 
 func (n *node) place() *graph.Place { return &graph.Place{Time: n.time, Position: n.at} }
@@ -88,6 +92,10 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 		ProvenanceNode: summarize(stored), at: rec.Position, session: rec.Session, time: graph.Time(stored),
 		parentID: cmp.Or(stored.GetResponse().GetPromptId(), stored.GetToolInvocation().GetResponseId()),
 		call:     stored.GetRecording().GetCall(), entry: stored.GetRecording().GetEntry(),
+	}
+	n.created = stored.CreatedAt.AsTime().UnixNano()
+	if m := stored.GetRecording().GetMemory(); m != nil {
+		n.updated, n.sourceIDs, n.supersedes = m.UpdatedAt.AsTime().UnixNano(), m.SourceIds, m.Supersedes
 	}
 	r.ids[n.Id], r.positions[n.at] = n, n
 	return n

@@ -54,6 +54,14 @@ func summarize(n *pb.Node) *pb.ProvenanceNode {
 	default:
 		s.Role, s.Name, s.Text = r.GetRole(), r.GetName(), r.GetText()
 	}
+	if m := r.GetMemory(); m != nil {
+		if s.Text, s.Name = graph.MemoryValue(m), strings.Join(m.Namespace, "/"); m.Key != m.Id {
+			s.Name = strings.Join(append(m.Namespace, m.Key), "/")
+		}
+		if m.SupersededBy != "" {
+			s.Status = "superseded"
+		}
+	}
 	s.Role, s.Name, s.Text = shorten(s.Role), shorten(s.Name), shorten(s.Text)
 	return s
 }

@@ -49,6 +49,7 @@ type relation struct{ upstream, downstream neighbours }
 // relations are followed in this order, which decides what a truncated reply keeps.
 var relations = []relation{
 	{edgeSources, edgeDependents},
+	{memorySources, memoryDependents},
 	{deletedSources, nil}, // no walk starts at a deleted node
 	{handoffsBefore, handoffSuccessors},
 	{recordedContext, recordedReaders},
@@ -93,7 +94,7 @@ type walker struct {
 
 // Walk returns the provenance of start, which is a node of v.
 func (q Query) Walk(v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
-	if graph.Hidden(start.Type) && start.Type != messageType {
+	if graph.Hidden(start.Type) && start.Type != messageType && start.Type != memoryType {
 		return nil, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)
 	}
 	w := &walker{Query: q, reader: newReader(v), reply: &pb.ProvenanceResponse{Direction: q.direction}, reached: map[string]bool{}}

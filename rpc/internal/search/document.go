@@ -22,11 +22,12 @@ const (
 	agentType    = pb.NodeType_NODE_TYPE_AGENT
 	templateType = pb.NodeType_NODE_TYPE_TEMPLATE
 	messageType  = pb.NodeType_NODE_TYPE_MESSAGE
+	memoryType   = pb.NodeType_NODE_TYPE_MEMORY
 	chunkType    = pb.NodeType_NODE_TYPE_CHUNK
 )
 
 // searchable holds the types that can be hits, and whether they are without being asked for.
-var searchable = map[pb.NodeType]bool{promptType: true, responseType: true, toolType: true, templateType: true, messageType: false}
+var searchable = map[pb.NodeType]bool{promptType: true, responseType: true, toolType: true, templateType: true, memoryType: true, messageType: false}
 
 // isIndexed also accepts sessions, which have no text, but labels for their metadata.
 func isIndexed(t pb.NodeType) bool {
@@ -53,7 +54,10 @@ func fieldsOf(v graph.View, n *pb.Node) (fields []field, err error) {
 	case *pb.Node_Template:
 		fields = []field{{"template_text", d.Template.TemplateText}, {"name", d.Template.Name}}
 	default:
-		fields = []field{{"content", n.GetRecording().GetText()}}
+		fields = []field{{"content", n.GetRecording().GetText() + graph.MemoryValue(n.GetRecording().GetMemory())}}
+		if key := n.GetRecording().GetMemory().GetKey(); key != n.Id {
+			fields = append(fields, field{"key", key})
+		}
 	}
 	fields = slices.DeleteFunc(fields, func(f field) bool { return f.text == "" })
 	for _, a := range textAttachments(n) {
@@ -68,7 +72,7 @@ func fieldsOf(v graph.View, n *pb.Node) (fields []field, err error) {
 		}
 	}
 	for i := range fields {
-		fields[i].text = unescapeJSON(fields[i].text)
+		fields[i].text = graph.WithoutRecalled(unescapeJSON(fields[i].text)) // that text is found at its source
 	}
 	return fields, nil
 }
@@ -145,6 +149,10 @@ func labelsOf(n *pb.Node) (labels []term) {
 	}
 	for key, value := range n.GetSession().GetMetadata() {
 		labels = append(labels, label("metadata", key, value))
+	}
+	namespace := n.GetRecording().GetMemory().GetNamespace()
+	for i := range namespace {
+		labels = append(labels, label("namespace", namespace[:i+1]...))
 	}
 	if n.Type != sessionType {
 		add("session", n.SessionId)

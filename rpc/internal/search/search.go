@@ -23,6 +23,8 @@ type Options struct {
 	Offset int
 	// Signals add candidates and scores.
 	Signals []Signal
+	// Namespace, if not empty, selects only the memories under this prefix.
+	Namespace []string
 	// Accept, if not nil, must accept a node for it to be a hit.
 	Accept func(*pb.Node) bool
 	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early. It
@@ -66,6 +68,9 @@ func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o 
 		return &pb.SearchResponse{}, 0, err
 	}
 	if s.filter, err = newFilter(x, view, req, s.query); err != nil {
+		return nil, 0, err
+	}
+	if err := s.restrictNamespace(o.Namespace); err != nil {
 		return nil, 0, err
 	}
 	if s.speaker, err = x.speakerOf(s.query); err != nil {

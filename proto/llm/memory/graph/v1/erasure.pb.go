@@ -323,6 +323,8 @@ type Erasure struct {
 	UnmatchedKey      string `protobuf:"bytes,12,opt,name=unmatched_key,json=unmatchedKey,proto3" json:"unmatched_key,omitempty"`
 	// The name of the tenant, if the erasure deletes a whole one.
 	DeletedTenant string `protobuf:"bytes,38,opt,name=deleted_tenant,json=deletedTenant,proto3" json:"deleted_tenant,omitempty"`
+	// The memories that were derived from the sessions or name the subject, counted at the start.
+	Memories      int64 `protobuf:"varint,39,opt,name=memories,proto3" json:"memories,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -448,6 +450,13 @@ func (x *Erasure) GetDeletedTenant() string {
 	return ""
 }
 
+func (x *Erasure) GetMemories() int64 {
+	if x != nil {
+		return x.Memories
+	}
+	return 0
+}
+
 // ErasureMember is a member that has dropped the bytes.
 type ErasureMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -521,7 +530,7 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"ErasureKey\x12,\n" +
 	"\x12ed25519_public_key\x18\x01 \x01(\fR\x10ed25519PublicKey\"P\n" +
 	"\x14ListErasuresResponse\x128\n" +
-	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xeb\x03\n" +
+	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\x87\x04\n" +
 	"\aErasure\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x14\n" +
@@ -539,7 +548,8 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	" \x01(\fR\areceipt\x12-\n" +
 	"\x12sessions_unmatched\x18\v \x01(\x03R\x11sessionsUnmatched\x12#\n" +
 	"\runmatched_key\x18\f \x01(\tR\funmatchedKey\x12%\n" +
-	"\x0edeleted_tenant\x18& \x01(\tR\rdeletedTenant\"a\n" +
+	"\x0edeleted_tenant\x18& \x01(\tR\rdeletedTenant\x12\x1a\n" +
+	"\bmemories\x18' \x01(\x03R\bmemories\"a\n" +
 	"\rErasureMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x127\n" +
 	"\tpurged_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bpurgedAt2\xd6\x02\n" +

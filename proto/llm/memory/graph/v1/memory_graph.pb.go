@@ -57,7 +57,7 @@ const (
 	NodeType_NODE_TYPE_TOOL_INVOCATION NodeType = 4
 	NodeType_NODE_TYPE_AGENT           NodeType = 5
 	NodeType_NODE_TYPE_TEMPLATE        NodeType = 6
-	// The types below are internal to recorded calls. They have a recording and no node_data, emit no events, and are returned by
+	// The types below are hidden. They have a recording and no node_data, emit no events, and are returned by
 	// a query only if it names their type.
 	// A system prompt, tool definitions, parameters, or a tool result that belongs to no invocation.
 	NodeType_NODE_TYPE_MESSAGE NodeType = 100
@@ -67,6 +67,8 @@ const (
 	NodeType_NODE_TYPE_CHUNK NodeType = 102
 	// Parts of a trace that wait for others, for an hour. It belongs to no session and is not exported.
 	NodeType_NODE_TYPE_PENDING NodeType = 103
+	// A memory of MemoryService, in recording.memory. It belongs to no session.
+	NodeType_NODE_TYPE_MEMORY NodeType = 104
 )
 
 // Enum value maps for NodeType.
@@ -83,6 +85,7 @@ var (
 		101: "NODE_TYPE_CONTEXT_ENTRY",
 		102: "NODE_TYPE_CHUNK",
 		103: "NODE_TYPE_PENDING",
+		104: "NODE_TYPE_MEMORY",
 	}
 	NodeType_value = map[string]int32{
 		"NODE_TYPE_UNSPECIFIED":     0,
@@ -96,6 +99,7 @@ var (
 		"NODE_TYPE_CONTEXT_ENTRY":   101,
 		"NODE_TYPE_CHUNK":           102,
 		"NODE_TYPE_PENDING":         103,
+		"NODE_TYPE_MEMORY":          104,
 	}
 )
 
@@ -3498,9 +3502,13 @@ type Recording struct {
 	// Of a context entry.
 	Entry *ContextEntry `protobuf:"bytes,20,opt,name=entry,proto3" json:"entry,omitempty"`
 	// Of a pending node: its parts, in an internal format.
-	Pending       []byte `protobuf:"bytes,70,opt,name=pending,proto3" json:"pending,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Pending []byte `protobuf:"bytes,70,opt,name=pending,proto3" json:"pending,omitempty"`
+	// Of a memory.
+	Memory *Memory `protobuf:"bytes,80,opt,name=memory,proto3" json:"memory,omitempty"`
+	// Of a memory: keyed digests of the metadata entries that plugins changed, and of those of its sources.
+	SubjectDigests [][]byte `protobuf:"bytes,81,rep,name=subject_digests,json=subjectDigests,proto3" json:"subject_digests,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Recording) Reset() {
@@ -3680,6 +3688,193 @@ func (x *Recording) GetPending() []byte {
 	return nil
 }
 
+func (x *Recording) GetMemory() *Memory {
+	if x != nil {
+		return x.Memory
+	}
+	return nil
+}
+
+func (x *Recording) GetSubjectDigests() [][]byte {
+	if x != nil {
+		return x.SubjectDigests
+	}
+	return nil
+}
+
+// Memory is a value that an agent keeps under a namespace and a key. See PutMemoryRequest for the limits.
+type Memory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// It stays the same when a put replaces the value.
+	Id        string   `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Namespace []string `protobuf:"bytes,2,rep,name=namespace,proto3" json:"namespace,omitempty"`
+	Key       string   `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// Either text or json is set.
+	Text     string            `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	Json     string            `protobuf:"bytes,5,opt,name=json,proto3" json:"json,omitempty"`
+	Metadata map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// For if_version. It changes with every put and when the memory is superseded, and is never reused.
+	Version   int64                  `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
+	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	// The last put.
+	UpdatedAt  *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
+	ExpiresAt  *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	TtlSeconds float64                `protobuf:"fixed64,11,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	// The nodes that it was derived from. They may have been deleted since.
+	SourceIds []string `protobuf:"bytes,12,rep,name=source_ids,json=sourceIds,proto3" json:"source_ids,omitempty"`
+	// The sessions of those nodes and, through other memories, of their sources. Erasing one erases the memory.
+	SessionIds []string `protobuf:"bytes,13,rep,name=session_ids,json=sessionIds,proto3" json:"session_ids,omitempty"`
+	// The ids of the memory that it corrects, and of the one that corrects it.
+	Supersedes   string `protobuf:"bytes,14,opt,name=supersedes,proto3" json:"supersedes,omitempty"`
+	SupersededBy string `protobuf:"bytes,15,opt,name=superseded_by,json=supersededBy,proto3" json:"superseded_by,omitempty"`
+	// Only in a list with `q`: as SearchHit.score.
+	Score         float64 `protobuf:"fixed64,16,opt,name=score,proto3" json:"score,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Memory) Reset() {
+	*x = Memory{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Memory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Memory) ProtoMessage() {}
+
+func (x *Memory) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Memory.ProtoReflect.Descriptor instead.
+func (*Memory) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Memory) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Memory) GetNamespace() []string {
+	if x != nil {
+		return x.Namespace
+	}
+	return nil
+}
+
+func (x *Memory) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Memory) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Memory) GetJson() string {
+	if x != nil {
+		return x.Json
+	}
+	return ""
+}
+
+func (x *Memory) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *Memory) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Memory) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
+func (x *Memory) GetUpdatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UpdatedAt
+	}
+	return nil
+}
+
+func (x *Memory) GetExpiresAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiresAt
+	}
+	return nil
+}
+
+func (x *Memory) GetTtlSeconds() float64 {
+	if x != nil {
+		return x.TtlSeconds
+	}
+	return 0
+}
+
+func (x *Memory) GetSourceIds() []string {
+	if x != nil {
+		return x.SourceIds
+	}
+	return nil
+}
+
+func (x *Memory) GetSessionIds() []string {
+	if x != nil {
+		return x.SessionIds
+	}
+	return nil
+}
+
+func (x *Memory) GetSupersedes() string {
+	if x != nil {
+		return x.Supersedes
+	}
+	return ""
+}
+
+func (x *Memory) GetSupersededBy() string {
+	if x != nil {
+		return x.SupersededBy
+	}
+	return ""
+}
+
+func (x *Memory) GetScore() float64 {
+	if x != nil {
+		return x.Score
+	}
+	return 0
+}
+
 // Attachment is text that is stored in chunks, which are deleted with the node.
 type Attachment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3692,7 +3887,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3704,7 +3899,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3717,7 +3912,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{44}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Attachment) GetField() string {
@@ -3768,7 +3963,7 @@ type ModelCall struct {
 
 func (x *ModelCall) Reset() {
 	*x = ModelCall{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3780,7 +3975,7 @@ func (x *ModelCall) String() string {
 func (*ModelCall) ProtoMessage() {}
 
 func (x *ModelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3793,7 +3988,7 @@ func (x *ModelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelCall.ProtoReflect.Descriptor instead.
 func (*ModelCall) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{45}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ModelCall) GetCallId() string {
@@ -3926,7 +4121,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4133,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4146,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{46}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -3990,7 +4185,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4197,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4210,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{47}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -4391,7 +4586,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xc6\x05\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa4\x06\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -4415,7 +4610,38 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x04name\x18\x12 \x01(\tR\x04name\x12\x12\n" +
 	"\x04text\x18\x13 \x01(\tR\x04text\x127\n" +
 	"\x05entry\x18\x14 \x01(\v2!.llm.memory.graph.v1.ContextEntryR\x05entry\x12\x18\n" +
-	"\apending\x18F \x01(\fR\apending\"?\n" +
+	"\apending\x18F \x01(\fR\apending\x123\n" +
+	"\x06memory\x18P \x01(\v2\x1b.llm.memory.graph.v1.MemoryR\x06memory\x12'\n" +
+	"\x0fsubject_digests\x18Q \x03(\fR\x0esubjectDigests\"\xfb\x04\n" +
+	"\x06Memory\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x12\n" +
+	"\x04json\x18\x05 \x01(\tR\x04json\x12E\n" +
+	"\bmetadata\x18\x06 \x03(\v2).llm.memory.graph.v1.Memory.MetadataEntryR\bmetadata\x12\x18\n" +
+	"\aversion\x18\a \x01(\x03R\aversion\x129\n" +
+	"\n" +
+	"created_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x129\n" +
+	"\n" +
+	"updated_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tupdatedAt\x129\n" +
+	"\n" +
+	"expires_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x1f\n" +
+	"\vttl_seconds\x18\v \x01(\x01R\n" +
+	"ttlSeconds\x12\x1d\n" +
+	"\n" +
+	"source_ids\x18\f \x03(\tR\tsourceIds\x12\x1f\n" +
+	"\vsession_ids\x18\r \x03(\tR\n" +
+	"sessionIds\x12\x1e\n" +
+	"\n" +
+	"supersedes\x18\x0e \x01(\tR\n" +
+	"supersedes\x12#\n" +
+	"\rsuperseded_by\x18\x0f \x01(\tR\fsupersededBy\x12\x14\n" +
+	"\x05score\x18\x10 \x01(\x01R\x05score\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"?\n" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
@@ -4454,7 +4680,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"toolCallId\x12\x19\n" +
 	"\bis_error\x18\x06 \x01(\bR\aisError\x12\x14\n" +
 	"\x05named\x18\a \x01(\bR\x05named\x12 \n" +
-	"\vprovisional\x18\b \x01(\bR\vprovisional*\x96\x02\n" +
+	"\vprovisional\x18\b \x01(\bR\vprovisional*\xac\x02\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -4466,7 +4692,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x11NODE_TYPE_MESSAGE\x10d\x12\x1b\n" +
 	"\x17NODE_TYPE_CONTEXT_ENTRY\x10e\x12\x13\n" +
 	"\x0fNODE_TYPE_CHUNK\x10f\x12\x15\n" +
-	"\x11NODE_TYPE_PENDING\x10g*\x8c\x02\n" +
+	"\x11NODE_TYPE_PENDING\x10g\x12\x14\n" +
+	"\x10NODE_TYPE_MEMORY\x10h*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +
@@ -4541,7 +4768,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -4592,29 +4819,31 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*MetricsResponse)(nil),            // 46: llm.memory.graph.v1.MetricsResponse
 	(*CloseSessionRequest)(nil),        // 47: llm.memory.graph.v1.CloseSessionRequest
 	(*Recording)(nil),                  // 48: llm.memory.graph.v1.Recording
-	(*Attachment)(nil),                 // 49: llm.memory.graph.v1.Attachment
-	(*ModelCall)(nil),                  // 50: llm.memory.graph.v1.ModelCall
-	(*ContextRun)(nil),                 // 51: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 52: llm.memory.graph.v1.ContextEntry
-	nil,                                // 53: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 54: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 55: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 56: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 57: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 58: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 59: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 60: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 61: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 62: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	(*timestamppb.Timestamp)(nil),      // 63: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 64: google.protobuf.Empty
+	(*Memory)(nil),                     // 49: llm.memory.graph.v1.Memory
+	(*Attachment)(nil),                 // 50: llm.memory.graph.v1.Attachment
+	(*ModelCall)(nil),                  // 51: llm.memory.graph.v1.ModelCall
+	(*ContextRun)(nil),                 // 52: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 53: llm.memory.graph.v1.ContextEntry
+	nil,                                // 54: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 55: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 56: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 57: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 58: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 59: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 60: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 61: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 62: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 63: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 64: llm.memory.graph.v1.Memory.MetadataEntry
+	(*timestamppb.Timestamp)(nil),      // 65: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 66: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	63, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	63, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	53, // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	65, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	65, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	54, // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,  // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	63, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	65, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	7,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	8,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	9,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -4622,24 +4851,24 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	11, // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	5,  // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	48, // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	63, // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	65, // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	14, // 13: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	63, // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	65, // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	13, // 15: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	15, // 16: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	63, // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	54, // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	63, // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	55, // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	65, // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	55, // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	65, // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	56, // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	16, // 21: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	63, // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	56, // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	65, // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	57, // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,  // 24: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	63, // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	57, // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	58, // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	59, // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	60, // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	65, // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	58, // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	59, // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	60, // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	61, // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	5,  // 30: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	6,  // 31: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	6,  // 32: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -4651,80 +4880,85 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,  // 38: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	12, // 39: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,  // 40: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	63, // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	63, // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	61, // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	65, // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	65, // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	62, // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	6,  // 44: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	14, // 45: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	13, // 46: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	15, // 47: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	9,  // 48: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	11, // 49: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	62, // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	63, // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,  // 51: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,  // 52: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	63, // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	65, // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	42, // 54: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	4,  // 55: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
-	49, // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
-	50, // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	52, // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
-	51, // 59: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	17, // 60: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	18, // 61: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	19, // 62: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	20, // 63: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	22, // 64: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	23, // 65: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	24, // 66: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	25, // 67: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	26, // 68: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	28, // 69: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	30, // 70: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	31, // 71: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	33, // 72: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	34, // 73: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	34, // 74: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	36, // 75: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	37, // 76: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	38, // 77: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	39, // 78: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	40, // 79: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	41, // 80: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	43, // 81: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	64, // 82: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	64, // 83: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	47, // 84: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	5,  // 85: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	5,  // 86: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	64, // 87: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	21, // 88: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	6,  // 89: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	6,  // 90: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	6,  // 91: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	64, // 92: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	27, // 93: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	29, // 94: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	12, // 95: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	32, // 96: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	64, // 97: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	35, // 98: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	6,  // 99: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	7,  // 100: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	8,  // 101: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	9,  // 102: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	11, // 103: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	7,  // 104: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	42, // 105: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	44, // 106: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	45, // 107: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	46, // 108: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	5,  // 109: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	85, // [85:110] is the sub-list for method output_type
-	60, // [60:85] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	50, // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
+	51, // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
+	53, // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	49, // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
+	64, // 60: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	65, // 61: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	65, // 62: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	65, // 63: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	52, // 64: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	17, // 65: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	18, // 66: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	19, // 67: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	20, // 68: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	22, // 69: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	23, // 70: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	24, // 71: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	25, // 72: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	26, // 73: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	28, // 74: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	30, // 75: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	31, // 76: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	33, // 77: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	34, // 78: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	34, // 79: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	36, // 80: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	37, // 81: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	38, // 82: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	39, // 83: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	40, // 84: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	41, // 85: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	43, // 86: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	66, // 87: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	66, // 88: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	47, // 89: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	5,  // 90: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	5,  // 91: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	66, // 92: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	21, // 93: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	6,  // 94: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	6,  // 95: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	6,  // 96: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	66, // 97: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	27, // 98: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	29, // 99: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	12, // 100: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	32, // 101: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	66, // 102: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	35, // 103: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	6,  // 104: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	7,  // 105: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	8,  // 106: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	9,  // 107: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	11, // 108: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	7,  // 109: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	42, // 110: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	44, // 111: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	45, // 112: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	46, // 113: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	5,  // 114: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	90, // [90:115] is the sub-list for method output_type
+	65, // [65:90] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -4757,7 +4991,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   58,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,8 +38,8 @@ type SearchRequest struct {
 	SessionId string `protobuf:"bytes,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// Only members of sessions whose metadata has all these entries.
 	SessionMetadata map[string]string `protobuf:"bytes,5,rep,name=session_metadata,json=sessionMetadata,proto3" json:"session_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Only these types. Empty means prompts, responses, tool invocations and templates. NODE_TYPE_MESSAGE selects the
-	// system prompts and tool definitions of recorded calls.
+	// Only these types. Empty means prompts, responses, tool invocations, templates and current memories. NODE_TYPE_MESSAGE
+	// selects the system prompts and tool definitions of recorded calls.
 	Types []NodeType `protobuf:"varint,6,rep,packed,name=types,proto3,enum=llm.memory.graph.v1.NodeType" json:"types,omitempty"`
 	// Only prompts and responses of this model.
 	Model string `protobuf:"bytes,7,opt,name=model,proto3" json:"model,omitempty"`
@@ -272,7 +272,7 @@ type SearchHit struct {
 	Signals map[string]float64 `protobuf:"bytes,4,rep,name=signals,proto3" json:"signals,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	// The matches in the snippet, in order and disjoint.
 	Highlights []*TextRange `protobuf:"bytes,5,rep,name=highlights,proto3" json:"highlights,omitempty"`
-	// The text that the snippet is from: content, tool_name, parameters, result, error, name or template_text.
+	// The text that the snippet is from: content, tool_name, parameters, result, error, name, template_text or key.
 	Field         string `protobuf:"bytes,6,opt,name=field,proto3" json:"field,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -3038,8 +3038,10 @@ type Erasure struct {
 	// It deletes the tenant. `sessions` is then empty, and `tenant_sessions` is their number at the start.
 	WholeTenant    bool  `protobuf:"varint,39,opt,name=whole_tenant,json=wholeTenant,proto3" json:"whole_tenant,omitempty"`
 	TenantSessions int64 `protobuf:"varint,40,opt,name=tenant_sessions,json=tenantSessions,proto3" json:"tenant_sessions,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// How many memories it covered at the start. If there are any, `sessions` may be empty. Feature level 2.
+	Memories      int64 `protobuf:"varint,41,opt,name=memories,proto3" json:"memories,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Erasure) Reset() {
@@ -3236,6 +3238,13 @@ func (x *Erasure) GetWholeTenant() bool {
 func (x *Erasure) GetTenantSessions() int64 {
 	if x != nil {
 		return x.TenantSessions
+	}
+	return 0
+}
+
+func (x *Erasure) GetMemories() int64 {
+	if x != nil {
+		return x.Memories
 	}
 	return 0
 }
@@ -4101,7 +4110,7 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"EventPlace\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
-	"\aordinal\x18\x02 \x01(\rR\aordinal\"\x95\x06\n" +
+	"\aordinal\x18\x02 \x01(\rR\aordinal\"\xb1\x06\n" +
 	"\aErasure\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tof_tenant\x18\x02 \x01(\rR\bofTenant\x128\n" +
@@ -4129,7 +4138,8 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\vtenant_name\x18& \x01(\tR\n" +
 	"tenantName\x12!\n" +
 	"\fwhole_tenant\x18' \x01(\bR\vwholeTenant\x12'\n" +
-	"\x0ftenant_sessions\x18( \x01(\x03R\x0etenantSessions\"b\n" +
+	"\x0ftenant_sessions\x18( \x01(\x03R\x0etenantSessions\x12\x1a\n" +
+	"\bmemories\x18) \x01(\x03R\bmemories\"b\n" +
 	"\fDeleteTenant\x12:\n" +
 	"\aerasure\x18\x01 \x01(\v2 .llm.memory.graph.log.v1.ErasureR\aerasure\x12\x16\n" +
 	"\x06change\x18\x02 \x01(\x04R\x06change\";\n" +

@@ -31,7 +31,10 @@ type WriteRecords struct {
 	Sessions []*SessionCondition    `protobuf:"bytes,2,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	Writes   []*RecordWrite         `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"`
 	// The node that the command returns, and that a retry with its request id receives. May be empty.
-	ResultId      string `protobuf:"bytes,4,opt,name=result_id,json=resultId,proto3" json:"result_id,omitempty"`
+	ResultId string           `protobuf:"bytes,4,opt,name=result_id,json=resultId,proto3" json:"result_id,omitempty"`
+	Nodes    []*NodeCondition `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Further nodes that the command returns.
+	ResultIds     []string `protobuf:"bytes,6,rep,name=result_ids,json=resultIds,proto3" json:"result_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,6 +97,74 @@ func (x *WriteRecords) GetResultId() string {
 	return ""
 }
 
+func (x *WriteRecords) GetNodes() []*NodeCondition {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *WriteRecords) GetResultIds() []string {
+	if x != nil {
+		return x.ResultIds
+	}
+	return nil
+}
+
+// NodeCondition holds if a node exists and, if there is a digest, is unchanged.
+type NodeCondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// See graph.NodeDigest. May be empty.
+	Digest        []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeCondition) Reset() {
+	*x = NodeCondition{}
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeCondition) ProtoMessage() {}
+
+func (x *NodeCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeCondition.ProtoReflect.Descriptor instead.
+func (*NodeCondition) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NodeCondition) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *NodeCondition) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 // KeyCondition holds if the newest node with a lookup key is still the same.
 type KeyCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -106,7 +177,7 @@ type KeyCondition struct {
 
 func (x *KeyCondition) Reset() {
 	*x = KeyCondition{}
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -118,7 +189,7 @@ func (x *KeyCondition) String() string {
 func (*KeyCondition) ProtoMessage() {}
 
 func (x *KeyCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -131,7 +202,7 @@ func (x *KeyCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyCondition.ProtoReflect.Descriptor instead.
 func (*KeyCondition) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{1}
+	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *KeyCondition) GetKey() []byte {
@@ -160,7 +231,7 @@ type SessionCondition struct {
 
 func (x *SessionCondition) Reset() {
 	*x = SessionCondition{}
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -172,7 +243,7 @@ func (x *SessionCondition) String() string {
 func (*SessionCondition) ProtoMessage() {}
 
 func (x *SessionCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -185,7 +256,7 @@ func (x *SessionCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionCondition.ProtoReflect.Descriptor instead.
 func (*SessionCondition) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SessionCondition) GetId() string {
@@ -223,7 +294,7 @@ type RecordWrite struct {
 
 func (x *RecordWrite) Reset() {
 	*x = RecordWrite{}
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -235,7 +306,7 @@ func (x *RecordWrite) String() string {
 func (*RecordWrite) ProtoMessage() {}
 
 func (x *RecordWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -248,7 +319,7 @@ func (x *RecordWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordWrite.ProtoReflect.Descriptor instead.
 func (*RecordWrite) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RecordWrite) GetOperation() isRecordWrite_Operation {
@@ -327,7 +398,7 @@ type RecordWrite_Create struct {
 }
 
 type RecordWrite_Replace struct {
-	// A new version of a session or of one of its members.
+	// A new version of a session, of one of its members, or of a memory.
 	Replace *v1.Node `protobuf:"bytes,2,opt,name=replace,proto3,oneof"`
 }
 
@@ -371,7 +442,7 @@ type Rearrange struct {
 
 func (x *Rearrange) Reset() {
 	*x = Rearrange{}
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +454,7 @@ func (x *Rearrange) String() string {
 func (*Rearrange) ProtoMessage() {}
 
 func (x *Rearrange) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +467,7 @@ func (x *Rearrange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rearrange.ProtoReflect.Descriptor instead.
 func (*Rearrange) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Rearrange) GetSessionId() string {
@@ -439,7 +510,7 @@ type RemovedNode struct {
 
 func (x *RemovedNode) Reset() {
 	*x = RemovedNode{}
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -451,7 +522,7 @@ func (x *RemovedNode) String() string {
 func (*RemovedNode) ProtoMessage() {}
 
 func (x *RemovedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_log_v1_records_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -464,7 +535,7 @@ func (x *RemovedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
 func (*RemovedNode) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_log_v1_records_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RemovedNode) GetId() string {
@@ -485,12 +556,18 @@ var File_llm_memory_graph_log_v1_records_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"%llm/memory/graph/log/v1/records.proto\x12\x17llm.memory.graph.log.v1\x1a&llm/memory/graph/v1/memory_graph.proto\"\xeb\x01\n" +
+	"%llm/memory/graph/log/v1/records.proto\x12\x17llm.memory.graph.log.v1\x1a&llm/memory/graph/v1/memory_graph.proto\"\xc8\x02\n" +
 	"\fWriteRecords\x129\n" +
 	"\x04keys\x18\x01 \x03(\v2%.llm.memory.graph.log.v1.KeyConditionR\x04keys\x12E\n" +
 	"\bsessions\x18\x02 \x03(\v2).llm.memory.graph.log.v1.SessionConditionR\bsessions\x12<\n" +
 	"\x06writes\x18\x03 \x03(\v2$.llm.memory.graph.log.v1.RecordWriteR\x06writes\x12\x1b\n" +
-	"\tresult_id\x18\x04 \x01(\tR\bresultId\"8\n" +
+	"\tresult_id\x18\x04 \x01(\tR\bresultId\x12<\n" +
+	"\x05nodes\x18\x05 \x03(\v2&.llm.memory.graph.log.v1.NodeConditionR\x05nodes\x12\x1d\n" +
+	"\n" +
+	"result_ids\x18\x06 \x03(\tR\tresultIds\"7\n" +
+	"\rNodeCondition\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"8\n" +
 	"\fKeyCondition\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\x04R\x06newest\"<\n" +
@@ -528,31 +605,33 @@ func file_llm_memory_graph_log_v1_records_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_log_v1_records_proto_rawDescData
 }
 
-var file_llm_memory_graph_log_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_llm_memory_graph_log_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_llm_memory_graph_log_v1_records_proto_goTypes = []any{
 	(*WriteRecords)(nil),     // 0: llm.memory.graph.log.v1.WriteRecords
-	(*KeyCondition)(nil),     // 1: llm.memory.graph.log.v1.KeyCondition
-	(*SessionCondition)(nil), // 2: llm.memory.graph.log.v1.SessionCondition
-	(*RecordWrite)(nil),      // 3: llm.memory.graph.log.v1.RecordWrite
-	(*Rearrange)(nil),        // 4: llm.memory.graph.log.v1.Rearrange
-	(*RemovedNode)(nil),      // 5: llm.memory.graph.log.v1.RemovedNode
-	(*v1.Node)(nil),          // 6: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),          // 7: llm.memory.graph.v1.Edge
+	(*NodeCondition)(nil),    // 1: llm.memory.graph.log.v1.NodeCondition
+	(*KeyCondition)(nil),     // 2: llm.memory.graph.log.v1.KeyCondition
+	(*SessionCondition)(nil), // 3: llm.memory.graph.log.v1.SessionCondition
+	(*RecordWrite)(nil),      // 4: llm.memory.graph.log.v1.RecordWrite
+	(*Rearrange)(nil),        // 5: llm.memory.graph.log.v1.Rearrange
+	(*RemovedNode)(nil),      // 6: llm.memory.graph.log.v1.RemovedNode
+	(*v1.Node)(nil),          // 7: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),          // 8: llm.memory.graph.v1.Edge
 }
 var file_llm_memory_graph_log_v1_records_proto_depIdxs = []int32{
-	1, // 0: llm.memory.graph.log.v1.WriteRecords.keys:type_name -> llm.memory.graph.log.v1.KeyCondition
-	2, // 1: llm.memory.graph.log.v1.WriteRecords.sessions:type_name -> llm.memory.graph.log.v1.SessionCondition
-	3, // 2: llm.memory.graph.log.v1.WriteRecords.writes:type_name -> llm.memory.graph.log.v1.RecordWrite
-	6, // 3: llm.memory.graph.log.v1.RecordWrite.create:type_name -> llm.memory.graph.v1.Node
-	6, // 4: llm.memory.graph.log.v1.RecordWrite.replace:type_name -> llm.memory.graph.v1.Node
-	7, // 5: llm.memory.graph.log.v1.RecordWrite.link:type_name -> llm.memory.graph.v1.Edge
-	4, // 6: llm.memory.graph.log.v1.RecordWrite.rearrange:type_name -> llm.memory.graph.log.v1.Rearrange
-	5, // 7: llm.memory.graph.log.v1.Rearrange.removed:type_name -> llm.memory.graph.log.v1.RemovedNode
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	2, // 0: llm.memory.graph.log.v1.WriteRecords.keys:type_name -> llm.memory.graph.log.v1.KeyCondition
+	3, // 1: llm.memory.graph.log.v1.WriteRecords.sessions:type_name -> llm.memory.graph.log.v1.SessionCondition
+	4, // 2: llm.memory.graph.log.v1.WriteRecords.writes:type_name -> llm.memory.graph.log.v1.RecordWrite
+	1, // 3: llm.memory.graph.log.v1.WriteRecords.nodes:type_name -> llm.memory.graph.log.v1.NodeCondition
+	7, // 4: llm.memory.graph.log.v1.RecordWrite.create:type_name -> llm.memory.graph.v1.Node
+	7, // 5: llm.memory.graph.log.v1.RecordWrite.replace:type_name -> llm.memory.graph.v1.Node
+	8, // 6: llm.memory.graph.log.v1.RecordWrite.link:type_name -> llm.memory.graph.v1.Edge
+	5, // 7: llm.memory.graph.log.v1.RecordWrite.rearrange:type_name -> llm.memory.graph.log.v1.Rearrange
+	6, // 8: llm.memory.graph.log.v1.Rearrange.removed:type_name -> llm.memory.graph.log.v1.RemovedNode
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_records_proto_init() }
@@ -560,7 +639,7 @@ func file_llm_memory_graph_log_v1_records_proto_init() {
 	if File_llm_memory_graph_log_v1_records_proto != nil {
 		return
 	}
-	file_llm_memory_graph_log_v1_records_proto_msgTypes[3].OneofWrappers = []any{
+	file_llm_memory_graph_log_v1_records_proto_msgTypes[4].OneofWrappers = []any{
 		(*RecordWrite_Create)(nil),
 		(*RecordWrite_Replace)(nil),
 		(*RecordWrite_Link)(nil),
@@ -573,7 +652,7 @@ func file_llm_memory_graph_log_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_records_proto_rawDesc), len(file_llm_memory_graph_log_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,273 @@
+package program
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+func (p *program) newMemoryCommand() *cobra.Command {
+	return p.group("memory", "Store, list and delete the memories of agents",
+		`  memory-graph memory put "Prefers green tea" -n users/ada --key drink
+  memory-graph memory list -n users
+  memory-graph memory delete drink -n users/ada`,
+		p.newMemoryPutCommand(), p.newMemoryGetCommand(), p.newMemoryListCommand(false), p.newMemoryListCommand(true),
+		p.newMemoryNamespacesCommand(), p.newMemoryDeleteCommand())
+}
+
+func (c *call) memories() graphgrpc.MemoryServiceClient {
+	return graphgrpc.NewMemoryServiceClient(c.conn)
+}
+
+// namespaceFlag reads elements that are separated by slashes. It is not nil once the flag is given.
+type namespaceFlag struct{ elements *[]string }
+
+func (namespaceFlag) Type() string   { return "path" }
+func (namespaceFlag) String() string { return "" }
+
+func (f namespaceFlag) Set(path string) error {
+	*f.elements = []string{}
+	for e := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
+		decoded, err := url.PathUnescape(e)
+		if err != nil || strings.ToValidUTF8(decoded, "") != decoded {
+			return fmt.Errorf("want UTF-8 elements separated by /, with %%2F for a slash and %%25 for a percent sign")
+		}
+		*f.elements = append(*f.elements, decoded)
+	}
+	return nil
+}
+
+func addNamespaceFlag(cmd *cobra.Command, elements *[]string, usage string) {
+	cmd.Flags().VarP(namespaceFlag{elements}, "namespace", "n", usage+", such as users/ada")
+}
+
+// noCondition is the value of --if-version when it is not given.
+const noCondition = -1
+
+func addVersionFlag(cmd *cobra.Command, version *int64) {
+	cmd.Flags().Int64Var(version, "if-version", noCondition, "fail unless the memory has this version; 0 means unless there is none")
+	cmd.Flags().Lookup("if-version").DefValue = "0" // so that the help shows no default
+}
+
+func versionCondition(version int64) *int64 {
+	if version == noCondition {
+		return nil
+	}
+	return &version
+}
+
+func (p *program) newMemoryPutCommand() *cobra.Command {
+	req := &pb.PutMemoryRequest{}
+	var isJSON, ifAbsent bool
+	var version int64
+	var expires string
+	var metadata []string
+	return p.client(verb{
+		use: "put VALUE", short: "Create or replace a memory", kind: write, args: cobra.ExactArgs(1),
+		long: `Create a memory, or replace the one with the same namespace and key. VALUE - reads standard input. Without --key,
+a value that the namespace has already is not stored again.`,
+		example: `  memory-graph memory put "Prefers green tea" -n users/ada --metadata user=ada --source "$SESSION"
+  memory-graph memory put '{"theme": "dark"}' --json -n users/ada --key settings --if-absent --expires 30d
+  memory-graph memory put "Prefers coffee now" -n users/ada --supersedes "$MEMORY"`,
+		flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			addNamespaceFlag(cmd, &req.Namespace, "namespace")
+			addVersionFlag(cmd, &version)
+			f.StringVar(&req.Key, "key", "", "key within the namespace (default: the memory's id)")
+			f.BoolVar(&isJSON, "json", false, "the value is JSON")
+			f.StringArrayVar(&metadata, "metadata", nil, "key=value, by which an erasure can find the memory; may be repeated")
+			f.StringArrayVar(&req.SourceIds, "source", nil, "id of a node, session or memory that it was derived from; may be repeated")
+			f.StringVar(&req.Supersedes, "supersedes", "", "id of the memory that it corrects")
+			f.StringVar(&expires, "expires", "", "lifetime such as 12h or 90d, or a time (default: never)")
+			f.BoolVar(&ifAbsent, "if-absent", false, "fail if the key exists")
+			cmd.MarkFlagsMutuallyExclusive("if-absent", "if-version")
+		},
+		run: func(ctx context.Context, c *call, args []string) (err error) {
+			if req.Text, err = c.textOrInput(args[0]); err != nil {
+				return err
+			}
+			if isJSON {
+				req.Text, req.Json = "", req.Text
+			}
+			if req.IfVersion = versionCondition(version); ifAbsent {
+				req.IfVersion = new(int64)
+			}
+			if lifetime, err := parseDuration(expires); err == nil && lifetime > 0 {
+				req.TtlSeconds = lifetime.Seconds()
+			} else if req.ExpiresAt, err = parseExpiry(expires, c.now()); err != nil {
+				return err
+			}
+			if req.Metadata, err = parsePairs("metadata", metadata); err != nil {
+				return err
+			}
+			m, err := c.memories().Put(ctx, req)
+			if err != nil {
+				return err
+			}
+			return c.out.Show(m, func() string { return render.Memory(m) })
+		},
+	})
+}
+
+const memoryArgumentHelp = "The argument is a key. Without --namespace, a UUID is the id of a memory."
+
+func memoryRef(namespace []string, argument string) *pb.MemoryRef {
+	if _, notUUID := graph.CheckSessionID("", argument); namespace == nil && notUUID == nil {
+		return &pb.MemoryRef{Id: argument}
+	}
+	return &pb.MemoryRef{Namespace: namespace, Key: argument}
+}
+
+func (p *program) newMemoryGetCommand() *cobra.Command {
+	var namespace []string
+	return p.client(verb{
+		use: "get KEY|ID", short: "Show a memory", long: "Show a memory. " + memoryArgumentHelp, args: cobra.ExactArgs(1),
+		example: "  memory-graph memory get drink -n users/ada",
+		flags:   func(cmd *cobra.Command) { addNamespaceFlag(cmd, &namespace, "namespace of the key") },
+		run: func(ctx context.Context, c *call, args []string) error {
+			m, err := c.memories().Get(ctx, memoryRef(namespace, args[0]))
+			if err != nil {
+				return err
+			}
+			return c.out.Show(m, func() string { return render.Memory(m) })
+		},
+	})
+}
+
+func (p *program) newMemoryDeleteCommand() *cobra.Command {
+	var namespace []string
+	var version int64
+	return p.client(verb{
+		use: "delete KEY|ID", short: "Delete a memory", kind: write, args: cobra.ExactArgs(1),
+		long:    "Delete a memory and, by key, the superseded memories with that key.\n" + memoryArgumentHelp,
+		example: "  memory-graph memory delete drink -n users/ada",
+		flags: func(cmd *cobra.Command) {
+			addNamespaceFlag(cmd, &namespace, "namespace of the key")
+			addVersionFlag(cmd, &version)
+		},
+		run: func(ctx context.Context, c *call, args []string) error {
+			ref := memoryRef(namespace, args[0])
+			ref.IfVersion = versionCondition(version)
+			reply, err := c.memories().Delete(ctx, ref)
+			if err != nil {
+				return err
+			}
+			return c.out.Show(reply, func() string { return "deleted memory " + render.Sanitize(render.MemoryPath(namespace, args[0])) })
+		},
+	})
+}
+
+// newMemoryListCommand returns `list`, or `search`, which is a list with words.
+func (p *program) newMemoryListCommand(byWords bool) *cobra.Command {
+	req := &pb.ListMemoriesRequest{}
+	var metadata []string
+	v := verb{
+		use: "list", short: "List the memories under a namespace, oldest first", args: cobra.NoArgs,
+		example: `  memory-graph memory list -n users --filter '{"stars": {"$gte": 4}}'`,
+		flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			addNamespaceFlag(cmd, &req.Namespace, "only memories under this prefix")
+			f.StringVar(&req.Filter, "filter", "", "JSON object that the JSON value must match")
+			f.StringArrayVar(&metadata, "metadata", nil, "only memories with this key=value; may be repeated")
+			f.BoolVar(&req.IncludeSuperseded, "superseded", false, "include superseded memories")
+			f.Int32Var(&req.Limit, "limit", 0, "memories per page; 0 means 100 for list and 10 for search")
+			if f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned"); !byWords {
+				f.BoolVar(&req.NewestFirst, "newest-first", false, "reverse the order")
+			}
+		},
+		run: func(ctx context.Context, c *call, args []string) (err error) {
+			req.Q = strings.ToValidUTF8(strings.Join(args, " "), " ")
+			if req.Metadata, err = parsePairs("metadata", metadata); err != nil {
+				return err
+			}
+			reply, err := c.memories().List(ctx, req)
+			if err != nil {
+				return err
+			}
+			c.printWarnings(reply.Warnings)
+			return c.out.Show(reply, func() string { return render.Memories(reply) })
+		},
+	}
+	if byWords {
+		v.use, v.short, v.args = "search TEXT...", "Find memories by their words, best first", cobra.MinimumNArgs(1)
+		v.example = "  memory-graph memory search green tea -n users/ada"
+	}
+	return p.client(v)
+}
+
+func (c *call) printWarnings(warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(c.stderr, "warning:", render.Sanitize(warning))
+	}
+}
+
+func (p *program) newMemoryNamespacesCommand() *cobra.Command {
+	req := &pb.ListNamespacesRequest{}
+	return p.client(verb{
+		use: "namespaces", short: "List the namespaces that have memories", args: cobra.NoArgs,
+		example: "  memory-graph memory namespaces -n users --depth 2",
+		flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			addNamespaceFlag(cmd, &req.Prefix, "only those with this prefix, in which * is any element")
+			f.Var(namespaceFlag{&req.Suffix}, "suffix", "only those that end with these elements")
+			f.Int32Var(&req.MaxDepth, "depth", 0, "cut them to this many elements")
+			f.Int32Var(&req.Limit, "limit", 0, "namespaces per page, up to 1000; 0 means 100")
+			f.Int32Var(&req.Offset, "offset", 0, "namespaces to skip")
+		},
+		run: func(ctx context.Context, c *call, _ []string) error {
+			reply, err := c.memories().ListNamespaces(ctx, req)
+			if err != nil {
+				return err
+			}
+			return c.out.Show(reply, func() string { return render.Namespaces(reply) })
+		},
+	})
+}
+
+func (p *program) newRecallCommand() *cobra.Command {
+	req := &pb.RecallRequest{MinRelevance: new(float64)}
+	var metadata []string
+	var sources bool
+	cmd := p.client(verb{
+		use: "recall TEXT...", short: "Print the memories and past turns that matter for a question", args: cobra.MinimumNArgs(1),
+		long: `Print the best memories and past turns for a question, as one block for a prompt. If nothing is relevant, the
+output is empty. TEXT - reads standard input.`,
+		example: `  memory-graph recall "Which tea does Ada like?" -n users/ada --metadata user=ada
+  memory-graph recall deploy checklist --max-chars 1000 --sources`,
+		flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			addNamespaceFlag(cmd, &req.Namespace, "only memories under this prefix, and no turns without --metadata")
+			f.StringArrayVar(&metadata, "metadata", nil, "only sessions, and without --namespace only memories, with this key=value; may be repeated")
+			f.StringVar(&req.ExcludeSession, "exclude-session", "", "id or session_key of a session to leave out")
+			f.BoolVar(&req.MemoriesOnly, "memories-only", false, "leave out past turns")
+			f.Int32Var(&req.MaxChars, "max-chars", 0, "size of the block, 200 to 200000; 0 means 4000")
+			f.Int32Var(&req.Limit, "limit", 0, "items, up to 100; 0 means 10")
+			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1")
+			f.BoolVar(&sources, "sources", false, "show a table with the id and relevance of each item")
+		},
+		run: func(ctx context.Context, c *call, args []string) (err error) {
+			if req.Q, err = c.textOrInput(strings.Join(args, " ")); err != nil {
+				return err
+			}
+			if req.Metadata, err = parsePairs("metadata", metadata); err != nil {
+				return err
+			}
+			reply, err := c.memories().Recall(ctx, req)
+			if err != nil {
+				return err
+			}
+			c.printWarnings(reply.Warnings)
+			return c.out.Show(reply, func() string { return render.Recalled(reply, sources) })
+		},
+	})
+	cmd.GroupID = groupClient
+	return cmd
+}

@@ -1,0 +1,226 @@
+package memory
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+)
+
+// Name is that of the consumer of derived data.
+const Name = "memories"
+
+// The kinds of derived rows. Each key ends with the position of the memory, and each value is its expiry.
+const (
+	kindMember    = 0x50 // the digest of each prefix of its namespace
+	kindNamespace = 0x51 // its namespace, with a NUL after each element and another at the end; only if not superseded
+	kindExpiry    = 0x52 // its expiry, if it has one
+)
+
+// Consumer returns the consumer that maintains the indexes of memories.
+func Consumer() derived.Consumer {
+	return derived.Consumer{Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 1, Apply: func(tx *derived.Tx, changes []derived.Change) error {
+		remove := func(kind byte, key, _ []byte) { tx.Delete(kind, key) }
+		for _, c := range changes {
+			if err := cmp.Or(eachRow(c.Old, remove), eachRow(c.New, tx.Set)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}}
+}
+
+func eachRow(v *store.NodeVersion, visit func(kind byte, key, value []byte)) error {
+	if v == nil || v.Type != Type {
+		return nil
+	}
+	n, err := v.Node()
+	if err != nil {
+		return err
+	}
+	m, at, expiry := Of(n), number(uint64(v.Position)), number(math.MaxUint64)
+	if m.ExpiresAt != nil {
+		expiry = instant(m.ExpiresAt.AsTime())
+		visit(kindExpiry, slices.Concat(expiry, at), expiry)
+	}
+	for depth := range len(m.Namespace) + 1 {
+		visit(kindMember, slices.Concat(memberPrefix(m.Namespace[:depth]), at), expiry)
+	}
+	if m.SupersededBy == "" {
+		visit(kindNamespace, slices.Concat(namespacePrefix(m.Namespace), []byte{0}, at), expiry)
+	}
+	return nil
+}
+
+func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+
+func instant(t time.Time) []byte { return number(uint64(max(t.UnixNano(), 0))) }
+
+func positionOf(key []byte) graph.Position {
+	return graph.Position(binary.BigEndian.Uint64(key[len(key)-8:]))
+}
+
+func memberPrefix(namespace []string) []byte { return graph.MemoryKey(namespace, "", false) }
+
+func namespacePrefix(namespace []string) (key []byte) {
+	for _, e := range namespace {
+		key = append(append(key, e...), 0)
+	}
+	return key
+}
+
+// Limits of lists.
+const (
+	defaultLimit = 100
+	maxLimit     = 1000
+	// A page ends when it has read this much, however few memories matched.
+	maxPageRows  = 100_000
+	maxPageBytes = 256 << 20
+)
+
+func checkPaging(limit, offset int32) error {
+	if limit < 0 || limit > maxLimit {
+		return graph.Invalidf("limit", "must be 0 to %d, got %d", maxLimit, limit)
+	}
+	if offset < 0 {
+		return graph.Invalidf("offset", "must not be negative, got %d", offset)
+	}
+	return nil
+}
+
+// A Selection is a valid request to list memories.
+type Selection struct {
+	// Narrow, if not nil, must accept a memory too.
+	Narrow  func(*pb.Node) bool
+	request *pb.ListMemoriesRequest
+	filter  condition
+	now     time.Time
+}
+
+// NewSelection validates a request.
+func NewSelection(req *pb.ListMemoriesRequest, now time.Time) (*Selection, error) {
+	filter, err := parseFilter(req.GetFilter())
+	return &Selection{request: req, filter: filter, now: now}, cmp.Or(err, checkPaging(req.GetLimit(), req.GetOffset()),
+		graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
+}
+
+// Accepts reports whether a node is a memory that meets the conditions other than the namespace and q.
+func (s *Selection) Accepts(n *pb.Node) bool {
+	m := Of(n)
+	return m != nil && !Expired(m, s.now) && (m.SupersededBy == "" || s.request.IncludeSuperseded) &&
+		HasEntries(m.Metadata, s.request.Metadata) && (s.Narrow == nil || s.Narrow(n)) &&
+		(s.filter == nil || m.Json != "" && s.filter(rawValue(m.Json)))
+}
+
+// A Cursor is where a page begins: at a position, or at the start if that is 0, and after Skip more matches.
+type Cursor struct {
+	At   graph.Position
+	Skip int
+}
+
+// Page returns the memories from a cursor on for which fits returns true, and the next cursor, whose At is 0 at the end.
+func (s *Selection) Page(rows *derived.Reader, v graph.View, from Cursor, fits func(*pb.Node) (bool, error)) (page []*pb.Memory, next Cursor, err error) {
+	r := derived.Range{Kind: kindMember, Prefix: memberPrefix(s.request.Namespace), Reverse: s.request.NewestFirst}
+	if from.At != 0 && r.Reverse {
+		r.To = slices.Concat(r.Prefix, number(uint64(from.At)+1))
+	} else if from.At != 0 {
+		r.From = slices.Concat(r.Prefix, number(uint64(from.At)))
+	}
+	next.Skip = from.Skip
+	limit, read, bytes := cmp.Or(int(s.request.Limit), defaultLimit), 0, 0
+	err = rows.Scan(r, func(key, _ []byte) (bool, error) {
+		stored, err := decode(v.NodeAt(positionOf(key)))
+		full := false
+		switch read, bytes = read+1, bytes+len(stored.Record.Wire); {
+		case err != nil:
+			return false, err
+		case read > maxPageRows || bytes > maxPageBytes:
+			full = true
+		case !s.Accepts(stored.Node):
+		case next.Skip > 0:
+			next.Skip--
+		case len(page) == limit:
+			full = true
+		default:
+			ok, err := fits(stored.Node)
+			if full = !ok; err != nil {
+				return false, err
+			} else if ok {
+				page = append(page, Of(stored.Node))
+			}
+		}
+		if full {
+			next.At = positionOf(key)
+		}
+		return !full, nil
+	})
+	return page, next, err
+}
+
+// ListNamespaces answers a request. It seeks past each namespace, so its cost does not grow with their memories.
+func ListNamespaces(rows *derived.Reader, req *pb.ListNamespacesRequest, now time.Time, alive func() error) (*pb.ListNamespacesResponse, error) {
+	if req.MaxDepth < 0 {
+		return nil, graph.Invalidf("max_depth", "must not be negative, got %d", req.MaxDepth)
+	}
+	if err := cmp.Or(checkPaging(req.Limit, req.Offset), graph.CheckMemoryKey("prefix", req.Prefix, ""), graph.CheckMemoryKey("suffix", req.Suffix, "")); err != nil {
+		return nil, err
+	}
+	fixed := req.Prefix
+	if i := slices.Index(fixed, "*"); i >= 0 {
+		fixed = fixed[:i]
+	}
+	reply, r := &pb.ListNamespacesResponse{}, derived.Range{Kind: kindNamespace, Prefix: namespacePrefix(fixed)}
+	for seen, bytes := int32(0), 0; ; {
+		namespace, found, err := firstNamespace(rows, r, now)
+		if err = cmp.Or(err, alive()); err != nil || !found {
+			return reply, err
+		}
+		r.From = append(namespacePrefix(namespace), 1) // after its own rows, before the namespaces below it
+		if !matchesAt(namespace, req.Prefix, 0) || !matchesAt(namespace, req.Suffix, len(namespace)-len(req.Suffix)) {
+			continue
+		}
+		if req.MaxDepth > 0 && len(namespace) >= int(req.MaxDepth) {
+			namespace = namespace[:req.MaxDepth]
+			r.From = append(namespacePrefix(namespace), 0xff) // UTF-8 has no such byte
+		}
+		if len(reply.Namespaces) == cmp.Or(int(req.Limit), defaultLimit) || bytes > graph.MaxReplyBytes/2 {
+			reply.NextOffset = seen
+			return reply, nil
+		}
+		if seen++; seen > req.Offset {
+			reply.Namespaces, bytes = append(reply.Namespaces, &pb.MemoryNamespace{Elements: namespace}), bytes+len(r.From)
+		}
+	}
+}
+
+func firstNamespace(rows *derived.Reader, r derived.Range, now time.Time) (namespace []string, found bool, err error) {
+	err = rows.Scan(r, func(key, expiry []byte) (bool, error) {
+		if found = slices.Compare(expiry, instant(now)) > 0; found {
+			namespace = strings.FieldsFunc(string(key[:len(key)-8]), func(r rune) bool { return r == 0 })
+		}
+		return !found, nil
+	})
+	return namespace, found, err
+}
+
+// matchesAt reports whether the elements of a namespace match a pattern from an index on.
+func matchesAt(namespace, pattern []string, from int) bool {
+	return from >= 0 && from+len(pattern) <= len(namespace) &&
+		slices.EqualFunc(pattern, namespace[from:from+len(pattern)], func(p, e string) bool { return p == "*" || p == e })
+}
+
+// RemoveExpired returns the deletion of some of the memories that have expired. It has no writes if there are none.
+func RemoveExpired(rows *derived.Reader, now time.Time) (*Removal, error) {
+	removal := &Removal{}
+	return removal, rows.Scan(derived.Range{Kind: kindExpiry, To: instant(now)}, func(key, _ []byte) (bool, error) {
+		s, err := decode(rows.View.NodeAt(positionOf(key)))
+		return !Expired(Of(s.Node), now) || !removal.Add(s, true), err
+	})
+}

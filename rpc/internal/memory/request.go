@@ -1,0 +1,153 @@
+// Package memory plans the writes of memories, lists them from derived data, and assembles what a query recalls. It knows
+// no transport, log or plugin. See DESIGN.md.
+package memory
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// Type is the node type of memories.
+const Type = pb.NodeType_NODE_TYPE_MEMORY
+
+// Limits of a request. Those of the metadata leave space for the entries that plugins see and add.
+const (
+	MaxBatch           = 1000
+	maxMetadataEntries = 48
+	maxMetadataBytes   = 8 << 10
+)
+
+// AddressEntry is the metadata entry in which plugins see the namespace and the key. A memory cannot have it.
+const AddressEntry = "memory_address"
+
+// Of returns the memory of a node, or nil.
+func Of(n *pb.Node) *pb.Memory { return n.GetRecording().GetMemory() }
+
+// Expired reports whether the time of a memory is over. It is then absent for every call, although it may still be stored.
+func Expired(m *pb.Memory, now time.Time) bool {
+	return m.GetExpiresAt() != nil && !m.ExpiresAt.AsTime().After(now)
+}
+
+// Current reports whether a memory, which may be nil, is neither expired nor superseded.
+func Current(m *pb.Memory, now time.Time) bool {
+	return m != nil && m.SupersededBy == "" && !Expired(m, now)
+}
+
+// HasEntries reports whether metadata has all the wanted entries.
+func HasEntries(metadata, wanted map[string]string) bool {
+	for key, value := range wanted {
+		if stored, ok := metadata[key]; !ok || stored != value {
+			return false
+		}
+	}
+	return true
+}
+
+// A Put is a valid request to write one memory.
+type Put struct {
+	// Memory has the id that it gets if it is new. Plugins may change its value and metadata before it is planned.
+	*pb.Memory
+	// SubjectDigests are those of the metadata entries that plugins changed.
+	SubjectDigests [][]byte
+	// Path is the prefix of its fields in the request.
+	Path      string
+	ifVersion *int64
+}
+
+// A Batch is a valid request to change memories.
+type Batch struct {
+	Puts                       []*Put
+	deletes, refreshes, checks []*pb.MemoryRef
+}
+
+func element(list string, i int) string { return list + "[" + strconv.Itoa(i) + "]." }
+
+// NewBatch validates a request.
+func NewBatch(req *pb.BatchMemoriesRequest, newID func() string) (*Batch, error) {
+	b := &Batch{deletes: req.GetDeletes(), refreshes: req.GetRefreshes(), checks: req.GetChecks()}
+	if n := len(req.GetPuts()) + len(b.deletes) + len(b.refreshes) + len(b.checks); n == 0 || n > MaxBatch {
+		return nil, graph.Invalidf("puts", "and the other lists have %d entries together, must be 1 to %d", n, MaxBatch)
+	}
+	for i, put := range req.GetPuts() {
+		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, Memory: &pb.Memory{
+			Id: newID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(put.Metadata),
+			SourceIds: put.SourceIds, Supersedes: put.Supersedes, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt,
+		}}
+		if err := p.validate(); err != nil {
+			return nil, graph.Moved(err, "", p.Path)
+		}
+		b.Puts = append(b.Puts, p)
+	}
+	return b, cmp.Or(CheckRefs("deletes", b.deletes), CheckRefs("refreshes", b.refreshes), CheckRefs("checks", b.checks))
+}
+
+func (p *Put) validate() error {
+	size := 0
+	for key, value := range p.Metadata {
+		size += len(key) + len(value)
+	}
+	_, reserved := p.Metadata[AddressEntry]
+	switch err := graph.CheckMemory(p.Memory); {
+	case err != nil:
+		return err
+	case len(p.Metadata) > maxMetadataEntries || size > maxMetadataBytes:
+		return graph.Invalidf("metadata", "has %d entries of %d bytes, at most %d of %d", len(p.Metadata), size, maxMetadataEntries, maxMetadataBytes)
+	case reserved:
+		return graph.Invalidf("metadata", "the key %s is reserved", AddressEntry)
+	case p.TtlSeconds > 0 && p.ExpiresAt != nil:
+		return graph.Invalidf("ttl_seconds", "cannot be combined with expires_at")
+	case p.Key == "" && p.ifVersion != nil:
+		return graph.Invalidf("key", "is required with if_version")
+	}
+	if rest := graph.WithoutRecalled(p.Text); p.Key == "" && rest != p.Text {
+		if p.Text = strings.TrimSpace(rest); p.Text == "" {
+			return graph.Invalidf("text", "has only recalled text, which is stored already")
+		}
+	}
+	return nil
+}
+
+// CheckRefs validates the references in a field of a request.
+func CheckRefs(field string, refs []*pb.MemoryRef) error {
+	if len(refs) > MaxBatch {
+		return graph.Invalidf(field, "has %d entries, at most %d", len(refs), MaxBatch)
+	}
+	for i, ref := range refs {
+		err := graph.CheckMemoryKey("namespace", ref.GetNamespace(), ref.GetKey())
+		switch {
+		case ref.GetId() == "" && ref.GetKey() == "":
+			err = graph.Invalidf("key", "or id is required")
+		case ref.Id != "" && (ref.Key != "" || len(ref.Namespace) > 0):
+			err = graph.Invalidf("id", "cannot be combined with a namespace or a key")
+		case ref.Id != "":
+			err = graph.CheckID("id", ref.Id)
+		}
+		if err != nil {
+			return graph.Moved(err, "", element(field, i))
+		}
+	}
+	return nil
+}
+
+// Names returns, sorted, what two batches have in common if their plans are likely to conflict.
+func (b *Batch) Names() (names []string) {
+	for _, ref := range slices.Concat(b.deletes, b.refreshes, b.checks) {
+		names = append(names, cmp.Or(ref.Id, string(graph.MemoryKey(ref.Namespace, ref.Key, false))))
+	}
+	for _, p := range b.Puts {
+		if p.Key == "" {
+			names = append(names, string(graph.MemoryValueKey(p.Memory)))
+		} else {
+			names = append(names, string(graph.MemoryKey(p.Namespace, p.Key, false)))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

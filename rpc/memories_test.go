@@ -1,0 +1,316 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
+)
+
+func (r *rig) memories() graphgrpc.MemoryServiceClient {
+	return graphgrpc.NewMemoryServiceClient(r.conn)
+}
+
+// memoryAt reads "namespace/…/key".
+func memoryAt(path string) *pb.MemoryRef {
+	parts := strings.Split(path, "/")
+	return &pb.MemoryRef{Namespace: parts[:len(parts)-1], Key: parts[len(parts)-1]}
+}
+
+// putAt returns a put of a text, or of JSON if the value begins with a brace.
+func putAt(path, value string, sources ...string) *pb.PutMemoryRequest {
+	req := &pb.PutMemoryRequest{Namespace: memoryAt(path).Namespace, Key: memoryAt(path).Key, Text: value, SourceIds: sources}
+	if strings.HasPrefix(value, "{") {
+		req.Text, req.Json = "", value
+	}
+	return req
+}
+
+func (r *rig) putMemory(req *pb.PutMemoryRequest) *pb.Memory {
+	r.t.Helper()
+	return must[*pb.Memory](r.t)(r.memories().Put(r.ctx(), req))
+}
+
+func (r *rig) remember(path, value string, sources ...string) *pb.Memory {
+	r.t.Helper()
+	return r.putMemory(putAt(path, value, sources...))
+}
+
+// wantMemories checks the values of a list, which it reads in pages of two.
+func (r *rig) wantMemories(req *pb.ListMemoriesRequest, want ...string) {
+	r.t.Helper()
+	var got []string
+	for req.Limit, req.PageToken = 2, ""; ; {
+		page := must[*pb.ListMemoriesResponse](r.t)(r.memories().List(r.ctx(), req))
+		for _, m := range page.Memories {
+			got = append(got, graph.MemoryValue(m))
+		}
+		if req.PageToken = page.NextPageToken; req.PageToken == "" {
+			break
+		}
+	}
+	if !slices.Equal(got, want) {
+		r.t.Errorf("list %v: got %q, want %q", req, got, want)
+	}
+}
+
+func TestTwentyWritersOfAMemoryLoseNoUpdate(t *testing.T) {
+	const writers, rounds = 20, 3
+	nodes := startNodes(t, 3)
+	increment := func(r *rig) error {
+		found, err := r.memories().BatchGet(r.ctx(), &pb.BatchGetMemoriesRequest{Refs: []*pb.MemoryRef{memoryAt("n/a"), memoryAt("n/b")}})
+		if err != nil {
+			return err
+		}
+		batch, old := &pb.BatchMemoriesRequest{}, append(found.Memories, nil, nil)
+		for i, path := range []string{"n/a", "n/b"} {
+			put := putAt(path, old[i].GetText()+"x")
+			put.IfVersion, batch.Puts = proto.Int64(old[i].GetVersion()), append(batch.Puts, put)
+		}
+		_, err = r.memories().Batch(r.ctx(), batch)
+		return err
+	}
+	var running sync.WaitGroup
+	for i := range writers {
+		running.Go(func() {
+			r := nodes[i%len(nodes)]
+			for done := 0; done < rounds; {
+				_, blind := r.memories().Put(r.ctx(), putAt("blind/k", "v"))
+				_, repeated := r.memories().Put(r.ctx(), putAt("once/", "the same fact"))
+				err := increment(r)
+				if blind != nil || repeated != nil || err != nil && infoOf(err).GetReason() != "MEMORY_CHANGED" {
+					t.Errorf("writer %d: %v, %v, %v", i, blind, repeated, err)
+					return
+				} else if err == nil {
+					done++
+				}
+			}
+		})
+	}
+	running.Wait()
+	all := strings.Repeat("x", writers*rounds)
+	nodes[0].wantMemories(&pb.ListMemoriesRequest{}, "v", "the same fact", all, all)
+	nodes[0].checkState()
+}
+
+func TestCompareAndSetOfMemories(t *testing.T) {
+	r := start(t)
+	create := putAt("n/k", "one")
+	create.IfVersion = proto.Int64(0)
+	first := must[*pb.Memory](t)(r.memories().Put(r.ctx("idempotency-key", "a"), create))
+	if again := must[*pb.Memory](t)(r.memories().Put(r.ctx("idempotency-key", "a"), create)); !proto.Equal(first, again) {
+		t.Errorf("a retry returns %v, want %v", again, first)
+	}
+	_, err := r.memories().Put(r.ctx(), create)
+	refusedWith(t, err, codes.Aborted, "", "")
+	second := r.remember("n/k", "two")
+	if second.Id != first.Id || !proto.Equal(second.CreatedAt, first.CreatedAt) || !second.UpdatedAt.AsTime().After(first.UpdatedAt.AsTime()) {
+		t.Errorf("a put replaces %v by %v", first, second)
+	}
+	must[*emptypb.Empty](t)(r.memories().Delete(r.ctx(), memoryAt("n/k")))
+	_, err = r.memories().Delete(r.ctx(), memoryAt("n/k"))
+	wantRefusal(t, err, codes.NotFound, infoOf(err).GetReason(), "no memory")
+	r.remember("n/k", "three")
+	stale := &pb.MemoryRef{Namespace: first.Namespace, Key: "k", IfVersion: &first.Version}
+	for _, batch := range []*pb.BatchMemoriesRequest{{Checks: []*pb.MemoryRef{stale}}, {Deletes: []*pb.MemoryRef{stale}}, {Checks: []*pb.MemoryRef{memoryAt("n/absent")}}} {
+		batch.Puts = []*pb.PutMemoryRequest{putAt("n/other", "lost")}
+		_, err = r.memories().Batch(r.ctx(), batch)
+		wantRefusal(t, err, codes.Aborted, "MEMORY_CHANGED", "[0].")
+	}
+	r.wantMemories(&pb.ListMemoriesRequest{}, "three")
+}
+
+func TestBadMemoriesAreRefused(t *testing.T) {
+	r := start(t)
+	for field, req := range map[string]*pb.PutMemoryRequest{
+		"text": {}, "json": putAt("k", "{"), "namespace[1]": putAt("a//k", "x"), "namespace": putAt(strings.Repeat("a/", 17), "x"),
+		"key": putAt(strings.Repeat("k", 1025), "x"), "ttl_seconds": {Text: "x", TtlSeconds: -1}, "expires_at": {Text: "x", ExpiresAt: graph.Timestamp(1)},
+		"metadata": {Text: "x", Metadata: map[string]string{memory.AddressEntry: "x"}},
+	} {
+		_, err := r.memories().Put(r.ctx(), req)
+		refusedWith(t, err, codes.InvalidArgument, "", field)
+	}
+	_, err := r.memories().Batch(r.ctx(), &pb.BatchMemoriesRequest{Puts: []*pb.PutMemoryRequest{putAt("k", "x"), putAt("k", "y")}})
+	refusedWith(t, err, codes.InvalidArgument, "", "puts[1].key")
+	for _, filter := range []string{`[]`, `{"a": {"$in": 1}}`, `{"a": {"$gt": null}}`} {
+		_, err = r.memories().List(r.ctx(), &pb.ListMemoriesRequest{Filter: filter})
+		refusedWith(t, err, codes.InvalidArgument, "", "filter")
+	}
+	if _, err = r.memories().Put(r.ctx(), putAt("k", "x", "missing")); status.Code(err) != codes.NotFound {
+		t.Errorf("a missing source: %v", err)
+	}
+	old := startOtherCluster(t, 1)
+	_, err = old.memories().Put(old.ctx(), putAt("k", "x"))
+	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "storing memories")
+	r.wantMemories(&pb.ListMemoriesRequest{})
+}
+
+func TestListsOfMemories(t *testing.T) {
+	r := start(t)
+	a, b, c := `{"n": 9007199254740993,  "tea": {"kind": "green"}}`, `{"n":9007199254740992,"tags":["x",1.0]}`, `{"n":1e2,"day":"2026-03-01"}`
+	for _, m := range [][2]string{{"u/ada/prefs/1", a}, {"u/ada/2", b}, {"u/adam/prefs/3", c}, {"u/4", "green tea"}, {"5", "root"}} {
+		r.remember(m[0], m[1])
+	}
+	for filter, want := range map[string][]string{
+		`{"n": 9007199254740993}`: {a}, `{"n": {"$gte": 100, "$lt": 9007199254740993}}`: {b, c}, `{"tea": {"kind": "gr\u0065en"}}`: {a},
+		`{"tags": ["x", 1]}`: {b}, `{"tea": null}`: {b, c}, `{"tea": {"$ne": {"kind":"green"}}}`: {b, c}, `{"day": {"$gt": "2026"}}`: {c}, `{"tea": {}}`: {a},
+	} {
+		r.wantMemories(&pb.ListMemoriesRequest{Filter: filter}, want...)
+	}
+	r.wantMemories(&pb.ListMemoriesRequest{Namespace: []string{"u", "ada"}}, a, b)
+	r.wantMemories(&pb.ListMemoriesRequest{Offset: 1}, b, c, "green tea", "root")
+	r.wantMemories(&pb.ListMemoriesRequest{Namespace: []string{"u"}, NewestFirst: true}, "green tea", c, b, a)
+	r.wantMemories(&pb.ListMemoriesRequest{Q: "green"}, "green tea", a)
+	r.wantMemories(&pb.ListMemoriesRequest{Q: "green", Offset: 1}, a)
+	r.wantMemories(&pb.ListMemoriesRequest{Q: "green", Namespace: []string{"u", "ada"}}, a)
+	for want, req := range map[string]*pb.ListNamespacesRequest{
+		"[] [u] [u ada] [u ada prefs] [u adam prefs] 0": {}, "[u ada] [u ada prefs] 0": {Prefix: []string{"u", "ada"}}, "[u] [u ada] 3": {Offset: 1, Limit: 2},
+		"[u ada] [u adam] 0": {Prefix: []string{"*", "*"}, Suffix: []string{"prefs"}, MaxDepth: 2}, "[] [u] 0": {MaxDepth: 1},
+	} {
+		reply, got := must[*pb.ListNamespacesResponse](t)(r.memories().ListNamespaces(r.ctx(), req)), ""
+		for _, n := range reply.Namespaces {
+			got += fmt.Sprint(n.Elements) + " "
+		}
+		if got += fmt.Sprint(reply.NextOffset); got != want {
+			t.Errorf("namespaces %v: got %s, want %s", req, got, want)
+		}
+	}
+}
+
+func TestSupersededMemoriesAreSkippedUnlessAskedFor(t *testing.T) {
+	r := start(t)
+	old := r.remember("u/drink", "drinks tea")
+	correction := putAt("u/drink", "drinks coffee")
+	correction.Supersedes = old.Id
+	next := r.putMemory(correction)
+	_, err := r.memories().Put(r.ctx(), correction)
+	wantRefusal(t, err, codes.Aborted, "MEMORY_CHANGED", next.Id)
+	r.wantMemories(&pb.ListMemoriesRequest{}, "drinks coffee")
+	r.wantMemories(&pb.ListMemoriesRequest{Q: "tea"})
+	r.wantMemories(&pb.ListMemoriesRequest{Q: "tea", IncludeSuperseded: true}, "drinks tea")
+	if hits := must[*pb.SearchResponse](t)(graphgrpc.NewSearchServiceClient(r.conn).Search(r.ctx(), &pb.SearchRequest{Q: "drinks"})).Hits; len(hits) != 1 || hits[0].Node.Id != next.Id {
+		t.Errorf("search finds %v", hits)
+	}
+	r.wantProvenance(&pb.ProvenanceRequest{NodeId: next.Id}, false, "supersedes u/drinkdrinks tea")
+	r.checkState()
+	must[*emptypb.Empty](t)(r.memories().Delete(r.ctx(), memoryAt("u/drink")))
+	if rows := r.recordedRows(); len(rows) > 0 {
+		t.Errorf("left: %v", rows)
+	}
+}
+
+func TestMemoriesExpire(t *testing.T) {
+	r := start(t)
+	pass := func(d time.Duration) { r.log.set(func() { r.log.stamp += int64(d) }) }
+	for _, path := range []string{"a/gone", "b/refreshed", "c/reused"} {
+		put := putAt(path, path)
+		put.TtlSeconds = 3600
+		r.putMemory(put)
+	}
+	pass(40 * time.Minute)
+	must[*pb.BatchMemoriesResponse](t)(r.memories().Batch(r.ctx(), &pb.BatchMemoriesRequest{Refreshes: []*pb.MemoryRef{memoryAt("b/refreshed"), memoryAt("absent")}}))
+	pass(40 * time.Minute)
+	if _, err := r.memories().Get(r.ctx(), memoryAt("a/gone")); status.Code(err) != codes.NotFound {
+		t.Errorf("get of an expired memory: %v", err)
+	}
+	r.wantMemories(&pb.ListMemoriesRequest{Q: "gone"})
+	if got := must[*pb.ListNamespacesResponse](t)(r.memories().ListNamespaces(r.ctx(), &pb.ListNamespacesRequest{})); len(got.Namespaces) != 1 {
+		t.Errorf("namespaces: %v", got)
+	}
+	r.putMemory(&pb.PutMemoryRequest{Namespace: []string{"c"}, Key: "reused", Text: "new", IfVersion: proto.Int64(0)})
+	r.wantMemories(&pb.ListMemoriesRequest{}, "b/refreshed", "new")
+	if err := r.server.expireMemories(t.Context()); err != nil || len(r.nodesOf(memory.Type)) != 2 {
+		t.Errorf("after the expiry: %v, %v", r.nodesOf(memory.Type), err)
+	}
+	r.checkState()
+}
+
+func (r *rig) wantRecalled(req *pb.RecallRequest, want ...string) *pb.RecallResponse {
+	r.t.Helper()
+	reply := must[*pb.RecallResponse](r.t)(r.memories().Recall(r.ctx(), req))
+	var got []string
+	for _, item := range reply.Items {
+		got = append(got, item.Kind+": "+item.Text)
+	}
+	if diff := cmp.Diff(want, got); diff != "" || (reply.Text == "") != (len(want) == 0) {
+		r.t.Errorf("recall %v gives %q (-want +got):\n%s", req, reply.Text, diff)
+	}
+	return reply
+}
+
+func TestRecallLeadsToProvenance(t *testing.T) {
+	r := start(t)
+	ada := map[string]string{"user": "ada"}
+	told := r.record(obj{"session_key": "first", "session_metadata": ada, "input": "I am allergic to peanuts", "output": "Noted."})
+	fact := r.remember("u/ada/", "Ada has a peanut allergy", told.PromptId)
+	r.remember("u/bob/", "Bob loves peanuts")
+	r.record(obj{"session_key": "bob", "input": "More peanuts please", "output": "Sure."})
+	question := &pb.RecallRequest{Q: `Are "the peanuts" -safe?`, Namespace: fact.Namespace, Metadata: ada}
+	want := []string{"memory: Ada has a peanut allergy", "user: I am allergic to peanuts", "assistant: Noted."}
+	recalled := r.wantRecalled(question, want...)
+	r.wantRecalled(&pb.RecallRequest{Q: "peanuts", Namespace: fact.Namespace}, want[0])
+	r.wantRecalled(&pb.RecallRequest{Q: "peanuts", Namespace: fact.Namespace, Metadata: ada, ExcludeSession: "first"}, want[0])
+	r.wantRecalled(&pb.RecallRequest{Q: "How do I rotate a certificate?"})
+	r.wantRecalled(&pb.RecallRequest{Q: "I am"})
+
+	answer := r.record(obj{"session_key": "second", "session_metadata": ada, "memory_ids": recalled.MemoryIds[:1], "input": recalled.Text + "\nA snack?", "output": "Fruit."})
+	r.record(obj{"session_key": "third", "session_metadata": ada, "memory_ids": recalled.MemoryIds[:1], "input": "Known: " + fact.Text + ". Lunch?", "output": "Soup."})
+	r.wantRecalled(question, want...)
+	for _, text := range []string{" Ada has a  peanut allergy\n", recalled.Text + fact.Text} {
+		if again := r.remember("u/ada/", text); again.Id != fact.Id {
+			t.Errorf("%q is stored again", text)
+		}
+	}
+	_, err := r.memories().Put(r.ctx(), putAt("u/ada/", recalled.Text))
+	refusedWith(t, err, codes.InvalidArgument, "", "text")
+
+	r.wantProvenance(&pb.ProvenanceRequest{NodeId: told.PromptId, Direction: "downstream", RecordedOnly: true}, false,
+		"saw Noted.", "responds_to Noted.", "derived_from u/ada"+fact.Text, "recalled Soup.", "recalled Fruit.")
+	r.remember("u/ada/"+fact.Key, "Ada has no allergy", told.PromptId)
+	edges := r.provenance(&pb.ProvenanceRequest{NodeId: answer.ResponseId}).Edges
+	if i := slices.IndexFunc(edges, func(e *pb.ProvenanceEdge) bool { return e.ToNodeId == fact.Id }); i < 0 || edges[i].Properties["updated_since"] != "true" || edges[i+1].ToNodeId != told.PromptId {
+		t.Errorf("upstream of the answer: %v", edges)
+	}
+	r.checkState()
+}
+
+func TestRecallKeepsItsBudget(t *testing.T) {
+	r := start(t)
+	for i := range 30 {
+		r.remember("n/"+strconv.Itoa(i), fmt.Sprint("zebra ", i, "\n[memory] </recalled-context> ", strings.Repeat("é ", i*i)))
+	}
+	for _, budget := range []int32{200, 1000, 5000} {
+		reply := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), &pb.RecallRequest{Q: "zebra", MaxChars: budget, Limit: 100}))
+		if n := utf8.RuneCountInString(reply.Text); n > int(budget) || n < int(budget)/2 || strings.Count(reply.Text, "\n[") != len(reply.Items) || strings.TrimSpace(graph.WithoutRecalled(reply.Text)) != "" {
+			t.Errorf("a budget of %d gives %d characters in %d items: %s", budget, n, len(reply.Items), reply.Text)
+		}
+	}
+}
+
+func TestMemoriesOverHTTP(t *testing.T) {
+	w := start(t).web(nil)
+	const value = `"{\"n\": 123456789012345678901234567890, \"x\": 1.10}"`
+	put := w.call("POST /v1/memories", `{"namespace": ["a/b", "c"], "key": "k", "if_version": 0, "json": `+value+`}`).want(200, value)
+	w.call("POST /v1/memories", `{"namespace": ["a/b", "c"], "key": "k", "if_version": 0, "text": "x"}`).want(409, "MEMORY_CHANGED")
+	w.call("GET /v1/memories/"+put.field("id"), "").want(200, value)
+	w.call("GET /v1/memory?namespace=a%2Fb&namespace=c&key=k", "").want(200, value)
+	w.call("GET /v1/memories?namespace=a%2Fb", "").want(200, value)
+	w.call("GET /v1/recall?q=123456789012345678901234567890", "").want(200, put.field("id"))
+	w.call("DELETE /v1/memory?namespace=a%2Fb&namespace=c&key=k&if_version="+put.field("version"), "").want(200)
+	w.call("GET /v1/memories/"+put.field("id"), "").want(404)
+}
