@@ -106,9 +106,6 @@ func TestDeletingARecordedSessionLeavesNothing(t *testing.T) {
 			f.checkState()
 		}
 	}
-	if err := f.server.indexer.CatchUp(); err != nil { // until then the journal has the deleted nodes
-		t.Fatal(err)
-	}
 	if found := append(f.recordedRows(), f.remains("zebra")...); len(found) > 0 {
 		t.Errorf("left: %v", found)
 	}

@@ -108,6 +108,9 @@ func isDone(e *pb.Erasure) bool { return e.State == "done" }
 // remains are the rows of the store that have one of the texts.
 func (f *forgetful) remains(texts ...string) (found []string) {
 	f.t.Helper()
+	if err := f.server.indexer.CatchUp(); err != nil { // until then the journal has the previous rows
+		f.t.Fatal(err)
+	}
 	snap := f.log.machine.Store().Snapshot()
 	defer snap.Close()
 	err := snap.WalkRows(func(key, value []byte) error {
