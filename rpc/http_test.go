@@ -153,6 +153,7 @@ func TestHTTPAcceptsWhatUsersSend(t *testing.T) {
 		w.call(prompts, "\uFEFF{\"sessionId\":\""+session+"\",\"content\":\"x\",\"metadata\":{\"maxTokens\":5}}\r\n").want(200, `"max_tokens":5`)
 		w.call(prompts, gzipped(`{"content":"zipped"}`), "Content-Encoding", "gzip").want(200, "zipped")
 		w.call("GET /v1/nodes?nodeType=NODE_TYPE_PROMPT&filters[content]=zip", "").want(200, `"total_count":"1"`)
+		w.call("GET /v1/nodes?node_type=prompt&filters[content]=zip", "").want(200, `"total_count":"1"`)
 		w.call("POST /v1/sessions/", "").want(200)
 
 		for _, id := range []string{"a/b:c", "..", "100% ü?#"} {

@@ -95,6 +95,7 @@ func TestRankingUsesNeighborsSpeakersAndDates(t *testing.T) {
 	add(r.session().Id, "Bob", "hiking south", time.June)
 	add(r.session().Id, "Eve", "hiking west", time.July)
 	r.wantSnippets(&pb.SearchRequest{Q: "pet"}, "Which [pet] do you have?")
+	r.wantSnippets(&pb.SearchRequest{Q: "pet food"}, "Which [pet] do you have?")
 	r.wantSnippets(&pb.SearchRequest{Q: "What kind of pet does Bob own?"}, "Which [pet] do you have?", "A tortoise.")
 	r.wantSnippets(&pb.SearchRequest{Q: "What kind of pet does Bob own?", MatchesOnly: true}, "Which [pet] do you have?")
 	r.wantSnippets(&pb.SearchRequest{Q: "ada lovelace's hike"}, "[hiking] north", "[hiking] west", "[hiking] south")

@@ -26,7 +26,7 @@ func SearchResults(r *pb.SearchResponse, o SearchOptions) string {
 		blocks = append(blocks, o.hit(hit, ""))
 	}
 	for _, s := range r.GetSessions() {
-		heading := "session " + s.GetSession().GetId() + "  " + Timestamp(s.GetSession().GetCreatedAt()) + "  " + KeyValues(s.GetSession().GetMetadata())
+		heading := "session " + s.GetSession().GetId() + "  " + KeyValues(s.GetSession().GetMetadata())
 		lines := []string{Truncate(Sanitize(strings.TrimSpace(heading)), o.Width)}
 		for _, hit := range s.GetHits() {
 			lines = append(lines, o.hit(hit, "  "))
@@ -54,7 +54,10 @@ func (o SearchOptions) hit(hit *pb.SearchHit, indent string) string {
 	lines := []string{fmt.Sprintf("%s%.2f  %s  %s  %s", indent, hit.GetScore(), Sanitize(n.GetId()), Timestamp(nodeTime(n)), what)}
 	const margin = "      "
 	label := ""
-	if field := hit.GetField(); field != "content" && field != "template_text" {
+	if signals := hit.GetSignals(); signals["words"] == 0 && signals["vector"] == 0 && signals["neighbors"] > 0 {
+		lines[0] += ", next to a match"
+	}
+	if field := hit.GetField(); field != "" && field != "content" && field != "template_text" {
 		label = Sanitize(field) + ":"
 	}
 	for _, line := range o.wrap(label, hit, max(o.Width-len(indent+margin), 20)) {

@@ -154,11 +154,24 @@ func setParameter(req proto.Message, key string, values []string) error {
 		return invalidField(key, "was given %d times", len(values))
 	case isEntry:
 		values = []string{entry, values[0]} // the parser's form of a map entry, which takes any key
+	case f.Enum() != nil:
+		for i, v := range values {
+			values[i] = fullEnumName(f.Enum(), v)
+		}
 	}
 	if runtime.PopulateQueryParameters(req, url.Values{path: values}, &utilities.DoubleArray{}) != nil {
 		return invalidField(path, "must be %s", describeValue(f))
 	}
 	return nil
+}
+
+// fullEnumName turns "prompt" into NODE_TYPE_PROMPT. It returns any other text unchanged.
+func fullEnumName(e protoreflect.EnumDescriptor, short string) string {
+	name := strings.TrimSuffix(string(e.Values().Get(0).Name()), "UNSPECIFIED") + strings.ToUpper(short)
+	if e.Values().ByName(protoreflect.Name(name)) == nil {
+		return short
+	}
+	return name
 }
 
 func parameterForm(f protoreflect.FieldDescriptor) string {

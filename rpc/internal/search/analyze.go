@@ -185,8 +185,23 @@ func (a *analyzer) word(text string, start int) (end int) {
 			}
 		}
 	}
+	end += languageSuffix(text, start, end)
 	a.parts = append(a.parts, a.token(text, start, end))
 	return end
+}
+
+// languageSuffix returns the length of the ++ or # after a word of one letter, so that C++, C# and C are three words.
+func languageSuffix(text string, start, end int) int {
+	if end-start != 1 || (text[start]|0x20)-'a' >= 26 {
+		return 0
+	}
+	if strings.HasPrefix(text[end:], "++") {
+		return len("++")
+	}
+	if after, _ := classAt(text, end+1); strings.HasPrefix(text[end:], "#") && !after.inWord() {
+		return len("#")
+	}
+	return 0
 }
 
 // looksRandom reports whether a word is more like base64 than like camel case: it often changes between digits and

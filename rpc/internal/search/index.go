@@ -22,7 +22,7 @@ const Name = "search"
 
 // formatVersion must rise when a row format changes, or a node yields other terms. A removal analyzes the old text again,
 // and would otherwise leave terms behind.
-const formatVersion = 2
+const formatVersion = 3
 
 // Consumer returns the consumer that maintains the index.
 func Consumer() derived.Consumer {

@@ -27,6 +27,8 @@ const (
 	// A session of up to maxWholeSession nodes is scored as a whole; of a longer one, window turns on each side of a seed.
 	maxWholeSession = 256
 	window          = 16
+	// questionWords is the length from which a query without a question mark may be a question.
+	questionWords = 4
 )
 
 // A Signal is a further source of candidates and scores, such as the similarity of embeddings.
@@ -94,8 +96,8 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 		scale, bestSession, longest = max(scale, c.words, c.context), max(bestSession, c.run), max(longest, c.length)
 		complete = complete || len(s.terms) >= s.topics && !slices.Contains(c.counts, 0)
 	}
-	// In a look-up of words that one node has, a hit without any of them would be unexpected.
-	question := !complete && s.topics > 1 || s.query.asks
+	// In a look-up of a few words, or of words that one node has, a hit without any of them would be unexpected.
+	question := !complete && s.topics >= questionWords || s.query.asks
 	contextHits := !s.request.MatchesOnly && question
 	scale = max(scale, math.SmallestNonzeroFloat64)
 	for _, c := range pool {
@@ -103,7 +105,7 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 		for i, signal := range signals {
 			c.add(signal.Name, signal.Weight*extra[i].Matches[c.position])
 		}
-		if c.words == 0 && c.score == 0 && (!contextHits || c.context == 0) {
+		if c.words == 0 && c.score == 0 && (!contextHits || c.context == 0 || c.length == 0) {
 			delete(pool, c.ref)
 			continue
 		}
