@@ -104,7 +104,7 @@ race: build ## run the race detector on every package whose tests work in their 
 	CGO_ENABLED=1 $(GOTEST) -p 2 -short -race -skip '^TestProcess$$' \
 		$$($(GO) list ./... | grep -vE '^$(MODULE)($$|/(deploy|jepsen)(/|$$))') ./jepsen/client ./jepsen/sim ./jepsen/workload
 
-lint: check-format check-modules check-gen check-vet check-lint check-python check-api check-tools ## check format, modules, generated code, vet, staticcheck, ruff and the released Go API
+lint: check-format check-modules check-gen check-vet check-lint check-python check-sdk check-api check-tools ## check format, modules, generated code, vet, staticcheck, ruff, mypy, eslint, tsc and the released Go API
 
 check: ## run what CI runs: lint, the tests with RACE=1, and two fault cells
 	$(MAKE) lint
@@ -141,7 +141,7 @@ check-lint:
 	$(GO) -C $(TOOLS) build -o $(BIN)/staticcheck honnef.co/go/tools/cmd/staticcheck
 	$(BIN)/staticcheck ./...
 
-# All Python in the repository is test code. make test-openapi, which installs their imports, also type-checks its scripts.
+# The Python in jepsen is test code. make test-openapi, which installs their imports, also type-checks its scripts.
 RUFF := $(BIN)/ruff/bin/ruff
 check-python: $(RUFF)
 	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 jepsen
@@ -289,6 +289,7 @@ include .ci/compat.mk
 include .ci/security.mk
 include .ci/otlp.mk
 include .ci/search.mk
+include .ci/sdk.mk
 include jepsen/openapi/openapi.mk
 include jepsen/internal/operations/operations.mk
 include deploy/deploy.mk

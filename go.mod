@@ -2,6 +2,9 @@ module github.com/globalbusinessadvisors/llm-memory-graph
 
 go 1.26.0
 
+// A dependency of eslint includes Go source.
+ignore ./rpc/client/typescript/node_modules
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.1.2
 	github.com/anishathalye/porcupine v1.3.1

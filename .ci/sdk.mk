@@ -1,0 +1,65 @@
+# The Python and TypeScript packages. Their tools are installed into bin/sdk, and the TypeScript package is built in a
+# copy there, which is as deep as the original and so finds the OpenAPI document.
+.PHONY: check-sdk check-sdk-python check-sdk-typescript test-sdk test-sdk-python test-sdk-typescript sdk sdk-python \
+	sdk-typescript stage-typescript bench-sdk
+
+SDK         := $(BIN)/sdk
+PYTHON_SDK  := rpc/client/python
+NPM_SDK     := rpc/client/typescript
+NPM         := npm --no-audit --no-fund --no-update-notifier --loglevel=error
+SDK_PYTHON  := $(SDK)/test/bin/python
+SDK_RUN     := MEMORY_GRAPH_BINARY=$(BIN)/memory-graph OPENAI_AGENTS_DISABLE_TRACING=1
+# A directory outside the checkout for the rest of a recipe's line.
+SDK_PROJECT  = project=$$(mktemp -d) && trap 'rm -rf "$$project"' EXIT
+
+$(SDK)/%/installed: $(PYTHON_SDK)/requirements-%.txt $(PYTHON_SDK)/requirements-lint.txt
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	touch $@
+
+# One of eslint's dependencies includes Go source, which go vet and gofmt would find.
+$(SDK)/typescript/installed: $(NPM_SDK)/package.json $(NPM_SDK)/package-lock.json
+	mkdir -p $(@D)
+	cp $^ $(@D)
+	cd $(@D) && $(NPM) ci --ignore-scripts && find node_modules -name '*.go' -delete
+	touch $@
+
+stage-typescript: $(SDK)/typescript/installed
+	rm -rf $(SDK)/typescript/src $(SDK)/typescript/dist
+	cp -R LICENSE $(addprefix $(NPM_SDK)/,src generate.js tsconfig.json eslint.config.js) $(SDK)/typescript
+
+check-sdk: check-sdk-python check-sdk-typescript
+
+check-sdk-python: $(RUFF) $(SDK)/lint/installed
+	$(RUFF) check --no-cache $(PYTHON_SDK)
+	$(RUFF) format --no-cache --check $(PYTHON_SDK)
+	cd $(PYTHON_SDK) && $(SDK)/lint/bin/mypy --cache-dir $(SDK)/lint/cache src
+
+check-sdk-typescript: stage-typescript
+	cd $(SDK)/typescript && $(NPM) run lint
+
+sdk: sdk-python sdk-typescript ## build the Python wheel and the npm package into bin/sdk/dist (needs Python 3.10 and Node.js 20)
+
+sdk-python: $(SDK)/lint/installed
+	rm -f $(SDK)/dist/*.whl
+	$(SDK)/lint/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(SDK)/dist ./$(PYTHON_SDK)
+
+sdk-typescript: stage-typescript
+	mkdir -p $(SDK)/dist && rm -f $(SDK)/dist/*.tgz
+	cd $(SDK)/typescript && $(NPM) pack --pack-destination $(SDK)/dist
+
+test-sdk: test-sdk-python test-sdk-typescript ## install both packages outside the checkout and test them against real servers and the providers' SDKs (ARGS='-k wrap')
+
+test-sdk-python: build sdk-python $(SDK)/test/installed
+	$(SDK_PROJECT) && $(SDK_PYTHON) -m pip install --quiet --disable-pip-version-check --no-deps --target "$$project" $(SDK)/dist/*.whl && \
+		cp -R $(PYTHON_SDK)/tests "$$project" && cd "$$project" && \
+		$(SDK_RUN) MEMORY_GRAPH_CHECKOUT=$(CURDIR) PYTHONPATH="$$project" $(SDK_PYTHON) -m pytest -q tests $(ARGS)
+
+test-sdk-typescript: build sdk-typescript
+	$(SDK_PROJECT) && cp $(NPM_SDK)/test/* "$$project" && cd "$$project" && echo '{"type": "module"}' >package.json && \
+		$(NPM) install --offline $(SDK)/dist/*.tgz && \
+		$(SDK)/typescript/node_modules/.bin/tsc --noEmit --strict --module nodenext --target es2022 types.ts && \
+		$(SDK_RUN) node --test client.test.mjs
+
+bench-sdk: build $(SDK)/test/installed ## measure what memory_graph.wrap adds to a model call (ARGS='--calls 1000 --messages 100')
+	$(SDK_RUN) PYTHONPATH=$(PYTHON_SDK)/src $(SDK_PYTHON) $(PYTHON_SDK)/tests/benchmark.py $(ARGS)

@@ -1,0 +1,41 @@
+"""Client for LLM Memory Graph: record model calls, search them, and give agents a memory."""
+
+from ._client import AsyncClient, Client
+from ._errors import (
+    Aborted,
+    AlreadyExists,
+    DeadlineExceeded,
+    FailedPrecondition,
+    InvalidArgument,
+    MemoryGraphError,
+    NotFound,
+    OutOfRange,
+    PermissionDenied,
+    ResourceExhausted,
+    Unauthenticated,
+    Unavailable,
+)
+from ._recorder import Recorder, flush
+from ._scope import session
+from ._wrap import wrap
+
+__all__ = [
+    "Aborted",
+    "AlreadyExists",
+    "AsyncClient",
+    "Client",
+    "DeadlineExceeded",
+    "FailedPrecondition",
+    "InvalidArgument",
+    "MemoryGraphError",
+    "NotFound",
+    "OutOfRange",
+    "PermissionDenied",
+    "Recorder",
+    "ResourceExhausted",
+    "Unauthenticated",
+    "Unavailable",
+    "flush",
+    "session",
+    "wrap",
+]

@@ -1,0 +1,222 @@
+"""The unary calls. Each is written once, as the request that it sends, and is a method of both clients."""
+
+import functools
+import json
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, Protocol, TypeVar, cast, overload
+
+from . import types
+from ._json import encode, segment
+from ._retry import Request
+
+if TYPE_CHECKING:
+    from ._client import AsyncClient, Client
+
+P = ParamSpec("P")
+T = TypeVar("T")
+Metadata = Mapping[str, str]
+Namespace = str | Sequence[str]
+Time = datetime | str
+_NO_VALUE: Any = object()
+
+
+class _Method(Protocol[P, T]):  # type: ignore[misc]  # T is covariant here, but invariant in `returns`
+    @overload
+    def __get__(self, client: "Client", owner: Any) -> Callable[P, T]: ...
+    @overload
+    def __get__(self, client: "AsyncClient", owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
+
+
+def returns(reply: type[T]) -> Callable[[Callable[Concatenate[Any, P], Request]], _Method[P, T]]:
+    """Turn a method that builds a Request into one that sends it, and is awaitable on an AsyncClient."""
+
+    def decorate(build: Callable[Concatenate[Any, P], Request]) -> _Method[P, T]:
+        @functools.wraps(build)
+        def method(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Any:
+            return self._send(build(self, *args, **kwargs), reply)
+
+        return cast("_Method[P, T]", method)
+
+    return decorate
+
+
+def _post(path: str, idempotency_key: str | None = None, **fields: Any) -> Request:
+    body = {name: value for name, value in fields.items() if value is not None}
+    return Request("POST", path, body, idempotency_key=idempotency_key)
+
+
+def _list(value: str | Sequence[str]) -> list[str]:
+    """A string is one element, not a sequence of characters."""
+    return [value] if isinstance(value, str) else list(value)
+
+
+class Calls:
+    """Further keyword arguments are fields of the call's request; the server refuses a name that it does not know.
+
+    A write takes `idempotency_key`, which makes repeats within 24 hours take effect once.
+    """
+
+    @returns(types.Json)
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        params: dict[str, Any] | None = None,
+        idempotency_key: str | None = None,
+    ) -> Request:
+        """Call any unary route of /openapi.json, with failover and retries. 64-bit integers stay strings."""
+        if not path.startswith("/"):
+            raise ValueError(f"path {path!r} must begin with /")
+        return Request(method.upper(), path, body, params, idempotency_key)
+
+    @returns(types.RecordedCall)
+    def record_call(
+        self,
+        /,
+        input: Any = None,
+        output: Any = None,
+        *,
+        session_key: str | None = None,
+        call_id: str | None = None,
+        model: str | None = None,
+        memory_ids: Sequence[str] | None = None,
+        **fields: Any,
+    ) -> Request:
+        """Record one model call. `input` and `output` are messages, a string, or the provider's request and reply."""
+        fields |= {"session_key": session_key, "call_id": call_id, "model": model, "memory_ids": memory_ids}
+        return _post("/v1/calls", input=input, output=output, **fields)
+
+    @returns(types.Context)
+    def get_context(self, response_id: str, *, page_size: int | None = None, page_token: str | None = None) -> Request:
+        """Return the messages that a call saw, by the id of its response or the provider's id of the call."""
+        params = {"page_size": page_size, "page_token": page_token}
+        return Request("GET", f"/v1/responses/{segment('response_id', response_id)}/context", params=params)
+
+    @returns(types.Session)
+    def create_session(self, metadata: Metadata | None = None, *, idempotency_key: str | None = None) -> Request:
+        """Create a session. Recording a call with a new `session_key` does so too."""
+        return _post("/v1/sessions", idempotency_key, metadata=metadata)
+
+    @returns(types.SessionSummary)
+    def get_session(self, session_id: str) -> Request:
+        """Return a session with its totals."""
+        return Request("GET", f"/v1/sessions/{segment('session_id', session_id)}/summary")
+
+    @returns(types.SessionPage)
+    def list_sessions(
+        self, /, *, session_key: str | None = None, metadata: Metadata | None = None, **fields: Any
+    ) -> Request:
+        """Return a page of the sessions that match every filter, newest first."""
+        return _post("/v1/session-summaries:query", session_key=session_key, metadata=metadata, **fields)
+
+    @returns(types.Session)
+    def close_session(self, session_id: str, *, idempotency_key: str | None = None) -> Request:
+        """Close a session. A later call with its key starts a new one."""
+        return _post(f"/v1/sessions/{segment('session_id', session_id)}/close", idempotency_key)
+
+    @returns(types.Json)
+    def delete_session(self, session_id: str, *, idempotency_key: str | None = None) -> Request:
+        """Delete a session with its prompts, responses and tool invocations."""
+        return Request("DELETE", f"/v1/sessions/{segment('session_id', session_id)}", idempotency_key=idempotency_key)
+
+    @returns(types.Json)
+    def get_node(self, node_id: str) -> Request:
+        """Return a whole node."""
+        return Request("GET", f"/v1/nodes/{segment('node_id', node_id)}")
+
+    @returns(types.SearchPage)
+    def search(self, /, q: str, *, limit: int | None = None, session_id: str | None = None, **fields: Any) -> Request:
+        """Return a page of the nodes that match a text, best first."""
+        return _post("/v1/search", q=q, limit=limit, session_id=session_id, **fields)
+
+    @returns(types.Usage)
+    def usage(
+        self,
+        /,
+        group_by: str | Sequence[str] = (),
+        *,
+        after: Time | None = None,
+        before: Time | None = None,
+        **fields: Any,
+    ) -> Request:
+        """Return calls, tokens, cost and latency, grouped by model, agent, day and the like."""
+        return _post("/v1/usage", group_by=_list(group_by), after=after, before=before, **fields)
+
+    @returns(types.Provenance)
+    def provenance(
+        self, /, node_id: str, *, direction: Literal["upstream", "downstream"] = "upstream", **fields: Any
+    ) -> Request:
+        """Return what is behind a node or a call, or what came of it."""
+        path = f"/v1/nodes/{segment('node_id', node_id)}/provenance"
+        return Request("GET", path, params={"direction": direction, **fields})
+
+    @returns(types.Memory)
+    def put_memory(
+        self,
+        /,
+        text: str | None = None,
+        *,
+        value: Any = _NO_VALUE,
+        namespace: Namespace = (),
+        key: str | None = None,
+        metadata: Metadata | None = None,
+        if_version: int | None = None,
+        **fields: Any,
+    ) -> Request:
+        """Store a text, or any JSON `value`. With `if_version` it raises Aborted if the memory has changed."""
+        if value is not _NO_VALUE:
+            fields["json"] = encode(value).decode()
+        fields |= {"key": key, "metadata": metadata, "if_version": if_version}
+        return _post("/v1/memories", text=text, namespace=_list(namespace), **fields)
+
+    @returns(types.Memory)
+    def get_memory(self, id: str | None = None, *, namespace: Namespace = (), key: str | None = None) -> Request:
+        """Return a memory by its id, or by namespace and key; or raise NotFound."""
+        return Request("GET", "/v1/memory", params={"id": id, "namespace": _list(namespace), "key": key})
+
+    @returns(types.Json)
+    def delete_memory(
+        self,
+        id: str | None = None,
+        *,
+        namespace: Namespace = (),
+        key: str | None = None,
+        if_version: int | None = None,
+        idempotency_key: str | None = None,
+    ) -> Request:
+        """Delete a memory by its id, or by namespace and key; or raise NotFound."""
+        params = {"id": id, "namespace": _list(namespace), "key": key, "if_version": if_version}
+        return Request("DELETE", "/v1/memory", params=params, idempotency_key=idempotency_key)
+
+    @returns(types.Memories)
+    def batch_memories(self, /, *, puts: Sequence[types.Json] = (), **fields: Any) -> Request:
+        """Apply `puts`, `deletes`, `refreshes` and `checks`, all or none."""
+        return _post("/v1/memories/batch", puts=puts, **fields)
+
+    @returns(types.Memories)
+    def get_memories(self, refs: Sequence[types.Json]) -> Request:
+        """Return those of the memories that exist, from one snapshot. A ref has `id`, or `namespace` and `key`."""
+        return _post("/v1/memories/batch-get", refs=refs)
+
+    @returns(types.MemoryPage)
+    def list_memories(
+        self, /, namespace: Namespace = (), *, q: str | None = None, filter: types.Json | None = None, **fields: Any
+    ) -> Request:
+        """Return a page of the memories under a namespace: oldest first or, with `q`, best first."""
+        text = None if filter is None else json.dumps(filter)
+        return _post("/v1/memories/search", namespace=_list(namespace), q=q, filter=text, **fields)
+
+    @returns(types.NamespacePage)
+    def list_namespaces(self, /, prefix: Namespace = (), *, suffix: Namespace = (), **fields: Any) -> Request:
+        """Return a page of the namespaces that have a memory."""
+        return Request("GET", "/v1/namespaces", params={"prefix": _list(prefix), "suffix": _list(suffix), **fields})
+
+    @returns(types.Recall)
+    def recall(
+        self, /, q: str, *, namespace: Namespace = (), metadata: Metadata | None = None, **fields: Any
+    ) -> Request:
+        """Return the best memories and past turns for a query, as one block for a prompt."""
+        return _post("/v1/recall", q=q, namespace=_list(namespace), metadata=metadata, **fields)

@@ -1,0 +1,178 @@
+"""One model call in progress. The application's thread only collects its bytes; the recorder's thread parses them."""
+
+import asyncio
+import json
+import re
+import time
+import weakref
+from collections.abc import AsyncGenerator, Callable, Generator
+from contextlib import aclosing, closing
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from typing import Any, TypeVar
+
+from . import _assemble, _scope, _sse
+from ._recorder import Recorder, unfinished
+
+T = TypeVar("T")
+
+MAX_RESPONSE_BYTES = 64 << 20
+_ABANDONED = (GeneratorExit, asyncio.CancelledError, KeyboardInterrupt, SystemExit)
+_SURROGATE_ESCAPE = re.compile(rb"\\u[dD][89a-fA-F]")
+
+
+@dataclass(frozen=True)
+class Target:
+    """Where the calls of one wrapped client go, and their default fields."""
+
+    recorder: Recorder
+    fields: _scope.Fields
+
+
+@dataclass
+class Exchange:
+    """What was sent and received."""
+
+    fields: _scope.Fields
+    request: bytes
+    model: str | None  # if the request body does not name it
+    start: float
+    end: float = 0
+    status: int = 200
+    chunks: list[bytes] = field(default_factory=list)
+    error: str = ""
+    exhausted: bool = False
+
+    def call(self) -> dict[str, Any]:
+        """Return the fields of RecordCall."""
+        request = {"model": self.model, **_load(self.request)}
+        call = {**self.fields, "input": request}
+        if isinstance(request.get("prompt"), dict):  # names a prompt that OpenAI stores, with its variables
+            call["parameters"] = {"prompt": request.pop("prompt")}
+        if not request.keys() & {"messages", "contents"}:  # optional in the Responses API
+            request["input"] = request.get("input") or []
+        call["start_time"], call["end_time"] = (datetime.fromtimestamp(t, timezone.utc) for t in (self.start, self.end))
+        body = b"".join(self.chunks)
+        if self.status >= 300:
+            return call | {"error": f"HTTP {self.status}: {body[:4096].decode(errors='replace')}"}
+        try:
+            call["output"], complete, error = _load(body), True, ""
+        except ValueError:
+            call["output"], complete, error = _assemble.assemble(_events(body))
+        if isinstance(output := call["output"], dict) and "blockReason" in output.get("promptFeedback", {}):
+            output.setdefault("candidates", [])
+            error = f"the prompt was blocked: {output['promptFeedback']['blockReason']}"
+        if error or not complete and (self.error or self.exhausted):
+            call["error"] = (error or self.error or "the response ended before it was complete")[:4096]
+            call["finish_reason"] = "error"
+        elif not complete:
+            call["finish_reason"] = "abandoned"
+            call["output"] = call["output"] or ""
+        return call
+
+
+def _load(data: bytes) -> Any:
+    """Parse JSON, replacing what the server would refuse: invalid UTF-8, unpaired surrogates and NaN."""
+    value = json.loads(data.decode(errors="replace"), parse_constant=str)
+    if _SURROGATE_ESCAPE.search(data):
+        value = json.loads(json.dumps(value, ensure_ascii=False).encode(errors="replace"))
+    return value
+
+
+def _events(body: bytes) -> list[dict[str, Any]]:
+    events = []
+    for frame in _sse.Parser().feed(body + b"\n\n"):
+        data = frame.get(b"data", b"")
+        try:
+            event = {"type": _assemble.DONE} if data == b"[DONE]" else _load(data)
+        except ValueError:  # a comment, or the event at which the stream was cut
+            continue
+        if isinstance(event, dict):
+            events.append(event)
+    return events
+
+
+class Capture:
+    """Submits its call once: when the response ends, fails, is closed or is garbage-collected, or at exit."""
+
+    def __init__(self, target: Target, request: bytes, model: str | None = None) -> None:
+        self._recorder = target.recorder
+        self.exchange = Exchange(_scope.merge(target.fields, _scope.current.get()), request, model, time.time())
+        self._size = 0
+        self._reading = False
+        self._unfinished = unfinished  # module globals may be gone when __del__ runs
+        unfinished[id(self)] = weakref.WeakMethod(self.finish)
+        try:
+            self._recorder._start()
+        except RuntimeError as error:  # no thread can start, as during shutdown
+            del unfinished[id(self)]
+            self._recorder._drop(self._label(), "no thread", error)
+
+    def _label(self) -> str:
+        return "begun at " + time.strftime("%H:%M:%S", time.localtime(self.exchange.start))
+
+    def add(self, chunk: bytes) -> None:
+        self._size += len(chunk)
+        if self._size <= MAX_RESPONSE_BYTES:
+            self.exchange.chunks.append(chunk)
+
+    def complete(self, body: bytes = b"") -> None:
+        self.add(body)
+        self.exchange.exhausted = True
+        self.finish()
+
+    def finish(self, error: BaseException | None = None) -> None:
+        if self._unfinished.pop(id(self), None) is None:  # finished already, or inherited through a fork
+            return
+        exchange = self.exchange
+        exchange.end = max(time.time(), exchange.start)
+        if error is not None and not isinstance(error, _ABANDONED):
+            exchange.error = f"{type(error).__name__}: {error}"
+        if self._size > MAX_RESPONSE_BYTES:
+            self._recorder._drop(self._label(), f"the response is larger than {MAX_RESPONSE_BYTES >> 20} MiB")
+        else:
+            self._recorder._submit(self._label(), len(exchange.request) + self._size, exchange.call)
+
+    def closed(self) -> None:
+        """The response was closed. If a read closed it, that read knows why, and finishes the call."""
+        if not self._reading:
+            self.finish()
+
+    def __del__(self) -> None:
+        self.finish()
+
+    def tee(self, items: Generator[T, None, None], content: Callable[[T], bytes]) -> Generator[T, None, None]:
+        try:
+            with closing(items):
+                self._reading = True
+                for item in items:
+                    self.add(content(item))
+                    self._reading = False
+                    yield item
+                    self._reading = True
+        except BaseException as error:
+            self.finish(error)
+            raise
+        self.complete()
+
+    async def atee(self, items: AsyncGenerator[T, None], content: Callable[[T], bytes]) -> AsyncGenerator[T, None]:
+        try:
+            async with aclosing(items):
+                self._reading = True
+                async for item in items:
+                    self.add(content(item))
+                    self._reading = False
+                    yield item
+                    self._reading = True
+        except BaseException as error:
+            self.finish(error)
+            raise
+        self.complete()
+
+    def __enter__(self) -> "Capture":
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        """An exception in the block ends the call."""
+        if error is not None:
+            self.finish(error)

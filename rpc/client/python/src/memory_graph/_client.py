@@ -1,0 +1,170 @@
+"""The two clients: the I/O under the calls of _calls.py and the policy of _retry.py."""
+
+import asyncio
+import json
+import os
+import ssl
+import time
+from collections.abc import AsyncGenerator, Generator, Sequence
+from typing import Any
+
+import httpx2
+
+from . import _config, _json
+from ._calls import Calls
+from ._errors import MemoryGraphError, Unavailable, error_from_reply
+from ._events import Feed
+from ._retry import Attempts, Nodes, Request
+from .types import Event
+
+_ENDED = "the node ended the event stream"
+
+
+class _Base(Calls):
+    def __init__(
+        self,
+        url: str | Sequence[str] | None = None,
+        *,
+        api_key: str | None = None,
+        tenant: str | None = None,
+        tls: ssl.SSLContext | None = None,
+        timeout: float = 30.0,
+        attempt_timeout: float = 5.0,
+    ) -> None:
+        """Configure a client; it connects on first use.
+
+        `url` is one or more addresses of a cluster, by default MEMORY_GRAPH_ADDRESS or 127.0.0.1:50051. `timeout` is
+        the seconds for a call with all its retries. A node that has not answered after `attempt_timeout` seconds is
+        left for the next one; that time doubles once all have been tried.
+        """
+        if not (timeout > 0 and attempt_timeout > 0):
+            raise ValueError("timeout and attempt_timeout must be positive")
+        tls = tls or _config.tls_from_environment()
+        headers = _config.headers(api_key, tenant)
+        self._nodes = Nodes(_config.base_urls(url, tls=tls is not None, has_key="Authorization" in headers))
+        self._timeouts = (timeout, attempt_timeout)
+        # The server closes a connection after a minute without use.
+        limits = httpx2.Limits(max_connections=None, max_keepalive_connections=32, keepalive_expiry=30)
+        self._settings: dict[str, Any] = {"headers": headers, "verify": tls or True, "limits": limits}
+        # A connection belongs to the process, and to the event loop, that opened it.
+        self._pools: dict[tuple[int, asyncio.AbstractEventLoop | None], Any] = {}
+
+    def _feed(self, after: str | None, patience: float, fields: dict[str, Any]) -> Feed:
+        return Feed(self._nodes, {"after_event_id": after, **fields}, patience)
+
+
+def _reply(response: httpx2.Response, kind: Any) -> Any:
+    if response.status_code == 200:
+        try:
+            return _json.decode(kind, json.loads(response.content))
+        except ValueError:
+            pass
+    raise error_from_reply(response.status_code, response.content)
+
+
+def _is_feed(response: httpx2.Response) -> bool:
+    return response.status_code == 200 and response.headers.get("content-type", "").startswith("text/event-stream")
+
+
+class Client(_Base):
+    """A client for a cluster. Threads may share it, and it keeps working in the child of a fork."""
+
+    def _http(self) -> httpx2.Client:
+        owner = (os.getpid(), None)
+        pool: httpx2.Client = self._pools.get(owner) or self._pools.setdefault(owner, httpx2.Client(**self._settings))
+        return pool
+
+    def _send(self, request: Request, reply: Any) -> Any:
+        http = self._http()
+        attempts = Attempts(self._nodes, request, *self._timeouts)
+        while True:
+            try:
+                return _reply(http.request(**attempts.next()), reply)
+            except (MemoryGraphError, httpx2.RequestError) as failure:
+                pause = attempts.failed(failure)
+            time.sleep(pause)
+
+    def events(
+        self, after: str | None = None, *, patience: float = 300.0, **fields: Any
+    ) -> Generator[Event, None, None]:
+        """Yield the events after the id `after`, or from the first iteration on, whichever nodes fail meanwhile.
+
+        `fields` are `from_beginning`, `session_id` and `event_types`. It raises Unavailable if no node has served the
+        stream for `patience` seconds.
+        """
+        feed = self._feed(after, patience, fields)
+        while True:
+            try:
+                with self._http().stream(**feed.next()) as response:
+                    if not _is_feed(response):
+                        raise error_from_reply(response.status_code, response.read())
+                    for chunk in response.iter_bytes():
+                        yield from feed.read(chunk)
+                raise Unavailable(_ENDED)
+            except (MemoryGraphError, httpx2.RequestError) as failure:
+                pause = feed.failed(failure)
+            time.sleep(pause)
+
+    def close(self) -> None:
+        """Close the connections."""
+        if pool := self._pools.pop((os.getpid(), None), None):
+            pool.close()
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncClient(_Base):
+    """Client for asyncio: the same methods, awaitable. Several event loops may use it."""
+
+    def _http(self) -> httpx2.AsyncClient:
+        owner = (os.getpid(), asyncio.get_running_loop())
+        if owner not in self._pools:
+            for pid, loop in list(self._pools):
+                if loop is not None and loop.is_closed():
+                    self._pools.pop((pid, loop), None)
+            self._pools[owner] = httpx2.AsyncClient(**self._settings)
+        pool: httpx2.AsyncClient = self._pools[owner]
+        return pool
+
+    async def _send(self, request: Request, reply: Any) -> Any:
+        http = self._http()
+        attempts = Attempts(self._nodes, request, *self._timeouts)
+        while True:
+            try:
+                return _reply(await http.request(**attempts.next()), reply)
+            except (MemoryGraphError, httpx2.RequestError) as failure:
+                pause = attempts.failed(failure)
+            await asyncio.sleep(pause)
+
+    async def events(
+        self, after: str | None = None, *, patience: float = 300.0, **fields: Any
+    ) -> AsyncGenerator[Event, None]:
+        """As Client.events, for `async for`."""
+        feed = self._feed(after, patience, fields)
+        while True:
+            try:
+                async with self._http().stream(**feed.next()) as response:
+                    if not _is_feed(response):
+                        raise error_from_reply(response.status_code, await response.aread())
+                    async for chunk in response.aiter_bytes():
+                        for event in feed.read(chunk):
+                            yield event
+                raise Unavailable(_ENDED)
+            except (MemoryGraphError, httpx2.RequestError) as failure:
+                pause = feed.failed(failure)
+            await asyncio.sleep(pause)
+
+    async def close(self) -> None:
+        """Close the connections of the running event loop."""
+        if pool := self._pools.pop((os.getpid(), asyncio.get_running_loop()), None):
+            await pool.aclose()
+
+    async def __aenter__(self) -> "AsyncClient":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

@@ -1,0 +1,72 @@
+"""Records a Google GenAI client at its four request methods, which lie above its choice of HTTP library."""
+
+import re
+from typing import Any
+
+from . import _json
+from ._capture import Capture, Target
+from ._recorder import log
+
+_MODEL_CALL = re.compile(r"([^/:]+):(?:streamG|g)enerateContent\b")
+_METHODS = ("request", "request_streamed", "async_request", "async_request_streamed")
+
+
+def attach(client: Any, target: Target) -> None:
+    api = client._api_client
+    if isinstance(recording := getattr(api.request, "__self__", None), _Recording):
+        recording.target = target
+        return
+    recording = _Recording({name: getattr(api, name) for name in _METHODS}, target)
+    for name in _METHODS:
+        setattr(api, name, getattr(recording, name))
+
+
+def _body(response: Any) -> bytes:
+    return str(getattr(response, "body", None) or "").encode(errors="replace")
+
+
+def _event(response: Any) -> bytes:
+    return b"data: " + _body(response) + b"\n\n"
+
+
+class _Recording:
+    def __init__(self, inner: dict[str, Any], target: Target) -> None:
+        self.inner, self.target = inner, target
+
+    def _begin(
+        self, http_method: str = "", path: str = "", request_dict: Any = None, *_: Any, **__: Any
+    ) -> Capture | None:
+        try:
+            match = _MODEL_CALL.search(path)
+            return Capture(self.target, _json.encode(request_dict), match[1]) if match else None
+        except Exception:
+            log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
+            return None
+
+    def request(self, *args: Any, **kwargs: Any) -> Any:
+        if (capture := self._begin(*args, **kwargs)) is None:
+            return self.inner["request"](*args, **kwargs)
+        with capture:
+            response = self.inner["request"](*args, **kwargs)
+        capture.complete(_body(response))
+        return response
+
+    async def async_request(self, *args: Any, **kwargs: Any) -> Any:
+        if (capture := self._begin(*args, **kwargs)) is None:
+            return await self.inner["async_request"](*args, **kwargs)
+        with capture:
+            response = await self.inner["async_request"](*args, **kwargs)
+        capture.complete(_body(response))
+        return response
+
+    def request_streamed(self, *args: Any, **kwargs: Any) -> Any:
+        capture = self._begin(*args, **kwargs)
+        chunks = self.inner["request_streamed"](*args, **kwargs)
+        return chunks if capture is None else capture.tee(chunks, _event)
+
+    async def async_request_streamed(self, *args: Any, **kwargs: Any) -> Any:
+        if (capture := self._begin(*args, **kwargs)) is None:
+            return await self.inner["async_request_streamed"](*args, **kwargs)
+        with capture:
+            chunks = await self.inner["async_request_streamed"](*args, **kwargs)
+        return capture.atee(chunks, _event)

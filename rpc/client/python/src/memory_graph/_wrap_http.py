@@ -1,0 +1,88 @@
+"""Records an OpenAI or Anthropic client at its HTTP client, which every method, helper and copy of it goes through."""
+
+import inspect
+import re
+from typing import Any
+
+from ._capture import Capture, Target
+from ._recorder import log
+
+_MODEL_CALL = re.compile(
+    r"(?:/chat/completions|/responses|/v1/messages|/models/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict)$"
+)
+
+
+def attach(client: Any, target: Target) -> None:
+    http = client._client
+    if isinstance(http, _Recording):
+        http = http._inner
+    client._client = (_AsyncRecording if inspect.iscoroutinefunction(http.send) else _Recording)(http, target)
+
+
+class _Recording:
+    """Stands in for an HTTP client without changing it, because SDK clients that are not wrapped may share it."""
+
+    _inner: Any
+    _target: Target
+
+    def __init__(self, inner: Any, target: Target) -> None:
+        vars(self).update(_inner=inner, _target=target)
+
+    @property  # type: ignore[misc]  # the SDKs check the type of an HTTP client that they copy
+    def __class__(self) -> Any:
+        return self._inner.__class__
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "_inner"), name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        setattr(self._inner, name, value)
+
+    def _begin(self, request: Any) -> Capture | None:
+        try:
+            match = request.method == "POST" and _MODEL_CALL.search(request.url.path)
+            return Capture(self._target, request.content, match[1]) if match else None
+        except Exception:
+            log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
+            return None
+
+    def send(self, request: Any, **options: Any) -> Any:
+        if (capture := self._begin(request)) is None:
+            return self._inner.send(request, **options)
+        with capture:
+            response = self._inner.send(request, **options)
+        return _observe(response, capture)
+
+
+class _AsyncRecording(_Recording):
+    async def send(self, request: Any, **options: Any) -> Any:
+        if (capture := self._begin(request)) is None:
+            return await self._inner.send(request, **options)
+        with capture:
+            response = await self._inner.send(request, **options)
+        return _observe(response, capture)
+
+
+def _observe(response: Any, capture: Capture) -> Any:
+    """Copy the body as the SDK reads it: read(), iter_lines() and the rest all use iter_bytes()."""
+    try:
+        capture.exchange.status = response.status_code
+        if response.is_closed:
+            capture.complete(response.content)
+            return response
+        read, aread, close, aclose = response.iter_bytes, response.aiter_bytes, response.close, response.aclose
+
+        def closing() -> None:
+            capture.closed()
+            close()
+
+        async def aclosing() -> None:
+            capture.closed()
+            await aclose()
+
+        response.iter_bytes = lambda *args, **kwargs: capture.tee(read(*args, **kwargs), bytes)
+        response.aiter_bytes = lambda *args, **kwargs: capture.atee(aread(*args, **kwargs), bytes)
+        response.close, response.aclose = closing, aclosing
+    except Exception as error:
+        capture.finish(error)
+    return response

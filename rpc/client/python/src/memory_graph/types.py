@@ -1,0 +1,170 @@
+"""The replies of the client. They are plain dicts; the .proto files and /openapi.json describe every member.
+
+Times are RFC 3339 strings. A reply may have more members than its type names.
+"""
+
+from typing import Any, TypedDict
+
+Json = dict[str, Any]
+
+
+class RecordedCall(TypedDict):
+    session_id: str
+    response_id: str
+    prompt_id: str
+    tool_invocation_ids: list[str]
+    refused: list[dict[str, str]]
+
+
+class _ContextIfSet(TypedDict, total=False):
+    tools: list[Any]
+    parameters: Json
+    output: Json
+
+
+class Context(_ContextIfSet):
+    messages: list[Json]
+    node_ids: list[str]
+    next_page_token: str
+    session_id: str
+    response_id: str
+    complete: bool
+    model: str
+    error: str
+
+
+class Session(TypedDict):
+    id: str
+    created_at: str
+    updated_at: str
+    metadata: dict[str, str]
+    is_active: bool
+
+
+class Latency(TypedDict):
+    count: int
+    mean_ms: float
+    p50_ms: float
+    p90_ms: float
+    p95_ms: float
+    p99_ms: float
+
+
+class _UsageRowIfSet(TypedDict, total=False):
+    cost: float
+    latency: Latency
+    tool_latency: Latency
+
+
+class UsageRow(_UsageRowIfSet):
+    group: dict[str, str]
+    calls: int
+    failed_calls: int
+    prompt_tokens: int
+    completion_tokens: int
+    total_tokens: int
+    cached_tokens: int
+    cache_creation_tokens: int
+    reasoning_tokens: int
+    calls_without_tokens: int
+    unpriced_calls: int
+    tool_calls: int
+    tool_failures: int
+
+
+class Usage(TypedDict):
+    rows: list[UsageRow]
+    total: UsageRow
+    truncated: bool
+    unpriced_models: list[str]
+
+
+class SessionSummary(Session):
+    state: str
+    started_at: str
+    last_activity_at: str
+    turns: int
+    first_prompt: str
+    usage: UsageRow
+    models: list[str]
+    agents: list[str]
+    tools: list[str]
+
+
+class SessionPage(TypedDict):
+    sessions: list[SessionSummary]
+    next_page_token: str
+
+
+class SearchHit(TypedDict):
+    node: Json
+    score: float
+    snippet: str
+    signals: dict[str, float]
+    highlights: list[dict[str, int]]
+    field: str
+
+
+class SearchPage(TypedDict):
+    hits: list[SearchHit]
+    sessions: list[Json]
+    next_page_token: str
+    warnings: list[str]
+
+
+class Provenance(TypedDict):
+    nodes: list[Json]
+    edges: list[Json]
+    truncated: bool
+    direction: str
+
+
+class Event(TypedDict):
+    id: str
+    type: str
+    timestamp: str
+    payload: str
+    revision: int
+
+
+class _MemoryIfSet(TypedDict, total=False):
+    expires_at: str
+
+
+class Memory(_MemoryIfSet):
+    id: str
+    namespace: list[str]
+    key: str
+    text: str
+    json: str
+    metadata: dict[str, str]
+    version: int
+    created_at: str
+    updated_at: str
+    ttl_seconds: float
+    source_ids: list[str]
+    session_ids: list[str]
+    supersedes: str
+    superseded_by: str
+    score: float
+
+
+class Memories(TypedDict):
+    memories: list[Memory]
+
+
+class MemoryPage(Memories):
+    next_page_token: str
+    warnings: list[str]
+
+
+class NamespacePage(TypedDict):
+    namespaces: list[dict[str, list[str]]]
+    next_offset: int
+
+
+class Recall(TypedDict):
+    text: str
+    items: list[Json]
+    memory_ids: list[str]
+    warnings: list[str]

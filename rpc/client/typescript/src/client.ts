@@ -1,0 +1,194 @@
+import { fromReply, MemoryGraphError } from "./error.js";
+import { Attempts, Exchange, type Nodes } from "./retry.js";
+import type { components, paths } from "./schema.js";
+import { frames } from "./sse.js";
+
+/** The messages of the API by name: `Schemas["RecordCallRequest"]`. */
+export type Schemas = components["schemas"];
+
+export interface ClientOptions {
+  /** An API key or an OIDC token. */
+  apiKey?: string;
+  /** The tenant that an operator acts for. */
+  tenant?: string;
+  /** The time for a call with all its retries. The default is 30 s. */
+  timeoutMs?: number;
+  /** A node that has not answered after this time is left for the next one. The default is 5 s, doubled each round. */
+  attemptTimeoutMs?: number;
+  /** Replaces the global fetch, for example to present a client certificate. */
+  fetch?: typeof fetch;
+}
+
+export interface CallOptions {
+  /** Makes repeats of a write within 24 hours take effect once. By default each call has a new key. */
+  idempotencyKey?: string;
+  headers?: Record<string, string>;
+  signal?: AbortSignal;
+}
+
+export type EventOptions = NonNullable<paths["/v1/events"]["get"]["parameters"]["query"]> & {
+  /** The stream fails if no node has served it for this long. The default is 5 minutes. */
+  patienceMs?: number;
+  signal?: AbortSignal;
+};
+
+type Method = "get" | "post" | "put" | "patch" | "delete";
+type Reply<Op> = Op extends { responses: { 200: { content: { "application/json": infer R } } } } ? R : never;
+/** The routes of a method that have one JSON reply. */
+type Route<M extends Method> = { [P in keyof paths]: [Reply<paths[P][M]>] extends [never] ? never : P }[keyof paths];
+type Body<Op> = Op extends { requestBody?: { content: { "application/json": infer B } } } ? B : never;
+type Input<Op> = CallOptions & { body?: Body<Op> } & (Op extends { parameters: infer P }
+    ? Omit<P, "header" | "cookie">
+    : never);
+type Call<M extends Method> = <P extends Route<M>>(
+  route: P,
+  ...input: P extends `${string}{${string}` ? [Input<paths[P][M]>] : [Input<paths[P][M]>?]
+) => Promise<Reply<paths[P][M]>>;
+type AnyInput = CallOptions & { body?: unknown; path?: Record<string, string>; query?: object };
+
+// The writes of these routes take effect once for each idempotency key. The others, which administer the cluster, are
+// repeated only if they surely did not happen.
+const keyed =
+  /^\/v1\/(calls|sessions|prompts|responses|nodes|edges|templates|memory|memories|prices)\b(?!\/[^/]+\/(archive|restore|hold)\b)/;
+const readByPost = /^\/v1\/(search|usage|recall|memories\/(search|batch-get)|[\w-]+:(query|batchGet))$/;
+const maxServerTimeoutMs = 600_000;
+const silenceMs = 40_000; // the server sends a comment every 15 s
+const stableMs = 1000;
+
+/** A client for a cluster. Its methods take the routes of /openapi.json, and throw a MemoryGraphError. */
+export class Client {
+  readonly get = this.#method("get");
+  readonly post = this.#method("post");
+  readonly put = this.#method("put");
+  readonly patch = this.#method("patch");
+  readonly delete = this.#method("delete");
+  readonly #nodes: Nodes;
+  readonly #options: ClientOptions;
+
+  /** @param urls The URLs of one or more nodes, in a list or separated by commas. */
+  constructor(urls: string | string[], options: ClientOptions = {}) {
+    const list = (typeof urls === "string" ? urls.split(",") : urls).map(baseURL);
+    if (list.length === 0) throw new TypeError("urls names no node");
+    this.#nodes = { urls: list, current: Math.floor(Math.random() * list.length) };
+    this.#options = options;
+  }
+
+  /** Yields the events after `after_event_id`, or from the first iteration on, whichever nodes fail meanwhile. */
+  async *events({ patienceMs = 300_000, signal, ...query }: EventOptions = {}): AsyncGenerator<Schemas["Event"], void> {
+    const attempts = new Attempts(this.#nodes, patienceMs, true, signal);
+    const headers = this.#headers({ Accept: "text/event-stream" });
+    const target = "/v1/events" + queryString(query);
+    for (;;) {
+      const exchange = new Exchange(signal);
+      const connected = performance.now();
+      let received = 0;
+      try {
+        const response = await exchange.within(silenceMs, this.#fetch(attempts.next() + target, exchange, { headers }));
+        if (!response.body || !response.headers.get("content-type")?.startsWith("text/event-stream")) {
+          throw fromReply(response.status, await exchange.within(silenceMs, response.text()));
+        }
+        const reader = response.body.getReader();
+        for await (const frame of frames(() => exchange.within(silenceMs, reader.read()))) {
+          const [name, id, data] = [frame.get("event"), frame.get("id"), frame.get("data")];
+          if (name === "error") throw fromReply(200, data ?? "");
+          received++;
+          if (id) headers.set("Last-Event-ID", id);
+          if (data && !name) yield JSON.parse(data) as Schemas["Event"];
+          signal?.throwIfAborted();
+        }
+        throw new MemoryGraphError("UNAVAILABLE", "the node ended the event stream");
+      } catch (failure) {
+        // A connection that brought more than the greeting, or lasted, has worked: the outage begins now.
+        if (received > 1 || (received && performance.now() - connected > stableMs)) attempts.restart(patienceMs);
+        const error = await attempts.failed(failure);
+        if (error) throw error;
+      } finally {
+        exchange.close();
+      }
+    }
+  }
+
+  #method<M extends Method>(method: M): Call<M> {
+    return ((route: string, input?: AnyInput) => this.#call(method.toUpperCase(), route, input ?? {})) as Call<M>;
+  }
+
+  async #call(method: string, route: string, input: AnyInput): Promise<unknown> {
+    const { timeoutMs = 30_000, attemptTimeoutMs = 5000 } = this.#options;
+    const target = route.replace(/\{(.+?)\}/g, (_, name: string) => segment(name, input.path?.[name]));
+    const query = queryString(input.query ?? {});
+    const body = input.body === undefined ? undefined : JSON.stringify(input.body);
+    const writes = method !== "GET" && !readByPost.test(route);
+    const repeatable = !writes || keyed.test(route);
+    const headers = this.#headers({ "Content-Type": "application/json", ...input.headers });
+    if (input.idempotencyKey) {
+      headers.set("Idempotency-Key", input.idempotencyKey);
+    } else if (writes && !headers.has("Idempotency-Key")) {
+      headers.set("Idempotency-Key", crypto.getRandomValues(new Uint32Array(4)).join("-"));
+      headers.set("memory-graph-key-life", "retry");
+    }
+    const attempts = new Attempts(this.#nodes, timeoutMs, repeatable, input.signal);
+    for (;;) {
+      const limitMs = repeatable && this.#nodes.urls.length > 1 ? attemptTimeoutMs * 2 ** attempts.rounds : Infinity;
+      const ms = Math.min(attempts.remainingMs, limitMs, maxServerTimeoutMs);
+      headers.set("memory-graph-timeout", `${ms}ms`);
+      const exchange = new Exchange(input.signal);
+      try {
+        const sent = this.#fetch(attempts.next() + target + query, exchange, { method, headers, body });
+        return await exchange.within(ms, sent.then(reply));
+      } catch (failure) {
+        const error = await attempts.failed(failure);
+        if (error) {
+          error.mayHaveHappened = writes && attempts.uncertain;
+          error.idempotencyKey = headers.get("Idempotency-Key") ?? undefined;
+          throw error;
+        }
+      } finally {
+        exchange.close();
+      }
+    }
+  }
+
+  #headers(initial: Record<string, string>): Headers {
+    const headers = new Headers(initial);
+    if (this.#options.apiKey) headers.set("Authorization", `Bearer ${this.#options.apiKey}`);
+    if (this.#options.tenant) headers.set("memory-graph-tenant", this.#options.tenant);
+    return headers;
+  }
+
+  #fetch(url: string, exchange: Exchange, init: RequestInit): Promise<Response> {
+    return (this.#options.fetch ?? fetch)(url, { ...init, signal: exchange.signal, redirect: "manual" });
+  }
+}
+
+async function reply(response: Response): Promise<unknown> {
+  const text = await response.text();
+  if (response.ok && response.headers.get("content-type")?.startsWith("application/json")) return JSON.parse(text);
+  throw fromReply(response.status, text);
+}
+
+function baseURL(address: string): string {
+  const url = /^\s*https?:\/\//.test(address) ? new URL(address) : undefined;
+  if (!url || url.username || url.password || url.search || url.hash) {
+    throw new TypeError("an address must be an http or https URL without credentials or a query");
+  }
+  return url.href.replace(/\/+$/, "");
+}
+
+function segment(name: string, value?: string): string {
+  // fetch would resolve `.` and `..` to another route, even percent-encoded.
+  if (!value || value === "." || value === "..") throw new TypeError(`path.${name} must be an id`);
+  return encodeURIComponent(value);
+}
+
+/** Lists repeat their name, and maps are `name[key]`. */
+function queryString(query: object): string {
+  const params = new URLSearchParams();
+  for (const [name, value] of Object.entries(query) as [string, string | object | null | undefined][]) {
+    if (value === undefined || value === null) continue;
+    if (typeof value !== "object") params.append(name, value);
+    else if (Array.isArray(value)) for (const item of value) params.append(name, String(item));
+    else for (const [key, item] of Object.entries(value)) params.append(`${name}[${key}]`, String(item));
+  }
+  const text = params.toString();
+  return text && "?" + text;
+}

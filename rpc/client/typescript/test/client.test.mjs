@@ -1,0 +1,89 @@
+// Runs in a project that has installed the packed package, against the server in MEMORY_GRAPH_BINARY.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
+import { createInterface } from "node:readline";
+import { after, before, test } from "node:test";
+import { Client, MemoryGraphError } from "llm-memory-graph";
+
+const apiKey = "0123456789abcdef0123456789abcdef";
+const options = { apiKey, timeoutMs: 120_000 };
+let server, port, graph;
+
+before(async () => {
+  server = spawn(process.env.MEMORY_GRAPH_BINARY, ["dev", "--in-memory", "--grpc-port", "0", "--metrics-port", "0"], {
+    env: { API_KEYS: apiKey },
+    stdio: ["ignore", "pipe", "ignore"],
+  });
+  for await (const line of createInterface(server.stdout)) if ((port = /^ready .*grpc=\S+:(\d+)/.exec(line)?.[1])) break;
+  server.stdout.resume();
+  assert.ok(port, "the server did not start");
+  graph = new Client(`http://127.0.0.1:${port}`, options);
+});
+after(() => server.kill("SIGKILL"));
+
+/** A TCP proxy to the server. It cuts the connection instead of passing on the data for which `cuts` is true. */
+async function proxy(t, cuts) {
+  const listener = createServer((down) => {
+    const up = connect(port, "127.0.0.1");
+    for (const socket of [up, down]) socket.on("error", () => {}).on("close", () => (up.destroy(), down.destroy()));
+    t.after(() => down.destroy());
+    down.pipe(up).on("data", (data) => (cuts(data.toString()) ? down.destroy() : down.write(data)));
+  }).listen(0, "127.0.0.1");
+  await once(listener, "listening");
+  t.after(() => listener.close());
+  return `http://127.0.0.1:${listener.address().port}`;
+}
+
+test("a call is recorded, read back and counted", async () => {
+  const input = [{ role: "user", content: "Is it raining?" }];
+  const body = { call_id: "a/b ?#", model: "m", input, output: "No.", session_metadata: { "the user": "a&b" } };
+  await graph.post("/v1/calls", { body });
+  const context = await graph.get("/v1/responses/{response_id}/context", { path: { response_id: body.call_id } });
+  assert.deepEqual(context.messages, input);
+  const usage = await graph.get("/v1/usage", { query: { group_by: ["model", "agent"], metadata: body.session_metadata } });
+  assert.deepEqual(usage.rows.map((row) => [row.group, row.calls]), [[{ model: "m", agent: "" }, "1"]]);
+});
+
+test("errors have the status and the field", async () => {
+  const invalid = graph.post("/v1/calls", { body: { input: "x", model: "m".repeat(300) } });
+  await assert.rejects(invalid, { name: "MemoryGraphError", status: "INVALID_ARGUMENT", field: "model" });
+  await assert.rejects(new Client(`http://127.0.0.1:${port}`).get("/v1/sessions"), { reason: "MISSING_CREDENTIAL" });
+  await assert.rejects(graph.delete("/v1/sessions/{session_id}", { path: { session_id: ".." } }), TypeError);
+});
+
+test("a write whose reply is lost moves to the next node and takes effect once", async (t) => {
+  let lost = 0;
+  const client = new Client([await proxy(t, () => lost++ < 3), await proxy(t, () => lost++ < 3)], options);
+  const session = await client.post("/v1/sessions", { body: { metadata: { test: "lost" } } });
+  const { sessions } = await graph.get("/v1/session-summaries", { query: { metadata: { test: "lost" } } });
+  assert.deepEqual(sessions.map(({ id }) => id), [session.id]);
+  assert.ok(lost > 3);
+});
+
+test("a write that stays unanswered says that it may have happened", async (t) => {
+  const url = await proxy(t, () => true);
+  const error = await new Client(url, { apiKey, timeoutMs: 300 }).post("/v1/sessions").catch((error) => error);
+  assert.ok(error instanceof MemoryGraphError && error.mayHaveHappened && error.idempotencyKey);
+  assert.ok(error.message.includes(url), error.message);
+});
+
+test("events resume without a gap or a duplicate, and end with their signal", async (t) => {
+  const path = { session_id: (await graph.post("/v1/sessions")).id };
+  const query = { ...path, from_beginning: true, event_types: ["EVENT_TYPE_NODE_CREATED"] };
+  let cut = false;
+  const cutsOnce = (data) => cut && data.includes("data:") && !(cut = false);
+  const stop = new AbortController();
+  const events = new Client([await proxy(t, cutsOnce), await proxy(t, cutsOnce)], options).events({ ...query, signal: stop.signal });
+  for (const content of ["one", "two\u2028é", "three"]) {
+    const { id } = await graph.post("/v1/sessions/{session_id}/prompts", { path, body: { content } });
+    const { value } = await events.next();
+    assert.ok(value.payload.includes(id), value.payload);
+    cut = true;
+  }
+  const waiting = events.next();
+  stop.abort();
+  await assert.rejects(waiting, { name: "AbortError" });
+  await assert.rejects(graph.events({ after_event_id: "nonsense" }).next(), { field: "after_event_id" });
+});

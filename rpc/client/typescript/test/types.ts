@@ -1,0 +1,21 @@
+// Compiled against the installed package, and not run.
+import { Client, type Schemas } from "llm-memory-graph";
+
+const graph = new Client("http://127.0.0.1:1");
+const body: Schemas["RecordCallRequest"] = { input: [{ role: "user", content: "Hi" }], usage: { prompt_tokens: 1 } };
+export const id: string | undefined = (await graph.post("/v1/calls", { body })).response_id;
+await graph.get("/v1/usage", { query: { group_by: ["model"], metadata: { user: "ada" } } });
+await graph.get("/v1/responses/{response_id}/context", { path: { response_id: "r" } });
+await graph.post("/v1/sessions");
+for await (const event of graph.events({ event_types: ["EVENT_TYPE_NODE_CREATED"] })) event.id?.trim();
+
+// @ts-expect-error: no such route
+await graph.get("/v1/nothing");
+// @ts-expect-error: no such field
+await graph.post("/v1/calls", { body: { sesion_key: "a" } });
+// @ts-expect-error: the path is missing
+await graph.get("/v1/sessions/{session_id}");
+// @ts-expect-error: a stream has no single reply
+await graph.get("/v1/events");
+// @ts-expect-error: no such member of the reply
+(await graph.get("/v1/health")).nothing;
