@@ -145,7 +145,7 @@ check-lint:
 RUFF := $(BIN)/ruff/bin/ruff
 check-python: $(RUFF)
 	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 jepsen
-	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/internal/otlp/testdata
+	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/internal/console jepsen/internal/otlp/testdata
 
 $(RUFF):
 	python3 -m venv $(BIN)/ruff
@@ -291,5 +291,6 @@ include .ci/otlp.mk
 include .ci/search.mk
 include .ci/sdk.mk
 include jepsen/openapi/openapi.mk
+include jepsen/internal/console/console.mk
 include jepsen/internal/operations/operations.mk
 include deploy/deploy.mk

@@ -138,6 +138,14 @@ var layers = []layer{
 		dir: "rpc/internal/gateway", dirs: []string{"rpc/internal/admission", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/swaggest/swgui"},
 	},
+	// The console is a client of the API: it imports neither the graph nor the store.
+	{
+		dir: "rpc/internal/console", dirs: []string{"rpc/internal/message", "proto"},
+		modules: []string{
+			protobuf, grpcModule, hclog, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/coreos/go-oidc/v3", "golang.org/x/oauth2",
+			"github.com/yuin/goldmark", "github.com/alecthomas/chroma/v2", "github.com/dustin/go-humanize",
+		},
+	},
 	// A client that takes backups and restores data directories from them.
 	{dir: "rpc/backups", dirs: []string{"rpc/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
 	// Archive formats and storage clients, which do not depend on the graph.
@@ -213,7 +221,7 @@ var (
 		".":                   {"proto"},
 	}
 	blackBoxModules = map[string][]string{
-		"rpc":                   {promCommon, xnet},
+		"rpc":                   {promCommon, xnet, "github.com/oauth2-proxy/mockoidc"},
 		"rpc/load":              {grpcModule},
 		"rpc/plugin/examples":   {grpcModule},
 		"rpc/integration/vault": {gofakes3},

@@ -25,6 +25,8 @@ type Config struct {
 	TLS TLSConfig
 	// HTTP configures HTTP/JSON on the API port.
 	HTTP HTTPConfig
+	// Console configures the web console on the API port.
+	Console ConsoleConfig
 	// MaxConnections bounds open connections; more wait to be accepted.
 	MaxConnections int
 	// MaxPerAddress bounds the open connections from one address, so that one peer cannot lock out the others; more are
@@ -141,7 +143,7 @@ func DefaultConfig() Config {
 
 // Validate reports every problem at once.
 func (c Config) Validate() error {
-	problems := []error{c.Credentials.validate(), c.validateHTTP(), usage.CheckMetadataKeys(c.UsageMetadataKeys)}
+	problems := []error{c.Credentials.validate(), c.validateHTTP(), c.validateConsole(), usage.CheckMetadataKeys(c.UsageMetadataKeys)}
 	if c.Version == "" {
 		problems = append(problems, errors.New("version is empty"))
 	}

@@ -138,6 +138,9 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if s.gateway, err = s.newGateway(); err != nil {
 		return nil, err
 	}
+	if err := s.mountConsole(); err != nil {
+		return nil, err
+	}
 	s.web = s.newGatewayServer()
 	s.audit = audit.NewRecorder(s.prepareAudit, s.logger)
 	s.metrics.Registry().MustRegister(s.audit.Gauge())

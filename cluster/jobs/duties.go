@@ -16,6 +16,8 @@ type Duty struct {
 	// Run is called when this node begins to lead, and returns soon when its context ends: then it no longer leads, or the duty is paused. It is nil
 	// for what is done on request, by those who ask [Runner.Paused] first.
 	Run func(context.Context)
+	// Describe returns its state in words, without blocking. It may be nil.
+	Describe func() string
 }
 
 // ArchiveDeletion is the duty to delete archives from the vault. A graph that was restored begins with it paused: the cluster that the backup is of may

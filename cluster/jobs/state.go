@@ -28,6 +28,8 @@ type Status struct {
 	Configured bool
 	// Duty says that it follows no events, so that what is told of them is 0.
 	Duty bool
+	// Detail is what a duty reports about itself, or empty.
+	Detail string
 	// After is the place up to which all is delivered, Behind how many events wait behind it, Since the instant of the oldest of them in Unix
 	// nanoseconds, as far as it is known, else 0.
 	After  store.EventKey
@@ -52,6 +54,9 @@ func (r *Runner) Status() ([]Status, error) {
 		s := Status{Name: d.Name, Mode: logpb.JobMode_JOB_MODE_RUNNING, Configured: true, Duty: true}
 		if at := slices.IndexFunc(states, func(j *logpb.JobState) bool { return j.Name == d.Name }); at >= 0 {
 			s.Mode = states[at].Mode
+		}
+		if d.Describe != nil {
+			s.Detail = d.Describe()
 		}
 		all = append(all, s)
 	}

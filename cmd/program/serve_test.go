@@ -93,6 +93,12 @@ func TestSampleIsLoadedIntoAnEmptyGraphOnly(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", want, after)
 		}
 	}
+	if want := "http://" + s.api + "/ui/\n"; !strings.HasSuffix(after, want) {
+		t.Errorf("the output does not end with %q:\n%s", want, after)
+	}
+	if usage := s.must(t, "usage", "--by", "agent"); !strings.Contains(usage, "billing") || !strings.Contains(usage, "analyst") {
+		t.Errorf("the sample's calls are missing:\n%s", usage)
+	}
 	stats := s.must(t, "session", "list")
 	s.stop(t)
 

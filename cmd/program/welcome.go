@@ -6,6 +6,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
@@ -20,7 +21,7 @@ import (
 // welcome says that the server serves and, with the sample, what there is to see. Of peers the ready line tells what it is given.
 func (p *program) welcome(ctx context.Context, cfg config.Config, logger hclog.Logger, api, metrics net.Addr, peers string) error {
 	if cfg.Sample {
-		if err := p.showSample(ctx, reachable(api), &cfg); err != nil {
+		if err := p.showSample(ctx, reachable(api), &cfg, logger); err != nil {
 			return err
 		}
 	}
@@ -66,7 +67,7 @@ func reachable(a net.Addr) string {
 }
 
 // showSample loads the sample into a graph without nodes, and prints it.
-func (p *program) showSample(ctx context.Context, address string, cfg *config.Config) error {
+func (p *program) showSample(ctx context.Context, address string, cfg *config.Config, logger hclog.Logger) error {
 	if key := cfg.OwnKey(); key != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+key)
 	}
@@ -83,8 +84,14 @@ func (p *program) showSample(ctx context.Context, address string, cfg *config.Co
 	if err != nil || !empty {
 		return err
 	}
-	_, err = loadSample(ctx, conn, p.stdout)
-	return err
+	if _, err = loadSample(ctx, conn, p.stdout); err != nil {
+		return err
+	}
+	// Below feature level 2, or with a plugin that refuses them, the server is still usable without these calls.
+	if err := recordSample(ctx, conn, time.Now()); err != nil && ctx.Err() == nil {
+		logger.Warn("cannot record the sample's model calls", "error", err)
+	}
+	return ctx.Err()
 }
 
 func (p *program) nextSteps(cfg config.Config, api, metrics string) string {
@@ -108,6 +115,10 @@ func (p *program) nextSteps(cfg config.Config, api, metrics string) string {
 	if cfg.InMemory {
 		end = "the in-memory data is then lost"
 	}
+	console := ""
+	if cfg.ServesConsole() {
+		console = "\nopen the console: " + apiScheme + "://" + api + "/ui/\n"
+	}
 	return fmt.Sprintf(`
 try, in another terminal:
   %[1]s session list%[2]s
@@ -117,5 +128,5 @@ try, in another terminal:
   open %[6]s://%[7]s/swagger      the HTTP API
   open %[5]s://%[3]s/
 stop with ctrl-c; %[4]s.
-`, self, address, metrics, end, scheme, apiScheme, api)
+`, self, address, metrics, end, scheme, apiScheme, api) + console
 }

@@ -271,6 +271,8 @@ func (a *localAdmin) pausableJobs() (all []*pb.ClusterJob, err error) {
 			j.Detail = ArchivesKeptMessage
 		case s.Duty && s.Mode != logpb.JobMode_JOB_MODE_RUNNING:
 			j.Detail = "stopped until it is resumed"
+		case s.Duty && s.Detail != "":
+			j.Detail = s.Detail
 		case s.Duty:
 			j.Detail = "runs when there is work"
 		case !s.Configured:

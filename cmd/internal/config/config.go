@@ -61,6 +61,7 @@ type Config struct {
 	diskReserve                reserveSize
 	TLS                        rpc.TLSConfig
 	http                       rpc.HTTPConfig
+	console                    consoleFlags
 	usageKeys                  []string
 	credentials                Credentials
 	memory                     memory
@@ -205,7 +206,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	if logger != nil {
 		cfg.Logger = logger.Named("rpc")
 	}
-	cfg.TLS, cfg.HTTP = c.TLS, c.httpConfig()
+	cfg.TLS, cfg.HTTP, cfg.Console = c.TLS, c.httpConfig(), c.console.config()
 	cfg.UsageMetadataKeys = c.usageMetadataKeys()
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,12 @@ func (c *Config) addHTTPFlags(cmd *cobra.Command) {
 		"web origins that may call the HTTP API from a browser: SCHEME://HOST[:PORT] or * (HTTP_CORS_ORIGINS)")
 	f.StringVar(&c.http.RedocURL, "redoc-url", "",
 		"URL of the script that /redoc loads; if empty, a public CDN (REDOC_URL)")
+	f.BoolVar(&c.console.enabled, "console", true, "serve the web console at /ui/ (ENABLE_CONSOLE)")
+	f.StringVar(&c.console.clientID, "oidc-client-id", "", "client id with which the console signs users in at the OIDC issuer (OIDC_CLIENT_ID)")
+	f.StringVar(&c.console.secretFile, "oidc-client-secret-file", "",
+		"file with the secret of that client; not needed for a public client (OIDC_CLIENT_SECRET_FILE)")
+	f.StringSliceVar(&c.console.scopes, "oidc-scopes", nil, "scopes that the console requests in addition to openid (OIDC_SCOPES)")
+	_ = cmd.MarkFlagFilename("oidc-client-secret-file")
 }
 
 // httpConfig returns the HTTP settings without the spaces and empty entries of their lists.
@@ -23,5 +30,30 @@ func (c *Config) httpConfig() rpc.HTTPConfig {
 	clean := func(list []string) []string { return strings.Fields(strings.Join(list, " ")) }
 	cfg := c.http
 	cfg.AllowedHosts, cfg.CORSOrigins = clean(cfg.AllowedHosts), clean(cfg.CORSOrigins)
+	return cfg
+}
+
+type consoleFlags struct {
+	enabled              bool
+	clientID, secretFile string
+	scopes               []string
+}
+
+const maxClientSecretBytes = 4096
+
+// ServesConsole reports whether the web console is on.
+func (c *Config) ServesConsole() bool { return c.console.enabled }
+
+func (f consoleFlags) config() rpc.ConsoleConfig {
+	cfg := rpc.ConsoleConfig{Off: !f.enabled, OIDCClientID: f.clientID, OIDCScopes: strings.Fields(strings.Join(f.scopes, " "))}
+	if f.secretFile != "" {
+		cfg.OIDCClientSecret = func() (string, error) {
+			text, err := readText(f.secretFile, maxClientSecretBytes)
+			if err != nil {
+				return "", fmt.Errorf("--oidc-client-secret-file: %w", err)
+			}
+			return strings.TrimSpace(text), nil
+		}
+	}
 	return cfg
 }

@@ -36,6 +36,10 @@ type backupJob struct {
 	scheduler *depot.Keeper
 	// before must succeed before a backup is taken: that of a restored graph could hold erased data.
 	before func(context.Context) error
+
+	// newest is the newest verified backup that this node knows of; failing is true after a failure since.
+	newest              atomic.Pointer[depot.Backup]
+	configured, failing atomic.Bool
 }
 
 // open connects to the backup repository and creates the scheduler. It must be called before run.
@@ -69,9 +73,33 @@ func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger 
 	d.scheduler = depot.New(depot.Config{
 		Depot: d.depot, Freeze: d.snapshot, Verify: v.verify,
 		Interval: c.Interval, Keep: c.Keep, KeepAge: c.KeepAge, Logger: logger,
-		Verified: func(b depot.Backup) { metrics.BackupVerified(b.Taken, b.Bytes) }, Failed: metrics.BackupFailed,
+		Verified: func(b depot.Backup) {
+			metrics.BackupVerified(b.Taken, b.Bytes)
+			d.newest.Store(&b)
+			d.failing.Store(false)
+		},
+		Failed: func() {
+			metrics.BackupFailed()
+			d.failing.Store(true)
+		},
 	})
+	d.configured.Store(true)
 	return nil
+}
+
+// describe returns the detail of the job, for ClusterService.Jobs.
+func (d *backupJob) describe() string {
+	if !d.configured.Load() {
+		return "no backup repository; set --backup-to"
+	}
+	text := "no verified backup yet"
+	if b := d.newest.Load(); b != nil {
+		text = "newest verified backup: " + b.Taken.UTC().Format(time.RFC3339)
+	}
+	if d.failing.Load() {
+		text += "; the last attempt failed, see the leader's log"
+	}
+	return text
 }
 
 // run takes backups until ctx is done, which is when this node stops leading or the job is paused.

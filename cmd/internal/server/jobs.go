@@ -97,7 +97,7 @@ func (j *leaderJobs) open(node *cluster.Node) {
 				{Name: "archival", Run: j.runArchival},
 				{Name: "retention", Run: j.runRetention},
 				{Name: "erasure", Run: j.runErasure},
-				{Name: "backups", Run: j.backups.run},
+				{Name: "backups", Run: j.backups.run, Describe: j.backups.describe},
 				{Name: jobs.ArchiveDeletion},
 			}, optional...),
 			ReplayErasures: j.replayErasures,

@@ -58,6 +58,15 @@ func newIssuerKeys(c Config) (*issuerKeys, error) {
 	}, nil
 }
 
+// NewIssuerClient returns a client for other requests to the issuer, with the same bounds as those for its keys.
+func NewIssuerClient(c OIDCConfig) (*http.Client, error) {
+	keys, err := newIssuerKeys(Config{OIDC: c})
+	if err != nil {
+		return nil, err
+	}
+	return &http.Client{Transport: keys, Timeout: issuerTimeout}, nil
+}
+
 // RoundTrip paces the requests to the issuer, bounds its replies, and refuses a downgrade to plaintext.
 func (k *issuerKeys) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Scheme != "https" && strings.HasPrefix(k.config.OIDC.Issuer, "https:") {

@@ -53,6 +53,8 @@ type Gateway struct {
 	routes  []*route
 	methods map[string]method
 	mounts  []mount
+	// home is where `/` redirects.
+	home string
 
 	mu sync.Mutex
 	// active counts the running handlers; none starts once closed is set.
@@ -78,7 +80,7 @@ func New(cfg Config) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Gateway{cfg: cfg, routes: routes[:len(routes):len(routes)], methods: map[string]method{}}
+	g := &Gateway{cfg: cfg, routes: routes[:len(routes):len(routes)], methods: map[string]method{}, home: homePage}
 	g.mountReference()
 	return g, nil
 }
@@ -97,6 +99,12 @@ func (g *Gateway) RegisterService(desc *grpc.ServiceDesc, impl any) {
 // have the read and write timeouts of the HTTP server. The handler must bound the body and enter the chain itself.
 func (g *Gateway) Mount(path string, h http.Handler) {
 	g.mounts = append(g.mounts, mount{strings.TrimSuffix(path, "/"), h})
+}
+
+// MountHome is [Gateway.Mount] for the path that `/` redirects to.
+func (g *Gateway) MountHome(path string, h http.Handler) {
+	g.Mount(path, h)
+	g.home = path
 }
 
 // Wait refuses further requests and returns when no handler is running. Close the HTTP server first.
@@ -147,7 +155,7 @@ func (x *exchange) dispatch() (err error) {
 		}
 	}
 	if path == "/" && x.r.Method == http.MethodGet {
-		redirect(x.w, homePage)
+		redirect(x.w, g.home)
 		return nil
 	}
 	x.route, x.variables, err = findRoute(g.routes, x.r.Method, x.r.URL.EscapedPath())

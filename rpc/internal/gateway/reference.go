@@ -22,7 +22,7 @@ const (
 	DefaultRedocURL = "https://cdn.jsdelivr.net/npm/redoc@2.5.4/bundles/redoc.standalone.js"
 	redocIntegrity  = "sha384-w447zOpYfw/1Tv/5AK9NfHTlQIqE3RVR6KY62jCyy9zNDgO64cMwGGP1Fj0zJVf5"
 
-	// homePage is where `/` redirects.
+	// homePage is where `/` redirects by default.
 	homePage = "swagger"
 )
 

@@ -1,0 +1,105 @@
+# Conversations that dev --sample records as model calls. The people, the models and the prices are invented.
+#
+# A step is a user message (user, with an optional picture), or a model call that says something, calls tools or fails.
+# agent, model and system apply from their step on. rewind and forget remove the last and the first messages of the history.
+# remember stores a memory that is derived from the call.
+prices:
+  atlas-large: [3, 15]
+  atlas-mini: [0.4, 1.6]
+  beacon-1: [1, 4]
+stories:
+  - title: Refund for a damaged lamp
+    key: ticket-4711
+    user: ada
+    hours_ago: 0.2
+    steps:
+      - user: My order 8841 arrived with a cracked shade. Can I get my money back?
+      - agent: triage
+        model: atlas-mini
+        system: You answer for Harbor Supply. Look up the order first. Hand anything about money to the billing agent.
+        say: I am sorry about that. I will find your order and pass it to billing.
+        ms: 640
+        tools:
+          - {name: find_order, arguments: '{"order_id":8841}', ms: 120, result: '{"order_id":8841,"delivered":true,"items":[{"name":"Brass desk lamp","price":89},{"name":"LED bulb","price":6.5}],"payment":"card ending 4242"}'}
+      - agent: billing
+        handoff: refund requested
+        model: atlas-large
+        system: You handle refunds for Harbor Supply. Check the policy before you refund. If a payment fails, retry once. Always state the amount.
+        ms: 1350
+        tools:
+          - {name: read_policy, arguments: '{"topic":"damaged goods"}', ms: 85, result: 'Goods that arrive damaged are refunded in full within 30 days, with shipping. No return is needed below 100.'}
+          - {name: issue_refund, arguments: '{"order_id":8841,"amount":93.9}', ms: 3000, error: payment gateway timed out after 3 s}
+      - ms: 910
+        tools:
+          - {name: issue_refund, arguments: '{"order_id":8841,"amount":93.9,"retry":true}', ms: 460, result: '{"refund_id":"rf_20931","status":"accepted"}'}
+      - ms: 2140
+        say: |
+          I have refunded **93.90** to your card ending 4242. You do not need to return the lamp.
+
+          | Item | Amount |
+          |---|--:|
+          | Brass desk lamp | 89.00 |
+          | Shipping | 4.90 |
+      - user: Thank you. When will I see it?
+      - {say: Within three to five working days. The reference is `rf_20931`., ms: 820, remember: Ada gets refunds to her card ending 4242.}
+  - title: Retry with backoff in Python
+    key: ide-7c1
+    user: grace
+    hours_ago: 26
+    steps:
+      - user: Write a retry helper with exponential backoff.
+      - agent: coder
+        model: atlas-large
+        system: You are a careful programmer. Prefer the standard library, and keep answers short.
+        reasoning: Clients that retry in step overload a recovering server, so the delay needs jitter.
+        ms: 3400
+        say: |
+          This version adds *jitter*, so that clients do not retry in step:
+
+          ```python
+          def retry(call, attempts=5, base=0.2):
+              for attempt in range(attempts):
+                  try:
+                      return call()
+                  except TimeoutError:
+                      if attempt == attempts - 1:
+                          raise  # out of attempts
+                      time.sleep(random.uniform(0, base * 2**attempt))
+          ```
+      - user: Make it a decorator.
+      - {say: "Wrap it with `functools.wraps`, and pass `lambda: fn(*args)` to `retry`.", ms: 1500}
+      - {rewind: 2, user: Make it work with asyncio instead.}
+      - {error: "429 Too Many Requests: rate limit reached", ms: 210}
+      - {say: "Declare it `async def`, then use `await call()` and `await asyncio.sleep(...)`.", ms: 1720, remember: Grace writes asyncio code.}
+  - title: Why did checkout slow down?
+    key: incident-212
+    user: linus
+    hours_ago: 75
+    steps:
+      - {user: "This is checkout latency for the last hour. What happened?", picture: true}
+      - agent: analyst
+        model: atlas-large
+        system: You investigate incidents. Quote the evidence for each claim.
+        ms: 1900
+        tools:
+          - {name: list_deploys, arguments: '{"service":"checkout","since":"1h"}', ms: 240, result: '[{"version":"2.14.0","minutes_ago":22,"change":"load the cart item by item"}]'}
+          - {name: query_metrics, arguments: '{"metric":"db_queries_per_request"}', ms: 780, result: '{"before":3,"after":41}'}
+      - {say: "Release **2.14.0** raised the queries per request from 3 to 41. Roll it back, then load the cart in one query.", ms: 2600}
+      - {forget: 4, user: Write one line for the status page.}
+      - {model: atlas-mini, say: Checkout was slow for 22 minutes after a release. We have rolled it back., ms: 560}
+# Questions and answers, from which short conversations are made for the charts of the four weeks before.
+questions:
+  - ["Do you ship to Iceland?", "Yes, in five to eight working days."]
+  - ["How do I change my delivery address?", "Open the order and select Edit address, until it has shipped."]
+  - ["Is the brass lamp dimmable?", "Yes, with a dimmable LED bulb."]
+  - ["Can I pay by invoice?", Business customers can. The invoice is due in 30 days.]
+  - ["Where is my parcel?", It left the depot this morning and should arrive tomorrow.]
+  - ["Which rope is best for a mooring line?", Three-strand nylon. It stretches and absorbs shocks.]
+  - ["How long is the warranty?", Two years from delivery.]
+  - ["Can I return an opened item?", "Yes, within 30 days, if it is complete."]
+  - ["Do you sell gift cards?", "Yes, from 10 to 500. They do not expire."]
+  - ["Why was my card declined?", Your bank refused the payment. Try another card or ask the bank.]
+  - ["How do I clean tarnished brass?", "Use lemon juice and salt, then rinse and dry it."]
+  - ["Can I collect my order in person?", "Yes, at Pier 4 on weekdays from 9 to 5."]
+  - ["Is the blue oilskin back in stock?", It is expected next week.]
+  - ["How do I cancel an order?", Select Cancel on the order. A refund follows within five days.]

@@ -1,0 +1,246 @@
+"""Drives the console of a real server in Chromium; `make test-console` runs it.
+
+Every page is opened in both themes and at phone width. A console error, a dialog, a request to another origin, a page
+wider than the window or a violation of WCAG 2.2 AA fails the run.
+"""
+
+import argparse
+import contextlib
+import io
+import json
+import re
+import secrets
+import shutil
+import subprocess
+import sys
+import tempfile
+import urllib.request
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal
+
+from PIL import Image
+from playwright.sync_api import Browser, Page, expect, sync_playwright
+
+WAIT_MS = 60_000
+VIEWS: list[tuple[Literal["light", "dark"], int]] = [("light", 1360), ("dark", 1360), ("light", 375)]
+WCAG = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]
+# The URLs name a closed loopback port, and the run fails if the browser asks for one.
+PAYLOADS = [
+    "\"'><script>alert(1)</script><img src=x onerror=alert(1)>",
+    "</title></pre></svg><svg onload=alert(1)><iframe src=http://127.0.0.1:1/></iframe>",
+    "![i](http://127.0.0.1:1/i.png) [l](javascript:alert(1)) <link rel=stylesheet href=http://127.0.0.1:1/s>",
+    "{{.Who}} \u202e<base href=http://127.0.0.1:1/><meta http-equiv=refresh content=0;url=/x>" + "w" * 120,
+]
+
+
+@dataclass
+class Server:
+    url: str
+    key: str
+
+    def post(self, path: str, body: dict[str, Any], key: str = "") -> Any:
+        headers = {"Authorization": f"Bearer {key or self.key}"} if self.key else {}
+        request = urllib.request.Request(self.url + path, json.dumps(body).encode(), headers)
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as reply:
+            return json.load(reply)
+
+
+@contextlib.contextmanager
+def server(binary: Path, key: str) -> Iterator[Server]:
+    """Runs a server with the sample, at the URL that it prints last. With a key, it requires credentials."""
+    command = [str(binary), "dev", "--sample", "--in-memory", "--grpc-port=0", "--metrics-port=0", "--log-level=error"]
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        subprocess.Popen(command, cwd=directory, env={"API_KEYS": key}, stdout=subprocess.PIPE, text=True) as process,
+    ):
+        try:
+            lines = (re.fullmatch(r"open the console: (\S+)/ui/\n", line) for line in process.stdout or [])
+            printed = next(filter(None, lines), None)
+            if printed is None:
+                sys.exit("the server did not start")
+            yield Server(printed[1], key)
+        finally:
+            process.terminate()
+
+
+class Tour:
+    """A browser tab that collects everything that goes wrong in it."""
+
+    def __init__(self, browser: Browser, site: Server, axe: Path, pictures: Path | None) -> None:
+        self.site, self.axe, self.pictures = site, axe.read_text(), pictures
+        self.problems: list[str] = []
+        self.page = page = browser.new_page(base_url=site.url, timezone_id="Asia/Tokyo")
+        page.set_default_timeout(WAIT_MS)
+        page.on("console", lambda m: self.report(f"console: {m.text}") if m.type in ("error", "warning") else None)
+        page.on("pageerror", lambda error: self.report(f"exception: {error}"))
+        page.on("dialog", lambda dialog: self.report(f"dialog: {dialog.message}"))
+        page.on("request", lambda r: None if r.url.startswith(site.url + "/") else self.report(f"request: {r.url}"))
+
+    def report(self, problem: str) -> None:
+        self.problems.append(f"{self.page.url}: {problem}")
+
+    def inspect(self, name: str, text: str) -> None:
+        """Checks the current page, which must show a text, in every view."""
+        page = self.page
+        expect(page.locator("main")).to_contain_text(text)
+        page.wait_for_load_state()
+        if page.locator("main :is(script, iframe, link, base, meta, style, [onerror], [onload])").count():
+            self.report("recorded text became markup")
+        page.evaluate(self.axe)
+        for theme, width in VIEWS:
+            page.emulate_media(color_scheme=theme)
+            page.set_viewport_size({"width": width, "height": 900})
+            if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
+                self.report(f"wider than {width} px")
+            for found in page.evaluate("tags => axe.run({runOnly: tags, preload: false})", WCAG)["violations"]:
+                self.report(f"{theme}, {width} px: {found['id']}: {found['nodes'][0]['html'][:200]}")
+            if self.pictures:
+                page.screenshot(path=self.pictures / f"{name}-{theme}-{width}.png")
+        page.set_viewport_size({"width": VIEWS[0][1], "height": 900})
+
+    def click(self, name: str) -> None:
+        with self.page.expect_navigation():
+            self.page.get_by_role("link", name=name, exact=True).last.click()
+
+    def sign_in(self, key: str) -> None:
+        self.page.get_by_label("API key").fill(key)
+        with self.page.expect_navigation():
+            self.page.keyboard.press("Enter")
+
+
+def visit_pages(tour: Tour) -> None:
+    page = tour.page
+    page.goto("/")
+    tour.inspect("signin", "Sign in to")
+    tour.sign_in(tour.site.key)
+    expect(page.locator("html")).to_have_attribute("data-zone", "Asia/Tokyo")
+    assert "memory_graph_session" not in page.evaluate("document.cookie")
+    tour.inspect("sessions", "A night at the lighthouse")
+    page.keyboard.press("j")
+    page.keyboard.press("Enter")
+    tour.inspect("session", "Handed off to billing")
+    tour.click("Context")
+    tour.inspect("context", "Open the call before")
+    tour.click("Why")
+    tour.inspect("why", "issue_refund")
+    tour.click("Details")
+    tour.inspect("node", "token_usage")
+    with page.expect_navigation():
+        page.keyboard.press("/")
+    page.get_by_label("Search text").fill("asyncio")
+    page.keyboard.press("Enter")
+    tour.inspect("search", "Score")
+    tour.click("Retry with backoff in Python")
+    tour.inspect("branch", "Branch: continues after")
+    expect(page.locator(":target")).to_contain_text("asyncio")
+    tour.click("Memories")
+    tour.inspect("memories", "refunds to her card")
+    tour.click("Usage")
+    tour.inspect("usage", "By tool")
+    tour.click("list_deploys")
+    tour.click("Why did checkout slow down?")
+    expect(page.locator(".media img")).to_have_js_property("naturalWidth", 368)
+    tour.click("Cluster")
+    tour.inspect("cluster", "no backup repository")
+    tour.click("Audit log")
+    tour.inspect("audit", "UpdatePrices")
+    page.get_by_role("button", name=re.compile("theme")).click()
+    page.reload()
+    expect(page.locator("html")).to_have_attribute("data-theme", "dark")
+    page.context.clear_cookies(name="memory_graph_theme")
+
+
+def watch_another_tenant(tour: Tour) -> str:
+    """Switches to a new tenant, watches its first calls arrive, and returns its key."""
+    page, site = tour.page, tour.site
+    site.post("/v1/tenants", {"name": "acme"})
+    key: str = site.post("/v1/keys", {"tenant": "acme", "role": "writer"})["key"]
+    page.get_by_title("Switch tenant").click()
+    tour.inspect("tenants", "acme")
+    tour.click("acme")
+    tour.inspect("empty", "Record your first call")
+    call = {"session_key": "live", "system": "Be brief.", "input": "First question", "output": "First answer"}
+    site.post("/v1/calls", call, key)
+    tour.click("First question")
+    page.get_by_text("System prompt").click()
+    site.post("/v1/calls", call | {"input": "Second question", "output": "Second answer"}, key)
+    expect(page.get_by_text("Second answer")).to_be_visible()
+    expect(page.locator("details.system")).to_have_attribute("open", "")
+    expect(page.locator("details.system summary")).to_be_focused()
+    page.get_by_role("button", name="Sign out").click()
+    tour.sign_in(key)
+    expect(page.locator("tbody tr")).to_have_count(1)
+    expect(page.get_by_role("link", name="Cluster")).to_have_count(0)
+    return key
+
+
+def read_hostile_text(tour: Tour, key: str) -> None:
+    for n, text in enumerate(PAYLOADS):
+        tool = {"id": "1", "type": "function", "function": {"name": text, "arguments": json.dumps({text: text})}}
+        image = {"type": "image_url", "image_url": {"url": "http://127.0.0.1:1/i.png"}}
+        call: dict[str, Any] = dict.fromkeys(("session_key", "call_id", "model", "agent", "system", "error"), text)
+        call |= {field: {text: text, "title": text} for field in ("session_metadata", "metadata", "parameters")}
+        call |= {
+            "input": [{"role": "user", "name": text, "content": [{"type": "text", "text": f"marker {text}"}, image]}],
+            "output": {"role": "assistant", "content": f"{text}\n```html\n{text}\n```", "tool_calls": [tool]},
+            "tools": [{"name": text}],
+            "template": {"name": text, "text": text},
+            "tool_executions": [{"tool_call_id": "1", "error": text}],
+        }
+        ids = tour.site.post("/v1/calls", call, key)
+        tour.site.post("/v1/memories", {"namespace": [text], "key": text, "text": text}, key)
+        response = ids["response_id"]
+        for path in (f"sessions/{ids['session_id']}", f"context/{response}", f"why/{response}", f"nodes/{response}"):
+            tour.page.goto(f"/ui/{path}")
+            tour.inspect(f"hostile-{n}-{path.split('/')[0]}", text)
+    for path in ("sessions", "search?q=marker", "memories", "usage"):
+        tour.page.goto(f"/ui/{path}")
+        tour.inspect(f"hostile-{path.split('?')[0]}", PAYLOADS[0])
+
+
+def take_screenshot(page: Page, site: Server, path: Path) -> None:
+    page.goto(site.url)
+    page.get_by_role("link", name="Refund for a damaged lamp").click()
+    expect(page.get_by_role("button", name="Live")).to_be_visible()
+    page.mouse.move(0, 0)
+    picture = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
+    picture.quantize(method=Image.Quantize.MAXCOVERAGE, kmeans=2).save(path, optimize=True)  # a third of the size
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", type=Path, required=True, help="the memory-graph program")
+    task = parser.add_mutually_exclusive_group(required=True)
+    task.add_argument("--axe", type=Path, help="axe.min.js of axe-core")
+    task.add_argument("--screenshot", type=Path, help="only write the README's picture to this file")
+    parser.add_argument("--pictures", type=Path, help="a directory for a picture of every page in every view")
+    args = parser.parse_args()
+    chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+    if chromium is None:
+        sys.exit("chromium is not on PATH")
+    expect.set_options(timeout=WAIT_MS)
+    flags = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server", "--disable-gpu"]
+    flags += ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
+    with (
+        server(args.binary.resolve(), "" if args.screenshot else secrets.token_hex(24)) as site,
+        sync_playwright() as playwright,
+        playwright.chromium.launch(executable_path=chromium, args=flags) as browser,
+    ):
+        if args.screenshot:
+            take_screenshot(browser.new_page(viewport={"width": 1360, "height": 740}), site, args.screenshot)
+            return
+        tour = Tour(browser, site, args.axe, args.pictures)
+        try:
+            visit_pages(tour)
+            read_hostile_text(tour, watch_another_tenant(tour))
+        finally:
+            print(*tour.problems, sep="\n")
+    if tour.problems:
+        sys.exit(f"{len(tour.problems)} problems")
+    print("the console works in Chromium")
+
+
+if __name__ == "__main__":
+    main()

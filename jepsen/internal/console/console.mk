@@ -1,0 +1,22 @@
+# The web console in a browser. The tools are installed into bin/console.
+
+CONSOLE_TOOLS := $(BIN)/console
+CONSOLE_CHECK  = $(CONSOLE_TOOLS)/bin/python jepsen/internal/console/check.py --binary $(BIN)/memory-graph
+
+.PHONY: test-console screenshot bench-console
+test-console: build $(CONSOLE_TOOLS)/installed ## drive the console in a browser: sign-in, pages, live updates, tenants, hostile text, WCAG AA (needs Python 3, npm and chromium)
+	$(CONSOLE_TOOLS)/bin/mypy --strict --cache-dir $(CONSOLE_TOOLS)/mypy jepsen/internal/console
+	$(CONSOLE_TOOLS)/node_modules/.bin/tsc --noEmit --allowJs --strict --target es2023 rpc/internal/console/static/console.js
+	$(CONSOLE_CHECK) --axe $(CONSOLE_TOOLS)/node_modules/axe-core/axe.min.js $(ARGS)
+
+screenshot: build $(CONSOLE_TOOLS)/installed ## remake docs/console.png, the picture in the README (best with the font Inter installed)
+	$(CONSOLE_CHECK) --screenshot docs/console.png
+
+bench-console: build ## measure how long each page of the console takes (NODES=1000000)
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench Console -benchtime 1x ./jepsen/internal/search -args -nodes $(NODES)
+
+$(CONSOLE_TOOLS)/installed: jepsen/internal/console/requirements.txt jepsen/internal/console/console.mk
+	python3 -m venv $(CONSOLE_TOOLS)
+	$(CONSOLE_TOOLS)/bin/pip install --quiet --disable-pip-version-check -r $<
+	npm install --silent --no-update-notifier --no-audit --no-fund --ignore-scripts --prefix $(CONSOLE_TOOLS) axe-core@4.14.1 typescript@7.0.2
+	touch $@

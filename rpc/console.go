@@ -1,0 +1,67 @@
+package rpc
+
+import (
+	"errors"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/console"
+)
+
+// ConsoleConfig configures the web console at /ui/. The zero value serves it, with sign-in by key.
+type ConsoleConfig struct {
+	// Off disables the console.
+	Off bool
+	// OIDCClientID adds sign-in with the issuer of [Credentials], where the console is registered under this id.
+	OIDCClientID string
+	// OIDCClientSecret returns the client's secret at each sign-in; nil for a public client.
+	OIDCClientSecret func() (string, error)
+	// OIDCScopes are requested in addition to openid.
+	OIDCScopes []string
+}
+
+func (c Config) validateConsole() error {
+	switch o := c.Console; {
+	case o.OIDCClientID == "" && (o.OIDCClientSecret != nil || len(o.OIDCScopes) > 0):
+		return errors.New("an OIDC client secret or scope is set without an OIDC client id")
+	case o.OIDCClientID != "" && c.Credentials.OIDCIssuer == "":
+		return errors.New("an OIDC client id is set without an OIDC issuer")
+	case o.OIDCClientSecret != nil:
+		_, err := o.OIDCClientSecret()
+		return err
+	}
+	return nil
+}
+
+// mountConsole serves the console through the gateway, and makes it the home page.
+func (s *Server) mountConsole() (err error) {
+	c, credentials := s.cfg.Console, s.cfg.Credentials
+	if c.Off {
+		return nil
+	}
+	oidc := console.OIDCConfig{
+		Issuer: credentials.OIDCIssuer, Audience: credentials.OIDCAudience,
+		ClientID: c.OIDCClientID, ClientSecret: c.OIDCClientSecret, Scopes: c.OIDCScopes,
+	}
+	if oidc.ClientID != "" {
+		if oidc.Client, err = auth.NewIssuerClient(credentials.oidc()); err != nil {
+			return err
+		}
+	}
+	handler, err := console.New(console.Config{
+		Conn: s.gateway.Conn(), CookieKey: s.cookieKey, TLS: s.cfg.TLS.CertFile != "", OIDC: oidc, Logger: s.logger,
+	})
+	if err != nil {
+		return err
+	}
+	s.gateway.MountHome(console.Path, handler)
+	return nil
+}
+
+// cookieKey derives the key of the console's cookies from the cluster's secret, so that every node has the same one.
+func (s *Server) cookieKey() []byte {
+	key := s.machine.Store().System().Key
+	if key == [len(key)]byte{} {
+		return nil
+	}
+	return digester{key: key}.sum("console cookie")
+}

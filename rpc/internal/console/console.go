@@ -1,0 +1,156 @@
+// Package console serves the web console: server-rendered pages of sessions, contexts, provenance, search, usage and the
+// cluster.
+//
+// It is a client of the public API. Every read is a call with the credential of the signed-in user, so a page can show
+// nothing that the API would refuse. It keeps no state between requests, and loads nothing from other hosts.
+package console
+
+import (
+	"crypto/sha256"
+	"embed"
+	"encoding/hex"
+	"html/template"
+	"io/fs"
+	"net/http"
+	"path"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+// Path is where the console must be mounted.
+const Path = "/ui/"
+
+const (
+	// Recorded text cannot run or load anything: there is no inline script or style, and no other origin.
+	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
+		"connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'"
+	maxFormBytes = 16 << 10
+	// maxRendering bounds the pages that are built at once, and so their memory. Further requests wait.
+	maxRendering = 16
+)
+
+//go:embed templates static
+var embedded embed.FS
+
+// Config configures a console.
+type Config struct {
+	// Conn makes unary calls of the API. The context of a call derives from that of its HTTP request.
+	Conn grpc.ClientConnInterface
+	// CookieKey returns the 32-byte key that encrypts cookies, which must be the same on every node, or nil while this
+	// node has none.
+	CookieKey func() []byte
+	// TLS says that the port is encrypted.
+	TLS bool
+	// OIDC offers single sign-on if its ClientID is not empty.
+	OIDC   OIDCConfig
+	Logger hclog.Logger
+}
+
+type console struct {
+	cfg   Config
+	pages map[string]*template.Template
+	// assetVersion changes with the static files, which browsers may therefore cache for ever.
+	assetVersion string
+	rendering    chan struct{}
+	issuer       issuer
+
+	graph      graphgrpc.MemoryGraphServiceClient
+	usage      graphgrpc.UsageServiceClient
+	calls      graphgrpc.CallServiceClient
+	keys       graphgrpc.KeyServiceClient
+	provenance graphgrpc.ProvenanceServiceClient
+}
+
+// New returns the handler of everything under [Path].
+func New(cfg Config) (http.Handler, error) { return newHandler(cfg, embedded) }
+
+func newHandler(cfg Config, files fs.FS) (http.Handler, error) {
+	c := &console{
+		cfg: cfg, rendering: make(chan struct{}, maxRendering), issuer: issuer{OIDCConfig: cfg.OIDC},
+		graph: graphgrpc.NewMemoryGraphServiceClient(cfg.Conn), usage: graphgrpc.NewUsageServiceClient(cfg.Conn),
+		calls: graphgrpc.NewCallServiceClient(cfg.Conn), keys: graphgrpc.NewKeyServiceClient(cfg.Conn),
+		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn),
+	}
+	if err := c.load(files); err != nil {
+		return nil, err
+	}
+	routes := http.NewCrossOriginProtection().Handler(c.routes(files))
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
+		h.Set("Referrer-Policy", "same-origin")
+		h.Set("Cross-Origin-Opener-Policy", "same-origin")
+		h.Set("X-DNS-Prefetch-Control", "off")
+		h.Set("Cache-Control", "no-store")
+		h.Del("Access-Control-Allow-Origin") // the CORS origins of the API do not extend to pages
+		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+		routes.ServeHTTP(w, r)
+	}), nil
+}
+
+// load parses the templates, each with the layout and the shared components, and computes the asset version.
+func (c *console) load(files fs.FS) error {
+	shared, err := template.New("").Funcs(templateFuncs()).ParseFS(files, "templates/*.tmpl")
+	if err != nil {
+		return err
+	}
+	c.pages = map[string]*template.Template{}
+	digest := sha256.New()
+	err = fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
+		if page, ok := strings.CutSuffix(path.Base(name), ".html"); ok && err == nil {
+			if c.pages[page], err = shared.Clone(); err == nil {
+				_, err = c.pages[page].ParseFS(files, name)
+			}
+		} else if err == nil && path.Dir(name) == "static" && !entry.IsDir() {
+			var text []byte
+			text, err = fs.ReadFile(files, name)
+			digest.Write(text)
+		}
+		return err
+	})
+	c.assetVersion = hex.EncodeToString(digest.Sum(nil)[:6])
+	return err
+}
+
+func (c *console) routes(files fs.FS) *http.ServeMux {
+	mux := http.NewServeMux()
+	for pattern, page := range map[string]func(*visit) error{
+		"GET {$}":                    c.sessionsPage,
+		"GET sessions":               c.sessionsPage,
+		"GET sessions/{id}":          c.sessionPage,
+		"POST sessions/{id}/restore": c.restore,
+		"GET nodes/{id}":             c.nodePage,
+		"GET context/{id}":           c.contextPage,
+		"GET why/{id}":               c.whyPage,
+		"GET search":                 c.searchPage,
+		"GET memories":               c.memoriesPage,
+		"GET usage":                  c.usagePage,
+		"GET cluster":                c.clusterPage,
+		"GET audit":                  c.auditPage,
+		"GET tenants":                c.tenantsPage,
+	} {
+		method, rest, _ := strings.Cut(pattern, " ")
+		mux.Handle(method+" "+Path+rest, c.serve(c.signedIn(page)))
+		mux.Handle(method+" "+Path+"t/{tenant}/"+rest, c.serve(c.signedIn(page)))
+	}
+	mux.Handle("GET "+Path, c.serve(c.signedIn(func(*visit) error {
+		return &pageError{http.StatusNotFound, "There is no page at this address."}
+	})))
+	mux.Handle("GET "+signInPath, c.serve(c.signInPage))
+	mux.Handle("POST "+signInPath, c.serve(c.signInWithKey))
+	mux.Handle("POST "+Path+"signout", c.serve(c.signOut))
+	mux.Handle("GET "+Path+"oidc/start", c.serve(c.startOIDC))
+	mux.Handle("GET "+callbackPath, c.serve(c.finishOIDC))
+	mux.HandleFunc("GET "+Path+"static/{name}", func(w http.ResponseWriter, r *http.Request) {
+		// A node of another release must not have its file cached under this version.
+		if r.URL.RawQuery == c.assetVersion {
+			w.Header().Set("Cache-Control", "max-age=31536000, immutable")
+		}
+		http.ServeFileFS(w, r, files, "static/"+r.PathValue("name"))
+	})
+	return mux
+}

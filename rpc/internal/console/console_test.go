@@ -1,0 +1,86 @@
+package console
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func TestProse(t *testing.T) {
+	for text, want := range map[string]string{
+		"**a** `<b>`":                    "<strong>a</strong> <code>&lt;b&gt;</code>",
+		"<rules>\nbe brief\n</rules>":    "&lt;rules&gt;<br>\nbe brief<br>\n&lt;/rules&gt;",
+		"[a]: http://localhost/b":        "[a]: http://localhost/b",
+		"[a](javascript:b)":              "<p>a (javascript:b)</p>",
+		"[a](/ui/signout)":               "<p>a (/ui/signout)</p>",
+		"![a](data:image/png;base64,AA)": "<p>Image: a (data:image/png;base64,AA)</p>",
+		`![a](http://localhost/"b)`:      `<a href="http://localhost/&#34;b" rel="noopener noreferrer nofollow" target="_blank">Image: a`,
+		"```go\nreturn \"<\"\n```":       `<span class="t-keyword">return</span> <span class="t-string">&#34;&lt;&#34;</span>`,
+		"|a|\n|-:|\n|1|":                 `<td align="right">1</td>`,
+		`{"<":["\"<",12345678901234567890]}`: `<span class="t-name">&#34;&lt;&#34;:</span> [` + "\n    " +
+			`<span class="t-string">&#34;\&#34;&lt;&#34;</span>,` + "\n    " + `<span class="t-number">12345678901234567890</span>`,
+		strings.Repeat("[", 5000) + strings.Repeat("]", 5000): "<code>[[[",
+		strings.Repeat("*<*", maxFormattedBytes):              `<div class="plain">*&lt;*`,
+	} {
+		if got := string(newFormatter().prose(text)); !strings.Contains(got, want) {
+			t.Errorf("%.60q: got %.400s, want %s", text, got, want)
+		}
+	}
+}
+
+func TestNumbers(t *testing.T) {
+	got := []string{
+		compact(9999), compact(12_340), compact(999_999), millis(999.6), millis(85), millis(119_600), share(0.001),
+		cost(nil), cost(&pb.UsageRow{UnpricedCalls: 1}), cost(&pb.UsageRow{Cost: new(1234.5), UnpricedCalls: 1}), cost(&pb.UsageRow{Cost: new(1e-6)}),
+	}
+	want := []string{"9,999", "12.3k", "1M", "1.0 s", "85 ms", "2 min 0 s", "<1%", "–", "–", "≥ 1,234.50", "<0.0001"}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestSnippetsCountCodePoints(t *testing.T) {
+	got := splitSnippet("🙂é tide", []*pb.TextRange{{Start: 3, End: 7}, {Start: 7, End: 99}})
+	if diff := cmp.Diff([]run{{"🙂é ", false}, {"tide", true}, {"", false}}, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestChartStacksModelsByWeek(t *testing.T) {
+	row := func(week, model string, calls int64) *pb.UsageRow {
+		return &pb.UsageRow{Group: map[string]string{"week": week, "model": model}, Calls: calls}
+	}
+	u := &usageView{
+		Metric: metricNamed("calls"), first: parsePeriod("2026-03-04", time.UTC), last: parsePeriod("2026-03-16", time.UTC),
+		Breakdowns: []breakdown{{Rows: []breakdownRow{{UsageRow: row("", "a", 4), Name: "a"}, {UsageRow: row("", "", 2)}}}},
+	}
+	got := u.chart("week", []*pb.UsageRow{row("2026-03-02", "a", 4), row("2026-03-02", "", 2), row("2026-03-16", "a", 7)})
+	if len(got.Columns) != 3 || got.Ticks[0] != "8" || got.Columns[0].Link != "sessions?from=2026-03-02&to=2026-03-08" {
+		t.Fatalf("got %+v", got)
+	}
+	if diff := cmp.Diff([]block{{0, 0.5, 0.5}, {1, 0.25, 0.25}}, got.Columns[0].Blocks); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestCookiesExpireAndKeepTheirPurpose(t *testing.T) {
+	c := &console{cfg: Config{CookieKey: func() []byte { return make([]byte, 32) }}}
+	roundTrip := func(name string, lifetime time.Duration) string {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, Path, nil)
+		if err := c.seal(&visit{w: w, r: r}, name, "value", lifetime); err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Cookie", credentialCookie+"0="+w.Result().Cookies()[0].Value)
+		return c.unseal(r, credentialCookie)
+	}
+	got := []string{roundTrip(credentialCookie, time.Hour), roundTrip(credentialCookie, -time.Hour), roundTrip(flowCookie, time.Hour)}
+	if diff := cmp.Diff([]string{"value", "", ""}, got); diff != "" {
+		t.Error(diff)
+	}
+}

@@ -1,0 +1,111 @@
+package console
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/base64"
+	"encoding/binary"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	credentialCookie = "memory_graph_session"
+	flowCookie       = "memory_graph_oidc"
+	// The script sets these two.
+	themeCookie = "memory_graph_theme"
+	zoneCookie  = "memory_graph_zone"
+
+	// A value is split, because a browser stores 4096 bytes a cookie and an OIDC token can be longer.
+	cookiePartBytes = 3800
+	maxCookieParts  = 3
+	expiryBytes     = 8
+)
+
+func cookieValue(r *http.Request, name string) string {
+	if cookie, err := r.Cookie(name); err == nil {
+		return cookie.Value
+	}
+	return ""
+}
+
+func (c *console) cookieCipher() (cipher.AEAD, error) {
+	block, err := aes.NewCipher(c.cfg.CookieKey())
+	if err != nil {
+		return nil, &pageError{http.StatusServiceUnavailable, "This node has not joined a cluster yet, so it cannot sign users in."}
+	}
+	return cipher.NewGCMWithRandomNonce(block)
+}
+
+// isHTTPS reports whether the browser uses TLS, to this node or to a proxy in front of it.
+func (c *console) isHTTPS(r *http.Request) bool {
+	return c.cfg.TLS || strings.HasPrefix(r.Header.Get("X-Forwarded-Proto"), "https")
+}
+
+// origin returns the scheme and host under which the browser reaches the server.
+func (c *console) origin(r *http.Request) string {
+	if c.isHTTPS(r) {
+		return "https://" + r.Host
+	}
+	return "http://" + r.Host
+}
+
+// seal stores a value in the browser, encrypted together with its name and its expiry.
+func (c *console) seal(v *visit, name, value string, lifetime time.Duration) error {
+	aead, err := c.cookieCipher()
+	if err != nil {
+		return err
+	}
+	plain, err := binary.Append(nil, binary.BigEndian, time.Now().Add(lifetime).Unix())
+	if err != nil {
+		return err
+	}
+	sealed := base64.RawURLEncoding.EncodeToString(aead.Seal(nil, nil, append(plain, value...), []byte(name))) // #nosec G407 -- the AEAD draws the nonce
+	if len(sealed) > cookiePartBytes*maxCookieParts {
+		return badRequest("The credential is %d bytes long; the console can store about 8,500.", len(value))
+	}
+	c.setCookie(v, name, sealed, lifetime)
+	return nil
+}
+
+// setCookie stores a value in as many parts as it needs, and removes the others. "" removes all.
+func (c *console) setCookie(v *visit, name, value string, lifetime time.Duration) {
+	for i := range maxCookieParts {
+		part := value[:min(len(value), cookiePartBytes)]
+		value = value[len(part):]
+		cookie := &http.Cookie{ // #nosec G124 -- a Secure cookie would not work on a plaintext port
+			Name: name + strconv.Itoa(i), Value: part, Path: Path, MaxAge: int(lifetime.Seconds()),
+			HttpOnly: true, Secure: c.isHTTPS(v.r), SameSite: http.SameSiteLaxMode,
+		}
+		if part == "" {
+			cookie.MaxAge = -1
+		}
+		if part != "" || cookieValue(v.r, cookie.Name) != "" {
+			http.SetCookie(v.w, cookie)
+		}
+	}
+}
+
+// unseal returns what seal stored, or "" if it is absent, altered, expired or from another cluster.
+func (c *console) unseal(r *http.Request, name string) string {
+	var text string
+	for i := range maxCookieParts {
+		text += cookieValue(r, name+strconv.Itoa(i))
+	}
+	sealed, err := base64.RawURLEncoding.DecodeString(text)
+	aead, keyErr := c.cookieCipher()
+	if err != nil || keyErr != nil {
+		return ""
+	}
+	plain, err := aead.Open(nil, nil, sealed, []byte(name))
+	if err != nil {
+		return ""
+	}
+	var expiry int64
+	if _, err := binary.Decode(plain, binary.BigEndian, &expiry); err != nil || time.Now().Unix() >= expiry {
+		return ""
+	}
+	return string(plain[expiryBytes:])
+}

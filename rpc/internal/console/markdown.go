@@ -1,0 +1,211 @@
+package console
+
+import (
+	"bytes"
+	"encoding/json"
+	"html"
+	"html/template"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/chroma/v2"
+	"github.com/alecthomas/chroma/v2/lexers"
+	"github.com/yuin/goldmark"
+	"github.com/yuin/goldmark/ast"
+	"github.com/yuin/goldmark/extension"
+	"github.com/yuin/goldmark/parser"
+	"github.com/yuin/goldmark/renderer"
+	goldhtml "github.com/yuin/goldmark/renderer/html"
+	"github.com/yuin/goldmark/util"
+)
+
+const (
+	// maxFormattedBytes is the longest text that is parsed as Markdown or highlighted. Longer ones are shown plain.
+	maxFormattedBytes = 32 << 10
+	// formatBudget bounds the time that one page spends on formatting, because some texts are slow to parse. The rest
+	// of the page is then shown plain.
+	formatBudget = 2 * time.Second
+	// maxIndentedDepth bounds the nesting of JSON that is indented, which multiplies its size.
+	maxIndentedDepth = 24
+)
+
+// A formatter turns the recorded texts of one page into HTML. It is the only code that produces [template.HTML].
+type formatter struct {
+	markdown goldmark.Markdown
+	deadline time.Time
+}
+
+func newFormatter() *formatter {
+	f := &formatter{deadline: time.Now().Add(formatBudget)}
+	// Without the parsers of raw HTML and of link definitions, both stay visible as text.
+	blocks := util.PrioritizedSlice{}
+	for i, p := range []parser.BlockParser{
+		parser.NewThematicBreakParser(), parser.NewListParser(), parser.NewListItemParser(), parser.NewCodeBlockParser(),
+		parser.NewATXHeadingParser(), parser.NewFencedCodeBlockParser(), parser.NewBlockquoteParser(), parser.NewParagraphParser(),
+	} {
+		blocks = append(blocks, util.Prioritized(p, i))
+	}
+	f.markdown = goldmark.New(
+		goldmark.WithParser(parser.NewParser(parser.WithBlockParsers(blocks...), parser.WithInlineParsers(
+			util.Prioritized(parser.NewCodeSpanParser(), 100), util.Prioritized(parser.NewLinkParser(), 200),
+			util.Prioritized(parser.NewEmphasisParser(), 500),
+		))),
+		goldmark.WithExtensions(extension.NewTable(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute))),
+		goldmark.WithRendererOptions(goldhtml.WithHardWraps(), renderer.WithNodeRenderers(util.Prioritized(f, 0))),
+	)
+	return f
+}
+
+func (f *formatter) affords(text string) bool {
+	return len(text) <= maxFormattedBytes && time.Now().Before(f.deadline)
+}
+
+func trusted(markup string) template.HTML { return template.HTML(markup) } // #nosec G203 -- callers escape all text
+
+// prose renders a message: as Markdown or, if it is a JSON object or array, as data.
+func (f *formatter) prose(text string) template.HTML {
+	if strings.TrimSpace(text) == "" {
+		return ""
+	}
+	if isJSON(text) {
+		return f.data(text)
+	}
+	var out bytes.Buffer
+	if !f.affords(text) || f.markdown.Convert([]byte(text), &out) != nil {
+		return trusted(`<div class="plain">` + html.EscapeString(text) + `</div>`)
+	}
+	return trusted(out.String())
+}
+
+func isJSON(text string) bool {
+	text = strings.TrimSpace(text)
+	return text != "" && (text[0] == '{' || text[0] == '[') && json.Valid([]byte(text))
+}
+
+// jsonToken matches a string, with the colon after a key, or a number, a literal or a bracket. chroma's lexer is too
+// slow for a page full of tool results.
+var jsonToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*":?|[-\d][\d.eE+-]*|true|false|null|[\[\]{}]`)
+
+// data renders arguments or a result: indented and highlighted if they are JSON, and verbatim otherwise.
+func (f *formatter) data(text string) template.HTML {
+	var indented bytes.Buffer
+	if !isJSON(text) || !f.affords(text) || jsonDepth(text) > maxIndentedDepth || json.Indent(&indented, []byte(text), "", "  ") != nil {
+		return trusted("<pre><code>" + html.EscapeString(text) + "</code></pre>")
+	}
+	// Between the tokens of valid JSON there is only white space and commas.
+	return trusted("<pre><code>" + jsonToken.ReplaceAllStringFunc(strings.TrimSpace(indented.String()), func(token string) string {
+		switch {
+		case strings.HasSuffix(token, ":"):
+			return span("name", token)
+		case token[0] == '"':
+			return span("string", token)
+		case strings.ContainsAny(token[:1], "[]{}"):
+			return token
+		}
+		return span("number", token)
+	}) + "</code></pre>")
+}
+
+func jsonDepth(text string) (deepest int) {
+	depth, quoted := 0, false
+	for i := 0; i < len(text); i++ {
+		switch b := text[i]; {
+		case b == '\\':
+			i++
+		case b == '"':
+			quoted = !quoted
+		case !quoted && (b == '[' || b == '{'):
+			depth++
+			deepest = max(deepest, depth)
+		case !quoted && (b == ']' || b == '}'):
+			depth--
+		}
+	}
+	return deepest
+}
+
+func span(class, text string) string {
+	if class == "" {
+		return html.EscapeString(text)
+	}
+	return `<span class="t-` + class + `">` + html.EscapeString(text) + "</span>"
+}
+
+// RegisterFuncs implements renderer.NodeRenderer.
+func (f *formatter) RegisterFuncs(r renderer.NodeRendererFuncRegisterer) {
+	r.Register(ast.KindFencedCodeBlock, f.renderCode)
+	r.Register(ast.KindLink, renderLink)
+	r.Register(ast.KindImage, renderLink)
+}
+
+// renderLink renders a link, and an image as a link, so that nothing loads by itself. A destination that is not an
+// absolute http or https URL is shown as text.
+func renderLink(w util.BufWriter, _ []byte, node ast.Node, entering bool) (ast.WalkStatus, error) {
+	var target, label string
+	switch n := node.(type) {
+	case *ast.Link:
+		target = string(n.Destination)
+	case *ast.Image:
+		target, label = string(n.Destination), "Image: "
+	}
+	escaped := html.EscapeString(target)
+	start, end := label, " ("+escaped+")"
+	if u, err := url.Parse(target); err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {
+		start = `<a href="` + escaped + `" rel="noopener noreferrer nofollow" target="_blank">` + label
+		end = ` <span class="host">` + html.EscapeString(u.Host) + "</span></a>"
+	}
+	if !entering {
+		start = end
+	}
+	_, err := w.WriteString(start)
+	return ast.WalkContinue, err
+}
+
+func (f *formatter) renderCode(w util.BufWriter, source []byte, node ast.Node, entering bool) (ast.WalkStatus, error) {
+	block, ok := node.(*ast.FencedCodeBlock)
+	if !entering || !ok {
+		return ast.WalkContinue, nil
+	}
+	_, err := w.WriteString("<pre><code>" + f.highlight(string(block.Language(source)), string(block.Lines().Value(source))) + "</code></pre>")
+	return ast.WalkContinue, err
+}
+
+func (f *formatter) highlight(language, code string) string {
+	if language == "" || !f.affords(code) {
+		return html.EscapeString(code)
+	}
+	lexer := lexers.Get(language)
+	if lexer == nil {
+		return html.EscapeString(code)
+	}
+	next, err := chroma.Coalesce(lexer).Tokenise(nil, code)
+	if err != nil {
+		return html.EscapeString(code)
+	}
+	var out strings.Builder
+	for token := next(); token != chroma.EOF; token = next() {
+		if !f.affords(code) {
+			return html.EscapeString(code)
+		}
+		out.WriteString(span(tokenClass(token.Type), token.Value))
+	}
+	return out.String()
+}
+
+func tokenClass(t chroma.TokenType) string {
+	switch {
+	case t.InCategory(chroma.Keyword), t == chroma.OperatorWord, t == chroma.GenericDeleted:
+		return "keyword"
+	case t.InCategory(chroma.Comment):
+		return "comment"
+	case t.InSubCategory(chroma.LiteralString), t == chroma.GenericInserted:
+		return "string"
+	case t.InSubCategory(chroma.LiteralNumber):
+		return "number"
+	case t == chroma.NameFunction, t == chroma.NameClass, t == chroma.NameBuiltin, t == chroma.NameTag:
+		return "name"
+	}
+	return ""
+}

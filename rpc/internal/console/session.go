@@ -1,0 +1,192 @@
+package console
+
+import (
+	"net/url"
+	"slices"
+	"strconv"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const (
+	nodesPerPage = 60
+	// maxTiedPages bounds the search for a node among those with the same timestamp.
+	maxTiedPages     = 50
+	maxSystemPrompts = 8
+)
+
+// A pager places a page within a list. Positions count from 0.
+type pager struct{ Start, Size, Total int }
+
+func (p pager) Page() int     { return p.Start/p.Size + 1 }
+func (p pager) Pages() int    { return p.Last()/p.Size + 1 }
+func (p pager) End() int      { return min(p.Start+p.Size, p.Total) }
+func (p pager) Previous() int { return max(0, p.Start-p.Size) }
+func (p pager) Last() int     { return max(0, p.Total-1) / p.Size * p.Size }
+
+// pagerAt returns the page that has a position, or the last page.
+func pagerAt(position, size, total int) pager {
+	p := pager{Size: size, Total: total}
+	p.Start = min(position/size*size, p.Last())
+	return p
+}
+
+type sessionView struct {
+	*pb.SessionSummary
+	Duration string
+	Pager    pager
+	Entries  []*entry
+	Timeline []step
+	// Instructions are the system prompts of recorded calls, on the first page.
+	Instructions []*entry
+	// Problem says why agents, branches or attachments are missing.
+	Problem string
+}
+
+func (c *console) sessionPage(v *visit) error {
+	v.Section = "sessions"
+	summary, err := c.usage.GetSessionSummary(v.ctx, &pb.GetSessionSummaryRequest{SessionId: v.r.PathValue("id")})
+	if err != nil || v.unchanged(sessionVersion(summary)) {
+		return err
+	}
+	v.readLocally()
+	view := &sessionView{SessionSummary: summary, Duration: absent}
+	if d := summary.GetLastActivityAt().AsTime().Sub(summary.GetStartedAt().AsTime()).Milliseconds(); d > 0 {
+		view.Duration = millis(float64(d))
+	}
+	counted, err := c.graph.Query(v.ctx, &pb.QueryRequest{SessionId: &summary.Id, Limit: 1})
+	if err != nil {
+		return err
+	}
+	all := int(counted.GetTotalCount())
+	total := all
+	if newest := counted.GetNodes(); len(newest) > 0 && newest[0].GetSession() != nil {
+		total-- // an imported session is newer than its messages, and its own node must not begin an empty page
+	}
+	if id := v.Param("at"); id != "" {
+		position, err := c.positionOf(v, summary.Id, id)
+		if err != nil {
+			return err
+		}
+		start := pagerAt(position, nodesPerPage, total).Start
+		return v.redirect(v.With("at", "", "start", strconv.Itoa(start)) + "#" + url.PathEscape(anchor(id)))
+	}
+	start, err := v.number("start", 0)
+	if err != nil {
+		return err
+	}
+	view.Pager = pagerAt(start, nodesPerPage, total)
+	nodes, err := c.readPage(v, summary.Id, all-view.Pager.End(), view.Pager.End()-view.Pager.Start)
+	if err != nil {
+		return err
+	}
+	b := c.newBuilder(v, previewLimits)
+	view.Entries = b.conversation(nodes, summary.GetStartedAt().AsTime())
+	view.Timeline = timeline(view.Entries)
+	if view.Pager.Start == 0 {
+		view.Instructions = b.instructions(summary.Id)
+	}
+	view.Problem = problem(b.err)
+	return v.show("session", sessionTitle(summary), view)
+}
+
+// readPage returns a page of a session, oldest first. Query lists the newest first, so the offset counts from the end.
+func (c *console) readPage(v *visit, sessionID string, offset, wanted int) (nodes []*pb.Node, err error) {
+	req := &pb.QueryRequest{SessionId: &sessionID, Offset: int32(offset), SkipTotal: true} // #nosec G115 -- totals stop at a million
+	for len(nodes) < wanted {
+		req.Limit = int32(wanted - len(nodes)) // #nosec G115 -- at most nodesPerPage
+		reply, err := c.graph.Query(v.ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		for _, n := range reply.GetNodes() {
+			nodes = append(nodes, shorten(n))
+		}
+		if req.PageToken = reply.GetNextPageToken(); req.PageToken == "" {
+			break
+		}
+	}
+	slices.Reverse(nodes)
+	return nodes, nil
+}
+
+// positionOf returns the number of a session's nodes that come before one of them.
+func (c *console) positionOf(v *visit, sessionID, id string) (int, error) {
+	n, err := c.graph.GetNode(v.ctx, &pb.GetNodeRequest{NodeId: id})
+	if err != nil || timeOf(n) == nil {
+		return 0, err
+	}
+	req := &pb.QueryRequest{SessionId: &sessionID, Before: timeOf(n), Limit: 1}
+	position := 0
+	for page := range maxTiedPages {
+		reply, err := c.graph.Query(v.ctx, req)
+		if err != nil {
+			return 0, err
+		}
+		if page == 0 {
+			position = int(reply.GetTotalCount())
+		}
+		for _, other := range reply.GetNodes() {
+			if position--; other.GetId() == id || other.GetSession() == nil && timeOf(other).AsTime().Before(timeOf(n).AsTime()) {
+				return position, nil
+			}
+		}
+		if req.PageToken, req.Limit, req.SkipTotal = reply.GetNextPageToken(), 1000, true; req.PageToken == "" {
+			break
+		}
+	}
+	return max(position, 0), nil
+}
+
+// instructions returns the system prompts of a session's recorded calls, oldest first.
+func (b *builder) instructions(sessionID string) (entries []*entry) {
+	reply, err := b.graph.Query(b.v.ctx, &pb.QueryRequest{
+		SessionId: &sessionID, NodeType: pb.NodeType_NODE_TYPE_MESSAGE.Enum(), Limit: 4 * maxSystemPrompts, SkipTotal: true,
+	})
+	b.note(err)
+	for _, n := range slices.Backward(reply.GetNodes()) {
+		if role := n.GetRecording().GetRole(); (role == "system" || role == "developer") && len(entries) < maxSystemPrompts {
+			entries = append(entries, b.entry(n))
+		}
+	}
+	return entries
+}
+
+// A step is a row of the timeline. Offset and Width are shares of its length.
+type step struct {
+	*entry
+	Offset, Width float64
+}
+
+// maxIdleMillis is the longest pause that the timeline draws to scale. People take minutes where calls take seconds.
+const maxIdleMillis = 1000
+
+// timeline lays out the entries of a page in order, each as long as its stated duration. The tool calls of one response
+// start together unless their timestamps differ.
+func timeline(entries []*entry) (steps []step) {
+	var end float64
+	for i, e := range entries {
+		if i > 0 && e.Kind == kindUser {
+			end += min(maxIdleMillis, max(0, float64(e.at.Sub(entries[i-1].at).Milliseconds())))
+		}
+		steps = append(steps, step{e, end, e.Millis})
+		end += e.Millis
+		start := end
+		for j, tool := range e.Tools {
+			if j > 0 && !tool.at.Equal(e.Tools[j-1].at) {
+				start = end
+			}
+			steps = append(steps, step{tool, start, tool.Millis})
+			end = max(end, start+tool.Millis)
+		}
+	}
+	for i := range steps {
+		steps[i].Offset, steps[i].Width = ratio(steps[i].Offset, end), ratio(steps[i].Width, end)
+	}
+	return steps
+}
+
+// Timed reports whether any step has a stated duration.
+func (s *sessionView) Timed() bool {
+	return slices.ContainsFunc(s.Timeline, func(st step) bool { return st.Millis > 0 })
+}

@@ -1,0 +1,103 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const (
+	signInPath     = Path + "signin"
+	signInLifetime = 12 * time.Hour
+)
+
+func withCredential(ctx context.Context, credential string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+credential)
+}
+
+// signedIn runs a page with the user's credential and the tenant of the URL. If the API wants a credential, or refuses
+// the stored one, it sends the user to the sign-in page.
+func (c *console) signedIn(page func(*visit) error) func(*visit) error {
+	return func(v *visit) (err error) {
+		if credential := c.unseal(v.r, credentialCookie); credential != "" {
+			v.ctx, v.HasCookie = withCredential(v.ctx, credential), true
+		}
+		if tenant := v.r.PathValue("tenant"); tenant != "" {
+			v.ctx = metadata.AppendToOutgoingContext(v.ctx, "memory-graph-tenant", tenant)
+		}
+		if v.Who, err = c.keys.WhoAmI(v.ctx, &pb.WhoAmIRequest{}); err == nil {
+			if v.r.PathValue("tenant") != "" {
+				v.Base = Path + "t/" + url.PathEscape(v.Who.GetTenant()) + "/"
+			}
+			err = page(v)
+		}
+		if !hasStatus(err, http.StatusUnauthorized) {
+			return err
+		}
+		query := url.Values{}
+		if v.r.Method == http.MethodGet && v.r.URL.RequestURI() != Path {
+			query.Set("next", v.r.URL.RequestURI())
+		}
+		if v.HasCookie {
+			query.Set("expired", "1")
+			c.setCookie(v, credentialCookie, "", 0)
+		}
+		return v.redirect((&url.URL{Path: signInPath, RawQuery: query.Encode()}).String())
+	}
+}
+
+// localTarget returns next if it is a page of the console, and the first page otherwise.
+func localTarget(next string) string {
+	u, err := url.Parse(next)
+	if err != nil || !strings.HasPrefix(next, Path) || strings.Contains(next, `\`) || !strings.HasPrefix(path.Clean(u.Path)+"/", Path) {
+		return Path
+	}
+	return next
+}
+
+func (c *console) signInPage(v *visit) error {
+	if v.Param("expired") != "" {
+		return c.showSignIn(v, v.Param("next"), "Your credential has expired or was revoked. Sign in again.")
+	}
+	return c.showSignIn(v, v.Param("next"), "")
+}
+
+func (c *console) showSignIn(v *visit, next, problem string) error {
+	return v.show("signin", "Sign in", struct {
+		Next, Problem string
+		OIDC          bool
+	}{localTarget(next), problem, c.cfg.OIDC.ClientID != ""})
+}
+
+func (c *console) signInWithKey(v *visit) error {
+	return c.signIn(v, strings.TrimSpace(v.r.PostFormValue("key")), v.r.PostFormValue("next"))
+}
+
+// signIn stores a credential if the API accepts it.
+func (c *console) signIn(v *visit, credential, next string) error {
+	_, err := c.keys.WhoAmI(withCredential(v.ctx, credential), &pb.WhoAmIRequest{})
+	if err == nil {
+		err = c.seal(v, credentialCookie, credential, signInLifetime)
+	}
+	if err != nil {
+		return c.refuseSignIn(v, next, err)
+	}
+	return v.redirect(localTarget(next))
+}
+
+func (c *console) refuseSignIn(v *visit, next string, err error) error {
+	v.code, _ = explain(err)
+	return c.showSignIn(v, next, problem(err))
+}
+
+func (c *console) signOut(v *visit) error {
+	c.setCookie(v, credentialCookie, "", 0)
+	return v.redirect(signInPath)
+}

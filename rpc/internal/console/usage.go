@@ -1,0 +1,267 @@
+package console
+
+import (
+	"cmp"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const (
+	defaultUsageDays = 30
+	maxUsageDays     = 36_600
+	rowsPerBreakdown = 12
+	// maxSeries is the number of models with a colour of their own.
+	maxSeries = 5
+	maxLabels = 6
+)
+
+// A metric is what the chart and the bars measure.
+type metric struct {
+	Name, orderBy string
+	of            func(*pb.UsageRow) float64
+	format        func(float64) string
+}
+
+func metricNamed(name string) metric {
+	whole := func(n float64) string { return compact(int64(n)) }
+	switch name {
+	case "cost":
+		return metric{name, name, (*pb.UsageRow).GetCost, amount}
+	case "calls":
+		return metric{name, name, func(u *pb.UsageRow) float64 { return float64(u.GetCalls()) }, whole}
+	}
+	return metric{"tokens", "total_tokens", func(u *pb.UsageRow) float64 { return float64(u.GetTotalTokens()) }, whole}
+}
+
+// A breakdown is usage by model, agent or tool.
+type breakdown struct {
+	By        string
+	Rows      []breakdownRow
+	Truncated bool
+}
+
+type breakdownRow struct {
+	*pb.UsageRow
+	Name, Link string
+	// Share is relative to the largest row.
+	Share float64
+}
+
+type usageView struct {
+	Total      *pb.UsageRow
+	Unpriced   []string
+	Days       string
+	Metric     metric
+	Chart      chart
+	Breakdowns []breakdown
+	// first and last are the first and the last day of the range.
+	first, last time.Time
+}
+
+// From returns the first day, as a date field has it.
+func (u *usageView) From() string { return u.first.Format(time.DateOnly) }
+
+// To returns the last day, likewise.
+func (u *usageView) To() string { return u.last.Format(time.DateOnly) }
+
+// sessionsLink returns the list of the sessions that were active from one day to another.
+func sessionsLink(first, last time.Time, by, name string) string {
+	query := url.Values{"from": {first.Format(time.DateOnly)}, "to": {last.Format(time.DateOnly)}}
+	if name != "" {
+		query.Set(by, name)
+	} else if by != "" {
+		query.Set("without", by)
+	}
+	return "sessions?" + query.Encode()
+}
+
+// usageRange sets the days that the page covers: `from` and `to`, or the last `days`. An open end is where the calls end.
+func (c *console) usageRange(v *visit, view *usageView) error {
+	after, before, err := v.dates()
+	if err != nil {
+		return err
+	}
+	y, m, d := time.Now().In(v.zone).Date()
+	view.last = time.Date(y, m, d, 0, 0, 0, 0, v.zone)
+	if after == nil && before == nil && v.Param("days") != "all" {
+		days, err := v.number("days", defaultUsageDays)
+		view.Days, view.first = strconv.Itoa(days), view.last.AddDate(0, 0, 1-min(max(days, 1), maxUsageDays))
+		return err
+	}
+	months, err := c.usage.Usage(v.ctx, &pb.UsageRequest{GroupBy: []string{"month"}, After: after, Before: before, TimeZone: v.Zone()})
+	view.Days, view.first = v.Param("days"), view.last
+	if rows := months.GetRows(); len(rows) > 0 {
+		view.first = parsePeriod(rows[0].GetGroup()["month"], v.zone)
+		view.last = parsePeriod(rows[len(rows)-1].GetGroup()["month"], v.zone).AddDate(0, 1, -1)
+	}
+	if after != nil {
+		view.first = after.AsTime().In(v.zone)
+	}
+	if before != nil {
+		view.last = before.AsTime().In(v.zone).AddDate(0, 0, -1)
+	}
+	return err
+}
+
+// parsePeriod returns the start of a day, week or month as Usage names it.
+func parsePeriod(name string, zone *time.Location) time.Time {
+	start, _ := time.ParseInLocation(time.DateOnly[:min(len(name), len(time.DateOnly))], name, zone) // the server wrote it
+	return start
+}
+
+func (c *console) usagePage(v *visit) error {
+	v.Section = "usage"
+	view := &usageView{Metric: metricNamed(v.Param("metric"))}
+	if err := c.usageRange(v, view); err != nil {
+		return err
+	}
+	ask := func(orderBy string, limit int32, groupBy ...string) (*pb.UsageResponse, error) {
+		return c.usage.Usage(v.ctx, &pb.UsageRequest{
+			GroupBy: groupBy, OrderBy: orderBy, Limit: limit, TimeZone: v.Zone(),
+			After: timestamppb.New(view.first), Before: timestamppb.New(view.last.AddDate(0, 0, 1)),
+		})
+	}
+	period := periodFor(view.first, view.last)
+	overTime, err := ask("", 100_000, period, "model")
+	if err != nil {
+		return err
+	}
+	v.readLocally()
+	view.Total, view.Unpriced = overTime.GetTotal(), overTime.GetUnpricedModels()
+	if v.Param("metric") == "" && view.Total.GetTotalTokens() == 0 {
+		view.Metric = metricNamed("calls")
+	}
+	for _, by := range []string{"model", "agent", "tool"} {
+		m := view.Metric
+		if by == "tool" {
+			m = metric{orderBy: "tool_calls", of: func(u *pb.UsageRow) float64 { return float64(u.GetToolCalls()) }}
+		}
+		reply, err := ask(m.orderBy, rowsPerBreakdown, by)
+		if err != nil {
+			return err
+		}
+		b := breakdown{By: by, Truncated: reply.GetTruncated()}
+		for _, row := range reply.GetRows() {
+			if by != "tool" && row.GetCalls() == 0 { // it has only tool invocations
+				continue
+			}
+			name := row.GetGroup()[by]
+			b.Rows = append(b.Rows, breakdownRow{row, name, sessionsLink(view.first, view.last, by, name), ratio(m.of(row), m.of(reply.Rows[0]))})
+		}
+		view.Breakdowns = append(view.Breakdowns, b)
+	}
+	view.Chart = view.chart(period, overTime.GetRows())
+	return v.show("usage", "Usage", view)
+}
+
+func periodFor(first, last time.Time) string {
+	switch days := last.Sub(first).Hours() / 24; {
+	case days <= 100:
+		return "day"
+	case days <= 500:
+		return "week"
+	}
+	return "month"
+}
+
+// A chart has a stacked column for each period. Its coordinates are shares of its size, from the top left.
+type chart struct {
+	Period  string
+	Series  []string
+	Columns []column
+	// Ticks label the top, the middle and the bottom. They are absent if every column is empty.
+	Ticks []string
+}
+
+type column struct {
+	X, Width, Middle   float64
+	Title, Label, Link string
+	Blocks             []block
+}
+
+type block struct {
+	Series    int
+	Y, Height float64
+}
+
+// periods returns the start of each day, week or month of the range, and the end of the last.
+func (u *usageView) periods(period string) []time.Time {
+	start, months, days := u.first, 0, 1
+	switch period {
+	case "week":
+		start, days = start.AddDate(0, 0, -(int(start.Weekday())+6)%7), 7
+	case "month":
+		start, months, days = start.AddDate(0, 0, 1-start.Day()), 1, 0
+	}
+	starts := []time.Time{start}
+	for i := 1; !starts[i-1].After(u.last); i++ {
+		starts = append(starts, start.AddDate(0, i*months, i*days))
+	}
+	return starts
+}
+
+func (u *usageView) chart(period string, rows []*pb.UsageRow) chart {
+	ch := chart{Period: period}
+	var models []string
+	for _, row := range u.Breakdowns[0].Rows {
+		if u.Metric.of(row.UsageRow) > 0 && len(models) < maxSeries {
+			models, ch.Series = append(models, row.Name), append(ch.Series, cmp.Or(row.Name, "Not stated"))
+		}
+	}
+	values, totals, top := map[string][maxSeries + 1]float64{}, map[string]float64{}, 0.0
+	for _, row := range rows {
+		name, value := row.GetGroup()[period], u.Metric.of(row)
+		stack, series := values[name], slices.Index(models, row.GetGroup()["model"])
+		if series < 0 {
+			if series = maxSeries; value > 0 && len(ch.Series) == maxSeries {
+				ch.Series = append(ch.Series, "Other")
+			}
+		}
+		stack[series] += value
+		values[name], totals[name] = stack, totals[name]+value
+		top = max(top, totals[name])
+	}
+	if top == 0 {
+		return ch
+	}
+	top = roundUp(top)
+	ch.Ticks = []string{u.Metric.format(top), u.Metric.format(top / 2), "0"}
+	starts, nameLayout, labelLayout := u.periods(period), time.DateOnly, "Jan 2"
+	if period == "month" {
+		nameLayout, labelLayout = "2006-01", "Jan 2006"
+	}
+	n := len(starts) - 1
+	every := (n + maxLabels - 1) / maxLabels
+	for i, start := range starts[:n] {
+		name := start.Format(nameLayout)
+		col := column{
+			X: (float64(i) + 0.15) / float64(n), Width: 0.7 / float64(n), Middle: (float64(i) + 0.5) / float64(n),
+			Title: start.Format(labelLayout) + ": " + u.Metric.format(totals[name]) + " " + u.Metric.Name,
+			Link:  sessionsLink(start, starts[i+1].AddDate(0, 0, -1), "", ""),
+		}
+		if i%every == every/2 {
+			col.Label = start.Format(labelLayout)
+		}
+		y := 1.0
+		for series, value := range values[name] {
+			if y -= value / top; value > 0 {
+				col.Blocks = append(col.Blocks, block{series, max(y, 0), value / top})
+			}
+		}
+		ch.Columns = append(ch.Columns, col)
+	}
+	return ch
+}
+
+// roundUp returns the top of an axis: the least of 2, 4, 6, 8 and 10 times a power of ten that is not below the value.
+func roundUp(value float64) float64 {
+	step := 2 * math.Pow(10, math.Floor(math.Log10(value)))
+	return math.Ceil(value/step) * step
+}

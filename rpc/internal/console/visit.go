@@ -1,0 +1,253 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const (
+	pageTimeout = 25 * time.Second
+	// versionHeader carries the version of a live page when the script asks whether it has changed.
+	versionHeader = "Console-Version"
+)
+
+// A visit is one request for a page. It is also the root value of the page's template.
+type visit struct {
+	w     http.ResponseWriter
+	r     *http.Request
+	query url.Values
+	// ctx carries the credential and the tenant.
+	ctx  context.Context
+	zone *time.Location
+
+	template string
+	code     int
+
+	// Base is what relative links start from: [Path], followed by the tenant if the URL names one.
+	Base, Assets, Theme string
+	// Who is nil before sign-in. HasCookie is false for a user who needed none.
+	Who       *pb.WhoAmIResponse
+	HasCookie bool
+	// Section is the current entry of the navigation.
+	Section, Title string
+	// Version is not empty on a page that updates itself.
+	Version string
+	Data    any
+}
+
+// A pageError is a refusal by the console itself.
+type pageError struct {
+	code    int
+	message string
+}
+
+func (e *pageError) Error() string { return e.message }
+
+func badRequest(format string, args ...any) error {
+	return &pageError{http.StatusBadRequest, fmt.Sprintf(format, args...)}
+}
+
+// explain returns the HTTP status and the message of an error of the console or the API.
+func explain(err error) (code int, message string) {
+	if e := (*pageError)(nil); errors.As(err, &e) {
+		return e.code, e.message
+	}
+	st := status.Convert(err)
+	return runtime.HTTPStatusFromCode(st.Code()), st.Message()
+}
+
+func hasStatus(err error, code int) bool {
+	got, _ := explain(err)
+	return got == code
+}
+
+// problem returns the message of an error, or "" for nil.
+func problem(err error) string {
+	_, message := explain(err)
+	return message
+}
+
+// serve runs a page function, which either calls [visit.show], or answers by itself, or returns an error.
+func (c *console) serve(page func(*visit) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+		defer cancel()
+		v := &visit{
+			w: w, r: r, query: r.URL.Query(), zone: zoneOf(r), Base: Path, Assets: c.assetVersion, Theme: cookieValue(r, themeCookie),
+			ctx: metadata.AppendToOutgoingContext(ctx, "user-agent", "memory-graph-console"),
+		}
+		// Before a slot is taken, so that a slow sender holds none.
+		if r.Method == http.MethodPost && r.ParseForm() != nil {
+			http.Error(w, "the form is malformed or larger than 16 KiB", http.StatusBadRequest)
+			return
+		}
+		body, err := c.render(v, page)
+		if err != nil {
+			c.cfg.Logger.Warn("cannot render a console page", "page", v.template, "error", err)
+			http.Error(w, "cannot render this page; try again, and see the node's log", http.StatusServiceUnavailable)
+		} else if body != nil {
+			w.Header().Set("Content-Type", "text/html; charset=utf-8")
+			w.WriteHeader(cmp.Or(v.code, http.StatusOK))
+			_, _ = w.Write(body) // it fails only if the client is gone
+		}
+	}
+}
+
+func (c *console) render(v *visit, page func(*visit) error) ([]byte, error) {
+	select {
+	case c.rendering <- struct{}{}:
+		defer func() { <-c.rendering }()
+	case <-v.ctx.Done():
+		return nil, v.ctx.Err()
+	}
+	err := badRequest("The address is not valid UTF-8.")
+	if query, _ := url.QueryUnescape(v.r.URL.RawQuery); utf8.ValidString(v.r.URL.Path + query) {
+		err = page(v)
+	}
+	if err != nil {
+		v.showError(err)
+	}
+	if v.template == "" {
+		return nil, nil
+	}
+	var body bytes.Buffer
+	err = c.pages[v.template].ExecuteTemplate(&body, "layout", v)
+	return body.Bytes(), err
+}
+
+// show selects the template and its data. It returns nil, for the page function to return.
+func (v *visit) show(template, title string, data any) error {
+	v.template, v.Title, v.Data = template, title, data
+	return nil
+}
+
+func (v *visit) showError(err error) {
+	code, message := explain(err)
+	title, advice := "This page is unavailable", "Reload in a moment. If it keeps failing, run memory-graph doctor."
+	switch code {
+	case http.StatusNotFound:
+		title, advice = "Not found", "It may have been deleted or archived, or it may belong to another tenant."
+	case http.StatusForbidden:
+		title, advice = "Not allowed", "Sign in with another credential, or ask an administrator for one."
+	case http.StatusBadRequest:
+		title, advice = "This request cannot be served", "Go back and correct it."
+	}
+	v.code, v.Version, v.template, v.Title = code, "", "error", title
+	v.Data = struct{ Message, Advice string }{message, advice}
+}
+
+func (v *visit) redirect(location string) error {
+	http.Redirect(v.w, v.r, location, http.StatusSeeOther)
+	return nil
+}
+
+// unchanged makes the page live. It answers, and returns true, if the browser already shows this version.
+func (v *visit) unchanged(version string) bool {
+	if v.Version = version; v.r.Header.Get(versionHeader) != version {
+		return false
+	}
+	v.w.WriteHeader(http.StatusNoContent)
+	return true
+}
+
+// readLocally makes further reads skip the round trip to the leader. Call it after a linearizable read: this node is
+// then at least as fresh as the request.
+func (v *visit) readLocally() {
+	v.ctx = metadata.AppendToOutgoingContext(v.ctx, "memory-graph-consistency", "local")
+}
+
+// Param returns a parameter of the query string.
+func (v *visit) Param(name string) string { return v.query.Get(name) }
+
+// With returns the URL of this page with some parameters replaced, given as names and values. "" removes one.
+func (v *visit) With(pairs ...any) string {
+	query := v.r.URL.Query()
+	for i := 0; i+1 < len(pairs); i += 2 {
+		name, value := fmt.Sprint(pairs[i]), fmt.Sprint(pairs[i+1])
+		if query.Set(name, value); value == "" {
+			query.Del(name)
+		}
+	}
+	return (&url.URL{Path: v.r.URL.Path, RawPath: v.r.URL.RawPath, RawQuery: query.Encode()}).String()
+}
+
+// Can reports whether the user has a role. It only decides which links are shown; the API enforces roles.
+func (v *visit) Can(role string) bool {
+	return v.Who.GetRole() == "operator" || v.Who.GetRole() == role
+}
+
+// number returns a parameter that must be a whole number, or fallback if it is absent.
+func (v *visit) number(name string, fallback int) (int, error) {
+	if v.Param(name) == "" {
+		return fallback, nil
+	}
+	n, err := strconv.ParseUint(v.Param(name), 10, 30)
+	if err != nil {
+		return 0, badRequest("%s must be a whole number, not %.40q.", name, v.Param(name))
+	}
+	return int(n), nil
+}
+
+// dates returns the start of the day `from` and the end of the day `to`, in the user's zone. Each is nil if it is absent.
+func (v *visit) dates() (after, before *timestamppb.Timestamp, err error) {
+	var bounds [2]*timestamppb.Timestamp
+	for i, name := range []string{"from", "to"} {
+		if v.Param(name) == "" {
+			continue
+		}
+		day, err := time.ParseInLocation(time.DateOnly, v.Param(name), v.zone)
+		if err != nil {
+			return nil, nil, badRequest("%s must be a date such as 2026-03-01, not %.40q.", name, v.Param(name))
+		}
+		bounds[i] = timestamppb.New(day.AddDate(0, 0, i))
+	}
+	return bounds[0], bounds[1], nil
+}
+
+// Zone returns the name of the zone in which times are shown.
+func (v *visit) Zone() string { return v.zone.String() }
+
+// A moment is a time as the template "time" shows it.
+type moment struct{ Short, Full, ISO string }
+
+// When returns a time with its date, and with its year unless that is the current one.
+func (v *visit) When(t *timestamppb.Timestamp) moment {
+	if t.AsTime().In(v.zone).Year() == time.Now().In(v.zone).Year() {
+		return v.moment(t, "Jan 2, 15:04")
+	}
+	return v.moment(t, "Jan 2, 2006")
+}
+
+// Exactly returns a time to the second.
+func (v *visit) Exactly(t *timestamppb.Timestamp) moment { return v.moment(t, "Jan 2, 2006, 15:04:05") }
+
+func (v *visit) moment(t *timestamppb.Timestamp, layout string) moment {
+	if t == nil {
+		return moment{}
+	}
+	local := t.AsTime().In(v.zone)
+	return moment{local.Format(layout), local.Format("Mon, Jan 2, 2006, 15:04:05.000 MST"), local.Format(time.RFC3339)}
+}
+
+// zoneOf returns the browser's time zone, which the script stores in a cookie, or UTC.
+func zoneOf(r *http.Request) *time.Location {
+	if zone, err := time.LoadLocation(cookieValue(r, zoneCookie)); err == nil && zone != time.Local {
+		return zone
+	}
+	return time.UTC
+}
