@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
@@ -132,6 +133,12 @@ func TestMemoriesSurviveExportAndImport(t *testing.T) {
 	taken.remember("n/k", "mine")
 	if _, err := taken.importChunks(&pb.ImportRequest{Nodes: source.nodesOf(memory.Type)}); status.Code(err) != codes.AlreadyExists {
 		t.Errorf("an import onto a key in use: %v", err)
+	}
+	impostor := agentChunk("a")
+	impostor.Nodes[0].Recording = &pb.Recording{Keys: [][]byte{graph.MemoryKey(nil, "k", false)}}
+	must[*pb.ImportResponse](t)(taken.importChunks(impostor))
+	if _, err := taken.memories().Put(taken.ctx(), putAt("k", "x")); status.Code(err) != codes.FailedPrecondition {
+		t.Errorf("a put onto the key of an imported agent: %v", err)
 	}
 }
 

@@ -289,6 +289,18 @@ func TestRecallLeadsToProvenance(t *testing.T) {
 	r.checkState()
 }
 
+func TestRecallWithVectors(t *testing.T) {
+	r := start(t, newFakeEmbedder(t).model("a"))
+	r.runEmbedding()
+	dog := r.remember("n/", "my old dog")
+	r.remember("n/", "a mat")
+	r.awaitVectors("a", 2, 0)
+	r.wantRecalled(&pb.RecallRequest{Q: "puppy"}, "memory: my old dog")
+	r.wantRecalled(&pb.RecallRequest{Q: "xyzzy"})
+	must[*emptypb.Empty](t)(r.memories().Delete(r.ctx(), &pb.MemoryRef{Id: dog.Id}))
+	r.checkState() // its vector is gone too
+}
+
 func TestRecallKeepsItsBudget(t *testing.T) {
 	r := start(t)
 	for i := range 30 {

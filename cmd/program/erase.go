@@ -137,7 +137,7 @@ func erasureText(e *pb.Erasure) string {
 		members = append(members, m.GetNodeId()+" "+instantText(m.GetPurgedAt()))
 	}
 	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", whole(uint64(e.GetSessions())), "nodes", whole(uint64(e.GetNodes())), "edges", whole(uint64(e.GetEdges())),
-		"memories", memoriesText(e),
+		"memories", countIfAny(e.GetMemories()),
 		"started", instantText(e.GetStartedAt()), "finished", instantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
 }
@@ -278,12 +278,12 @@ func (c *call) warnUnmatched(key string, sessions int64) {
 	}
 }
 
-// memoriesText is the table field for the memories of an erasure, empty if it has none.
-func memoriesText(e *pb.Erasure) string {
-	if e.GetMemories() == 0 {
+// countIfAny is a table field that is left out if the count is 0.
+func countIfAny(n int64) string {
+	if n == 0 {
 		return ""
 	}
-	return whole(uint64(e.GetMemories()))
+	return fmt.Sprint(n)
 }
 
 // unmatchedText is the table field for the sessions that an erasure could not compare with its subject.

@@ -172,7 +172,8 @@ func importText(s importer.Summary, first string, dryRun, whole bool) string {
 		tools += fmt.Sprintf(" (%d failed)", s.FailedToolInvocations)
 	}
 	text := render.Fields("files", number(s.Files), "sessions", number(s.Sessions), "prompts", number(s.Prompts), "responses", number(s.Responses),
-		"tool invocations", tools, "templates", number(s.Templates), "agents", number(s.Agents), "edges", number(s.Edges), "skipped", number(s.Skipped))
+		"tool invocations", tools, "templates", number(s.Templates), "agents", number(s.Agents), "memories", countIfAny(s.Memories),
+		"edges", number(s.Edges), "skipped", number(s.Skipped))
 	if dryRun {
 		return text + "nothing was sent (--dry-run)"
 	}

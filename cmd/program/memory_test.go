@@ -27,4 +27,8 @@ func TestMemoryCommands(t *testing.T) {
 			t.Errorf("%s prints\n%s\nwant %s", c.args, got, c.want)
 		}
 	}
+	export := execute(t, "", "export", "--address", s.api).out
+	if r := execute(t, export, "import", "-", "--address", s.api); r.code != exitOK || !strings.Contains(r.out, "1 already existed") {
+		t.Errorf("import of an export that has only a memory: %+v", r)
+	}
 }

@@ -16,7 +16,7 @@ const (
 
 // Records is how many nodes and edges were read.
 func (s Summary) Records() int64 {
-	return s.Sessions + s.Prompts + s.Responses + s.ToolInvocations + s.Templates + s.Agents + s.Edges
+	return s.Sessions + s.Prompts + s.Responses + s.ToolInvocations + s.Templates + s.Agents + s.Memories + s.Edges
 }
 
 func (s *Summary) count(n *pb.Node) {
@@ -36,7 +36,9 @@ func (s *Summary) count(n *pb.Node) {
 		s.Agents++
 	case pb.NodeType_NODE_TYPE_TEMPLATE:
 		s.Templates++
-	case pb.NodeType_NODE_TYPE_MESSAGE, pb.NodeType_NODE_TYPE_CONTEXT_ENTRY, pb.NodeType_NODE_TYPE_CHUNK, pb.NodeType_NODE_TYPE_MEMORY: // hidden, as in every count
+	case pb.NodeType_NODE_TYPE_MEMORY:
+		s.Memories++
+	case pb.NodeType_NODE_TYPE_MESSAGE, pb.NodeType_NODE_TYPE_CONTEXT_ENTRY, pb.NodeType_NODE_TYPE_CHUNK: // hidden, as in every count
 	default:
 		panic(fmt.Sprintf("import built a node of type %v", n.Type))
 	}

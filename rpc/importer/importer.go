@@ -92,6 +92,7 @@ type Summary struct {
 	ToolInvocations int64 `json:"tool_invocations"`
 	Templates       int64 `json:"templates"`
 	Agents          int64 `json:"agents"`
+	Memories        int64 `json:"memories,omitempty"`
 	Edges           int64 `json:"edges"`
 	// Skipped counts problems.
 	Skipped int64 `json:"skipped"`

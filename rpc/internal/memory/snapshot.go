@@ -30,13 +30,17 @@ func decode(rec graph.NodeRecord, found bool, err error) (Stored, error) {
 	return Stored{n, rec}, err
 }
 
-// underKey yields the nodes that have a lookup key, newest first. It stops after an error.
+// underKey yields the memories that have a lookup key, newest first. It stops after an error.
 func underKey(v View, key []byte) iter.Seq2[Stored, error] {
 	return func(yield func(Stored, error) bool) {
 		for at, err := range v.Lookup(0, key) {
 			var s Stored
 			if err == nil {
 				s, err = decode(v.NodeAt(at))
+			}
+			if err == nil && Of(s.Node) == nil { // an import may bring any lookup keys
+				s, err = Stored{}, &graph.Error{Kind: graph.Precondition, Message: fmt.Sprintf(
+					"node %q is no memory, but was imported with the lookup key of this one: delete it", s.GetId())}
 			}
 			if !yield(s, err) || err != nil {
 				return
