@@ -136,6 +136,9 @@ func (s *scribe) readBody(f fields, where string, depth int) []*chatMessage {
 			list = s.readAnswer(f[key], where, depth+1)
 		}
 	}
+	if id := f.firstText("id"); len(list) > 0 && id != "" && f.firstText("object") == "response" {
+		list[0].custom = append(list[0].custom, entry("response_id", id))
+	}
 	if list == nil && (f.filled("tool_calls") || firstFields(f["content"]) != nil) {
 		list = []*chatMessage{s.readMessage(f, where, message.Assistant)}
 	}
@@ -168,4 +171,33 @@ func withDetails(list []*chatMessage, d details, where string) []*chatMessage {
 		}
 	}
 	return list
+}
+
+// mergeItems joins the items of one reply, and drops what is left of an item that was only a result.
+func mergeItems(list []*chatMessage) []*chatMessage {
+	merged := list[:0]
+	for _, m := range list {
+		m.parsed = slices.DeleteFunc(m.parsed, func(p message.Message) bool { return p.Role == "" })
+		if n := len(merged); n == 0 || !merged[n-1].absorb(m) {
+			merged = append(merged, m)
+		}
+	}
+	return merged
+}
+
+func (m *chatMessage) absorb(next *chatMessage) bool {
+	if !m.isItem && !next.isItem || len(m.parsed) == 0 || len(m.parsed) > 1 && !m.isItem || len(next.parsed) == 0 || m.usage.stated() || next.parent != "" && !slices.Contains(m.ids, next.parent) {
+		return false
+	}
+	joined := message.Merge([]message.Message{m.parsed[0], next.parsed[0]})
+	if len(joined) != 1 || m.parsed[0].Has(message.Text) && next.parsed[0].Has(message.Text) {
+		return false
+	}
+	m.parsed, m.ids, m.isItem = slices.Concat(joined, m.parsed[1:], next.parsed[1:]), append(m.ids, next.ids...), m.isItem && next.isItem
+	m.custom, m.faults, m.agent = append(m.custom, next.custom...), append(m.faults, next.faults...), cmp.Or(m.agent, next.agent)
+	if !next.isItem {
+		m.rest = next.rest
+	}
+	m.fill(next.details)
+	return true
 }

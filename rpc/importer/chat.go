@@ -44,6 +44,8 @@ func (it *item) dialect() (Format, claim) {
 		}
 	} else if m := it.fields.unwrapped(); m.isMessage() {
 		it.format, it.claim = (&conversation{messages: []fields{m}}).dialect(), claimPart
+	} else if it.fields.update() != nil || m.isNamed() && m.firstText("speaker", "sender") != "" {
+		it.claim = claimPart
 	}
 	return it.format, it.claim
 }
@@ -93,16 +95,18 @@ func (chatFormat) read(it *item, out *scribe) error {
 		return nil
 	}
 	call := out.readCall(c, name)
-	if failure := call.failure(); !c.hasRequest() && c.rest.present("custom_id") && (failure != "" || call.output == nil) {
-		out.problem(it.where, "is a request of a batch that got no answer: %q", cutLong(cmp.Or(failure, c.rest.object("result").firstText("type"))))
-		return nil
+	if !c.hasRequest() && c.isFailedBatch() && call.output == nil { // expired or canceled
+		call.output = withDetails(nil, details{failure: cmp.Or(errorIn(c.rest.object("result")), c.rest.object("result").value("type"))}, name)
+	}
+	if call.previous != "" {
+		out.notePrevious(it.where, call.previous)
 	}
 	spec := sessionSpec{where: name, created: call.start, metadata: flatten(c.metadata()), model: call.settings.model}
 	if id := c.exportID(out.row.name); id != "" {
 		spec.key, spec.where = []string{id}, it.where
 	}
 	t := newTranscript(out.session(spec))
-	t.settings, t.countsKeys, t.adoptsResults = call.settings, out.row.name == FormatGemini, out.row.name == FormatChatGPT
+	t.settings, t.countsKeys, t.adoptsResults = call.settings, out.row.name == FormatGemini, out.row.name == FormatChatGPT || call.previous != ""
 	if out.row.name == FormatAnthropic {
 		t.callSuffix = []string{""}
 	}
@@ -142,13 +146,6 @@ func (c *conversation) metadata() fields {
 	return c.rest.without(slices.Concat(systemKeys, secretKeys, []string{"trajectory", "tools", "functions", "toolConfig"})...)
 }
 
-func (c modelCall) failure() string {
-	if len(c.output) == 0 {
-		return ""
-	}
-	return c.output[0].failure
-}
-
 // readCall reads the messages and the answers of a conversation.
 func (s *scribe) readCall(c *conversation, name string) modelCall {
 	config := fields{}
@@ -157,6 +154,7 @@ func (s *scribe) readCall(c *conversation, name string) modelCall {
 	}
 	maps.Copy(config, c.rest)
 	call := modelCall{start: s.time(c.rest, timeKeys()...), settings: settingsIn(config), input: s.readInput(c, config, name)}
+	call.id, call.previous, call.isState = c.chainID(), c.previousID(), c.rest.isCheckpoint()
 	for _, a := range c.answers {
 		where := name + ", " + a.key
 		for _, m := range withoutRepeats(s.readMember(c, a, where), call.input, call.output) {
@@ -168,6 +166,7 @@ func (s *scribe) readCall(c *conversation, name string) modelCall {
 	}
 	d := detailsIn(c.rest)
 	d.time, d.failure = s.time(c.rest, "endTime", "end_time", "completed_at", "response_time_utc"), errorIn(c.rest)
+	d.time = cmp.Or(d.time, s.time(c.answered, timeKeys()...))
 	d.latencyMs = cmp.Or(d.latencyMs, elapsed(call.start, d.time))
 	last := len(call.input) - 1
 	if last >= 0 && call.output == nil && call.input[last].role == message.Assistant {
@@ -216,7 +215,7 @@ func joinTexts(list []json.RawMessage) string {
 
 // readInput reads the system prompt and the messages of a request, oldest first.
 func (s *scribe) readInput(c *conversation, config fields, name string) (list []*chatMessage) {
-	for i, f := range c.messages {
+	for i, f := range s.withNamedUsers(c.messages, name) {
 		fallback := message.Role("")
 		if s.row.name == FormatKdConv {
 			fallback = []message.Role{message.User, message.Assistant}[i%2]
@@ -230,14 +229,7 @@ func (s *scribe) readInput(c *conversation, config fields, name string) (list []
 		}
 		m.key, list = strconv.Itoa(i), append(list, m)
 	}
-	if isReversed(list) {
-		// Turns that are listed newest first may each keep their own order, under one time.
-		if list[0].role != message.User || list[1].role != message.Assistant || compareTimes(list[0].time, list[1].time) != 0 {
-			slices.Reverse(list)
-		} else {
-			slices.SortStableFunc(list, func(a, b *chatMessage) int { return compareTimes(a.time, b.time) })
-		}
-	}
+	s.orderList(list, c.messages, name)
 	if !slices.ContainsFunc(list, func(m *chatMessage) bool { return m.parent != "" }) {
 		list = mergeItems(list)
 	}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
@@ -29,6 +28,8 @@ type conversation struct {
 	answers  []member
 	// answerID identifies an answer that is not part of the item, and so not of the session's identity.
 	answerID string
+	// answered has the time of the row that had the answer, if that was another.
+	answered fields
 }
 
 type member struct {
@@ -41,14 +42,14 @@ var (
 	listKeys = []string{"mapping", "chat_messages", "messagesTree", "messages", "conversations", "conversation", "traj", "history", "contents",
 		"input", "prompt", "chat_history", "turns", "dialogue", "dialog", "exchanges"}
 	requestKeys = []string{"request", "request_body", "requestBody", "req", "params", "body", "json", "kwargs", "chat", "input", "inputs",
-		"proxy_server_request", "payload", "inputBodyJson", "values", "channel_values"}
+		"proxy_server_request", "payload", "inputBodyJson", "values", "channel_values", "checkpoint"}
 	promptKeys = []string{"prompt", "instruction", "question", "query", "problem", "user_message", "user_input", "user_prompt", "input", "inputs", "request", "human",
 		"contents", "messages", "message", "user"}
 	answerKeys = []string{"response", "response_body", "responseBody", "response_obj", "res", "output", "outputs", "completion", "answer", "reply", "result",
 		"assistant", "assistant_message", "assistant_response", "ai_response", "bot_response", "bot", "ai", "generation", "generated_text", "response_text",
 		"output_text", "chunks", "response_chunks", "stream", "events", "chosen", "rejected", "responses", "completions",
 		"model_output", "model_response", "llm_output", "llm_response", "preferred_output", "non_preferred_output", "solution"}
-	systemKeys = []string{"system", "instructions", "systemInstruction", "system_instruction", "system_prompt"}
+	systemKeys = []string{"system", "instructions", "systemInstruction", "system_instruction", "system_prompt", "promptPrefix"}
 	// secretKeys are members of a logged request that may hold credentials.
 	secretKeys = []string{"headers", "extra_headers", "request_headers", "api_key", "apiKey", "authorization"}
 )
@@ -185,21 +186,31 @@ func (c *conversation) question() string {
 // isRequest reports whether a prompt without an answer was sent to a model.
 func (c *conversation) isRequest() bool {
 	return (c.key == "prompt" || c.key == "input" || c.key == "contents") && (c.request.present("model") || c.rest.present("custom_id")) ||
-		c.key == "prompt" && errorIn(c.rest) != ""
+		c.key == "prompt" && errorIn(c.rest) != "" || c.hasBlankAnswer()
 }
 
-// groupID returns what joins a call with other rows of its file: its conversation or, for half a call, its request id.
+// hasBlankAnswer recognizes a prompt beside a member for its answer that is null or empty.
+func (c *conversation) hasBlankAnswer() bool {
+	return c.prompt != "" && c.answers == nil && !slices.Contains([]string{"message", "user", "request"}, c.key) && slices.ContainsFunc(answerKeys, func(key string) bool {
+		return c.rest[key] != nil && !c.rest.filled(key) && !slices.Contains([]string{"result", "res", "stream", "events"}, key)
+	})
+}
+
+// groupID returns what joins a call with other rows of its file: its conversation or, for half a call, its request id,
+// or the id of a response that may be continued.
 func (c *conversation) groupID() string {
 	asks := c.asks()
 	answers := len(c.answers) > 0 || c.hasRequest() && errorIn(c.rest) != ""
-	request := c.rest.firstValue("request_id", "requestId", "req_id")
-	if id := c.rest.conversationID(); id != "" && (answers || asks && request != "") {
-		return id
+	request := c.rest.requestID()
+	if answers || asks && request != "" || c.hasBlankAnswer() || c.rest.isCheckpoint() {
+		if id := c.rest.conversationID(); id != "" {
+			return id
+		}
 	}
 	if asks != answers && c.hasRequest() == asks {
 		return request
 	}
-	return ""
+	return c.chainID()
 }
 
 // isFailedBatch recognizes the result of a batch request that has no answer.
@@ -400,38 +411,4 @@ func descendants(roots []json.RawMessage) (all []json.RawMessage) {
 		walk(b, "#"+strconv.Itoa(len(all)), "")
 	}
 	return all
-}
-
-// conversationIDs are the names, in lower case and without separators, of a member that says which conversation a row
-// belongs to. The earlier name takes precedence.
-var conversationIDs = []string{"conversationid", "convid", "convoid", "threadid", "chatid", "dialogid", "dialogueid", "sessionid", "sessionkey", "conversationuuid",
-	"conversation", "thread", "chat", "session", "dialog", "ticketid"}
-
-// conversationID returns the id of the conversation that a row names, or "".
-func (f fields) conversationID() string {
-	best, id := len(conversationIDs), ""
-	for key, raw := range f {
-		if raw[0] == '{' || raw[0] == '[' || len(key) < 4 || len(key) > 24 || !strings.ContainsRune("cCtTdDsS", rune(key[0])) || !f.filled(key) {
-			continue
-		}
-		if at := slices.Index(conversationIDs, plainKey(key)); at >= 0 && (at < best || at == best && f.value(key) < id) {
-			best, id = at, f.value(key)
-		}
-	}
-	for _, key := range []string{"conversation", "thread", "chat", "session"} {
-		id = cmp.Or(id, f.object(key).firstValue("id", "uuid"))
-	}
-	if inner := f.embeddedObject("metadata"); id == "" && inner != nil {
-		return inner.without("metadata").conversationID()
-	}
-	return id
-}
-
-func plainKey(key string) string {
-	return strings.Map(func(r rune) rune {
-		if r == '_' || r == '-' || r == ' ' || r == '.' {
-			return -1
-		}
-		return unicode.ToLower(r)
-	}, key)
 }

@@ -16,12 +16,27 @@ type openRequest struct {
 	bytes  int
 }
 
-// isChunk recognizes an event of a stream that stands by itself. Ollama's last one looks like a whole answer.
-func (it *item) isChunk() bool {
+// chunk returns the event of a stream that the item is or wraps, and what a log keeps beside it. Ollama's last event looks
+// like a whole answer.
+func (it *item) chunk() (event json.RawMessage, rest fields) {
 	if c := it.conversation(); it.fields == nil || c != nil && c.hasRequest() {
-		return false
+		return nil, nil
 	}
-	return message.IsChunk(it.raw) || it.fields.present("done") && it.fields.present("model")
+	if message.IsChunk(it.raw) || it.fields.present("done") && it.fields.present("model") {
+		if id := it.fields.requestID(); id != "" {
+			rest = fields{"request_id": quote(id)}
+		}
+		return it.raw, rest
+	}
+	if event, key := it.fields.wrappedChunk(); event != nil && !it.fields.isMessage() {
+		return event, it.fields.without(key)
+	}
+	return nil, nil
+}
+
+func (it *item) isChunk() bool {
+	event, _ := it.chunk()
+	return event != nil
 }
 
 // isAnswer recognizes an answer without its request. That of a batch belongs to a request in another file.
@@ -51,7 +66,8 @@ func (r *reader) joinsRequest(it *item) (bool, error) {
 	case open == nil:
 		return false, nil
 	case it.isChunk() && open.bytes+len(it.raw) <= r.limit:
-		if open.chunks, open.bytes = append(open.chunks, it.raw), open.bytes+len(it.raw); string(it.fields["done"]) != "true" {
+		event, _ := it.chunk()
+		if open.chunks, open.bytes = append(open.chunks, event), open.bytes+len(it.raw); string(it.fields["done"]) != "true" {
 			return true, nil
 		}
 	case it.isAnswer() && open.chunks == nil && it.found.groupID() == "":

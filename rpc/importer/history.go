@@ -20,6 +20,10 @@ type modelCall struct {
 	input, output []*chatMessage
 	settings      promptSpec
 	start         *timestamppb.Timestamp
+	// id and previous link the calls of the Responses API, which do not repeat their history.
+	id, previous string
+	// isState marks a saved state of a conversation, which may add nothing to the one before.
+	isState bool
 }
 
 // written has the messages that a transcript wrote, by their digests.
@@ -32,6 +36,8 @@ type written struct {
 	answers  map[[2]string][]*answered
 	digests  map[*promptRef]string
 	executed map[*callRef]bool
+	// responses is keyed by the id of the call.
+	responses map[string]*answered
 }
 
 // digestOf identifies a message apart from what clients rewrite: reasoning, and the formatting of tool arguments.
@@ -57,12 +63,16 @@ func (t *transcript) addCall(c modelCall) {
 	if t.prompts == nil {
 		t.prompts, t.exchanges = map[[2]string]*promptRef{}, map[[2]string]*promptRef{}
 		t.answers, t.digests = map[[2]string][]*answered{}, map[*promptRef]string{}
+		t.responses = map[string]*answered{}
 	}
 	t.settings, t.now = c.settings, cmp.Or(c.start, t.now)
 	input := singles(c.input)
 	r := &replay{used: map[*promptRef]bool{}, seen: map[[2]string]int{}}
+	if a := t.responses[c.previous]; a != nil {
+		r.prompt, r.waiting, t.at, t.last = a.prompt, slices.Clone(a.calls), a.prompt, a
+	}
 	// A question that comes without a history is new even if it was asked before.
-	alone := len(slices.DeleteFunc(slices.Clone(input), func(m *chatMessage) bool { return m.role.IsInstruction() })) == 1
+	alone := !c.isState && len(slices.DeleteFunc(slices.Clone(input), func(m *chatMessage) bool { return m.role.IsInstruction() })) == 1
 	for i, m := range input {
 		if m.key = c.key + " " + strconv.Itoa(i); alone && m.role == message.User || !t.replays(r, m, input[i+1:]) {
 			t.addNew(r, m)
@@ -71,6 +81,9 @@ func (t *transcript) addCall(c modelCall) {
 	for i, m := range singles(c.output) {
 		m.key = c.key + " output " + strconv.Itoa(i)
 		t.addNew(r, m)
+	}
+	if c.id != "" {
+		t.responses[c.id] = t.last
 	}
 }
 

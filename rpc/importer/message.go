@@ -34,6 +34,8 @@ type chatMessage struct {
 	// problem says why the message cannot be read; role is then what is known of it.
 	problem error
 	role    message.Role
+	// named says that the problem is a speaker whose role is unknown.
+	named bool
 	// faults describe the parts that were left out.
 	faults []string
 	// rest has the members that have no place in the records.
@@ -74,7 +76,7 @@ func detailsIn(f fields) details {
 
 var (
 	roleKeys    = []string{"role", "from", "sender", "speaker", "author", "type", "sender_type", "message_type", "author_role", "who"}
-	contentKeys = []string{"content", "parts", "value", "message", "text", "body", "utterance", "msg"}
+	contentKeys = []string{"content", "parts", "value", "message", "text", "body", "utterance", "msg", "mes"}
 	parentKeys  = []string{"parent", "parentId", "parent_id", "parentMessageId", "parent_message_id", "parent_message_uuid"}
 	// placedKeys are the members of a message that have a place in the records, or change when its conversation grows.
 	placedKeys = []string{"role", "from", "name", "tool_calls", "tool_call_id", "tool_call_ids", "function_call", "agent", "model", "usage",
@@ -208,6 +210,7 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 			return newMessage(where, role, text)
 		}
 	}
+	f = s.withParts(f, role, where)
 	m := &chatMessage{where: where}
 	if m.role, m.isItem = role, f.isItem() || f.present("import_item"); role == "" && name == "" {
 		m.role = fallback
@@ -219,14 +222,18 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 	timeKey, contentKey := "", f.contentKey()
 	m.time, timeKey = s.timeAndKey(f, timeKeys()...)
 	if m.role == "" && !m.isItem {
-		m.problem = fmt.Errorf("role %q is unknown", cutLong(name))
+		m.problem, m.named = fmt.Errorf("role %q is unknown", cutLong(name)), f.isNamed()
 		return m
 	}
 	if m.parsed, m.problem = m.parse(f, contentKey); m.problem != nil {
 		return m
 	}
-	if m.role == message.Assistant {
-		m.agent, m.failure = f.firstText("agent", "name"), cmp.Or(errorIn(f), m.failure)
+	if m.role == message.Assistant && len(m.parsed) > 0 {
+		m.agent, m.failure = f.firstText("agent"), cmp.Or(errorIn(f), m.failure)
+		name := f.firstText("name")
+		if !f.isItem() && !slices.ContainsFunc(m.parsed[0].ToolCalls, func(c message.ToolCall) bool { return c.Name == name }) {
+			m.agent = cmp.Or(m.agent, name) // otherwise it is the name of a tool
+		}
 	}
 	for key, raw := range f {
 		placed := key == timeKey || key == contentKey || key == roleKey || key == "import_item" || slices.Contains(placedKeys, key) ||
@@ -241,6 +248,22 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 		}
 	}
 	return m
+}
+
+// withParts decodes the members that a table keeps as JSON text. Content that looks like parts may be what its author
+// wrote, so it stays text.
+func (s *scribe) withParts(f fields, role message.Role, where string) fields {
+	for _, key := range []string{"parts", "toolInvocations", "function_call"} {
+		if f.filled(key) && f[key][0] == '"' {
+			f = f.with(key, embedded(f[key]))
+		}
+	}
+	if text, _ := f.text("content"); role != message.Tool && strings.HasPrefix(text, "[") && !f.filled("parts") {
+		if kind := firstFields(embedded(f["content"])).firstText("type"); strings.HasSuffix(kind, "text") || strings.HasPrefix(kind, "tool") {
+			s.noteOnce("parts", where, `content is a string that looks like a list of parts; it is stored as text. To read it as parts, name the member "parts"`)
+		}
+	}
+	return f
 }
 
 // parse gives a message to the parser under the names that it knows.
@@ -283,7 +306,7 @@ func (m *chatMessage) parse(f fields, contentKey string) ([]message.Message, err
 // findCalls decodes tool calls that are JSON text: in a column of their own, or in place of the content.
 func (m *chatMessage) findCalls(o map[string]any, f fields) {
 	if text, ok := o["tool_calls"].(string); ok {
-		if o["tool_calls"] = rawjson.Value(embedded(f["tool_calls"])); text == "" {
+		if o["tool_calls"] = rawjson.Value(embedded(f["tool_calls"])); text == "" || text == "None" || isNullWord(text) {
 			o["tool_calls"] = nil
 		}
 	}
@@ -358,7 +381,12 @@ func (m *chatMessage) readOtherParts(of *message.Message) (results []message.Mes
 		switch kind := f.firstText("type"); {
 		case of.Role == message.Assistant && (strings.HasSuffix(kind, "_tool_use") || strings.HasSuffix(kind, "_call")):
 			call.Name = cmp.Or(call.Name, strings.TrimSuffix(kind, "_call"))
-			if of.ToolCalls = append(of.ToolCalls, call); len(result.Parts) > 0 {
+			// A call with a call_id waits for the application, whatever its status. The provider ran any other.
+			status := f.firstText("status")
+			if failure := errorIn(f); failure != "" || status == "failed" {
+				result.Parts, result.IsError = message.NewText(message.Tool, cmp.Or(failure, result.Text(), status)).Parts, true
+			}
+			if of.ToolCalls = append(of.ToolCalls, call); len(result.Parts) > 0 || status == "completed" && !f.present("call_id") {
 				results = append(results, result)
 			}
 		case strings.HasSuffix(kind, "_tool_result") || strings.HasSuffix(kind, "_call_output"):
@@ -445,35 +473,6 @@ func errorIn(f fields) string {
 		}
 	}
 	return ""
-}
-
-// mergeItems joins the items of one reply, and drops what is left of an item that was only a result.
-func mergeItems(list []*chatMessage) []*chatMessage {
-	merged := list[:0]
-	for _, m := range list {
-		m.parsed = slices.DeleteFunc(m.parsed, func(p message.Message) bool { return p.Role == "" })
-		if n := len(merged); n == 0 || !merged[n-1].absorb(m) {
-			merged = append(merged, m)
-		}
-	}
-	return merged
-}
-
-func (m *chatMessage) absorb(next *chatMessage) bool {
-	if !m.isItem && !next.isItem || len(m.parsed) != 1 || len(next.parsed) == 0 || m.usage.stated() || next.parent != "" && !slices.Contains(m.ids, next.parent) {
-		return false
-	}
-	joined := message.Merge([]message.Message{m.parsed[0], next.parsed[0]})
-	if len(joined) != 1 || m.parsed[0].Has(message.Text) && next.parsed[0].Has(message.Text) {
-		return false
-	}
-	m.parsed, m.ids, m.isItem = append(joined, next.parsed[1:]...), append(m.ids, next.ids...), m.isItem && next.isItem
-	m.custom, m.faults, m.agent = append(m.custom, next.custom...), append(m.faults, next.faults...), cmp.Or(m.agent, next.agent)
-	if !next.isItem {
-		m.rest = next.rest
-	}
-	m.fill(next.details)
-	return true
 }
 
 // newMessage returns a message that is only text.

@@ -106,7 +106,11 @@ func textJSON(text string) json.RawMessage {
 }
 
 // python is what is left of an expression.
-type python struct{ text string }
+type python struct {
+	text string
+	// printed also accepts what NumPy and pandas print: nan, and dictionaries without commas between them.
+	printed bool
+}
 
 // next is the next character that is no white space, 0 at the end.
 func (p *python) next() byte {
@@ -183,7 +187,11 @@ func (p *python) value(depth int) (json.RawMessage, error) {
 	case b == '-' || b == '+' || b == '.' || b >= '0' && b <= '9':
 		return p.number()
 	}
-	switch p.word() {
+	word := p.word()
+	if p.printed && word == "nan" {
+		word = "None"
+	}
+	switch word {
 	case "True":
 		return json.RawMessage("true"), nil
 	case "False":
@@ -203,7 +211,7 @@ func (p *python) list(opening, closing byte, depth int) (list []json.RawMessage,
 			return nil, false, err
 		}
 		list = append(list, value)
-		if comma = p.take(','); !comma && p.next() != closing {
+		if comma = p.take(','); !comma && p.next() != closing && (!p.printed || p.next() != '{') {
 			return nil, false, errNoLiteral
 		}
 	}

@@ -141,6 +141,9 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 	if !l.lines || r.wholeFile || err != nil {
 		r.cursor.end = lineOffset{}
 	}
+	if in.nullText != "" {
+		r.out.note(in.nullText, "a cell of text is only a word such as NULL or NaN; it is read as empty if the table has used that word in another column, and else as text")
+	}
 	if in.nonFinite != "" {
 		r.out.note(in.nonFinite, "NaN is read as null, and Infinity as a string, here and in the rest of the file")
 	}

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -36,6 +37,10 @@ func (r *reader) value(it *item, depth int) error {
 	}
 	if joined, err := r.joinsRequest(it); joined || err != nil {
 		return err
+	}
+	if it.fields.isEmptyCheckpoint() {
+		r.out.noteOnce("checkpoint", it.where, "is a checkpoint without messages")
+		return nil
 	}
 	row, c := choose(r.valueRows, it)
 	switch _, isChat := row.format.(chatFormat); {
@@ -167,6 +172,7 @@ func (r *reader) part(row formatRow, it *item) error {
 	if id == "" && it.found != nil {
 		id = it.found.groupID()
 	}
+	id = cmp.Or(id, it.fields.requestID())
 	if isChat && id == "" && held >= maxSessionNodes {
 		return fmt.Errorf("%s: the conversation has more than %d messages, which is the limit; %s", it.where, maxSessionNodes, splitAdvice)
 	}

@@ -22,6 +22,11 @@ type row struct {
 	// fields is the unwrapped message; of a call, the members beside its messages.
 	fields fields
 	call   *conversation
+	// group is the conversation that a call belongs to, and depth the number of responses before it in its chain.
+	group string
+	depth int
+	// serial is the row's id, if that is an integer.
+	serial *int64
 }
 
 // A rowGroup is the rows of one conversation. id is empty if they name none.
@@ -33,44 +38,65 @@ type rowGroup struct {
 func rowsOfMessages(messages []fields) []row {
 	rows := make([]row, len(messages))
 	for i, f := range messages {
-		rows[i] = row{place: i, fields: f}
+		rows[i] = row{place: i, fields: f, serial: serialIn(f)}
 	}
 	return rows
 }
 
-// readRows reads the values of a file that are parts of conversations.
-func readRows(list []json.RawMessage, out *scribe) error {
-	var rows []row
-	var chunks []json.RawMessage
-	endStream := func() {
-		if len(chunks) > 0 {
-			f, _ := parseFields(chunks[0])
-			answer := streamAnswer(chunks)
-			rows = append(rows, row{place: len(rows), raw: answer.raw, fields: f, call: &conversation{answers: []member{answer}}})
-		}
-		chunks = nil
-	}
+// rowsOfValues reads the values of a file as rows. The chunks of a stream become one: those with the same request id, or
+// else adjacent ones.
+func rowsOfValues(list []json.RawMessage) (rows []row) {
+	streams, open := map[int][]json.RawMessage{}, map[string]int{} // the chunks by row, and the rows by request id
 	for i, raw := range list {
 		f, _ := parseFields(raw)
 		it := &item{raw: raw, fields: f}
 		c := it.conversation()
-		if it.isChunk() {
-			if before := firstFields(listOf(chunks[:min(1, len(chunks))])); f.firstText("type") == "message_start" || f.firstText("type") == "response.created" ||
-				f.firstText("id") != "" && f.firstText("id") != before.firstText("id") {
-				endStream()
-			}
-			if chunks = append(chunks, raw); string(f["done"]) == "true" {
-				endStream()
+		chunk, rest := it.chunk()
+		if chunk == nil {
+			delete(open, "")
+			if c != nil {
+				if c.hasRequest() {
+					delete(open, c.rest.requestID())
+				}
+				rows = append(rows, row{place: i, raw: raw, fields: c.rest, call: c, group: c.groupID(), serial: serialIn(f)})
+			} else if messages := f.update(); messages != nil {
+				for _, m := range messages {
+					rows = append(rows, row{place: i, fields: m})
+				}
+			} else {
+				rows = append(rows, row{place: i, raw: raw, fields: f.unwrapped(), serial: serialIn(f)})
 			}
 			continue
 		}
-		if endStream(); c != nil {
-			rows = append(rows, row{place: i, raw: raw, fields: c.rest, call: c})
-		} else {
-			rows = append(rows, row{place: i, raw: raw, fields: f.unwrapped()})
+		id := f.requestID()
+		event, _ := parseFields(chunk)
+		at, known := open[id]
+		if !known || id == "" && beginsStream(event, streams[at][0]) {
+			at, open[id] = len(rows), len(rows)
+			rows = append(rows, row{place: at, fields: f, call: &conversation{rest: rest}, group: cmp.Or(f.conversationID(), id)})
+		}
+		if streams[at] = append(streams[at], chunk); string(event["done"]) == "true" {
+			delete(open, id)
 		}
 	}
-	endStream()
+	for at, chunks := range streams {
+		answer := streamAnswer(chunks)
+		rows[at].raw, rows[at].call.answers = answer.raw, []member{answer}
+	}
+	return rows
+}
+
+// beginsStream reports whether an event does not belong to the stream that began with first.
+func beginsStream(event fields, first json.RawMessage) bool {
+	before, _ := parseFields(first)
+	kind, id := event.firstText("type"), event.firstText("id")
+	return kind == "message_start" || kind == "response.created" || id != "" && id != before.firstText("id")
+}
+
+// readRows reads the values of a file that are parts of conversations.
+func readRows(list []json.RawMessage, out *scribe) error {
+	rows := joinAnswers(rowsOfValues(list))
+	joinChains(rows)
 	groups := groupRows(rows, true)
 	for i := range groups { // one at a time, because records take several times the memory of their rows
 		out.readGroups(groups[i : i+1])
@@ -87,7 +113,7 @@ func readRows(list []json.RawMessage, out *scribe) error {
 func groupRows(rows []row, isTable bool) []rowGroup {
 	groups := groupBy(rows, func(r row) string {
 		if r.call != nil {
-			return cmp.Or(r.call.groupID(), r.fields.conversationID())
+			return cmp.Or(r.group, r.fields.conversationID())
 		}
 		return r.fields.conversationID()
 	})
@@ -144,6 +170,10 @@ func (s *scribe) readGroups(groups []rowGroup) {
 		if g.id != "" {
 			name = fmt.Sprintf("conversation %q", cutLong(g.id))
 		}
+		if !slices.ContainsFunc(g.rows, func(r row) bool { return !r.fields.isNamed() }) {
+			s.problem(name, "has only speakers with names, and none is known as the assistant%s", keysSeen(g.rows[0].fields))
+			continue
+		}
 		steps := s.readSteps(g.rows, name)
 		spec := sessionSpec{where: name, created: steps[0].time}
 		if g.rows[0].call != nil {
@@ -158,6 +188,9 @@ func (s *scribe) readGroups(groups []rowGroup) {
 			spec.key, spec.metadata = []string{g.id, sum([]byte(compact(first)))}, []pair{entry("conversation_id", g.id)}
 			spec.metadata = append(spec.metadata, flatten(steps[0].fields.only("user_id", "userId", "customer_id"))...)
 		}
+		if c := steps[0].row.call; c != nil && (c.chainID() == g.id && g.id != "" || c.rest.isCheckpoint()) {
+			spec.metadata = append(spec.metadata, flatten(c.metadata().without("user_id", "userId", "customer_id", "conversation_id", "tasks"))...)
+		}
 		t := newTranscript(s.session(spec))
 		t.countsKeys = s.row.name == FormatGemini
 		var messages []*chatMessage
@@ -171,44 +204,68 @@ func (s *scribe) readGroups(groups []rowGroup) {
 				m.custom = append(m.custom, flatten(st.row.call.metadata().without("model"))...)
 			}
 			messages, st.call.key = nil, strconv.Itoa(i)
+			if st.call.previous != "" && t.responses[st.call.previous] == nil {
+				s.notePrevious(name, st.call.previous)
+				t.adoptsResults = true
+			}
+			if st.depth > 0 { // its place changes when an earlier response gets another branch
+				st.call.key = cmp.Or(st.call.id, st.call.key)
+			}
 			t.addCall(st.call)
-			t.account(fmt.Sprintf("%s, call %d", name, st.place+1), st.row.call.rest)
 		}
 		t.addAll(messages)
+		for _, st := range steps {
+			if st.row.call != nil {
+				t.account(fmt.Sprintf("%s, call %d", name, st.place+1), st.row.call.rest)
+			}
+		}
 		if s.err = s.release(); s.err != nil {
 			return
 		}
 	}
 }
 
-// readSteps reads the rows of a conversation and orders them by their times, or else by a column that numbers them.
+// readSteps reads the rows of a conversation and orders them.
 func (s *scribe) readSteps(rows []row, name string) []step {
-	steps := make([]step, len(rows))
-	var messages []*chatMessage
-	var times []*timestamppb.Timestamp
+	steps, all := make([]step, len(rows)), make([]fields, len(rows))
+	for i, r := range rows {
+		all[i] = r.fields
+	}
+	all = s.withNamedUsers(all, name)
 	for i, r := range rows {
 		st := &steps[i]
 		if st.row = r; r.call != nil {
 			st.call = s.readCall(r.call, fmt.Sprintf("%s, call %d", name, r.place+1))
 			st.time = st.call.start
 		} else {
-			st.message = s.readMessage(r.fields, fmt.Sprintf("%s, message %d", name, r.place+1), "")
-			st.time, messages = st.message.time, append(messages, st.message)
-		}
-		times = append(times, st.time)
-	}
-	timed := !slices.Contains(times, nil)
-	if len(messages) == len(steps) && isReversed(messages) || len(messages) < len(steps) && timed && isNewestFirst(times) {
-		slices.Reverse(steps)
-	}
-	for _, key := range []string{"turn", "turn_index", "seq", "sequence", "index", "position", "message_index", "order"} {
-		if !slices.ContainsFunc(steps, func(st step) bool { return st.fields.number(key) == nil }) {
-			slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(*a.fields.number(key), *b.fields.number(key)) })
-			break
+			st.message = s.readMessage(all[i], fmt.Sprintf("%s, message %d", name, r.place+1), "")
+			st.time = st.message.time
 		}
 	}
-	if timed {
-		slices.SortStableFunc(steps, func(a, b step) int { return compareTimes(a.time, b.time) })
-	}
+	s.orderRows(steps, name)
 	return steps
+}
+
+// isNamed recognizes a message whose speaker has a name in place of a role.
+func (f fields) isNamed() bool {
+	role, key, name := f.speaker()
+	return role == "" && key == "" && name != "" && f.contentKey() != ""
+}
+
+// withNamedUsers makes users of the speakers with names, in a conversation that has an assistant and no other user.
+func (s *scribe) withNamedUsers(messages []fields, where string) []fields {
+	has := func(role message.Role) bool {
+		return slices.ContainsFunc(messages, func(f fields) bool { return f.hasRole(role) })
+	}
+	if has(message.User) || !has(message.Assistant) {
+		return messages
+	}
+	messages = slices.Clone(messages)
+	for i, f := range messages {
+		if _, _, name := f.speaker(); f.isNamed() {
+			s.noteOnce("named", where, "speakers with a name and no role, such as %q, are taken as users", cutLong(name))
+			messages[i] = f.with("role", quote("user")).with("name", quote(name))
+		}
+	}
+	return messages
 }

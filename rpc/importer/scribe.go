@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"unicode/utf8"
@@ -43,7 +44,7 @@ type scribe struct {
 	noted  func(where, format string, args ...any) // nil where nobody listens
 
 	clock     *clock
-	notedTime bool // a value that is not a time was noted
+	notedOnce map[string]bool
 
 	row        formatRow
 	where      string // of the item
@@ -116,6 +117,17 @@ func (s *scribe) problem(where, format string, args ...any) {
 func (s *scribe) note(where, format string, args ...any) {
 	if s.noted != nil {
 		s.noted(where, format, args...)
+	}
+}
+
+// noteOnce notes the first occurrence in a file of a kind of guess.
+func (s *scribe) noteOnce(kind, where, format string, args ...any) {
+	if s.notedOnce == nil {
+		s.notedOnce = map[string]bool{}
+	}
+	if !s.notedOnce[kind] {
+		s.notedOnce[kind] = true
+		s.note(where, format, args...)
 	}
 }
 
@@ -207,8 +219,37 @@ func (s *scribe) session(spec sessionSpec) *session {
 // close gives the records away. Templates that no prompt came for are instantiated from the last one.
 func (s *session) close() Graph {
 	s.instantiateWaiting(s.last)
+	s.fillTimes()
 	s.graph.Where = s.position("")
 	return s.graph
+}
+
+// fillTimes gives each undated node the time before it, or else the first one. The server would give it the time of the import.
+func (s *session) fillTimes() {
+	now := s.rec.CreatedAt
+	if now == nil && s.graph.Keyed {
+		return // other files give the same nodes, beside other times
+	}
+	var undated []**timestamppb.Timestamp
+	for _, n := range s.graph.Nodes {
+		var at **timestamppb.Timestamp
+		switch d := n.NodeData.(type) {
+		case *pb.Node_Prompt:
+			at = &d.Prompt.Timestamp
+		case *pb.Node_Response:
+			at = &d.Response.Timestamp
+		case *pb.Node_ToolInvocation:
+			at = &d.ToolInvocation.Timestamp
+		default:
+			continue
+		}
+		if now, undated = cmp.Or(*at, now), append(undated, at); now != nil {
+			for _, at := range undated {
+				*at = now
+			}
+			undated = undated[:0]
+		}
+	}
 }
 
 // verbatim passes records on that are complete: Nodes, then Edges.

@@ -37,6 +37,8 @@ type splitter struct {
 	start lineOffset
 	// nonFinite is the position of the first value in which NaN or Infinity was replaced.
 	nonFinite string
+	// nullText is the position of the first cell of text that may stand for no value.
+	nullText string
 }
 
 // A lineOffset is a place between records: the bytes of decoded text and the line breaks before it.

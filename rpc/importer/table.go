@@ -115,11 +115,14 @@ func (t *csvTable) next(problem func(where, format string, args ...any)) (record
 	}
 }
 
-// A rowSplitter yields each row of a table as a JSON object of strings, without the empty cells.
+// A rowSplitter yields each row of a table as a JSON object of strings, without the empty cells. An empty answer is null.
 type rowSplitter struct {
 	*splitter
 	table *csvTable
 	rows  int
+	kinds []columnKind
+	// nulls are the words that the table uses for a missing value.
+	nulls map[string]bool
 }
 
 func (s *rowSplitter) next() (json.RawMessage, string, error) {
@@ -130,7 +133,8 @@ func (s *rowSplitter) next() (json.RawMessage, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	row := make(map[string]string, len(record))
+	s.readCells(record, where)
+	row := make(map[string]any, len(record))
 	for i, cell := range record {
 		name := cmp.Or(s.table.columns[i], fmt.Sprintf("column %d", i+1))
 		if !utf8.ValidString(cell) || !utf8.ValidString(name) {
@@ -142,6 +146,8 @@ func (s *rowSplitter) next() (json.RawMessage, string, error) {
 		}
 		if cell != "" {
 			row[name] = cell
+		} else if s.kinds[i].answer {
+			row[name] = nil
 		}
 	}
 	var raw bytes.Buffer

@@ -23,7 +23,7 @@ type clock struct {
 // timeKeys are the members in which messages and items keep a time.
 func timeKeys() []string {
 	return []string{"timestamp", "created_at", "created", "createdAt", "create_time", "createTime", "startTime", "start_time", "started_at",
-		"time", "ts", "datetime", "date", "sent_at", "created_utc", "request_time", "@timestamp"}
+		"time", "ts", "datetime", "date", "sent_at", "created_utc", "request_time", "@timestamp", "send_date"}
 }
 
 // time returns the first of the members that holds a time, or nil.
@@ -45,10 +45,7 @@ func (s *scribe) timeAndKey(f fields, keys ...string) (*timestamppb.Timestamp, s
 			continue
 		}
 		if t == nil {
-			if !s.notedTime {
-				s.notedTime = true
-				s.note(s.where, "%s %q is not a time between 1970 and 2262 in a known form; such values are not used as times", key, cutLong(f.value(key)))
-			}
+			s.noteOnce("time", s.where, "%s %q is not a time between 1970 and 2262 in a known form; such values are not used as times", key, cutLong(f.value(key)))
 			continue
 		}
 		if zoneless && c.zone == nil && !c.noted {
@@ -66,7 +63,7 @@ func (f fields) time(keys ...string) *timestamppb.Timestamp { return new(scribe)
 const (
 	// maxSeconds is the end of the times that the graph keeps, in 2262.
 	maxSeconds = math.MaxInt64 / int64(time.Second)
-	// minEpochText, in 1973, keeps a date such as "20260301" from passing for a count of seconds.
+	// minEpochText, in 1973, keeps a short number in a string from passing for a count of seconds.
 	minEpochText = 100_000_000
 	// maxEpochSeconds is in the year 5138. A larger count is in a smaller unit.
 	maxEpochSeconds = 100_000_000_000
@@ -83,6 +80,9 @@ func parseTime(raw json.RawMessage, zone *time.Location) (stamp *timestamppb.Tim
 		}
 	}
 	text, quoted := rawjson.String(raw)
+	if t := compactTime(strings.Trim(string(raw), `"`), zone); t != nil {
+		return t, true
+	}
 	if !quoted {
 		return epoch(string(raw)), false
 	}
@@ -105,12 +105,26 @@ func parseTime(raw json.RawMessage, zone *time.Location) (stamp *timestamppb.Tim
 			return inRange(t), false
 		}
 	}
-	for _, layout := range []string{seconds, "2006-01-02T15:04", time.DateOnly, "20060102T150405", time.ANSIC} {
+	for _, layout := range []string{seconds, "2006-01-02T15:04", time.DateOnly, "20060102T150405", time.ANSIC,
+		"20060102_150405", "20060102-150405", "20060102 150405", "January 2, 2006 3:04pm", "January 2, 2006 3:04 PM", "Jan 2, 2006, 3:04:05 PM"} {
 		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
 			return inRange(t), true
 		}
 	}
 	return nil, false
+}
+
+// compactTime reads digits such as 20260301093000, 202603010930 or 20260301. As counts since 1970, they would be before 1977.
+func compactTime(text string, zone *time.Location) *timestamppb.Timestamp {
+	const layout = "20060102150405"
+	if n := len(text); n != 8 && n != 12 && n != 14 || !strings.HasPrefix(text, "20") {
+		return nil
+	}
+	t, err := time.ParseInLocation(layout[:len(text)], text, zone)
+	if err != nil {
+		return nil
+	}
+	return inRange(t)
 }
 
 // epoch reads seconds, milliseconds, microseconds or nanoseconds since 1970; the magnitude says which.

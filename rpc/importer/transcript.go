@@ -31,6 +31,8 @@ type transcript struct {
 	countsKeys bool
 	callSuffix []string
 	keys       map[string]int
+	// handoffs has the ids and names of the calls that are hand-offs. Their results only acknowledge them.
+	handoffs map[string]bool
 	written
 }
 
@@ -42,7 +44,7 @@ type answered struct {
 }
 
 func newTranscript(s *session) *transcript {
-	return &transcript{session: s, now: s.rec.CreatedAt, keys: map[string]int{}}
+	return &transcript{session: s, now: s.rec.CreatedAt, keys: map[string]int{}, handoffs: map[string]bool{}}
 }
 
 // key returns the key of a message's node. A key that comes again is numbered.
@@ -67,7 +69,8 @@ func (t *transcript) add(m *chatMessage) {
 	}
 	if m.problem != nil {
 		t.problem(m.where, "%v", m.problem)
-		t.lost = t.lost || m.role == message.User
+		turnEnded := t.at == nil || t.last != nil && t.last.prompt == t.at && len(t.last.calls) == 0
+		t.lost = t.lost || m.role == message.User || m.named && turnEnded
 		return
 	}
 	for _, p := range m.parsed {
@@ -79,7 +82,9 @@ func (t *transcript) add(m *chatMessage) {
 		case message.Assistant:
 			t.addResponse(m, p)
 		case message.Tool:
-			t.addResult(m, p, t.find(p.ToolCallID, p.Name))
+			if id := cmp.Or(p.ToolCallID, p.Name); id == "" || !t.handoffs[id] && !t.handoffs[p.Name] {
+				t.addResult(m, p, t.find(p.ToolCallID, p.Name))
+			}
 		}
 		t.accountParts(m.where, p)
 	}
@@ -133,6 +138,11 @@ func (t *transcript) addResponse(m *chatMessage, p message.Message) {
 		t.handledBy(t.last.ref, a)
 	}
 	for i, c := range p.ToolCalls {
+		if delete(t.handoffs, c.ID); c.Handoff != "" {
+			t.handoffs[cmp.Or(c.ID, c.Name)], t.handoffs[c.Name] = true, true
+			t.transfersTo(t.last.responseRef, t.agent(agentSpec{name: c.Handoff}), handoff{reason: c.Name})
+			continue
+		}
 		spec := callSpec{where: fmt.Sprintf("%s, tool call %d", m.where, i+1), callID: c.ID, name: c.Name, parameters: c.Arguments, time: m.time}
 		if key != nil {
 			spec.key = slices.Concat(key, []string{strconv.Itoa(i)}, t.callSuffix)
@@ -140,8 +150,8 @@ func (t *transcript) addResponse(m *chatMessage, p message.Message) {
 		if call := t.call(t.last.responseRef, spec); call.ok {
 			t.last.calls = append(t.last.calls, call)
 		}
-		if c.Handoff != "" || c.Name == "transfer_to_agent" {
-			t.transfersTo(t.last.responseRef, t.agent(agentSpec{name: cmp.Or(c.Handoff, fieldsIn(c.Arguments).firstText("agent_name", "agentName"))}), handoff{reason: c.Name})
+		if c.Name == "transfer_to_agent" {
+			t.transfersTo(t.last.responseRef, t.agent(agentSpec{name: fieldsIn(c.Arguments).firstText("agent_name", "agentName")}), handoff{reason: c.Name})
 		}
 	}
 	if len(t.last.calls) > 0 {

@@ -29,7 +29,8 @@ func usageFrom(u *message.Usage) usage {
 // baseCounts are the names of the input, output and total counts.
 func baseCounts() []string {
 	return []string{"prompt_tokens", "completion_tokens", "input_tokens", "output_tokens", "promptTokens", "completionTokens", "inputTokens", "outputTokens",
-		"prompt_eval_count", "eval_count", "total_tokens", "totalTokens"}
+		"prompt_eval_count", "eval_count", "total_tokens", "totalTokens", "tokens_in", "tokens_out", "tokensIn", "tokensOut",
+		"tokens_input", "tokens_output", "tokens_prompt", "tokens_completion"}
 }
 
 // readUsage reads the usage object of any provider. It ignores what is not a count.
@@ -68,6 +69,9 @@ func usageIn(f fields) usage {
 		if u := readUsage(f.embeddedObject(key)); u.stated() {
 			return u
 		}
+	}
+	if string(f["isCreatedByUser"]) == "false" && f.present("tokenCount") { // LibreChat counts each message by itself
+		return readUsage(fields{"output_tokens": f["tokenCount"]})
 	}
 	if !slices.ContainsFunc(baseCounts(), f.present) {
 		return usage{}

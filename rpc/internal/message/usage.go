@@ -36,10 +36,11 @@ func parseUsage(o object) (*Usage, *Error) {
 	created := c.first("cache_creation_input_tokens", "cacheWriteInputTokens", "input_cache_creation", "cacheWrite")
 	reasoning := c.first("thoughtsTokenCount", "thoughts_token_count", "output_reasoning_tokens", "output_reasoning", "thoughts")
 	u := &Usage{
-		Prompt: c.first("prompt_tokens", "input_tokens", "promptTokenCount", "prompt_token_count", "promptTokens", "inputTokens", "input", "prompt_eval_count") +
+		Prompt: c.first("prompt_tokens", "input_tokens", "promptTokenCount", "prompt_token_count", "promptTokens", "inputTokens", "input", "prompt_eval_count",
+			"tokens_in", "tokensIn", "tokens_input", "tokens_prompt") +
 			c.first("toolUsePromptTokenCount", "tool_use_prompt_token_count", "tool"),
-		Completion: c.first("completion_tokens", "output_tokens", "candidatesTokenCount", "candidates_token_count", "completionTokens", "outputTokens", "output", "eval_count") +
-			reasoning,
+		Completion: c.first("completion_tokens", "output_tokens", "candidatesTokenCount", "candidates_token_count", "completionTokens", "outputTokens", "output", "eval_count",
+			"tokens_out", "tokensOut", "tokens_output", "tokens_completion") + reasoning,
 		Cached: max(cached, c.first("cached_tokens", "prompt_tokens_details.cached_tokens", "input_tokens_details.cached_tokens", "input_token_details.cache_read",
 			"cachedContentTokenCount", "cached_content_token_count", "cachedInputTokens", "prompt_cache_hit_tokens", "cached_input_tokens", "cached",
 			"prompt_details.cache_read", "inputTokenDetails.cacheReadTokens", "input_tokens_cache_read")),
