@@ -3,6 +3,7 @@ package program
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -98,4 +99,33 @@ func TestDoctorRecognizesItsRunningNode(t *testing.T) {
 	wantAll(t, text, "warn ports: a server is running, and refuses")
 	_, text = diagnose(t, keys, args(other)...)
 	wantAll(t, text, "fail ports: the process on the API port is not this node", "fail data: data directory "+other+" is encrypted")
+
+	if r := execute(t, "", "tls", "server", "127.0.0.2", "--dir", certs, "--name", "elsewhere"); r.code != exitOK {
+		t.Fatal(r.err)
+	}
+	_, text = diagnose(t, keys, append(args(dir), "--tls-cert", filepath.Join(certs, "elsewhere.pem"), "--tls-key", filepath.Join(certs, "elsewhere.key"))...)
+	wantAll(t, text, "fail ports: a server is running on the API port, but its certificate", "fail certificates: --tls-cert is for")
+	if strings.Count(text, " ports: ") != 1 {
+		t.Errorf("the cause is not the only finding about ports:\n%s", text)
+	}
+}
+
+func TestDoctorChecksTheJoinAddresses(t *testing.T) {
+	secrets := t.TempDir()
+	for name, text := range map[string]string{"same": "a", "other": "b", "accepts": "a\n" + goodSecret + "b", "uses": "b\n" + goodSecret + "a"} {
+		writeFile(t, filepath.Join(secrets, name), goodSecret+text+"\n")
+	}
+	n1 := startHere(t, nil, "server", nodeFlags(t, "n1", filepath.Join(secrets, "same"), "--bootstrap-expect", "1")...)
+	own := "127.0.0.1:" + freePorts(t, 1)[0]
+	for _, c := range []struct{ secret, join, want string }{
+		{"same", n1.gossip, "ok peers: --join %s answers gossip"},
+		{"accepts", n1.gossip, "ok peers: --join %s answers gossip"},
+		{"other", n1.gossip, "fail peers: --join %s: that node has a different cluster secret"},
+		{"uses", n1.gossip, "fail peers: --join %s: that node has a different cluster secret"},
+		{"same", n1.peer, "fail peers: --join %s: it is not a gossip port"},
+		{"same", own, "fail peers: --join %s is this node's peer port"},
+	} {
+		_, text := diagnose(t, nil, nodeFlags(t, "n2", filepath.Join(secrets, c.secret), "--join", c.join, "--peer-addr", own)...)
+		wantAll(t, text, fmt.Sprintf(c.want, c.join))
+	}
 }

@@ -1,6 +1,8 @@
 package doctor
 
 import (
+	"crypto/x509"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -23,6 +25,8 @@ func TestThresholds(t *testing.T) {
 		members := []*pb.ClusterMember{{Id: "down"}, {Id: "n2", Clock: timestamppb.New(now.Add(offset))}}
 		return runningNode{status: &pb.ClusterStatusResponse{Members: members}, asked: now, answered: now.Add(2 * time.Second)}.clockSkews()[0]
 	}
+	byIP := &x509.Certificate{DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.ParseIP("10.0.0.1")}}
+	byName := &x509.Certificate{DNSNames: []string{"*.example.com"}}
 	limit := config.MemoryPlan{Total: 2 * gib, Source: "--memory"}
 	for _, c := range []struct {
 		got    Finding
@@ -35,6 +39,11 @@ func TestThresholds(t *testing.T) {
 		{skew(2500 * ms), OK, "against 1 other"}, // the call itself took 2 s
 		{skew(5 * time.Second), Warn, "n2 is at least 3s ahead"},
 		{skew(-5 * time.Second), Warn, "n2 is at least 5s behind"},
+		{checkNames(byIP, "10.0.0.1", ""), OK, "names 10.0.0.1"},
+		{checkNames(byIP, "10.0.0.2", "10.0.0.1:1"), Fail, "not for this node's 10.0.0.2"},
+		{checkNames(byIP, "0.0.0.0", "10.0.0.2:1"), Warn, "not for this node's 10.0.0.2"},
+		{checkNames(byName, "10.0.0.2", ""), Warn, "*.example.com"},
+		{checkNames(byName, "::", "n1.example.com:1"), OK, "names n1.example.com"},
 		{checkFsync([]time.Duration{ms}), OK, "p99 1ms"},
 		{checkFsync([]time.Duration{40 * ms, ms, 2 * ms}), Warn, "median 2ms, p99 40ms"},
 		{checkMemory(limit, 4*gib, 8*gib, gib), OK, "2.0 GiB"},

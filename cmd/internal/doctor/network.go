@@ -2,8 +2,9 @@ package doctor
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/gossip"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
 )
 
@@ -28,6 +30,15 @@ func (d *doctor) ports(ctx context.Context) (all []Finding) {
 	if d.node.refusesCredential() {
 		return one(found(Warn, "a server is running, and refuses to report its status: %s", status.Convert(d.node.err).Message()).
 			fix("set MEMORY_GRAPH_API_KEY to an operator's key, so that the node and its peers can be checked"))
+	}
+	if d.node.err != nil { // that process probably has the other ports too
+		cause := status.Convert(d.node.err).Message()
+		if strings.Contains(cause, errOtherCertificate.Error()) { // gRPC keeps only the text
+			return one(found(Fail, "a server is running on the API port, but %v", errOtherCertificate).
+				fix("correct --tls-cert, or restart the node to apply it; if that is another server, change --grpc-port"))
+		}
+		return one(found(Fail, "the process on the API port is not this node: %s", cause).
+			fix("if it is, restart it to apply these settings; otherwise stop it, or change --grpc-port"))
 	}
 	type port struct{ flag, network, address string }
 	ports := []port{
@@ -54,9 +65,6 @@ func (d *doctor) ports(ctx context.Context) (all []Finding) {
 		}
 	}
 	switch {
-	case d.node.err != nil:
-		return append(all, found(Fail, "the process on the API port is not this node: %s", status.Convert(d.node.err).Message()).
-			fix("if it is, restart it to apply these settings"))
 	case all != nil:
 		return all
 	case d.node.status != nil:
@@ -131,29 +139,41 @@ func (d *doctor) peers(ctx context.Context) (all []Finding) {
 	return append(all, d.seeds(ctx)...)
 }
 
-// seeds connects to the gossip port of each --join address other than this node's.
-func (d *doctor) seeds(ctx context.Context) (all []Finding) {
+// seeds pings the gossip port of each --join address other than this node's.
+func (d *doctor) seeds(ctx context.Context) []Finding {
 	peers := &d.Config.Peers
-	problems, others := make([]error, len(peers.Join)), 0
-	var dialing sync.WaitGroup
-	for i, address := range peers.Join {
-		if address != peers.GossipAddr {
-			others++
-			dialing.Go(func() {
-				if err := connect(ctx, address); err != nil {
-					problems[i] = fmt.Errorf("--join %s: %w", address, err)
-				}
-			})
-		}
+	others := slices.DeleteFunc(slices.Clone(peers.Join), func(address string) bool { return address == peers.GossipAddr })
+	if len(others) == 0 && d.node.health == nil {
+		return one(found(Skipped, "--join names no other node"))
 	}
-	dialing.Wait()
-	for _, err := range problems {
-		if err != nil {
-			all = append(all, found(Warn, "%v", err).fix("start that node, or check the address and the firewall: gossip needs TCP and UDP"))
-		}
+	all := make([]Finding, len(others))
+	var probing sync.WaitGroup
+	for i, address := range others {
+		probing.Go(func() { all[i] = d.seed(ctx, address) })
 	}
-	if all == nil && (others > 0 || d.node.health == nil) {
-		return one(found(OK, "%d other --join addresses accept connections", others))
-	}
+	probing.Wait()
 	return all
+}
+
+func (d *doctor) seed(ctx context.Context, address string) Finding {
+	const useGossip = "list the nodes' --gossip-addr in --join, not their --peer-addr or API address; this node's is %s"
+	peers := &d.Config.Peers
+	if address == peers.PeerAddr {
+		return found(Fail, "--join %s is this node's peer port", address).fix(useGossip, peers.GossipAddr)
+	}
+	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
+	if err == nil {
+		defer conn.Close()
+		err = gossip.Probe(ctx, conn, peers.Secrets.Accepted)
+	}
+	switch {
+	case errors.Is(err, gossip.ErrNotGossip):
+		return found(Fail, "--join %s: %v", address, err).fix(useGossip, peers.GossipAddr)
+	case errors.Is(err, gossip.ErrOtherSecret):
+		return found(Fail, "--join %s: %v", address, err).fix("give all nodes the same --cluster-secret-file")
+	case err != nil:
+		return found(Warn, "--join %s does not answer, so its port and cluster secret were not checked: %v", address, err).
+			fix("start that node, or check that this is its --gossip-addr, and the firewall: gossip needs TCP and UDP")
+	}
+	return found(OK, "--join %s answers gossip over TCP and accepts the cluster secret", address)
 }

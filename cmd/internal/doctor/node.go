@@ -102,6 +102,8 @@ func (d *doctor) findNode(ctx context.Context) (n runningNode) {
 	return n
 }
 
+var errOtherCertificate = errors.New("its certificate is not that of --tls-cert")
+
 // pinnedTLS accepts only the certificate in --tls-cert, whose CA and host names the node's settings do not give.
 func (d *doctor) pinnedTLS() *tls.Config {
 	return &tls.Config{
@@ -109,7 +111,7 @@ func (d *doctor) pinnedTLS() *tls.Config {
 		VerifyConnection: func(s tls.ConnectionState) error {
 			own, err := readCertificates(d.Config.TLS.CertFile)
 			if err == nil && !bytes.Equal(own[0].Raw, s.PeerCertificates[0].Raw) {
-				return errors.New("its certificate is not that of --tls-cert")
+				return errOtherCertificate
 			}
 			return err
 		},

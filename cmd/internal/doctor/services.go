@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"time"
@@ -65,16 +66,44 @@ func (d *doctor) certificates(context.Context) (all []Finding) {
 		}
 		first := slices.MinFunc(certificates, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 		left := first.NotAfter.Sub(d.Now())
-		f := found(OK, "%s: %q is valid until %s", file.flag, first.Subject.CommonName, first.NotAfter.UTC().Format(time.RFC3339))
+		f := found(OK, "%s: %q expires at %s", file.flag, first.Subject.CommonName, first.NotAfter.UTC().Format(time.RFC3339))
 		if left < min(renewBefore, first.NotAfter.Sub(first.NotBefore)/3) {
 			f.Status, f.Fix = Warn, "renew it in "+file.path+"; the node reloads the file"
 		}
 		all = append(all, f)
+		if file.flag == "--tls-cert" {
+			all = append(all, checkNames(certificates[0], c.GRPCHost, c.Peers.PeerAddr))
+		}
 	}
 	if all == nil {
 		return one(found(Skipped, "none is configured"))
 	}
 	return all
+}
+
+// checkNames compares the API certificate with the host that the node advertises to clients. A mismatch is only a
+// warning if clients may use another name: the certificate has a DNS name, or the node listens on every address.
+func checkNames(leaf *x509.Certificate, listenHost, peerAddr string) Finding {
+	names := slices.Clone(leaf.DNSNames)
+	for _, ip := range leaf.IPAddresses {
+		names = append(names, ip.String())
+	}
+	host, everywhere := listenHost, listenHost == "" || config.IsUnspecified(listenHost)
+	if everywhere {
+		var err error
+		if host, _, err = net.SplitHostPort(peerAddr); err != nil {
+			return found(Skipped, "--tls-cert is for %q; the settings do not say which host clients use", names)
+		}
+	}
+	if leaf.VerifyHostname(host) == nil {
+		return found(OK, "--tls-cert names %s", host)
+	}
+	f := found(Fail, "--tls-cert is for %q, not for this node's %s", names, host).
+		fix("clients that connect to %s reject it; create one with: memory-graph tls server %[1]s", host)
+	if everywhere || slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return !isLoopback(name) }) {
+		f.Status = Warn
+	}
+	return f
 }
 
 func (d *doctor) vault(ctx context.Context) []Finding {
