@@ -3,6 +3,7 @@ data-dir: /data
 grpc-host: 0.0.0.0
 metrics-host: 0.0.0.0
 join: [n1, n2, n3]
+# Set this to 0 once the cluster has formed, and back to 3 after `down -v`.
 bootstrap-expect: 3
 cluster-secret-file: /secrets/nodes/cluster.secret
 api-keys-file: /secrets/nodes/operator.key

@@ -40,6 +40,8 @@ config:
 voters:
   # 3 or 5. From 5 to 3, first run `memory-graph cluster remove` for the last two.
   count: 3
+  # Set this to false once the cluster has formed. Otherwise voters that all lose their volumes form a new, empty cluster.
+  bootstrap: true
   # required: one voter per machine. preferred: voters may share one, which then is a single point of failure.
   antiAffinity: required
   storage: { size: 100Gi, className: "" }
@@ -115,6 +117,10 @@ monitoring:
   labels: {}
   # A ConfigMap for Grafana's dashboard sidecar.
   dashboards: { enabled: false }
+
+# Only for `helm template`: a pod that runs memory-graph with these arguments on the volume of the stopped voter with
+# this ordinal. docs/INSTALL.md uses it to restore and recover.
+offline: { ordinal: 0, args: [] }
 
 serviceAccount:
   annotations: {}

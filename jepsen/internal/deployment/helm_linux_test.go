@@ -105,6 +105,42 @@ func TestChartRefusesBadValues(t *testing.T) {
 	}
 }
 
+// renderOffline renders the pod with which docs/INSTALL.md restores or recovers the second voter.
+func renderOffline(t *testing.T, args string) []object {
+	return parseObjects(t, must(render(t, chart, "--values", profiles+"/production.yaml", "--show-only", "templates/offline.yaml",
+		"--set", "offline.ordinal=1,offline.args={"+args+"}"))(t))
+}
+
+func TestChartSupportsRestoreAndRecovery(t *testing.T) {
+	needTools(t)
+	if text := must(render(t, chart, "--set", "voters.bootstrap=false"))(t); !strings.Contains(text, `BOOTSTRAP_EXPECT, value: "0"`) {
+		t.Error("voters still bootstrap")
+	}
+	restore := renderOffline(t, "backup,restore,--until,12")
+	find(t, restore, "PersistentVolumeClaim", "data-memory-graph-1")
+	pod := find(t, restore, "Pod", "memory-graph-offline").JSON
+	for text, want := range map[string]bool{
+		`"args":["backup","restore","--until","12"]`: true, `"claimName":"data-memory-graph-1"`: true,
+		`"claimName":"memory-graph-backups"`: true, `"restartPolicy":"Never"`: true, "Probe": false, `"voter"`: false,
+	} {
+		if strings.Contains(pod, text) != want {
+			t.Errorf("want %s: %t, in %s", text, want, pod)
+		}
+	}
+	if all := renderOffline(t, "cluster,recover"); len(all) != 1 {
+		t.Errorf("a recovery uses the existing claim, but there are %d objects", len(all))
+	}
+}
+
+func TestProfilesEncryptTheirBackups(t *testing.T) {
+	needTools(t)
+	for _, values := range valuesFiles(t) {
+		if text := must(render(t, chart, "--values", values))(t); strings.Contains(text, "backup-to:") && !strings.Contains(text, "encryption-key-file:") {
+			t.Errorf("%s writes unencrypted backups", values)
+		}
+	}
+}
+
 func TestPackagedChartShipsAlertsAndDashboards(t *testing.T) {
 	needTools(t)
 	dir := t.TempDir()
@@ -155,6 +191,9 @@ func TestAPIServerAcceptsTheObjects(t *testing.T) {
 	must(tool(t, "helm", install...))(t)
 	must(tool(t, "helm", append(install, "--set",
 		"image.tag=next,voters.count=5,tls.enabled=true,readReplicas.enabled=true,config.log-level=debug")...))(t)
+
+	apply([]object{find(t, plain, "ServiceAccount", "memory-graph")}) // a pod is refused without it
+	apply(renderOffline(t, "backup,restore"), "--dry-run=server")
 }
 
 // startAPIServer starts etcd and kube-apiserver, and returns the path of a kubeconfig.

@@ -60,7 +60,7 @@ spec:
       env:
         - { name: MEMORY_GRAPH_CONFIG, value: /config/config.yaml }
         {{- if .voter }}
-        - { name: BOOTSTRAP_EXPECT, value: "{{ $own.count }}" }
+        - { name: BOOTSTRAP_EXPECT, value: "{{ ternary $own.count 0 $own.bootstrap }}" }
         {{- else }}
         - { name: READ_REPLICA, value: "true" }
         - { name: GRPC_MAX_CONNECTION_AGE_MS, value: "{{ mul $own.maxConnectionAgeSeconds 1000 }}" }
