@@ -167,8 +167,8 @@ func (m *maintenance) checkNoOldCopies() error {
 	}
 	paths, err := identity.Folder(m.config.Folder).Copies()
 	if err == nil && len(paths) > 0 {
-		err = fmt.Errorf("older copies of the data exist: %s; wait until they are removed automatically, or delete them",
-			strings.Join(paths, ", "))
+		err = fmt.Errorf("older copies of the data exist: %s; delete any raft.before-recovery-* and store.damaged-*, which the node "+
+			"never removes; it removes the others when a backup verification or a snapshot transfer ends", strings.Join(paths, ", "))
 	}
 	return err
 }

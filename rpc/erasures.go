@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -142,7 +143,8 @@ func (p *erasurePlan) addSubject(st *readState, key, value string) error {
 		}
 	}
 	p.draft.MaskedSubject = erasure.Subject(p.Salt, subject.digest)
-	refusal := &graph.Error{Kind: graph.NotFound, Message: "no session has this metadata"}
+	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)
+	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
 	if subject.unmatched > 0 {
 		p.draft.Unmatched = erasure.NewUnmatched(key, subject.unmatched)
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "no session matches, but "+p.draft.Unmatched.Warning

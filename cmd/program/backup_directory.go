@@ -63,9 +63,10 @@ func isIncrement(f backup.File) bool {
 }
 
 // gap returns why a restore cannot get from the last full backup to the last increment. Full backups that a person has
-// named stand alone, so those of other clusters may share the directory.
+// named stand alone, so those of other clusters may share the directory. So do all full backups if there is no increment:
+// a repository of scheduled backups has several lineages after a recovery or a restore.
 func (d backupDirectory) gap() error {
-	if len(d.managed) == 0 {
+	if !slices.ContainsFunc(d.managed, isIncrement) {
 		return nil
 	}
 	lineage := d.managed[0].Header.GetLineage()

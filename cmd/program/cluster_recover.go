@@ -137,6 +137,7 @@ func afterRecovery(folder string, r cluster.RecoveryRecord) string {
   2. check that it is healthy:     memory-graph cluster status
   3. move the other members' data directories aside, and start them without --bootstrap-expect and with --join set to this node's gossip address
   4. check that all states match:  memory-graph cluster digest
+  5. delete %s: the node never removes it, and erasures wait until it is gone
   event consumers must start over (memory-graph events): event ids of lineage %08x are no longer accepted
-`, render.Sanitize(folder), r.FromLineage)
+`, render.Sanitize(folder), render.Sanitize(r.RaftLog), r.FromLineage)
 }

@@ -46,7 +46,7 @@ func TestRecoverIsExplicit(t *testing.T) {
 		}
 	}
 	r = recovering(t, plan.NodeID+"\n", "--data-dir", folder)
-	for _, want := range []string{"recovered", "old cluster                " + before.ClusterID, "next steps", "--join", "old member"} {
+	for _, want := range []string{"recovered", "old cluster                " + before.ClusterID, "next steps", "erasures wait until it is gone", "--join", "old member"} {
 		if r.code != exitOK || !strings.Contains(r.out, want) {
 			t.Errorf("%q is missing in %+v", want, r)
 		}

@@ -146,3 +146,31 @@ func TestAMissingSubcommandOrFlagIsSuggested(t *testing.T) {
 		}
 	}
 }
+
+func TestAnErasureSaysWhatItSearched(t *testing.T) {
+	s := startDev(t, on(t.TempDir())...)
+	s.must(t, "tenant", "create", "acme")
+	for _, tenant := range []string{"default", "acme"} {
+		r := execute(t, "", "erase", "subject", "user=ada", "--address", s.api, "--tenant", tenant)
+		wantAll(t, r.err, `no session of tenant "`+tenant+`" has this metadata`)
+	}
+}
+
+func TestAnErasureSaysToDeleteTheLogOfARecovery(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow: make test-long runs it")
+	}
+	dir := t.TempDir()
+	s := startDev(t, on(dir)...)
+	s.must(t, "session", "create", "--metadata", "user=ada")
+	writeFile(t, filepath.Join(dir, "raft.before-recovery-1"), "")
+	var started struct {
+		ID string `json:"erasure_id"`
+	}
+	if err := json.Unmarshal([]byte(s.must(t, "erase", "subject", "user=ada", "--wait=false", "-o", "json")), &started); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the erasure names the old log and the remedy", func() bool {
+		return strings.Contains(s.must(t, "erase", "show", started.ID, "-o", "json"), "raft.before-recovery-1; delete any raft.before-recovery-*")
+	}, s)
+}

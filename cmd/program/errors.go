@@ -184,6 +184,9 @@ func advice(s *status.Status) string {
 		}
 		return "is the server running? start one with: memory-graph dev, or name another with --address"
 	case codes.DeadlineExceeded:
+		if strings.Contains(s.Message(), "no leader") { // the reason is DEADLINE_EXCEEDED either way
+			return reasonAdvice("NO_LEADER")
+		}
 		return "the call timed out; raise --timeout, or check the server with: memory-graph health"
 	case codes.NotFound:
 		if isAbout(s, "key") {

@@ -341,6 +341,12 @@ func TestAdviceFitsTheReason(t *testing.T) {
 	}
 }
 
+func TestATimeoutWithoutALeaderAdvisesClusterHealth(t *testing.T) {
+	for message, want := range map[string]string{"nothing has changed (no leader)": "cluster health", "nothing has changed": "raise --timeout"} {
+		wantAll(t, explain(status.Error(codes.DeadlineExceeded, message)), want)
+	}
+}
+
 func TestVersion(t *testing.T) {
 	r := execute(t, "", "version", "-o", "json")
 	var v versionInfo

@@ -44,6 +44,7 @@ after_An_erasure_request() {
 }
 
 before_Move_a_tenant() {
+  memory-graph export --tenant acme -o incomplete.jsonl 2>&1 | grep 'omitted: the contents of 1 archived sessions'
   memory-graph key generate >target-operator.key
   memory-graph tls server 10.0.0.11 --name target
   on 10.0.0.11 'cat > etc/config.yaml' <<EOF
@@ -61,15 +62,29 @@ after_Move_a_tenant() {
 }
 
 before_No_leader_or_lost_quorum() {
+  call erased-later eve
+  memory-graph backup create -o backups/older.mgb
   for n in 10.0.0.2 10.0.0.3; do on $n "kill -9 \$(cat pid); until [ -f exited ]; do sleep 0.05; done"; done
   fails_with 'no quorum' memory-graph cluster health
 }
 after_No_leader_or_lost_quorum() { intact; }
 
-# The recovered cluster backs itself up under its new lineage. The backups of the old one are then deleted.
+# The recovered cluster erases a subject, and backs itself up under its new lineage beside the backups of the old one.
+# The runbook then restores a backup from before the recovery.
 before_Restore() {
+  memory-graph erase subject user=eve --timeout 2m
   lineage=$(memory-graph cluster status | awk '$1 == "lineage" { print $2 }')
   until compgen -G "backups/*-$lineage-*.verified"; do sleep 0.2; done
-  find backups -name 'backup-*' ! -name "*-$lineage-*" -delete
+  listed=$(memory-graph backup list $backups)
+  [[ $listed != *gap:* ]]
+  # A repository with one lineage needs no file name.
+  mkdir newest
+  cp backups/backup-*-"$lineage"-* newest
+  memory-graph backup restore "file://$PWD/newest" --data-dir newest-restored --encryption-key-file data.key
+  # shellcheck disable=SC2034 # the runbook reads it
+  backup=$PWD/backups/older.mgb
 }
-after_Restore() { intact; }
+after_Restore() {
+  intact
+  fails_with NotFound memory-graph context erased-later
+}
