@@ -9,11 +9,10 @@
 {{- $_ := set $pod.spec "containers" (list (set $container "args" (toStrings .))) }}
 {{- $_ := set $pod.spec "volumes" (append $pod.spec.volumes $data) }}
 {{- if has "restore" . }}
-# The StatefulSet uses this claim because of its name.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: data-{{ $voter }}
+  name: data-{{ $voter }} # the StatefulSet adopts the claim by this name
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "memory-graph.labels" $ | nindent 4 }}
