@@ -38,7 +38,7 @@ check-sdk-python: $(RUFF) $(SDK)/lint/installed
 check-sdk-typescript: stage-typescript
 	cd $(SDK)/typescript && $(NPM) run lint
 
-sdk: sdk-python sdk-typescript ## build the Python wheel and the npm package into bin/sdk/dist (needs Python 3.10 and Node.js 20)
+sdk: sdk-python sdk-typescript ## build the Python wheel and the npm package into bin/sdk/dist (needs Python 3.11 and Node.js 20)
 
 sdk-python: $(SDK)/lint/installed
 	rm -f $(SDK)/dist/*.whl

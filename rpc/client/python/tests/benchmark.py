@@ -30,6 +30,7 @@ def main() -> None:
     history: Any = [{"role": ("user", "assistant")[n % 2], "content": f"{n:9} " * 100} for n in range(args.messages)]
 
     def measure(client: openai.OpenAI, stream: bool) -> list[float]:
+        time.sleep(0.005)  # so that the scheduler treats both clients alike
         clocks: list[Callable[[], float]] = [time.perf_counter, time.thread_time]
         began, process = [clock() for clock in clocks], time.process_time()
         list(client.chat.completions.create(model="m", messages=history, stream=stream))
@@ -44,7 +45,7 @@ def main() -> None:
         print("median ms added: latency, CPU of the caller, CPU of all threads")
         for name, stream in (("one reply", False), ("stream of 105 chunks", True)):
             pairs = [(measure(plain, stream), measure(wrapped, stream)) for _ in range(args.calls)]
-            added = (statistics.median(after[n] - before[n] for before, after in pairs) for n in range(3))
+            added = [statistics.median(after[n] - before[n] for before, after in pairs) for n in range(3)]
             print(f"{name:22}", *(f"{seconds * 1000:7.3f}" for seconds in added))
         assert recorder.recorded == 2 * args.calls
 

@@ -8,7 +8,7 @@ import weakref
 from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import aclosing, closing
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, TypeVar
 
 from . import _assemble, _scope, _sse
@@ -51,7 +51,7 @@ class Exchange:
             call["parameters"] = {"prompt": request.pop("prompt")}
         if not request.keys() & {"messages", "contents"}:  # optional in the Responses API
             request["input"] = request.get("input") or []
-        call["start_time"], call["end_time"] = (datetime.fromtimestamp(t, timezone.utc) for t in (self.start, self.end))
+        call["start_time"], call["end_time"] = (datetime.fromtimestamp(t, UTC) for t in (self.start, self.end))
         body = b"".join(self.chunks)
         if self.status >= 300:
             return call | {"error": f"HTTP {self.status}: {body[:4096].decode(errors='replace')}"}

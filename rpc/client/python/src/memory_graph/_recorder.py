@@ -19,6 +19,8 @@ log = logging.getLogger("memory_graph")
 EXIT_SECONDS = 5.0
 PATIENCE_SECONDS = 600.0  # for one call while the server is unavailable
 IDLE_SECONDS = 60.0
+# The thread polls, because waking it would take the processor and the interpreter lock from a call that is returning.
+POLL_SECONDS = 0.05
 LOG_INTERVAL_SECONDS = 10.0
 
 Build = Callable[[], dict[str, Any]]
@@ -57,16 +59,19 @@ class Recorder:
         self._queue: deque[tuple[str, int, Build]] = deque()  # the first is being sent
         self._bytes = self.recorded = self.dropped = 0
         self._running = self._exit_hooked = False
+        self._needed_until = 0.0
         self._logged: dict[str, float] = {}
 
     def flush(self, timeout: float | None = 30.0) -> bool:
         """Wait until every queued call is sent or dropped. Return False if `timeout` seconds pass first."""
         with self._changed:
+            self._changed.notify_all()
             return self._changed.wait_for(lambda: not self._queue, timeout)
 
     def _start(self) -> None:
         """Start the thread when a model call begins: it may end in a finalizer or at exit, where none can start."""
         with self._changed:
+            self._needed_until = time.monotonic() + IDLE_SECONDS
             if not self._running:
                 threading.Thread(target=self._run, name="memory-graph-recorder", daemon=True).start()
                 self._running = True
@@ -79,7 +84,6 @@ class Recorder:
             if len(self._queue) < self.max_calls and self._bytes + size <= self.max_bytes:
                 self._queue.append((label, size, build))
                 self._bytes += size
-                self._changed.notify_all()
                 return
         self._drop(label, "the queue is full")
 
@@ -98,11 +102,13 @@ class Recorder:
     def _run(self) -> None:
         while True:
             with self._changed:
-                if not self._changed.wait_for(lambda: self._queue, IDLE_SECONDS):
-                    if unfinished or self._queue:
-                        continue
-                    self._running = False
-                    return
+                while not self._queue:
+                    if unfinished:
+                        self._needed_until = time.monotonic() + IDLE_SECONDS
+                    elif time.monotonic() > self._needed_until:
+                        self._running = False
+                        return
+                    self._changed.wait(POLL_SECONDS)
                 label, size, build = self._queue[0]
             try:
                 self._send(label, build())

@@ -3,7 +3,7 @@
 Times are RFC 3339 strings. A reply may have more members than its type names.
 """
 
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 Json = dict[str, Any]
 
@@ -16,13 +16,7 @@ class RecordedCall(TypedDict):
     refused: list[dict[str, str]]
 
 
-class _ContextIfSet(TypedDict, total=False):
-    tools: list[Any]
-    parameters: Json
-    output: Json
-
-
-class Context(_ContextIfSet):
+class Context(TypedDict):
     messages: list[Json]
     node_ids: list[str]
     next_page_token: str
@@ -31,6 +25,9 @@ class Context(_ContextIfSet):
     complete: bool
     model: str
     error: str
+    tools: NotRequired[list[Any]]
+    parameters: NotRequired[Json]
+    output: NotRequired[Json]
 
 
 class Session(TypedDict):
@@ -50,13 +47,7 @@ class Latency(TypedDict):
     p99_ms: float
 
 
-class _UsageRowIfSet(TypedDict, total=False):
-    cost: float
-    latency: Latency
-    tool_latency: Latency
-
-
-class UsageRow(_UsageRowIfSet):
+class UsageRow(TypedDict):
     group: dict[str, str]
     calls: int
     failed_calls: int
@@ -70,6 +61,9 @@ class UsageRow(_UsageRowIfSet):
     unpriced_calls: int
     tool_calls: int
     tool_failures: int
+    cost: NotRequired[float]
+    latency: NotRequired[Latency]
+    tool_latency: NotRequired[Latency]
 
 
 class Usage(TypedDict):
@@ -127,11 +121,7 @@ class Event(TypedDict):
     revision: int
 
 
-class _MemoryIfSet(TypedDict, total=False):
-    expires_at: str
-
-
-class Memory(_MemoryIfSet):
+class Memory(TypedDict):
     id: str
     namespace: list[str]
     key: str
@@ -147,6 +137,7 @@ class Memory(_MemoryIfSet):
     supersedes: str
     superseded_by: str
     score: float
+    expires_at: NotRequired[str]
 
 
 class Memories(TypedDict):
