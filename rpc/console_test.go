@@ -216,8 +216,9 @@ func TestConsolePagesThroughASession(t *testing.T) {
 	}
 	version := w.page("sessions/"+session+"?start=999", "turn-149").matches(`data-version="([^"]*)"`)[0]
 	w.call("GET /ui/sessions/"+session, "", "Console-Version", version).want(204)
-	r.response(nodes[149].Id, "new")
-	w.call("GET /ui/sessions/"+session, "", "Console-Version", version).want(200)
+	failed := &pb.ToolInvocationNode{ResponseId: r.response(nodes[149].Id, "new").Id, ToolName: "t", Status: "failed"}
+	failed = must[*pb.ToolInvocationNode](t)(r.AddToolInvocation(r.ctx(), &pb.AddToolInvocationRequest{ToolInvocation: failed}))
+	w.call("GET /ui/sessions/"+session, "", "Console-Version", version).want(200, "?at="+failed.Id)
 }
 
 func TestConsoleComparesContextsAndShowsOnlyWhatWasStated(t *testing.T) {

@@ -25,8 +25,10 @@ func TestProse(t *testing.T) {
 		"|a|\n|-:|\n|1|":                 `<td align="right">1</td>`,
 		`{"<":["\"<",12345678901234567890]}`: `<span class="t-name">&#34;&lt;&#34;:</span> [` + "\n    " +
 			`<span class="t-string">&#34;\&#34;&lt;&#34;</span>,` + "\n    " + `<span class="t-number">12345678901234567890</span>`,
-		strings.Repeat("[", 5000) + strings.Repeat("]", 5000): "<code>[[[",
-		strings.Repeat("*<*", maxFormattedBytes):              `<div class="plain">*&lt;*`,
+		strings.Repeat("[", 5000) + strings.Repeat("]", 5000):                                     "<code>[[[",
+		strings.Repeat("|a", 200) + "\n" + strings.Repeat("|-", 200) + strings.Repeat("\na", 200): `<div class="plain">|a`,
+		strings.Repeat("> - ", 5000) + "a":                                                        `<div class="plain">&gt; -`,
+		strings.Repeat("*<*", maxFormattedBytes):                                                  `<div class="plain">*&lt;*`,
 	} {
 		if got := string(newFormatter().prose(text)); !strings.Contains(got, want) {
 			t.Errorf("%.60q: got %.400s, want %s", text, got, want)

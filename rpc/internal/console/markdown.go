@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/alecthomas/chroma/v2"
@@ -29,6 +30,8 @@ const (
 	formatBudget = 2 * time.Second
 	// maxIndentedDepth bounds the nesting of JSON that is indented, which multiplies its size.
 	maxIndentedDepth = 24
+	maxTableCells    = 20_000
+	maxIndentBytes   = 400
 )
 
 // A formatter turns the recorded texts of one page into HTML. It is the only code that produces [template.HTML].
@@ -73,10 +76,22 @@ func (f *formatter) prose(text string) template.HTML {
 		return f.data(text)
 	}
 	var out bytes.Buffer
-	if !f.affords(text) || f.markdown.Convert([]byte(text), &out) != nil {
+	if !f.affords(text) || expands(text) || f.markdown.Convert([]byte(text), &out) != nil {
 		return trusted(`<div class="plain">` + html.EscapeString(text) + `</div>`)
 	}
 	return trusted(out.String())
+}
+
+// expands reports whether a text may grow quadratically as Markdown: the short rows of a table are padded to the width
+// of its header, and every line is matched against each open list or quotation.
+func expands(text string) bool {
+	lines, columns, indent := 0, 0, 0
+	for line := range strings.Lines(text) {
+		lines, columns = lines+1, max(columns, strings.Count(line, "|"))
+		content := strings.TrimLeft(line, ">-+*.)0123456789 \t")
+		indent = max(indent, len(line)-len(content))
+	}
+	return lines*columns > maxTableCells || indent > maxIndentBytes
 }
 
 func isJSON(text string) bool {
@@ -172,15 +187,24 @@ func (f *formatter) renderCode(w util.BufWriter, source []byte, node ast.Node, e
 	return ast.WalkContinue, err
 }
 
+// lexersByName replaces lexers.Get, which tries thousands of file name patterns for a name that it does not know.
+var lexersByName = sync.OnceValue(func() map[string]chroma.Lexer {
+	byName := map[string]chroma.Lexer{}
+	for _, lexer := range lexers.GlobalLexerRegistry.Lexers {
+		for _, name := range append([]string{lexer.Config().Name}, lexer.Config().Aliases...) {
+			byName[strings.ToLower(name)] = lexer
+		}
+	}
+	byName["yml"] = byName["yaml"]
+	return byName
+})
+
 func (f *formatter) highlight(language, code string) string {
-	if language == "" || !f.affords(code) {
+	lexer := lexersByName()[strings.ToLower(language)]
+	if lexer == nil || !f.affords(code) {
 		return html.EscapeString(code)
 	}
-	lexer := lexers.Get(language)
-	if lexer == nil {
-		return html.EscapeString(code)
-	}
-	next, err := chroma.Coalesce(lexer).Tokenise(nil, code)
+	next, err := lexer.Tokenise(nil, code)
 	if err != nil {
 		return html.EscapeString(code)
 	}

@@ -13,6 +13,7 @@ const (
 	// maxTiedPages bounds the search for a node among those with the same timestamp.
 	maxTiedPages     = 50
 	maxSystemPrompts = 8
+	maxFailures      = 20
 )
 
 // A pager places a page within a list. Positions count from 0.
@@ -39,6 +40,8 @@ type sessionView struct {
 	Timeline []step
 	// Instructions are the system prompts of recorded calls, on the first page.
 	Instructions []*entry
+	// Failures are the latest failed tool invocations of a session that has several pages.
+	Failures []reference
 	// Problem says why agents, branches or attachments are missing.
 	Problem string
 }
@@ -85,6 +88,9 @@ func (c *console) sessionPage(v *visit) error {
 	view.Timeline = timeline(view.Entries)
 	if view.Pager.Start == 0 {
 		view.Instructions = b.instructions(summary.Id)
+	}
+	if view.Pager.Pages() > 1 && summary.GetUsage().GetToolFailures() > 0 {
+		view.Failures = b.failures(summary.Id)
 	}
 	view.Problem = problem(b.err)
 	return v.show("session", sessionTitle(summary), view)
@@ -150,6 +156,18 @@ func (b *builder) instructions(sessionID string) (entries []*entry) {
 		}
 	}
 	return entries
+}
+
+func (b *builder) failures(sessionID string) (failed []reference) {
+	reply, err := b.graph.Query(b.v.ctx, &pb.QueryRequest{
+		SessionId: &sessionID, NodeType: pb.NodeType_NODE_TYPE_TOOL_INVOCATION.Enum(), Filters: map[string]string{"status": "failed"},
+		Limit: maxFailures, SkipTotal: true,
+	})
+	b.note(err)
+	for _, n := range reply.GetNodes() {
+		failed = append(failed, reference{n.GetId(), n.GetToolInvocation().GetToolName(), excerpt(n.GetToolInvocation().GetError(), 80)})
+	}
+	return failed
 }
 
 // A step is a row of the timeline. Offset and Width are shares of its length.

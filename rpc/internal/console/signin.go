@@ -99,5 +99,5 @@ func (c *console) refuseSignIn(v *visit, next string, err error) error {
 
 func (c *console) signOut(v *visit) error {
 	c.setCookie(v, credentialCookie, "", 0)
-	return v.redirect(signInPath)
+	return v.redirect(Path) // not the sign-in page: a server without credentials needs none
 }

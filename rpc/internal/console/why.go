@@ -22,7 +22,7 @@ type card struct {
 	X, Y int
 	// Via is the relation by which the walk reached it.
 	Via      *pb.ProvenanceEdge
-	children []*card
+	Children []*card
 }
 
 // Kind returns the CSS class of the card.
@@ -75,16 +75,16 @@ func layOut(reply *pb.ProvenanceResponse) (p picture) {
 	}
 	for _, e := range reply.GetEdges() {
 		if near, far := ends(e); near != nil && far != nil && far.Via == nil && far.X > near.X {
-			far.Via, near.children = e, append(near.children, far)
+			far.Via, near.Children = e, append(near.Children, far)
 		}
 	}
 	var place func(*card)
 	place = func(c *card) {
 		c.Y, p.Width = p.Height, max(p.Width, c.X+cardWidth)
-		if len(c.children) == 0 {
+		if len(c.Children) == 0 {
 			p.Height += cardHeight + rowGap
 		}
-		for _, child := range c.children {
+		for _, child := range c.Children {
 			place(child)
 		}
 	}

@@ -88,7 +88,7 @@ function followUpdates() {
 
 /** @param {number} step */
 function moveFocus(step) {
-  const items = [...document.querySelectorAll("[data-item]")];
+  const items = [...document.querySelectorAll("[data-item]")].filter((item) => item.checkVisibility());
   const at = items.findLastIndex((item) => item.contains(document.activeElement));
   const next = items[Math.max(0, at + step)];
   if (next instanceof HTMLElement) next.focus();
