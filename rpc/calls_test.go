@@ -273,6 +273,18 @@ func TestToolCallsJoinTheirResults(t *testing.T) {
 	r.wantCounts(1, 2, 3, 2)
 }
 
+func TestATextAndTheToolCallOfTheNextCallStayTwoResponses(t *testing.T) {
+	r := start(t)
+	r.turn("k", "q", "a:Passing you on.")
+	r.turn("k", "q", "a:Passing you on.", callsTools("c1"))
+	last := obj{"session_key": "k", "call_id": "3", "input": say("q", "a:Passing you on.", callsTools("c1"), toolResult("c1", "ok")), "output": "r"}
+	r.record(last)
+	if n := len(r.contextMessages(r.record(last).ResponseId)); n != 4 {
+		t.Errorf("the context has %d messages, want 4", n)
+	}
+	r.wantCounts(1, 1, 3, 1)
+}
+
 func TestContextHasReasoningOnlyWhereTheCallSawIt(t *testing.T) {
 	r, thought := start(t), obj{"role": "assistant", "content": "ok", "reasoning_content": "hm"}
 	picture := obj{"role": "user", "name": "ann", "content": []any{

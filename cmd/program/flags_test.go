@@ -24,6 +24,8 @@ func TestEveryPathFlagExpandsHomeAndEveryDurationTakesDays(t *testing.T) {
 			switch kind := f.Value.Type(); {
 			case kind == "duration":
 				durations++
+			case f.Name == "key" && cmd.CommandPath() == "memory-graph memory put": // the name of a memory, not a file
+				return
 			case strings.HasPrefix(kind, "string") && (isPath.MatchString(f.Name) || strings.Contains(f.Usage, "to this file")):
 				given, want = "~/x", filepath.Join("/home/ada", "x")
 				paths++

@@ -68,6 +68,9 @@ func (t *thread) answer(m message.Message) int {
 // last prompt.
 func (p *planner) storeInput(c *call, stored *pb.ModelCall) (promptID string) {
 	t, inherited := p.continuation(c, stored)
+	// Another report of the call is compared by the count before any split.
+	stored.InputCount = uint32(len(c.turns))
+	c = p.splitReplies(c)
 	for _, in := range c.input {
 		if in.Role.IsInstruction() {
 			in.entry = p.sideEntry(in.Message, in.digest, place("input", in.Message))
@@ -98,7 +101,7 @@ func (p *planner) storeInput(c *call, stored *pb.ModelCall) (promptID string) {
 			t.replyID, t.calls = entryOf(in.entry).NodeId, slices.Clone(in.ToolCalls)
 		}
 	}
-	stored.ParentEntryId, stored.InputDigest, stored.InputCount = t.entryID, c.inputDigest, uint32(len(c.turns))
+	stored.ParentEntryId, stored.InputDigest = t.entryID, c.inputDigest
 	setContext(stored, c.input, inherited)
 	return t.promptID
 }

@@ -139,6 +139,37 @@ func (m *matcher) convincing(i, n int) bool {
 	return n > 1 || i == 0 || len(calls) > 0 && calls[0].ID != "" || m.turns[i-1].Role == message.Tool
 }
 
+// splitReplies returns a call in whose input a text and the tool calls after it are two messages again, wherever the
+// session has them as the outputs of two calls, as after a hand-off. The parser joins them, because it cannot know that.
+func (p *planner) splitReplies(c *call) *call {
+	split := *c
+	split.input, split.turns = nil, nil
+	for _, in := range c.input {
+		messages := p.splitReply(in)
+		if split.input = append(split.input, messages...); !in.Role.IsInstruction() {
+			split.turns = append(split.turns, messages...)
+		}
+	}
+	return &split
+}
+
+// maxSplitParts bounds the places at which a reply is tried as two.
+const maxSplitParts = 4
+
+func (p *planner) splitReply(in *inputMessage) []*inputMessage {
+	for n := min(len(in.Parts), maxSplitParts); n > 0 && len(in.ToolCalls) > 0 && in.Screened == nil; n-- {
+		first, second := *in, *in
+		first.Parts, first.ToolCalls, second.Parts = in.Parts[:n], nil, in.Parts[n:]
+		first.digest = p.message(first.Message)
+		for _, e := range p.entries(first.digest[:graph.LookupKeyBytes/2], maxCandidates) {
+			if second.digest = p.message(second.Message); p.child(e.Id, second.digest) != nil {
+				return []*inputMessage{&first, &second}
+			}
+		}
+	}
+	return []*inputMessage{in}
+}
+
 // reindex makes the entries of an imported session match again. Their digests are under another cluster's key, so it
 // takes new ones from the stored text, for this plan only. Messages that were masked or deleted stay unmatched.
 func (p *planner) reindex() {
