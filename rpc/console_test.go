@@ -240,6 +240,17 @@ func TestConsoleComparesContextsAndShowsOnlyWhatWasStated(t *testing.T) {
 	w.page("sessions?failed=1", "No session matches")
 }
 
+func TestConsoleInfersTheContextOfAResponseWithoutARecordedInput(t *testing.T) {
+	r := start(t)
+	session := r.session().Id
+	var last *pb.ResponseNode
+	for _, text := range []string{"earlier", "later"} {
+		prompt := must[*pb.PromptNode](t)(r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: session, Content: text + " question"}))
+		last = must[*pb.ResponseNode](t)(r.AddResponse(r.ctx(), &pb.AddResponseRequest{PromptId: prompt.Id, Content: text + " answer", TokenUsage: &pb.TokenUsage{}}))
+	}
+	r.browser().page("context/"+last.Id, "Probably seen", "earlier answer", "later question").without("100%<")
+}
+
 func TestConsoleRestoresAnArchivedSession(t *testing.T) {
 	a := startArchiveRig(t)
 	id, _ := a.conversation()

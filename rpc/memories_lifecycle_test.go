@@ -61,13 +61,13 @@ func TestMemoriesPassPlugins(t *testing.T) {
 func TestErasureCoversMemories(t *testing.T) {
 	f := startForgetful(t)
 	maskingHost(t)(&f.server.cfg)
-	told := func(user string) *pb.RecordCallResponse {
+	recorded := func(user string) *pb.RecordCallResponse {
 		return f.record(obj{"session_key": newID(), "session_metadata": obj{"user": user}, "input": "q", "output": "a"})
 	}
 	deleteSession := func(id string) {
 		must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: id}))
 	}
-	live, archived, deleted, bob, gone := told(dave), told(dave), told(dave), told("bob"), told("eve")
+	live, archived, deleted, bob, gone := recorded(dave), recorded(dave), recorded(dave), recorded("bob"), recorded("eve")
 	between := f.remember("zebra/between", "zebra", live.PromptId)
 	f.remember("zebra/indirect", "zebra", between.Id)
 	must[*emptypb.Empty](t)(f.memories().Delete(f.ctx(), &pb.MemoryRef{Id: between.Id}))

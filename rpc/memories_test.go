@@ -256,8 +256,8 @@ func (r *rig) wantRecalled(req *pb.RecallRequest, want ...string) *pb.RecallResp
 func TestRecallLeadsToProvenance(t *testing.T) {
 	r := start(t)
 	ada := map[string]string{"user": "ada"}
-	told := r.record(obj{"session_key": "first", "session_metadata": ada, "input": "I am allergic to peanuts", "output": "Noted."})
-	fact := r.remember("u/ada/", "Ada has a peanut allergy", told.PromptId)
+	recorded := r.record(obj{"session_key": "first", "session_metadata": ada, "input": "I am allergic to peanuts", "output": "Noted."})
+	fact := r.remember("u/ada/", "Ada has a peanut allergy", recorded.PromptId)
 	r.remember("u/bob/", "Bob loves peanuts")
 	r.record(obj{"session_key": "bob", "input": "More peanuts please", "output": "Sure."})
 	question := &pb.RecallRequest{Q: `Are "the peanuts" -safe?`, Namespace: fact.Namespace, Metadata: ada}
@@ -279,11 +279,11 @@ func TestRecallLeadsToProvenance(t *testing.T) {
 	_, err := r.memories().Put(r.ctx(), putAt("u/ada/", recalled.Text))
 	refusedWith(t, err, codes.InvalidArgument, "", "text")
 
-	r.wantProvenance(&pb.ProvenanceRequest{NodeId: told.PromptId, Direction: "downstream", RecordedOnly: true}, false,
+	r.wantProvenance(&pb.ProvenanceRequest{NodeId: recorded.PromptId, Direction: "downstream", RecordedOnly: true}, false,
 		"saw Noted.", "responds_to Noted.", "derived_from u/ada"+fact.Text, "recalled Soup.", "recalled Fruit.")
-	r.remember("u/ada/"+fact.Key, "Ada has no allergy", told.PromptId)
+	r.remember("u/ada/"+fact.Key, "Ada has no allergy", recorded.PromptId)
 	edges := r.provenance(&pb.ProvenanceRequest{NodeId: answer.ResponseId}).Edges
-	if i := slices.IndexFunc(edges, func(e *pb.ProvenanceEdge) bool { return e.ToNodeId == fact.Id }); i < 0 || edges[i].Properties["updated_since"] != "true" || edges[i+1].ToNodeId != told.PromptId {
+	if i := slices.IndexFunc(edges, func(e *pb.ProvenanceEdge) bool { return e.ToNodeId == fact.Id }); i < 0 || edges[i].Properties["updated_since"] != "true" || edges[i+1].ToNodeId != recorded.PromptId {
 		t.Errorf("upstream of the answer: %v", edges)
 	}
 	r.checkState()

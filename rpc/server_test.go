@@ -25,7 +25,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The console's highlighter times its patterns with a clock goroutine, which ends by itself after a second.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/dlclark/regexp2/v2.runClock"))
+}
 
 // memoryLog applies every proposal at once, in memory. It has no leader to lose: faults are put into it by hand.
 type memoryLog struct {

@@ -86,3 +86,13 @@ func TestCookiesExpireAndKeepTheirPurpose(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestTimelineOverlapsCallsThatRanAtOnce(t *testing.T) {
+	call := func(end int64, millis float64) *entry {
+		return &entry{IsResponse: true, at: time.UnixMilli(end), Millis: millis}
+	}
+	steps := timeline([]*entry{call(1000, 1000), call(2000, 1000), call(4000, 4000)})
+	if steps[1].Offset != 0.25 || steps[2].Offset != 0 || steps[2].Width != 1 {
+		t.Errorf("got %+v", steps)
+	}
+}

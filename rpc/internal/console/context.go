@@ -252,6 +252,20 @@ type contextView struct {
 	Pager    pager
 	Change   *change
 	Settings template.HTML
+	// Inferred is what came before a response whose input was not recorded.
+	Inferred []*pb.ProvenanceNode
+}
+
+// inferredInput returns the nodes that a response probably saw, by the order of its session, oldest first.
+func (c *console) inferredInput(v *visit, responseID string) ([]*pb.ProvenanceNode, error) {
+	reply, err := c.provenance.Provenance(v.ctx, &pb.ProvenanceRequest{NodeId: responseID, Depth: 1, Limit: partsPerPage})
+	inferred := map[string]bool{}
+	for _, e := range reply.GetEdges() {
+		inferred[e.GetToNodeId()] = inferred[e.GetToNodeId()] || e.GetInferred() && e.GetRelation() == "saw"
+	}
+	nodes := slices.DeleteFunc(reply.GetNodes(), func(n *pb.ProvenanceNode) bool { return !inferred[n.GetId()] })
+	slices.SortStableFunc(nodes, func(a, b *pb.ProvenanceNode) int { return a.GetTimestamp().AsTime().Compare(b.GetTimestamp().AsTime()) })
+	return nodes, err
 }
 
 func (c *console) contextPage(v *visit) error {
@@ -284,6 +298,11 @@ func (c *console) contextPage(v *visit) error {
 			return err
 		}
 		view.Change = now.compare(before)
+	}
+	if !now.GetComplete() {
+		if view.Inferred, err = c.inferredInput(v, response.GetId()); err != nil {
+			return err
+		}
 	}
 	b := c.newBuilder(v, previewLimits)
 	view.At = timeOf(response)

@@ -51,6 +51,8 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 				e.Branch, lastPrompt = b.branch("Branch: another answer to", prompt), prompt
 			} else if answered[parent] {
 				e.Branch = &reference{Label: "Branch: another attempt with the same input"}
+			} else if last := len(entries) - 1; parent == "" && last >= 0 && entries[last].IsResponse && len(entries[last].Tools)+len(entries[last].Handoffs) == 0 {
+				e.Branch = &reference{Label: "A further response to the same prompt"}
 			}
 			answered[parent] = parent != ""
 		}

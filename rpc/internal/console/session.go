@@ -40,7 +40,7 @@ type sessionView struct {
 	Timeline []step
 	// Instructions are the system prompts of recorded calls, on the first page.
 	Instructions []*entry
-	// Failures are the latest failed tool invocations of a session that has several pages.
+	// Failures are the latest failed tool invocations.
 	Failures []reference
 	// Problem says why agents, branches or attachments are missing.
 	Problem string
@@ -89,7 +89,7 @@ func (c *console) sessionPage(v *visit) error {
 	if view.Pager.Start == 0 {
 		view.Instructions = b.instructions(summary.Id)
 	}
-	if view.Pager.Pages() > 1 && summary.GetUsage().GetToolFailures() > 0 {
+	if summary.GetUsage().GetToolFailures() > 0 {
 		view.Failures = b.failures(summary.Id)
 	}
 	view.Problem = problem(b.err)
@@ -180,16 +180,26 @@ type step struct {
 const maxIdleMillis = 1000
 
 // timeline lays out the entries of a page in order, each as long as its stated duration. The tool calls of one response
-// start together unless their timestamps differ.
+// start together unless their timestamps differ, and a call overlaps the one before it as far as their times do.
 func timeline(entries []*entry) (steps []step) {
 	var end float64
+	var lastCall step
 	for i, e := range entries {
 		if i > 0 && e.Kind == kindUser {
 			end += min(maxIdleMillis, max(0, float64(e.at.Sub(entries[i-1].at).Milliseconds())))
 		}
-		steps = append(steps, step{e, end, e.Millis})
-		end += e.Millis
-		start := end
+		current := step{e, end, e.Millis}
+		if e.IsResponse && e.Millis > 0 {
+			if lastCall.Width > 0 && e.at.After(lastCall.at) { // the timestamp of a response is its end
+				if overlap := e.Millis - float64(e.at.Sub(lastCall.at).Milliseconds()); overlap > 0 {
+					current.Offset = max(0, lastCall.Offset+lastCall.Width-overlap)
+				}
+			}
+			lastCall = current
+		}
+		steps = append(steps, current)
+		start := current.Offset + e.Millis
+		end = max(end, start)
 		for j, tool := range e.Tools {
 			if j > 0 && !tool.at.Equal(e.Tools[j-1].at) {
 				start = end

@@ -16,7 +16,7 @@ import (
 const (
 	defaultUsageDays = 30
 	maxUsageDays     = 36_600
-	rowsPerBreakdown = 12
+	rowsPerBreakdown = 40
 	// maxSeries is the number of models with a colour of their own.
 	maxSeries = 5
 	maxLabels = 6

@@ -55,7 +55,7 @@ type Indexer struct {
 	logger    hclog.Logger
 	consumers []Consumer
 	stepBytes int
-	// wake tells Run that a reader waits.
+	// wake signals to Run that a reader waits.
 	wake chan struct{}
 
 	// stepping is held during a step. It guards suspended and building.

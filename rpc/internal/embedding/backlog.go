@@ -27,7 +27,7 @@ type backlog struct {
 
 // backlogs holds the backlog of each tenant while the job runs.
 type backlogs struct {
-	// wake tells the job that there is new work.
+	// wake signals to the job that there is new work.
 	wake chan struct{}
 
 	mu sync.Mutex

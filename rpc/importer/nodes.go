@@ -39,19 +39,19 @@ type promptSpec struct {
 	tools       []string
 	custom      []pair
 	synthetic   bool
-	// follows are the prompts that it follows, in any earlier place: a branch. nil is the prompt told before; one that
+	// follows are the prompts that it follows, in any earlier place: a branch. nil is the prompt added before; one that
 	// follows nothing has root set.
 	follows []*promptRef
 	root    bool
 }
 
-// A promptRef is a prompt that was told.
+// A promptRef is a prompt that was added.
 type promptRef struct {
 	ref
 	node *pb.PromptNode
 }
 
-// prompt tells a prompt, with its FOLLOWS edges, and INSTANTIATES edges to the system texts that were told before.
+// prompt adds a prompt, with its FOLLOWS edges, and INSTANTIATES edges to the system texts that were added before.
 func (s *session) prompt(spec promptSpec) *promptRef {
 	custom := make(map[string]string)
 	if spec.text == "" {
@@ -74,27 +74,27 @@ func (s *session) prompt(spec promptSpec) *promptRef {
 }
 
 func (s *session) addPrompt(spec promptSpec, p *pb.PromptNode) *promptRef {
-	told := &promptRef{node: p}
+	added := &promptRef{node: p}
 	stated := slices.ContainsFunc([]*float64{spec.temperature, s.spec.temperature}, func(t *float64) bool { return t != nil && *t == p.Metadata.Temperature })
 	n := &pb.Node{Id: p.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: p},
 		Recording: recording(len(p.Content) > graph.MaxContentBytes, unless(p.Metadata.Model != unknown, "model"), unless(stated, "temperature"))}
-	told.ref = s.add(spec.where, n, p.Content)
-	if !told.ok {
-		return told
+	added.ref = s.add(spec.where, n, p.Content)
+	if !added.ok {
+		return added
 	}
 	before := spec.follows
 	if before == nil && !spec.root && s.last != nil {
 		before = []*promptRef{s.last}
 	}
 	for _, b := range before {
-		s.follows(told, b)
+		s.follows(added, b)
 	}
-	s.last = told
-	s.instantiateWaiting(told)
-	return told
+	s.last = added
+	s.instantiateWaiting(added)
+	return added
 }
 
-// opening is the prompt "(conversation start)" for responses that come before any prompt. It is told once.
+// opening is the prompt "(conversation start)" for responses that come before any prompt. It is added once.
 func (s *session) opening() *promptRef {
 	if s.start == nil {
 		p := &pb.PromptNode{Id: s.id("", "start", s.identity...), SessionId: s.rec.Id, Content: startText, Metadata: &pb.PromptMetadata{
@@ -106,7 +106,7 @@ func (s *session) opening() *promptRef {
 	return s.start
 }
 
-// lastOrOpening is the prompt told last, or the opening.
+// lastOrOpening is the prompt added last, or the opening.
 func (s *session) lastOrOpening() *promptRef {
 	if s.last != nil {
 		return s.last
@@ -129,7 +129,7 @@ type responseSpec struct {
 	custom       []pair
 }
 
-// A responseRef is a response that was told.
+// A responseRef is a response that was added.
 type responseRef struct {
 	ref
 	node      *pb.ResponseNode
@@ -144,7 +144,7 @@ func (r *responseRef) setUsage(u usage) {
 	}
 }
 
-// response tells a response to a prompt, with its RESPONDS_TO edge.
+// response adds a response to a prompt, with its RESPONDS_TO edge.
 func (s *session) response(to *promptRef, spec responseSpec) *responseRef {
 	if to == nil || !to.ok {
 		s.problem(s.position(spec.where), "is left out with the prompt that it answers")
@@ -162,14 +162,14 @@ func (s *session) response(to *promptRef, spec responseSpec) *responseRef {
 	r := &pb.ResponseNode{PromptId: to.id, Content: s.bounded(spec.where, spec.text, maxTextBytes), Timestamp: spec.time, TokenUsage: spec.usage.record(), Metadata: meta}
 	r.Id = s.nodeID(spec.id, "response", spec.key)
 	u := spec.usage
-	told := &responseRef{node: r, recording: recording(len(r.Content) > graph.MaxContentBytes || u.cached+u.cacheCreation+u.reasoning > 0,
+	added := &responseRef{node: r, recording: recording(len(r.Content) > graph.MaxContentBytes || u.cached+u.cacheCreation+u.reasoning > 0,
 		unless(meta.Model != unknown, "model"), unless(meta.FinishReason == spec.finishReason, "finish_reason"),
 		unless(u.stated(), "token_usage"), unless(spec.latencyMs > 0, "latency_ms"))}
-	told.ref = s.add(spec.where, &pb.Node{Id: r.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: r}, Recording: told.recording}, r.Content)
-	s.link(edgeSpec{kind: pb.EdgeType_EDGE_TYPE_RESPONDS_TO, from: told.ref, to: to.ref, properties: map[string]string{
+	added.ref = s.add(spec.where, &pb.Node{Id: r.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: r}, Recording: added.recording}, r.Content)
+	s.link(edgeSpec{kind: pb.EdgeType_EDGE_TYPE_RESPONDS_TO, from: added.ref, to: to.ref, properties: map[string]string{
 		"latency_ms": strconv.FormatInt(meta.LatencyMs, 10), "model": meta.Model,
 	}})
-	return told
+	return added
 }
 
 // A callSpec says what a tool call is.
@@ -187,7 +187,7 @@ type callSpec struct {
 	running    bool // began, and never ended; else pending until a result comes
 }
 
-// A callRef is a tool call that was told, in wait of its result.
+// A callRef is a tool call that was added, and waits for its result.
 type callRef struct {
 	ref
 	callID  string
@@ -197,7 +197,7 @@ type callRef struct {
 	settled bool
 }
 
-// call tells a tool call of a response, with its INVOKES edge.
+// call adds a tool call of a response, with its INVOKES edge.
 func (s *session) call(of *responseRef, spec callSpec) *callRef {
 	if of == nil || !of.ok {
 		s.problem(s.position(spec.where), "is left out with the response that made it")
@@ -213,18 +213,18 @@ func (s *session) call(of *responseRef, spec callSpec) *callRef {
 	}
 	addMetadata(t.Metadata, spec.metadata)
 	t.Id = s.nodeID(spec.id, "tool", spec.key)
-	told := &callRef{node: t, callID: spec.callID}
-	told.whole = &pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: t},
+	added := &callRef{node: t, callID: spec.callID}
+	added.whole = &pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: t},
 		Recording: recording(len(t.Parameters) > graph.MaxContentBytes)}
-	if told.ref = s.add(spec.where, told.whole, t.Parameters, t.ToolName); !told.ok {
+	if added.ref = s.add(spec.where, added.whole, t.Parameters, t.ToolName); !added.ok {
 		of.calls++
-		return told
+		return added
 	}
-	told.edge = s.link(edgeSpec{kind: pb.EdgeType_EDGE_TYPE_INVOKES, from: of.ref, to: told.ref, properties: map[string]string{
+	added.edge = s.link(edgeSpec{kind: pb.EdgeType_EDGE_TYPE_INVOKES, from: of.ref, to: added.ref, properties: map[string]string{
 		"invocation_order": strconv.Itoa(of.calls), "success": "false",
 	}})
 	of.calls++
-	return told
+	return added
 }
 
 // A resultSpec says how a tool call ended.
@@ -238,7 +238,7 @@ type resultSpec struct {
 	metadata   []pair
 }
 
-// result settles a call. What is told of a call that was left out is left out, too.
+// result settles a call. The result of a call that was left out is left out, too.
 func (s *session) result(of *callRef, spec resultSpec) {
 	if of == nil || !of.ok {
 		s.problem(s.position(spec.where), "is left out with the tool call that it answers")
