@@ -83,20 +83,33 @@ func (s *span) parameters() map[string]any {
 
 func (s *span) tools() (tools []any) {
 	a := s.attributes
-	for _, tool := range asList(a.decoded("gen_ai.tool.definitions", "ai.prompt.tools")) {
-		tools = append(tools, decoded(tool))
+	for _, tool := range asList(s.definition(a.value("gen_ai.tool.definitions", "ai.prompt.tools"))) {
+		tools = append(tools, s.definition(tool))
 	}
 	if tools != nil {
 		return tools
 	}
 	for _, o := range a.indexed("llm.tools.") {
-		tools = append(tools, o.decoded("tool.json_schema"))
+		tools = append(tools, s.definition(o["tool.json_schema"]))
 	}
 	for _, o := range a.indexed("llm.request.functions.") {
 		o["parameters"] = o.decoded("parameters", "input_schema")
 		tools = append(tools, map[string]any(o))
 	}
 	return tools
+}
+
+// definition decodes tool definitions once for each request, because every call of an application repeats them. Calls
+// share the result, and must not change it.
+func (s *span) definition(v any) any {
+	text, isText := v.(string)
+	if !isText || s.definitions == nil {
+		return decoded(v)
+	}
+	if s.definitions[text] == nil {
+		s.definitions[text] = decoded(text)
+	}
+	return s.definitions[text]
 }
 
 func (s *span) template() *record.Template {

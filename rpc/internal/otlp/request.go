@@ -37,6 +37,8 @@ type Request struct {
 	traces map[string]*trace
 	// order has the traces as they first appear.
 	order []*trace
+	// definitions is shared by the spans.
+	definitions map[string]any
 }
 
 // Message explains the rejections, and warns of parts that were left out. It is empty if everything was stored.
@@ -114,6 +116,10 @@ func (r *Request) addSpan(s *span) {
 	t, l := r.trace(s.traceID), s.link()
 	switch s.kind() {
 	case modelSpan:
+		if r.definitions == nil {
+			r.definitions = map[string]any{}
+		}
+		s.definitions = r.definitions
 		c := s.call()
 		l.Call, l.Model, l.Failed, l.NoContent, l.End = true, c.Model, s.failed, len(c.Input)+len(c.Output) == 0, c.End
 		t.calls, t.executions = append(t.calls, c), append(t.executions, unpairedResults(c)...)

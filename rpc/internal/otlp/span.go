@@ -24,6 +24,8 @@ type span struct {
 	truncated bool
 	// problem is the first part that could not be read and was left out.
 	problem error
+	// definitions has the tool definitions that the spans of the request have decoded, by their text. It may be nil.
+	definitions map[string]any
 }
 
 type event struct {

@@ -3,6 +3,7 @@ package record
 import (
 	"cmp"
 	"math"
+	"reflect"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -194,8 +195,20 @@ func (p *planner) sideEntry(m message.Message, digest []byte, field string) *pb.
 
 // settingEntry is sideEntry for tool definitions or parameters, and returns the entry's id.
 func (p *planner) settingEntry(role message.Role, value any) string {
-	m := message.NewText(role, message.JSONText(value))
-	return p.sideEntry(m, p.message(m), string(role)).Id
+	last := p.settings[role]
+	if !reflect.DeepEqual(value, last.value) {
+		m := message.NewText(role, message.JSONText(value))
+		last = setting{value, m, p.message(m)}
+		p.settings[role] = last
+	}
+	return p.sideEntry(last.message, last.digest, string(role)).Id
+}
+
+// A setting is tool definitions or parameters as a message. The calls of a batch mostly have the same ones.
+type setting struct {
+	value   any
+	message message.Message
+	digest  []byte
 }
 
 // storeMessage plans a hidden message node and returns its id, or "" if a plugin refuses it.

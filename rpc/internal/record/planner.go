@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 )
 
 const (
@@ -41,6 +42,8 @@ type planner struct {
 	index map[[2]string][]indexed
 	// bytes estimates the size of the writes.
 	bytes int
+	// settings has the latest tool definitions and parameters, by their role.
+	settings map[message.Role]setting
 
 	// keys and sessions are what the plan read, and become its conditions.
 	keys     map[string]graph.Position
@@ -67,6 +70,7 @@ func newPlanner(server *Server, snap *Snapshot) *planner {
 	return &planner{
 		reader: newReader(snap.View), digester: newDigester(snap.Key), server: server, snap: snap,
 		pending: map[string]*write{}, index: map[[2]string][]indexed{}, keys: map[string]graph.Position{}, sessions: map[string]*session{},
+		settings: map[message.Role]setting{},
 	}
 }
 
