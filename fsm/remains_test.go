@@ -19,15 +19,17 @@ func deleteAll(w *world) {
 	w.t.Helper()
 	var all []*pb.Node
 	w.read(func(v graph.View) {
-		q, err := graph.NewQuery(&pb.QueryRequest{})
-		if err != nil {
-			w.t.Fatalf("%v", err)
+		for _, req := range []*pb.QueryRequest{{}, {NodeType: pb.NodeType_NODE_TYPE_MEMORY.Enum()}} {
+			q, err := graph.NewQuery(req)
+			if err != nil {
+				w.t.Fatalf("%v", err)
+			}
+			page, err := q.Page(v, graph.Paging{Limit: 10_000})
+			if err != nil {
+				w.t.Fatalf("%v", err)
+			}
+			all = append(all, page.Nodes...)
 		}
-		page, err := q.Page(v, graph.Paging{Limit: 10_000})
-		if err != nil {
-			w.t.Fatalf("%v", err)
-		}
-		all = page.Nodes
 	})
 	for _, n := range all { // first, for a legal hold keeps agents and templates too
 		if n.Type == sessionType {
@@ -37,6 +39,10 @@ func deleteAll(w *world) {
 	for _, n := range all {
 		if n.Type == agentType || n.Type == templateType {
 			w.must(deleteNode(n.Id, false))
+		}
+		if n.Type == pb.NodeType_NODE_TYPE_MEMORY { // it outlives its sources
+			writes := &logpb.WriteRecords{Writes: []*logpb.RecordWrite{{Operation: &logpb.RecordWrite_Delete{Delete: n.Id}}}}
+			w.must(command(func(c *logpb.Command) { c.Operation = &logpb.Command_WriteRecords{WriteRecords: writes} }))
 		}
 	}
 	w.sweepAll()
