@@ -293,7 +293,11 @@ func (h *usageHistory) compareFollower(t *testing.T, dir string) {
 }
 
 func TestUsageAgreesWithABruteForceModel(t *testing.T) {
-	for seed := range uint64(3) {
+	seeds := uint64(3)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			h := &usageHistory{Rand: rand.New(rand.NewPCG(seed, 28)), conversations: map[string][]any{}}
 			h.archiveRig = startArchiveRigOn(t, newPebbleLog(t), func(c *Config) { c.UsageMetadataKeys = []string{"team"} })

@@ -111,6 +111,13 @@ type DerivedBatch struct {
 	stored []byte
 }
 
+// LockDerived excludes other writers of derived rows, such as a second server on the store. A writer holds the lock from
+// before it takes its snapshot until it has committed.
+func (s *Store) LockDerived() (unlock func()) {
+	s.derivedMu.Lock()
+	return s.derivedMu.Unlock
+}
+
 // Derived opens a batch. It is valid until the snapshot is closed.
 func (sn *Snapshot) Derived() (*DerivedBatch, error) {
 	state, err := readDerivedState(sn.reader())

@@ -107,6 +107,8 @@ type Store struct {
 
 	// commitMu orders the commits of a Batch and of a DerivedBatch. It is taken before mu.
 	commitMu sync.Mutex
+	// derivedMu is the lock of LockDerived.
+	derivedMu sync.Mutex
 
 	mu      sync.Mutex
 	current *generation   // guarded by mu; nil once closed

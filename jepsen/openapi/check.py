@@ -122,10 +122,11 @@ def check_open_server(browser: Browser, binary: Path, redoc: Path) -> None:
         expect(open_page(browser, f"{url}/redoc").get_by_role("heading", name="CreateSession")).to_be_visible()
 
         # A page of another origin can send this request without a preflight. It must create no session.
+        sessions = page.request.get(f"{url}/v1/sessions").json()["total_count"]
         open_page(browser, site).evaluate(
             "url => fetch(url, {method: 'POST', mode: 'no-cors'}).then(() => {})", f"{url}/v1/sessions"
         )
-        try_it_out(page, "MemoryGraphService_ListSessions", None, "200", '"total_count": "2"')
+        try_it_out(page, "MemoryGraphService_ListSessions", None, "200", f'"total_count": "{sessions}"')
         try_it_out(page, "CallService_RecordCall", None, "200", '"response_id"')  # with the document's example
 
 

@@ -69,7 +69,7 @@ type Indexer struct {
 	waiters []*waiter // guarded by mu
 }
 
-// New returns an indexer. A store must have at most one.
+// New returns an indexer. Several on one store take turns, and must have the same consumers.
 func New(s *store.Store, logger hclog.Logger, consumers ...Consumer) *Indexer {
 	return &Indexer{
 		store: s, logger: logger, consumers: consumers, stepBytes: stepBytes, wake: make(chan struct{}, 1),
@@ -127,6 +127,7 @@ func (x *Indexer) CatchUp() error {
 func (x *Indexer) Step() (more bool, err error) {
 	x.stepping.Lock()
 	defer x.stepping.Unlock()
+	defer x.store.LockDerived()()
 	epoch, nodes := x.store.Epoch(), x.store.Snapshot()
 	state := newState(nodes)
 	defer state.release()
