@@ -29,8 +29,8 @@ import (
 
 const (
 	repository = "../../.."
-	// patience bounds every wait. It is long because the machine may be busy.
-	patience = 5 * time.Minute
+	// waitTimeout bounds every wait. It is long because the machine may be busy.
+	waitTimeout = 5 * time.Minute
 )
 
 func needTools(t *testing.T) {
@@ -89,7 +89,7 @@ func decodeJSON[T any](t *testing.T, text string) (v T) {
 
 func eventually(t *testing.T, what string, try func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for err := try(); err != nil; err = try() {
 		if workload.Pause(ctx, 500*time.Millisecond) != nil {

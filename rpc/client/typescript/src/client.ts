@@ -28,7 +28,7 @@ export interface CallOptions {
 
 export type EventOptions = NonNullable<paths["/v1/events"]["get"]["parameters"]["query"]> & {
   /** The stream fails if no node has served it for this long. The default is 5 minutes. */
-  patienceMs?: number;
+  retryTimeoutMs?: number;
   signal?: AbortSignal;
 };
 
@@ -74,8 +74,8 @@ export class Client {
   }
 
   /** Yields the events after `after_event_id`, or from the first iteration on, whichever nodes fail meanwhile. */
-  async *events({ patienceMs = 300_000, signal, ...query }: EventOptions = {}): AsyncGenerator<Schemas["Event"], void> {
-    const attempts = new Attempts(this.#nodes, patienceMs, true, signal);
+  async *events({ retryTimeoutMs = 300_000, signal, ...query }: EventOptions = {}): AsyncGenerator<Schemas["Event"], void> {
+    const attempts = new Attempts(this.#nodes, retryTimeoutMs, true, signal);
     const headers = this.#headers({ Accept: "text/event-stream" });
     const target = "/v1/events" + queryString(query);
     for (;;) {
@@ -99,7 +99,7 @@ export class Client {
         throw new MemoryGraphError("UNAVAILABLE", "the node ended the event stream");
       } catch (failure) {
         // A connection that brought more than the greeting, or lasted, has worked: the outage begins now.
-        if (received > 1 || (received && performance.now() - connected > stableMs)) attempts.restart(patienceMs);
+        if (received > 1 || (received && performance.now() - connected > stableMs)) attempts.restart(retryTimeoutMs);
         const error = await attempts.failed(failure);
         if (error) throw error;
       } finally {

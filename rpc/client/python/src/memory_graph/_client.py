@@ -49,8 +49,8 @@ class _Base(Calls):
         # A connection belongs to the process, and to the event loop, that opened it.
         self._pools: dict[tuple[int, asyncio.AbstractEventLoop | None], Any] = {}
 
-    def _feed(self, after: str | None, patience: float, fields: dict[str, Any]) -> Feed:
-        return Feed(self._nodes, {"after_event_id": after, **fields}, patience)
+    def _feed(self, after: str | None, retry_timeout: float, fields: dict[str, Any]) -> Feed:
+        return Feed(self._nodes, {"after_event_id": after, **fields}, retry_timeout)
 
 
 def _reply(response: httpx2.Response, kind: Any) -> Any:
@@ -85,14 +85,14 @@ class Client(_Base):
             time.sleep(pause)
 
     def events(
-        self, after: str | None = None, *, patience: float = 300.0, **fields: Any
+        self, after: str | None = None, *, retry_timeout: float = 300.0, **fields: Any
     ) -> Generator[Event, None, None]:
         """Yield the events after the id `after`, or from the first iteration on, whichever nodes fail meanwhile.
 
         `fields` are `from_beginning`, `session_id` and `event_types`. It raises Unavailable if no node has served the
-        stream for `patience` seconds.
+        stream for `retry_timeout` seconds.
         """
-        feed = self._feed(after, patience, fields)
+        feed = self._feed(after, retry_timeout, fields)
         while True:
             try:
                 with self._http().stream(**feed.next()) as response:
@@ -141,10 +141,10 @@ class AsyncClient(_Base):
             await asyncio.sleep(pause)
 
     async def events(
-        self, after: str | None = None, *, patience: float = 300.0, **fields: Any
+        self, after: str | None = None, *, retry_timeout: float = 300.0, **fields: Any
     ) -> AsyncGenerator[Event, None]:
         """As Client.events, for `async for`."""
-        feed = self._feed(after, patience, fields)
+        feed = self._feed(after, retry_timeout, fields)
         while True:
             try:
                 async with self._http().stream(**feed.next()) as response:

@@ -19,9 +19,9 @@ STABLE_SECONDS = 1.0
 class Feed:
     """One subscription across its connections. It does no I/O, so both clients share it."""
 
-    def __init__(self, nodes: Nodes, params: dict[str, Any], patience: float) -> None:
-        self._patience = patience
-        self._attempts = Attempts(nodes, Request("GET", "/v1/events", params=params), patience, patience)
+    def __init__(self, nodes: Nodes, params: dict[str, Any], retry_timeout: float) -> None:
+        self._retry_timeout = retry_timeout
+        self._attempts = Attempts(nodes, Request("GET", "/v1/events", params=params), retry_timeout, retry_timeout)
         self._parser = _sse.Parser()
         self._last_id = b""
         self._frames, self._connected = 0, 0.0
@@ -48,5 +48,5 @@ class Feed:
         """Return the seconds to wait before the next connection, or raise the error that ends the stream."""
         # A connection that brought more than the greeting, or lasted, has worked: the outage begins now.
         if self._frames > 1 or self._frames and time.monotonic() - self._connected > STABLE_SECONDS:
-            self._attempts.restart(self._patience)
+            self._attempts.restart(self._retry_timeout)
         return self._attempts.failed(failure)

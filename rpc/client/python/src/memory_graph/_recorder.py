@@ -17,7 +17,7 @@ from ._errors import DeadlineExceeded, MemoryGraphError, Unavailable
 log = logging.getLogger("memory_graph")
 
 EXIT_SECONDS = 5.0
-PATIENCE_SECONDS = 600.0  # for one call while the server is unavailable
+RETRY_TIMEOUT_SECONDS = 600.0  # for one call while the server is unavailable
 IDLE_SECONDS = 60.0
 # The thread polls, because waking it would take the processor and the interpreter lock from a call that is returning.
 POLL_SECONDS = 0.05
@@ -121,7 +121,7 @@ class Recorder:
                 self._changed.notify_all()
 
     def _send(self, label: str, call: dict[str, Any]) -> None:
-        give_up = time.monotonic() + PATIENCE_SECONDS
+        give_up = time.monotonic() + RETRY_TIMEOUT_SECONDS
         while True:
             try:
                 reply = self.client.record_call(**call)  # it has its times, so the server recognizes a repeat
