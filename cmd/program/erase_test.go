@@ -157,9 +157,6 @@ func TestAnErasureSaysWhatItSearched(t *testing.T) {
 }
 
 func TestAnErasureSaysToDeleteTheLogOfARecovery(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: make test-long runs it")
-	}
 	dir := t.TempDir()
 	s := startDev(t, on(dir)...)
 	s.must(t, "session", "create", "--metadata", "user=ada")
