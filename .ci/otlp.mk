@@ -19,7 +19,7 @@ INGEST_BENCH = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_PROFILES=$(a
 BATCHES       := 40
 CONVERSATIONS := 2000
 
-bench-otlp: build $(if $(PHOENIX),$(PHOENIX_VENV)/installed) ## measure how many spans one node ingests per second, without and with TLS, a key and encryption (needs the captures, see docs/OTLP.md; BATCHES=40; PHOENIX=1 adds Arize Phoenix)
+bench-otlp: build $(if $(PHOENIX),$(PHOENIX_VENV)/installed) ## measure how many spans one node ingests per second, without and with TLS, a key and encryption (BATCHES=40; PHOENIX=1 adds Arize Phoenix)
 	MEMORY_GRAPH_PHOENIX_PYTHON=$(if $(PHOENIX),$(PHOENIX_VENV)/bin/python) $(INGEST_BENCH) -bench Ingest -benchtime $(BATCHES)x ./jepsen/internal/otlp
 
 bench-calls: build ## measure RecordCall on one node with search, TLS, a key and encryption (CONVERSATIONS=2000, of ten calls each)

@@ -53,12 +53,11 @@ type toolSummary struct {
 	Failed bool
 }
 
-// eachCapture runs a test for each capture in MEMORY_GRAPH_CASES, or else beside the repository.
+// eachCapture runs a test for each capture in testdata/otlp-instrumentations.
 func eachCapture(t *testing.T, test func(*testing.T, capture)) {
-	root := cmp.Or(os.Getenv("MEMORY_GRAPH_CASES"), filepath.Join("..", "..", "shared", "cases"))
-	found := must[[]string](t)(filepath.Glob(filepath.Join(root, "otlp", "*", "expected.json")))
+	found := must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp-instrumentations", "*", "expected.json")))
 	if len(found) == 0 {
-		t.Skipf("no OTLP captures in %s (set MEMORY_GRAPH_CASES)", root)
+		t.Fatal("no captures in testdata/otlp-instrumentations")
 	}
 	eachCaptureOf(t, found, test)
 }

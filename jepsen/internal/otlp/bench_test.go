@@ -49,11 +49,11 @@ func BenchmarkIngest(b *testing.B) {
 // captureBatches returns b.N requests, and the number of their spans.
 func captureBatches(b *testing.B) (batches []*collector.ExportTraceServiceRequest, total int) {
 	var bodies [][]byte
-	for _, file := range must[[]string](b)(filepath.Glob(filepath.Join(casesDir(), "openinference-openai", "*.pb"))) {
+	for _, file := range must[[]string](b)(filepath.Glob(filepath.Join(capturesDir, "openinference-openai", "*.pb"))) {
 		bodies = append(bodies, must[[]byte](b)(os.ReadFile(file)))
 	}
 	if len(bodies) == 0 {
-		b.Skipf("no OTLP captures in %s (set MEMORY_GRAPH_CASES)", casesDir())
+		b.Fatalf("no OTLP captures in %s", capturesDir)
 	}
 	for i := range b.N {
 		var spans []*tracepb.Span

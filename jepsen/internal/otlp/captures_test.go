@@ -20,9 +20,9 @@ import (
 
 // Each capture goes into a tenant of its own: all its requests at once, each twice, spread over three Raft nodes.
 func TestCapturesGiveTheirTotalsOnACluster(t *testing.T) {
-	found := must[[]string](t)(filepath.Glob(filepath.Join(casesDir(), "*", "expected.json")))
+	found := must[[]string](t)(filepath.Glob(filepath.Join(capturesDir, "*", "expected.json")))
 	if len(found) == 0 {
-		t.Skipf("no OTLP captures in %s (set MEMORY_GRAPH_CASES)", casesDir())
+		t.Fatalf("no OTLP captures in %s", capturesDir)
 	}
 	addresses := startCluster(t).Addresses()
 	conn := dial(t, addresses[0])

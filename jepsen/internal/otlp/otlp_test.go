@@ -2,7 +2,6 @@ package otlp_test
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -99,10 +98,8 @@ func startCluster(t *testing.T) *cluster.Cluster {
 	return c
 }
 
-// casesDir holds the captures, one directory each.
-func casesDir() string {
-	return filepath.Join(cmp.Or(os.Getenv("MEMORY_GRAPH_CASES"), filepath.Join("..", "..", "..", "..", "shared", "cases")), "otlp")
-}
+// capturesDir holds the captures, one directory each.
+const capturesDir = "../../../rpc/testdata/otlp-instrumentations"
 
 // story is what one conversation of the tests leaves.
 var story = totals{sessions: 1, keyed: 1, prompts: 2, responses: 3, tools: 1, executed: 1, tokens: 33}
