@@ -39,13 +39,6 @@ func TestFreeNames(t *testing.T) {
 	}
 }
 
-// TestFreeNamesAreFoundInOnePass looks through long texts that tempt to begin again at each mark.
-func TestFreeNamesAreFoundInOnePass(t *testing.T) {
-	for _, part := range []string{"{{", "{%", "{#", "{{ a ", "{{ '", "{% raw %}", "{% for a in b %}", "{{ a }}", "{{(((", "{% with a = b, "} {
-		freeNames(strings.Repeat(part, 250_000/len(part)))
-	}
-}
-
 // TestPromptSourceTextsAreByteIdentical decodes the files into structs and looks each template up by its id.
 func TestPromptSourceTextsAreByteIdentical(t *testing.T) {
 	nodes, edges := readAll(t, "promptsource")

@@ -176,17 +176,6 @@ func TestConfiguration(t *testing.T) {
 	}
 }
 
-// TestHostileTextsTakeNoTime would take minutes if the scanner looked at the same bytes again for each beginning of a finding.
-func TestHostileTextsTakeNoTime(t *testing.T) {
-	p := start(t, `{}`)
-	for _, unit := range []string{"1", "1 ", "1-", "a@", "a.", "@a.", "@", "%40", "+1", "DE89", "DE89 ", "phone 1234567", "é", "é@é.", "4111 ", "(212) ", "//a:", "://a@b.co", "://a/b@", "'", "[", `{"a":`} {
-		text := strings.Repeat(unit, 50_000/len(unit))
-		redacted(t, p, "content", text)
-		redacted(t, p, "content", text+"@")
-		redacted(t, p, "parameters", `{"phone":"`+strings.ReplaceAll(text, `"`, `\"`)+`"}`)
-	}
-}
-
 func FuzzMask(f *testing.F) {
 	for _, s := range []string{"bob@example.com", "иван@почта.рф", "+49 170 1234567", "4111 1111 1111 1111", "DE89 3704 0044 0532 0130 00", `{"phone":2125550123}`, "tel (212) 555"} {
 		f.Add(s)

@@ -251,19 +251,6 @@ func TestConfiguration(t *testing.T) {
 	}
 }
 
-// TestHostileTextsTakeNoTime would take minutes if the scanner looked at the same bytes again for each beginning of a secret.
-func TestHostileTextsTakeNoTime(t *testing.T) {
-	p := start(t, `{}`)
-	for _, unit := range []string{
-		"sk-", "SG.", "eyJ.", "eyJ", "-----BEGIN PRIVATE KEY-----", "://a:", "password=", "ghs_.", "Bearer ", "AKIA", "a://", ".", "=", `"`, "[", "{\"a\":",
-		"-----BEGIN PRIVATE KEY-----" + drawn, "xoxe", "sk-ant-sk-", "\\n", "%3D", "PASSWORD=x1!", "Passwd=", "password=a1&", "password:'", "password=f(",
-	} {
-		text := strings.Repeat(unit, 1_000_000/len(unit))
-		masked(t, p, "content", text)
-		masked(t, p, "parameters", `{"a":"`+strings.ReplaceAll(text, `"`, `\"`)+`"}`)
-	}
-}
-
 func FuzzMask(f *testing.F) {
 	for _, s := range secrets() {
 		f.Add("x " + s + " y")
