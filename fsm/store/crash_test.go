@@ -35,12 +35,13 @@ func crash(fs *vfs.MemFS, rng *rand.Rand) *vfs.MemFS {
 
 // TestCrashLeavesAPrefix: the reopened store is what it was after some batch, not one before the last flush.
 func TestCrashLeavesAPrefix(t *testing.T) {
+	first, end := uint64(0), uint64(60)
 	if testing.Short() {
-		t.Skip("slow: make test-long runs it")
+		first, end = 5, 6 // this seed flushes on request and in the background, and then loses batches
 	}
 	want := newAfter(t)
 	lost := 0
-	for seed := range uint64(60) {
+	for seed := first; seed < end; seed++ {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		fs := vfs.NewCrashableMem()
 		s := openCrash(t, fs)
