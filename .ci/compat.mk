@@ -1,18 +1,21 @@
 # Guards for compatibility with the last release (docs/COMPATIBILITY.md). Included by the Makefile.
 
-# The last released commit, and the build tags that its own Makefile uses.
-RELEASE      := fab1516
-RELEASE_TAGS := hashicorpmetrics
+# The last released commit. `make upgrade-test RELEASE=fab1516` starts from an earlier one.
+RELEASE      := 6c8e0beb
+# The build tags that a release's own Makefile uses.
+TAGS_fab1516 := hashicorpmetrics
+RELEASE_TAGS := $(TAGS_$(RELEASE))
 RELEASE_DIR  := $(BIN)/release-$(RELEASE)
 RELEASE_BIN  ?= $(RELEASE_DIR)/memory-graph
 
-APICHECK := $(GO) -C $(TOOLS) run ./apicheck -baseline $(CURDIR)/.ci/released-api.txt
+APICHECK := $(GO) -C $(TOOLS) run ./apicheck
+API_DIR  := $(CURDIR)/.ci/released-api
 COMPAT   := ./jepsen/internal/compat
 
 .PHONY: check-api check-compat compat-baselines compat-fixtures upgrade-test
 
-check-api: ## fail if an exported Go name of the last release was removed or changed
-	$(APICHECK) -root $(CURDIR)
+check-api: ## fail if an exported Go name of a release was removed or changed
+	$(APICHECK) -root $(CURDIR) $(wildcard $(API_DIR)/*.txt)
 
 check-compat: check-api ## run all compatibility guards; apart from check-api they are also part of make test
 	$(GO) test ./proto $(COMPAT)
@@ -21,7 +24,7 @@ upgrade-test: $(RELEASE_BIN) ## upgrade three nodes of the last release under lo
 	$(GO) test -count=1 -timeout 30m -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)
 
 compat-baselines: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) ## regenerate the baselines of the guards from the last release (needs git history)
-	$(APICHECK) -root $(RELEASE_DIR) -write
+	$(APICHECK) -root $(RELEASE_DIR) -write $(API_DIR)/$(RELEASE).txt
 	cp proto/*_test.go $(RELEASE_DIR)/proto/
 	$(GO) -C $(RELEASE_DIR) test -count=1 -run '^TestReleasedDeclarations' ./proto -write-released $(CURDIR)/proto/testdata/released.txt
 	$(GO) test -count=1 -run '^TestSurface$$' $(COMPAT) -released $(RELEASE_BIN) -write-baselines

@@ -37,9 +37,10 @@ var (
 	serviceMethodAdded = regexp.MustCompile(`^\w+(Client|Server)\.[A-Z]\w*: added$`)
 )
 
-// compare returns the incompatible and the compatible changes from the released packages to the current module.
-func compare(released []*types.Package, current module) (broken, added []string) {
-	for _, old := range released {
+// compare returns the incompatible and the compatible changes from the released module to the current one.
+func compare(released, current module) (broken, added []string) {
+	followAliases(released, current)
+	for _, old := range released.public() {
 		dir := strings.TrimPrefix(old.Path(), current.path+"/")
 		now := current.packages[old.Path()]
 		if now == nil || now.Name() != old.Name() {

@@ -1,6 +1,6 @@
-// Command apicheck fails when the exported Go API of the repository is incompatible with that of the last release.
+// Command apicheck fails when the exported Go API of the repository is incompatible with that of a release.
 //
-// The baseline is a txtar archive of Go declarations, one file per package, so it can be read and diffed, needs no git
+// A baseline is a txtar archive of Go declarations, one file per package, so it can be read and diffed, needs no git
 // history and does not depend on the export data format of a toolchain. apicheck type-checks the baseline and compares
 // it with the working tree using golang.org/x/exp/apidiff. With -write it generates the baseline instead.
 package main
@@ -14,7 +14,9 @@ import (
 	"go/token"
 	"go/types"
 	"log"
+	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -23,26 +25,35 @@ import (
 
 func main() {
 	root := flag.String("root", ".", "root directory of the module")
-	baseline := flag.String("baseline", "", "path of the baseline")
 	write := flag.Bool("write", false, "write the baseline from the module instead of checking the module against it")
 	flag.Parse()
 	log.SetFlags(0)
-	if err := run(*root, *baseline, *write); err != nil {
+	if flag.NArg() == 0 {
+		log.Fatal("usage: apicheck [-root DIR] [-write] BASELINE...")
+	}
+	if err := run(*root, *write, flag.Args()...); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(root, baselinePath string, write bool) error {
+func run(root string, write bool, baselines ...string) error {
 	current, err := load(root)
 	if err != nil {
 		return err
 	}
+	for _, path := range baselines {
+		err = errors.Join(err, check(current, path, write))
+	}
+	return err
+}
+
+func check(current module, path string, write bool) error {
 	if write {
-		if err := os.WriteFile(baselinePath, formatBaseline(current), 0o644); err != nil {
+		if err := os.WriteFile(path, formatBaseline(current), 0o644); err != nil {
 			return err
 		}
 	}
-	text, err := os.ReadFile(baselinePath)
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
@@ -50,14 +61,15 @@ func run(root, baselinePath string, write bool) error {
 	if err != nil {
 		return err
 	}
+	name := filepath.Base(path)
 	broken, added := compare(released, current)
 	if write && len(broken)+len(added) > 0 {
 		return fmt.Errorf("the new baseline differs from its source:\n%s", strings.Join(append(broken, added...), "\n"))
 	}
 	if len(broken) > 0 {
-		return fmt.Errorf("incompatible with the released Go API (see docs/COMPATIBILITY.md):\n%s", strings.Join(broken, "\n"))
+		return fmt.Errorf("incompatible with the Go API in %s (see docs/COMPATIBILITY.md):\n%s", name, strings.Join(broken, "\n"))
 	}
-	fmt.Printf("apicheck: %d packages are compatible, with %d additions\n", len(released), len(added))
+	fmt.Printf("apicheck: %s: %d packages are compatible, with %d additions\n", name, len(released.public()), len(added))
 	return nil
 }
 
@@ -74,6 +86,16 @@ func (m module) owns(path string) bool { return strings.HasPrefix(path+"/", m.pa
 // importable reports whether another module can import the package from this one.
 func (m module) importable(p *types.Package) bool {
 	return m.owns(p.Path()) && p.Name() != "main" && !slices.Contains(strings.Split(p.Path(), "/"), "internal")
+}
+
+// public returns the importable packages, sorted by path.
+func (m module) public() (found []*types.Package) {
+	for _, path := range slices.Sorted(maps.Keys(m.packages)) {
+		if m.importable(m.packages[path]) {
+			found = append(found, m.packages[path])
+		}
+	}
+	return found
 }
 
 // load type-checks the module for linux/amd64. It reads source without function bodies and compiles nothing, so it takes

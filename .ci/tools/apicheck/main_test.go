@@ -11,7 +11,8 @@ import (
 var releasedModule = map[string]string{
 	"go.mod": "module example.com/m\ngo 1.26\n",
 	"fsm/a.go": `package fsm
-import "example.com/m/internal/x"
+import ("example.com/m/internal/x"; "example.com/m/internal/y")
+var _ y.Other
 const FeatureLevel = 2
 const MaxBytes = 10
 const Share, Mark = 0.1, 'a'
@@ -23,32 +24,55 @@ type Reader interface{ Read() }
 type Set[T comparable] struct{ m map[T]bool }
 func (s *Set[T]) Add(T) {}
 func Open[T any](options ...T) {}
-type Moved struct{}
+type Moved struct{ N int }; func (Moved) Next() *Moved { return nil }
+func Move(Moved) {}
+type Exposed = x.Hidden
+type Plain struct{}
 `,
-	"internal/x/x.go":     "package x\ntype ID int\ntype Moved struct{}\nfunc Private() {}\n",
+	"internal/x/x.go": `package x
+type ID int
+type Hidden struct{ Field int }
+func Private() {}
+`,
+	"internal/y/y.go": `package y
+type Other struct{ Field int }
+type Moved struct{ N int }; func (m Moved) Next() *Moved { return nil }
+type Renamed struct{ N, Added int }; func (Renamed) Next() *Renamed { return nil }
+type NoField struct{}; func (NoField) Next() *NoField { return nil }
+type NoMethod struct{ N int }
+`,
+	"user/a.go":           "package user\nimport \"example.com/m/fsm\"\nfunc Use([]fsm.Moved) {}\ntype Empty struct{}\n",
 	"rpc/plugin/sdk/a.go": "package sdk\nconst APIVersion = \"1.9.0\"\n",
 	"graphgrpc/a.go":      "package graphgrpc\ntype GraphClient interface{ Call() }\n",
 }
 
 func TestChanges(t *testing.T) {
+	const moved = "type Moved struct{ N int }; func (Moved) Next() *Moved { return nil }"
 	baseline := filepath.Join(t.TempDir(), "api.txt")
-	if err := run(writeModule(t, "", ""), baseline, true); err != nil {
+	if err := run(writeModule(t, "", ""), true, baseline); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, old, new, want string }{
-		{"added function", "type Moved", "func New() {}\ntype Moved", ""},
+		{"added function", "func Move(", "func New() {}\nfunc Move(", ""},
 		{"changed private field", "n int", "count uint", ""},
 		{"changed internal package", "func Private() {}", "", ""},
 		{"raised integer version", "FeatureLevel = 2", "FeatureLevel = 3", ""},
 		{"raised string version", "1.9.0", "1.10.0", ""},
 		{"added service method", "Call()", "Call(); Other()", ""},
+		{"type moved behind an alias", moved, "type Moved = y.Moved", ""},
+		{"type moved, renamed and extended", moved, "type Moved = y.Renamed", ""},
+		{"type behind an alias moved again", "= x.Hidden", "= y.Other", ""},
+		{"type behind an alias moved back", "= x.Hidden", "struct{ Field int }", ""},
 
 		{"removed function", "func Open[", "func open[", "fsm: Open: removed"},
 		{"removed field", "Name string;", "", "Store.Name: removed"},
 		{"removed promoted method", "Promoted", "promoted", "Promoted"},
 		{"changed signature", "id string", "id int", "Get: changed"},
 		{"no longer comparable", "n int", "n []int", "old is comparable"},
-		{"type moved behind an alias", "}\ntype Moved struct{}", "}\ntype Moved = x.Moved", "Moved: changed"},
+		{"moved type lost a field", moved, "type Moved = y.NoField", "Moved.N: removed"},
+		{"moved type lost a method", moved, "type Moved = y.NoMethod", "Moved.Next: removed"},
+		{"type behind an alias lost a field", "Hidden struct{ Field int }", "Hidden struct{}", "Exposed.Field: removed"},
+		{"two types merged", "Empty struct{}", "Empty = fsm.Plain", "user: Empty: changed"},
 		{"added interface method", "Read()", "Read(); Close()", "Reader.Close: added"},
 		{"removed service method", "Call()", "", "GraphClient.Call: removed"},
 		{"raised other constant", "MaxBytes = 10", "MaxBytes = 11", "MaxBytes: value changed"},
@@ -57,7 +81,8 @@ func TestChanges(t *testing.T) {
 		{"removed package", "package sdk", "//go:build ignore\n\npackage sdk", "rpc/plugin/sdk: package removed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			err := run(writeModule(t, c.old, c.new), baseline, false)
+			// The second comparison stands for a later release, and sees the types that the first one has renamed.
+			err := run(writeModule(t, c.old, c.new), false, baseline, baseline)
 			if c.want == "" && err != nil {
 				t.Errorf("got %v, want the change accepted", err)
 			}
