@@ -12,22 +12,29 @@ APICHECK := $(GO) -C $(TOOLS) run ./apicheck
 API_DIR  := $(CURDIR)/.ci/released-api
 COMPAT   := ./jepsen/internal/compat
 
-.PHONY: check-api check-compat compat-baselines compat-fixtures upgrade-test
+.PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test
 
 check-api: ## fail if an exported Go name of a release was removed or changed
 	$(APICHECK) -root $(CURDIR) $(wildcard $(API_DIR)/*.txt)
 
-check-compat: check-api ## run all compatibility guards; apart from check-api they are also part of make test
+check-sdk: check-sdk-names
+
+check-sdk-names: check-sdk-python check-sdk-typescript ## fail if a public name or parameter of a released SDK was removed or changed
+	$(GO) test -count=1 -run '^TestSDKNames$$' $(COMPAT) -sdk $(CURDIR)
+
+check-compat: check-api check-sdk-names ## run the compatibility guards of make lint and make test
 	$(GO) test ./proto $(COMPAT)
 
 upgrade-test: $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize (needs git history)
 	$(GO) test -count=1 -timeout 30m -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)
 
-compat-baselines: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) ## regenerate the baselines of the guards from the last release (needs git history)
+compat-baselines: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) ## add the last release to the baselines of the guards (needs git history)
 	$(APICHECK) -root $(RELEASE_DIR) -write $(API_DIR)/$(RELEASE).txt
 	cp proto/*_test.go $(RELEASE_DIR)/proto/
 	$(GO) -C $(RELEASE_DIR) test -count=1 -run '^TestReleasedDeclarations' ./proto -write-released $(CURDIR)/proto/testdata/released.txt
 	$(GO) test -count=1 -run '^TestSurface$$' $(COMPAT) -released $(RELEASE_BIN) -write-baselines
+	$(MAKE) -C $(RELEASE_DIR) check-sdk
+	$(GO) test -count=1 -run '^TestSDKNames$$' $(COMPAT) -sdk $(RELEASE_DIR) -write-baselines
 
 compat-fixtures: $(RELEASE_BIN) ## record the stored-data fixtures of the last release with its own binary (needs git history)
 	$(GO) test -count=1 -v -run '^TestWriteFixtures$$' $(COMPAT) -released $(RELEASE_BIN) -write-fixtures $(RELEASE)

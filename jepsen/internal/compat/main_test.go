@@ -19,8 +19,9 @@ import (
 // The targets of .ci/compat.mk set these flags.
 var (
 	released       = flag.String("released", "", "path of the binary of the last release")
-	writeBaselines = flag.Bool("write-baselines", false, "rewrite testdata/surface from the released binary")
+	writeBaselines = flag.Bool("write-baselines", false, "add what the release has to testdata/surface")
 	writeFixtures  = flag.String("write-fixtures", "", "record testdata/stored/NAME with the released binary")
+	sdkCheckout    = flag.String("sdk", "", "checkout in which make check-sdk has run, for TestSDKNames")
 )
 
 // current is the binary of the working tree. TestMain sets it.
@@ -43,7 +44,7 @@ func runTests(m *testing.M) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if !*writeBaselines && *writeFixtures == "" {
+	if !*writeBaselines && *writeFixtures == "" && *sdkCheckout == "" {
 		path, err := cluster.Binary(context.Background(), dir)
 		if err != nil {
 			return err

@@ -47,6 +47,7 @@ func observeMetrics(t *testing.T, p program) (observed []string) {
 		request(t, "GET", site+"/health", "")
 		scrape(site)
 	}
+	scrape(startSecureNode(t, p))
 	client := p.at(c.Addresses()...)
 	exercise(t, client, c)
 
@@ -67,6 +68,14 @@ func observeMetrics(t *testing.T, p program) (observed []string) {
 	return observed
 }
 
+// startSecureNode starts a node with TLS, and returns the URL of its metrics port.
+func startSecureNode(t *testing.T, p program) string {
+	dir := t.TempDir()
+	p.run(t, "tls", "--dir", dir)
+	node := p.startNode(t, t.TempDir(), "--in-memory", "--tls-cert", dir+"/server.pem", "--tls-key", dir+"/server.key")
+	return "http://" + node.MetricsAddress()
+}
+
 // trappingModule is the smallest WASM plugin whose hook fails.
 const trappingModule = "\x00asm\x01\x00\x00\x00" +
 	"\x01\x10\x03\x60\x00\x01\x7f\x60\x01\x7f\x01\x7f\x60\x02\x7f\x7f\x01\x7e" + // the three signatures
@@ -83,8 +92,10 @@ func writePlugin(t *testing.T, name, hook, module string) string {
 	return dir
 }
 
-// exercise causes a plugin call, a plugin error, snapshots, membership changes and a leader transfer.
+// exercise causes a tenant, a plugin call and error, snapshots, membership changes and a leader transfer.
 func exercise(t *testing.T, client program, c *cluster.Cluster) {
+	client.retry(t, "tenant", "create", "acme", "--max-bytes", "1GiB")
+	client.retry(t, "export", "--tenant", "acme")
 	client.retry(t, "plugin", "install", writePlugin(t, "trap", "before_create_session", trappingModule))
 	client.retry(t, "plugin", "enable", "trap", "--on-error", "allow")
 	leader, err := c.AwaitLeader(bounded(t))

@@ -14,7 +14,16 @@ import (
 // siteKey is the API key of the registry and vault servers.
 const siteKey = "0123456789abcdef0123456789abcdef"
 
-var nodeRoutes = []string{"GET /", "GET /metrics", "GET /health", "GET /ready"}
+// nodeRoutes are those of the metrics port.
+var nodeRoutes = []string{"GET /", "GET /metrics", "GET /health", "GET /ready", "GET /debug/pprof/"}
+
+// apiRoutes are the routes of the API port that its OpenAPI document does not list.
+var apiRoutes = []string{
+	"GET /openapi.json", "GET /swagger", "GET /redoc", "POST /mcp",
+	"POST /v1/traces", "POST /v1/logs", "POST /api/public/otel/v1/traces", "POST /api/public/otel/v1/logs",
+	"GET /ui/", "GET /ui/signin", "GET /ui/sessions", "GET /ui/search", "GET /ui/memories", "GET /ui/usage",
+	"GET /ui/cluster", "GET /ui/audit", "GET /ui/tenants", "GET /ui/t/default/sessions",
+}
 
 // sites are the HTTP servers that the program has besides the node, by command.
 var sites = map[string]struct {
@@ -36,10 +45,29 @@ var sites = map[string]struct {
 }
 
 func observeRoutes(t *testing.T, p program) []string {
-	node := p.startNode(t, t.TempDir(), "--in-memory")
-	observed := probeRoutes(t, "dev", "http://"+node.MetricsAddress(), nodeRoutes)
+	node := p.startNode(t, t.TempDir(), "--in-memory", "--pprof")
+	url := "http://" + node.Address()
+	routes := slices.Clone(apiRoutes)
+	// Every documented route refuses an unknown parameter with 400, so these requests change and stream nothing.
+	for route := range documentedRoutes(openAPI(t, url)) {
+		routes = append(routes, route+"?unknown=1")
+	}
+	observed := slices.Concat(probeRoutes(t, "dev", "http://"+node.MetricsAddress(), nodeRoutes),
+		probeRoutes(t, "api", url, routes), probeRecordPages(t, node.Address()))
 	for command, s := range sites {
 		observed = append(observed, probeRoutes(t, command, startSite(t, p, command), s.routes)...)
+	}
+	return observed
+}
+
+// probeRecordPages requests the console's pages of one record. Without a record they are 404, like an unknown page.
+func probeRecordPages(t *testing.T, address string) (observed []string) {
+	call := api{address: address}.post(t, "/v1/calls", `{"input": "Is it raining?", "output": "No."}`)
+	for page, id := range map[string]string{
+		"sessions": "session_id", "nodes": "response_id", "context": "response_id", "why": "response_id",
+	} {
+		status, mediaType, _ := request(t, "GET", fmt.Sprintf("http://%s/ui/%s/%s", address, page, field(call, id)), "")
+		observed = append(observed, fmt.Sprintf("api GET /ui/%s/ID: %d %s", page, status, mediaType))
 	}
 	return observed
 }
@@ -49,7 +77,11 @@ func observeRoutes(t *testing.T, p program) []string {
 func probeRoutes(t *testing.T, server, url string, routes []string) (observed []string) {
 	for _, route := range routes {
 		method, path, _ := strings.Cut(route, " ")
-		status, mediaType, _ := request(t, method, url+path, siteKey)
+		key := siteKey
+		if server == "api" { // an open server refuses a key that it does not know
+			key = ""
+		}
+		status, mediaType, _ := request(t, method, url+path, key)
 		observed = append(observed, strings.TrimSpace(fmt.Sprintf("%s %s: %d %s", server, route, status, mediaType)))
 	}
 	return observed
@@ -89,11 +121,14 @@ func request(t *testing.T, method, url, key string) (status int, mediaType, body
 func TestRouteGuardReportsRemovedRoutes(t *testing.T) {
 	empty := httptest.NewServer(http.NewServeMux())
 	defer empty.Close()
-	observed := probeRoutes(t, "dev", empty.URL, nodeRoutes)
-	for command, s := range sites {
-		observed = append(observed, probeRoutes(t, command, empty.URL, s.routes)...)
+	want := baseline(t, "routes")
+	var observed []string
+	for _, line := range want {
+		probe, _, _ := strings.Cut(line, ": ")
+		server, route, _ := strings.Cut(probe, " ")
+		observed = append(observed, probeRoutes(t, server, empty.URL, []string{route})...)
 	}
-	if want := baseline(t, "routes"); !slices.Equal(missing(want, observed), want) {
+	if !slices.Equal(missing(want, observed), want) {
 		t.Errorf("a server without routes: got only %q reported, want %q", missing(want, observed), want)
 	}
 }

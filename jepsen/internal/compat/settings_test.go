@@ -26,6 +26,14 @@ var serverVariables = []string{
 	OTEL_TRACES_SAMPLER_ARG=0.34 REGISTRY_URL=http://127.0.0.7:35 VAULT_URL=http://127.0.0.7:36 BACKUP_TO=file:///none
 	BACKUP_INTERVAL=37h BACKUP_KEEP=38 BACKUP_KEEP_AGE=39h BACKUP_SCRATCH=scratch OBSERVATORY_URL=http://127.0.0.7:40
 	OBSERVATORY_FORMAT=webhook`,
+	`TLS_CERT_PATH=tls.pem TLS_KEY_PATH=tls.key TLS_CA_CERT_PATH=tls-ca.pem METRICS_TLS=true ENABLE_PPROF=true
+	MEMORY_GRAPH_SEARCH=off HTTP_ALLOWED_HOSTS=a.test HTTP_CORS_ORIGINS=https://a.test USAGE_METADATA=team
+	REDOC_URL=http://127.0.0.7:41/redoc.js ENABLE_CONSOLE=false API_KEYS_FILE=keys API_KEY_REQUIRED=true
+	OIDC_ISSUER=https://127.0.0.7:42 OIDC_AUDIENCE=graph OIDC_TENANT_CLAIM=org OIDC_ROLE_CLAIM=groups
+	OIDC_CLIENT_ID=console OIDC_CLIENT_SECRET_FILE=oidc OIDC_SCOPES=email MEMORY_GRAPH_MEMORY=543MiB
+	OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=http://127.0.0.7:44 EMBEDDING_URL=http://127.0.0.7:45 EMBEDDING_MODEL=m
+	EMBEDDING_BATCH_SIZE=46 EMBEDDING_MIN_SIMILARITY=0.47 ENCRYPTION_KEY_FILE=data.key`,
+	`API_KEYS=k EMBEDDING_API_KEY=k ENCRYPTION_KEY=k`,
 	`RUST_LOG=trace CLUSTER_SECRET=k REGISTRY_API_KEY=k VAULT_API_KEY=k ARCHIVE_KEY=k OBSERVATORY_API_KEY=k`,
 }
 
@@ -47,6 +55,7 @@ func observeSettings(t *testing.T, p program) []string {
 	if _, err := p.at(node.Address()).try(t, "health"); err == nil {
 		observed = append(observed, "health reads MEMORY_GRAPH_ADDRESS")
 	}
+	observed = append(observed, observeClientSettings(t, p.at(node.Address()))...)
 	for command, s := range sites {
 		if status, _, _ := request(t, "GET", startSite(t, p, command)+"/metrics", ""); status == http.StatusUnauthorized {
 			observed = append(observed, command+" reads "+s.keyVariable)
@@ -58,6 +67,22 @@ func observeSettings(t *testing.T, p program) []string {
 			if !strings.Contains(all, " "+name) {
 				t.Errorf("server --help names %s, which serverVariables lacks", name)
 			}
+		}
+	}
+	return observed
+}
+
+// observeClientSettings gives each variable a value that fails a command which succeeds without it.
+func observeClientSettings(t *testing.T, client program) (observed []string) {
+	client.run(t, "session", "list")
+	absent := filepath.Join(t.TempDir(), "absent")
+	for name, value := range map[string]string{
+		"MEMORY_GRAPH_TENANT": "absent", "MEMORY_GRAPH_API_KEY": "two\nlines", "MEMORY_GRAPH_API_KEY_FILE": absent,
+		"MEMORY_GRAPH_TLS": "maybe", "MEMORY_GRAPH_TLS_CA": absent, "MEMORY_GRAPH_TLS_CERT": absent,
+		"MEMORY_GRAPH_TLS_KEY": absent, "MEMORY_GRAPH_TLS_SERVER_NAME": "a.test",
+	} {
+		if _, err := client.with(name+"="+value).try(t, "session", "list"); err != nil {
+			observed = append(observed, "session list reads "+name)
 		}
 	}
 	return observed
@@ -95,6 +120,9 @@ func observeS3(t *testing.T, p program) (observed []string) {
 	p.run(t, validate...)
 	if _, err := p.with("AWS_ENDPOINT_URL=::").try(t, validate...); err == nil {
 		return nil
+	}
+	if _, err := p.with("AWS_ENDPOINT_URL_S3=::").try(t, validate...); err != nil {
+		observed = append(observed, "server reads AWS_ENDPOINT_URL_S3")
 	}
 	headers := make(chan string, 1)
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

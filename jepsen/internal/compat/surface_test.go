@@ -17,19 +17,37 @@ func TestSurface(t *testing.T) {
 		"commands": func(t *testing.T, p program) []string { return observeCommand(t, p) },
 		"settings": observeSettings,
 		"routes":   observeRoutes,
+		"openapi":  observeOpenAPI,
+		"mcp":      observeMCP,
 		"metrics":  observeMetrics,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			p := current
 			if *writeBaselines {
-				lines := slices.Compact(slices.Sorted(slices.Values(observe(t, program{path: *released}))))
-				writeFile(t, baselinePath(name), strings.Join(lines, "\n")+"\n")
-				return
+				p = program{path: *released}
 			}
-			for _, line := range missing(baseline(t, name), observe(t, current)) {
-				t.Errorf("released, but now removed or changed: %s", line)
-			}
+			guard(t, name, observe(t, p))
 		})
+	}
+}
+
+// guard compares observations with their baseline. With -write-baselines it first adds them to it.
+func guard(t *testing.T, name string, observed []string) {
+	t.Helper()
+	if *writeBaselines {
+		lines := slices.Clone(observed)
+		if _, err := os.Stat(baselinePath(name)); err == nil {
+			lines = append(lines, baseline(t, name)...)
+		}
+		slices.Sort(lines)
+		writeFile(t, baselinePath(name), strings.Join(slices.Compact(lines), "\n")+"\n")
+	}
+	for _, line := range missing(baseline(t, name), observed) {
+		t.Errorf("released, but now removed or changed: %s", line)
+	}
+	for _, line := range newlyRequired(baseline(t, name), observed) {
+		t.Errorf("released callers do not pass this: %s", line)
 	}
 }
 
@@ -39,9 +57,22 @@ func baseline(t *testing.T, name string) []string {
 	return strings.Split(strings.TrimSpace(readFile(t, baselinePath(name))), "\n")
 }
 
+// requires marks an observation "OWNER requires ARGUMENT". Such a line may go, but a released owner may not gain one.
+const requires = " requires "
+
 // missing returns the released lines that are not among the observed ones.
 func missing(released, observed []string) []string {
-	return slices.DeleteFunc(slices.Clone(released), func(line string) bool { return slices.Contains(observed, line) })
+	return slices.DeleteFunc(slices.Clone(released), func(line string) bool {
+		return strings.Contains(line, requires) || slices.Contains(observed, line)
+	})
+}
+
+// newlyRequired returns the observed requirements that a released owner did not have.
+func newlyRequired(released, observed []string) []string {
+	return slices.DeleteFunc(slices.Clone(observed), func(line string) bool {
+		owner, _, found := strings.Cut(line, requires)
+		return !found || !slices.Contains(released, owner) || slices.Contains(released, line)
+	})
 }
 
 // These match the parts of a help text that cobra and pflag generate. None depends on the wording of descriptions.

@@ -1,0 +1,64 @@
+// Prints the public names of the TypeScript package, one fact a line, for TestSDKNames. The argument is the directory in
+// which `make check-sdk-typescript` has staged it. The members of the generated types are left to TestSurface/openapi.
+import { createRequire } from "node:module";
+import path from "node:path";
+
+const root = path.resolve(process.argv[2]);
+const ts = createRequire(root + "/")("typescript");
+const { config } = ts.readConfigFile(root + "/tsconfig.json", ts.sys.readFile);
+const entry = root + "/src/index.ts";
+const program = ts.createProgram([entry], ts.parseJsonConfigFileContent(config, ts.sys, root).options);
+const checker = program.getTypeChecker();
+
+function isWritten(declaration) {
+  const file = declaration.getSourceFile().fileName;
+  return file.startsWith(root + "/src/") && !file.endsWith("/schema.ts");
+}
+
+function isPublic(symbol) {
+  const hidden = (d) => ts.getCombinedModifierFlags(d) & ts.ModifierFlags.NonPublicAccessibilityModifier;
+  return !symbol.name.startsWith("#") && symbol.declarations?.some((d) => isWritten(d) && !hidden(d));
+}
+
+// Each alternative of a union has its own line, so that a type may gain one.
+function printType(name, type) {
+  for (const part of type.isUnion() ? type.types : [type]) console.log(`${name}: ${checker.typeToString(part)}`);
+}
+
+function printSignature(name, signature) {
+  signature.parameters.forEach((parameter, position) => {
+    const declaration = parameter.valueDeclaration;
+    const label = ts.isIdentifier(declaration.name) ? parameter.name : "options";
+    console.log(`${name} takes ${label} at ${position}`);
+    if (!declaration.dotDotDotToken && !checker.isOptionalParameter(declaration)) console.log(`${name} requires ${label}`);
+    // The types of a generic signature have private names. test/types.ts checks what they accept.
+    if (!signature.typeParameters) printType(`${name} takes ${label}`, checker.getTypeOfSymbol(parameter));
+  });
+}
+
+function printMembers(owner, type, isInput) {
+  for (const member of type.getProperties().filter(isPublic)) {
+    const name = `${owner}.${member.name}`;
+    const memberType = checker.getTypeOfSymbol(member);
+    console.log(name);
+    if (isInput && !(member.flags & ts.SymbolFlags.Optional)) console.log(`${owner} requires ${member.name}`);
+    const signatures = memberType.getCallSignatures();
+    for (const signature of signatures) printSignature(name, signature);
+    if (signatures.length === 0) printType(name, memberType);
+  }
+}
+
+for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(entry)))) {
+  const { name } = exported;
+  const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
+  if (!symbol.declarations) throw new Error(`the export ${name} has no declaration`);
+  const isValue = symbol.flags & ts.SymbolFlags.Value && !exported.declarations.some(ts.isTypeOnlyExportDeclaration);
+  console.log(name);
+  if (isValue) {
+    const type = checker.getTypeOfSymbol(symbol);
+    console.log(`${name} is a value`);
+    for (const signature of [...type.getConstructSignatures(), ...type.getCallSignatures()]) printSignature(name, signature);
+    printMembers(`typeof ${name}`, type, false);
+  }
+  if (symbol.flags & ts.SymbolFlags.Type) printMembers(name, checker.getDeclaredTypeOfSymbol(symbol), !isValue);
+}
