@@ -155,19 +155,19 @@ type powerRun struct {
 	atCut map[int]bool
 }
 
-// TestPowerCuts cuts the power ten times (four under the race detector), or as often as MEMORY_GRAPH_POWER_ROUNDS says, each time somewhere within a
-// transaction, from the seed MEMORY_GRAPH_POWER_SEED or a new one. Every acknowledged write is there afterwards, none half,
-// none twice; the rows agree with each other, and replaying the log into an empty store gives the same digest.
+// TestPowerCuts cuts the power within a transaction, repeatedly. Afterwards every acknowledged write is present once and
+// whole, the rows are consistent, and replaying the log into an empty store gives the same digest.
+// MEMORY_GRAPH_POWER_ROUNDS and MEMORY_GRAPH_POWER_SEED override the number of cuts and the seed.
 func TestPowerCuts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow: make test-long runs it")
-	}
-	rounds := uint64(10)
-	if underRace {
+	rounds, seed := uint64(10), rand.Uint64()
+	switch {
+	case testing.Short():
+		rounds, seed = 3, 1
+	case underRace:
 		rounds = 4
 	}
 	rounds = numberOf(t, powerRoundsVariable, rounds)
-	seed := numberOf(t, powerSeedVariable, rand.Uint64())
+	seed = numberOf(t, powerSeedVariable, seed)
 	t.Logf("seed %d", seed)
 	c := diskConfig(t)
 	c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 60, c.TickInterval, minTrailingLogs
