@@ -36,8 +36,9 @@ compat-baselines: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) ## add the last release t
 	$(MAKE) -C $(RELEASE_DIR) check-sdk
 	$(GO) test -count=1 -run '^TestSDKNames$$' $(COMPAT) -sdk $(RELEASE_DIR) -write-baselines
 
-compat-fixtures: $(RELEASE_BIN) ## record the stored-data fixtures of the last release with its own binary (needs git history)
-	$(GO) test -count=1 -v -run '^TestWriteFixtures$$' $(COMPAT) -released $(RELEASE_BIN) -write-fixtures $(RELEASE)
+compat-fixtures: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) $(BIN)/sdk/test/installed ## record the stored-data fixtures of the last release with its own binary and SDK (needs git history)
+	$(GO) test -count=1 -v -run '^TestWriteFixtures$$' $(COMPAT) -released $(RELEASE_BIN) -write-fixtures $(RELEASE) \
+		-sdk $(RELEASE_DIR) -python $(SDK_PYTHON)
 
 $(RELEASE_DIR)/go.mod:
 	@git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null || \

@@ -21,7 +21,8 @@ var (
 	released       = flag.String("released", "", "path of the binary of the last release")
 	writeBaselines = flag.Bool("write-baselines", false, "add what the release has to testdata/surface")
 	writeFixtures  = flag.String("write-fixtures", "", "record testdata/stored/NAME with the released binary")
-	sdkCheckout    = flag.String("sdk", "", "checkout in which make check-sdk has run, for TestSDKNames")
+	python         = flag.String("python", "", "Python with LangGraph, for -write-fixtures")
+	sdkCheckout    = flag.String("sdk", "", "checkout with the SDKs; TestSDKNames needs make check-sdk to have run in it")
 )
 
 // current is the binary of the working tree. TestMain sets it.

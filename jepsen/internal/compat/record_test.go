@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,7 +30,10 @@ func TestWriteFixtures(t *testing.T) {
 	p, f := program{path: *released}, fixture{source: source, dir: t.TempDir()}
 	recordNode(t, p, f)
 	recordCluster(t, p, f)
-	recordPlugin(t, p, f)
+	recordEncrypted(t, p, f)
+	if slices.Contains(checksOf[*writeFixtures], "plugin") {
+		recordPlugin(t, p, f)
+	}
 
 	var packed bytes.Buffer
 	archive := zip.NewWriter(&packed)
@@ -41,12 +45,18 @@ func TestWriteFixtures(t *testing.T) {
 func recordNode(t *testing.T, p program, f fixture) {
 	writeFile(t, f.dir+"/archive.key", strings.Repeat("0123456789abcdef", 4))
 	must(t, os.Mkdir(f.dir+"/vault", 0o700))
-	node := p.startNode(t, f.dir+"/node", vaultArgs(f.dir)...)
+	node := p.startNode(t, f.dir+"/node", slices.Concat(vaultArgs(f.dir), embeddingArgs(t, true))...)
 	client := p.at(node.Address())
 	backup := func() { client.run(t, "backup", "follow", "--once", "--dir", f.dir+"/backup") }
 
 	first := populate(t, node.Address(), "first")
+	application := api{address: node.Address()}
+	recordUser(t, application, "ada")
+	recordThread(t, application, "ada")
+	awaitVector(t, application, "ada")
+	client.run(t, "price", "set", "m-1", "2", "8")
 	populate(t, node.Address(), "erased")
+	recordUser(t, application, "erased")
 	client.run(t, "erase", "subject", erasedSubject, "--receipt", f.dir+"/receipt.json")
 	rust := readFile(t, "../../../rpc/plugin/module/testdata/rust/plugin.wasm")
 	client.run(t, "plugin", "install", writePlugin(t, "word-guard", "before_create_node", rust))
@@ -60,13 +70,18 @@ func recordNode(t *testing.T, p program, f fixture) {
 	client.run(t, "archive", "now", archived.session)
 	backup()
 	last := populate(t, node.Address(), "last")
+	recordUser(t, application, "bob")
+	recordThread(t, application, "bob")
+	awaitVector(t, application, "bob")
 	client.run(t, "archive", "policy", "set", "support", "--days", "36525")
 	client.run(t, "archive", "hold", last.session, "--reason", "case 12")
 	backup()
 
 	client.run(t, "export", "-o", f.dir+"/export.jsonl")
-	f.record(t, client, "node.txt", append(reads(first, last), "archive show "+archived.session+" -o json",
-		"archive list --held -o json", "archive policy list -o json", "erase list -o json")...)
+	f.record(t, client, "node.txt", slices.Concat(reads(first, last), userReads("ada"), userReads("bob"), []string{
+		"archive show " + archived.session + " -o json", "archive list --held -o json", "archive policy list -o json",
+		"erase list -o json", "price list -o json", "usage --session chat-ada -o json",
+	})...)
 	must(t, node.Kill())
 	if applied, logged := progress(t, p, node); applied == 0 || applied >= logged {
 		t.Fatalf("the store is at entry %d of %d, want some entries flushed and some not", applied, logged)
@@ -83,12 +98,39 @@ func recordCluster(t *testing.T, p program, f fixture) {
 		must(t, err)
 	}
 	last := populate(t, c.Nodes[1].Address(), "last")
-	f.record(t, p.at(c.Addresses()...), "cluster.txt", reads(first, last)...)
+	recordUser(t, api{address: c.Nodes[1].Address()}, "ada")
+	f.record(t, p.at(c.Addresses()...), "cluster.txt", slices.Concat(reads(first, last), userReads("ada"))...)
 	must(t, c.Kill())
 	withSnapshot, _ := progress(t, p, c.Nodes[0])
 	if without, _ := progress(t, p, c.Nodes[2]); without >= withSnapshot {
 		t.Fatalf("the store of n3 is at entry %d and that of n1 at %d, want n3 behind", without, withSnapshot)
 	}
+}
+
+func recordEncrypted(t *testing.T, p program, f fixture) {
+	keyFile := writeFile(t, f.dir+"/data.key", p.run(t, "encryption", "keygen"))
+	node := p.startNode(t, f.dir+"/encrypted", slices.Concat(encryptedArgs(f.dir), embeddingArgs(t, true))...)
+	operator := p.at(node.Address())
+	backup := func() {
+		operator.run(t, "backup", "follow", "--once", "--dir", f.dir+"/encrypted-backup", "--encryption-key-file", keyFile)
+	}
+	operator.run(t, "tenant", "create", "acme", "--max-bytes", "1GiB")
+	created := values(t, operator.run(t, "key", "create", "--tenant", "acme", "--role", "admin", "-o", "json"))[0]
+	tenant := api{node.Address(), field(created, "key").(string)}
+	writeFile(t, f.dir+"/tenant.key", tenant.key)
+	recordUser(t, tenant, "ada")
+	awaitVector(t, tenant, "ada")
+	operator.run(t, "cluster", "snapshot")
+	backup()
+	recordThread(t, tenant, "ada")
+	backup()
+
+	commands := []string{"tenant list -o json"}
+	for _, command := range append(userReads("ada"), "export", "key list -o json") {
+		commands = append(commands, command+" --tenant acme")
+	}
+	f.record(t, operator, "encrypted.txt", commands...)
+	must(t, node.Kill())
 }
 
 // recordPlugin builds and signs the plugin that `plugin new` writes, which vendors the released SDK.

@@ -21,6 +21,8 @@ import (
 //	             cluster/    the directories of three nodes, left by kill -9
 //	             backup/     a full backup of node/ and two increments
 //	             vault/      an encrypted archive, which archive.key opens
+//	             encrypted/  a data directory with a tenant, left by kill -9, which data.key opens
+//	             encrypted-backup/, tenant.key: a backup of it with one increment, and the tenant's API key
 //	             plugins/    a signed Go plugin, which plugin.key.pub verifies
 //	             receipt.json, export.jsonl
 //	*.txt        transcripts: client commands, each followed by the JSON that the release printed
@@ -36,20 +38,31 @@ func vaultArgs(dir string) []string {
 	return slices.Concat(timeless, []string{"--vault-url", "file://" + dir + "/vault", "--archive-key-file", dir + "/archive.key"})
 }
 
+// checks are what the current binary does with a fixture. A name begins with the directory that the check starts from.
+var checks = map[string]func(*testing.T, fixture){
+	"node": openNode, "node/encrypted": encryptNode, "node/continued": continueNode, "cluster": openCluster,
+	"backup": openBackup, "export": openExport, "plugin": openPlugin,
+	"encrypted": openEncrypted, "encrypted-backup": openEncryptedBackup,
+}
+
+// checksOf names the checks of each release. A compiled plugin takes 1 MB, so only a release that changed the plugin SDK
+// has one.
+var checksOf = map[string][]string{
+	"fab1516":  {"node", "node/encrypted", "cluster", "backup", "export", "plugin"},
+	"6c8e0beb": {"node", "node/continued", "cluster", "backup", "export", "encrypted", "encrypted-backup"},
+}
+
 // TestStoredDataOpens runs the current binary on the fixture of every release.
 func TestStoredDataOpens(t *testing.T) {
 	releases, err := os.ReadDir(fixtures)
-	if err != nil || len(releases) == 0 {
-		t.Fatalf("no fixtures in %s: %v", fixtures, err)
+	if err != nil || len(releases) != len(checksOf) {
+		t.Fatalf("%s has %d fixtures, want %d: %v", fixtures, len(releases), len(checksOf), err)
 	}
-	for _, release := range releases {
-		for name, open := range map[string]func(*testing.T, fixture){
-			"node": openNode, "cluster": openCluster, "backup": openBackup, "export": openExport, "plugin": openPlugin,
-			"node/encrypted": encryptNode,
-		} {
-			t.Run(release.Name()+"/"+name, func(t *testing.T) {
+	for release, names := range checksOf {
+		for _, name := range names {
+			t.Run(release+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				open(t, unpack(t, filepath.Join(fixtures, release.Name()), strings.Split(name, "/")[0]))
+				checks[name](t, unpack(t, filepath.Join(fixtures, release), strings.Split(name, "/")[0]))
 			})
 		}
 	}
@@ -88,6 +101,35 @@ func encryptNode(t *testing.T, f fixture) {
 	current.run(t, append([]string{"check", "--data-dir", f.dir + "/node"}, key...)...)
 }
 
+func encryptedArgs(dir string) []string {
+	return slices.Concat(timeless, []string{"--encryption-key-file", dir + "/data.key"})
+}
+
+// openEncrypted continues a tenant's records with the API key that the release issued.
+func openEncrypted(t *testing.T, f fixture) {
+	check := []string{"check", "--data-dir", f.dir + "/encrypted", "--encryption-key-file", f.dir + "/data.key"}
+	current.run(t, check...)
+	node := current.startNode(t, f.dir+"/encrypted", slices.Concat(encryptedArgs(f.dir), embeddingArgs(t, false))...)
+	key := readFile(t, f.dir+"/tenant.key")
+	tenant, operator := api{node.Address(), key}, current.at(node.Address())
+	continueTraces(t, tenant, "ada")
+	f.expect(t, operator, "encrypted.txt", "tenant", "key", "memory", "context")
+	continueUser(t, tenant, "ada")
+	if sessions := list(api{address: node.Address()}.get(t, "/v1/sessions"), "sessions"); len(sessions) > 0 {
+		t.Errorf("the default tenant has the sessions %v, want none", sessions)
+	}
+	eraseUser(t, tenant, operator.with("MEMORY_GRAPH_API_KEY="+key), "ada")
+	operator.run(t, "audit", "verify")
+	must(t, node.Stop(t.Context()))
+	current.run(t, check...)
+}
+
+func openEncryptedBackup(t *testing.T, f fixture) {
+	current.run(t, "backup", "restore", "--follow", f.dir+"/encrypted-backup", "--data-dir", f.dir+"/restored",
+		"--encryption-key-file", f.dir+"/data.key")
+	f.expect(t, current.at(current.startNode(t, f.dir+"/restored", encryptedArgs(f.dir)...).Address()), "encrypted.txt")
+}
+
 func openCluster(t *testing.T, f fixture) {
 	c := current.newCluster(t, f.dir+"/cluster", timeless...)
 	must(t, c.StartElsewhere(bounded(t)))
@@ -104,7 +146,8 @@ func openBackup(t *testing.T, f fixture) {
 	current.run(t, "backup", "verify", f.dir+"/backup")
 	current.run(t, "backup", "restore", "--follow", f.dir+"/backup", "--data-dir", f.dir+"/restored")
 	node := current.startNode(t, f.dir+"/restored", vaultArgs(f.dir)...)
-	f.expect(t, current.at(node.Address()), "node.txt", "export", "session", "query", "edge", "template", "archive")
+	f.expect(t, current.at(node.Address()), "node.txt", "export", "session", "query", "edge", "template", "archive",
+		"context", "why", "memory", "price", "usage")
 }
 
 func openExport(t *testing.T, f fixture) {
@@ -148,14 +191,14 @@ func expectRefusal(t *testing.T, client program, content, reason string) {
 // fixture is an unpacked fixture: source holds the transcripts, dir a private copy of the stored files.
 type fixture struct{ source, dir string }
 
-// unpack skips the large directories node and cluster, except for the one that is named.
+// unpack skips the data directories, which are large, except for the one that is named.
 func unpack(t *testing.T, source, name string) fixture {
 	archive, err := zip.OpenReader(filepath.Join(source, "stored.zip"))
 	must(t, err)
 	defer archive.Close()
 	dir := t.TempDir()
 	for _, file := range archive.File {
-		if top, _, _ := strings.Cut(file.Name, "/"); top != name && (top == "node" || top == "cluster") {
+		if top, _, _ := strings.Cut(file.Name, "/"); top != name && (top == "node" || top == "cluster" || top == "encrypted") {
 			continue
 		}
 		path := filepath.Join(dir, file.Name)
@@ -192,7 +235,8 @@ func (f fixture) expect(t *testing.T, client program, transcript string, only ..
 	}
 }
 
-// values decodes a stream of JSON values. It drops the header of an export, which describes the server and not the data.
+// values decodes a stream of JSON values. It drops what describes the server and not the data: the header of an export,
+// and whether a usage report came from a scan.
 func values(t *testing.T, text string) (all []any) {
 	t.Helper()
 	decoder := json.NewDecoder(strings.NewReader(text))
@@ -204,6 +248,7 @@ func values(t *testing.T, text string) (all []any) {
 			return all
 		}
 		must(t, err)
+		delete(object(value), "scanned")
 		if field(value, "memory_graph_export") == nil {
 			all = append(all, value)
 		}

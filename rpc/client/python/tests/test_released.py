@@ -1,0 +1,54 @@
+"""What the package of a release stored still opens. jepsen/internal/compat/testdata/sdk/thread.py wrote it."""
+
+import asyncio
+import os
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import servers
+from langchain_core.messages import AIMessage
+from langgraph.graph import START, MessagesState, StateGraph
+
+from memory_graph import AsyncClient
+from memory_graph.langgraph import MemoryGraphSaver, MemoryGraphStore
+from memory_graph.openai_agents import MemoryGraphSession
+
+
+@pytest.fixture(scope="module", params=["6c8e0beb"])
+def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    fixtures = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "jepsen/internal/compat/testdata/stored")
+    directory = tmp_path_factory.mktemp("released")
+    with zipfile.ZipFile(fixtures / request.param / "stored.zip") as archive:
+        archive.extractall(directory, [name for name in archive.namelist() if name.startswith("node/")])
+    options = ("--grpc-port", "0", "--metrics-port", "0", "--disk-reserve", "0", "--plugin-timeout", "30s")
+    with servers.memory_graph("dev", "--data-dir", str(directory / "node"), *options) as address:
+        yield address
+
+
+def test_a_thread_continues(released: str) -> None:
+    builder = StateGraph(MessagesState).add_node("answer", lambda _: {"messages": AIMessage("Noon.")})
+    builder.add_edge(START, "answer")
+    config = {"configurable": {"thread_id": "thread-ada"}}
+    builder.compile(MemoryGraphSaver(released)).invoke({"messages": "And in Lima?"}, config)
+
+    states = list(builder.compile(MemoryGraphSaver(released)).get_state_history(config))  # with an empty cache
+    stored = ["Wie spät ist es in 東京?", "Answer 1. " * 30, "And in Paris?", "Answer 3. " * 30]
+    assert [message.content for message in states[0].values["messages"]] == [*stored, "And in Lima?", "Noon."]
+    assert [len(state.values["messages"]) for state in states] == [6, 5, 4, 4, 3, 2, 2, 1, 0]
+    assert states[4].tasks[0].result["messages"].content == stored[3]
+
+
+def test_a_store_item_is_read(released: str) -> None:
+    assert MemoryGraphStore(released).get(("store", "ada"), "profile").value == {"stars": 4}
+
+
+def test_an_agent_session_continues(released: str) -> None:
+    async def items() -> list:
+        async with AsyncClient(released) as client:
+            session = MemoryGraphSession("agent-ada", client)
+            await session.add_items([{"role": "assistant", "content": "Hi"}])
+            return await session.get_items()
+
+    assert asyncio.run(items()) == [{"role": "user", "content": "Hello"}, {"role": "assistant", "content": "Hi"}]
