@@ -97,14 +97,25 @@ var layers = []layer{
 	},
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
-	{dir: "rpc/internal/search", dirs: []string{"rpc/internal/derived", "fsm", "graph", "proto"}, modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
-	{dir: "rpc/internal/usage", dirs: []string{"rpc/internal/derived", "fsm/store", "graph", "proto"}, modules: []string{protobuf}},
+	{dir: "rpc/internal/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
+	{dir: "rpc/internal/subject", dirs: []string{"rpc/internal/stored", "rpc/plugin/sdk", "graph", "proto"}},
+	// The read and write path knows no feature.
+	{
+		dir:     "rpc/internal/txn",
+		dirs:    feature("rpc/internal/admission", "rpc/internal/auth", "rpc/internal/tenancy", "rpc/internal/tenantctx", "rpc/plugin", "rpc/telemetry", "cluster/jobs"),
+		modules: []string{protobuf, grpcModule, hclog, uuid},
+	},
+	{dir: "rpc/internal/checkpoint", dirs: feature("rpc/internal/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/provenance", dirs: feature("rpc/internal/record", "rpc/internal/message"), modules: []string{protobuf}},
+	{dir: "rpc/internal/erase", dirs: feature("rpc/integration/erasure", "rpc/internal/auth", "rpc/internal/memory", "rpc/internal/tenancy", "cluster/jobs"), modules: []string{protobuf}},
+	{dir: "rpc/internal/search", dirs: feature(), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
+	{dir: "rpc/internal/usage", dirs: feature(), modules: []string{protobuf}},
 	{dir: "rpc/internal/rawjson"},
-	{dir: "rpc/internal/memory", dirs: []string{"rpc/internal/derived", "rpc/internal/rawjson", "fsm", "graph", "proto"}, modules: []string{protobuf}},
+	{dir: "rpc/internal/memory", dirs: feature("rpc/internal/rawjson", "rpc/internal/search"), modules: []string{protobuf}},
 	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}},
-	{dir: "rpc/internal/record", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph", "proto"}, modules: []string{protobuf}},
-	{dir: "rpc/internal/otlp", dirs: []string{"rpc/internal/record", "rpc/internal/message", "graph"}, modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/otlp", "rpc/internal/rawjson", "rpc/internal/record", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress}},
+	{dir: "rpc/internal/record", dirs: feature("rpc/internal/message"), modules: []string{protobuf}},
+	{dir: "rpc/internal/otlp", dirs: feature("rpc/internal/record", "rpc/internal/message"), modules: []string{protobuf, otelProto}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/otlp", "rpc/internal/rawjson", "rpc/internal/record", "rpc/internal/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{
@@ -139,9 +150,9 @@ var layers = []layer{
 		dir: "rpc/internal/gateway", dirs: []string{"rpc/internal/admission", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/swaggest/swgui"},
 	},
-	// The console is a client of the API: it imports neither the graph nor the store.
+	// The console is a client of the API: it reads no store.
 	{
-		dir: "rpc/internal/console", dirs: []string{"rpc/internal/message", "proto"},
+		dir: "rpc/internal/console", dirs: []string{"rpc/internal/message", "rpc/internal/stored", "proto"},
 		modules: []string{
 			protobuf, grpcModule, hclog, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/coreos/go-oidc/v3", "golang.org/x/oauth2",
 			"github.com/yuin/goldmark", "github.com/alecthomas/chroma/v2", "github.com/dustin/go-humanize",
@@ -236,6 +247,11 @@ var (
 		".":                     {grpcModule},
 	}
 )
+
+// feature returns what the package of any feature may import, and more.
+func feature(more ...string) []string {
+	return append(more, "rpc/internal/txn", "rpc/internal/stored", "rpc/internal/subject", "rpc/internal/derived", "fsm", "graph", "proto")
+}
 
 func layerOf(dir string) layer {
 	var best layer

@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // An inventor generates requests that are valid protobuf but otherwise arbitrary.
@@ -181,15 +182,15 @@ func newMessage(t *testing.T, d protoreflect.MessageDescriptor) protobuf.Message
 
 func FuzzPlaces(f *testing.F) {
 	system := store.System{Lineage: testLineage}
-	page := tokenCodec{system: system, tenant: graph.DefaultTenant, field: tokenField}
-	f.Add(page.sign(1, 2))
+	page := txn.Tokens{System: system, Tenant: graph.DefaultTenant, Field: "page_token"}
+	f.Add(page.Sign(1, 2))
 	f.Add("abcdef01-0000000000000002-00000000")
 	for _, text := range samples.Texts(f, 63) {
 		f.Add(base64.RawURLEncoding.EncodeToString(text))
 		f.Add(eventID(testLineage, store.EventKey{Revision: graph.Revision(len(text)), Ordinal: uint32(text[0])}))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if a, b, err := page.verify(text); err == nil && page.sign(a, b) != text {
+		if a, b, err := page.Verify(text); err == nil && page.Sign(a, b) != text {
 			t.Errorf("token %q is read as %d, %d", text, a, b)
 		}
 		if k, err := parseEventID(text, testLineage); err == nil && eventID(testLineage, k) != text {

@@ -3,7 +3,6 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -17,7 +16,9 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 var _ archival.Graph = Archives{}
@@ -32,7 +33,7 @@ func (s *Server) Archives() Archives { return Archives{s} }
 // EachTenant calls do with a context for each tenant that is not being deleted. A failure in one tenant does not keep
 // the others from their turn; the errors are joined.
 func (a Archives) EachTenant(ctx context.Context, do func(context.Context) error) error {
-	if err := a.server.awaitConsistency(ctx); err != nil {
+	if err := a.server.engine.AwaitConsistency(ctx); err != nil {
 		return err
 	}
 	all, err := a.server.tenants.Get()
@@ -44,7 +45,7 @@ func (a Archives) EachTenant(ctx context.Context, do func(context.Context) error
 		if t.Row.State == tenancy.Deleting || ctx.Err() != nil {
 			continue
 		}
-		if err := do(forTenant(ctx, graph.Tenant(t.Row.Id))); err != nil && all.OnlyDefault() {
+		if err := do(txn.ForTenant(ctx, graph.Tenant(t.Row.Id))); err != nil && all.OnlyDefault() {
 			return err
 		} else if err != nil {
 			problems = append(problems, fmt.Errorf("tenant %s: %w", t.Row.Name, err))
@@ -57,7 +58,7 @@ var errNoTenant = errors.New("the context names no tenant, and the cluster has s
 
 // checkTenant refuses a context without a tenant, unless `default` is the only one that it can mean.
 func (a Archives) checkTenant(ctx context.Context) error {
-	if ctx.Value(callKey{}) != nil {
+	if txn.HasCall(ctx) {
 		return nil
 	}
 	all, err := a.server.tenants.Get()
@@ -67,18 +68,18 @@ func (a Archives) checkTenant(ctx context.Context) error {
 	return err
 }
 
-func (a Archives) beginRead(ctx context.Context) (*readState, error) {
+func (a Archives) beginRead(ctx context.Context) (*txn.Snapshot, error) {
 	if err := a.checkTenant(ctx); err != nil {
 		return nil, err
 	}
-	return a.server.beginRead(ctx)
+	return a.server.engine.BeginRead(ctx)
 }
 
 func (a Archives) propose(ctx context.Context, c *logpb.Command) (fsm.Result, error) {
 	if err := a.checkTenant(ctx); err != nil {
 		return fsm.Result{}, err
 	}
-	return a.server.proposeInternal(ctx, tenantOf(ctx), c)
+	return a.server.engine.ProposeInternal(ctx, txn.TenantOf(ctx), c)
 }
 
 // Look gets the current status of a session.
@@ -88,20 +89,20 @@ func (a Archives) Look(ctx context.Context, id string) (archival.Session, error)
 		return archival.Session{}, err
 	}
 	defer st.Close()
-	now, rec, err := sessionOf(st.view, id)
+	now, rec, err := stored.GetSession(st.Graph, id)
 	if err != nil {
 		return archival.Session{}, err
 	}
-	s := archival.Session{Revision: uint64(st.revision), Created: now.GetCreatedAt().AsTime(), Updated: now.GetUpdatedAt().AsTime()}
+	s := archival.Session{Revision: uint64(st.Revision), Created: now.GetCreatedAt().AsTime(), Updated: now.GetUpdatedAt().AsTime()}
 	policies, err := st.Policies()
 	if err != nil {
 		return s, err
 	}
 	s.Policy = retention.Of(policies, now.GetMetadata())
-	if s.Archive, err = st.view.Archive(rec.Position); err != nil || s.Archive == nil {
+	if s.Archive, err = st.Graph.Archive(rec.Position); err != nil || s.Archive == nil {
 		return s, err
 	}
-	nodes, err := st.view.CountNodes(rec.Position, 0)
+	nodes, err := st.Graph.CountNodes(rec.Position, 0)
 	s.Unchanged = !s.Archive.Outdated && nodes == s.Archive.Nodes && s.Archive.GetSession().GetUpdatedAt().AsTime().Equal(s.Updated)
 	return s, err
 }
@@ -115,7 +116,7 @@ func (a Archives) Export(ctx context.Context, id string, revision uint64, w io.W
 	}
 	defer st.Close()
 	line := jsonl.AppendHeader(nil, jsonl.Header{Version: jsonl.Version, Lineage: fmt.Sprintf("%08x", st.System().Lineage), Revision: revision})
-	ex := &export{ctx: ctx, view: st.view, revision: revision, send: func(r *pb.ExportResponse) error {
+	ex := &export{ctx: ctx, view: st.Graph, revision: revision, send: func(r *pb.ExportResponse) error {
 		line = jsonl.AppendRecords(line, r.Nodes, r.Edges)
 		for _, n := range r.Nodes {
 			if n.SessionId == id {
@@ -131,7 +132,7 @@ func (a Archives) Export(ctx context.Context, id string, revision uint64, w io.W
 	if err := ex.choose([]string{id}, all); err != nil {
 		return done, err
 	}
-	switch edges, err := st.Whole(tenantOf(ctx)).CountSessionEdges(ex.chosen[0]); {
+	switch edges, err := st.Whole(txn.TenantOf(ctx)).CountSessionEdges(ex.chosen[0]); {
 	case err != nil:
 		return done, err
 	case edges != ex.touching:
@@ -216,17 +217,6 @@ func (a Archives) Restore(ctx context.Context, i *logpb.Import) (leftOut int64, 
 	return done.Imported.EdgesLeftOut, err
 }
 
-// proposeInternal commits a command that the server itself issues. It ignores the caller's idempotency key, since these
-// commands are compare-and-set or idempotent, and it runs no plugin hooks.
-func (s *Server) proposeInternal(ctx context.Context, t graph.Tenant, c *logpb.Command) (fsm.Result, error) {
-	w := &write{server: s, tenant: t, id: fsm.MintRequestID(time.Now(), rand.Reader), request: graph.Encode(c)}
-	encoded, err := w.encode(ctx, c)
-	if err != nil {
-		return fsm.Result{}, err
-	}
-	return w.commit(ctx, c, encoded)
-}
-
 // Limits on the sessions that one scan visits and lists.
 const (
 	maxSessionsSeen   = 10_000
@@ -235,18 +225,18 @@ const (
 
 // scanOldestSessions calls visit for the sessions after a cursor, oldest first, up to the limits above. next is the
 // cursor of the next page; it is zero after the last session or if visit stopped the scan.
-func (a Archives) scanOldestSessions(ctx context.Context, after graph.Place, visit func(st *readState, e graph.Entry) (taken, end bool, err error)) (next graph.Place, err error) {
+func (a Archives) scanOldestSessions(ctx context.Context, after graph.Place, visit func(st *txn.Snapshot, e graph.Entry) (taken, end bool, err error)) (next graph.Place, err error) {
 	st, err := a.beginRead(ctx)
 	if err != nil {
 		return next, err
 	}
 	defer st.Close()
-	walk := graph.Walk{Type: sessionType, OldestFirst: true}
+	walk := graph.Walk{Type: stored.SessionType, OldestFirst: true}
 	if after != next {
 		walk.From = &after
 	}
 	seen, listed := 0, 0
-	for e, err := range st.view.Walk(walk) {
+	for e, err := range st.Graph.Walk(walk) {
 		if err != nil {
 			return next, err
 		}
@@ -265,16 +255,6 @@ func (a Archives) scanOldestSessions(ctx context.Context, after graph.Place, vis
 	return next, nil
 }
 
-// sessionAt returns the stored record of the session at a position, as it was created, or nil.
-func (st *readState) sessionAt(at graph.Position) (*pb.Session, error) {
-	rec, ok, err := st.view.NodeAt(at)
-	if err != nil || !ok {
-		return nil, err
-	}
-	n, err := rec.Node()
-	return n.GetSession(), err
-}
-
 // noSuchSession is the id of a session that does not exist.
 const noSuchSession = "00000000-0000-4000-8000-000000000000"
 
@@ -289,12 +269,12 @@ func (a Archives) Tick(ctx context.Context) error {
 
 // Idle lists the sessions that have had no write for a duration, oldest first.
 func (a Archives) Idle(ctx context.Context, after graph.Place, since time.Duration) (ids []string, next graph.Place, err error) {
-	next, err = a.scanOldestSessions(ctx, after, func(st *readState, e graph.Entry) (taken, end bool, err error) {
-		idle, err := isIdle(st.view, e.Position, st.System().Instant-int64(since))
+	next, err = a.scanOldestSessions(ctx, after, func(st *txn.Snapshot, e graph.Entry) (taken, end bool, err error) {
+		idle, err := isIdle(st.Graph, e.Position, st.System().Instant-int64(since))
 		if err != nil || !idle {
 			return false, false, err
 		}
-		s, err := st.sessionAt(e.Position)
+		s, err := stored.Decode(st.Graph.NodeAt(e.Position))
 		if err == nil {
 			ids = append(ids, s.GetId())
 		}
@@ -323,7 +303,7 @@ func (a Archives) Away(ctx context.Context, lately time.Duration, most int) (som
 		return nil, err
 	}
 	defer st.Close()
-	if some, err = st.newestEvicted(st.tenant, lately, most); err != nil || len(some) > 0 {
+	if some, err = newestEvicted(st, st.Tenant, lately, most); err != nil || len(some) > 0 {
 		return some, err
 	}
 	all, err := a.server.tenants.Get()
@@ -331,8 +311,8 @@ func (a Archives) Away(ctx context.Context, lately time.Duration, most int) (som
 		return nil, err
 	}
 	for _, t := range all.All() {
-		if id := graph.Tenant(t.Row.Id); id != st.tenant && t.Row.State != tenancy.Deleting && len(some) == 0 && err == nil {
-			some, err = st.newestEvicted(id, lately, most)
+		if id := graph.Tenant(t.Row.Id); id != st.Tenant && t.Row.State != tenancy.Deleting && len(some) == 0 && err == nil {
+			some, err = newestEvicted(st, id, lately, most)
 		}
 	}
 	for _, state := range some {
@@ -342,13 +322,14 @@ func (a Archives) Away(ctx context.Context, lately time.Duration, most int) (som
 }
 
 // newestEvicted is Away for one tenant.
-func (st *readState) newestEvicted(t graph.Tenant, lately time.Duration, most int) (some []*logpb.ArchiveState, err error) {
+func newestEvicted(st *txn.Snapshot, t graph.Tenant, lately time.Duration, most int) (some []*logpb.ArchiveState, err error) {
 	seen := 0
 	for row, err := range st.NewestArchives(t) {
 		if err != nil {
 			return nil, err
 		}
-		if seen++; seen > maxSessionsSeen || len(some) == most {
+		seen++
+		if seen > maxSessionsSeen || len(some) == most {
 			break
 		}
 		revision, err := archival.RevisionOf(row.State.ArchiveId)
@@ -368,8 +349,8 @@ func (a Archives) Archives(ctx context.Context, after graph.Position) (some []ar
 		return nil, 0, err
 	}
 	defer st.Close()
-	unfiltered := st.Whole(tenantOf(ctx))
-	for row, err := range st.Archives(tenantOf(ctx), after) {
+	unfiltered := st.Whole(txn.TenantOf(ctx))
+	for row, err := range st.Archives(txn.TenantOf(ctx), after) {
 		if err != nil {
 			return nil, 0, err
 		}

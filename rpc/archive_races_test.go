@@ -12,6 +12,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // interleaver runs a function once: between listing archives and acting on them, or before records are restored.
@@ -177,7 +178,7 @@ func TestALaterSessionIsNotDeleted(t *testing.T) {
 // commit applies a command while the log is locked.
 func (l *memoryLog) commit(t *testing.T, c *logpb.Command) {
 	t.Helper()
-	c.Tenant = uint32(tenantOf(t.Context()))
+	c.Tenant = uint32(txn.TenantOf(t.Context()))
 	encoded, err := fsm.EncodeCommand(c)
 	if err != nil {
 		t.Fatal(err)

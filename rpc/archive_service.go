@@ -17,6 +17,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Archiver archives sessions to a vault and restores them.
@@ -64,10 +66,16 @@ func (a *archiveService) archiverFor(id string) (Archiver, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	if archiver := a.archiver.Load(); archiver != nil {
-		return *archiver, id, nil
+	archiver, err := a.loadArchiver()
+	return archiver, id, err
+}
+
+// loadArchiver returns the archiver, or errNoVault.
+func (s *Server) loadArchiver() (Archiver, error) {
+	if archiver := s.archiver.Load(); archiver != nil {
+		return *archiver, nil
 	}
-	return nil, "", errNoVault
+	return nil, errNoVault
 }
 
 // SetArchiver sets the archiver behind ArchiveService; it must work on [Server.Archives]. Until then, calls that need a
@@ -97,7 +105,7 @@ func (a *archiveService) ArchiveIdle(req *pb.ArchiveIdleRequest, stream grpc.Ser
 
 func (a *archiveService) Rekey(_ *pb.RekeyArchivesRequest, stream grpc.ServerStreamingServer[pb.ArchiveProgress]) error {
 	return a.streamProgress(stream, func(archiver Archiver, report func(archival.Progress) error) (archival.Progress, error) {
-		if c := callOf(stream.Context()); c.identity.Role == auth.Operator && !c.namesTenant {
+		if c := callOf(stream.Context()); c.Identity.Role == auth.Operator && !c.namesTenant {
 			return a.rekeyTenants(stream.Context(), archiver, report)
 		}
 		return archiver.Rekey(stream.Context(), report)
@@ -187,16 +195,16 @@ func (a *archiveService) Show(ctx context.Context, req *pb.ShowArchiveRequest) (
 
 // readArchive reads the archival state of a session.
 func (a *archiveService) readArchive(ctx context.Context, id string) (*pb.SessionArchive, error) {
-	st, err := a.beginRead(ctx)
+	st, err := a.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	_, rec, err := sessionOf(st.view, id)
+	_, rec, err := stored.GetSession(st.Graph, id)
 	if err != nil {
 		return nil, err
 	}
-	state, err := st.view.Archive(rec.Position)
+	state, err := st.Graph.Archive(rec.Position)
 	if err != nil {
 		return nil, err
 	}
@@ -236,13 +244,13 @@ func (a *archiveService) List(ctx context.Context, req *pb.ListArchivesRequest) 
 			return nil, graph.Invalidf("page_token", "is not a token that a previous page returned")
 		}
 	}
-	st, err := a.beginRead(ctx)
+	st, err := a.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
 	reply, last, seen := &pb.ListArchivesResponse{}, graph.Position(0), 0
-	for row, err := range st.Archives(tenantOf(ctx), graph.Position(after)) {
+	for row, err := range st.Archives(txn.TenantOf(ctx), graph.Position(after)) {
 		if err != nil {
 			return nil, err
 		}

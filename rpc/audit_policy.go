@@ -119,8 +119,8 @@ func isAuditOutcome(name string) bool {
 // setAuditTenant sets the tenant of a record, which decides whose admins may read it. That is the credential's tenant
 // or, for an operator, the one that the call concerns. messages are the request and the reply, which may name it.
 func (s *Server) setAuditTenant(r *pb.AuditRecord, c *call, messages ...any) {
-	id, name := c.identity.TenantID, c.identity.TenantName
-	if c.identity.Role == auth.Operator {
+	id, name := c.Identity.TenantID, c.Identity.TenantName
+	if c.Identity.Role == auth.Operator {
 		id, name = 0, concernedTenant(c, messages)
 	}
 	row, err := s.tenantByID(id)
@@ -149,5 +149,8 @@ func concernedTenant(c *call, messages []any) string {
 	case c.fullMethod == graphgrpc.KeyService_Revoke_FullMethodName, methodRoles[c.fullMethod] == auth.Operator:
 		return "" // the tenant of a key is known only from the reply
 	}
-	return c.tenantName
+	return c.TenantName
 }
+
+// limitText cuts a text to what a stored name may hold.
+func limitText(s string) string { return strings.ToValidUTF8(s[:min(len(s), graph.MaxNameBytes)], "") }

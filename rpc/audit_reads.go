@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // auditsReads reports whether a tenant has read auditing on, as far as this node has applied the log. If the switch
@@ -15,7 +16,7 @@ import (
 func (s *Server) auditsReads(t graph.Tenant) bool {
 	all, err := s.tenants.Get()
 	if err != nil {
-		return s.atLevel2()
+		return s.engine.AtLevel2()
 	}
 	return all.AuditsReads(t)
 }
@@ -24,26 +25,26 @@ func (a *auditService) SetReadAuditing(ctx context.Context, req *pb.SetReadAudit
 	if req.Enabled == nil {
 		return nil, graph.Invalidf("enabled", "is required")
 	}
-	if err := a.requireLevel2(ctx, "read auditing"); err != nil {
+	if err := a.engine.RequireLevel2(ctx, "read auditing"); err != nil {
 		return nil, err
 	}
 	c := callOf(ctx)
-	set := &logpb.SetReadAuditing{Tenant: uint32(c.tenant), Enabled: req.GetEnabled()}
-	if _, err := a.proposeInternal(ctx, 0, &logpb.Command{Operation: &logpb.Command_SetReadAuditing{SetReadAuditing: set}}); err != nil {
+	set := &logpb.SetReadAuditing{Tenant: uint32(c.Tenant), Enabled: req.GetEnabled()}
+	if _, err := a.engine.ProposeInternal(ctx, 0, &logpb.Command{Operation: &logpb.Command_SetReadAuditing{SetReadAuditing: set}}); err != nil {
 		return nil, err
 	}
-	return &pb.ReadAuditing{Tenant: c.tenantName, Enabled: set.Enabled}, nil
+	return &pb.ReadAuditing{Tenant: c.TenantName, Enabled: set.Enabled}, nil
 }
 
 // missingForHIPAA names what the retention level hipaa requires and a tenant lacks, or returns "".
-func (s *Server) missingForHIPAA(st *readState, c *call) (string, error) {
+func (s *Server) missingForHIPAA(st *txn.Snapshot, c *txn.Call) (string, error) {
 	audited, err := st.AuditedTenants()
 	if err != nil {
 		return "", err
 	}
 	var missing []string
-	if !slices.Contains(audited.Ids, uint32(c.tenant)) {
-		missing = append(missing, "read auditing (an operator runs `memory-graph audit reads on --tenant "+c.tenantName+"`)")
+	if !slices.Contains(audited.Ids, uint32(c.Tenant)) {
+		missing = append(missing, "read auditing (an operator runs `memory-graph audit reads on --tenant "+c.TenantName+"`)")
 	}
 	if !s.cfg.EncryptedAtRest {
 		missing = append(missing, "encryption at rest (start every node with --encryption-key-file)")

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Limits of a page of audit records.
@@ -37,8 +38,8 @@ type auditService struct {
 
 // beginAuditRead is beginRead after an attempt to commit the queue of this node, so that a caller finds the refusals
 // that it has just caused.
-func (a *auditService) beginAuditRead(ctx context.Context) (*readState, error) {
-	if err := a.requireLevel2(ctx, "the audit log"); err != nil {
+func (a *auditService) beginAuditRead(ctx context.Context) (*txn.Snapshot, error) {
+	if err := a.engine.RequireLevel2(ctx, "the audit log"); err != nil {
 		return nil, err
 	}
 	if a.log.Ready() == nil {
@@ -47,7 +48,7 @@ func (a *auditService) beginAuditRead(ctx context.Context) (*readState, error) {
 		a.audit.Summarize()
 		_ = a.audit.Flush(flush) // what is committed can be read even so
 	}
-	return a.beginRead(ctx)
+	return a.engine.BeginRead(ctx)
 }
 
 func (a *auditService) List(ctx context.Context, req *pb.ListAuditRecordsRequest) (*pb.ListAuditRecordsResponse, error) {
@@ -65,14 +66,14 @@ func (a *auditService) List(ctx context.Context, req *pb.ListAuditRecordsRequest
 	defer st.Close()
 	selection := proto.CloneOf(req)
 	selection.Limit, selection.PageToken, selection.After, selection.Before = 0, "", nil, nil // times may be relative to now
-	tokens, below := st.pageTokens(ctx, selection), uint64(math.MaxUint64)
+	tokens, below := st.PageTokens(selection), uint64(math.MaxUint64)
 	if req.PageToken != "" {
-		if below, _, err = tokens.verify(req.PageToken); err != nil {
+		if below, _, err = tokens.Verify(req.PageToken); err != nil {
 			return nil, err
 		}
 	}
 	reply, scanned, size := &pb.ListAuditRecordsResponse{}, 0, 0
-	for r, err := range st.newestAuditRecords(req.Chain, below) {
+	for r, err := range newestAuditRecords(st, req.Chain, below) {
 		if err != nil {
 			return nil, err
 		}
@@ -81,8 +82,9 @@ func (a *auditService) List(ctx context.Context, req *pb.ListAuditRecordsRequest
 		}
 		match := matches(r)
 		full := len(reply.Records) == int(cmp.Or(req.Limit, defaultAuditPage)) || size >= maxAuditPageBytes
-		if scanned++; match && full || scanned > maxAuditScan {
-			reply.NextPageToken = tokens.sign(r.Sequence+1, 0)
+		scanned++
+		if match && full || scanned > maxAuditScan {
+			reply.NextPageToken = tokens.Sign(r.Sequence+1, 0)
 			break
 		}
 		if match {
@@ -132,7 +134,7 @@ func checkAuditMethod(method string) error {
 // auditFilter returns the predicate for the records that a caller asks for and may see. It compares the tenant's id,
 // not its name, which a later tenant may reuse.
 func auditFilter(c *call, req *pb.ListAuditRecordsRequest) (func(*pb.AuditRecord) bool, error) {
-	if req.Tenant != "" && req.Tenant != c.tenantName {
+	if req.Tenant != "" && req.Tenant != c.TenantName {
 		if err := c.requireRole(auth.Operator, "reading the audit records of another tenant"); err != nil {
 			return nil, err
 		}
@@ -143,7 +145,7 @@ func auditFilter(c *call, req *pb.ListAuditRecordsRequest) (func(*pb.AuditRecord
 		return value == req.Id || value == opaque
 	}
 	return func(r *pb.AuditRecord) bool {
-		return (c.identity.Role == auth.Operator || graph.Tenant(r.TenantId) == c.tenant) &&
+		return (c.Identity.Role == auth.Operator || graph.Tenant(r.TenantId) == c.Tenant) &&
 			(req.Tenant == "" || r.Tenant == req.Tenant) &&
 			(req.CredentialId == "" || r.CredentialId == req.CredentialId) &&
 			(req.Method == "" || strings.EqualFold(r.Method, req.Method)) &&
@@ -154,7 +156,7 @@ func auditFilter(c *call, req *pb.ListAuditRecordsRequest) (func(*pb.AuditRecord
 }
 
 // newestAuditRecords merges the records below a sequence, newest first. An empty chain means all.
-func (st *readState) newestAuditRecords(chain string, below uint64) iter.Seq2[*pb.AuditRecord, error] {
+func newestAuditRecords(st *txn.Snapshot, chain string, below uint64) iter.Seq2[*pb.AuditRecord, error] {
 	type source struct {
 		next   func() (*pb.AuditRecord, error, bool)
 		record *pb.AuditRecord // nil at the end

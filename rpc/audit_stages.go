@@ -24,6 +24,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 const (
@@ -40,13 +41,13 @@ func (s *Server) auditRefusals(ctx context.Context, c *call, next chain) error {
 		return err
 	}
 	outcome, reason, refused := auditOutcome(err)
-	if !refused || !s.atLevel2() || s.isExempt(c) {
+	if !refused || !s.engine.AtLevel2() || s.isExempt(c) {
 		return err
 	}
 	r := s.newAuditRecord(ctx, c, fsm.AuditRefusal)
 	r.Outcome, r.Reason = outcome, reason
 	s.setAuditTenant(r, c, c.unary.request)
-	if c.identity.Role != auth.None { // an unauthenticated caller gets no text of its own into the log
+	if c.Identity.Role != auth.None { // an unauthenticated caller gets no text of its own into the log
 		ids := audit.IDs{Limit: maxRefusalIDs, Admin: methodRoles[c.fullMethod] >= auth.Admin}
 		ids.Collect(c.unary.request)
 		r.Ids, r.IdsTruncated = ids.List, ids.Truncated
@@ -59,13 +60,13 @@ func isAdminMode(m auditMode) bool { return m == auditAct || m == auditRepair }
 
 // isExempt reports whether a call goes unrecorded because the server has no credentials.
 func (s *Server) isExempt(c *call) bool {
-	return isAnonymous(c) && predatesAudit(c.fullMethod) && !s.auditsReads(c.tenant)
+	return isAnonymous(c) && predatesAudit(c.fullMethod) && !s.auditsReads(c.Tenant)
 }
 
 // newAuditRecord returns a record with the caller and the method of a call.
 func (s *Server) newAuditRecord(ctx context.Context, c *call, chain string) *pb.AuditRecord {
 	r := &pb.AuditRecord{
-		Chain: chain, CredentialId: credentialID(c), Role: c.identity.Role.String(), Method: c.method,
+		Chain: chain, CredentialId: c.CredentialID(), Role: c.Identity.Role.String(), Method: c.Method,
 		CallId: strings.ToLower(rand.Text()[:12]), CalledAt: timestamppb.New(s.cfg.Clock()), NodeId: limitText(s.cfg.NodeID),
 	}
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
@@ -82,7 +83,7 @@ func (s *Server) auditCall(ctx context.Context, c *call, next chain) error {
 	if mode == auditNever {
 		return next.run(ctx, c)
 	}
-	if c.fullMethod == graphgrpc.BackupService_Create_FullMethodName && c.consistency == local {
+	if c.fullMethod == graphgrpc.BackupService_Create_FullMethodName && c.Consistency == txn.Local {
 		mode = auditRepair // the way to rescue the data of a cluster that cannot write
 	}
 	if mode == auditRead && c.stream == nil {
@@ -106,7 +107,7 @@ func (s *Server) auditCall(ctx context.Context, c *call, next chain) error {
 // knows whether the tenant has read auditing on.
 func (s *Server) auditUnaryRead(ctx context.Context, c *call, next chain) error {
 	err := next.run(ctx, c)
-	if !s.auditsReads(c.tenant) {
+	if !s.auditsReads(c.Tenant) {
 		return err
 	}
 	a := s.newAuditedCall(ctx, c, auditRead)
@@ -148,9 +149,9 @@ func (s *Server) newAuditedCall(ctx context.Context, c *call, mode auditMode) *a
 // level rises, or read auditing is switched on.
 func (a *auditedCall) enabled() bool {
 	if !isAdminMode(a.mode) {
-		return a.server.auditsReads(a.call.tenant)
+		return a.server.auditsReads(a.call.Tenant)
 	}
-	return a.server.atLevel2() && !a.server.isExempt(a.call)
+	return a.server.engine.AtLevel2() && !a.server.isExempt(a.call)
 }
 
 // observe sees each request before the handler does, and each streamed reply before it is sent. It writes the STARTED
@@ -160,7 +161,8 @@ func (a *auditedCall) observe(message any) error {
 	defer a.mu.Unlock()
 	if !a.requested {
 		a.requested = true
-		if a.ids.Collect(message); a.ids.Admin {
+		a.ids.Collect(message)
+		if a.ids.Admin {
 			a.parameters = audit.Parameters(message)
 		}
 		message = nil
@@ -252,7 +254,7 @@ func (s *Server) prepareAudit(records []*pb.AuditRecord) func(context.Context) e
 		if err != nil {
 			return err
 		}
-		return s.retryUntilLeader(ctx, func(ctx context.Context) error {
+		return s.engine.RetryUntilLeader(ctx, func(ctx context.Context) error {
 			result, err := s.log.Propose(ctx, command)
 			if err != nil {
 				return err

@@ -17,6 +17,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // History gives BackupService.Follow access to this node's log.
@@ -114,14 +115,14 @@ func (b *backupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerSt
 	if err := f.sameHistory(sys); err != nil {
 		return err
 	}
-	if f.after > st.revision {
+	if f.after > st.Revision {
 		return &graph.Error{Kind: graph.OutOfRange, Field: afterRevisionField, Reason: "REVISION_NOT_YET",
-			Message: fmt.Sprintf("%s: revision %d does not exist yet: the graph is at revision %d", afterRevisionField, f.after, st.revision)}
+			Message: fmt.Sprintf("%s: revision %d does not exist yet: the graph is at revision %d", afterRevisionField, f.after, st.Revision)}
 	}
 	if err := sendHeadersOf(stream); err != nil {
 		return err
 	}
-	return f.follow(ctx, st.revision)
+	return f.follow(ctx, st.Revision)
 }
 
 const afterRevisionField = "after_revision"
@@ -150,11 +151,11 @@ func (f *logFollower) sameHistory(sys store.System) error {
 		return &graph.Error{Kind: graph.Precondition, Field: "cluster_id", Reason: "OTHER_CLUSTER",
 			Message: fmt.Sprintf("cluster_id: is %q, but this cluster is %s", clip(given, maxFieldBytes), sys.ClusterID)}
 	}
-	if current := formatLineage(sys.Lineage); f.request.Lineage != current {
-		return &metadataError{
-			err: &graph.Error{Kind: graph.Precondition, Field: "lineage", Reason: graph.ReasonLineage, Message: "lineage: is " +
+	if current := txn.FormatLineage(sys.Lineage); f.request.Lineage != current {
+		return &txn.MetadataError{
+			Err: &graph.Error{Kind: graph.Precondition, Field: "lineage", Reason: graph.ReasonLineage, Message: "lineage: is " +
 				clip(f.request.Lineage, maxFieldBytes) + ", but the graph has since been restored or recovered and has lineage " + current},
-			metadata: map[string]string{"lineage": current},
+			Metadata: map[string]string{"lineage": current},
 		}
 	}
 	return nil

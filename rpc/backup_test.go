@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Entries makes memoryLog a History, of what was not cut.
@@ -99,7 +100,7 @@ func TestABackupAndTheLogBehindItMakeTheState(t *testing.T) {
 		r.prompt(session, "what")
 	}
 	h, text := fullBackup(t, c)
-	if h.NodeId != "n1-00000001" || h.CreatedBy != "1.2.3" || h.Lineage != formatLineage(testLineage) || h.Kind != pb.BackupKind_BACKUP_KIND_FULL {
+	if h.NodeId != "n1-00000001" || h.CreatedBy != "1.2.3" || h.Lineage != txn.FormatLineage(testLineage) || h.Kind != pb.BackupKind_BACKUP_KIND_FULL {
 		t.Errorf("header %v", h)
 	}
 	m := loaded(t, text)
@@ -193,9 +194,9 @@ func TestFollowRefusesWhatItCannotGive(t *testing.T) {
 // TestABackupHoldsASnapshot: it is one of the calls that are bounded and cut off when they are read too slowly.
 func TestABackupHoldsASnapshot(t *testing.T) {
 	for method, want := range map[string]bool{"Create": true, "Follow": false} {
-		c := &call{method: shortName("/" + graphgrpc.BackupService_ServiceDesc.ServiceName + "/" + method)}
+		c := newCall("/" + graphgrpc.BackupService_ServiceDesc.ServiceName + "/" + method)
 		if got := c.holdsSnapshot(); got != want {
-			t.Errorf("%s: %v, want %v", c.method, got, want)
+			t.Errorf("%s: %v, want %v", c.Method, got, want)
 		}
 	}
 }

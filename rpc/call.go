@@ -13,8 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Metadata that callers send.
@@ -38,42 +37,19 @@ const (
 // DefaultStaleness is the maximum staleness of a bounded read whose caller set none.
 const DefaultStaleness = 5 * time.Second
 
-// consistency is the consistency level of a read.
-type consistency int
-
-const (
-	linearizable consistency = iota
-	bounded
-	local
-)
-
 // A call holds the identity, the options and the progress of one request. The stages of the chain fill it in, and
 // handlers get it with callOf.
 type call struct {
-	// fullMethod is the gRPC name, `/package.Service/Method`; method is its [shortName].
-	fullMethod, method string
-	tenant             graph.Tenant
-	// tenantName goes with tenant. namesTenant is true if the caller sent the tenant header.
-	tenantName  string
+	txn.Call
+	// fullMethod is the gRPC name, `/package.Service/Method`.
+	fullMethod string
+	// namesTenant is true if the caller sent the tenant header.
 	namesTenant bool
-	// identity is the authenticated caller. It is set also when the caller lacks the method's role.
-	identity auth.Identity
-	// idempotencyKey is empty if the caller gave none. A shortLived key only covers the retries of one call: it is kept
-	// as long as a request id that a node generates, and does not count towards the limit on keys.
-	idempotencyKey string
-	shortLived     bool
-	consistency    consistency
-	staleness      time.Duration
-	minRevision    graph.Revision
-	cascade        bool
+	cascade     bool
 	// progress is the position of a StreamQuery, and nil for other calls.
 	progress *progress
-	// revision is that of the reply, 0 until it is known.
-	revision atomic.Uint64
 	// audited is true once the call has an audit record other than a refusal.
 	audited atomic.Bool
-	// ticket is nil until the call is admitted, and for a handler that is called directly.
-	ticket *admission.Ticket
 	// stream is nil for a unary call, and unary is empty for a stream.
 	stream *serverStream
 	unary  unaryCall
@@ -88,8 +64,10 @@ type unaryCall struct {
 
 // newCall returns a call with the default options.
 func newCall(fullMethod string) *call {
-	c := &call{fullMethod: fullMethod, method: shortName(fullMethod), tenant: graph.DefaultTenant, tenantName: graph.DefaultTenantName}
-	if c.method == "StreamQuery" {
+	c := &call{fullMethod: fullMethod}
+	c.Method, c.NeedsState = shortName(fullMethod), needsState(fullMethod)
+	c.Tenant, c.TenantName = graph.DefaultTenant, graph.DefaultTenantName
+	if c.Method == "StreamQuery" {
 		c.progress = &progress{}
 	}
 	return c
@@ -122,25 +100,14 @@ func shortName(fullMethod string) string {
 	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]
 }
 
-// setRevision sets the revision that the reply reports.
-func (c *call) setRevision(r graph.Revision) { c.revision.Store(uint64(r)) }
-
-// reserveReply reserves memory for a reply that has grown to the given size while it is being built.
-func (c *call) reserveReply(bytes int) error {
-	if c.ticket == nil {
-		return nil
-	}
-	return c.ticket.Grow(bytes)
-}
-
 // isRead reports whether a unary call changes nothing, so that its reply may be refused.
 func (c *call) isRead() bool {
-	return c.method == "Query" || slices.ContainsFunc([]string{"Get", "List", "Usage", "BatchGet"}, func(p string) bool { return strings.HasPrefix(c.method, p) })
+	return c.Method == "Query" || slices.ContainsFunc([]string{"Get", "List", "Usage", "BatchGet"}, func(p string) bool { return strings.HasPrefix(c.Method, p) })
 }
 
 // holdsSnapshot reports whether a stream keeps a store snapshot open while it sends.
 func (c *call) holdsSnapshot() bool {
-	return c.method == "StreamQuery" || c.method == "Export" || c.method == "SessionRead" || c.method == "BackupCreate"
+	return c.Method == "StreamQuery" || c.Method == "Export" || c.Method == "SessionRead" || c.Method == "BackupCreate"
 }
 
 // needsState reports whether a method reads or writes the graph. The others report on the node and the cluster.
@@ -163,21 +130,17 @@ func isSubscription(fullMethod string) bool {
 type callKey struct{}
 
 func withCall(ctx context.Context, c *call) context.Context {
-	return context.WithValue(ctx, callKey{}, c)
+	return context.WithValue(txn.WithCall(ctx, &c.Call), callKey{}, c)
 }
 
-// callOf returns the call that ctx belongs to. Outside a call it returns the defaults; background work on the graph of a
-// tenant uses [forTenant].
+// callOf returns the call that ctx belongs to. Outside a call it returns the defaults.
 func callOf(ctx context.Context) *call {
 	c, ok := ctx.Value(callKey{}).(*call)
 	if !ok {
-		return &call{tenant: graph.DefaultTenant, tenantName: graph.DefaultTenantName}
+		return newCall("")
 	}
 	return c
 }
-
-// tenantOf returns the tenant whose graph a call works on. It is the only place that decides this.
-func tenantOf(ctx context.Context) graph.Tenant { return callOf(ctx).tenant }
 
 // TenantName returns "default" for the default tenant, and the id in decimal for any other. The names that operators
 // give to tenants are in the replicated state.
@@ -206,7 +169,7 @@ func (c *call) readKey(md metadata.MD) error {
 	if err == nil && given && (key == "" || len(key) > graph.MaxIdempotencyKey) {
 		err = graph.Invalidf(keyIdempotency, "is %d bytes, must be 1 to %d", len(key), graph.MaxIdempotencyKey)
 	}
-	c.idempotencyKey = key
+	c.IdempotencyKey = key
 	if err != nil {
 		return err
 	}
@@ -214,7 +177,7 @@ func (c *call) readKey(md metadata.MD) error {
 	if err == nil && given && life != "retry" && life != "day" {
 		err = graph.Invalidf(keyLife, "%q is neither retry nor day", clip(life, maxFieldBytes))
 	}
-	c.shortLived = life == "retry"
+	c.ShortLived = life == "retry"
 	return err
 }
 
@@ -226,9 +189,9 @@ func (c *call) readConsistency(md metadata.MD) error {
 	switch {
 	case !given || level == "linearizable":
 	case level == "bounded":
-		c.consistency, c.staleness = bounded, DefaultStaleness
+		c.Consistency, c.Staleness = txn.Bounded, DefaultStaleness
 	case level == "local":
-		c.consistency = local
+		c.Consistency = txn.Local
 	default:
 		return graph.Invalidf(keyConsistency, "%q is unknown; use linearizable, bounded or local", clip(level, maxFieldBytes))
 	}
@@ -240,8 +203,8 @@ func (c *call) readConsistency(md metadata.MD) error {
 	if err != nil || bound < 0 {
 		return graph.Invalidf(keyMaxStaleness, "%q is not a duration such as 500ms or 3s", clip(text, maxFieldBytes))
 	}
-	if c.consistency == bounded {
-		c.staleness = bound
+	if c.Consistency == txn.Bounded {
+		c.Staleness = bound
 	}
 	return nil
 }
@@ -255,7 +218,7 @@ func (c *call) readMinRevision(md metadata.MD) error {
 	if err != nil {
 		return graph.Invalidf(keyMinRevision, "%q is not a revision", clip(text, maxFieldBytes))
 	}
-	c.minRevision = graph.Revision(n)
+	c.MinRevision = graph.Revision(n)
 	return nil
 }
 
@@ -270,3 +233,9 @@ func (c *call) readCascade(md metadata.MD) error {
 	c.cascade = text == "true"
 	return nil
 }
+
+// The methods of OTLP that the server offers.
+const (
+	exportTraces = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+	exportLogs   = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
+)

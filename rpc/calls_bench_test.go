@@ -14,6 +14,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // onPebble returns a recorder whose store is on disk. Its log is in memory, and is applied without a sync.
@@ -26,7 +27,7 @@ func onPebbleAt(b *testing.B, level uint32) (recorder, *memoryLog) {
 	}
 	log := &memoryLog{machine: fsm.New(rows), stamp: time.Now().UnixNano()}
 	boot, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
-		ClusterId: newID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level,
+		ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level,
 	}}})
 	if err != nil {
 		b.Fatal(err)
@@ -137,7 +138,7 @@ func BenchmarkRecordBatch(b *testing.B) {
 	for b.Loop() {
 		var batch record.Batch
 		for range 170 {
-			key := newID()
+			key := txn.NewID()
 			all := []message.Message{
 				message.NewText(message.System, "Be brief."), message.NewText(message.User, text(80)),
 				{Role: message.Assistant, ToolCalls: []message.ToolCall{{ID: "c1", Name: "find", Arguments: `{"q":1}`}, {ID: "c2", Name: "hold", Arguments: "{}"}}},
@@ -146,7 +147,7 @@ func BenchmarkRecordBatch(b *testing.B) {
 			}
 			for _, n := range []int{2, 5, 7} {
 				batch.Calls = append(batch.Calls, &record.Call{
-					SessionKey: key, CallID: newID(), TraceID: newID(), SpanID: "1", Model: "gpt-4o", Input: all[:n], Output: all[n : n+1], Usage: &message.Usage{Prompt: 100},
+					SessionKey: key, CallID: txn.NewID(), TraceID: txn.NewID(), SpanID: "1", Model: "gpt-4o", Input: all[:n], Output: all[n : n+1], Usage: &message.Usage{Prompt: 100},
 				})
 			}
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // obj is a JSON object.
@@ -600,7 +601,7 @@ func TestRecordCallHonorsIdempotencyKeys(t *testing.T) {
 
 // startOtherCluster starts a server whose cluster has another key than that of start.
 func startOtherCluster(t *testing.T, level uint32) *rig {
-	log, boot := newBlankLog(t), &logpb.Bootstrap{ClusterId: newID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level}
+	log, boot := newBlankLog(t), &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level}
 	log.apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
 	return startOn(t, log)
 }

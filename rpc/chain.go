@@ -3,8 +3,6 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -18,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
 
@@ -106,9 +105,9 @@ func (s *Server) recordMetrics(ctx context.Context, c *call, next chain) error {
 	start := time.Now()
 	err := next.run(ctx, c)
 	code, took, traceID := codeName(err), time.Since(start), tracing.SampledTraceID(ctx)
-	s.metrics.FinishedInTrace(c.method, code, took, traceID)
+	s.metrics.FinishedInTrace(c.Method, code, took, traceID)
 	if traceID != "" { // without the error's text, which may quote the request
-		s.logger.Debug("traced call finished", "method", c.method, "status", code, "duration", took.String(), "trace_id", traceID)
+		s.logger.Debug("traced call finished", "method", c.Method, "status", code, "duration", took.String(), "trace_id", traceID)
 	}
 	return err
 }
@@ -118,7 +117,7 @@ func (s *Server) mapErrors(ctx context.Context, c *call, next chain) error {
 	err := withCancelCause(ctx, next.run(ctx, c))
 	st, corrupt := toStatus(err)
 	if corrupt {
-		s.logger.Error("cannot read the store", "method", c.method, "error", err)
+		s.logger.Error("cannot read the store", "method", c.Method, "error", err)
 	}
 	return st
 }
@@ -146,8 +145,8 @@ func (s *Server) recoverPanics(ctx context.Context, c *call, next chain) (err er
 // panicToError recovers from a panic, logs its stack and stores an error in err. It must be deferred directly.
 func (s *Server) panicToError(c *call, err *error) {
 	if p := recover(); p != nil {
-		s.logger.Error("panic in a call", "method", c.method, "panic", p, "stack", string(debug.Stack()))
-		*err = fmt.Errorf("%s: %w: %v", c.method, errPanic, p)
+		s.logger.Error("panic in a call", "method", c.Method, "panic", p, "stack", string(debug.Stack()))
+		*err = fmt.Errorf("%s: %w: %v", c.Method, errPanic, p)
 	}
 }
 
@@ -155,12 +154,13 @@ func (s *Server) panicToError(c *call, err *error) {
 // call before reading it, as gRPC does, has left the ticket in ctx and ends it after writing the reply. Any other call
 // is admitted here, and counts until it returns.
 func (s *Server) admit(ctx context.Context, c *call, next chain) (err error) {
-	if c.ticket = admission.Claim(ctx); c.ticket == nil {
+	c.Ticket = admission.Claim(ctx)
+	if c.Ticket == nil {
 		if ctx, _, err = s.admission.Admit(ctx, c.stream != nil); err != nil {
 			return err
 		}
-		c.ticket = admission.Claim(ctx)
-		defer c.ticket.End()
+		c.Ticket = admission.Claim(ctx)
+		defer c.Ticket.End()
 	}
 	return next.run(ctx, c)
 }
@@ -173,7 +173,7 @@ func (s *Server) setReplyHeaders(ctx context.Context, c *call, next chain) error
 			c.unary.header = s.replyHeaders(c)
 		} else if !c.stream.headersSent.Load() {
 			if err := c.stream.SetHeader(s.replyHeaders(c)); err != nil {
-				s.logger.Debug("reply headers not sent", "method", c.method, "error", err)
+				s.logger.Debug("reply headers not sent", "method", c.Method, "error", err)
 			}
 		}
 	}()
@@ -184,16 +184,14 @@ func (s *Server) setReplyHeaders(ctx context.Context, c *call, next chain) error
 // the current revision of this node.
 func (s *Server) replyHeaders(c *call) metadata.MD {
 	sys := s.machine.Store().System()
-	revision := graph.Revision(c.revision.Load())
+	revision := graph.Revision(c.Revision.Load())
 	if revision == 0 {
 		revision = fsm.Revision(sys)
 	}
-	return metadata.MD{headerRevision: {formatRevision(revision)}, headerLineage: {formatLineage(sys.Lineage)}}
+	return metadata.MD{headerRevision: {formatRevision(revision)}, headerLineage: {txn.FormatLineage(sys.Lineage)}}
 }
 
 func formatRevision(r graph.Revision) string { return strconv.FormatUint(uint64(r), 10) }
-
-func formatLineage(l uint32) string { return hex.EncodeToString(binary.BigEndian.AppendUint32(nil, l)) }
 
 // parseMetadata reads the idempotency key, the consistency level and the other options of a call.
 func parseMetadata(ctx context.Context, c *call, next chain) error {
@@ -212,13 +210,13 @@ func accountMessages(ctx context.Context, c *call, next chain) (err error) {
 	if c.stream != nil {
 		return next.run(ctx, c)
 	}
-	if err := c.ticket.Received(c.unary.request); err != nil {
+	if err := c.Ticket.Received(c.unary.request); err != nil {
 		return err
 	}
 	if err := next.run(ctx, c); err != nil {
 		return err
 	}
-	c.unary.reply, err = c.ticket.Reply(ctx, c.unary.reply, c.isRead())
+	c.unary.reply, err = c.Ticket.Reply(ctx, c.unary.reply, c.isRead())
 	return err
 }
 
@@ -235,12 +233,12 @@ func (s *Server) checkAvailability(ctx context.Context, c *call, next chain) err
 	defer cancel(nil)
 	c.stream.cancel = cancel
 	if !c.holdsSnapshot() { // those that do are finite, and their clients cannot resume on another node
-		defer context.AfterFunc(s.stop, func() { cancel(errStopping) })()
+		defer context.AfterFunc(s.stop, func() { cancel(txn.ErrStopping) })()
 	}
 	if s.cfg.Fit != nil && needsState(c.fullMethod) {
-		defer context.AfterFunc(s.cfg.Fit(), func() { cancel(cmp.Or(s.fenced(c.fullMethod), errStopping)) })()
+		defer context.AfterFunc(s.cfg.Fit(), func() { cancel(cmp.Or(s.fenced(c.fullMethod), txn.ErrStopping)) })()
 	}
-	if s.cfg.InTouch != nil && isSubscription(c.fullMethod) && c.consistency != local {
+	if s.cfg.InTouch != nil && isSubscription(c.fullMethod) && c.Consistency != txn.Local {
 		contact := s.cfg.InTouch()
 		defer context.AfterFunc(contact, func() { cancel(cmp.Or(s.fenced(c.fullMethod), errNoLeaderContact)) })()
 		if contact.Err() != nil {
@@ -272,7 +270,7 @@ func leaseSnapshot(ctx context.Context, c *call, next chain) (err error) {
 	if st == nil || !c.holdsSnapshot() {
 		return next.run(ctx, c)
 	}
-	if st.lease, err = c.ticket.LeaseSnapshot(func() { st.cancel(errStalled) }); err != nil {
+	if st.lease, err = c.Ticket.LeaseSnapshot(func() { st.cancel(errStalled) }); err != nil {
 		return err
 	}
 	defer st.lease.Release()

@@ -11,11 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
-
-// handlerGrace is how long a handler may take to return after its stream has ended, so that an import can report where
-// to resume and a health watch can send NOT_SERVING.
-const handlerGrace = time.Second
 
 // A serverStream is a stream as its handler sees it. It sends the reply headers with the first message, charges
 // messages to the memory budget, and has the context that the chain has built.
@@ -48,7 +45,7 @@ func (st *serverStream) runHandler(ctx context.Context) error {
 		defer st.server.streams.Done()
 		var err error
 		defer func() { done <- err }()
-		defer st.call.ticket.Close()
+		defer st.call.Ticket.Close()
 		defer st.server.panicToError(st.call, &err) // the "recover" stage does not cover this goroutine
 		err = st.handler(st.service, st)
 	}()
@@ -57,7 +54,7 @@ func (st *serverStream) runHandler(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 	}
-	grace := time.NewTimer(handlerGrace)
+	grace := time.NewTimer(txn.HandlerGrace)
 	defer grace.Stop()
 	select {
 	case err := <-done:
@@ -102,7 +99,7 @@ var errNoRequest = fmt.Errorf("timed out waiting for the first message of the st
 // RecvMsg receives a message, which counts towards the memory budget until the next RecvMsg. It returns when the stream
 // ends, even if the transport still blocks, so m must not be used after an error.
 func (st *serverStream) RecvMsg(m any) error {
-	st.call.ticket.Release()
+	st.call.Ticket.Release()
 	if !st.receiving {
 		st.receiving = true
 		timeout := time.AfterFunc(st.server.cfg.RequestTimeout, func() { st.cancel(errNoRequest) })
@@ -113,7 +110,7 @@ func (st *serverStream) RecvMsg(m any) error {
 	go func() {
 		defer st.server.streams.Done()
 		err := st.ServerStream.RecvMsg(m)
-		received <- cmp.Or(err, st.call.ticket.Received(m)) // also after an error: it takes over the reserved bytes
+		received <- cmp.Or(err, st.call.Ticket.Received(m)) // also after an error: it takes over the reserved bytes
 	}()
 	select {
 	case err := <-received:

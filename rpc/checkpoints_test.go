@@ -16,6 +16,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 func (r *rig) checkpoints() graphgrpc.CheckpointServiceClient {
@@ -166,7 +167,7 @@ func TestALegalHoldKeepsCheckpoints(t *testing.T) {
 
 func TestErasureCoversCheckpointsAndTheirCopies(t *testing.T) {
 	f := startForgetful(t)
-	maskingHost(t)(&f.server.cfg)
+	f.usePlugins(maskingHost(t))
 	first, copied := checkpointOf("t", "1", "zebra"), checkpointOf("copy", "1", "zebra")
 	first.SessionMetadata, copied.SourceThread = map[string]string{"user": dave}, "t"
 	f.putCheckpoints(first)
@@ -207,7 +208,7 @@ func TestErasureFindsASessionByEachValueThatWasSent(t *testing.T) {
 	put("existing target", "1", "", "eve")
 	put("existing target", "2", "source", "")
 	put("new target", "1", "source", "eve")
-	for i := range 2 * maxSubjectValues { // a key that changes with every call must not crowd out the user
+	for i := range 2 * subject.MaxValues { // a key that changes with every call must not crowd out the user
 		f.record(obj{"session_key": "calls", "input": "zebra", "session_metadata": obj{"user": "dan", "turn": strconv.Itoa(i)}})
 	}
 	f.record(obj{"session_key": "calls", "input": "zebra", "session_metadata": obj{"user": "cy"}})

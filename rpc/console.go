@@ -5,6 +5,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/console"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // ConsoleConfig configures the web console at /ui/. The zero value serves it, with sign-in by key.
@@ -63,5 +64,5 @@ func (s *Server) cookieKey() []byte {
 	if key == [len(key)]byte{} {
 		return nil
 	}
-	return digester{key: key}.sum("console cookie")
+	return subject.Digester{Key: key}.Sum("console cookie")
 }

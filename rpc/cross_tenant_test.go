@@ -227,11 +227,11 @@ func TestAnotherTenantsTokensEventIDsAndIdempotencyKeys(t *testing.T) {
 
 	sessions := must[*pb.ListSessionsResponse](t)(r.ListSessions(victim, &pb.ListSessionsRequest{Limit: 1}))
 	_, err := r.ListSessions(curious, &pb.ListSessionsRequest{Limit: 1, PageToken: sessions.NextPageToken})
-	if fieldOf(err) != tokenField {
+	if fieldOf(err) != "page_token" {
 		t.Errorf("ListSessions with another tenant's token: %v", err)
 	}
 	nodes := must[*pb.QueryResponse](t)(r.Query(victim, &pb.QueryRequest{Limit: 1}))
-	if _, err := r.Query(curious, &pb.QueryRequest{Limit: 1, PageToken: nodes.NextPageToken}); fieldOf(err) != tokenField {
+	if _, err := r.Query(curious, &pb.QueryRequest{Limit: 1, PageToken: nodes.NextPageToken}); fieldOf(err) != "page_token" {
 		t.Errorf("Query with another tenant's token: %v", err)
 	}
 

@@ -27,7 +27,7 @@ func (s *Server) newEmbeddingJob() (*embedding.Job, error) {
 		Propose: func(ctx context.Context, t graph.Tenant, v *logpb.SetVectors) error {
 			ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 			defer cancel()
-			_, err := s.proposeInternal(ctx, t, &logpb.Command{Operation: &logpb.Command_SetVectors{SetVectors: v}})
+			_, err := s.engine.ProposeInternal(ctx, t, &logpb.Command{Operation: &logpb.Command_SetVectors{SetVectors: v}})
 			return err
 		},
 	}), nil

@@ -140,7 +140,7 @@ func TestAWriteInFlightExtendsThePurge(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := startForgetful(t)
 			proposing, resume, refused := make(chan struct{}), make(chan struct{}), make(chan error)
-			f.server.log = &delayedLog{Log: f.log, before: func() { close(proposing); <-resume }}
+			f.server.engine.Log = &delayedLog{Log: f.log, before: func() { close(proposing); <-resume }}
 			id := f.session().Id
 			go func() {
 				_, err := f.AddPrompt(f.ctx(), &pb.AddPromptRequest{SessionId: id, Content: lateText})
@@ -169,7 +169,7 @@ func TestAWriteInFlightInvalidatesAChosenPurgeIndex(t *testing.T) {
 	must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: f.session().Id}))
 	chosen := must[[]*logpb.Erasure](t)(f.worker.Graph.All())[0]
 	chosen.Step, chosen.Index = logpb.ErasureStep_ERASURE_STEP_PURGING, f.log.machine.Applied()
-	if err := f.server.extendPurges(t.Context(), graph.DefaultTenant, 1, chosen.Index+1); err != nil {
+	if err := f.server.engine.ExtendPurges(t.Context(), graph.DefaultTenant, 1, chosen.Index+1); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := f.worker.Graph.Save(t.Context(), chosen); !errors.Is(err, graph.Stale) {

@@ -73,7 +73,7 @@ type forgetful struct {
 func startForgetful(t *testing.T) *forgetful {
 	a := startArchiveRig(t)
 	f := &forgetful{archiveRig: a, ErasureServiceClient: graphgrpc.NewErasureServiceClient(a.conn), company: &company{ids: []string{"n1", "n2", "n3"}, leader: "n1", down: map[string]bool{}}}
-	f.company.catchUp = a.server.indexer.CatchUp
+	f.company.catchUp = a.server.engine.Indexer.CatchUp
 	f.worker = &erasure.Worker{Graph: a.server.Erasures(), Members: f.company, Interval: time.Millisecond, Now: time.Now, Logger: a.config.Logger}
 	return f
 }
@@ -108,7 +108,7 @@ func isDone(e *pb.Erasure) bool { return e.State == "done" }
 // remains are the rows of the store that have one of the texts.
 func (f *forgetful) remains(texts ...string) (found []string) {
 	f.t.Helper()
-	if err := f.server.indexer.CatchUp(); err != nil { // until then the journal has the previous rows
+	if err := f.server.engine.Indexer.CatchUp(); err != nil { // until then the journal has the previous rows
 		f.t.Fatal(err)
 	}
 	snap := f.log.machine.Store().Snapshot()

@@ -444,17 +444,17 @@ func TestRetryUntilLeader(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		var log *LogError
-		if err := r.server.retryUntilLeader(ctx, slow); !errors.As(err, &log) || log.Kind != Interrupted || !errors.Is(err, context.DeadlineExceeded) || !log.NotProposed {
+		if err := r.server.engine.RetryUntilLeader(ctx, slow); !errors.As(err, &log) || log.Kind != Interrupted || !errors.Is(err, context.DeadlineExceeded) || !log.NotProposed {
 			t.Errorf("a slow log that is led: %v", err)
 		}
 		lags := fmt.Errorf("n3 lags by 5 entries: %w", context.DeadlineExceeded)
-		err := r.server.retryUntilLeader(ctx, func(context.Context) error { return &LogError{Kind: Interrupted, NotProposed: true, Err: lags} })
+		err := r.server.engine.RetryUntilLeader(ctx, func(context.Context) error { return &LogError{Kind: Interrupted, NotProposed: true, Err: lags} })
 		if st, _ := toStatus(err); !strings.HasSuffix(status.Convert(st).Message(), "nothing has changed (n3 lags by 5 entries)") {
 			t.Errorf("a node that lags: %v", st)
 		}
 		r.log.set(func() { r.log.ready = errors.New("no leader") })
 		tries := 0
-		err = r.server.retryUntilLeader(t.Context(), func(ctx context.Context) error {
+		err = r.server.engine.RetryUntilLeader(t.Context(), func(ctx context.Context) error {
 			if tries++; tries == 1 {
 				return &LogError{Kind: NoLeader, Err: errors.New("leadership lost")}
 			}
@@ -464,7 +464,7 @@ func TestRetryUntilLeader(t *testing.T) {
 			t.Errorf("a log without a leader, after %d tries: %v", tries, err)
 		}
 		tries = 0
-		err = r.server.retryUntilLeader(t.Context(), func(context.Context) error {
+		err = r.server.engine.RetryUntilLeader(t.Context(), func(context.Context) error {
 			tries++
 			return &LogError{Kind: Interrupted, Err: fmt.Errorf("lost track: %w", context.DeadlineExceeded)}
 		})
@@ -473,7 +473,7 @@ func TestRetryUntilLeader(t *testing.T) {
 		}
 		r.log.set(func() { r.log.ready = nil })
 		tries = 0
-		err = r.server.retryUntilLeader(t.Context(), func(context.Context) error {
+		err = r.server.engine.RetryUntilLeader(t.Context(), func(context.Context) error {
 			if tries++; tries == 1 {
 				return &LogError{Kind: Interrupted, NotProposed: true, Err: errors.New("the leader says: too late")}
 			}
@@ -483,10 +483,10 @@ func TestRetryUntilLeader(t *testing.T) {
 			t.Errorf("a leader whose clock is a little faster, after %d tries: %v", tries, err)
 		}
 		full := &LogError{Kind: Overloaded, NotProposed: true, RetryAfter: time.Minute, Err: errors.New("full")}
-		if err := r.server.retryUntilLeader(t.Context(), func(context.Context) error { return full }); !errors.As(err, &log) || *log != *full {
+		if err := r.server.engine.RetryUntilLeader(t.Context(), func(context.Context) error { return full }); !errors.As(err, &log) || *log != *full {
 			t.Errorf("a full log: %v", err)
 		}
-		if err := r.server.retryUntilLeader(t.Context(), func(context.Context) error { return errDisk }); !errors.Is(err, errDisk) {
+		if err := r.server.engine.RetryUntilLeader(t.Context(), func(context.Context) error { return errDisk }); !errors.Is(err, errDisk) {
 			t.Errorf("another error: %v", err)
 		}
 	})

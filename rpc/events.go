@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"regexp"
 	"slices"
+	"strconv"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -16,6 +19,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Limits on what a follower reads from one snapshot before it closes it. Nothing is queued for a slow follower: it
@@ -32,7 +37,7 @@ func (s *Server) StreamEvents(req *pb.StreamEventsRequest, stream grpc.ServerStr
 	if err := checkEventTypes(req.GetEventTypes()); err != nil {
 		return err
 	}
-	f := &follower{server: s, tenant: tenantOf(ctx), types: req.GetEventTypes()}
+	f := &follower{server: s, tenant: txn.TenantOf(ctx), types: req.GetEventTypes()}
 	f.send = stream.Send
 	session := ""
 	if req.SessionId != nil {
@@ -55,7 +60,7 @@ func (s *Server) SubscribeToSession(req *pb.SubscribeRequest, stream grpc.Server
 	if err != nil {
 		return err
 	}
-	f := &follower{server: s, tenant: tenantOf(ctx), ends: true}
+	f := &follower{server: s, tenant: txn.TenantOf(ctx), ends: true}
 	f.send = func(e *pb.Event) error { return stream.Send(&pb.SessionEvent{Event: e, SessionId: id}) }
 	if err := f.start(ctx, stream, id, req.GetAfterEventId(), req.GetFromBeginning()); err != nil {
 		return err
@@ -69,7 +74,7 @@ func checkEventTypes(types []pb.EventType) error {
 	}
 	for i, t := range types {
 		if _, known := pb.EventType_name[int32(t)]; !known || t == pb.EventType_EVENT_TYPE_UNSPECIFIED {
-			return graph.Invalidf(at("event_types", i), "%v is not an event type", t)
+			return graph.Invalidf(txn.At("event_types", i), "%v is not an event type", t)
 		}
 	}
 	return nil
@@ -105,8 +110,8 @@ func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session,
 		if f.after, err = parseEventID(afterID, sys.Lineage); err != nil {
 			return err
 		}
-		if f.after.Revision > st.revision {
-			return noSuchEventYet(afterID, st.revision)
+		if f.after.Revision > st.Revision {
+			return noSuchEventYet(afterID, st.Revision)
 		}
 		if seeded.ResumeRepeatsEvent {
 			f.after = before(f.after)
@@ -128,7 +133,7 @@ func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session,
 			f.after = sys.Trimmed
 		}
 	default:
-		f.after = endOf(st.revision)
+		f.after = endOf(st.Revision)
 	}
 	if err := f.retained(st.Snapshot); err != nil {
 		return err
@@ -138,8 +143,8 @@ func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session,
 
 // restrict restricts the follower to a session and returns the key of the session's first event. A follower that
 // resumes may name a session that has since been deleted; its stream ends with the deletion.
-func (f *follower) restrict(st *readState, session string, resumes bool) (created store.EventKey, err error) {
-	_, rec, missing := sessionOf(st.view, session)
+func (f *follower) restrict(st *txn.Snapshot, session string, resumes bool) (created store.EventKey, err error) {
+	_, rec, missing := stored.GetSession(st.Graph, session)
 	if missing == nil {
 		f.session = rec.Position
 		return store.EventKey{Revision: rec.Created, Ordinal: rec.Ordinal}, nil
@@ -322,7 +327,8 @@ func (f *follower) chunk() (events []*pb.Event, more bool, err error) {
 			size += len(row.Body)
 			events = append(events, EventOf(lineage, row.Key, stored))
 		}
-		if f.over = f.ends && deletes(stored); f.over {
+		f.over = f.ends && deletes(stored)
+		if f.over {
 			return events, false, nil
 		}
 	}
@@ -337,5 +343,65 @@ func EventOf(lineage uint32, k store.EventKey, e *logpb.StoredEvent) *pb.Event {
 	return &pb.Event{
 		Id: eventID(lineage, k), Type: e.Type, Timestamp: graph.Timestamp(e.Instant), Payload: graph.EventPayload(e),
 		Revision: uint64(k.Revision), Chain: e.Chain,
+	}
+}
+
+const afterField = "after_event_id"
+
+// eventID returns `<lineage 8 hex>-<revision 16 hex>-<ordinal 8 hex>`, which sorts as text within a lineage.
+func eventID(lineage uint32, k store.EventKey) string {
+	return fmt.Sprintf("%08x-%016x-%08x", lineage, uint64(k.Revision), k.Ordinal)
+}
+
+var eventIDShape = regexp.MustCompile(`^([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})$`)
+
+// parseEventID reads the id of an event of this lineage.
+func parseEventID(id string, lineage uint32) (store.EventKey, error) {
+	parts := eventIDShape.FindStringSubmatch(id)
+	if parts == nil {
+		return store.EventKey{}, graph.Invalidf(afterField, "%q is not an event id", clip(id, maxFieldBytes))
+	}
+	var n [3]uint64
+	for i := range n {
+		v, err := strconv.ParseUint(parts[i+1], 16, 64)
+		if err != nil {
+			return store.EventKey{}, graph.Invalidf(afterField, "%q is not an event id", id)
+		}
+		n[i] = v
+	}
+	if uint32(n[0]) != lineage {
+		return store.EventKey{}, txn.LineageChanged(afterField, uint32(n[0]), lineage)
+	}
+	return store.EventKey{Revision: graph.Revision(n[1]), Ordinal: uint32(n[2])}, nil
+}
+
+// endOf returns the cursor after all events of a revision.
+func endOf(r graph.Revision) store.EventKey {
+	return store.EventKey{Revision: r, Ordinal: math.MaxUint32}
+}
+
+// before returns the cursor just before an event.
+func before(k store.EventKey) store.EventKey {
+	if k.Ordinal > 0 {
+		return store.EventKey{Revision: k.Revision, Ordinal: k.Ordinal - 1}
+	}
+	return endOf(k.Revision - 1)
+}
+
+// noSuchEventYet refuses to resume after an event that has not happened.
+func noSuchEventYet(id string, last graph.Revision) error {
+	return &graph.Error{Kind: graph.OutOfRange, Field: afterField, Reason: "EVENT_NOT_YET",
+		Message: fmt.Sprintf("%s: %s does not exist yet: the graph is at revision %d", afterField, id, last)}
+}
+
+// trimmedEvents refuses to resume where events are missing, and names the oldest one that is still there.
+func trimmedEvents(oldest string) error {
+	message := "events after the given one are no longer retained"
+	if oldest != "" {
+		message += "; the oldest is " + oldest
+	}
+	return &txn.MetadataError{
+		Err:      &graph.Error{Kind: graph.OutOfRange, Field: afterField, Reason: "EVENTS_TRIMMED", Message: message},
+		Metadata: map[string]string{"oldest_event_id": oldest},
 	}
 }

@@ -9,6 +9,10 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // maxExportBytes is how large a message of an export grows before it is sent.
@@ -33,21 +37,21 @@ func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStream
 		return err
 	}
 	defer st.Close()
-	ex := &export{ctx: ctx, view: st.view, revision: uint64(st.revision), closed: req.GetSelfContained()}
+	ex := &export{ctx: ctx, view: st.Graph, revision: uint64(st.Revision), closed: req.GetSelfContained()}
 	ex.send = func(r *pb.ExportResponse) error {
-		t.metrics.Streamed(callOf(ctx).method, len(r.Nodes))
+		t.metrics.Streamed(callOf(ctx).Method, len(r.Nodes))
 		return stream.Send(r)
 	}
-	subject, err := st.newSubjectMatcher(tenantOf(ctx), req.GetMetadataKey(), req.GetMetadataValue())
+	matcher, err := st.Subject(req.GetMetadataKey(), req.GetMetadataValue())
 	if err != nil {
 		return err
 	}
-	ex.hasMemory = exportedMemories(req, subject)
+	ex.hasMemory = exportedMemories(req, matcher)
 	if len(ids) > 0 || req.GetUpdatedSince() != nil || req.GetMetadataKey() != "" {
-		if err := ex.choose(ids, func(at graph.Position) (bool, error) { return st.fits(at, req, subject) }); err != nil {
+		if err := ex.choose(ids, func(at graph.Position) (bool, error) { return isSelected(st, at, req, matcher) }); err != nil {
 			return err
 		}
-		ex.unmatched = subject.unmatched
+		ex.unmatched = matcher.Unmatched
 	}
 	return ex.run()
 }
@@ -58,7 +62,7 @@ func exportSessions(given []string) ([]string, error) {
 	}
 	var ids []string
 	for i, id := range given {
-		id, err := graph.CheckSessionID(at("session_ids", i), id)
+		id, err := graph.CheckSessionID(txn.At("session_ids", i), id)
 		if err != nil {
 			return nil, err
 		}
@@ -68,10 +72,10 @@ func exportSessions(given []string) ([]string, error) {
 	return slices.Compact(ids), nil
 }
 
-// fits says that a session is one of those that an export is for, whatever ids it names.
-func (st *readState) fits(at graph.Position, req *pb.ExportRequest, subject *subjectMatcher) (bool, error) {
+// isSelected reports whether a session passes the filters of an export, apart from its ids.
+func isSelected(st *txn.Snapshot, at graph.Position, req *pb.ExportRequest, matcher *subject.Matcher) (bool, error) {
 	if since := req.GetUpdatedSince(); since != nil {
-		s, ok, err := st.view.Session(at)
+		s, ok, err := st.Graph.Session(at)
 		if err != nil || !ok || s.Updated < since.AsTime().UnixNano() {
 			return false, err
 		}
@@ -79,7 +83,7 @@ func (st *readState) fits(at graph.Position, req *pb.ExportRequest, subject *sub
 	if req.GetMetadataKey() == "" {
 		return true, nil
 	}
-	return subject.matches(at)
+	return matcher.Matches(at)
 }
 
 // An export walks one state.
@@ -120,7 +124,7 @@ func (ex *export) choose(ids []string, fits func(graph.Position) (bool, error)) 
 		return err
 	}
 	for _, id := range ids {
-		_, rec, err := sessionOf(ex.view, id)
+		_, rec, err := stored.GetSession(ex.view, id)
 		if err == nil {
 			err = take(rec.Position)
 		}
@@ -129,7 +133,7 @@ func (ex *export) choose(ids []string, fits func(graph.Position) (bool, error)) 
 		}
 	}
 	if len(ids) == 0 {
-		if err := ex.walk(graph.Walk{Type: sessionType}, take); err != nil {
+		if err := ex.walk(graph.Walk{Type: stored.SessionType}, take); err != nil {
 			return err
 		}
 	}
@@ -209,7 +213,7 @@ func (ex *export) shared(visit func(graph.Position) error) error {
 	if ex.partial {
 		return ex.visit(ex.reached, visit)
 	}
-	for _, t := range []pb.NodeType{pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE} {
+	for _, t := range stored.TypesOf(stored.Shared) {
 		if err := ex.walk(graph.Walk{Type: t, OldestFirst: true}, visit); err != nil {
 			return err
 		}
@@ -222,7 +226,7 @@ func (ex *export) sessions(visit func(graph.Position) error) error {
 	if ex.partial {
 		return ex.visit(ex.chosen, visit)
 	}
-	return ex.walk(graph.Walk{Type: sessionType, OldestFirst: true}, visit)
+	return ex.walk(graph.Walk{Type: stored.SessionType, OldestFirst: true}, visit)
 }
 
 // sharedEdges sends the edges between agents and templates.
@@ -377,7 +381,7 @@ func (ex *export) node(at graph.Position) error {
 		if err != nil {
 			return err
 		}
-		if isEvicted(a) {
+		if stored.IsEvicted(a) {
 			ex.archived++
 		}
 	}
@@ -402,7 +406,7 @@ func (ex *export) edge(rec graph.EdgeRecord) error {
 
 // room sends the message when a record does not fit into it any more.
 func (ex *export) room(m proto.Message) error {
-	size := proto.Size(m) + entryOverhead
+	size := proto.Size(m) + txn.EntryOverhead
 	if ex.size > 0 && (ex.size+size > maxExportBytes || len(ex.message.Nodes)+len(ex.message.Edges) == graph.MaxImportRecords) {
 		if err := ex.flush(); err != nil {
 			return err
@@ -418,4 +422,47 @@ func (ex *export) flush() error {
 	full.SessionsUnmatched = ex.message.SessionsUnmatched
 	ex.message.Nodes, ex.message.Edges, ex.size = nil, nil, 0
 	return ex.send(full)
+}
+
+// sessionService implements SessionService.
+type sessionService struct {
+	graphgrpc.UnimplementedSessionServiceServer
+	transfer *transferService
+}
+
+// Read is the export of one session. A reader could collect the same records with Query and GetEdges.
+func (s *sessionService) Read(req *pb.ReadSessionRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
+	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
+	if err != nil {
+		return err
+	}
+	return s.transfer.Export(&pb.ExportRequest{SessionIds: []string{id}}, stream)
+}
+
+// memories sends the memories of an export. An import does not need their sources first.
+func (ex *export) memories() error {
+	if ex.hasMemory == nil {
+		return nil
+	}
+	for s, err := range stored.WithOwnSubjects(ex.view) {
+		if err == nil && ex.hasMemory(s.Node) {
+			err = ex.node(s.Record.Position)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// exportedMemories returns the test for the memories of an export, or nil if it has none. Memories belong to no session,
+// so an export of named sessions has none.
+func exportedMemories(req *pb.ExportRequest, matcher *subject.Matcher) func(*pb.Node) bool {
+	if len(req.GetSessionIds()) > 0 {
+		return nil
+	}
+	return func(n *pb.Node) bool {
+		return (req.GetUpdatedSince() == nil || !stored.Memory(n).UpdatedAt.AsTime().Before(req.UpdatedSince.AsTime())) &&
+			(req.GetMetadataKey() == "" || matcher.MatchesMemory(n))
+	}
 }

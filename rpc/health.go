@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Health reports whether this node can serve.
@@ -27,12 +28,12 @@ func (s *Server) Health(context.Context, *emptypb.Empty) (*pb.HealthResponse, er
 // GetMetrics returns the record counts of the caller's tenant, and this node's latency and the tenant's load on it over
 // the last minute.
 func (s *Server) GetMetrics(ctx context.Context, _ *emptypb.Empty) (*pb.MetricsResponse, error) {
-	st, err := s.beginRead(ctx)
+	st, err := s.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	counts, err := countsOf(st.view)
+	counts, err := txn.CountsOf(st.Graph)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 func TestAKeyTakesEffectOnce(t *testing.T) {
@@ -217,13 +218,13 @@ func TestTokensNameNothingThatTheServerDidNot(t *testing.T) {
 	}
 	_, err := r.ListSessions(r.ctx(), &pb.ListSessionsRequest{PageToken: token})
 	refusedWith(t, err, codes.InvalidArgument, "", "page_token")
-	tenant := tokenCodec{system: r.log.machine.Store().System(), tenant: 2, field: tokenField}
+	tenant := txn.Tokens{System: r.log.machine.Store().System(), Tenant: 2, Field: "page_token"}
 	mine := tenant
-	mine.tenant = graph.DefaultTenant
-	if _, _, err := mine.verify(tenant.sign(1, 2)); err == nil {
+	mine.Tenant = graph.DefaultTenant
+	if _, _, err := mine.Verify(tenant.Sign(1, 2)); err == nil {
 		t.Error("the token of another tenant is good")
 	}
-	if _, err := mine.index(mine.sign(9, 0), 5); err == nil {
+	if _, err := mine.Index(mine.Sign(9, 0), 5); err == nil {
 		t.Error("a token beyond the list is good")
 	}
 }

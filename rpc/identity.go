@@ -64,11 +64,11 @@ func (s *Server) identify(ctx context.Context, c *call, next chain) error {
 		return next.run(ctx, c)
 	}
 	credential, err := s.authenticator.Authenticate(ctx, metadata.ValueFromIncomingContext(ctx, "authorization"), clientCertificate(ctx))
-	c.identity = credential.Identity
+	c.Identity = credential.Identity
 	if err != nil {
 		return err
 	}
-	if err := c.requireRole(role, c.method); err != nil {
+	if err := c.requireRole(role, c.Method); err != nil {
 		return err
 	}
 	if c.stream == nil || credential.Check == nil {
@@ -118,8 +118,11 @@ func cancelOnLapse(parent context.Context, check func() error) (ctx context.Cont
 
 // requireRole returns PERMISSION_DENIED unless the caller has the role. action is the subject of the message.
 func (c *call) requireRole(role auth.Role, action string) error {
-	if c.identity.Role >= role {
+	if c.Identity.Role >= role {
 		return nil
 	}
-	return deniedStatus(fmt.Sprintf("%s needs the role %s; this credential has the role %s", action, role, c.identity.Role), role)
+	return deniedStatus(fmt.Sprintf("%s needs the role %s; this credential has the role %s", action, role, c.Identity.Role), role)
 }
+
+// isAnonymous reports whether a caller was let in without a credential, because the server has none.
+func isAnonymous(c *call) bool { return c.Identity.CredentialID == "" && c.Identity.Role != auth.None }

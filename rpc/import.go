@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 
 	"google.golang.org/grpc"
@@ -16,7 +17,9 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // transferService implements GraphTransferService.
@@ -31,7 +34,7 @@ type importStream struct {
 	tenant graph.Tenant
 	// skip is the number of chunks that an earlier stream committed. After them, seen must equal expected.
 	skip     uint64
-	expected [tokenPartSize]byte
+	expected [txn.TokenPartSize]byte
 	// chunks counts the chunks committed or skipped, and seen is their running digest.
 	chunks uint64
 	seen   [sha256.Size]byte
@@ -44,7 +47,7 @@ type importStream struct {
 // and validated.
 func (t *transferService) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
 	ctx := stream.Context()
-	im := &importStream{server: t.Server, tenant: tenantOf(ctx)}
+	im := &importStream{server: t.Server, tenant: txn.TenantOf(ctx)}
 	defer func() { _ = im.wait() }() // also after a panic; on other paths the error has been returned
 	for {
 		req, err := stream.Recv()
@@ -75,7 +78,7 @@ func (im *importStream) withResumeToken(err error) error {
 		return err
 	}
 	decimal := func(n int64) string { return strconv.FormatInt(n, 10) }
-	return &metadataError{err: err, metadata: map[string]string{
+	return &txn.MetadataError{Err: err, Metadata: map[string]string{
 		"resume_token": im.token(), "chunks": strconv.FormatUint(im.chunks, 10),
 		"nodes_created": decimal(im.done.NodesCreated), "nodes_unchanged": decimal(im.done.NodesUnchanged),
 		"edges_created": decimal(im.done.EdgesCreated), "edges_unchanged": decimal(im.done.EdgesUnchanged),
@@ -95,7 +98,7 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 	body := sha256.Sum256(encoded)
 	if im.chunks < im.skip {
 		im.markCommitted(body)
-		if im.chunks == im.skip && [tokenPartSize]byte(im.seen[:]) != im.expected {
+		if im.chunks == im.skip && [txn.TokenPartSize]byte(im.seen[:]) != im.expected {
 			return graph.Invalidf("resume_token", "does not match the chunks that were sent")
 		}
 		return nil
@@ -123,9 +126,9 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 	if im.inFlight != nil {
 		part++
 	}
-	w := im.server.newEncodedWrite(ctx, encoded, part)
+	w := im.server.engine.NewEncodedWrite(ctx, encoded, part)
 	command := &logpb.Command{Operation: &logpb.Command_Import{Import: &logpb.Import{Nodes: req.Nodes, Edges: req.Edges}}}
-	propose, err := w.prepareImport(ctx, command, req.WithoutPlugins)
+	propose, err := im.server.prepareImport(ctx, w, command, req.WithoutPlugins)
 	if err := cmp.Or(im.wait(), err); err != nil {
 		return err
 	}
@@ -135,24 +138,24 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 
 // prepareImport returns the function that commits a chunk. It encodes the command at once unless plugins must see it.
 // Hooks run only when the chunk's turn comes, because a retry must not run them again.
-func (w *write) prepareImport(ctx context.Context, c *logpb.Command, verbatim bool) (func() (fsm.Result, error), error) {
-	if op := c.GetImport(); len(op.Nodes) == 1 && record.HasLongText(op.Nodes[0]) {
-		return func() (fsm.Result, error) { return w.proposeLongImport(ctx, op.Nodes[0], verbatim) }, nil
+func (s *Server) prepareImport(ctx context.Context, w *txn.Write, c *logpb.Command, verbatim bool) (func() (fsm.Result, error), error) {
+	if op := c.GetImport(); len(op.Nodes) == 1 && stored.HasLongText(op.Nodes[0]) {
+		return func() (fsm.Result, error) { return s.proposeLongImport(ctx, w, op.Nodes[0], verbatim) }, nil
 	}
 	if !verbatim {
-		active, err := w.server.hasActivePlugins(ctx)
+		active, err := s.engine.HasActivePlugins(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if active {
-			return func() (fsm.Result, error) { return w.proposeImport(ctx, c) }, nil
+			return func() (fsm.Result, error) { return proposeImport(ctx, w, c) }, nil
 		}
 	}
-	if err := w.addSubjectDigests(ctx, c, sentMetadata(c)); err != nil {
+	if err := w.AddSubjectDigests(ctx, c, txn.SentMetadata(c)); err != nil {
 		return nil, err
 	}
-	change, err := w.encode(ctx, c)
-	return func() (fsm.Result, error) { return w.proposeEncoded(ctx, c, change) }, err
+	change, err := w.Encode(ctx, c)
+	return func() (fsm.Result, error) { return w.ProposeEncoded(ctx, c, change) }, err
 }
 
 // markCommitted adds a chunk to the count and to the running digest.
@@ -169,12 +172,12 @@ func checkImport(req *pb.ImportRequest) error {
 	}
 	for i, n := range req.Nodes {
 		if err := graph.CheckImport("", n); err != nil {
-			return graph.CheckImport(at("nodes", i), n)
+			return graph.CheckImport(txn.At("nodes", i), n)
 		}
 	}
 	for i, e := range req.Edges {
 		if err := graph.CheckImportEdge("", e); err != nil {
-			return graph.CheckImportEdge(at("edges", i), e)
+			return graph.CheckImportEdge(txn.At("edges", i), e)
 		}
 	}
 	return nil
@@ -228,14 +231,14 @@ func (im *importStream) wait() error {
 }
 
 // tokens returns the codec of resume tokens. Their request hash is the digest of the committed chunks.
-func (im *importStream) tokens() tokenCodec {
-	return tokenCodec{system: im.server.machine.Store().System(), tenant: im.tenant, field: "resume_token"}
+func (im *importStream) tokens() txn.Tokens {
+	return txn.Tokens{System: im.server.machine.Store().System(), Tenant: im.tenant, Field: "resume_token"}
 }
 
 func (im *importStream) token() string {
 	t := im.tokens()
-	copy(t.selection[:], im.seen[:])
-	return t.sign(im.chunks, 0)
+	copy(t.Selection[:], im.seen[:])
+	return t.Sign(im.chunks, 0)
 }
 
 // resume verifies the token of an earlier stream. Only the first message may carry one.
@@ -244,11 +247,51 @@ func (im *importStream) resume(token string) error {
 		return graph.Invalidf("resume_token", "is allowed only in the first message")
 	}
 	t := im.tokens()
-	selection, err := t.peek(token)
+	selection, err := t.Peek(token)
 	if err != nil {
 		return err
 	}
-	t.selection, im.expected = selection, selection
-	im.skip, _, err = t.verify(token)
+	t.Selection, im.expected = selection, selection
+	im.skip, _, err = t.Verify(token)
+	return err
+}
+
+// dropForgedWriters removes written_by from the records of an import unless the caller is an operator. Apply gives a
+// record without one the caller's credential, and overwrites the field in every other command.
+func dropForgedWriters(c *call, req *pb.ImportRequest) {
+	if c.Identity.Role == auth.Operator {
+		return
+	}
+	for _, n := range req.Nodes {
+		n.WrittenBy = ""
+		if s := n.GetSession(); s != nil {
+			s.WrittenBy = ""
+		}
+	}
+	for _, e := range req.Edges {
+		e.WrittenBy = ""
+	}
+}
+
+// proposeImport is propose for an import. Records that skipStored removed count as unchanged, and an error names a
+// record by its index in the request.
+func proposeImport(ctx context.Context, w *txn.Write, c *logpb.Command) (fsm.Result, error) {
+	op := c.GetImport()
+	nodes, edges := op.Nodes, op.Edges
+	done, err := w.Propose(ctx, c)
+	done.Imported.NodesUnchanged += int64(len(nodes) - len(op.Nodes))
+	done.Imported.EdgesUnchanged += int64(len(edges) - len(op.Edges))
+	return done, restoreIndex(restoreIndex(err, "nodes", nodes, op.Nodes), "edges", edges, op.Edges)
+}
+
+// restoreIndex rewrites the index in an error's field from the record's index in left to its index in all. It goes
+// backwards so that no index is rewritten twice.
+func restoreIndex[R comparable](err error, field string, all, left []R) error {
+	if err == nil || len(all) == len(left) {
+		return err
+	}
+	for i, one := range slices.Backward(left) {
+		err = txn.RenameField(err, txn.At(field, i), txn.At(field, slices.Index(all, one)))
+	}
 	return err
 }

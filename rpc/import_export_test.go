@@ -17,6 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // importChunks sends chunks on one Import stream and returns the reply.
@@ -350,10 +351,10 @@ func TestWalksEndWithTheCall(t *testing.T) {
 	must[*pb.BatchCreateNodesResponse](t)(r.BatchCreateNodes(r.ctx(), &pb.BatchCreateNodesRequest{Nodes: nodes}))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	st := must[*readState](t)(r.server.openSnapshot(ctx))
+	st := must[*txn.Snapshot](t)(r.server.engine.OpenSnapshot(ctx))
 	defer st.Close()
 	seen := 0
-	for _, err := range st.view.Walk(graph.Walk{}) {
+	for _, err := range st.Graph.Walk(graph.Walk{}) {
 		if err != nil {
 			if !errors.Is(err, context.Canceled) || seen != 255 {
 				t.Errorf("after %d entries: %v", seen, err)
@@ -379,9 +380,9 @@ func TestWalksEndWithTheCallAmongHiddenRows(t *testing.T) {
 	r.deleted(s.Id)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	st := must[*readState](t)(r.server.openSnapshot(ctx))
+	st := must[*txn.Snapshot](t)(r.server.engine.OpenSnapshot(ctx))
 	defer st.Close()
-	for e, err := range st.view.Walk(graph.Walk{}) {
+	for e, err := range st.Graph.Walk(graph.Walk{}) {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%v, %v", e, err)
 		}

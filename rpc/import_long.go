@@ -14,6 +14,8 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // chunksPerCommand keeps a command of chunk nodes below the size of a request.
@@ -22,7 +24,7 @@ const chunksPerCommand = 3
 // isLongImport reports whether a message is one node with a text over the content limit. Such a node has a recording, which
 // clients of the first release do not send, so for them the limit holds as before.
 func isLongImport(req *pb.ImportRequest) bool {
-	return len(req.Nodes) == 1 && len(req.Edges) == 0 && record.HasLongText(req.Nodes[0])
+	return len(req.Nodes) == 1 && len(req.Edges) == 0 && stored.HasLongText(req.Nodes[0])
 }
 
 func checkLongImport(n *pb.Node) error {
@@ -39,21 +41,21 @@ func checkLongImport(n *pb.Node) error {
 
 // proposeLongImport shows a node to the plugins with its whole texts, moves those into chunks, and commits the chunks and
 // then the node. The chunks' ids derive from the node, so a repeated import completes an interrupted one.
-func (w *write) proposeLongImport(ctx context.Context, n *pb.Node, verbatim bool) (fsm.Result, error) {
-	if stored, ok, err := w.lookupResult(ctx); err != nil || ok {
+func (s *Server) proposeLongImport(ctx context.Context, w *txn.Write, n *pb.Node, verbatim bool) (fsm.Result, error) {
+	if stored, ok, err := w.LookupResult(ctx); err != nil || ok {
 		return stored, err
 	}
 	c := importCommand(n)
 	if !verbatim {
-		if _, err := w.server.runBeforeHooks(ctx, c); err != nil {
+		if err := s.engine.ScreenImport(ctx, c); err != nil {
 			return fsm.Result{}, err
 		}
 		if len(c.GetImport().Nodes) == 0 {
 			return fsm.Result{Imported: graph.Imported{NodesUnchanged: 1}}, nil
 		}
 	}
-	digest := sha256.Sum256(fmt.Append(nil, n.Id, record.Texts(n)))
-	chunks := record.Attach(n, "", func() string {
+	digest := sha256.Sum256(fmt.Append(nil, n.Id, stored.Texts(n)))
+	chunks := stored.Attach(n, "", func() string {
 		digest = sha256.Sum256(digest[:])
 		return uuid.NewSHA1(uuid.NameSpaceOID, digest[:]).String()
 	})
@@ -61,55 +63,47 @@ func (w *write) proposeLongImport(ctx context.Context, n *pb.Node, verbatim bool
 		return fsm.Result{}, err
 	}
 	// A stored node has its chunks, or else differs and must not get any.
-	stored, err := w.server.isStored(ctx, n)
+	exists, err := s.isStored(ctx, n)
 	if err != nil {
 		return fsm.Result{}, err
 	}
 	for some := range slices.Chunk(chunks, chunksPerCommand) {
-		if stored {
+		if exists {
 			break
 		}
-		if _, err := w.server.newUnkeyedWrite(ctx).proposeVerbatim(ctx, importCommand(some...)); err != nil {
+		if _, err := s.engine.NewUnkeyedWrite(ctx).ProposeVerbatim(ctx, importCommand(some...)); err != nil {
 			return fsm.Result{}, err
 		}
 	}
-	return w.proposeVerbatim(ctx, c)
+	return w.ProposeVerbatim(ctx, c)
 }
 
 func importCommand(nodes ...*pb.Node) *logpb.Command {
 	return &logpb.Command{Operation: &logpb.Command_Import{Import: &logpb.Import{Nodes: nodes}}}
 }
 
-func (w *write) proposeVerbatim(ctx context.Context, c *logpb.Command) (fsm.Result, error) {
-	encoded, err := w.encode(ctx, c)
-	if err != nil {
-		return fsm.Result{}, err
-	}
-	return w.proposeEncoded(ctx, c, encoded)
-}
-
 // isStored reports whether a node with the same id and type exists, by a linearizable read.
 func (s *Server) isStored(ctx context.Context, n *pb.Node) (bool, error) {
-	st, err := s.openCurrentSnapshot(ctx)
+	st, err := s.engine.OpenCurrentSnapshot(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer st.Close()
-	return st.hasNode(n)
+	return st.HasNode(n)
 }
 
 // dropAnnotationsAtLevel1 lets a cluster below feature level 2 import chat files: it removes what only annotates their
 // records, and what that level cannot store.
 func (s *Server) dropAnnotationsAtLevel1(ctx context.Context, nodes []*pb.Node) error {
-	if s.atLevel2() || !slices.ContainsFunc(nodes, graph.IsAnnotated) {
+	if s.engine.AtLevel2() || !slices.ContainsFunc(nodes, graph.IsAnnotated) {
 		return nil
 	}
-	err := s.requireLevel2(ctx, "importing")
+	err := s.engine.RequireLevel2(ctx, "importing")
 	if refusal := (*graph.Error)(nil); !errors.As(err, &refusal) || refusal.Reason != "FEATURE_LEVEL" {
 		return err
 	}
 	for _, n := range nodes {
-		if graph.IsAnnotated(n) && !record.HasLongText(n) {
+		if graph.IsAnnotated(n) && !stored.HasLongText(n) {
 			graph.DropAnnotations(n)
 		}
 	}

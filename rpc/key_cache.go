@@ -49,5 +49,5 @@ func (k *keyCache) Key(id string) (*logpb.APIKey, error) {
 // Sync waits for a read index. Concurrent callers share one, so wrong keys cause little traffic between nodes.
 func (k *keyCache) Sync(ctx context.Context) error {
 	s := k.server
-	return s.retryUntilLeader(ctx, func(ctx context.Context) error { return s.log.Barrier(ctx, 0) })
+	return s.engine.Barrier(ctx)
 }

@@ -15,6 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 const (
@@ -39,7 +40,7 @@ func (k *keyService) Create(ctx context.Context, req *pb.CreateKeyRequest) (*pb.
 	if err := c.requireRole(role, "creating a key with the role "+role.String()); err != nil {
 		return nil, err
 	}
-	if err := s.requireLevel2(ctx, "creating an API key"); err != nil {
+	if err := s.engine.RequireLevel2(ctx, "creating an API key"); err != nil {
 		return nil, err
 	}
 	tenant, err := k.tenant(ctx, req.GetTenant())
@@ -51,9 +52,9 @@ func (k *keyService) Create(ctx context.Context, req *pb.CreateKeyRequest) (*pb.
 	}
 	var key string
 	key, row.Name, row.Hash = auth.NewKey()
-	row.CreatedBy = c.identity.CredentialID
+	row.CreatedBy = c.Identity.CredentialID
 	create := &logpb.Command{Operation: &logpb.Command_CreateApiKey{CreateApiKey: &logpb.CreateAPIKey{Key: row}}}
-	if _, err := s.proposeInternal(ctx, tenant, create); err != nil {
+	if _, err := s.engine.ProposeInternal(ctx, tenant, create); err != nil {
 		return nil, err
 	}
 	return &pb.CreateKeyResponse{
@@ -115,7 +116,7 @@ func (k *keyService) Revoke(ctx context.Context, req *pb.RevokeKeyRequest) (*pb.
 		return nil, err
 	}
 	revoke := &logpb.Command{Operation: &logpb.Command_RevokeApiKey{RevokeApiKey: &logpb.RevokeAPIKey{Name: id}}}
-	if _, err := k.server.proposeInternal(ctx, graph.Tenant(row.Tenant), revoke); err != nil {
+	if _, err := k.server.engine.ProposeInternal(ctx, graph.Tenant(row.Tenant), revoke); err != nil {
 		return nil, err
 	}
 	if row, err = k.find(ctx, id); err != nil {
@@ -128,14 +129,14 @@ func (k *keyService) Revoke(ctx context.Context, req *pb.RevokeKeyRequest) (*pb.
 func (k *keyService) WhoAmI(ctx context.Context, _ *pb.WhoAmIRequest) (*pb.WhoAmIResponse, error) {
 	c := callOf(ctx)
 	return &pb.WhoAmIResponse{
-		CredentialId: c.identity.CredentialID, Role: c.identity.Role.String(), Tenant: c.tenantName,
+		CredentialId: c.Identity.CredentialID, Role: c.Identity.Role.String(), Tenant: c.TenantName,
 		CredentialsRequired: k.server.cfg.Credentials.Required, ClusterId: k.server.machine.Store().System().ClusterID,
 	}, nil
 }
 
 // visibleKeys returns all keys to an operator, and to an admin those of its tenant that are not an operator's.
 func (k *keyService) visibleKeys(ctx context.Context) ([]*logpb.APIKey, error) {
-	st, err := k.server.beginRead(ctx)
+	st, err := k.server.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +144,7 @@ func (k *keyService) visibleKeys(ctx context.Context) ([]*logpb.APIKey, error) {
 	rows, err := st.APIKeys()
 	c := callOf(ctx)
 	return slices.DeleteFunc(rows, func(row *logpb.APIKey) bool {
-		return c.identity.Role < auth.Operator && (graph.Tenant(row.Tenant) != c.tenant || auth.Role(row.Role) > c.identity.Role)
+		return c.Identity.Role < auth.Operator && (graph.Tenant(row.Tenant) != c.Tenant || auth.Role(row.Role) > c.Identity.Role)
 	}), err
 }
 
@@ -155,7 +156,7 @@ func (k *keyService) find(ctx context.Context, id string) (*logpb.APIKey, error)
 	if i := slices.IndexFunc(rows, func(row *logpb.APIKey) bool { return row.Name == id }); i >= 0 {
 		return rows[i], nil
 	}
-	return nil, notFound("key", "API key", id)
+	return nil, stored.NotFound("key", "API key", id)
 }
 
 func (k *keyService) describe(row *logpb.APIKey) *pb.ApiKey {
@@ -175,10 +176,10 @@ func (k *keyService) describe(row *logpb.APIKey) *pb.ApiKey {
 // tenant returns the tenant that a request names, or that of the call if it names none.
 func (k *keyService) tenant(ctx context.Context, name string) (graph.Tenant, error) {
 	c := callOf(ctx)
-	if name == "" || name == c.tenantName {
-		return c.tenant, nil
+	if name == "" || name == c.TenantName {
+		return c.Tenant, nil
 	}
-	if c.identity.Role < auth.Operator {
+	if c.Identity.Role < auth.Operator {
 		return 0, errOtherTenant
 	}
 	t, err := k.server.findTenant(ctx, tenantNamed("tenant", name))

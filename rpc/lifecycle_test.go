@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 func TestHealth(t *testing.T) {
@@ -416,7 +417,7 @@ func TestAStreamThatEndsTellsWhatBecameOfItsProposal(t *testing.T) {
 	if got := withCancelCause(ctx, cut); !errors.Is(got, cut) {
 		t.Errorf("of a stream that goes on: %v", got)
 	}
-	cancel(errStopping)
+	cancel(txn.ErrStopping)
 	var log *LogError
 	if err := withCancelCause(ctx, cut); !errors.As(err, &log) || log.Kind != Stopping || log.NotProposed {
 		t.Errorf("of a proposal: %v", err)

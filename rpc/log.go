@@ -1,131 +1,25 @@
 package rpc
 
-import (
-	"context"
-	"errors"
-	"fmt"
-	"time"
+import "github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-)
-
-// Log is the replicated log, as the server needs it.
-type Log interface {
-	// Propose appends an encoded command to the log and waits until this node has applied it. A command that breaks a
-	// rule is a result, not an error. An error, preferably a *LogError, means that no result is known. Proposing a
-	// command again is safe: its request id makes it take effect once.
-	Propose(ctx context.Context, command []byte) (fsm.Result, error)
-	// Barrier is the read index. With a staleness of 0 it waits until this node has applied every write that was
-	// acknowledged, on any node, before the call. Otherwise it waits for those acknowledged more than staleness ago.
-	Barrier(ctx context.Context, staleness time.Duration) error
-	// Ready returns nil if this node can serve in its role, and otherwise the reason.
-	Ready() error
-}
-
-// LogKind classifies why the log returned no result.
-type LogKind int
-
-// The kinds.
-const (
-	// NoLeader means that there is no leader, or that leadership was lost. Retry.
-	NoLeader LogKind = iota + 1
-	// Overloaded means that too many proposals are queued. Retry later.
-	Overloaded
-	// DiskReserve means that the node is out of disk space and refuses writes.
-	DiskReserve
-	// Stopping means that this node is shutting down.
-	Stopping
-	// Quarantined means that the state of this node has diverged from the others. Retry on another node.
-	Quarantined
-	// Removed means that this node is no longer a member of its cluster. Retry on another node.
-	Removed
-	// Interrupted means that the caller's context ended. Err wraps the context's error.
-	Interrupted
-	// ClusterMismatch means that this node was restored as a new cluster but is configured to join another one.
-	ClusterMismatch
-)
+// Log is the replicated log, as the server needs it: Propose appends a command and waits until this node has applied it,
+// Barrier waits for a read index, and Ready reports whether this node can serve.
+type Log = txn.Log
 
 // LogError says why the log returned no result.
-type LogError struct {
-	Kind LogKind
-	// NotProposed marks a definite failure: the command is not in the log and never will be. If it is false, the
-	// outcome is indeterminate and the command may still take effect.
-	NotProposed bool
-	// RetryAfter is the delay before a retry. 0 selects the default for the kind.
-	RetryAfter time.Duration
-	Err        error
-}
+type LogError = txn.LogError
 
-func (e *LogError) Error() string { return e.Err.Error() }
+// LogKind classifies why the log returned no result.
+type LogKind = txn.LogKind
 
-func (e *LogError) Unwrap() error { return e.Err }
-
-// shortLeaderWait is how long a call waits for a leader on a node that has already lost leader contact. An election may
-// be about to finish.
-const shortLeaderWait = time.Second
-
-// leaderRetryDelay prevents a busy loop when the log returns NoLeader immediately.
-const leaderRetryDelay = 20 * time.Millisecond
-
-// retryUntilLeader runs op, a request to the log, and retries it while there is no leader. It returns NoLeader only
-// after Config.LeaderTimeout without one. A slow log is not an error: while there is a leader, only ctx limits the
-// wait. The error has NotProposed set only if every attempt had.
-func (s *Server) retryUntilLeader(ctx context.Context, op func(context.Context) error) error {
-	notProposed, noLeaderSince := true, time.Now()
-	if s.cfg.InTouch != nil && s.cfg.InTouch().Err() != nil {
-		noLeaderSince = noLeaderSince.Add(shortLeaderWait - s.cfg.LeaderTimeout) // the node has already waited that long
-	}
-	for {
-		attempt, cancel := context.WithDeadline(ctx, noLeaderSince.Add(s.cfg.LeaderTimeout))
-		err := op(attempt)
-		timedOut := attempt.Err() != nil
-		cancel()
-		var log *LogError
-		if !errors.As(err, &log) {
-			return err
-		}
-		notProposed = notProposed && log.NotProposed
-		// The leader may report that the deadline has passed before it passes on this node.
-		timedOut = timedOut || log.Kind == Interrupted && log.NotProposed
-		switch {
-		case ctx.Err() != nil && log.Kind == Interrupted && errors.Is(log.Err, ctx.Err()):
-			return &LogError{Kind: Interrupted, NotProposed: notProposed, Err: log.Err}
-		case ctx.Err() != nil: // keep the log's error: it says what the call was waiting for
-			return &LogError{Kind: Interrupted, NotProposed: notProposed, Err: fmt.Errorf("%w: %w", ctx.Err(), err)}
-		case timedOut && log.Kind == Interrupted && s.log.Ready() == nil:
-			noLeaderSince = time.Now()
-		case timedOut && (log.Kind == NoLeader || log.Kind == Interrupted):
-			return s.noLeaderError(notProposed)
-		case log.Kind == NoLeader:
-			sleep(ctx, leaderRetryDelay)
-		default:
-			return &LogError{Kind: log.Kind, NotProposed: notProposed, RetryAfter: log.RetryAfter, Err: log.Err}
-		}
-	}
-}
-
-// noLeaderError returns the error for a call that waited in vain for a leader. If this node is not ready for another
-// reason, it returns that. Otherwise it appends Config.Limit, which may be the cause.
-func (s *Server) noLeaderError(notProposed bool) error {
-	var notReady *LogError
-	if errors.As(s.log.Ready(), &notReady) && notReady.Kind != NoLeader {
-		return &LogError{Kind: notReady.Kind, NotProposed: notProposed, RetryAfter: notReady.RetryAfter, Err: notReady.Err}
-	}
-	err := fmt.Errorf("no leader for %v", s.cfg.LeaderTimeout)
-	if s.cfg.Limit != nil {
-		if limit := s.cfg.Limit(); limit != nil {
-			err = fmt.Errorf("%w: %w", err, limit)
-		}
-	}
-	return &LogError{Kind: NoLeader, NotProposed: notProposed, Err: err}
-}
-
-// sleep waits for d or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-}
+// The kinds. NoLeader and Overloaded call for a retry; Stopping, Quarantined and Removed for one on another node.
+const (
+	NoLeader        = txn.NoLeader
+	Overloaded      = txn.Overloaded
+	DiskReserve     = txn.DiskReserve
+	Stopping        = txn.Stopping
+	Quarantined     = txn.Quarantined
+	Removed         = txn.Removed
+	Interrupted     = txn.Interrupted
+	ClusterMismatch = txn.ClusterMismatch
+)

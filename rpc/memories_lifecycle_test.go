@@ -17,6 +17,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -60,9 +62,9 @@ func TestMemoriesPassPlugins(t *testing.T) {
 
 func TestErasureCoversMemories(t *testing.T) {
 	f := startForgetful(t)
-	maskingHost(t)(&f.server.cfg)
+	f.usePlugins(maskingHost(t))
 	recorded := func(user string) *pb.RecordCallResponse {
-		return f.record(obj{"session_key": newID(), "session_metadata": obj{"user": user}, "input": "q", "output": "a"})
+		return f.record(obj{"session_key": txn.NewID(), "session_metadata": obj{"user": user}, "input": "q", "output": "a"})
 	}
 	deleteSession := func(id string) {
 		must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: id}))
@@ -112,7 +114,7 @@ func TestAMemoryFollowsItsSourceIntoAMergedSession(t *testing.T) {
 	from, into := f.session().Id, f.session().Id
 	f.remember("k", "zebra", f.prompt(from, "q").Id)
 	merge := &logpb.RecordWrite{Operation: &logpb.RecordWrite_Rearrange{Rearrange: &logpb.Rearrange{SessionId: into, FromSessionId: from}}}
-	if _, err := f.server.proposeInternal(t.Context(), 1, writeRecordsCommand(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{merge}})); err != nil {
+	if _, err := f.server.engine.ProposeInternal(t.Context(), 1, txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{merge}})); err != nil {
 		t.Fatal(err)
 	}
 	f.eraseNow(&pb.EraseRequest{SessionId: into})
@@ -159,7 +161,7 @@ func TestOriginalCallsDoNotSeeMemories(t *testing.T) {
 	if n, e, v := seen(); n != nodes || e != edges || v != events {
 		t.Errorf("a memory adds %d nodes, %d edges and %d events", n-nodes, e-edges, v-events)
 	}
-	if got := r.nodesOf(memory.Type); len(got) != 1 || !proto.Equal(memory.Of(got[0]), m) {
+	if got := r.nodesOf(memory.Type); len(got) != 1 || !proto.Equal(stored.Memory(got[0]), m) {
 		t.Errorf("a query by type returns %v", got)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 func (r *rig) memories() graphgrpc.MemoryServiceClient {
@@ -140,7 +141,7 @@ func TestBadMemoriesAreRefused(t *testing.T) {
 	for field, req := range map[string]*pb.PutMemoryRequest{
 		"text": {}, "json": putAt("k", "{"), "namespace[1]": putAt("a//k", "x"), "namespace": putAt(strings.Repeat("a/", 17), "x"),
 		"key": putAt(strings.Repeat("k", 1025), "x"), "ttl_seconds": {Text: "x", TtlSeconds: -1}, "expires_at": {Text: "x", ExpiresAt: graph.Timestamp(1)},
-		"metadata": {Text: "x", Metadata: map[string]string{memory.AddressEntry: "x"}},
+		"metadata": {Text: "x", Metadata: map[string]string{txn.AddressEntry: "x"}},
 	} {
 		_, err := r.memories().Put(r.ctx(), req)
 		refusedWith(t, err, codes.InvalidArgument, "", field)
@@ -234,7 +235,7 @@ func TestMemoriesExpire(t *testing.T) {
 	}
 	r.putMemory(&pb.PutMemoryRequest{Namespace: []string{"c"}, Key: "reused", Text: "new", IfVersion: proto.Int64(0)})
 	r.wantMemories(&pb.ListMemoriesRequest{}, "b/refreshed", "new")
-	if err := r.server.expireMemories(t.Context()); err != nil || len(r.nodesOf(memory.Type)) != 2 {
+	if err := r.server.expire(t.Context()); err != nil || len(r.nodesOf(memory.Type)) != 2 {
 		t.Errorf("after the expiry: %v, %v", r.nodesOf(memory.Type), err)
 	}
 	r.checkState()

@@ -27,6 +27,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/otlp"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -169,12 +170,12 @@ func TestOTLPPendingPartsExpire(t *testing.T) {
 	long := strings.Repeat("x", 2<<20)
 	r.ingest(spans(testSpan(9, 2, 1, obj{"http.route": "/"}), keySpan(9, 1, 0, "no model")), spans(toolSpan(1, 3, 1, long), chatSpan(1, 2, 1, "q", "a:r")))
 	r.ingest(messageLogs(2, 2, "half a call", "a:r")[0])
-	if err := r.server.expirePending(t.Context()); err != nil {
+	if err := r.server.expire(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	r.wantCounts(1, 1, 1, 0)
 	r.log.set(func() { r.log.stamp += int64(record.PendingTTL) })
-	if err := r.server.expirePending(t.Context()); err != nil || r.pendingNodes() > 0 {
+	if err := r.server.expire(t.Context()); err != nil || r.pendingNodes() > 0 {
 		t.Errorf("%d pending nodes are left; %v", r.pendingNodes(), err)
 	}
 	r.wantCounts(1, 1, 1, 1) // the application ran the tool by itself
@@ -225,8 +226,8 @@ func TestOTLPPendingPartsPassPlugins(t *testing.T) {
 	}))))
 	r.ingest(spans(toolSpan(1, 3, 1, "zebra found"), keySpan(1, 1, 0, "zebra key"), chatSpan(1, 2, 1)))
 	r.ingest(messageLogs(1, 2, "zebra asks", callsTools("c1"))...)
-	store := must[otlp.Store](t)(r.server.otlpStore(t.Context()))
-	for _, p := range must[[]*record.Pending](t)(record.LoadPending(store.Server, []string{strings.Repeat("01", 16)})) {
+	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "reading", nil))
+	for _, p := range must[[]*record.Pending](t)(record.LoadPending(store, []string{strings.Repeat("01", 16)})) {
 		if bytes.Contains(p.Data, []byte("zebra asks")) {
 			t.Errorf("unmasked text waits: %s", p.Data)
 		}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -16,12 +15,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	piiredactor "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/pii_redactor"
@@ -499,10 +496,6 @@ func TestPluginsReceiveTheCaller(t *testing.T) {
 			t.Errorf("%q asks", got)
 		}
 	}
-	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv6loopback, Port: 50051}})
-	if got := callerOf(ctx).Name; got != "::1" {
-		t.Errorf("%q asks, want an address without its port", got)
-	}
 }
 
 // The error is retryable, on another node too: these calls did not make the plugin fail.
@@ -578,24 +571,5 @@ func TestReloadUnderLoad(t *testing.T) {
 	}
 	if err := host.Close(t.Context()); err != nil || ended.Load() != reloads+1 {
 		t.Errorf("%d shutdowns, want %d: %v", ended.Load(), reloads+1, err)
-	}
-}
-
-// A new command without hooks defined panics here rather than in a call.
-func TestPluginsKnowEveryCommand(t *testing.T) {
-	operations := (&logpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("operation").Fields()
-	for i := range operations.Len() {
-		c := &logpb.Command{}
-		m := c.ProtoReflect()
-		m.Set(operations.Get(i), m.NewField(operations.Get(i)))
-		if u := c.GetUpdateNode(); u != nil {
-			u.Node = &pb.Node{NodeData: &pb.Node_Agent{}}
-		}
-		if in := c.GetInstantiate(); in != nil {
-			in.VariableBindings = "{}"
-		}
-		if _, err := hookRecords(c); err != nil {
-			t.Errorf("%s: %v", operations.Get(i).Name(), err)
-		}
 	}
 }

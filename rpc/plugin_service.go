@@ -99,7 +99,8 @@ func (p *pluginService) Install(stream grpc.ClientStreamingServer[pb.InstallPlug
 		if err != nil {
 			return err
 		}
-		if module = append(module, req.GetPart()...); len(module) > graph.MaxModuleBytes {
+		module = append(module, req.GetPart()...)
+		if len(module) > graph.MaxModuleBytes {
 			return graph.Invalidf("part", "the module has more than %d bytes", graph.MaxModuleBytes)
 		}
 	}

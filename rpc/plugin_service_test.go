@@ -13,6 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -34,7 +36,7 @@ func (f *fakeFleet) Settled(context.Context) error {
 
 func (f *fakeFleet) Show(context.Context, string) (*pb.Plugin, error) { return &f.plugin, nil }
 func (f *fakeFleet) Remove(_ context.Context, name string) error {
-	return notFound("plugin", "Plugin", name)
+	return stored.NotFound("plugin", "Plugin", name)
 }
 func (f *fakeFleet) Install(_ context.Context, module []byte) (*pb.Plugin, error) {
 	return &pb.Plugin{Name: "installed", Digest: string(module[:3]), Priority: int32(len(module))}, nil
@@ -99,7 +101,7 @@ func TestANodeThatLagsLetsNothingPast(t *testing.T) {
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
 	refusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
 	r.log.set(func() {
-		if !slices.Contains(r.log.stale, maxSettingsStaleness) {
+		if !slices.Contains(r.log.stale, txn.MaxSettingsStaleness) {
 			t.Errorf("nobody asked how far this node lags: %v", r.log.stale)
 		}
 	})

@@ -2,36 +2,37 @@ package rpc
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // addNode validates and creates the node of an Add or Create call.
-func (s *Server) addNode(ctx context.Context, w *write, path string, n *pb.Node) (*pb.Node, error) {
+func (s *Server) addNode(ctx context.Context, w *txn.Write, path string, n *pb.Node) (*pb.Node, error) {
 	if err := graph.CheckAdd(path, n); err != nil {
 		return nil, err
 	}
 	assignID(n)
-	done, err := w.propose(ctx, createNodes(n))
-	return firstNode(done), toRequestField(err, path)
+	done, err := w.Propose(ctx, createNodes(n))
+	return txn.FirstNode(done), toRequestField(err, path)
 }
 
 // toRequestField rewrites the field path in an error from the command's only node to the request.
 func toRequestField(err error, path string) error {
-	err = renameField(err, "nodes[0].", "")
+	err = txn.RenameField(err, "nodes[0].", "")
 	if path != "" {
 		return err
 	}
-	return renameField(renameField(err, "prompt.", ""), "response.", "")
+	return txn.RenameField(txn.RenameField(err, "prompt.", ""), "response.", "")
 }
 
 // AddPrompt appends a prompt to a session.
 func (s *Server) AddPrompt(ctx context.Context, req *pb.AddPromptRequest) (*pb.PromptNode, error) {
-	w := s.newWrite(ctx, req, 0)
+	w := s.engine.NewWrite(ctx, req, 0)
 	n, err := s.addNode(ctx, w, "", &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{
 		SessionId: req.GetSessionId(), Content: req.GetContent(), Metadata: req.GetMetadata(),
 	}}})
@@ -43,7 +44,7 @@ func (s *Server) AddPrompt(ctx context.Context, req *pb.AddPromptRequest) (*pb.P
 
 // AddResponse adds a response to a prompt.
 func (s *Server) AddResponse(ctx context.Context, req *pb.AddResponseRequest) (*pb.ResponseNode, error) {
-	w := s.newWrite(ctx, req, 0)
+	w := s.engine.NewWrite(ctx, req, 0)
 	n, err := s.addNode(ctx, w, "", &pb.Node{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{
 		PromptId: req.GetPromptId(), Content: req.GetContent(), TokenUsage: req.GetTokenUsage(), Metadata: req.GetMetadata(),
 	}}})
@@ -55,7 +56,7 @@ func (s *Server) AddResponse(ctx context.Context, req *pb.AddResponseRequest) (*
 
 // AddToolInvocation records a tool call of a response.
 func (s *Server) AddToolInvocation(ctx context.Context, req *pb.AddToolInvocationRequest) (*pb.ToolInvocationNode, error) {
-	w := s.newWrite(ctx, req, 0)
+	w := s.engine.NewWrite(ctx, req, 0)
 	n, err := s.addNode(ctx, w, "tool_invocation", &pb.Node{NodeData: &pb.Node_ToolInvocation{ToolInvocation: req.GetToolInvocation()}})
 	if err != nil {
 		return nil, err
@@ -65,7 +66,7 @@ func (s *Server) AddToolInvocation(ctx context.Context, req *pb.AddToolInvocatio
 
 // CreateTemplate stores a prompt template.
 func (s *Server) CreateTemplate(ctx context.Context, req *pb.CreateTemplateRequest) (*pb.TemplateNode, error) {
-	w := s.newWrite(ctx, req, 0)
+	w := s.engine.NewWrite(ctx, req, 0)
 	n, err := s.addNode(ctx, w, "template", &pb.Node{NodeData: &pb.Node_Template{Template: req.GetTemplate()}})
 	if err != nil {
 		return nil, err
@@ -78,7 +79,7 @@ const maxRenders = 8
 
 // InstantiateTemplate renders a template into a prompt. If the template changes before the commit, it renders again.
 func (s *Server) InstantiateTemplate(ctx context.Context, req *pb.InstantiateTemplateRequest) (*pb.PromptNode, error) {
-	w := s.newWrite(ctx, req, 0)
+	w := s.engine.NewWrite(ctx, req, 0)
 	if err := graph.CheckID("template_id", req.GetTemplateId()); err != nil {
 		return nil, err
 	}
@@ -86,10 +87,10 @@ func (s *Server) InstantiateTemplate(ctx context.Context, req *pb.InstantiateTem
 	if err != nil {
 		return nil, err
 	}
-	if stored, ok, err := w.lookupResult(ctx); err != nil || ok {
-		return firstNode(stored).GetPrompt(), err
+	if stored, ok, err := w.LookupResult(ctx); err != nil || ok {
+		return txn.FirstNode(stored).GetPrompt(), err
 	}
-	if err := s.awaitConsistency(ctx); err != nil {
+	if err := s.engine.AwaitConsistency(ctx); err != nil {
 		return nil, err
 	}
 	for try := 1; ; try++ {
@@ -97,7 +98,7 @@ func (s *Server) InstantiateTemplate(ctx context.Context, req *pb.InstantiateTem
 		if err != nil {
 			return nil, err
 		}
-		done, err := w.propose(ctx, command)
+		done, err := w.Propose(ctx, command)
 		var refusal *graph.Error
 		if errors.As(err, &refusal) && refusal.Reason == graph.ReasonTemplateStale && try < maxRenders {
 			if err := s.machine.WaitRevision(ctx, done.Revision); err != nil {
@@ -105,18 +106,18 @@ func (s *Server) InstantiateTemplate(ctx context.Context, req *pb.InstantiateTem
 			}
 			continue
 		}
-		return firstNode(done).GetPrompt(), err
+		return txn.FirstNode(done).GetPrompt(), err
 	}
 }
 
 // render renders this node's current version of a template and returns the command.
 func (s *Server) render(ctx context.Context, req *pb.InstantiateTemplateRequest, sessionID string) (*logpb.Command, error) {
-	st, err := s.openSnapshot(ctx)
+	st, err := s.engine.OpenSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	t, _, err := nodeOf(st.view, "template", "Template", req.GetTemplateId())
+	t, _, err := stored.Get(st.Graph, "template", "Template", req.GetTemplateId())
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +128,7 @@ func (s *Server) render(ctx context.Context, req *pb.InstantiateTemplateRequest,
 	if err != nil {
 		return nil, err
 	}
-	values, err := encodeBindings(bindings)
+	values, err := txn.EncodeBindings(bindings)
 	if err != nil {
 		return nil, err
 	}
@@ -139,13 +140,4 @@ func (s *Server) render(ctx context.Context, req *pb.InstantiateTemplateRequest,
 	return &logpb.Command{Operation: &logpb.Command_Instantiate{Instantiate: &logpb.Instantiate{
 		TemplateId: req.GetTemplateId(), TemplateRevision: t.GetRevision(), Prompt: n, VariableBindings: values,
 	}}}, nil
-}
-
-// encodeBindings encodes the values that a template was rendered with as a JSON object.
-func encodeBindings(bindings map[string]string) (string, error) {
-	values, err := json.Marshal(bindings)
-	if err == nil && len(values) > graph.MaxContentBytes {
-		err = graph.Invalidf("variable_values", "are %d bytes as JSON, at most %d", len(values), graph.MaxContentBytes)
-	}
-	return string(values), err
 }

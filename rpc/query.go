@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // selection returns a query without the fields that may differ between pages.
@@ -50,11 +51,11 @@ func parseQuery(req *pb.QueryRequest, defaultLimit int) (*parsedQuery, error) {
 // prepareQuery waits for the consistency that the call asks for, then runs the before-hooks, which may modify the
 // query. In that order, a node that lags cannot bypass a plugin that was enabled before the state it answers from.
 func (s *Server) prepareQuery(ctx context.Context, q *parsedQuery, req *pb.QueryRequest) error {
-	if err := s.awaitConsistency(ctx); err != nil {
+	if err := s.engine.AwaitConsistency(ctx); err != nil {
 		return err
 	}
 	var err error
-	if q.afterQuery, err = s.runQueryHooks(ctx, req); err != nil || q.afterQuery == nil {
+	if q.afterQuery, err = s.engine.RunQueryHooks(ctx, req); err != nil || q.afterQuery == nil {
 		return err
 	}
 	q.Query, err = graph.NewQuery(req)
@@ -76,7 +77,7 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 	if err := s.prepareQuery(ctx, q, req); err != nil {
 		return nil, err
 	}
-	st, err := s.openSnapshot(ctx)
+	st, err := s.engine.OpenSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -89,24 +90,24 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 			return nil, ctx.Err()
 		}
 	}
-	pages := st.pageTokens(ctx, selection(req))
-	from, err := pages.cursor(req.GetPageToken())
+	pages := st.PageTokens(selection(req))
+	from, err := pages.Cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
-	page, err := q.Page(st.view, graph.Paging{
-		From: from, Offset: q.offset, Limit: q.limit, SkipTotal: req.GetSkipTotal(), MaxBytes: maxPageBytes, Grown: callOf(ctx).reserveReply, Expired: nearDeadline(ctx),
+	page, err := q.Page(st.Graph, graph.Paging{
+		From: from, Offset: q.offset, Limit: q.limit, SkipTotal: req.GetSkipTotal(), MaxBytes: txn.MaxPageBytes, Grown: callOf(ctx).ReserveReply, Expired: nearDeadline(ctx),
 	})
 	if err != nil {
 		return nil, err
 	}
 	if seeded.QueryReportsLaterRevision {
-		callOf(ctx).setRevision(fsm.Revision(s.machine.Store().System()))
+		callOf(ctx).SetRevision(fsm.Revision(s.machine.Store().System()))
 	}
 	done()
 	q.finish(len(page.Nodes))
 	return &pb.QueryResponse{
-		Nodes: page.Nodes, TotalCount: page.Total, TotalIsLowerBound: page.LowerBound, NextPageToken: pages.token(page.Next),
+		Nodes: page.Nodes, TotalCount: page.Total, TotalIsLowerBound: page.LowerBound, NextPageToken: pages.Token(page.Next),
 	}, nil
 }
 
@@ -127,13 +128,13 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 	if err := s.withRequestTimeout(ctx, func(ctx context.Context) error { return s.prepareQuery(ctx, q, req) }); err != nil {
 		return err
 	}
-	st, err := s.openSnapshot(ctx)
+	st, err := s.engine.OpenSnapshot(ctx)
 	if err != nil {
 		return err
 	}
 	defer st.Close()
-	pages := st.pageTokens(ctx, selection(req))
-	from, err := pages.cursor(req.GetPageToken())
+	pages := st.PageTokens(selection(req))
+	from, err := pages.Cursor(req.GetPageToken())
 	if err != nil {
 		return err
 	}
@@ -143,10 +144,10 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 	}
 	sent := 0
 	defer func() {
-		s.metrics.Streamed(callOf(ctx).method, sent%countEvery)
+		s.metrics.Streamed(callOf(ctx).Method, sent%countEvery)
 		q.finish(sent)
 	}()
-	err = q.Each(st.view, from, q.offset, q.limit, func(m graph.Match) (bool, error) {
+	err = q.Each(st.Graph, from, q.offset, q.limit, func(m graph.Match) (bool, error) {
 		node, err := m.Wire()
 		if err == nil {
 			err = stream.SendMsg(admission.Encoded(node))
@@ -155,8 +156,9 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 			return false, err
 		}
 		progress.at(m.Place)
-		if sent++; sent%countEvery == 0 {
-			s.metrics.Streamed(callOf(ctx).method, countEvery)
+		sent++
+		if sent%countEvery == 0 {
+			s.metrics.Streamed(callOf(ctx).Method, countEvery)
 		}
 		return true, nil
 	}, nil)
@@ -173,11 +175,11 @@ const countEvery = 256
 const noLimit = -1
 
 // beginStreamRead is beginRead for a stream.
-func (s *Server) beginStreamRead(ctx context.Context) (*readState, error) {
-	if err := s.withRequestTimeout(ctx, s.awaitConsistency); err != nil {
+func (s *Server) beginStreamRead(ctx context.Context) (*txn.Snapshot, error) {
+	if err := s.withRequestTimeout(ctx, s.engine.AwaitConsistency); err != nil {
 		return nil, err
 	}
-	return s.openSnapshot(ctx)
+	return s.engine.OpenSnapshot(ctx)
 }
 
 // withRequestTimeout runs the wait that precedes a stream's first read. Only this part of a stream is bounded by
@@ -197,11 +199,11 @@ type progress struct {
 	mu     sync.Mutex
 	place  graph.Place
 	passed bool
-	tokens tokenCodec
+	tokens txn.Tokens
 }
 
 // progressOf returns the progress of a call, and sets the codec of its resume token.
-func progressOf(ctx context.Context, t tokenCodec) *progress {
+func progressOf(ctx context.Context, t txn.Tokens) *progress {
 	p := callOf(ctx).progress
 	if p == nil {
 		p = &progress{}
@@ -226,5 +228,5 @@ func (p *progress) withResumeToken(err error) error {
 		return err
 	}
 	place := p.place
-	return &metadataError{err: err, metadata: map[string]string{"page_token": p.tokens.token(&place)}}
+	return &txn.MetadataError{Err: err, Metadata: map[string]string{"page_token": p.tokens.Token(&place)}}
 }

@@ -16,7 +16,9 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 var _ archival.Sessions = Archives{}
@@ -31,10 +33,10 @@ const (
 )
 
 // unmet is what a level demands and the server does not do, "" for nothing.
-func (s *Server) unmet(ctx context.Context, st *readState, level string) (string, error) {
+func (s *Server) unmet(ctx context.Context, st *txn.Snapshot, level string) (string, error) {
 	switch level {
 	case retention.HIPAA:
-		return s.missingForHIPAA(st, callOf(ctx))
+		return s.missingForHIPAA(st, txn.CallOf(ctx))
 	case retention.PCI:
 		all, err := st.Plugins()
 		if err != nil || slices.ContainsFunc(all, masksCards) {
@@ -88,7 +90,7 @@ func (s *Server) checkRetentionPolicy(ctx context.Context, metadata map[string]s
 	if name == "" {
 		return nil
 	}
-	st, err := s.beginRead(ctx)
+	st, err := s.engine.BeginRead(ctx)
 	if err != nil {
 		return err
 	}
@@ -104,7 +106,7 @@ func (s *Server) checkRetentionPolicy(ctx context.Context, metadata map[string]s
 	return s.met(ctx, st, all[at].Level)
 }
 
-func (s *Server) met(ctx context.Context, st *readState, level string) error {
+func (s *Server) met(ctx context.Context, st *txn.Snapshot, level string) error {
 	why, err := s.unmet(ctx, st, level)
 	if err == nil && why != "" {
 		err = &graph.Error{Kind: graph.Precondition, Reason: reasonUnmet, Message: why}
@@ -113,7 +115,7 @@ func (s *Server) met(ctx context.Context, st *readState, level string) error {
 }
 
 func (a *archiveService) ListPolicies(ctx context.Context, _ *pb.ListRetentionPoliciesRequest) (*pb.ListRetentionPoliciesResponse, error) {
-	st, err := a.beginRead(ctx)
+	st, err := a.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +154,7 @@ func (a *archiveService) SetPolicy(ctx context.Context, req *pb.RetentionPolicy)
 	if err := fsm.CheckPolicy(p); err != nil {
 		return nil, err
 	}
-	err := a.replacePolicy(ctx, p.Name, func(st *readState, change uint64) (*logpb.Command, error) {
+	err := a.replacePolicy(ctx, p.Name, func(st *txn.Snapshot, change uint64) (*logpb.Command, error) {
 		p.Change = change
 		return &logpb.Command{Operation: &logpb.Command_SetPolicy{SetPolicy: &logpb.SetPolicy{Policy: p}}}, a.met(ctx, st, p.Level)
 	})
@@ -160,7 +162,7 @@ func (a *archiveService) SetPolicy(ctx context.Context, req *pb.RetentionPolicy)
 }
 
 func (a *archiveService) RemovePolicy(ctx context.Context, req *pb.RemoveRetentionPolicyRequest) (*pb.RemoveRetentionPolicyResponse, error) {
-	err := a.replacePolicy(ctx, req.GetName(), func(st *readState, change uint64) (*logpb.Command, error) {
+	err := a.replacePolicy(ctx, req.GetName(), func(st *txn.Snapshot, change uint64) (*logpb.Command, error) {
 		remove := &logpb.RemovePolicy{Name: req.GetName(), Change: change, Tenant: policyTenant(ctx)}
 		return &logpb.Command{Operation: &logpb.Command_RemovePolicy{RemovePolicy: remove}}, keepsLonger(st, req.GetName())
 	})
@@ -169,14 +171,14 @@ func (a *archiveService) RemovePolicy(ctx context.Context, req *pb.RemoveRetenti
 
 // policyTenant returns the tenant of a call as a policy stores it: 0 for `default`.
 func policyTenant(ctx context.Context) uint32 {
-	if t := tenantOf(ctx); t != graph.DefaultTenant {
+	if t := txn.TenantOf(ctx); t != graph.DefaultTenant {
 		return uint32(t)
 	}
 	return 0
 }
 
 // keepsLonger refuses to remove a policy whose sessions would fall to a default that deletes them sooner.
-func keepsLonger(st *readState, name string) error {
+func keepsLonger(st *txn.Snapshot, name string) error {
 	all, err := st.Policies()
 	if err != nil {
 		return err
@@ -215,9 +217,9 @@ func days(p *logpb.RetentionPolicy) string {
 const maxPolicyTries = 8
 
 // replacePolicy makes a change of the policy of a name as it now is.
-func (a *archiveService) replacePolicy(ctx context.Context, name string, make func(st *readState, change uint64) (*logpb.Command, error)) error {
+func (a *archiveService) replacePolicy(ctx context.Context, name string, make func(st *txn.Snapshot, change uint64) (*logpb.Command, error)) error {
 	for try := 1; ; try++ {
-		st, err := a.beginRead(ctx)
+		st, err := a.engine.BeginRead(ctx)
 		if err != nil {
 			return err
 		}
@@ -234,7 +236,7 @@ func (a *archiveService) replacePolicy(ctx context.Context, name string, make fu
 		}
 		st.Close()
 		if err == nil {
-			_, err = a.proposeInternal(ctx, 0, c)
+			_, err = a.engine.ProposeInternal(ctx, 0, c)
 		}
 		if !errors.Is(err, graph.Stale) || try == maxPolicyTries {
 			return err
@@ -247,7 +249,7 @@ func (a *archiveService) Hold(ctx context.Context, req *pb.HoldSessionRequest) (
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.proposeInternal(ctx, tenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: id, Reason: req.GetReason()}}})
+	_, err = a.engine.ProposeInternal(ctx, txn.TenantOf(ctx), &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: id, Reason: req.GetReason()}}})
 	if err != nil {
 		return nil, err
 	}
@@ -267,13 +269,13 @@ func (a *archiveService) ListDue(ctx context.Context, req *pb.ListDueSessionsReq
 	if d := req.GetDaysAhead(); d < 0 || d > retention.MaxDays {
 		return nil, graph.Invalidf("days_ahead", "is %d, must be 0 to %d", d, retention.MaxDays)
 	}
-	st, err := a.beginRead(ctx)
+	st, err := a.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
-	pages := st.pageTokens(ctx, &pb.ListDueSessionsRequest{DaysAhead: req.GetDaysAhead()})
+	pages := st.PageTokens(&pb.ListDueSessionsRequest{DaysAhead: req.GetDaysAhead()})
 	st.Close()
-	from, err := pages.cursor(req.GetPageToken())
+	from, err := pages.Cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
@@ -287,27 +289,22 @@ func (a *archiveService) ListDue(ctx context.Context, req *pb.ListDueSessionsReq
 	}
 	reply := &pb.ListDueSessionsResponse{}
 	if next != (graph.Place{}) {
-		reply.NextPageToken = pages.token(&next)
+		reply.NextPageToken = pages.Token(&next)
 	}
 	for _, d := range due {
 		reply.Sessions = append(reply.Sessions, &pb.DueSession{
 			SessionId: d.SessionID, Policy: d.Policy.Name, DueAt: graph.Timestamp(d.Over.UnixNano()), AutoDelete: d.Goes(),
-			Archived: isEvicted(d.Archive), Hold: d.Archive.GetHold().GetReason(),
+			Archived: stored.IsEvicted(d.Archive), Hold: d.Archive.GetHold().GetReason(),
 		})
 	}
 	return reply, nil
-}
-
-// isEvicted reports whether a session's records exist only in its archive.
-func isEvicted(a *logpb.ArchiveState) bool {
-	return a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_RESTORING
 }
 
 // Due lists sessions that have been kept for as long as their policies say, or will have been after a time.
 func (a Archives) Due(ctx context.Context, behind graph.Place, ahead time.Duration) (due []archival.Due, next graph.Place, err error) {
 	var policies []*logpb.RetentionPolicy
 	shortest := int64(0) // no policy keeps a session for less, nanoseconds
-	next, err = a.scanOldestSessions(ctx, behind, func(st *readState, e graph.Entry) (taken, end bool, err error) {
+	next, err = a.scanOldestSessions(ctx, behind, func(st *txn.Snapshot, e graph.Entry) (taken, end bool, err error) {
 		if policies == nil {
 			if policies, err = st.Policies(); err != nil || len(policies) == 0 {
 				return false, true, err
@@ -331,12 +328,13 @@ func (a Archives) Due(ctx context.Context, behind graph.Place, ahead time.Durati
 	return due, next, err
 }
 
-func isDue(st *readState, at graph.Position, policies []*logpb.RetentionPolicy, now int64) (d archival.Due, over bool, err error) {
-	s, err := st.sessionAt(at)
+func isDue(st *txn.Snapshot, at graph.Position, policies []*logpb.RetentionPolicy, now int64) (d archival.Due, over bool, err error) {
+	n, err := stored.Decode(st.Graph.NodeAt(at))
+	s := n.GetSession()
 	if err != nil || s == nil {
 		return d, false, err
 	}
-	state, ok, err := st.view.Session(at)
+	state, ok, err := st.Graph.Session(at)
 	p := retention.Of(policies, s.Metadata)
 	if err != nil || !ok || p == nil {
 		return d, false, err
@@ -346,7 +344,7 @@ func isDue(st *readState, at graph.Position, policies []*logpb.RetentionPolicy, 
 		return d, false, nil
 	}
 	d = archival.Due{SessionID: s.Id, Position: at, Policy: p, Over: time.Unix(0, end), Updated: time.Unix(0, state.Updated)}
-	d.Archive, err = st.view.Archive(at)
+	d.Archive, err = st.Graph.Archive(at)
 	return d, true, err
 }
 

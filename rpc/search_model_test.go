@@ -261,7 +261,7 @@ func TestSearchAgreesWithABruteForceModel(t *testing.T) {
 				t.Errorf("%d hits; a rebuilt index differs:\n%s", len(before), diff)
 			}
 			w.checkState()
-			if failures := w.server.indexer.Failures.Load(); failures > 0 {
+			if failures := w.server.engine.Indexer.Failures.Load(); failures > 0 {
 				t.Errorf("%d steps of the indexer failed", failures)
 			}
 			grouped := map[string]bool{}

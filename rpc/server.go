@@ -19,16 +19,17 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/embedding"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/erase"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
@@ -66,12 +67,12 @@ type Server struct {
 	admission *admission.Controller
 	// scanning is a semaphore for the queries that scan records one by one.
 	scanning chan struct{}
-	// conversations orders the recorded calls of one session.
-	conversations conversationLocks
+	// engine is the read and write path. memories and erasures are the features that also work in the background.
+	engine   *txn.Engine
+	memories *memory.Service
+	erasures *erase.Service
 	// embedding is nil unless an embedding endpoint is configured.
 	embedding *embedding.Job
-	// indexer maintains derived data.
-	indexer *derived.Indexer
 	// eventStreams counts the open event streams.
 	eventStreams atomic.Int64
 	grpc         *admission.GRPCServer
@@ -87,10 +88,6 @@ type Server struct {
 	archiver atomic.Pointer[Archiver]
 	// tenants caches the rows of tenants, and holds their load on this node.
 	tenants *tenancy.Directory
-	// replaying serializes erasure replays, and replayed is true once calls need not wait for one.
-	replaying      sync.Mutex
-	replayed       atomic.Bool
-	erasureHistory erasureHistory
 
 	// stop is cancelled when shutdown begins, which ends streams. streams counts the goroutines of their handlers.
 	stop      context.Context
@@ -146,6 +143,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.audit = audit.NewRecorder(s.prepareAudit, s.logger)
 	s.metrics.Registry().MustRegister(s.audit.Gauge())
 	s.stop, s.beginStop = context.WithCancel(context.Background())
+	s.engine = s.newEngine()
 	s.streams.Go(func() { s.tenants.Run(s.stop) })
 	s.startIndexer()
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
@@ -162,14 +160,9 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 func (s *Server) registerServices() {
 	services, cfg := transports{s.grpc, s.gateway}, s.cfg
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
-	graphgrpc.RegisterCallServiceServer(services, &callService{Server: s})
-	graphgrpc.RegisterSearchServiceServer(services, &searchService{Server: s})
-	s.registerOTLP(services)
+	s.registerFeatures(services)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
 	graphgrpc.RegisterSessionServiceServer(services, &sessionService{transfer: &transferService{Server: s}})
-	graphgrpc.RegisterProvenanceServiceServer(services, &provenanceService{Server: s})
-	graphgrpc.RegisterMemoryServiceServer(services, &memoryService{Server: s})
-	graphgrpc.RegisterCheckpointServiceServer(services, &checkpointService{Server: s})
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
 	graphgrpc.RegisterBackupServiceServer(services, &backupService{Server: s})
 	graphgrpc.RegisterEncryptionServiceServer(services, &encryptionService{status: cfg.EncryptionStatus})
@@ -181,8 +174,6 @@ func (s *Server) registerServices() {
 	}
 	graphgrpc.RegisterArchiveServiceServer(services, &archiveService{Server: s})
 	graphgrpc.RegisterAuditServiceServer(services, &auditService{Server: s})
-	graphgrpc.RegisterUsageServiceServer(services, &usageService{server: s})
-	graphgrpc.RegisterErasureServiceServer(services, &erasureService{Server: s})
 	graphgrpc.RegisterTenantServiceServer(services, &tenantService{Server: s})
 	graphgrpc.RegisterRegistryServiceServer(services, &registryService{Registry: cfg.Registry})
 	if cfg.Health {
@@ -280,11 +271,11 @@ const electionTime = time.Second
 // serving returns nil if this node is ready, or lost its leader less than electionTime ago, and otherwise the reason.
 func (s *Server) serving() error {
 	if s.stop.Err() != nil {
-		return errStopping
+		return txn.ErrStopping
 	}
 	err, now := s.log.Ready(), int64(time.Since(s.started))
-	if err == nil && s.erasureReplayPending() {
-		return errErasureReplay
+	if err == nil && s.engine.ErasureReplayPending() {
+		return txn.ErrErasureReplay
 	}
 	if err == nil {
 		s.served.Store(true)
@@ -302,28 +293,8 @@ func (s *Server) serving() error {
 	return err
 }
 
-// errStopping ends calls when the server shuts down.
-var errStopping error = &LogError{Kind: Stopping, NotProposed: true, Err: errors.New("this node is shutting down")}
-
 // cache returns the statistics of the store's cache.
 func (s *Server) cache() telemetry.Cache {
 	c := s.machine.Store().Cache()
 	return telemetry.Cache{Hits: c.Hits, Requests: c.Hits + c.Misses, Bytes: c.Bytes}
-}
-
-func countsOf(v graph.View) (c telemetry.Counts, err error) {
-	for _, count := range []struct {
-		into *int64
-		read func() (int64, error)
-	}{
-		{&c.Nodes, func() (int64, error) { return graph.CountListed(v, 0) }},
-		{&c.Sessions, func() (int64, error) { return v.CountNodes(0, sessionType) }},
-		{&c.Edges, v.CountEdges},
-		{&c.ActiveSessions, v.CountActiveSessions},
-	} {
-		if *count.into, err = count.read(); err != nil {
-			return c, err
-		}
-	}
-	return c, nil
 }

@@ -22,6 +22,8 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
@@ -300,3 +302,22 @@ func retryOf(err error) time.Duration {
 }
 
 var errDisk = errors.New("read /dev/sda: input/output error")
+
+const sessionType = stored.SessionType
+
+// A recorder stores batches as OTLP ingestion does.
+type recorder struct{ server *Server }
+
+func (r recorder) Record(ctx context.Context, b record.Batch) (record.Results, error) {
+	t, err := r.server.engine.Begin(ctx, "recording", nil)
+	if err != nil {
+		return record.Results{}, err
+	}
+	return record.Run(t, b)
+}
+
+// usePlugins gives a running server the plugins of a configuration.
+func (r *rig) usePlugins(configure func(*Config)) {
+	configure(&r.server.cfg)
+	r.server.engine.Plugins = r.server.cfg.Plugins
+}

@@ -8,21 +8,23 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // CreateSession opens a session.
 func (s *Server) CreateSession(ctx context.Context, req *pb.CreateSessionRequest) (*pb.Session, error) {
-	w := s.newWrite(ctx, req, 0)
+	w := s.engine.NewWrite(ctx, req, 0)
 	if err := graph.CheckMetadata("metadata", req.GetMetadata()); err != nil {
 		return nil, err
 	}
-	done, err := w.propose(ctx, &logpb.Command{Operation: &logpb.Command_CreateSession{CreateSession: &logpb.CreateSession{
-		Session: &pb.Session{Id: newID(), Metadata: req.GetMetadata()},
+	done, err := w.Propose(ctx, &logpb.Command{Operation: &logpb.Command_CreateSession{CreateSession: &logpb.CreateSession{
+		Session: &pb.Session{Id: txn.NewID(), Metadata: req.GetMetadata()},
 	}}})
 	if err != nil {
 		return nil, err
 	}
-	return firstNode(done).GetSession(), nil
+	return txn.FirstNode(done).GetSession(), nil
 }
 
 // GetSession returns a session.
@@ -32,23 +34,23 @@ func (s *Server) GetSession(ctx context.Context, req *pb.GetSessionRequest) (*pb
 		return nil, err
 	}
 	defer s.metrics.Read()()
-	st, err := s.beginRead(ctx)
+	st, err := s.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	session, _, err := sessionOf(st.view, id)
+	session, _, err := stored.GetSession(st.Graph, id)
 	return session, err
 }
 
 // DeleteSession deletes a session and all its records.
 func (s *Server) DeleteSession(ctx context.Context, req *pb.DeleteSessionRequest) (*emptypb.Empty, error) {
-	w := s.newWrite(ctx, req, 0)
+	w := s.engine.NewWrite(ctx, req, 0)
 	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
-	_, err = w.propose(ctx, &logpb.Command{Operation: &logpb.Command_DeleteSession{
+	_, err = w.Propose(ctx, &logpb.Command{Operation: &logpb.Command_DeleteSession{
 		DeleteSession: &logpb.DeleteSession{SessionId: id},
 	}})
 	return &emptypb.Empty{}, err
@@ -56,18 +58,18 @@ func (s *Server) DeleteSession(ctx context.Context, req *pb.DeleteSessionRequest
 
 // CloseSession ends a session.
 func (s *Server) CloseSession(ctx context.Context, req *pb.CloseSessionRequest) (*pb.Session, error) {
-	w := s.newWrite(ctx, req, 0)
+	w := s.engine.NewWrite(ctx, req, 0)
 	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
-	done, err := w.propose(ctx, &logpb.Command{Operation: &logpb.Command_CloseSession{
+	done, err := w.Propose(ctx, &logpb.Command{Operation: &logpb.Command_CloseSession{
 		CloseSession: &logpb.CloseSession{SessionId: id},
 	}})
 	if err != nil {
 		return nil, err
 	}
-	return firstNode(done).GetSession(), nil
+	return txn.FirstNode(done).GetSession(), nil
 }
 
 // ListSessions lists sessions, newest first.
@@ -77,31 +79,28 @@ func (s *Server) ListSessions(ctx context.Context, req *pb.ListSessionsRequest) 
 		return nil, err
 	}
 	defer s.metrics.Read()()
-	st, err := s.beginRead(ctx)
+	st, err := s.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	pages := st.pageTokens(ctx, &pb.ListSessionsRequest{})
-	from, err := pages.cursor(req.GetPageToken())
+	pages := st.PageTokens(&pb.ListSessionsRequest{})
+	from, err := pages.Cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
-	page, err := graph.Sessions().Page(st.view, graph.Paging{
-		From: from, Offset: offset, Limit: limit, MaxBytes: maxPageBytes, Grown: callOf(ctx).reserveReply,
+	page, err := graph.Sessions().Page(st.Graph, graph.Paging{
+		From: from, Offset: offset, Limit: limit, MaxBytes: txn.MaxPageBytes, Grown: callOf(ctx).ReserveReply,
 	})
 	if err != nil {
 		return nil, err
 	}
-	reply := &pb.ListSessionsResponse{TotalCount: page.Total, NextPageToken: pages.token(page.Next)}
+	reply := &pb.ListSessionsResponse{TotalCount: page.Total, NextPageToken: pages.Token(page.Next)}
 	for _, n := range page.Nodes {
 		reply.Sessions = append(reply.Sessions, n.GetSession())
 	}
 	return reply, nil
 }
-
-// maxPageBytes leaves space in a reply for the count and the token.
-const maxPageBytes = graph.MaxReplyBytes - 4<<10
 
 // paging checks limit and offset of a request and fills in the default limit.
 func paging(limit, offset int32, defaultLimit int) (most, skip int, err error) {

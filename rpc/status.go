@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -183,7 +184,7 @@ func sentinelRows() []struct {
 		{admission.ErrTooManyCalls, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{admission.ErrTooManySnapshots, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{auth.ErrIssuerUnavailable, statusRow{codes.Unavailable, "OIDC_UNAVAILABLE", time.Second}, ""},
-		{errErasureReplay, statusRow{codes.Unavailable, "ERASURE_REPLAY", time.Second}, ""},
+		{txn.ErrErasureReplay, statusRow{codes.Unavailable, "ERASURE_REPLAY", time.Second}, ""},
 		{derived.ErrBehind, statusRow{codes.Unavailable, "INDEX_BUILDING", time.Second}, ""},
 		{errNoVault, statusRow{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
 		{errVault, statusRow{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
@@ -272,23 +273,14 @@ func metadataOf(err error) map[string]string {
 			meta["not_proposed"] = "true"
 		}
 	}
-	var extra *metadataError
+	var extra *txn.MetadataError
 	if errors.As(err, &extra) {
-		for k, v := range extra.metadata {
+		for k, v := range extra.Metadata {
 			meta[k] = v
 		}
 	}
 	return meta
 }
-
-// A metadataError adds entries to the ErrorInfo metadata of an error.
-type metadataError struct {
-	err      error
-	metadata map[string]string
-}
-
-func (e *metadataError) Error() string { return e.err.Error() }
-func (e *metadataError) Unwrap() error { return e.err }
 
 func graphStatus(r *graph.Error, meta map[string]string) error {
 	a := refusalRow(r)
@@ -336,8 +328,3 @@ func newStatus(a statusRow, message, reason string, meta map[string]string, deta
 
 // codeName returns the metric label for the result of a call: `OK`, `NotFound`.
 func codeName(err error) string { return status.Code(err).String() }
-
-// notFound returns the error for an unknown id.
-func notFound(resource, label, id string) error {
-	return &graph.Error{Kind: graph.NotFound, Message: label + " not found: " + id, ResourceType: resource, ResourceName: id}
-}

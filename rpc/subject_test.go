@@ -1,10 +1,8 @@
 package rpc
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -17,6 +15,8 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -24,7 +24,7 @@ const dave = "dave@example.com"
 
 // changeUser enables a plugin that changes the metadata entry `user` of new sessions. Call it before the first request.
 func (f *forgetful) changeUser(change func(c *sdk.Call, value string)) {
-	f.server.cfg.Plugins = plugged(f.t, on("changer", func(_ context.Context, c *sdk.Call) error {
+	f.server.engine.Plugins = plugged(f.t, on("changer", func(_ context.Context, c *sdk.Call) error {
 		if value := c.Value("metadata.user"); c.Hook == sdk.BeforeCreateSession && value != "" {
 			change(c, value)
 		}
@@ -37,7 +37,7 @@ func maskUser(c *sdk.Call, _ string) { c.Set("metadata.user", "[mail]") }
 // importAbout imports a session of a user, and returns its id.
 func (f *forgetful) importAbout(user string, withoutPlugins bool) string {
 	f.t.Helper()
-	id := newID()
+	id := txn.NewID()
 	node := &pb.Node{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id, IsActive: true, Metadata: map[string]string{"user": user}}}}
 	must[*pb.ImportResponse](f.t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{node}, WithoutPlugins: withoutPlugins}))
 	return id
@@ -100,7 +100,7 @@ func TestASubjectIsFoundWhateverAPluginDid(t *testing.T) {
 			f.restoreNow(own[1])
 			f.archiveNow(own[2])
 			must[*pb.Session](t)(f.CloseSession(f.ctx(), &pb.CloseSessionRequest{SessionId: own[3]}))
-			digest := digester{f.log.machine.Store().System().Key, 1}.subjectDigest("user", dave)
+			digest := subject.Digester{Key: f.log.machine.Store().System().Key, Tenant: 1}.Digest("user", dave)
 			if len(f.remains(dave)) > 0 || len(f.remains(digest)) != len(own) {
 				t.Fatalf("the value is in %q, its digest in %q", f.remains(dave), f.remains(digest))
 			}
@@ -186,21 +186,5 @@ func TestLevel1StoresNoSubjectDigests(t *testing.T) {
 	}
 	if _, unmatched := f.exportSubject("user", dave); unmatched != 3 {
 		t.Errorf("%d sessions are unmatched, want 3", unmatched)
-	}
-}
-
-func TestKeyedDigestsAreStableAndSeparate(t *testing.T) {
-	d := digester{tenant: 1}
-	sum := d.sum("subject", "a", "bc")
-	if got := fmt.Sprintf("%x", sum[:8]); got != "90b5427cdfe71fbe" {
-		t.Errorf("the digest begins with %s: stored digests would no longer match", got)
-	}
-	for name, other := range map[string][]byte{
-		"parts": d.sum("subject", "ab", "c"), "domain": d.sum("other", "a", "bc"),
-		"tenant": digester{tenant: 2}.sum("subject", "a", "bc"), "key": digester{[32]byte{1}, 1}.sum("subject", "a", "bc"),
-	} {
-		if bytes.Equal(sum, other) {
-			t.Errorf("the digest does not depend on the %s", name)
-		}
 	}
 }

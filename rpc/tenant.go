@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // errOtherTenant does not name the tenant, so that it is the same whether or not that exists.
@@ -28,17 +28,17 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 	if err != nil {
 		return err
 	}
-	c.tenant, c.tenantName = graph.Tenant(t.Row.Id), t.Row.Name
-	if c.tenant != graph.DefaultTenant {
-		ctx = tenantctx.With(ctx, c.tenant)
+	c.Tenant, c.TenantName = graph.Tenant(t.Row.Id), t.Row.Name
+	if c.Tenant != graph.DefaultTenant {
+		ctx = tenantctx.With(ctx, c.Tenant)
 	}
 	switch {
 	case !isLoad(c.fullMethod): // reflection is not load
 	case c.stream == nil:
-		err = t.Admit(c.caller(), time.Now())
+		err = t.Admit(c.Caller(), time.Now())
 	default:
 		var done func()
-		if done, err = t.AdmitStream(c.caller(), time.Now(), c.stream.cancel); err == nil {
+		if done, err = t.AdmitStream(c.Caller(), time.Now(), c.stream.cancel); err == nil {
 			defer done()
 		}
 	}
@@ -48,15 +48,13 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 	return next.run(ctx, c)
 }
 
-func (c *call) caller() tenancy.Caller { return tenancy.Caller{Guest: c.tenant != c.identity.TenantID} }
-
 // resolveTenant returns the tenant of the call's credential, or the one that an operator names. It completes the
 // tenant's id and name in the identity.
 func (s *Server) resolveTenant(ctx context.Context, c *call) (*tenancy.Entry, error) {
 	own, err := s.findTenant(ctx, func(all *tenancy.Tenants) (*tenancy.Entry, error) {
-		t := all.ByID(c.identity.TenantID)
-		if c.identity.TenantID == 0 {
-			t = all.ByName(c.identity.TenantName)
+		t := all.ByID(c.Identity.TenantID)
+		if c.Identity.TenantID == 0 {
+			t = all.ByName(c.Identity.TenantName)
 		}
 		if t == nil {
 			return nil, tenancy.Caller{}.Refusal(nil)
@@ -66,15 +64,15 @@ func (s *Server) resolveTenant(ctx context.Context, c *call) (*tenancy.Entry, er
 	if err != nil {
 		return nil, err
 	}
-	c.identity.TenantID, c.identity.TenantName = graph.Tenant(own.Row.Id), own.Row.Name
-	c.tenant, c.tenantName = c.identity.TenantID, c.identity.TenantName
+	c.Identity.TenantID, c.Identity.TenantName = graph.Tenant(own.Row.Id), own.Row.Name
+	c.Tenant, c.TenantName = c.Identity.TenantID, c.Identity.TenantName
 	names := metadata.ValueFromIncomingContext(ctx, keyTenant)
 	switch c.namesTenant = len(names) > 0; {
 	case len(names) > 1:
 		return nil, graph.Invalidf(keyTenant, "was given %d times", len(names))
 	case len(names) == 0 || names[0] == own.Row.Name:
 		return own, nil
-	case c.identity.Role < auth.Operator:
+	case c.Identity.Role < auth.Operator:
 		return nil, errOtherTenant
 	}
 	return s.findTenant(ctx, tenantNamed(keyTenant, names[0]))
@@ -87,10 +85,10 @@ func (s *Server) findTenant(ctx context.Context, find func(*tenancy.Tenants) (*t
 	if err != nil {
 		return nil, err
 	}
-	if t, err := find(all); err == nil || callOf(ctx).consistency == local {
+	if t, err := find(all); err == nil || callOf(ctx).Consistency == txn.Local {
 		return t, err
 	}
-	if err := s.retryUntilLeader(ctx, func(ctx context.Context) error { return s.log.Barrier(ctx, 0) }); err != nil {
+	if err := s.engine.Barrier(ctx); err != nil {
 		return nil, err
 	}
 	if all, err = s.tenants.Get(); err != nil {
@@ -137,21 +135,4 @@ func (s *Server) tenantByID(id graph.Tenant) (*logpb.Tenant, error) {
 		return t.Row, nil
 	}
 	return nil, &graph.Error{Kind: graph.NotFound, ResourceType: "tenant", Message: fmt.Sprintf("tenant %d not found", id)}
-}
-
-// recheckTenant refuses a read whose tenant was suspended or deleted while the call waited for its read index.
-func (s *Server) recheckTenant(c *call) error {
-	if c.tenant == graph.DefaultTenant || c.fullMethod == "" { // background work also serves such tenants
-		return nil
-	}
-	row, err := s.tenantByID(c.tenant)
-	if err != nil && !errors.Is(err, graph.NotFound) {
-		return err
-	}
-	return c.caller().Refusal(row)
-}
-
-// forTenant returns a context for background work on the graph of a tenant.
-func forTenant(ctx context.Context, t graph.Tenant) context.Context {
-	return tenantctx.With(withCall(ctx, &call{tenant: t}), t)
 }

@@ -17,6 +17,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/erase"
 )
 
 // forgetfulTwin is twin with ErasureService.
@@ -39,7 +40,7 @@ func (f *forgetful) furnish() (held string) {
 		many = append(many, &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: own[0], Content: "zebra"}}})
 	}
 	must[*pb.BatchCreateNodesResponse](f.t)(f.BatchCreateNodes(f.ctx(), &pb.BatchCreateNodesRequest{Nodes: many}))
-	for range deletionsAtOnce {
+	for range erase.DeletionsAtOnce {
 		f.session()
 	}
 	f.policy(&pb.RetentionPolicy{Name: "zebra"})
@@ -135,7 +136,7 @@ func TestDeletingATenantLeavesNothing(t *testing.T) {
 	interrupted := f.backUp()
 
 	receipt := f.receiptOf(e)
-	if !receipt.TenantDeleted || receipt.TenantID != row.Id || receipt.TenantSessions != 2+4+deletionsAtOnce || len(receipt.Members) != 3 {
+	if !receipt.TenantDeleted || receipt.TenantID != row.Id || receipt.TenantSessions != 2+4+erase.DeletionsAtOnce || len(receipt.Members) != 3 {
 		t.Errorf("receipt: %+v", receipt)
 	}
 	// A replay does not use the vault. It leaves the row of the archive of a session that was not evicted to the worker.

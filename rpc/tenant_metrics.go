@@ -5,6 +5,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
@@ -20,7 +21,7 @@ func (s *Server) tenantGauges() (gauges []telemetry.Tenant, err error) {
 		id := graph.Tenant(t.Row.Id)
 		view, g := snap.View(id), telemetry.Tenant{Name: t.Row.Name, StoredBytes: -1, MaxStoredBytes: t.Row.MaxStoredBytes}
 		_, g.Streams = t.Current(time.Now())
-		if g.Counts, err = countsOf(view); err == nil && id != graph.DefaultTenant { // `default` has no counter to read
+		if g.Counts, err = txn.CountsOf(view); err == nil && id != graph.DefaultTenant { // `default` has no counter to read
 			g.StoredBytes, err = view.StoredBytes()
 		}
 		if err != nil {
@@ -45,11 +46,11 @@ func (s *Server) counts() (sum telemetry.Counts, err error) {
 // nothing of other tenants or the caller is an operator who named none.
 func (s *Server) visibleRequestRate(c *call, ofNode int64) (int64, error) {
 	all, err := s.tenants.Get()
-	if err != nil || all.OnlyDefault() || c.identity.Role == auth.Operator && !c.namesTenant {
+	if err != nil || all.OnlyDefault() || c.Identity.Role == auth.Operator && !c.namesTenant {
 		return ofNode, err
 	}
 	var own int64
-	if t := all.ByID(c.tenant); t != nil {
+	if t := all.ByID(c.Tenant); t != nil {
 		own, _ = t.Current(time.Now())
 	}
 	return own, nil

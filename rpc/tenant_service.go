@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // tenantService implements TenantService.
@@ -31,7 +33,7 @@ func (s *tenantService) Create(ctx context.Context, req *pb.CreateTenantRequest)
 	if err := fsm.CheckTenant(&logpb.Tenant{Name: create.Name, State: tenancy.Active}); err != nil { // keeps long names out of the log
 		return nil, err
 	}
-	if err := s.requireLevel2(ctx, "creating a tenant"); err != nil {
+	if err := s.engine.RequireLevel2(ctx, "creating a tenant"); err != nil {
 		return nil, err
 	}
 	create.CreatedAfter = uint64(fsm.Revision(s.machine.Store().System()))
@@ -58,7 +60,7 @@ func (s *tenantService) managedTenant(ctx context.Context, name, action string) 
 	case graph.DefaultTenantName:
 		return nil, graph.Invalidf("name", "the tenant default cannot be %s", action)
 	}
-	if err := s.awaitConsistency(ctx); err != nil {
+	if err := s.engine.AwaitConsistency(ctx); err != nil {
 		return nil, err
 	}
 	return s.tenantByName(name)
@@ -66,7 +68,7 @@ func (s *tenantService) managedTenant(ctx context.Context, name, action string) 
 
 // commitTenant commits a command and returns the tenant as it then is.
 func (s *tenantService) commitTenant(ctx context.Context, name string, c *logpb.Command) (*pb.Tenant, error) {
-	if _, err := s.proposeInternal(ctx, 0, c); err != nil {
+	if _, err := s.engine.ProposeInternal(ctx, 0, c); err != nil {
 		return nil, err
 	}
 	t, err := s.tenantByName(name)
@@ -77,7 +79,7 @@ func (s *tenantService) commitTenant(ctx context.Context, name string, c *logpb.
 }
 
 func (s *tenantService) List(ctx context.Context, _ *pb.ListTenantsRequest) (*pb.ListTenantsResponse, error) {
-	if err := s.awaitConsistency(ctx); err != nil {
+	if err := s.engine.AwaitConsistency(ctx); err != nil {
 		return nil, err
 	}
 	all, err := s.tenants.Get()
@@ -93,11 +95,11 @@ func (s *tenantService) List(ctx context.Context, _ *pb.ListTenantsRequest) (*pb
 
 func (s *tenantService) Usage(ctx context.Context, req *pb.TenantUsageRequest) (*pb.TenantUsage, error) {
 	c := callOf(ctx)
-	name := cmp.Or(req.GetName(), c.tenantName)
-	if name != c.tenantName && c.identity.Role < auth.Operator {
+	name := cmp.Or(req.GetName(), c.TenantName)
+	if name != c.TenantName && c.Identity.Role < auth.Operator {
 		return nil, errOtherTenant
 	}
-	st, err := s.beginRead(ctx)
+	st, err := s.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +110,7 @@ func (s *tenantService) Usage(ctx context.Context, req *pb.TenantUsageRequest) (
 	}
 	view := st.View(graph.Tenant(t.Row.Id))
 	view.Watch(ctx.Err)
-	counts, err := countsOf(view)
+	counts, err := txn.CountsOf(view)
 	if err != nil {
 		return nil, err
 	}
@@ -130,4 +132,32 @@ func (s *tenantService) tenantMessage(t *logpb.Tenant) *pb.Tenant {
 		m.CreatedAt = graph.Timestamp(t.Created)
 	}
 	return m
+}
+
+// maxDeleteTries bounds the attempts to start a deletion while the tenant or its legal holds keep changing.
+const maxDeleteTries = 8
+
+func (s *tenantService) Delete(ctx context.Context, req *pb.DeleteTenantRequest) (*pb.Erasure, error) {
+	for try := 1; ; try++ {
+		t, err := s.managedTenant(ctx, req.GetName(), "deleted")
+		if err != nil {
+			return nil, err
+		}
+		name := t.Erasure
+		if t.State != tenancy.Deleting {
+			name = txn.NewID()
+			err = s.erasures.DeleteTenant(ctx, t, name)
+		}
+		if err == nil {
+			return s.erasures.Show(withoutTenantCheck(ctx), &pb.ShowErasureRequest{ErasureId: name})
+		}
+		if !errors.Is(err, graph.Stale) || try == maxDeleteTries {
+			return nil, err
+		}
+	}
+}
+
+// withoutTenantCheck returns a context in which an operator reads although it has just deleted the tenant of its call.
+func withoutTenantCheck(ctx context.Context) context.Context {
+	return txn.WithCall(ctx, &txn.Call{Tenant: graph.DefaultTenant, Identity: callOf(ctx).Identity})
 }

@@ -57,7 +57,7 @@ func (r *rig) adminOf(tenant string) *rig {
 		at := slices.IndexFunc(r.server.chain, func(st stage) bool { return st.name == "identity" })
 		r.server.chain = slices.Insert(r.server.chain, at+1, stage{header, func(ctx context.Context, c *call, next chain) error {
 			if names := metadata.ValueFromIncomingContext(ctx, header); len(names) > 0 {
-				c.identity = auth.Identity{Role: auth.Admin, TenantName: names[0]}
+				c.Identity = auth.Identity{Role: auth.Admin, TenantName: names[0]}
 			}
 			return next.run(ctx, c)
 		}})

@@ -284,7 +284,7 @@ func (h *usageHistory) compareFollower(t *testing.T, dir string) {
 	}
 	for entries := range slices.Chunk(h.log.entries[machine.Applied():], 1+h.IntN(10)) {
 		if machine.Apply(entries); h.IntN(2) == 0 {
-			must[bool](t)(r.server.indexer.Step())
+			must[bool](t)(r.server.engine.Indexer.Step())
 		}
 	}
 	for range 6 {

@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 const (
@@ -88,7 +88,7 @@ func newSender(ctx context.Context, client graphgrpc.GraphTransferServiceClient,
 
 func (s *sender) node(n *pb.Node, o origin) error {
 	size := proto.Size(n)
-	if record.HasLongText(n) { // the server takes such a node only by itself
+	if stored.HasLongText(n) { // the server takes such a node only by itself
 		size = max(size, maxChunkBytes)
 	}
 	if err := s.room(size); err != nil {
@@ -221,7 +221,8 @@ func (d *delivery) run(queue <-chan *chunk) error {
 
 // send puts a chunk on the stream, and ends the stream when it carries enough.
 func (d *delivery) send(c *chunk) error {
-	if d.drop(c); c.records() == 0 {
+	d.drop(c)
+	if c.records() == 0 {
 		return nil
 	}
 	if d.stream == nil {

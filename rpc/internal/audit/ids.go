@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // idFields is the allow list of text fields. The value is the longest text, in bytes, that the record of an
@@ -42,7 +43,7 @@ func (ids *IDs) Collect(message any) {
 	case *pb.PromptNode:
 		ids.add("session_id", m.GetSessionId(), 0)
 	case *pb.Node:
-		if m.GetSessionId() != "" {
+		if m.GetSessionId() != "" && stored.KindOf(m.Type).Owner <= stored.Session { // a request may leave out the type
 			ids.add("session_id", m.GetSessionId(), 0)
 		} else {
 			ids.add("node_id", m.GetId(), 0)
@@ -93,7 +94,8 @@ func (ids *IDs) add(field, value string, verbatim int) {
 	if ids.seen[key] {
 		return
 	}
-	if ids.Truncated = len(ids.List) == ids.Limit; ids.Truncated {
+	ids.Truncated = len(ids.List) == ids.Limit
+	if ids.Truncated {
 		return
 	}
 	if ids.seen == nil {

@@ -15,6 +15,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 const (
@@ -102,7 +103,8 @@ func (c *console) readContext(v *visit, id string, start int) (*callContext, err
 	all, mediaBytes := &callContext{}, 0
 	add := func(p *contextPart) {
 		for i, m := range p.Media {
-			if mediaBytes += len(m.Image); mediaBytes > previewLimits.chunkBytes {
+			mediaBytes += len(m.Image)
+			if mediaBytes > previewLimits.chunkBytes {
 				p.Media[i].Image, p.Clipped = "", true
 			}
 		}
@@ -128,7 +130,8 @@ func (c *console) readContext(v *visit, id string, start int) (*callContext, err
 		}
 		all.GetContextResponse = cmp.Or(all.GetContextResponse, page)
 		all.Messages, all.Output = nil, page.GetOutput()
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.PageToken == "" {
 			return all, nil
 		}
 	}
@@ -160,7 +163,8 @@ func (now *callContext) compare(before *callContext) *change {
 		unmatched[p.digest]++
 	}
 	for _, p := range now.parts {
-		if p.New = unmatched[p.digest] == 0; p.New {
+		p.New = unmatched[p.digest] == 0
+		if p.New {
 			ch.Added++
 		} else {
 			ch.Kept++
@@ -170,7 +174,8 @@ func (now *callContext) compare(before *callContext) *change {
 	for _, p := range before.parts {
 		if unmatched[p.digest] > 0 {
 			unmatched[p.digest]--
-			if ch.DroppedCount++; ch.DroppedCount <= maxDroppedShown {
+			ch.DroppedCount++
+			if ch.DroppedCount <= maxDroppedShown {
 				ch.Dropped = append(ch.Dropped, p)
 			}
 		}
@@ -205,12 +210,13 @@ func (c *console) callBefore(v *visit, response *pb.Node) (string, error) {
 	for seen, passed := 0, false; seen < maxEarlierResponses; {
 		reply, err := c.graph.Query(v.ctx, req)
 		for _, n := range reply.GetNodes() {
-			if call := n.GetRecording().GetCall(); passed && len(call.GetContext()) > 0 && call.GetChoice() == 0 {
+			if call := stored.Call(n); passed && len(call.GetContext()) > 0 && call.GetChoice() == 0 {
 				return n.GetId(), nil
 			}
 			seen, passed = seen+1, passed || n.GetId() == response.GetId()
 		}
-		if req.PageToken = reply.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = reply.GetNextPageToken()
+		if req.PageToken == "" {
 			return "", err
 		}
 	}
@@ -234,7 +240,8 @@ func (now *callContext) segments() (segments []segment) {
 		{Kind: "definitions", Label: "Tool definitions"}, {Kind: kindSystem, Label: "System"}, {Kind: kindUser, Label: "User"},
 		{Kind: kindAssistant, Label: "Assistant"}, {Kind: kindTool, Label: "Tool results"},
 	} {
-		if s.Offset, s.Share = offset, ratio(sizes[s.Kind], now.Size); s.Share > 0 {
+		s.Offset, s.Share = offset, ratio(sizes[s.Kind], now.Size)
+		if s.Share > 0 {
 			segments, offset = append(segments, s), offset+s.Share
 		}
 	}

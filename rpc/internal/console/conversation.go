@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // maxEdges is how many edges of a node are read in one direction.
@@ -46,7 +47,7 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 			lastPrompt = n.GetId()
 		case *pb.Node_Response:
 			b.relate(e)
-			parent := n.GetRecording().GetCall().GetParentEntryId()
+			parent := stored.Call(n).GetParentEntryId()
 			if prompt := d.Response.GetPromptId(); lastPrompt != "" && prompt != "" && prompt != lastPrompt {
 				e.Branch, lastPrompt = b.branch("Branch: another answer to", prompt), prompt
 			} else if answered[parent] {

@@ -12,6 +12,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // Kinds of entries, which are also CSS classes.
@@ -91,8 +92,8 @@ func timeOf(n *pb.Node) *timestamppb.Timestamp {
 // textOf returns the main text of a node.
 func textOf(n *pb.Node) string {
 	return cmp.Or(n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetToolInvocation().GetResult(),
-		n.GetTemplate().GetTemplateText(), n.GetRecording().GetText(), n.GetRecording().GetMemory().GetText(),
-		n.GetRecording().GetMemory().GetJson())
+		n.GetTemplate().GetTemplateText(), n.GetRecording().GetText(), stored.Memory(n).GetText(),
+		stored.Memory(n).GetJson())
 }
 
 // shorten drops what a preview cannot show, so that a page does not hold megabytes for each node.
@@ -132,25 +133,17 @@ func (b *builder) note(err error) { b.err = cmp.Or(b.err, err) }
 
 // attachment returns the text of a node's attachment, or "" if there is none or it exceeds the limits.
 func (b *builder) attachment(e *entry, n *pb.Node, field string) string {
-	var text strings.Builder
-	for _, a := range n.GetRecording().GetAttachments() {
-		if a.GetField() != field {
-			continue
-		}
-		if len(a.GetChunkIds()) > b.chunksEach || b.chunkBytes <= 0 || field != "parts" && b.textBytes <= previewBytes {
-			e.Clipped = true
-			return ""
-		}
-		for _, id := range a.GetChunkIds() {
-			chunk, err := b.graph.GetNode(b.v.ctx, &pb.GetNodeRequest{NodeId: id})
-			if b.note(err); err != nil {
-				return ""
-			}
-			text.WriteString(textOf(chunk))
-		}
+	chunks := len(stored.ChunkIDs(n, field))
+	if chunks > 0 && (chunks > b.chunksEach || b.chunkBytes <= 0 || field != stored.PartsField && b.textBytes <= previewBytes) {
+		e.Clipped = true
+		return ""
 	}
-	b.chunkBytes -= text.Len()
-	return text.String()
+	text, err := stored.Source(func(id string) (*pb.Node, error) {
+		return b.graph.GetNode(b.v.ctx, &pb.GetNodeRequest{NodeId: id})
+	}).Attachment(n, field)
+	b.note(err)
+	b.chunkBytes -= len(text)
+	return text
 }
 
 // text returns a field of a node, completed from its attachment and cut to the limit.
@@ -166,7 +159,7 @@ func (b *builder) entry(n *pb.Node) *entry {
 	e := &entry{ID: n.GetId(), SessionID: n.GetSessionId(), Anchor: anchor(n.GetId()), Time: b.v.moment(at, time.TimeOnly), at: at.AsTime()}
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Prompt:
-		e.Kind, e.Name = kindUser, cmp.Or(d.Prompt.GetMetadata().GetCustom()["name"], "User")
+		e.Kind, e.Name = kindUser, cmp.Or(stored.Speaker(n), "User")
 	case *pb.Node_Response:
 		describeResponse(e, d.Response, recording)
 	case *pb.Node_ToolInvocation:

@@ -1,7 +1,13 @@
 package embedding
 
 import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
 )
 
@@ -40,4 +46,23 @@ func (c *Client) Scores(nearest []Neighbor, admits func(graph.Position) (bool, e
 		}
 	}
 	return scores, nil
+}
+
+// Embed is a [search.Embedder]. It logs a failure, which callers must not see because it may name internal addresses.
+func (j *Job) Embed(ctx context.Context, text string) (search.Ranker, error) {
+	query, err := j.Client.Query(ctx, text)
+	if err != nil && ctx.Err() == nil && !errors.Is(err, outbound.ErrOpen) {
+		j.Logger.Warn("embedding a query failed", "error", err)
+	}
+	return func(view *store.View, session graph.Position, admits func(graph.Position) (bool, error)) (s search.Scores, warning string, err error) {
+		nearest, complete, err := query.Nearest(view, session)
+		if err != nil {
+			return s, "", err
+		}
+		if !complete {
+			warning = fmt.Sprintf("only the newest %d vectors were compared: older nodes are found by their words", MaxCompared)
+		}
+		s, err = j.Client.Scores(nearest, admits)
+		return s, warning, err
+	}, err
 }

@@ -67,7 +67,8 @@ func compileObject(pattern json.RawMessage, depth int) (condition, error) {
 	members := map[string]condition{}
 	for name, operand := range rawjson.Members(pattern) {
 		c, err := compile(operand, depth+1) // for an operator, this only checks the depth
-		if members[name] = c; err == nil && strings.HasPrefix(name, "$") {
+		members[name] = c
+		if err == nil && strings.HasPrefix(name, "$") {
 			delete(members, name)
 			c, err = operator(name, operand)
 			operators = append(operators, c)

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // Name is that of the consumer of derived data.
@@ -45,7 +46,7 @@ func eachRow(v *store.NodeVersion, visit func(kind byte, key, value []byte)) err
 	if err != nil {
 		return err
 	}
-	m, at, expiry := Of(n), number(uint64(v.Position)), number(math.MaxUint64)
+	m, at, expiry := stored.Memory(n), number(uint64(v.Position)), number(math.MaxUint64)
 	if m.ExpiresAt != nil {
 		expiry = instant(m.ExpiresAt.AsTime())
 		visit(kindExpiry, slices.Concat(expiry, at), expiry)
@@ -113,8 +114,8 @@ func NewSelection(req *pb.ListMemoriesRequest, now time.Time) (*Selection, error
 
 // Accepts reports whether a node is a memory that meets the conditions other than the namespace and q.
 func (s *Selection) Accepts(n *pb.Node) bool {
-	m := Of(n)
-	return m != nil && !Expired(m, s.now) && (m.SupersededBy == "" || s.request.IncludeSuperseded) &&
+	m := stored.Memory(n)
+	return m != nil && !stored.Expired(m, s.now) && (m.SupersededBy == "" || s.request.IncludeSuperseded) &&
 		HasEntries(m.Metadata, s.request.Metadata) && (s.Narrow == nil || s.Narrow(n)) &&
 		(s.filter == nil || m.Json != "" && s.filter(rawValue(m.Json)))
 }
@@ -136,24 +137,25 @@ func (s *Selection) Page(rows *derived.Reader, v graph.View, from Cursor, fits f
 	next.Skip = from.Skip
 	limit, read, bytes := cmp.Or(int(s.request.Limit), defaultLimit), 0, 0
 	err = rows.Scan(r, func(key, _ []byte) (bool, error) {
-		stored, err := decode(v.NodeAt(positionOf(key)))
+		n, err := stored.Decode(v.NodeAt(positionOf(key)))
 		full := false
-		switch read, bytes = read+1, bytes+len(stored.Record.Wire); {
+		switch read, bytes = read+1, bytes+len(n.Record.Wire); {
 		case err != nil:
 			return false, err
 		case read > maxPageRows || bytes > maxPageBytes:
 			full = true
-		case !s.Accepts(stored.Node):
+		case !s.Accepts(n.Node):
 		case next.Skip > 0:
 			next.Skip--
 		case len(page) == limit:
 			full = true
 		default:
-			ok, err := fits(stored.Node)
-			if full = !ok; err != nil {
+			ok, err := fits(n.Node)
+			full = !ok
+			if err != nil {
 				return false, err
 			} else if ok {
-				page = append(page, Of(stored.Node))
+				page = append(page, stored.Memory(n.Node))
 			}
 		}
 		if full {
@@ -194,7 +196,8 @@ func ListNamespaces(rows *derived.Reader, req *pb.ListNamespacesRequest, now tim
 			reply.NextOffset = seen
 			return reply, nil
 		}
-		if seen++; seen > req.Offset {
+		seen++
+		if seen > req.Offset {
 			reply.Namespaces, bytes = append(reply.Namespaces, &pb.MemoryNamespace{Elements: namespace}), bytes+len(r.From)
 		}
 	}
@@ -202,7 +205,8 @@ func ListNamespaces(rows *derived.Reader, req *pb.ListNamespacesRequest, now tim
 
 func firstNamespace(rows *derived.Reader, r derived.Range, now time.Time) (namespace []string, found bool, err error) {
 	err = rows.Scan(r, func(key, expiry []byte) (bool, error) {
-		if found = slices.Compare(expiry, instant(now)) > 0; found {
+		found = slices.Compare(expiry, instant(now)) > 0
+		if found {
 			namespace = strings.FieldsFunc(string(key[:len(key)-8]), func(r rune) bool { return r == 0 })
 		}
 		return !found, nil
@@ -220,7 +224,7 @@ func matchesAt(namespace, pattern []string, from int) bool {
 func RemoveExpired(rows *derived.Reader, now time.Time) (*Removal, error) {
 	removal := &Removal{}
 	return removal, rows.Scan(derived.Range{Kind: kindExpiry, To: instant(now)}, func(key, _ []byte) (bool, error) {
-		s, err := decode(rows.View.NodeAt(positionOf(key)))
-		return !Expired(Of(s.Node), now) || !removal.Add(s, true), err
+		s, err := stored.Decode(rows.View.NodeAt(positionOf(key)))
+		return !stored.Expired(stored.Memory(s.Node), now) || !removal.Add(s, true), err
 	})
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Bounds of a plan.
@@ -25,30 +27,22 @@ const (
 	maxSubjectDigests = 2048
 )
 
-// State is what a plan is made against.
-type State struct {
-	View View
-	Now  time.Time
-	// SubjectsOf returns the digests by which an erasure finds a session or a memory.
-	SubjectsOf func(Stored) ([][]byte, error)
-}
-
 // A planner collects the writes of a batch and the conditions under which they are right. After its first error it
 // finds nothing, and keeps that error.
 type planner struct {
-	State
-	command *logpb.WriteRecords
-	err     error
+	*txn.Snapshot
+	plan *txn.Plan
+	err  error
 	// claimed holds the ids and lookup keys that the plan writes. added maps the values of its keyless puts to their ids.
 	claimed     map[string]bool
 	added       map[string]string
 	bytes, rows int
 }
 
-// Plan returns the command for a batch. Its results are the memories of the puts. It does not modify the batch.
-func Plan(state State, b *Batch) (*logpb.WriteRecords, error) {
-	p := &planner{State: state, claimed: map[string]bool{}, added: map[string]string{}}
-	p.command = &logpb.WriteRecords{ResultIds: make([]string, len(b.Puts))}
+// Plan plans a batch. Its results are the memories of the puts. It does not modify the batch.
+func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) {
+	p := &planner{Snapshot: state, claimed: map[string]bool{}, added: map[string]string{}}
+	p.plan = &txn.Plan{ResultIDs: make([]string, len(b.Puts)), Final: true, Atomic: true, ShowDeletes: true}
 	for i, ref := range b.checks {
 		if _, m := p.resolve(ref, element("checks", i)); m == nil && ref.IfVersion == nil {
 			p.ok(changed(element("checks", i)+"key", "the memory does not exist"))
@@ -59,12 +53,12 @@ func Plan(state State, b *Batch) (*logpb.WriteRecords, error) {
 	}
 	for i, put := range b.Puts {
 		if put.Key != "" || put.Supersedes != "" {
-			p.command.ResultIds[i] = p.put(put)
+			p.plan.ResultIDs[i] = p.put(put)
 		}
 	}
 	for i, put := range b.Puts { // last, so that none of them returns a memory that the batch changes
-		if p.command.ResultIds[i] == "" {
-			p.command.ResultIds[i] = p.putUnlessKnown(put)
+		if p.plan.ResultIDs[i] == "" {
+			p.plan.ResultIDs[i] = p.putUnlessKnown(put)
 		}
 	}
 	for i, ref := range b.refreshes {
@@ -73,7 +67,7 @@ func Plan(state State, b *Batch) (*logpb.WriteRecords, error) {
 			p.replace(s.Node, "")
 		}
 	}
-	return p.command, p.err
+	return p.plan, p.err
 }
 
 func (p *planner) ok(err error) bool {
@@ -84,41 +78,42 @@ func (p *planner) ok(err error) bool {
 }
 
 func (p *planner) spend(bytes, rows int) {
-	if p.bytes, p.rows = p.bytes+bytes, p.rows+rows; p.bytes > maxPlanBytes || p.rows > maxPlanRows {
+	p.bytes, p.rows = p.bytes+bytes, p.rows+rows
+	if p.bytes > maxPlanBytes || p.rows > maxPlanRows {
 		p.ok(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 			"the request reads more than %d MiB or changes more than %d rows: split it, or delete superseded memories by id first", maxPlanBytes>>20, maxPlanRows)})
 	}
 }
 
 // watch makes the plan depend on the exact state of a node that it has read.
-func (p *planner) watch(s Stored) {
+func (p *planner) watch(s stored.Node) {
 	if s.Node != nil {
 		p.spend(len(s.Record.Wire), 0)
-		p.command.Nodes = append(p.command.Nodes, &logpb.NodeCondition{Id: s.Id, Digest: graph.NodeDigest(s.Record)})
+		p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: s.Id, Digest: graph.NodeDigest(s.Record)})
 	}
 }
 
 // watchKey makes the plan depend on the newest node with a lookup key, and returns that node.
-func (p *planner) watchKey(key []byte) (newest Stored) {
-	for s, err := range underKey(p.View, key) {
+func (p *planner) watchKey(key []byte) (newest stored.Node) {
+	for s, err := range underKey(p.Graph, key) {
 		if p.ok(err) {
 			newest = s
 		}
 		break
 	}
-	p.command.Keys = append(p.command.Keys, &logpb.KeyCondition{Key: key, Newest: uint64(newest.Record.Position)})
+	p.plan.Keys = append(p.plan.Keys, &logpb.KeyCondition{Key: key, Newest: uint64(newest.Record.Position)})
 	p.watch(newest)
 	return newest
 }
 
 // resolve reads the node of a reference and checks its if_version. The memory is nil if it is absent or expired.
-func (p *planner) resolve(ref *pb.MemoryRef, path string) (s Stored, m *pb.Memory) {
+func (p *planner) resolve(ref *pb.MemoryRef, path string) (s stored.Node, m *pb.Memory) {
 	if p.err != nil {
 		return s, nil
 	}
 	if ref.Id == "" {
 		s = p.watchKey(graph.MemoryKey(ref.Namespace, ref.Key, false))
-	} else if found, err := find(p.View, ref); p.ok(err) {
+	} else if found, err := find(p.Graph, ref); p.ok(err) {
 		s = found
 		p.watch(s)
 	}
@@ -137,28 +132,30 @@ func (p *planner) claim(name, path string) {
 
 func (p *planner) write(n *pb.Node, path string, w *logpb.RecordWrite) {
 	p.claim(n.Id, path)
-	p.spend(0, rowsPerMemory+len(Of(n).SourceIds)+len(Of(n).SessionIds))
-	p.command.Writes = append(p.command.Writes, w)
+	p.spend(0, rowsPerMemory+len(stored.Memory(n).SourceIds)+len(stored.Memory(n).SessionIds))
+	p.plan.Steps = append(p.plan.Steps, &txn.Step{RecordWrite: w})
 }
 
 func (p *planner) replace(n *pb.Node, path string) {
-	p.write(n, path, &logpb.RecordWrite{Operation: &logpb.RecordWrite_Replace{Replace: n}})
+	p.write(n, path, txn.Replace(n))
 }
 
-func (p *planner) delete(s Stored, path string) {
+func (p *planner) delete(s stored.Node, path string) {
 	if s.Node != nil {
-		p.write(s.Node, path, &logpb.RecordWrite{Operation: &logpb.RecordWrite_Delete{Delete: s.Id}})
+		p.write(s.Node, path, txn.Delete(s.Id))
 	}
 }
 
 func (p *planner) deleteRef(ref *pb.MemoryRef, path string) {
 	s, _ := p.resolve(ref, path)
-	if p.delete(s, path); ref.Id != "" || p.err != nil {
+	p.delete(s, path)
+	if ref.Id != "" || p.err != nil {
 		return
 	}
 	p.claim(string(graph.MemoryKey(ref.Namespace, ref.Key, false)), path)
-	for earlier, err := range underKey(p.View, graph.MemoryKey(ref.Namespace, ref.Key, true)) {
-		if p.spend(len(earlier.Record.Wire), 0); !p.ok(err) {
+	for earlier, err := range underKey(p.Graph, graph.MemoryKey(ref.Namespace, ref.Key, true)) {
+		p.spend(len(earlier.Record.Wire), 0)
+		if !p.ok(err) {
 			return
 		}
 		p.delete(earlier, path)
@@ -178,25 +175,26 @@ func (p *planner) put(put *Put) string {
 	m := proto.CloneOf(put.Memory)
 	n := &pb.Node{Type: Type, Recording: &pb.Recording{Memory: m, SubjectDigests: slices.Clone(put.SubjectDigests)}}
 	m.Key, m.ExpiresAt = cmp.Or(m.Key, m.Id), p.expiry(m)
-	if Expired(put.Memory, p.Now) {
+	if stored.Expired(put.Memory, p.Now) {
 		p.ok(graph.Invalidf(put.Path+"expires_at", "is in the past"))
 	}
 	p.claim(string(graph.MemoryKey(m.Namespace, m.Key, false)), put.Path)
-	stored, old := p.resolve(&pb.MemoryRef{Namespace: m.Namespace, Key: m.Key, IfVersion: put.ifVersion}, put.Path)
-	p.addSources(n, stored.Node, put.Path)
+	current, old := p.resolve(&pb.MemoryRef{Namespace: m.Namespace, Key: m.Key, IfVersion: put.ifVersion}, put.Path)
+	p.addSources(n, current.Node, put.Path)
 	inPlace := old != nil && old.Id != m.Supersedes
 	if inPlace {
 		m.Id, m.CreatedAt, m.Supersedes = old.Id, old.CreatedAt, cmp.Or(m.Supersedes, old.Supersedes)
 	} else if old == nil {
-		p.delete(stored, put.Path) // it has expired
+		p.delete(current, put.Path) // it has expired
 	}
-	if n.Id = m.Id; put.Supersedes != "" {
+	n.Id = m.Id
+	if put.Supersedes != "" {
 		p.supersede(put, m.Id)
 	}
 	if inPlace {
 		p.replace(n, put.Path)
 	} else {
-		p.write(n, put.Path, &logpb.RecordWrite{Operation: &logpb.RecordWrite_Create{Create: n}})
+		p.write(n, put.Path, txn.Create(n))
 	}
 	return m.Id
 }
@@ -222,12 +220,12 @@ func (p *planner) putUnlessKnown(put *Put) string {
 		return id
 	}
 	s := p.watchKey(key)
-	m := Of(s.Node)
+	m := stored.Memory(s.Node)
 	// Masked entries look alike, so only their digests show that both are about the same subject.
 	otherSubject := slices.ContainsFunc(put.SubjectDigests, func(d []byte) bool {
 		return !slices.ContainsFunc(s.GetRecording().GetSubjectDigests(), func(other []byte) bool { return bytes.Equal(d, other) })
 	})
-	if !Current(m, p.Now) || p.claimed[m.Id] || !HasEntries(m.Metadata, put.Metadata) || otherSubject {
+	if !stored.Current(m, p.Now) || p.claimed[m.Id] || !HasEntries(m.Metadata, put.Metadata) || otherSubject {
 		id := p.put(put)
 		if len(put.SubjectDigests) == 0 {
 			p.added[same] = id
@@ -244,34 +242,36 @@ func (p *planner) putUnlessKnown(put *Put) string {
 // addSources gives a new version of a memory the sessions and subjects of its sources. A source that the old version has
 // too may be gone, so the old version stands in for it.
 func (p *planner) addSources(n, old *pb.Node, path string) {
-	r, m := n.Recording, Of(n)
+	r, m := n.Recording, stored.Memory(n)
 	keepsOld := false
 	for _, id := range m.SourceIds {
-		if slices.Contains(Of(old).GetSourceIds(), id) {
+		if slices.Contains(stored.Memory(old).GetSourceIds(), id) {
 			keepsOld = true
 			continue
 		}
-		s, err := decode(p.View.NodeByID(id))
-		if p.spend(len(s.Record.Wire), 0); !p.ok(err) {
+		s, err := stored.Decode(p.Graph.NodeByID(id))
+		p.spend(len(s.Record.Wire), 0)
+		if !p.ok(err) {
 			return
 		}
 		if s.Node == nil || graph.Hidden(s.Type) && s.Type != Type && s.Type != pb.NodeType_NODE_TYPE_MESSAGE {
 			p.ok(&graph.Error{Kind: graph.NotFound, Field: path + "source_ids", ResourceType: "node", ResourceName: id, Message: path + "source_ids: Node not found: " + id})
 			return
 		}
-		p.command.Nodes = append(p.command.Nodes, &logpb.NodeCondition{Id: id})
-		if m.SessionIds = append(m.SessionIds, Of(s.Node).GetSessionIds()...); s.SessionId != "" {
+		p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: id})
+		m.SessionIds = append(m.SessionIds, stored.Memory(s.Node).GetSessionIds()...)
+		if s.SessionId != "" {
 			m.SessionIds = append(m.SessionIds, s.SessionId)
-			p.command.Nodes = append(p.command.Nodes, &logpb.NodeCondition{Id: s.SessionId}) // a merge deletes it
-			s, err = decode(p.View.NodeAt(s.Record.Session))
+			p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: s.SessionId}) // a merge deletes it
+			s, err = stored.Decode(p.Graph.NodeAt(s.Record.Session))
 			p.ok(err)
 		}
-		digests, err := p.SubjectsOf(s)
+		digests, err := p.Digester().Of(p.Graph, s)
 		p.ok(err)
 		r.SubjectDigests = append(r.SubjectDigests, digests...)
 	}
 	if keepsOld {
-		m.SessionIds, r.SubjectDigests = append(m.SessionIds, Of(old).SessionIds...), append(r.SubjectDigests, old.Recording.SubjectDigests...)
+		m.SessionIds, r.SubjectDigests = append(m.SessionIds, stored.Memory(old).SessionIds...), append(r.SubjectDigests, old.Recording.SubjectDigests...)
 	}
 	slices.Sort(m.SessionIds)
 	slices.SortFunc(r.SubjectDigests, bytes.Compare)
@@ -289,11 +289,11 @@ type Removal struct {
 }
 
 // Add adds a memory and reports whether the command is full. If ifUnchanged is set, a concurrent write refuses the command.
-func (r *Removal) Add(s Stored, ifUnchanged bool) (full bool) {
+func (r *Removal) Add(s stored.Node, ifUnchanged bool) (full bool) {
 	if ifUnchanged {
 		r.Nodes = append(r.Nodes, &logpb.NodeCondition{Id: s.Id, Digest: graph.NodeDigest(s.Record)})
 	}
-	r.Writes = append(r.Writes, &logpb.RecordWrite{Operation: &logpb.RecordWrite_Delete{Delete: s.Id}})
+	r.Writes = append(r.Writes, txn.Delete(s.Id))
 	r.bytes += len(s.Record.Wire)
 	return len(r.Writes) == 250 || r.bytes > graph.MaxRequestBytes
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // Limits and defaults of a recall.
@@ -69,7 +70,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	}
 	wanted := min(3*limit, maxItems) // some will be irrelevant, repeated or too long
 	hits, err := r.Search(&pb.SearchRequest{Types: []pb.NodeType{Type}, Limit: wanted}, req.Namespace, func(n *pb.Node) bool {
-		return Current(Of(n), r.Now) && (len(req.Namespace) > 0 || HasEntries(Of(n).Metadata, req.Metadata))
+		return stored.Current(stored.Memory(n), r.Now) && (len(req.Namespace) > 0 || HasEntries(stored.Memory(n).Metadata, req.Metadata))
 	})
 	if err != nil {
 		return nil, err
@@ -95,9 +96,9 @@ func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.Search
 	var failed error
 	if req.ExcludeSession != "" {
 		accept = func(n *pb.Node) bool {
-			s, err := decode(r.View.NodeByID(n.SessionId))
+			s, err := stored.Decode(r.View.NodeByID(n.SessionId))
 			failed = cmp.Or(failed, err)
-			return !strings.EqualFold(n.SessionId, req.ExcludeSession) && s.GetSession().GetMetadata()["session_key"] != req.ExcludeSession
+			return !strings.EqualFold(n.SessionId, req.ExcludeSession) && s.GetSession().GetMetadata()[stored.SessionKeyMetadata] != req.ExcludeSession
 		}
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
@@ -125,13 +126,13 @@ func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidat
 }
 
 func (r *Recaller) candidate(hit *pb.SearchHit) (candidate, error) {
-	n, m := hit.Node, Of(hit.Node)
+	n, m := hit.Node, stored.Memory(hit.Node)
 	c := candidate{&pb.RecalledItem{Id: n.Id, Score: hit.Score, SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n))}, hit.Snippet}
 	rec, _, err := r.View.NodeByID(n.Id)
 	if err != nil {
 		return c, err
 	}
-	name := n.GetPrompt().GetMetadata().GetCustom()["name"] + n.GetResponse().GetMetadata().GetCustom()["name"]
+	name := stored.Speaker(n)
 	switch {
 	case m != nil:
 		c.Kind, c.Text, c.Timestamp, name = "memory", textOf(n), m.UpdatedAt, m.Key
@@ -147,14 +148,15 @@ func (r *Recaller) candidate(hit *pb.SearchHit) (candidate, error) {
 	if name == n.Id {
 		name = ""
 	}
-	if c.Relevance = r.Coverage(name, c.Text); r.Similar(rec.Position) {
+	c.Relevance = r.Coverage(name, c.Text)
+	if r.Similar(rec.Position) {
 		c.Relevance = max(c.Relevance, similarRelevance)
 	}
 	return c, err
 }
 
 func textOf(n *pb.Node) string {
-	return strings.TrimSpace(graph.WithoutRecalled(n.GetPrompt().GetContent() + n.GetResponse().GetContent() + graph.MemoryValue(Of(n))))
+	return strings.TrimSpace(graph.WithoutRecalled(n.GetPrompt().GetContent() + n.GetResponse().GetContent() + graph.MemoryValue(stored.Memory(n))))
 }
 
 // ownText returns a prompt without the texts that its call recalled, which an application may have pasted in its own format.
@@ -162,12 +164,12 @@ func (r *Recaller) ownText(prompt *pb.Node, at graph.Position) (string, error) {
 	const minPastedBytes = 12 // a shorter text may be there by chance
 	text := textOf(prompt)
 	for e, err := range r.View.Edges(graph.EdgeWalk{Node: at, Incoming: true, Type: pb.EdgeType_EDGE_TYPE_RESPONDS_TO}) {
-		var response, recalled Stored
+		var response, recalled stored.Node
 		if err == nil {
-			response, err = decode(r.View.NodeAt(e.From))
+			response, err = stored.Decode(r.View.NodeAt(e.From))
 		}
-		for _, id := range response.GetRecording().GetCall().GetMemoryIds() {
-			if recalled, err = decode(r.View.NodeByID(id)); err != nil {
+		for _, id := range stored.Call(response.Node).GetMemoryIds() {
+			if recalled, err = stored.Decode(r.View.NodeByID(id)); err != nil {
 				break
 			}
 			if pasted := textOf(recalled.Node); len(pasted) >= minPastedBytes && id != prompt.Id {

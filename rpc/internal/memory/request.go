@@ -1,5 +1,5 @@
-// Package memory plans the writes of memories, lists them from derived data, and assembles what a query recalls. It knows
-// no transport, log or plugin. See DESIGN.md.
+// Package memory plans the writes of memories, lists them from derived data, and assembles what a query recalls. Package
+// txn commits the plans. See DESIGN.md.
 package memory
 
 import (
@@ -8,14 +8,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Type is the node type of memories.
-const Type = pb.NodeType_NODE_TYPE_MEMORY
+const Type = stored.MemoryType
 
 // Limits of a request. Those of the metadata leave space for the entries that plugins see and add.
 const (
@@ -23,22 +24,6 @@ const (
 	maxMetadataEntries = 48
 	maxMetadataBytes   = 8 << 10
 )
-
-// AddressEntry is the metadata entry in which plugins see the namespace and the key. A memory cannot have it.
-const AddressEntry = "memory_address"
-
-// Of returns the memory of a node, or nil.
-func Of(n *pb.Node) *pb.Memory { return n.GetRecording().GetMemory() }
-
-// Expired reports whether the time of a memory is over. It is then absent for every call, although it may still be stored.
-func Expired(m *pb.Memory, now time.Time) bool {
-	return m.GetExpiresAt() != nil && !m.ExpiresAt.AsTime().After(now)
-}
-
-// Current reports whether a memory, which may be nil, is neither expired nor superseded.
-func Current(m *pb.Memory, now time.Time) bool {
-	return m != nil && m.SupersededBy == "" && !Expired(m, now)
-}
 
 // HasEntries reports whether metadata has all the wanted entries.
 func HasEntries(metadata, wanted map[string]string) bool {
@@ -70,14 +55,14 @@ type Batch struct {
 func element(list string, i int) string { return list + "[" + strconv.Itoa(i) + "]." }
 
 // NewBatch validates a request.
-func NewBatch(req *pb.BatchMemoriesRequest, newID func() string) (*Batch, error) {
+func NewBatch(req *pb.BatchMemoriesRequest) (*Batch, error) {
 	b := &Batch{deletes: req.GetDeletes(), refreshes: req.GetRefreshes(), checks: req.GetChecks()}
 	if n := len(req.GetPuts()) + len(b.deletes) + len(b.refreshes) + len(b.checks); n == 0 || n > MaxBatch {
 		return nil, graph.Invalidf("puts", "and the other lists have %d entries together, must be 1 to %d", n, MaxBatch)
 	}
 	for i, put := range req.GetPuts() {
 		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, Memory: &pb.Memory{
-			Id: newID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(put.Metadata),
+			Id: txn.NewID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(put.Metadata),
 			SourceIds: put.SourceIds, Supersedes: put.Supersedes, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt,
 		}}
 		if err := p.validate(); err != nil {
@@ -93,21 +78,22 @@ func (p *Put) validate() error {
 	for key, value := range p.Metadata {
 		size += len(key) + len(value)
 	}
-	_, reserved := p.Metadata[AddressEntry]
+	_, reserved := p.Metadata[txn.AddressEntry]
 	switch err := graph.CheckMemory(p.Memory); {
 	case err != nil:
 		return err
 	case len(p.Metadata) > maxMetadataEntries || size > maxMetadataBytes:
 		return graph.Invalidf("metadata", "has %d entries of %d bytes, at most %d of %d", len(p.Metadata), size, maxMetadataEntries, maxMetadataBytes)
 	case reserved:
-		return graph.Invalidf("metadata", "the key %s is reserved", AddressEntry)
+		return graph.Invalidf("metadata", "the key %s is reserved", txn.AddressEntry)
 	case p.TtlSeconds > 0 && p.ExpiresAt != nil:
 		return graph.Invalidf("ttl_seconds", "cannot be combined with expires_at")
 	case p.Key == "" && p.ifVersion != nil:
 		return graph.Invalidf("key", "is required with if_version")
 	}
 	if rest := graph.WithoutRecalled(p.Text); p.Key == "" && rest != p.Text {
-		if p.Text = strings.TrimSpace(rest); p.Text == "" {
+		p.Text = strings.TrimSpace(rest)
+		if p.Text == "" {
 			return graph.Invalidf("text", "has only recalled text, which is stored already")
 		}
 	}
@@ -136,7 +122,7 @@ func CheckRefs(field string, refs []*pb.MemoryRef) error {
 	return nil
 }
 
-// Names returns, sorted, what two batches have in common if their plans are likely to conflict.
+// Names returns what two batches have in common if their plans are likely to conflict.
 func (b *Batch) Names() (names []string) {
 	for _, ref := range slices.Concat(b.deletes, b.refreshes, b.checks) {
 		names = append(names, cmp.Or(ref.Id, string(graph.MemoryKey(ref.Namespace, ref.Key, false))))
@@ -148,6 +134,5 @@ func (b *Batch) Names() (names []string) {
 			names = append(names, string(graph.MemoryKey(p.Namespace, p.Key, false)))
 		}
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return names
 }

@@ -7,39 +7,19 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
-// View is a graph with its lookup index.
-type View interface {
-	graph.View
-	graph.LookupView
-}
-
-// Stored is a node with its record. The zero value stands for none.
-type Stored struct {
-	*pb.Node
-	Record graph.NodeRecord
-}
-
-// decode takes the results of a read. An absent node is no error.
-func decode(rec graph.NodeRecord, found bool, err error) (Stored, error) {
-	if err != nil || !found {
-		return Stored{}, err
-	}
-	n, err := rec.Node()
-	return Stored{n, rec}, err
-}
-
 // underKey yields the memories that have a lookup key, newest first. It stops after an error.
-func underKey(v View, key []byte) iter.Seq2[Stored, error] {
-	return func(yield func(Stored, error) bool) {
+func underKey(v stored.View, key []byte) iter.Seq2[stored.Node, error] {
+	return func(yield func(stored.Node, error) bool) {
 		for at, err := range v.Lookup(0, key) {
-			var s Stored
+			var s stored.Node
 			if err == nil {
-				s, err = decode(v.NodeAt(at))
+				s, err = stored.Decode(v.NodeAt(at))
 			}
-			if err == nil && Of(s.Node) == nil { // an import may bring any lookup keys
-				s, err = Stored{}, &graph.Error{Kind: graph.Precondition, Message: fmt.Sprintf(
+			if err == nil && stored.Memory(s.Node) == nil { // an import may bring any lookup keys
+				s, err = stored.Node{}, &graph.Error{Kind: graph.Precondition, Message: fmt.Sprintf(
 					"node %q is no memory, but was imported with the lookup key of this one: delete it", s.GetId())}
 			}
 			if !yield(s, err) || err != nil {
@@ -49,38 +29,23 @@ func underKey(v View, key []byte) iter.Seq2[Stored, error] {
 	}
 }
 
-// All yields every stored memory, oldest first, whether or not it is current. It stops after an error.
-func All(v graph.View) iter.Seq2[Stored, error] {
-	return func(yield func(Stored, error) bool) {
-		for e, err := range v.Walk(graph.Walk{Type: Type, OldestFirst: true}) {
-			var s Stored
-			if err == nil {
-				s, err = decode(v.NodeAt(e.Position))
-			}
-			if !yield(s, err) || err != nil {
-				return
-			}
-		}
-	}
-}
-
 // find returns the memory that a reference names, even an expired one.
-func find(v View, ref *pb.MemoryRef) (Stored, error) {
+func find(v stored.View, ref *pb.MemoryRef) (stored.Node, error) {
 	if ref.Id == "" {
 		for s, err := range underKey(v, graph.MemoryKey(ref.Namespace, ref.Key, false)) {
 			return s, err
 		}
-		return Stored{}, nil
+		return stored.Node{}, nil
 	}
-	s, err := decode(v.NodeByID(ref.Id))
-	if Of(s.Node) == nil {
-		return Stored{}, err
+	s, err := stored.Decode(v.NodeByID(ref.Id))
+	if stored.Memory(s.Node) == nil {
+		return stored.Node{}, err
 	}
 	return s, err
 }
 
 // Get returns the memory that a valid reference names, or nil. path is the prefix of its fields in the request.
-func Get(v View, ref *pb.MemoryRef, path string, now time.Time) (*pb.Memory, error) {
+func Get(v stored.View, ref *pb.MemoryRef, path string, now time.Time) (*pb.Memory, error) {
 	s, err := find(v, ref)
 	if err != nil {
 		return nil, err
@@ -89,8 +54,8 @@ func Get(v View, ref *pb.MemoryRef, path string, now time.Time) (*pb.Memory, err
 	return m, checkVersion(m, ref.IfVersion, path)
 }
 
-func unexpired(s Stored, now time.Time) *pb.Memory {
-	if m := Of(s.Node); !Expired(m, now) {
+func unexpired(s stored.Node, now time.Time) *pb.Memory {
+	if m := stored.Memory(s.Node); !stored.Expired(m, now) {
 		return m
 	}
 	return nil

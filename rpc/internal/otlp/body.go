@@ -84,7 +84,8 @@ func readReply(v any, a object) reply {
 		generation := asObject(asList(generations[0])[0])
 		m, summary := generation.object("message").object("kwargs"), o.object("llm_output")
 		r.id, r.model = cmp.Or(summary.name("id"), m.object("response_metadata").name("id")), summary.name("model_name")
-		if r.usage, r.messages = m.object("usage_metadata"), generation.value("text"); m != nil {
+		r.usage, r.messages = m.object("usage_metadata"), generation.value("text")
+		if m != nil {
 			r.messages = plainMessages([]any{generation["message"]})
 		}
 		return r

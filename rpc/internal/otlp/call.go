@@ -47,7 +47,8 @@ func (s *span) usage(r reply) *message.Usage {
 	if !hasInput || !hasOutput || s.truncated {
 		for _, o := range []object{a.object("langfuse.observation.usage_details"), a.object("gen_ai.usage.raw"), r.usage} {
 			whole, err := message.ParseUsage(o)
-			if s.leaveOut("the usage", err); whole != nil {
+			s.leaveOut("the usage", err)
+			if whole != nil {
 				return whole
 			}
 		}

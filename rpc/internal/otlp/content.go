@@ -67,7 +67,8 @@ func (s *span) input(c *record.Call, r reply) []message.Message {
 		if body.messages == nil {
 			return nil
 		}
-		if system = firstValue(system, body.system, r.instructions); c.Tools == nil || s.truncated && body.tools != nil {
+		system = firstValue(system, body.system, r.instructions)
+		if c.Tools == nil || s.truncated && body.tools != nil {
 			c.Tools = body.tools
 		}
 		return s.parse("the input", body.messages, message.User)

@@ -44,12 +44,14 @@ func parseEvent(name string, body object) ([]message.Message, error) {
 			m["content"] = body["message"]
 		}
 		maps.Copy(m, inner)
-		if role = message.Assistant; m["tool_calls"] == nil {
+		role = message.Assistant
+		if m["tool_calls"] == nil {
 			m["tool_calls"] = body["tool_calls"]
 		}
 	}
 	if content := asObject(m["content"]); content["parts"] != nil { // a Gemini content
-		if m["content"] = content["parts"]; role == message.User && content["role"] == "model" { // all of a history is sent as user events
+		m["content"] = content["parts"]
+		if role == message.User && content["role"] == "model" { // all of a history is sent as user events
 			role = message.Assistant
 		}
 	} else if m["content"] == elided {
@@ -133,7 +135,8 @@ func assemble(fragments []*fragment, failed bool) *record.Call {
 	if choices == 0 && !failed {
 		return nil
 	}
-	if c.Input, c.Output = message.Merge(c.Input), asOutput(message.Merge(c.Output)); !mayBeWhole(c.Input) {
+	c.Input, c.Output = message.Merge(c.Input), asOutput(message.Merge(c.Output))
+	if !mayBeWhole(c.Input) {
 		c.Input = nil
 	}
 	markHandoffs(c.Input, c.Output)

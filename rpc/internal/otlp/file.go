@@ -16,7 +16,8 @@ type File struct{ request Request }
 // Add translates one export request in OTLP/JSON, of log records or else of spans. problems describes what was left out.
 func (f *File) Add(body []byte, isLogs bool) (problems string, err error) {
 	r := &f.request
-	if r.problems = nil; r.traces == nil {
+	r.problems = nil
+	if r.traces == nil {
 		r.traces = map[string]*trace{}
 	}
 	if isLogs {

@@ -10,26 +10,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // maxRounds bounds how often a request takes in parts that other requests stored meanwhile. Two suffice unless log
 // records of one call are being recorded on several nodes at once.
 const maxRounds = 8
 
-// A Store is the graph of one tenant.
-type Store struct {
-	*record.Server
-	// Record is [record.Run] with the server's locks.
-	Record func(record.Batch) (record.Results, error)
-	// DeleteSession deletes a session, unless it is gone or under a legal hold.
-	DeleteSession func(id string) error
-}
-
 // Ingest stores a request. When it returns nil, all of it is committed, as nodes or as parts that wait, except what
 // r.Rejected counts. After an error a part may be stored, and sending the request again is safe.
 //
 // It stores its own parts before it reads those of others again, so of two concurrent requests at least one sees both.
-func (r *Request) Ingest(store Store) error {
+func (r *Request) Ingest(store *txn.Txn) error {
 	var messages []*message.Message
 	for _, t := range r.order {
 		for _, f := range t.arrived.Fragments {
@@ -38,7 +30,7 @@ func (r *Request) Ingest(store Store) error {
 			}
 		}
 	}
-	if err := record.ScreenPending(store.Server, messages, nil); err != nil {
+	if err := record.ScreenPending(store, messages, nil); err != nil {
 		return err
 	}
 	for i := 0; i < maxRounds && len(r.order) > 0; i++ {
@@ -64,14 +56,15 @@ func (r *Request) Ingest(store Store) error {
 	return nil
 }
 
-func (r *Request) load(store Store) error {
+func (r *Request) load(store *txn.Txn) error {
 	var ids []string
 	for _, t := range r.order {
-		if t.waiting = nil; t.id != "" {
+		t.waiting = nil
+		if t.id != "" {
 			ids = append(ids, t.id)
 		}
 	}
-	all, err := record.LoadPending(store.Server, ids)
+	all, err := record.LoadPending(store, ids)
 	for _, pending := range all {
 		var p parts
 		if t := r.traces[pending.TraceID]; t != nil && json.Unmarshal(pending.Data, &p) == nil {
@@ -84,7 +77,7 @@ func (r *Request) load(store Store) error {
 // A round records what is new in some traces, and then updates what waits.
 type round struct {
 	*Request
-	store  Store
+	store  *txn.Txn
 	traces []*trace
 	// The calls are the request's own, those assembled from log records, and amendments. The executions are the request's
 	// own, and those that wait.
@@ -114,9 +107,9 @@ func (r *round) run() error {
 		batch.Executions = append(batch.Executions, w.Execution)
 	}
 	var results record.Results
-	err := record.RetractInputs(r.store.Server, r.assembled)
+	err := record.RetractInputs(r.store, r.assembled)
 	if err == nil && len(batch.Calls)+len(batch.Executions) > 0 {
-		results, err = r.store.Record(batch)
+		results, err = record.Run(r.store, batch)
 	}
 	if err != nil {
 		return err
@@ -175,7 +168,7 @@ func (r *round) merge(results []record.Result) (bool, error) {
 			continue
 		}
 		if m := (record.Merge{From: current(result.Merge.From), Into: current(result.Merge.Into)}); m.From != m.Into {
-			if err := record.MergeSessions(r.store.Server, m); err != nil {
+			if err := record.MergeSessions(r.store, m); err != nil {
 				return false, err
 			}
 			movedTo[m.From] = m.Into
@@ -198,7 +191,7 @@ func (r *round) updatePending(results []record.Result) error {
 			unmatched = append(unmatched, e.Execution)
 		}
 	}
-	if err := record.ScreenPending(r.store.Server, nil, unmatched); err != nil {
+	if err := record.ScreenPending(r.store, nil, unmatched); err != nil {
 		return err
 	}
 	items := map[*record.Pending]int{}
@@ -216,7 +209,7 @@ func (r *round) updatePending(results []record.Result) error {
 			wait(t.id, p, keys, len(p.Fragments))
 		}
 	}
-	if err := record.UpdatePending(r.store.Server, add, remove); err != nil {
+	if err := record.UpdatePending(r.store, add, remove); err != nil {
 		return err
 	}
 	for _, pending := range add {
@@ -227,11 +220,11 @@ func (r *round) updatePending(results []record.Result) error {
 	return nil
 }
 
-// Expire deletes what has waited for [record.PendingTTL]. A tool run that no model call has named by then becomes an
+// expire deletes what has waited for [record.PendingTTL]. A tool run that no model call has named by then becomes an
 // invocation of the response before it in its trace, if there is one.
-func Expire(store Store) error {
+func expire(store *txn.Txn) error {
 	for {
-		expired, err := record.ExpiredPending(store.Server)
+		expired, err := record.ExpiredPending(store)
 		if err != nil || len(expired) == 0 {
 			return err
 		}
@@ -244,12 +237,12 @@ func Expire(store Store) error {
 			}
 		}
 		if len(batch.Executions) > 0 {
-			if _, err = store.Record(batch); errors.Is(err, graph.Exhausted) { // a full quota must not keep them
+			if _, err = record.Run(store, batch); errors.Is(err, graph.Exhausted) { // a full quota must not keep them
 				err = nil
 			}
 		}
 		if err == nil {
-			err = record.UpdatePending(store.Server, nil, expired)
+			err = record.UpdatePending(store, nil, expired)
 		}
 		if err != nil {
 			return err

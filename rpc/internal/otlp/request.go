@@ -161,7 +161,8 @@ func (r *Request) addLogs(req *logscollector.ExportLogsServiceRequest) {
 					traceID: hexID(raw.GetTraceId(), traceIDBytes), id: hexID(raw.GetSpanId(), spanIDBytes),
 					end: timeOf(cmp.Or(raw.GetTimeUnixNano(), raw.GetObservedTimeUnixNano())),
 				}
-				if s.name = cmp.Or(raw.GetEventName(), s.attributes.text("event.name")); strings.HasPrefix(s.name, "gen_ai.") {
+				s.name = cmp.Or(raw.GetEventName(), s.attributes.text("event.name"))
+				if strings.HasPrefix(s.name, "gen_ai.") {
 					r.addEvent(s, decoded(valueOf(raw.GetBody(), 0)), repeats)
 				}
 			}

@@ -53,7 +53,8 @@ func (s *span) execution() *record.Execution {
 	if o := asObject(decoded(result)); o["tool_name"] != nil && o["raw_input"] != nil { // a ToolOutput of LlamaIndex
 		result, e.Failed = o.value("blocks", "content", "raw_output"), e.Failed || o["is_error"] == true
 	}
-	if e.Arguments = message.JSONText(arguments); result != nil {
+	e.Arguments = message.JSONText(arguments)
+	if result != nil {
 		e.Result = new(resultText(result))
 	}
 	if handoffTarget(e.Name, e.Arguments) != "" {

@@ -70,7 +70,8 @@ func newTree(links map[string]*link) tree {
 			keys[l.Session], t.only = true, l.Session
 		}
 	}
-	if t.sessions = len(keys); t.sessions > 1 {
+	t.sessions = len(keys)
+	if t.sessions > 1 {
 		t.only = ""
 	}
 	return t
@@ -83,7 +84,8 @@ func (t tree) scopeOf(spanID string) (s scope) {
 		if l == nil {
 			break
 		}
-		if s, spanID = s.or(l.scope), l.Parent; spanID == "" {
+		s, spanID = s.or(l.scope), l.Parent
+		if spanID == "" {
 			return s.or(scope{Session: t.only})
 		}
 	}

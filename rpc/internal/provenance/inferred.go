@@ -62,7 +62,8 @@ func inferredContext(r *reader, n *node) iter.Seq[link] {
 				}
 			}
 			for _, seen := range slices.Backward(turn) {
-				if order--; !yield(link{node: seen, relation: saw, inferred: true, order: order}) {
+				order--
+				if !yield(link{node: seen, relation: saw, inferred: true, order: order}) {
 					return
 				}
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 const (
@@ -71,7 +72,8 @@ func newReader(v graph.View) *reader {
 
 // spend counts steps and keeps the first error. It reports whether the walk may continue.
 func (r *reader) spend(steps int, err error) bool {
-	if r.steps += steps; r.steps > maxSteps && err == nil {
+	r.steps += steps
+	if r.steps > maxSteps && err == nil {
 		err = errBudget
 	}
 	if r.err == nil {
@@ -84,17 +86,17 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 	if !r.spend(rowSteps*(1+len(rec.Wire)/rowBytes), err) || !found {
 		return nil
 	}
-	stored, err := rec.Node()
+	full, err := rec.Node()
 	if !r.spend(0, err) {
 		return nil
 	}
 	n := &node{
-		ProvenanceNode: summarize(stored), at: rec.Position, session: rec.Session, time: graph.Time(stored),
-		parentID: cmp.Or(stored.GetResponse().GetPromptId(), stored.GetToolInvocation().GetResponseId()),
-		call:     stored.GetRecording().GetCall(), entry: stored.GetRecording().GetEntry(),
+		ProvenanceNode: summarize(full), at: rec.Position, session: rec.Session, time: graph.Time(full),
+		parentID: cmp.Or(full.GetResponse().GetPromptId(), full.GetToolInvocation().GetResponseId()),
+		call:     stored.Call(full), entry: stored.Entry(full),
 	}
-	n.created = stored.CreatedAt.AsTime().UnixNano()
-	if m := stored.GetRecording().GetMemory(); m != nil {
+	n.created = full.CreatedAt.AsTime().UnixNano()
+	if m := stored.Memory(full); m != nil {
 		n.updated, n.sourceIDs, n.supersedes = m.UpdatedAt.AsTime().UnixNano(), m.SourceIds, m.Supersedes
 	}
 	r.ids[n.Id], r.positions[n.at] = n, n

@@ -58,7 +58,8 @@ func recordedContext(r *reader, n *node) iter.Seq[link] {
 			end := 0
 			for _, run := range slices.Backward(runsOf(n)) {
 				e, order := r.entryOf(n, run.LastEntryId), end
-				if end -= int(run.Count); e == nil || isInstruction(e.entry) != instructions {
+				end -= int(run.Count)
+				if e == nil || isInstruction(e.entry) != instructions {
 					continue
 				}
 				for ; order > end && e != nil && r.spend(1, nil); e, order = r.entryOf(n, e.entry.ParentId), order-1 {

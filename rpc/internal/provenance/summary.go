@@ -6,6 +6,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // maxTextRunes bounds each text of a reply.
@@ -15,7 +16,8 @@ const maxTextRunes = 240
 func shorten(text string) string {
 	runes := 0
 	for i := range text {
-		if runes++; runes > maxTextRunes {
+		runes++
+		if runes > maxTextRunes {
 			return strings.Clone(text[:i]) + "…"
 		}
 	}
@@ -31,15 +33,11 @@ func summarize(n *pb.Node) *pb.ProvenanceNode {
 	}
 	switch d := n.NodeData.(type) {
 	case *pb.Node_Prompt:
-		s.Role, s.Name, s.Text = "user", d.Prompt.GetMetadata().GetCustom()["name"], d.Prompt.GetContent()
+		s.Role, s.Name, s.Text = "user", stored.Speaker(n), d.Prompt.GetContent()
 	case *pb.Node_Response:
-		metadata := d.Response.GetMetadata()
-		s.Role, s.Name, s.Text = "assistant", metadata.GetCustom()["name"], d.Response.GetContent()
-		if metadata.GetModel() != "unknown" {
-			s.Model = metadata.GetModel()
-		}
-		if r.GetCall().GetFailed() {
-			s.Status, s.Text = "failed", cmp.Or(s.Text, metadata.GetCustom()["error"])
+		s.Role, s.Name, s.Text, s.Model = "assistant", stored.Speaker(n), d.Response.GetContent(), stored.Model(n)
+		if message, failed := stored.Failure(n); failed {
+			s.Status, s.Text = "failed", cmp.Or(s.Text, message)
 		}
 	case *pb.Node_ToolInvocation:
 		t := d.ToolInvocation
@@ -50,12 +48,13 @@ func summarize(n *pb.Node) *pb.ProvenanceNode {
 	case *pb.Node_Template:
 		s.Name, s.Version, s.Text = d.Template.GetName(), d.Template.GetVersion(), d.Template.GetTemplateText()
 	case *pb.Node_Session:
-		s.Name = d.Session.GetMetadata()["session_key"]
+		s.Name = d.Session.GetMetadata()[stored.SessionKeyMetadata]
 	default:
 		s.Role, s.Name, s.Text = r.GetRole(), r.GetName(), r.GetText()
 	}
 	if m := r.GetMemory(); m != nil {
-		if s.Text, s.Name = graph.MemoryValue(m), strings.Join(m.Namespace, "/"); m.Key != m.Id {
+		s.Text, s.Name = graph.MemoryValue(m), strings.Join(m.Namespace, "/")
+		if m.Key != m.Id {
 			s.Name = strings.Join(append(m.Namespace, m.Key), "/")
 		}
 		if m.SupersededBy != "" {

@@ -162,7 +162,8 @@ func (w *walker) expand(n *node) (complete bool) {
 			complete = false
 			break
 		}
-		if listed[key] = true; !known {
+		listed[key] = true
+		if !known {
 			w.add(l.node, n.Depth+1)
 		}
 		w.bytes += proto.Size(w.edge(n, l))

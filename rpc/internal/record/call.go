@@ -1,23 +1,14 @@
 // Package record turns whole model calls into the few writes that are new in them, and reads a call's context back.
 //
-// It plans against a snapshot and returns commands that carry what they read as preconditions, so matching is not part
-// of the replicated state machine. It knows nothing of transports, of the log or of how plugins run. See DESIGN.md.
+// It plans against a snapshot and returns writes that carry what they read as preconditions, so matching is not part
+// of the replicated state machine. Package txn commits the plans. See DESIGN.md.
 package record
 
 import (
-	"context"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 )
-
-// A Recorder stores batches for the tenant of ctx. The server implements it; it is the one entry point of RecordCall
-// and of OTLP ingestion.
-type Recorder interface {
-	// Record returns when all that it stored is committed. An error concerns the whole batch, of which a part may be
-	// stored; sending the batch again is safe.
-	Record(ctx context.Context, b Batch) (Results, error)
-}
 
 // A Batch is calls and tool executions in any order, of any sessions. The executions are matched after the calls.
 type Batch struct {

@@ -8,10 +8,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
-
-// maxReplyBytes bounds the messages of a context that are returned at once.
-const maxReplyBytes = graph.MaxContextBytes
 
 // A reader reads nodes. After the first error it returns nothing, and keeps that error.
 type reader struct {
@@ -99,18 +97,19 @@ func (r *reader) item(e *pb.ContextEntry) Item {
 		return it
 	}
 	n := r.read(r.view.NodeByID(e.GetNodeId()))
-	if it.Deleted, it.Refused = n == nil, n.GetRecording().GetRefused(); it.Deleted || it.Refused {
+	it.Deleted, it.Refused = n == nil, n.GetRecording().GetRefused()
+	if it.Deleted || it.Refused {
 		return it
 	}
 	field, l := contentField, r.layout(n)
+	it.Name = stored.Speaker(n)
 	switch d := n.NodeData.(type) {
 	case *pb.Node_Prompt:
-		it.Name = d.Prompt.GetMetadata().GetCustom()[nameMetadata]
 	case *pb.Node_Response:
-		it.Name = d.Response.GetMetadata().GetCustom()[nameMetadata]
 		r.toolCalls(&it, n, l)
 	case *pb.Node_ToolInvocation:
-		if field = resultField; e.Named {
+		field = resultField
+		if e.Named {
 			it.Name = d.ToolInvocation.ToolName
 		}
 	default:
@@ -118,7 +117,8 @@ func (r *reader) item(e *pb.ContextEntry) Item {
 	}
 	it.NodeID, it.IsError = n.Id, e.IsError
 	it.Changed = it.Changed || slices.ContainsFunc(n.GetRecording().GetChanged(), func(f string) bool { return f == field || f == partsField })
-	if it.Parts = message.NewText(it.Role, r.text(n, field)).Parts; l != nil {
+	it.Parts = message.NewText(it.Role, r.text(n, field)).Parts
+	if l != nil {
 		it.Parts = l.parts(r.text(n, field))
 	}
 	return it
@@ -162,12 +162,13 @@ type Context struct {
 }
 
 // FindNode returns the node with an id or, if there is none, the newest response with that call id, or nil.
-func FindNode(v View, id string) (*pb.Node, error) {
+func FindNode(v stored.View, id string) (*pb.Node, error) {
 	r := newReader(v)
 	n := r.node(id)
 	if n == nil {
 		for at, err := range v.Lookup(0, callKey(id, 0)) {
-			if n = r.nodeAt(at); !r.ok(err) || n != nil {
+			n = r.nodeAt(at)
+			if !r.ok(err) || n != nil {
 				break
 			}
 		}
@@ -176,7 +177,7 @@ func FindNode(v View, id string) (*pb.Node, error) {
 }
 
 // ReadContext returns the context of the response with an id or, if there is none, of the newest with that call id.
-func ReadContext(v View, id string) (*Context, error) {
+func ReadContext(v stored.View, id string) (*Context, error) {
 	c := &Context{reader: newReader(v)}
 	c.Response, c.err = FindNode(v, id)
 	switch {
@@ -195,7 +196,7 @@ func ReadContext(v View, id string) (*Context, error) {
 	for _, run := range call.GetContext() {
 		start, next := len(c.entries), run.LastEntryId
 		for range run.Count {
-			e := entryOf(c.read(v.NodeByID(next)))
+			e := stored.Entry(c.read(v.NodeByID(next)))
 			c.entries, next = append(c.entries, e), e.GetParentId()
 		}
 		slices.Reverse(c.entries[start:])
@@ -221,29 +222,13 @@ func (c *Context) Output() (Item, error) {
 	return it, c.err
 }
 
-// Model returns the model of the call, or "" if it was not stated.
-func (c *Context) Model() string {
-	if model := c.Response.GetResponse().GetMetadata().GetModel(); model != unknownModel {
-		return model
-	}
-	return ""
-}
-
-// Failure returns the error of a call that failed, or "".
-func (c *Context) Failure() string {
-	if !c.Response.GetRecording().GetCall().GetFailed() {
-		return ""
-	}
-	return cmp.Or(c.Response.GetResponse().GetMetadata().GetCustom()[errorMetadata], "error")
-}
-
 // Settings returns the tool definitions and the parameters of the call. Each is nil if the call had none, or if it was
 // deleted, refused, or masked so that it is no longer JSON.
 func (c *Context) Settings() (tools []any, parameters map[string]any, err error) {
 	call := c.Response.GetRecording().GetCall()
 	for id, into := range map[string]any{call.GetToolsEntryId(): &tools, call.GetParametersEntryId(): &parameters} {
 		if id != "" {
-			_ = json.Unmarshal([]byte(c.item(entryOf(c.node(id))).Text()), into)
+			_ = json.Unmarshal([]byte(c.item(stored.Entry(c.node(id))).Text()), into)
 		}
 	}
 	return tools, parameters, c.err

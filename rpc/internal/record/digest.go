@@ -3,13 +3,13 @@ package record
 import (
 	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/json"
 	"hash"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // Digests and lookup keys are stored. Changing how one is computed makes later calls miss what was stored before.
@@ -24,24 +24,10 @@ func newDigester(key []byte) *digester { return &digester{mac: hmac.New(sha256.N
 
 // sum returns the keyed digest of a list of strings. It is for anything that a plugin may mask or a user delete.
 func (d *digester) sum(fields ...string) []byte {
-	d.buf = appendFields(d.buf[:0], fields)
+	d.buf = stored.AppendFields(d.buf[:0], fields)
 	d.mac.Reset()
 	d.mac.Write(d.buf)
 	return d.mac.Sum(nil)[:graph.LookupKeyBytes]
-}
-
-// plainKey returns a lookup key for values that the same node stores in the clear. It needs no secret, so it still works
-// after an import into another cluster.
-func plainKey(fields ...string) []byte {
-	sum := sha256.Sum256(appendFields(nil, fields))
-	return sum[:graph.LookupKeyBytes]
-}
-
-func appendFields(b []byte, fields []string) []byte {
-	for _, f := range fields {
-		b = append(binary.AppendUvarint(b, uint64(len(f))), f...)
-	}
-	return b
 }
 
 // keyID identifies the key.

@@ -6,6 +6,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // A call is a Call with one of its outputs, and with its digests.
@@ -45,7 +46,8 @@ func (p *planner) prepare(c *Call) *call {
 		if m.Role.IsInstruction() {
 			continue
 		}
-		if prepared.turns = append(prepared.turns, in); prepared.keyless() {
+		prepared.turns = append(prepared.turns, in)
+		if prepared.keyless() {
 			history = p.sum("history", string(history), string(in.digest))
 			in.history = history
 		}
@@ -71,9 +73,9 @@ func (p *planner) historyKey(c *call, kind string, i int) []byte {
 	return p.sum(kind, c.Service, string(c.turns[i].history))
 }
 
-func callKey(id string, choice int) []byte { return plainKey("call", id, strconv.Itoa(choice)) }
+func callKey(id string, choice int) []byte { return stored.PlainKey("call", id, strconv.Itoa(choice)) }
 
-func traceKey(id string) []byte { return plainKey("trace", id) }
+func traceKey(id string) []byte { return stored.PlainKey("trace", id) }
 
 // identityKeys returns the lookup keys of a call: that of its span and that of its id, each nil if it has none. A call
 // with neither is identified by all that it says.
@@ -115,12 +117,12 @@ func hasOtherID(response *pb.Node, byID []byte) bool {
 }
 
 func spanKey(c *call, spanID string) []byte {
-	return plainKey("span", c.TraceID, spanID, strconv.Itoa(c.choice))
+	return stored.PlainKey("span", c.TraceID, spanID, strconv.Itoa(c.choice))
 }
 
 // childKey returns the lookup key of the calls whose spans are directly below a span.
 func childKey(c *call, spanID string) []byte {
-	return plainKey("child", c.TraceID, spanID, strconv.Itoa(c.choice))
+	return stored.PlainKey("child", c.TraceID, spanID, strconv.Itoa(c.choice))
 }
 
 // findNested returns the response of the model span directly above or below the call's, if the two are one call: a

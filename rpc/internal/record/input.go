@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // The roles of the messages that hold a call's tool definitions and parameters.
@@ -19,7 +20,7 @@ const (
 
 // The defaults of the original calls, and the names of the fields that can hold one.
 const (
-	unknownModel       = "unknown"
+	unknownModel       = stored.UnknownModel
 	defaultTemperature = 0.7
 	defaultFinish      = "stop"
 
@@ -28,9 +29,6 @@ const (
 	finishField      = "finish_reason"
 	usageField       = "token_usage"
 	latencyField     = "latency_ms"
-
-	// nameMetadata is the custom metadata with the speaker of a message.
-	nameMetadata = "name"
 )
 
 // state removes a field from those that the caller did not state, and reports whether it was among them.
@@ -65,12 +63,12 @@ func (t *thread) answer(m message.Message) int {
 	return i
 }
 
-// storeInput plans the messages of a call's input that are new, sets the context of stored, and returns the id of the
+// storeInput plans the messages of a call's input that are new, sets the context of recorded, and returns the id of the
 // last prompt.
-func (p *planner) storeInput(c *call, stored *pb.ModelCall) (promptID string) {
-	t, inherited := p.continuation(c, stored)
+func (p *planner) storeInput(c *call, recorded *pb.ModelCall) (promptID string) {
+	t, inherited := p.continuation(c, recorded)
 	// Another report of the call is compared by the count before any split.
-	stored.InputCount = uint32(len(c.turns))
+	recorded.InputCount = uint32(len(c.turns))
 	c = p.splitReplies(c)
 	for _, in := range c.input {
 		if in.Role.IsInstruction() {
@@ -92,18 +90,18 @@ func (p *planner) storeInput(c *call, stored *pb.ModelCall) (promptID string) {
 			p.revisit(c, i)
 		} else {
 			in.entry = p.putEntry(in.Message, in.digest, t.entryID, p.storeTurn(c, i, t, answered))
-			entryOf(in.entry).Provisional = c.Assembled
+			stored.Entry(in.entry).Provisional = c.Assembled
 		}
 		t.entryID, m.used[in.entry.Id] = in.entry.Id, true
 		switch in.Role {
 		case message.User:
-			t.promptID = entryOf(in.entry).NodeId
+			t.promptID = stored.Entry(in.entry).NodeId
 		case message.Assistant:
-			t.replyID, t.calls = entryOf(in.entry).NodeId, slices.Clone(in.ToolCalls)
+			t.replyID, t.calls = stored.Entry(in.entry).NodeId, slices.Clone(in.ToolCalls)
 		}
 	}
-	stored.ParentEntryId, stored.InputDigest = t.entryID, c.inputDigest
-	setContext(stored, c.input, inherited)
+	recorded.ParentEntryId, recorded.InputDigest = t.entryID, c.inputDigest
+	setContext(recorded, c.input, inherited)
 	return t.promptID
 }
 
@@ -131,7 +129,7 @@ func setContext(stored *pb.ModelCall, input []*inputMessage, inherited []*pb.Con
 }
 
 func appendRun(runs []*pb.ContextRun, entry *pb.Node) []*pb.ContextRun {
-	if n := len(runs); n > 0 && runs[n-1].LastEntryId == entryOf(entry).ParentId {
+	if n := len(runs); n > 0 && runs[n-1].LastEntryId == stored.Entry(entry).ParentId {
 		runs[n-1] = &pb.ContextRun{LastEntryId: entry.Id, Count: runs[n-1].Count + 1}
 		return runs
 	}
@@ -143,14 +141,14 @@ const maxInheritedRuns = 5000
 
 // continuation returns where the conversation stands before a call's input, and the context up to there. Both are empty
 // unless the provider keeps the conversation.
-func (p *planner) continuation(c *call, stored *pb.ModelCall) (*thread, []*pb.ContextRun) {
+func (p *planner) continuation(c *call, recorded *pb.ModelCall) (*thread, []*pb.ContextRun) {
 	if c.PreviousCallID == "" {
 		return &thread{}, nil
 	}
-	stored.Partial = true
+	recorded.Partial = true
 	for previous := range p.lookup(callKey(c.PreviousCallID, 0), maxCandidates) {
 		before := previous.Recording.Call
-		if previous.SessionId != p.current.id || before.GetOutputDigest() == nil || len(before.Context) > maxInheritedRuns ||
+		if previous.SessionId != p.current.ID || before.GetOutputDigest() == nil || len(before.Context) > maxInheritedRuns ||
 			contextLength(before)+len(c.input) >= graph.MaxContextMessages {
 			continue
 		}
@@ -160,7 +158,7 @@ func (p *planner) continuation(c *call, stored *pb.ModelCall) (*thread, []*pb.Co
 		}
 		runs := slices.Clone(before.Context)
 		// New instructions replace those of the previous call.
-		for c.input[0].Role.IsInstruction() && len(runs) > 0 && message.Role(entryOf(p.node(runs[0].LastEntryId)).GetRole()).IsInstruction() {
+		for c.input[0].Role.IsInstruction() && len(runs) > 0 && message.Role(stored.Entry(p.node(runs[0].LastEntryId)).GetRole()).IsInstruction() {
 			runs = runs[1:]
 		}
 		t := &thread{entryID: entry.Id, promptID: previous.GetResponse().GetPromptId(), replyID: previous.Id}
@@ -168,7 +166,7 @@ func (p *planner) continuation(c *call, stored *pb.ModelCall) (*thread, []*pb.Co
 			tool := p.node(id)
 			t.calls = append(t.calls, message.ToolCall{ID: tool.GetRecording().GetToolCallId(), Name: tool.GetToolInvocation().GetToolName()})
 		}
-		stored.Partial = before.Partial
+		recorded.Partial = before.Partial
 		return t, appendRun(runs, entry)
 	}
 	return &thread{}, nil
@@ -257,7 +255,7 @@ func (p *planner) storePrompt(c *call, i int, t *thread, field string) string {
 	n, l := p.newNode(promptType), layoutOf(m)
 	metadata := &pb.PromptMetadata{Model: unknownModel, Temperature: defaultTemperature}
 	if m.Name != "" {
-		metadata.Custom = map[string]string{nameMetadata: m.Name}
+		metadata.Custom = map[string]string{stored.NameMetadata: m.Name}
 	}
 	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: n.SessionId, Content: promptText(m), Timestamp: timestamp(c.Start, c.End), Metadata: metadata}}
 	n.Recording.Inferred, n.Recording.Unstated = true, []string{modelField, temperatureField}
@@ -301,14 +299,14 @@ func (p *planner) revisit(c *call, i int) {
 	if !isLastPrompt && (!in.isReply() || in.Name == "" && !in.Has(message.Reasoning)) {
 		return
 	}
-	stored := p.node(entryOf(in.entry).NodeId)
-	r := stored.GetRecording()
-	addName := in.Name != "" && stored.GetResponse().GetMetadata().GetCustom()[nameMetadata] == ""
+	turn := p.node(stored.Entry(in.entry).NodeId)
+	r := turn.GetRecording()
+	addName := in.Name != "" && stored.Speaker(turn) == ""
 	addReasoning := in.Has(message.Reasoning) && !r.GetHasReasoning() && len(r.GetChanged()) == 0
-	if isLastPrompt && (!r.GetInferred() || stored.GetPrompt() == nil) || !isLastPrompt && (!addName && !addReasoning || r.GetRefused() || stored.GetResponse() == nil) {
+	if isLastPrompt && (!r.GetInferred() || turn.GetPrompt() == nil) || !isLastPrompt && (!addName && !addReasoning || r.GetRefused() || turn.GetResponse() == nil) {
 		return
 	}
-	n := p.edit(stored)
+	n := p.edit(turn)
 	if n == nil {
 		return
 	}
@@ -319,7 +317,7 @@ func (p *planner) revisit(c *call, i int) {
 	case addReasoning:
 		l = setReply(n, in.Message)
 	default:
-		addCustom(n, map[string]string{nameMetadata: in.Name})
+		addCustom(n, map[string]string{stored.NameMetadata: in.Name})
 	}
 	if p.screen(n, l, place("input", in.Message)) {
 		p.put(n, l.encode())

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 const (
@@ -21,9 +22,10 @@ const (
 // entries returns up to most entries of the current session whose key begins with a prefix, newest first.
 func (p *planner) entries(prefix []byte, most int) (found []*pb.Node) {
 	s := p.current
-	for _, planned := range slices.Backward(p.index[indexKey(s.id, prefix)]) {
+	for _, planned := range slices.Backward(p.index[indexKey(s.ID, prefix)]) {
 		if planned.key[:len(prefix)] == string(prefix) {
-			if found = append(found, p.node(planned.id)); len(found) == most {
+			found = append(found, p.node(planned.id))
+			if len(found) == most {
 				return found
 			}
 		}
@@ -33,7 +35,8 @@ func (p *planner) entries(prefix []byte, most int) (found []*pb.Node) {
 	}
 	for _, at := range p.positions(s.position, prefix, maxRepeats) {
 		if n := p.nodeAt(at); n != nil {
-			if found = append(found, n); len(found) == most {
+			found = append(found, n)
+			if len(found) == most {
 				break
 			}
 		}
@@ -48,8 +51,6 @@ func (p *planner) child(parentID string, digest []byte) *pb.Node {
 	}
 	return nil
 }
-
-func entryOf(n *pb.Node) *pb.ContextEntry { return n.GetRecording().GetEntry() }
 
 // A matcher finds the stored entries of one input.
 type matcher struct {
@@ -85,7 +86,8 @@ func (m *matcher) longestRun(i int, parentID string) []*pb.Node {
 			continue
 		}
 		run := m.run(i, first)
-		if m.steps -= len(run) + 1; len(run) > len(best) && m.convincing(i, len(run)) && !m.mayBeRetracted(i, first) {
+		m.steps -= len(run) + 1
+		if len(run) > len(best) && m.convincing(i, len(run)) && !m.mayBeRetracted(i, first) {
 			best = run
 		}
 	}
@@ -95,16 +97,16 @@ func (m *matcher) longestRun(i int, parentID string) []*pb.Node {
 // mayBeRetracted reports whether an entry is of an input from log records that has only some of the turns before i. That
 // input is retracted when its other records arrive, so an input that has them must not depend on it.
 func (m *matcher) mayBeRetracted(i int, entry *pb.Node) bool {
-	if !entryOf(entry).Provisional {
+	if !stored.Entry(entry).Provisional {
 		return false
 	}
-	before := m.path(entryOf(entry).ParentId, i+1)
+	before := m.path(stored.Entry(entry).ParentId, i+1)
 	m.steps -= len(before)
 	if len(before) >= i {
 		return false
 	}
 	for _, t := range m.turns[:i] {
-		if len(before) > 0 && slices.Equal(entryOf(before[0]).Digest, t.digest) {
+		if len(before) > 0 && slices.Equal(stored.Entry(before[0]).Digest, t.digest) {
 			before = before[1:]
 		}
 	}
@@ -114,7 +116,8 @@ func (m *matcher) mayBeRetracted(i int, entry *pb.Node) bool {
 // run returns first and the entries after it that match the turns from i on.
 func (m *matcher) run(i int, first *pb.Node) (run []*pb.Node) {
 	for e := first; e != nil && !m.used[e.Id]; e = m.child(e.Id, m.turns[i].digest) {
-		if run, i = append(run, e), i+1; i == len(m.turns) {
+		run, i = append(run, e), i+1
+		if i == len(m.turns) {
 			break
 		}
 	}
@@ -139,7 +142,8 @@ func (p *planner) splitReplies(c *call) *call {
 	split.input, split.turns = nil, nil
 	for _, in := range c.input {
 		messages := p.splitReply(in)
-		if split.input = append(split.input, messages...); !in.Role.IsInstruction() {
+		split.input = append(split.input, messages...)
+		if !in.Role.IsInstruction() {
 			split.turns = append(split.turns, messages...)
 		}
 	}
@@ -155,7 +159,8 @@ func (p *planner) splitReply(in *inputMessage) []*inputMessage {
 		first.Parts, first.ToolCalls, second.Parts = in.Parts[:n], nil, in.Parts[n:]
 		first.digest = p.message(first.Message)
 		for _, e := range p.entries(first.digest[:graph.LookupKeyBytes/2], maxCandidates) {
-			if second.digest = p.message(second.Message); p.child(e.Id, second.digest) != nil {
+			second.digest = p.message(second.Message)
+			if p.child(e.Id, second.digest) != nil {
 				return []*inputMessage{&first, &second}
 			}
 		}
@@ -179,8 +184,8 @@ func (p *planner) reindex() {
 		if n == nil {
 			continue
 		}
-		if item := p.item(entryOf(n)); item.NodeID != "" {
-			entryOf(n).Digest = p.message(item.Message)
+		if item := p.item(stored.Entry(n)); item.NodeID != "" {
+			stored.Entry(n).Digest = p.message(item.Message)
 			p.remember(n)
 		}
 	}

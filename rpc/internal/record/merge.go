@@ -1,7 +1,6 @@
 package record
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -12,42 +11,16 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
-
-// runPlan makes a plan and commits it, again if another node wrote to its sessions meanwhile.
-func runPlan(server *Server, plan func(*planner)) error {
-	for attempts := 1; ; attempts++ {
-		snap, err := server.Open()
-		if err != nil {
-			return err
-		}
-		p := newPlanner(server, snap)
-		func() {
-			defer snap.Close()
-			p.result = &Result{}
-			plan(p)
-		}()
-		if p.err != nil {
-			return p.err
-		}
-		var refusal *graph.Error
-		switch err = p.commit(false, ""); {
-		case !errors.As(err, &refusal):
-			return err
-		case refusal.Reason == graph.ReasonNotRearranged, refusal.Reason == graph.ReasonHeld:
-			return nil
-		case refusal.Reason != graph.ReasonPlanStale || attempts == maxAttempts:
-			return err
-		}
-	}
-}
 
 // MergeSessions moves a session without a key into the one that it belongs to, in one command. Messages that both have
 // become one. It does nothing if either is gone, closed or held, or if the first is too large.
-func MergeSessions(server *Server, m Merge) error {
-	return runPlan(server, func(p *planner) {
+func MergeSessions(t *txn.Txn, m Merge) error {
+	return runPlan(t, func(p *planner) {
 		from, into := p.session(m.From), p.session(m.Into)
-		if from == into || !from.rearrangeable() || !into.rearrangeable() || p.isKeyed(from.id) {
+		if from == into || !from.rearrangeable() || !into.rearrangeable() || p.isKeyed(from.ID) {
 			return
 		}
 		if members, ok := p.members(from, 0, graph.MaxMergedNodes); ok {
@@ -80,9 +53,9 @@ func (p *planner) members(s *session, t pb.NodeType, most int) (nodes []*pb.Node
 func (p *planner) requireOneCommand() {
 	size := 0
 	for _, w := range p.writes {
-		w.continued, size = true, size+proto.Size(w.RecordWrite)+8
+		w.Continued, size = true, size+proto.Size(w.RecordWrite)+8
 	}
-	if size > maxCommandBytes-nodeOverhead*len(p.sessions) {
+	if size > txn.MaxCommandBytes-nodeOverhead*len(p.sessions) {
 		p.writes = nil
 	}
 }
@@ -109,14 +82,14 @@ func (p *planner) merge(from *session, members []*pb.Node) {
 	m := &merger{planner: p, successor: map[string]string{}, parent: map[string]string{}, edited: map[string]*pb.Node{}}
 	isParent := map[string]bool{}
 	for _, n := range members {
-		isParent[entryOf(n).GetParentId()] = true
+		isParent[stored.Entry(n).GetParentId()] = true
 	}
 	for _, n := range members {
-		if entryOf(n) != nil && !isParent[n.Id] {
+		if stored.Entry(n) != nil && !isParent[n.Id] {
 			m.matchPath(p.path(n.Id, graph.MaxMergedNodes))
 		}
 	}
-	op := &logpb.Rearrange{SessionId: p.current.id, FromSessionId: from.id}
+	op := &logpb.Rearrange{SessionId: p.current.ID, FromSessionId: from.ID}
 	for _, id := range slices.Sorted(maps.Keys(m.successor)) {
 		op.Removed = append(op.Removed, &logpb.RemovedNode{Id: id, SuccessorId: m.resolve(id)})
 	}
@@ -128,13 +101,15 @@ func (p *planner) merge(from *session, members []*pb.Node) {
 	var changed []*pb.Node
 	for _, id := range slices.Sorted(maps.Keys(m.edited)) {
 		n, before := m.edited[id], p.edit(p.node(id))
-		if m.rewriteReferences(n); m.successor[id] == "" && !proto.Equal(n, before) {
+		m.rewriteReferences(n)
+		if m.successor[id] == "" && !proto.Equal(n, before) {
 			changed = append(changed, n)
 		}
 	}
 	p.add(&logpb.RecordWrite{Operation: &logpb.RecordWrite_Rearrange{Rearrange: op}})
 	for _, n := range changed {
-		if n.SessionId = p.current.id; n.GetPrompt() != nil {
+		n.SessionId = p.current.ID
+		if n.GetPrompt() != nil {
 			n.GetPrompt().SessionId = n.SessionId
 		}
 		p.put(n, "")
@@ -144,19 +119,19 @@ func (p *planner) merge(from *session, members []*pb.Node) {
 
 // mergeMetadata gives the current session the metadata of another, so that the erasure of a subject still finds its nodes.
 func (p *planner) mergeMetadata(from *session) {
-	n, subjects := p.edit(p.node(p.current.id)), p.current.subjects
+	n, subjects := p.edit(p.node(p.current.ID)), p.current.subjects
 	data := n.GetSession()
 	if data.Metadata == nil {
 		data.Metadata = map[string]string{}
 	}
 	before := len(data.Metadata)
-	addMissing(data.Metadata, p.node(from.id).GetSession().GetMetadata())
+	addMissing(data.Metadata, p.node(from.ID).GetSession().GetMetadata())
 	if subjects == "" {
 		subjects = from.subjects
 	} else if from.subjects != "" && !strings.Contains(subjects, from.subjects[1:]) { // the first byte is the format
 		subjects += from.subjects[1:]
 	}
-	subjects = p.withOtherSubjects(subjects, p.node(from.id).GetSession().GetMetadata(), data.Metadata)
+	subjects = p.withOtherSubjects(subjects, p.node(from.ID).GetSession().GetMetadata(), data.Metadata)
 	if len(data.Metadata) > before || subjects != p.current.subjects {
 		p.current.subjects = subjects
 		p.put(n, "").SubjectDigests = []byte(subjects)
@@ -165,7 +140,7 @@ func (p *planner) mergeMetadata(from *session) {
 
 // path returns an entry and its ancestors, at most so many, in the order of the conversation.
 func (p *planner) path(id string, most int) (entries []*pb.Node) {
-	for n := p.node(id); entryOf(n) != nil && len(entries) < most; n = p.node(entryOf(n).ParentId) {
+	for n := p.node(id); stored.Entry(n) != nil && len(entries) < most; n = p.node(stored.Entry(n).ParentId) {
 		entries = append(entries, n)
 	}
 	slices.Reverse(entries)
@@ -191,7 +166,7 @@ func (m *merger) version(n *pb.Node) *pb.Node {
 func (m *merger) matchPath(path []*pb.Node) {
 	turns := make([]*inputMessage, len(path))
 	for i, n := range path {
-		turns[i] = &inputMessage{Message: message.Message{Role: message.Role(entryOf(n).Role)}, digest: entryOf(n).Digest}
+		turns[i] = &inputMessage{Message: message.Message{Role: message.Role(stored.Entry(n).Role)}, digest: stored.Entry(n).Digest}
 	}
 	match, parentID := m.newMatcher(turns), ""
 	var run []*pb.Node
@@ -215,7 +190,7 @@ func (m *merger) matchPath(path []*pb.Node) {
 // unify makes the entry from a duplicate of the entry into, and their nodes one unless they are two calls.
 func (m *merger) unify(from, into *pb.Node) {
 	m.successor[from.Id] = into.Id
-	a, b := m.node(entryOf(from).NodeId), m.node(m.resolve(entryOf(into).NodeId))
+	a, b := m.node(stored.Entry(from).NodeId), m.node(m.resolve(stored.Entry(into).NodeId))
 	switch {
 	case a == nil || b == nil || a == b || m.successor[a.Id] != "":
 	case a.Type != b.Type || a.Type == toolType: // invocations follow their responses
@@ -228,7 +203,7 @@ func (m *merger) unify(from, into *pb.Node) {
 		}
 	case a.GetRecording().GetInferred():
 		m.unifyResponses(a, b)
-	case b.GetRecording().GetInferred() && b.SessionId == m.current.id:
+	case b.GetRecording().GetInferred() && b.SessionId == m.current.ID:
 		m.unifyResponses(b, a)
 		m.version(into)
 	}
@@ -250,7 +225,7 @@ func (m *merger) unifyResponses(inferred, kept *pb.Node) {
 			continue
 		}
 		stays := m.node(m.resolve(ids[i]))
-		if stays.SessionId != m.current.id {
+		if stays.SessionId != m.current.ID {
 			goes, stays = stays, goes
 		}
 		switch had, has := goes.GetRecording().GetResultDigest(), stays.GetRecording().GetResultDigest(); {
@@ -311,7 +286,7 @@ func (m *merger) rewriteReferences(n *pb.Node) {
 		response.PromptId = m.resolve(response.PromptId)
 	}
 	c := r.Call
-	if c == nil || n.SessionId == m.current.id {
+	if c == nil || n.SessionId == m.current.ID {
 		return
 	}
 	c.ParentEntryId, c.ToolsEntryId, c.ParametersEntryId = m.resolve(c.ParentEntryId), m.resolve(c.ToolsEntryId), m.resolve(c.ParametersEntryId)
@@ -321,7 +296,7 @@ func (m *merger) rewriteReferences(n *pb.Node) {
 		id := m.resolve(e.Id)
 		parentID, moved := m.parent[id]
 		if !moved {
-			parentID = entryOf(m.node(id)).GetParentId()
+			parentID = stored.Entry(m.node(id)).GetParentId()
 		}
 		c.Context = appendRun(c.Context, &pb.Node{Id: id, Recording: &pb.Recording{Entry: &pb.ContextEntry{ParentId: parentID}}})
 	}

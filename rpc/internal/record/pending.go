@@ -12,9 +12,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
-
-const pendingType = pb.NodeType_NODE_TYPE_PENDING
 
 // Limits of pending nodes.
 const (
@@ -44,7 +44,7 @@ type Pending struct {
 }
 
 func (p *planner) sealer() cipher.AEAD {
-	key := sha256.Sum256(slices.Concat([]byte("pending"), p.snap.Key))
+	key := sha256.Sum256(slices.Concat([]byte("pending"), p.key))
 	block, _ := aes.NewCipher(key[:])              // the key has a valid length
 	aead, _ := cipher.NewGCMWithRandomNonce(block) // the block is AES
 	return aead
@@ -52,7 +52,7 @@ func (p *planner) sealer() cipher.AEAD {
 
 // pendingOf returns the pending nodes of a trace, oldest first, and their size.
 func (p *planner) pendingOf(traceID string) (nodes []*pb.Node, bytes int) {
-	for at, err := range p.snap.View.Lookup(0, graph.PendingKey(traceKey(traceID))) {
+	for at, err := range p.snap.Graph.Lookup(0, graph.PendingKey(traceKey(traceID))) {
 		if !p.ok(err) {
 			break
 		}
@@ -79,7 +79,8 @@ func (p *planner) unseal(aead cipher.AEAD, nodes []*pb.Node) (all []*Pending) {
 	}
 	for _, g := range all {
 		plain, err := aead.Open(nil, nil, g.Data, nil)
-		if g.Data = nil; err == nil {
+		g.Data = nil
+		if err == nil {
 			length, n := binary.Uvarint(plain)
 			g.TraceID, g.Data = string(plain[n:n+int(length)]), plain[n+int(length):]
 		}
@@ -88,15 +89,16 @@ func (p *planner) unseal(aead cipher.AEAD, nodes []*pb.Node) (all []*Pending) {
 }
 
 // LoadPending returns what waits in some traces, oldest first within each.
-func LoadPending(server *Server, traceIDs []string) (all []*Pending, err error) {
-	err = runPlan(server, func(p *planner) {
+func LoadPending(t *txn.Txn, traceIDs []string) (all []*Pending, err error) {
+	err = runPlan(t, func(p *planner) {
 		if count, err := p.view.CountNodes(0, pendingType); !p.ok(err) || count == 0 {
 			return
 		}
 		aead, total := p.sealer(), 0
 		for _, id := range traceIDs {
 			nodes, bytes := p.pendingOf(id)
-			if total += bytes; total > maxLoadedBytes {
+			total += bytes
+			if total > maxLoadedBytes {
 				p.ok(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 					"the traces of the request have more than %d bytes of pending parts: send smaller batches", maxLoadedBytes)})
 				return
@@ -108,8 +110,8 @@ func LoadPending(server *Server, traceIDs []string) (all []*Pending, err error) 
 }
 
 // ExpiredPending returns some of what has waited for PendingTTL, oldest first.
-func ExpiredPending(server *Server) (all []*Pending, err error) {
-	err = runPlan(server, func(p *planner) {
+func ExpiredPending(t *txn.Txn) (all []*Pending, err error) {
+	err = runPlan(t, func(p *planner) {
 		var nodes []*pb.Node
 		bytes, last := 0, int64(0)
 		for e, err := range p.view.Walk(graph.Walk{Type: pendingType, OldestFirst: true}) {
@@ -127,11 +129,11 @@ func ExpiredPending(server *Server) (all []*Pending, err error) {
 }
 
 // UpdatePending stores some pending parts and deletes others.
-func UpdatePending(server *Server, add, remove []*Pending) error {
+func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 	if len(add)+len(remove) == 0 {
 		return nil
 	}
-	return runPlan(server, func(p *planner) {
+	return runPlan(t, func(p *planner) {
 		for _, g := range remove {
 			for _, id := range g.ids {
 				p.delete(id)
@@ -160,7 +162,7 @@ func UpdatePending(server *Server, add, remove []*Pending) error {
 			used[g.TraceID] = u
 		}
 		for _, w := range p.writes {
-			w.continued = false
+			w.Continued = false
 		}
 	})
 }
@@ -172,26 +174,26 @@ func (p *planner) putPending(aead cipher.AEAD, g *Pending) {
 			keys = append(keys, graph.PendingKey(p.sessionKeys(key)[0]))
 		}
 	}
-	group := plainKey("pieces", p.server.NewID())
+	group := stored.PlainKey("pieces", txn.NewID())
 	// #nosec G407 -- this AEAD generates a random nonce
-	sealed := aead.Seal(nil, nil, append(appendFields(nil, []string{g.TraceID}), g.Data...), nil)
+	sealed := aead.Seal(nil, nil, append(stored.AppendFields(nil, []string{g.TraceID}), g.Data...), nil)
 	for piece := range slices.Chunk(sealed, pieceBytes) {
-		p.put(&pb.Node{Id: p.server.NewID(), Type: pendingType, Recording: &pb.Recording{Keys: keys, Pending: slices.Concat(group, piece)}}, "")
+		p.put(&pb.Node{Id: txn.NewID(), Type: pendingType, Recording: &pb.Recording{Keys: keys, Pending: slices.Concat(group, piece)}}, "")
 	}
 }
 
 // ScreenPending passes the texts of messages and executions that are about to wait to the plugins, and changes them in
 // place. A message keeps its digest, so that it still matches. A refused text is dropped.
-func ScreenPending(server *Server, messages []*message.Message, executions []*Execution) error {
-	if server.Screen == nil || len(messages)+len(executions) == 0 {
+func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*Execution) error {
+	if !t.HasPlugins() || len(messages)+len(executions) == 0 {
 		return nil
 	}
-	return runPlan(server, func(p *planner) {
-		owner := &pb.Node{Id: server.NewID(), SessionId: server.NewID()}
+	return runPlan(t, func(p *planner) {
+		owner := &pb.Node{Id: txn.NewID(), SessionId: txn.NewID()}
 		screen := func(texts ...*string) (changed, refused bool) {
 			for _, text := range texts {
 				before := *text
-				if !p.screenText(owner, "part", "pending", "pending", text) {
+				if !p.screenText(owner, "pending", "pending", text) {
 					*text, refused = "", true
 				}
 				changed = changed || *text != before
@@ -211,7 +213,8 @@ func ScreenPending(server *Server, messages []*message.Message, executions []*Ex
 			}
 		}
 		for _, e := range executions {
-			if screen(&e.Arguments, &e.Error); e.Result != nil {
+			screen(&e.Arguments, &e.Error)
+			if e.Result != nil {
 				screen(e.Result)
 			}
 		}

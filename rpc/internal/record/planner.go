@@ -13,30 +13,35 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 const (
-	sessionType  = pb.NodeType_NODE_TYPE_SESSION
-	promptType   = pb.NodeType_NODE_TYPE_PROMPT
-	responseType = pb.NodeType_NODE_TYPE_RESPONSE
-	toolType     = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
-	agentType    = pb.NodeType_NODE_TYPE_AGENT
-	templateType = pb.NodeType_NODE_TYPE_TEMPLATE
-	messageType  = pb.NodeType_NODE_TYPE_MESSAGE
-	entryType    = pb.NodeType_NODE_TYPE_CONTEXT_ENTRY
-	chunkType    = pb.NodeType_NODE_TYPE_CHUNK
+	sessionType  = stored.SessionType
+	promptType   = stored.PromptType
+	responseType = stored.ResponseType
+	toolType     = stored.ToolType
+	agentType    = stored.AgentType
+	messageType  = stored.MessageType
+	entryType    = stored.EntryType
+	chunkType    = stored.ChunkType
+	pendingType  = stored.PendingType
 )
 
 // A planner collects the writes of calls. Its reads see the snapshot and those writes.
 type planner struct {
 	reader
 	*digester
-	server *Server
-	snap   *Snapshot
+	// txn is nil in a planner that only reads.
+	txn  *txn.Txn
+	snap *txn.Snapshot
+	// key is the tenant's secret for digests.
+	key []byte
 
-	writes []*write
+	writes []*txn.Step
 	// pending is the create or replace of each node that has one. Later changes are folded into it.
-	pending map[string]*write
+	pending map[string]*txn.Step
 	// index has the lookup keys that planned nodes gained, oldest first, by session (empty across sessions) and by the
 	// first half of the key.
 	index map[[2]string][]indexed
@@ -58,20 +63,11 @@ type planner struct {
 
 type indexed struct{ key, id string }
 
-type write struct {
-	*logpb.RecordWrite
-	// session is the session whose updated_at the write moves, or nil.
-	session *session
-	// parts replaces the node's attachment of that name.
-	parts string
-	// continued marks a write that should be in the same command as the one before it.
-	continued bool
-}
-
-func newPlanner(server *Server, snap *Snapshot) *planner {
+func newPlanner(t *txn.Txn, snap *txn.Snapshot) *planner {
+	key := snap.Digester().Sum("calls")
 	return &planner{
-		reader: newReader(snap.View), digester: newDigester(snap.Key), server: server, snap: snap,
-		pending: map[string]*write{}, index: map[[2]string][]indexed{}, keys: map[string]graph.Position{}, sessions: map[string]*session{},
+		reader: newReader(snap.Graph), digester: newDigester(key), txn: t, snap: snap, key: key, result: &Result{},
+		pending: map[string]*txn.Step{}, index: map[[2]string][]indexed{}, keys: map[string]graph.Position{}, sessions: map[string]*session{},
 		settings: map[message.Role]setting{}, reads: map[indexRead][]graph.Position{},
 	}
 }
@@ -81,7 +77,8 @@ func newPlanner(server *Server, snap *Snapshot) *planner {
 func (p *planner) lookup(key []byte, most int) iter.Seq[*pb.Node] {
 	return func(yield func(*pb.Node) bool) {
 		stored := p.positions(0, key, most)
-		if p.keys[string(key)] = 0; len(stored) > 0 {
+		p.keys[string(key)] = 0
+		if len(stored) > 0 {
 			p.keys[string(key)] = stored[0]
 		}
 		for _, planned := range slices.Backward(p.index[indexKey("", key)]) {
@@ -112,8 +109,9 @@ func (p *planner) positions(session graph.Position, prefix []byte, most int) []g
 	if ok {
 		return stored
 	}
-	for at, err := range p.snap.View.Lookup(session, prefix) {
-		if stored = append(stored, at); !p.ok(err) || len(stored) == most {
+	for at, err := range p.snap.Graph.Lookup(session, prefix) {
+		stored = append(stored, at)
+		if !p.ok(err) || len(stored) == most {
 			break
 		}
 	}
@@ -169,46 +167,49 @@ func (p *planner) remember(n *pb.Node) {
 
 // newNode returns a node of the current session that is not planned yet. The caller sets its data.
 func (p *planner) newNode(t pb.NodeType) *pb.Node {
-	return &pb.Node{Id: p.server.NewID(), Type: t, SessionId: p.current.id, Recording: &pb.Recording{}}
+	return &pb.Node{Id: txn.NewID(), Type: t, SessionId: p.current.ID, Recording: &pb.Recording{}}
 }
 
 // nodeOverhead is the approximate size of a node without its texts.
 const nodeOverhead = 256
 
 // put plans to store a new node or a new version of one. parts, if not empty, becomes its attachment "parts".
-func (p *planner) put(n *pb.Node, parts string) *write {
+func (p *planner) put(n *pb.Node, parts string) *txn.Step {
 	graph.SetID(n, n.Id)
 	w := p.pending[n.Id]
 	switch {
 	case w == nil && p.nodes[n.Id] == nil:
-		w = p.add(&logpb.RecordWrite{Operation: &logpb.RecordWrite_Create{Create: n}})
+		w = p.add(txn.Create(n))
 	case w == nil:
-		w = p.add(&logpb.RecordWrite{Operation: &logpb.RecordWrite_Replace{Replace: n}})
+		w = p.add(txn.Replace(n))
 	case w.GetCreate() != nil:
 		w.Operation = &logpb.RecordWrite_Create{Create: n}
 	default:
 		w.Operation = &logpb.RecordWrite_Replace{Replace: n}
 	}
 	if n.SessionId == "" {
-		w.session = nil
+		w.Session = nil
 	}
 	if parts != "" {
-		w.parts = parts
+		w.Parts = parts
 		dropAttachment(n, partsField)
 	}
 	p.pending[n.Id] = w
 	p.remember(n)
 	p.bytes += nodeOverhead + len(parts)
-	for _, text := range Texts(n) {
+	for _, text := range stored.Texts(n) {
 		p.bytes += len(text)
 	}
 	return w
 }
 
-func (p *planner) add(op *logpb.RecordWrite) *write {
-	w := &write{RecordWrite: op, session: p.current}
+func (p *planner) add(op *logpb.RecordWrite) *txn.Step {
+	w := &txn.Step{RecordWrite: op}
+	if p.current != nil {
+		w.Session = &p.current.Guard
+	}
 	if n := len(p.writes); n > 0 { // the writes of a message end with its entry
-		w.continued = p.writes[n-1].GetCreate().GetType() != entryType
+		w.Continued = p.writes[n-1].GetCreate().GetType() != entryType
 	}
 	p.writes = append(p.writes, w)
 	return w
@@ -220,25 +221,21 @@ func (p *planner) link(from, to string, t pb.EdgeType, properties map[string]str
 }
 
 func (p *planner) delete(id string) {
-	p.add(&logpb.RecordWrite{Operation: &logpb.RecordWrite_Delete{Delete: id}})
+	p.add(txn.Delete(id))
 	p.nodes[id] = nil
 }
 
 // edit returns a copy of a node to change and put, or nil if there is none or a legal hold forbids changing it.
 func (p *planner) edit(n *pb.Node) *pb.Node {
-	if n == nil || p.current.held && p.pending[n.Id].getCreate() == nil {
+	if n == nil {
+		return nil
+	}
+	if w := p.pending[n.Id]; p.current.held && (w == nil || w.GetCreate() == nil) {
 		return nil
 	}
 	n = proto.CloneOf(n)
 	n.Revision, n.Recording = 0, cmp.Or(n.Recording, &pb.Recording{})
 	return n
-}
-
-func (w *write) getCreate() *pb.Node {
-	if w == nil {
-		return nil
-	}
-	return w.GetCreate()
 }
 
 // timeOf returns the time by which a node is listed. A planned node without one will get that of its commit.

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // relate plans the edges from a response to its agent and to recalled memories, and from its prompt to a template.
@@ -60,7 +61,7 @@ func (p *planner) agent(name string) string {
 
 // putShared plans an agent or a template under a lookup key, and returns its id, or "" if a plugin refuses it.
 func (p *planner) putShared(n *pb.Node, key []byte, field string) string {
-	n.Id, n.Recording = p.server.NewID(), &pb.Recording{Keys: [][]byte{key}}
+	n.Id, n.Recording = txn.NewID(), &pb.Recording{Keys: [][]byte{key}}
 	if !p.screen(n, nil, field) {
 		return ""
 	}
@@ -76,7 +77,8 @@ func (p *planner) instantiate(prompt *pb.Node, t *Template) {
 	id := t.ID
 	if id == "" {
 		key := p.sum("template", t.Name, t.Version, t.Text)
-		if id = p.newest(key).GetId(); id == "" {
+		id = p.newest(key).GetId()
+		if id == "" {
 			id = p.putShared(newTemplate(t), key, "template")
 		}
 	}
@@ -87,7 +89,7 @@ func (p *planner) instantiate(prompt *pb.Node, t *Template) {
 	properties := map[string]string{"template_version": template.Version}
 	// A plugin recognizes a secret by the words around it, which a value lacks. If it changed the prompt, no value is kept.
 	if values := message.JSONText(t.Variables); len(t.Variables) > 0 && len(values) <= maxBindingsBytes && len(prompt.GetRecording().GetChanged()) == 0 {
-		if p.server.Screen == nil || p.screenText(prompt, "part", "variable_bindings", "template.variables", &values) {
+		if p.screenText(prompt, "variable_bindings", "template.variables", &values) {
 			properties["variable_bindings"] = clip(values, maxBindingsBytes)
 		}
 	}
@@ -102,7 +104,8 @@ func newTemplate(t *Template) *pb.Node {
 		data.Version, data.Metadata = "1.0.0", map[string]string{"version": t.Version}
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Variables)) {
-		if data.Variables = append(data.Variables, &pb.VariableSpec{Name: clip(name, len(name))}); graph.CheckNode("", n) != nil {
+		data.Variables = append(data.Variables, &pb.VariableSpec{Name: clip(name, len(name))})
+		if graph.CheckNode("", n) != nil {
 			data.Variables = data.Variables[:len(data.Variables)-1]
 		}
 	}

@@ -10,10 +10,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
-
-// errorMetadata is the custom metadata with the error of a call.
-const errorMetadata = "error"
 
 // call plans a call. It returns an error, and plans nothing, if the call is refused.
 func (p *planner) call(reported *Call) error {
@@ -44,7 +42,8 @@ func (p *planner) call(reported *Call) error {
 	id := p.respond(c, known)
 	for c.choice = 1; c.choice < len(replies); c.choice++ {
 		c.output, c.outputDigest = &replies[c.choice], p.message(replies[c.choice])
-		if known = p.findCall(c, p.current); known.GetSessionId() != p.current.id {
+		known = p.findCall(c, p.current)
+		if known.GetSessionId() != p.current.ID {
 			known = nil
 		}
 		p.respond(c, known)
@@ -53,7 +52,7 @@ func (p *planner) call(reported *Call) error {
 		p.execute(e, p.responsesOf(id))
 	}
 	n := p.node(id)
-	p.result.SessionID, p.result.NodeID = p.current.id, id
+	p.result.SessionID, p.result.NodeID = p.current.ID, id
 	p.result.PromptID, p.result.ToolInvocationIDs = n.GetResponse().GetPromptId(), n.GetRecording().GetToolInvocationIds()
 	return nil
 }
@@ -73,20 +72,20 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 	if known != nil && n == nil {
 		return known.Id
 	}
-	stored := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.choice)})
-	addsInput, addsOutput := len(stored.Context) == 0 && len(c.input) > 0, stored.OutputDigest == nil && c.output != nil
+	recorded := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.choice)})
+	addsInput, addsOutput := len(recorded.Context) == 0 && len(c.input) > 0, recorded.OutputDigest == nil && c.output != nil
 	promptID := n.GetResponse().GetPromptId()
 	if addsInput {
-		promptID = p.storeInput(c, stored)
+		promptID = p.storeInput(c, recorded)
 	}
 	if addsOutput {
-		stored.OutputDigest = c.outputDigest
+		recorded.OutputDigest = c.outputDigest
 	}
 	// The output gets its place in the tree once both it and the input are known.
-	needsEntry, implied := (addsInput || addsOutput) && len(stored.Context) > 0 && stored.OutputDigest != nil, false
+	needsEntry, implied := (addsInput || addsOutput) && len(recorded.Context) > 0 && recorded.OutputDigest != nil, false
 	if needsEntry {
-		entry := p.child(stored.ParentEntryId, stored.OutputDigest)
-		if other := p.node(entryOf(entry).GetNodeId()); other.GetRecording().GetInferred() && other.GetResponse() != nil && p.edit(other) != nil {
+		entry := p.child(recorded.ParentEntryId, recorded.OutputDigest)
+		if other := p.node(stored.Entry(entry).GetNodeId()); other.GetRecording().GetInferred() && other.GetResponse() != nil && p.edit(other) != nil {
 			n, implied = p.takeOver(p.edit(other), n), true
 		}
 		needsEntry = entry == nil
@@ -94,7 +93,7 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 	if n == nil {
 		n = p.newResponse(promptID)
 	}
-	n.Recording.Call = stored
+	n.Recording.Call = recorded
 	linksPrompt := p.nodes[n.Id] != nil && n.GetResponse().PromptId == "" && promptID != ""
 	n.GetResponse().PromptId = cmp.Or(n.GetResponse().PromptId, promptID)
 	p.identify(n, c)
@@ -106,7 +105,7 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 		p.link(n.Id, promptID, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, nil)
 	}
 	if needsEntry {
-		entryOf(p.putEntry(message.Message{Role: message.Assistant}, stored.OutputDigest, stored.ParentEntryId, n.Id)).Provisional = c.Assembled
+		stored.Entry(p.putEntry(message.Message{Role: message.Assistant}, recorded.OutputDigest, recorded.ParentEntryId, n.Id)).Provisional = c.Assembled
 	}
 	p.relate(p.node(n.Id), c, addsInput, implied)
 	return n.Id
@@ -169,7 +168,7 @@ func (p *planner) putResponse(n *pb.Node, c *call, withOutput bool) {
 	bare := proto.CloneOf(n)
 	addCustom(n, c.Metadata)
 	if c.Error != "" {
-		addCustom(n, map[string]string{errorMetadata: clip(c.Error, maxErrorBytes)})
+		addCustom(n, map[string]string{stored.ErrorMetadata: clip(c.Error, maxErrorBytes)})
 	}
 	var l *layout
 	field := "output"
@@ -234,7 +233,7 @@ func setReply(n *pb.Node, m message.Message) *layout {
 	n.GetResponse().Content, n.Recording.HasReasoning = m.Text(), m.Has(message.Reasoning)
 	dropAttachment(n, contentField)
 	if m.Name != "" {
-		addCustom(n, map[string]string{nameMetadata: m.Name})
+		addCustom(n, map[string]string{stored.NameMetadata: m.Name})
 	}
 	return layoutOf(m)
 }

@@ -6,6 +6,8 @@ import (
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // maxRetractResponses bounds the responses of a session in which an input is retracted, because all are read.
@@ -14,10 +16,10 @@ const maxRetractResponses = 1000
 // RetractInputs removes the stored input of each call whose span is now reported with more messages, and the nodes that
 // only that input had. Log records do not say how many there are, so an input may have been stored in part. Recording
 // the calls afterwards stores their new inputs.
-func RetractInputs(server *Server, calls []*Call) error {
+func RetractInputs(t *txn.Txn, calls []*Call) error {
 	for len(calls) > 0 {
 		done := 0
-		err := runPlan(server, func(p *planner) {
+		err := runPlan(t, func(p *planner) {
 			for done = 0; done < len(calls) && len(p.writes) == 0; done++ {
 				clear(p.keys) // only the session that changes is a condition
 				clear(p.sessions)
@@ -34,11 +36,12 @@ func RetractInputs(server *Server, calls []*Call) error {
 
 func (p *planner) retract(c *Call) {
 	response := p.newest(spanKey(&call{Call: c}, c.SpanID))
-	stored := response.GetRecording().GetCall()
-	if n := contextLength(stored); n == 0 || n >= len(c.Input) || c.validate(p.snap.Now) != nil {
+	recorded := response.GetRecording().GetCall()
+	if n := contextLength(recorded); n == 0 || n >= len(c.Input) || c.validate(p.snap.Now) != nil {
 		return
 	}
-	if p.current = p.session(response.SessionId); !p.current.rearrangeable() {
+	p.current = p.session(response.SessionId)
+	if !p.current.rearrangeable() {
 		return
 	}
 	responses, ok := p.members(p.current, responseType, maxRetractResponses)
@@ -46,8 +49,8 @@ func (p *planner) retract(c *Call) {
 		return
 	}
 	unused := map[string]*pb.ContextEntry{}
-	for _, e := range p.usedEntries(stored) {
-		unused[e.Id] = entryOf(e)
+	for _, e := range p.usedEntries(recorded) {
+		unused[e.Id] = stored.Entry(e)
 	}
 	for _, other := range responses {
 		if other.Id != response.Id {
@@ -56,7 +59,7 @@ func (p *planner) retract(c *Call) {
 			}
 		}
 	}
-	op := &logpb.Rearrange{SessionId: p.current.id, DetachedResponseId: response.Id}
+	op := &logpb.Rearrange{SessionId: p.current.ID, DetachedResponseId: response.Id}
 	remove := func(ids ...string) {
 		for _, id := range ids {
 			if p.node(id) != nil {
@@ -73,8 +76,8 @@ func (p *planner) retract(c *Call) {
 	}
 	p.add(&logpb.RecordWrite{Operation: &logpb.RecordWrite_Rearrange{Rearrange: op}})
 	n := p.edit(response)
-	stored, n.GetResponse().PromptId = n.Recording.Call, ""
-	stored.Context, stored.Reasoning, stored.ParentEntryId, stored.InputDigest, stored.InputCount = nil, nil, "", nil, 0
+	recorded, n.GetResponse().PromptId = n.Recording.Call, ""
+	recorded.Context, recorded.Reasoning, recorded.ParentEntryId, recorded.InputDigest, recorded.InputCount = nil, nil, "", nil, 0
 	p.put(n, "")
 	p.requireOneCommand()
 }

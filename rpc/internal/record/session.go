@@ -8,13 +8,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // Metadata that the recorder gives a session.
 const (
-	SessionKeyMetadata      = "session_key"
+	SessionKeyMetadata      = stored.SessionKeyMetadata
 	PreviousSessionMetadata = "previous_session_id"
 )
 
@@ -27,15 +30,12 @@ const (
 
 // A session is what a plan knows of one.
 type session struct {
-	id string
+	txn.Guard
 	// position is 0 for a session that the plan creates.
 	position     graph.Position
 	active, held bool
 	// foreign: it was imported from another cluster, so its stored digests are under another key.
 	foreign, reindexed bool
-	// guarded: the next command requires the session's updated_at to be updated.
-	guarded bool
-	updated int64
 	// subjects is graph.SessionRecord.SubjectDigests.
 	subjects string
 }
@@ -56,9 +56,9 @@ func (p *planner) session(id string) *session {
 	p.ok(err)
 	keyID := n.GetRecording().GetKeyId()
 	s := &session{
-		id: id, position: rec.Position, active: state.State == graph.SessionActive, held: archive.GetHold() != nil,
-		foreign: keyID != nil && !slices.Equal(keyID, p.keyID()), guarded: state.State != graph.SessionArchived, updated: state.Updated,
-		subjects: state.SubjectDigests,
+		Guard:    txn.Guard{ID: id, Guarded: state.State != graph.SessionArchived, Updated: state.Updated},
+		position: rec.Position, active: state.State == graph.SessionActive, held: archive.GetHold() != nil,
+		foreign: keyID != nil && !slices.Equal(keyID, p.keyID()), subjects: state.SubjectDigests,
 	}
 	p.sessions[id] = s
 	return s
@@ -72,7 +72,7 @@ func (p *planner) sessionKeys(key string) [][]byte {
 	if key == "" {
 		return nil
 	}
-	return [][]byte{p.sum("session", key), plainKey("session", key)}
+	return [][]byte{p.sum("session", key), stored.PlainKey("session", key)}
 }
 
 // sessionByKey returns the newest session with one of the lookup keys, or nil.
@@ -85,13 +85,13 @@ func (p *planner) sessionByKey(keys [][]byte) *session {
 	return nil
 }
 
-func successorKey(id string) []byte { return plainKey("after", id) }
+func successorKey(id string) []byte { return stored.PlainKey("after", id) }
 
 // latest follows a closed or archived session to the last of the sessions that continue it.
 func (p *planner) latest(s *session) *session {
 	for seen := map[*session]bool{}; s != nil && !s.active && !seen[s]; {
 		seen[s] = true
-		if next := p.session(p.newest(successorKey(s.id)).GetId()); next != nil {
+		if next := p.session(p.newest(successorKey(s.ID)).GetId()); next != nil {
 			s = next
 		}
 	}
@@ -104,7 +104,7 @@ func (p *planner) checkErasure(keys [][]byte, date time.Time) error {
 		return nil
 	}
 	for _, key := range keys {
-		if at, err := p.snap.ErasedAt(key); p.ok(err) && at != 0 && date.UnixNano() < at {
+		if at, err := fsm.KeyErasedAt(p.snap.Snapshot, p.snap.Tenant, key, p.snap.Now.UnixNano()); p.ok(err) && at != 0 && date.UnixNano() < at {
 			return &graph.Error{Kind: graph.Precondition, Reason: "SESSION_ERASED", Field: "session_key", Message: fmt.Sprintf(
 				"the session with this key was erased at %s, and the call is dated before that", time.Unix(0, at).UTC().Format(time.RFC3339))}
 		}
@@ -123,7 +123,8 @@ func (p *planner) route(c *call) (known *pb.Node, err error) {
 	}
 	own := p.sessionByKey(c.sessionKeys)
 	if id := strings.ToLower(c.SessionID); id != "" {
-		if own = p.latest(p.session(id)); own == nil {
+		own = p.latest(p.session(id))
+		if own == nil {
 			return nil, &graph.Error{Kind: graph.NotFound, Message: "Session not found: " + id, ResourceType: "session", ResourceName: id}
 		}
 	}
@@ -135,18 +136,18 @@ func (p *planner) route(c *call) (known *pb.Node, err error) {
 	switch {
 	case p.err != nil:
 		return nil, p.err
-	case known != nil, own == nil && related != nil && (c.SessionKey == "" || related.active && !p.isKeyed(related.id)):
+	case known != nil, own == nil && related != nil && (c.SessionKey == "" || related.active && !p.isKeyed(related.ID)):
 		p.current = related
 	default:
 		p.current = own
 	}
-	if own != nil && related != nil && related != own && related.active && own.active && !p.isKeyed(related.id) && c.SessionID == "" {
-		p.result.Merge = &Merge{From: related.id, Into: own.id}
+	if own != nil && related != nil && related != own && related.active && own.active && !p.isKeyed(related.ID) && c.SessionID == "" {
+		p.result.Merge = &Merge{From: related.ID, Into: own.ID}
 	}
 	// A span whose messages come in log records gets its session before it has a history to join by.
-	if known != nil && c.SpanID != "" && related.active && !p.isKeyed(related.id) {
+	if known != nil && c.SpanID != "" && related.active && !p.isKeyed(related.ID) {
 		if other := p.relatedByHistory(c); other != nil && other != related && other.active {
-			p.result.Merge = &Merge{From: related.id, Into: other.id}
+			p.result.Merge = &Merge{From: related.ID, Into: other.ID}
 		}
 	}
 	if known == nil && (p.current == nil || !p.current.active) {
@@ -201,7 +202,8 @@ func (p *planner) relatedByHistory(c *call) *session {
 func (p *planner) recentSessions(key []byte, c *call) (ids []string) {
 	for n := range p.lookup(key, maxCandidates) {
 		if p.timeOf(n).Sub(firstTime(c.Start, c.End, p.snap.Now)).Abs() <= joinWindow && !slices.Contains(ids, n.SessionId) {
-			if ids = append(ids, n.SessionId); len(ids) == 2 {
+			ids = append(ids, n.SessionId)
+			if len(ids) == 2 {
 				break
 			}
 		}
@@ -212,18 +214,18 @@ func (p *planner) recentSessions(key []byte, c *call) (ids []string) {
 // createSession plans a new session. One that continues a closed or archived session inherits its key and metadata, so
 // that retention and the erasure of a subject cover both.
 func (p *planner) createSession(c *call, previous *session) error {
-	id := p.server.NewID()
+	id := txn.NewID()
 	data := &pb.Session{Id: id, Metadata: map[string]string{}}
 	n := &pb.Node{Id: id, Type: sessionType, SessionId: id, NodeData: &pb.Node_Session{Session: data}, Recording: &pb.Recording{KeyId: p.keyID()}}
 	if c.SessionKey != "" {
 		data.Metadata[SessionKeyMetadata] = c.SessionKey
 	}
-	s := &session{id: id, active: true}
+	s := &session{Guard: txn.Guard{ID: id}, active: true}
 	if previous != nil {
 		s.subjects = previous.subjects
-		data.Metadata[PreviousSessionMetadata] = previous.id
-		old := p.node(previous.id)
-		n.Recording.SessionKeys, n.Recording.Keys = old.GetRecording().GetSessionKeys(), [][]byte{successorKey(previous.id)}
+		data.Metadata[PreviousSessionMetadata] = previous.ID
+		old := p.node(previous.ID)
+		n.Recording.SessionKeys, n.Recording.Keys = old.GetRecording().GetSessionKeys(), [][]byte{successorKey(previous.ID)}
 		addMissing(data.Metadata, c.SessionMetadata)
 		addMissing(data.Metadata, old.GetSession().GetMetadata())
 	}
@@ -235,7 +237,7 @@ func (p *planner) createSession(c *call, previous *session) error {
 	p.current, p.sessions[id] = s, s
 	p.put(n, "").SubjectDigests = []byte(s.subjects)
 	if previous != nil {
-		p.link(id, previous.id, pb.EdgeType_EDGE_TYPE_REFERENCES, map[string]string{"relation": "continues"})
+		p.link(id, previous.ID, pb.EdgeType_EDGE_TYPE_REFERENCES, map[string]string{"relation": "continues"})
 	}
 	return nil
 }
@@ -244,7 +246,8 @@ func setSessionKeys(n *pb.Node, c *call) {
 	if c.SessionKey == "" {
 		return
 	}
-	if n.Recording.SessionKeys = c.sessionKeys; n.GetSession().Metadata[SessionKeyMetadata] != c.SessionKey {
+	n.Recording.SessionKeys = c.sessionKeys
+	if n.GetSession().Metadata[SessionKeyMetadata] != c.SessionKey {
 		n.Recording.SessionKeys = c.sessionKeys[:1]
 	}
 }
@@ -252,7 +255,7 @@ func setSessionKeys(n *pb.Node, c *call) {
 // annotate gives the current session the call's metadata under the keys that it lacks. If no session has the call's key
 // (keyIsFree), a session without one takes it.
 func (p *planner) annotate(c *call, keyIsFree bool) error {
-	stored := p.node(p.current.id)
+	stored := p.node(p.current.ID)
 	adopt := keyIsFree && c.SessionKey != "" && !p.isKeyed(stored.Id)
 	missing, present := map[string]string{}, map[string]string{}
 	for key, value := range c.SessionMetadata {
@@ -276,7 +279,8 @@ func (p *planner) annotate(c *call, keyIsFree bool) error {
 		added.Metadata[SessionKeyMetadata] = c.SessionKey
 	}
 	addMissing(added.Metadata, missing)
-	if p.current.subjects = withOthers; len(added.Metadata) > 0 {
+	p.current.subjects = withOthers
+	if len(added.Metadata) > 0 {
 		if err := p.screenSession(p.current, added); err != nil {
 			return err
 		}
@@ -301,7 +305,7 @@ func (p *planner) annotate(c *call, keyIsFree bool) error {
 func (p *planner) withOtherSubjects(subjects string, sent, stored map[string]string) string {
 	for key, value := range sent {
 		if kept, has := stored[key]; !has || kept != value {
-			return p.server.SubjectDigests(subjects, sent, stored)
+			return p.snap.Digester().Add(subjects, sent, stored)
 		}
 	}
 	return subjects
@@ -311,16 +315,11 @@ func (p *planner) withOtherSubjects(subjects string, sent, stored map[string]str
 // by the entries that they mask, so it keeps digests of those.
 func (p *planner) screenSession(of *session, s *pb.Session) error {
 	sent := maps.Clone(s.Metadata)
-	if p.server.Screen != nil {
-		if refusal, err := p.server.Screen(s, false); !p.ok(err) || refusal != nil {
-			return cmp.Or(err, refusal)
-		}
-	}
-	refusal, err := p.server.CheckSession(s.Metadata)
+	refusal, err := p.txn.ScreenSession(s)
 	if !p.ok(err) || refusal != nil {
 		return cmp.Or(err, refusal)
 	}
-	of.subjects = p.server.SubjectDigests(of.subjects, sent, s.Metadata)
+	of.subjects = p.snap.Digester().Add(of.subjects, sent, s.Metadata)
 	return nil
 }
 
@@ -328,7 +327,8 @@ func (p *planner) screenSession(of *session, s *pb.Session) error {
 func addMissing(to, from map[string]string) {
 	for _, key := range slices.Sorted(maps.Keys(from)) {
 		if _, has := to[key]; !has {
-			if to[key] = from[key]; graph.CheckMetadata("", to) != nil {
+			to[key] = from[key]
+			if graph.CheckMetadata("", to) != nil {
 				delete(to, key)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 const (
@@ -107,12 +108,13 @@ func (p *planner) responsesOf(id string) iter.Seq[*pb.Node] {
 		if n == nil || !yield(n) {
 			return
 		}
-		e := entryOf(p.node(n.GetRecording().GetCall().GetParentEntryId()))
-		for seen, steps := 0, 0; e != nil && seen < maxRecentResponses && steps < MaxMessages; e, steps = entryOf(p.node(e.ParentId)), steps+1 {
+		e := stored.Entry(p.node(n.GetRecording().GetCall().GetParentEntryId()))
+		for seen, steps := 0, 0; e != nil && seen < maxRecentResponses && steps < MaxMessages; e, steps = stored.Entry(p.node(e.ParentId)), steps+1 {
 			if e.Role != string(message.Assistant) {
 				continue
 			}
-			if n, seen = p.node(e.NodeId), seen+1; n != nil && !yield(n) {
+			n, seen = p.node(e.NodeId), seen+1
+			if n != nil && !yield(n) {
 				return
 			}
 		}
@@ -170,7 +172,8 @@ func (p *planner) addInvocation(e *Execution, responses iter.Seq[*pb.Node]) *pb.
 			parent = n
 		}
 	}
-	if p.current = p.session(parent.GetSessionId()); p.current == nil {
+	p.current = p.session(parent.GetSessionId())
+	if p.current == nil {
 		return nil
 	}
 	n := p.newTool(parent, message.ToolCall{ID: e.ToolCallID, Name: e.Name, Arguments: e.Arguments})
@@ -185,7 +188,7 @@ func (p *planner) recentResponses(s *session) iter.Seq[*pb.Node] {
 			return
 		}
 		for _, w := range slices.Backward(p.writes) {
-			if n := p.node(w.GetCreate().GetId()); w.session == s && n.GetResponse() != nil && !yield(n) {
+			if n := p.node(w.GetCreate().GetId()); w.Session == &s.Guard && n.GetResponse() != nil && !yield(n) {
 				return
 			}
 		}
@@ -194,7 +197,8 @@ func (p *planner) recentResponses(s *session) iter.Seq[*pb.Node] {
 		}
 		seen := 0
 		for e, err := range p.view.Walk(graph.Walk{Session: s.position, Type: responseType}) {
-			if seen++; !p.ok(err) || seen > maxRecentResponses {
+			seen++
+			if !p.ok(err) || seen > maxRecentResponses {
 				return
 			}
 			if n := p.nodeAt(e.Position); n != nil && !yield(n) {
@@ -240,7 +244,8 @@ func (p *planner) execute(e *Execution, responses iter.Seq[*pb.Node]) *pb.Node {
 	if best == nil || bestFit == fitsRepeated {
 		return best
 	}
-	if p.current = p.session(best.SessionId); p.current == nil || p.edit(best) == nil {
+	p.current = p.session(best.SessionId)
+	if p.current == nil || p.edit(best) == nil {
 		return best
 	}
 	return cmp.Or(p.complete(p.edit(best), e), best)
@@ -248,7 +253,7 @@ func (p *planner) execute(e *Execution, responses iter.Seq[*pb.Node]) *pb.Node {
 
 func (p *planner) executionDigest(e *Execution) []byte {
 	if e.SpanID != "" {
-		return plainKey("execution", e.TraceID, e.SpanID)
+		return stored.PlainKey("execution", e.TraceID, e.SpanID)
 	}
 	return p.sum("execution", e.ToolCallID, e.Name, e.Arguments, e.Error, message.JSONText(e.Result), timestamp(e.Start).AsTime().String())
 }

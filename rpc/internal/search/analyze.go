@@ -180,7 +180,8 @@ func (a *analyzer) word(text string, start int) (end int) {
 			if c == upper && (before == lower || before == upper && after == lower && text[i+size:end] != "s") {
 				a.parts, start = append(a.parts, a.token(text, start, i)), i
 			}
-			if i += size; c != mark {
+			i += size
+			if c != mark {
 				before = c
 			}
 		}
@@ -246,7 +247,8 @@ func (a *analyzer) token(text string, start, end int) token {
 	w := &a.cache[uint16(written)]
 	if w.written != written {
 		t, stop := a.termOf(text[start:end])
-		if *w = (cachedWord{written, t}); stop {
+		*w = (cachedWord{written, t})
+		if stop {
 			w.term |= 1
 		}
 	}
@@ -272,7 +274,8 @@ func (a *analyzer) termOf(word string) (t term, stop bool) {
 		}
 		folded, letters = append(folded, b), letters && b-'a' < 26
 	}
-	if a.folded = folded; !letters || len(folded) == 0 || len(folded) > maxStemmed {
+	a.folded = folded
+	if !letters || len(folded) == 0 || len(folded) > maxStemmed {
 		return newTerm(folded), false
 	}
 	stop = stopWords[string(folded)]

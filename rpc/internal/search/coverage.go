@@ -97,7 +97,8 @@ func (x *index) coverageScale(words []*weightedWord) float64 {
 	var weights []float64
 	var total, known, rarest float64
 	for _, w := range words {
-		if weights, total = append(weights, w.weight), total+w.weight; !w.unknown {
+		weights, total = append(weights, w.weight), total+w.weight
+		if !w.unknown {
 			known += w.weight
 		}
 	}

@@ -9,31 +9,32 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
-// This file decides what of a node is searched and filtered. A new node type needs an entry in searchable, its texts in
-// fieldsOf and, for its filters, labels in labelsOf and in newFilter. Any change here needs a new formatVersion.
+// This file decides what of a node is searched and filtered. The texts come from the table of record kinds; a filter
+// needs labels in labelsOf and in newFilter. Any change here needs a new formatVersion.
 
 const (
-	sessionType  = pb.NodeType_NODE_TYPE_SESSION
-	promptType   = pb.NodeType_NODE_TYPE_PROMPT
-	responseType = pb.NodeType_NODE_TYPE_RESPONSE
-	toolType     = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
-	agentType    = pb.NodeType_NODE_TYPE_AGENT
-	templateType = pb.NodeType_NODE_TYPE_TEMPLATE
-	messageType  = pb.NodeType_NODE_TYPE_MESSAGE
-	memoryType   = pb.NodeType_NODE_TYPE_MEMORY
-	chunkType    = pb.NodeType_NODE_TYPE_CHUNK
+	sessionType  = stored.SessionType
+	promptType   = stored.PromptType
+	responseType = stored.ResponseType
+	toolType     = stored.ToolType
+	agentType    = stored.AgentType
 )
 
-// searchable holds the types that can be hits, and whether they are without being asked for.
-var searchable = map[pb.NodeType]bool{promptType: true, responseType: true, toolType: true, templateType: true, memoryType: true, messageType: false}
+// searchable returns the types that can be hits, in ascending order.
+func searchable() (types []pb.NodeType) {
+	for _, k := range stored.Kinds() {
+		if len(k.Searched) > 0 {
+			types = append(types, k.Type)
+		}
+	}
+	return types
+}
 
 // isIndexed also accepts sessions, which have no text, but labels for their metadata.
-func isIndexed(t pb.NodeType) bool {
-	_, ok := searchable[t]
-	return ok || t == sessionType
-}
+func isIndexed(t pb.NodeType) bool { return len(stored.KindOf(t).Searched) > 0 || t == sessionType }
 
 // isTurn reports whether nodes of a type are each other's neighbors in a session.
 func isTurn(t pb.NodeType) bool { return t == promptType || t == responseType || t == toolType }
@@ -43,25 +44,13 @@ type field struct{ name, text string }
 
 // fieldsOf returns the texts of a node. A text that is stored in chunks is whole if the view has them all.
 func fieldsOf(v graph.View, n *pb.Node) (fields []field, err error) {
-	switch d := n.NodeData.(type) {
-	case *pb.Node_Prompt:
-		fields = []field{{"content", d.Prompt.Content}}
-	case *pb.Node_Response:
-		fields = []field{{"content", d.Response.Content}, {"error", d.Response.GetMetadata().GetCustom()["error"]}}
-	case *pb.Node_ToolInvocation:
-		t := d.ToolInvocation
-		fields = []field{{"result", t.GetResult()}, {"error", t.GetError()}, {"parameters", t.Parameters}, {"tool_name", t.ToolName}}
-	case *pb.Node_Template:
-		fields = []field{{"template_text", d.Template.TemplateText}, {"name", d.Template.Name}}
-	default:
-		fields = []field{{"content", n.GetRecording().GetText() + graph.MemoryValue(n.GetRecording().GetMemory())}}
-		if key := n.GetRecording().GetMemory().GetKey(); key != n.Id {
-			fields = append(fields, field{"key", key})
+	for _, named := range stored.KindOf(n.Type).Searched {
+		if text := stored.Value(n, named.Path); text != "" && (named.Name != "key" || text != n.Id) {
+			fields = append(fields, field{named.Name, text})
 		}
 	}
-	fields = slices.DeleteFunc(fields, func(f field) bool { return f.text == "" })
 	for _, a := range textAttachments(n) {
-		whole, err := readChunks(v, n, a.ChunkIds)
+		whole, err := stored.In(v).Attachment(n, a.Field)
 		if err != nil {
 			return nil, err
 		}
@@ -79,33 +68,11 @@ func fieldsOf(v graph.View, n *pb.Node) (fields []field, err error) {
 
 func textAttachments(n *pb.Node) (list []*pb.Attachment) {
 	for _, a := range n.GetRecording().GetAttachments() {
-		if a.Field != "parts" {
+		if a.Field != stored.PartsField {
 			list = append(list, a)
 		}
 	}
 	return list
-}
-
-// maxChunkedBytes bounds the text of one attachment. Only an import can exceed it.
-const maxChunkedBytes = 17 << 20
-
-// readChunks returns "" if a chunk is missing, as it is in the middle of an import.
-func readChunks(v graph.View, owner *pb.Node, ids []string) (string, error) {
-	var whole strings.Builder
-	for _, id := range ids {
-		rec, ok, err := v.NodeByID(id)
-		if err != nil || !ok {
-			return "", err
-		}
-		chunk, err := rec.Node()
-		if err != nil || chunk.Type != chunkType || chunk.SessionId != owner.SessionId {
-			return "", err
-		}
-		if whole.WriteString(chunk.Recording.GetText()); whole.Len() > maxChunkedBytes {
-			break
-		}
-	}
-	return whole.String(), nil
 }
 
 // unescapeJSON resolves the escapes in the strings of a JSON text. Otherwise "a\nzebra" would have the word nzebra.
@@ -150,17 +117,18 @@ func labelsOf(n *pb.Node) (labels []term) {
 	for key, value := range n.GetSession().GetMetadata() {
 		labels = append(labels, label("metadata", key, value))
 	}
-	namespace := n.GetRecording().GetMemory().GetNamespace()
+	namespace := stored.Memory(n).GetNamespace()
 	for i := range namespace {
 		labels = append(labels, label("namespace", namespace[:i+1]...))
 	}
 	if n.Type != sessionType {
 		add("session", n.SessionId)
 	}
-	if !slices.Contains(n.GetRecording().GetUnstated(), "model") {
+	if !stored.Unstated(n, "model") {
 		add("model", cmp.Or(n.GetPrompt().GetMetadata().GetModel(), n.GetResponse().GetMetadata().GetModel()))
 	}
-	if add("status", n.GetToolInvocation().GetStatus()); n.GetRecording().GetCall().GetFailed() {
+	add("status", n.GetToolInvocation().GetStatus())
+	if stored.Call(n).GetFailed() {
 		add("status", "failed")
 	}
 	for _, a := range textAttachments(n) {
@@ -172,9 +140,7 @@ func labelsOf(n *pb.Node) (labels []term) {
 }
 
 // nameOf returns the name of an agent, or of the speaker of a message.
-func nameOf(n *pb.Node) string {
-	return cmp.Or(n.GetAgent().GetName(), n.GetPrompt().GetMetadata().GetCustom()["name"], n.GetResponse().GetMetadata().GetCustom()["name"])
-}
+func nameOf(n *pb.Node) string { return cmp.Or(n.GetAgent().GetName(), stored.Speaker(n)) }
 
 // nameTerm returns the term of a sequence of words, extended by one. That of the empty sequence is 0.
 func nameTerm(before, word term) term { return before*1099511628211 + word }

@@ -2,7 +2,6 @@ package search
 
 import (
 	"encoding/binary"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // Limits of a request.
@@ -43,8 +43,8 @@ func Validate(req *pb.SearchRequest) error {
 		}
 	}
 	for _, t := range req.GetTypes() {
-		if _, ok := searchable[t]; !ok {
-			return graph.Invalidf("types", "%v has no text to search; choose from %v", t, slices.Sorted(maps.Keys(searchable)))
+		if len(stored.KindOf(t).Searched) == 0 {
+			return graph.Invalidf("types", "%v has no text to search; choose from %v", t, searchable())
 		}
 	}
 	if err := graph.CheckTime("after", req.GetAfter()); err != nil {
@@ -72,7 +72,8 @@ const maxConditions = 32
 
 func newFilter(x *index, view graph.View, req *pb.SearchRequest, q *query) (*filter, error) {
 	f := &filter{index: x, masks: map[int][]uint8{}}
-	for t, byDefault := range searchable {
+	for _, t := range searchable() {
+		byDefault := !stored.KindOf(t).SearchedOnRequest
 		f.types[t] = slices.Contains(req.Types, t) || byDefault && len(req.Types) == 0
 	}
 	var conditions []word
@@ -319,7 +320,8 @@ func (x *index) speakerOf(q *query) (found *speaker, err error) {
 func (x *index) longestName(parts []token) (longest *speaker, length int, err error) {
 	var name term
 	for i, part := range parts {
-		if name = nameTerm(name, part.term); i == 0 && part.stop {
+		name = nameTerm(name, part.term)
+		if i == 0 && part.stop {
 			continue
 		}
 		s := &speaker{name: name, agents: map[graph.Position]bool{}, mentions: [][2]int{{parts[0].start, part.end}}}

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // Name is that of the consumer of derived data.
@@ -68,7 +69,7 @@ func (w *writer) apply(tx *derived.Tx, changes []derived.Change) (err error) {
 	edits := segmentEdits{}
 	for _, c := range changes {
 		switch t := cmp.Or(c.New, c.Old).Type; {
-		case t == chunkType:
+		case t == stored.ChunkType:
 			err = w.editOwners(edits, cmp.Or(c.New, c.Old))
 		case t == agentType:
 			_, _, err = w.countNames(c)
@@ -143,7 +144,8 @@ func (w *writer) terms(n *pb.Node, emit func(term)) (length int, err error) {
 	hasWords := 0
 	for _, f := range fields {
 		w.analyzer.tokens(f.text, func(t token) {
-			if hasWords = 1; t.span == 0 && !t.stop {
+			hasWords = 1
+			if t.span == 0 && !t.stop {
 				length++
 			}
 			emit(t.term)

@@ -47,7 +47,8 @@ func (x *index) merge(start, end int) error {
 			if err != nil {
 				return err
 			}
-			if source.renumber = append(source.renumber, int32(len(docs))); d.nodeType != 0 {
+			source.renumber = append(source.renumber, int32(len(docs)))
+			if d.nodeType != 0 {
 				docs = append(docs, d)
 			}
 		}
@@ -62,7 +63,8 @@ func (x *index) merge(start, end int) error {
 	for _, s := range x.segments[start:end] {
 		x.deleteSegment(s)
 	}
-	if x.segments = slices.Delete(x.segments, start, end); len(docs) == 0 {
+	x.segments = slices.Delete(x.segments, start, end)
+	if len(docs) == 0 {
 		return nil
 	}
 	merged, err := x.writeSegment(docs, lists)
@@ -96,7 +98,8 @@ func (x *index) advance(s *mergeSource) (err error) {
 			return err
 		}
 	}
-	if s.list = (list{}); len(s.rest) > 0 {
+	s.list = (list{})
+	if len(s.rest) > 0 {
 		s.list, s.rest, err = cutList(s.rest)
 	}
 	return err

@@ -64,7 +64,8 @@ func (a *analyzer) parse(text string) *query {
 		default:
 			q.add(words, sequence, quoted && !q.asks)
 			a.tokens(text[start:end], func(t token) {
-				if t.start, t.end = t.start+start, t.end+start; t.span == 0 {
+				t.start, t.end = t.start+start, t.end+start
+				if t.span == 0 {
 					q.parts = append(q.parts, t)
 				}
 			})
@@ -77,7 +78,8 @@ func (a *analyzer) parse(text string) *query {
 }
 
 func (q *query) add(words []word, sequence phrase, required bool) {
-	if q.words = append(q.words, words...); !required {
+	q.words = append(q.words, words...)
+	if !required {
 		return
 	}
 	q.required = append(q.required, sequence)
@@ -146,7 +148,8 @@ func (p phrase) in(a *analyzer, text string) (found bool) {
 			} else {
 				return
 			}
-			if found = found || m.words == len(p); !found && (len(w.parts) == 0 || !slices.Contains(open, m)) {
+			found = found || m.words == len(p)
+			if !found && (len(w.parts) == 0 || !slices.Contains(open, m)) {
 				open = append(open, m)
 			}
 		}
@@ -155,7 +158,8 @@ func (p phrase) in(a *analyzer, text string) (found bool) {
 				advance(m)
 			}
 		}
-		if advance(partial{}); t.span == 0 {
+		advance(partial{})
+		if t.span == 0 {
 			at++
 			open = slices.DeleteFunc(open, func(m partial) bool { return m.at < at })
 		}

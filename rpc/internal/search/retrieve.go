@@ -66,7 +66,8 @@ func (x *index) commonList(s *segment, terms []term) (common list, err error) {
 		if n > 0 {
 			l = encodeList(0, intersect(common.decode(nil), l.decode(nil)), nil)
 		}
-		if common = l; l.docs == 0 {
+		common = l
+		if l.docs == 0 {
 			break
 		}
 	}
@@ -220,7 +221,8 @@ func (s *searcher) scoreSegment(i int, threshold float64) ([]float64, error) {
 		for _, p := range s.buffer {
 			if score := scores[p.doc]; score+remaining > threshold {
 				score += t.weight * saturate(float64(p.count), float64(segment.length(int(p.doc)))*perWord)
-				if scores[p.doc] = score; score > highest {
+				scores[p.doc] = score
+				if score > highest {
 					highest = score
 				}
 			}

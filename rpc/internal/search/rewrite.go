@@ -101,7 +101,8 @@ func (x *index) rewrite(i int, e *segmentEdit) error {
 			continue
 		}
 		x.count(old, -1)
-		if x.count(d, 1); d.nodeType == 0 {
+		x.count(d, 1)
+		if d.nodeType == 0 {
 			s.removed++
 		}
 		n := doc / docsPerPage
@@ -153,7 +154,8 @@ func (x *index) rewriteBucket(s *segment, bucket int, edited []term, e *segmentE
 			l, next = list{term: edited[0]}, rest
 		}
 		var changes []posting
-		if rest = next; len(edited) > 0 && edited[0] == l.term {
+		rest = next
+		if len(edited) > 0 && edited[0] == l.term {
 			changes, edited = e.postings[l.term], edited[1:]
 		}
 		if len(changes) > 0 || len(e.purged) > 0 {
@@ -169,7 +171,8 @@ func (x *index) rewriteBucket(s *segment, bucket int, edited []term, e *segmentE
 	if bytes.Equal(page, old) {
 		return nil
 	}
-	if x.tx.Delete(kindPostings, s.key(bucket)); len(page) > 0 {
+	x.tx.Delete(kindPostings, s.key(bucket))
+	if len(page) > 0 {
 		x.tx.Set(kindPostings, s.key(bucket), page)
 	}
 	return nil
@@ -185,7 +188,8 @@ func replacePostings(old, changes []posting) []posting {
 	out := make([]posting, 0, len(old)+len(changes))
 	for _, c := range changes {
 		i, found := slices.BinarySearchFunc(old, c, byDoc)
-		if out, old = append(out, old[:i]...), old[i:]; found {
+		out, old = append(out, old[:i]...), old[i:]
+		if found {
 			old = old[1:]
 		}
 		if c.count > 0 {

@@ -84,7 +84,8 @@ func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o 
 	if !exhausted && !p.more {
 		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf("only the best %d matches were considered: narrow the query", maxCandidates))
 	}
-	if next = o.Offset + p.results; p.more && next > MaxOffset {
+	next = o.Offset + p.results
+	if p.more && next > MaxOffset {
 		p.more, p.reply.Warnings = false, append(p.reply.Warnings, fmt.Sprintf("paging ends after %d results: narrow the query", MaxOffset))
 	}
 	if !p.more {
@@ -112,7 +113,8 @@ func (s *searcher) eachResult(visit func(*candidate) error, enough func() bool) 
 			results = append(results, c.match)
 		}
 		for i := range best {
-			if best[i].score /= scale; pool[best[i].ref] == nil {
+			best[i].score /= scale
+			if pool[best[i].ref] == nil {
 				results = append(results, best[i])
 			}
 		}
@@ -122,7 +124,8 @@ func (s *searcher) eachResult(visit func(*candidate) error, enough func() bool) 
 				break // a match that is not retrieved yet may come first
 			}
 			c := pool[m.ref]
-			if visited++; c == nil {
+			visited++
+			if c == nil {
 				c = &candidate{match: m, signals: map[string]float64{"words": m.score}}
 				c.document, err = s.document(m.ref)
 			}
@@ -163,7 +166,8 @@ func (p *page) add(c *candidate) error {
 		return err
 	}
 	if !onPage {
-		if p.more = p.skipped == p.options.Offset; !p.more {
+		p.more = p.skipped == p.options.Offset
+		if !p.more {
 			p.skipped++
 			p.startGroup(c, nil)
 		}

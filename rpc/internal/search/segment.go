@@ -105,7 +105,8 @@ func appendUvarints(b []byte, values ...uint64) []byte {
 func readUvarints(b []byte, into ...*uint64) []byte {
 	for _, v := range into {
 		var n int
-		if *v, n = binary.Uvarint(b); n <= 0 {
+		*v, n = binary.Uvarint(b)
+		if n <= 0 {
 			return nil
 		}
 		b = b[n:]
@@ -185,7 +186,8 @@ func (x *index) document(r ref) (document, error) {
 
 // find returns the document of a node.
 func (x *index) find(at graph.Position) (r ref, found bool, err error) {
-	if r.segment = sort.Search(len(x.segments), func(i int) bool { return x.segments[i].first > at }) - 1; r.segment < 0 {
+	r.segment = sort.Search(len(x.segments), func(i int) bool { return x.segments[i].first > at }) - 1
+	if r.segment < 0 {
 		return r, false, nil
 	}
 	s := x.segments[r.segment]
@@ -238,7 +240,8 @@ func (l list) decode(into []posting) []posting {
 		if gap >= 0x80 {
 			gap, n = binary.Uvarint(data)
 		}
-		if data = data[max(n, 1):]; gap&1 != 0 {
+		data = data[max(n, 1):]
+		if gap&1 != 0 {
 			count, n = binary.Uvarint(data)
 			data = data[max(n, 1):]
 		}
@@ -267,7 +270,8 @@ func cutList(page []byte) (l list, rest []byte, err error) {
 	if size&1 != 0 {
 		rest = readUvarints(rest, &docs)
 	}
-	if size >>= 1; rest == nil || size > uint64(len(rest)) || docs > size {
+	size >>= 1
+	if rest == nil || size > uint64(len(rest)) || docs > size {
 		return list{}, nil, errDamaged
 	}
 	return list{term(binary.BigEndian.Uint64(t[:])), int(docs), rest[:size]}, rest[size:], nil

@@ -2,10 +2,10 @@ package usage
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 const (
@@ -43,7 +43,7 @@ func (f *fact) decode(value []byte) error {
 
 // isCall reports whether a response stands for a model call. Importers mark the responses that they make up as synthetic.
 func isCall(n *pb.Node) bool {
-	return !n.GetRecording().GetInferred() && n.GetRecording().GetCall().GetChoice() == 0 && !isSynthetic(n.GetResponse().GetMetadata().GetCustom())
+	return !n.GetRecording().GetInferred() && stored.Call(n).GetChoice() == 0 && !isSynthetic(n.GetResponse().GetMetadata().GetCustom())
 }
 
 func isSynthetic(custom map[string]string) bool { return custom["synthetic"] == "true" }
@@ -77,8 +77,8 @@ func single(failed bool, ms int64, zeroIsStated bool) (t totals) {
 
 func callTotals(n *pb.Node) totals {
 	metadata, u := n.GetResponse().GetMetadata(), n.GetResponse().GetTokenUsage()
-	t := single(n.GetRecording().GetCall().GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
-		n.GetRecording().GetCall() != nil && !slices.Contains(n.Recording.Unstated, "latency_ms"))
+	t := single(stored.Call(n).GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
+		stored.Call(n) != nil && !stored.Unstated(n, "latency_ms"))
 	c := &t.counters
 	c[promptTokens], c[completionTokens], c[totalTokens] = amount(u.GetPromptTokens()), amount(u.GetCompletionTokens()), amount(u.GetTotalTokens())
 	if c[promptTokens]+c[completionTokens] == 0 {
@@ -139,7 +139,8 @@ func (d *deriver) neighbor(w graph.EdgeWalk) graph.Position {
 		return 0
 	}
 	for e, err := range d.view.Edges(w) {
-		if d.err = cmp.Or(d.err, err); err != nil {
+		d.err = cmp.Or(d.err, err)
+		if err != nil {
 			break
 		}
 		if other := otherEnd(e, w); !d.removed[other] {
@@ -163,7 +164,8 @@ func (d *deriver) fact(at graph.Position, n *pb.Node) []byte {
 	case tool != nil:
 		response := d.neighbor(graph.EdgeWalk{Node: at, Type: invokes, Incoming: true})
 		var cached bool
-		if f.cell, cached = d.cells[response]; !cached {
+		f.cell, cached = d.cells[response]
+		if !cached {
 			n, _ := d.node(response)
 			f.cell = d.cellOf(response, n)
 		}

@@ -106,7 +106,8 @@ func (s *step) ok(err error) bool {
 
 func (s *step) apply(changes []derived.Change) {
 	for _, c := range changes {
-		if s.changed[c.Position] = true; c.New == nil {
+		s.changed[c.Position] = true
+		if c.New == nil {
 			s.removed[c.Position] = true
 		}
 	}
@@ -327,7 +328,8 @@ func (s *step) flush(pending deltas, changed func(key []byte, before, after *tot
 		if !s.ok(cmp.Or(err, before.decode(value))) {
 			return
 		}
-		if after.add(&before, 1); after.isZero() {
+		after.add(&before, 1)
+		if after.isZero() {
 			s.tx.Delete(kind, key)
 		} else {
 			s.tx.Set(kind, key, after.append(nil))

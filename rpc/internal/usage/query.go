@@ -126,7 +126,8 @@ func (a *aggregation) readWholeBuckets(ctx context.Context, l level, s span) (sp
 		d := decoder{rest: key[len(l.prefix):]}
 		if bucket := d.ordered(); bucket != current {
 			from, to := bucketStart(bucket, l.width), bucketStart(bucket+1, l.width)
-			if current, period = bucket, a.periodOf(from); from < s.from || to > s.to || a.periodOf(to-1) != period {
+			current, period = bucket, a.periodOf(from)
+			if from < s.from || to > s.to || a.periodOf(to-1) != period {
 				split = &span{max(from, s.from), min(to, s.to)}
 				return false, d.err
 			}
@@ -175,7 +176,8 @@ func (a *aggregation) add(period int64, key []byte, t *totals) error {
 	}
 	group := to.series.periods[period]
 	if group == nil {
-		if a.groups++; a.groups > maxGroups || a.labelBytes > maxLabelBytes {
+		a.groups++
+		if a.groups > maxGroups || a.labelBytes > maxLabelBytes {
 			return &graph.Error{Kind: graph.Exhausted, Reason: "USAGE_GROUPS", Message: fmt.Sprintf(
 				"the query has more than %d groups, or %d MiB of group names; group by less, filter, or shorten the time range", maxGroups, maxLabelBytes>>20)}
 		}
@@ -265,7 +267,8 @@ func (a *aggregation) reply() *pb.UsageResponse {
 		if a.period != "" {
 			r.row.Group[a.period] = a.formatPeriod(r.period)
 		}
-		if size += proto.Size(r.row) + framingBytes; size > maxReplyBytes {
+		size += proto.Size(r.row) + framingBytes
+		if size > maxReplyBytes {
 			break
 		}
 		reply.Rows = append(reply.Rows, r.row)

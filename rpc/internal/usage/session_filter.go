@@ -174,7 +174,8 @@ func (r *Reader) eachSession(ctx context.Context, f *SessionFilter, after *graph
 		if next != at {
 			at, agreed = next, 0
 		}
-		if agreed++; agreed < len(clauses) {
+		agreed++
+		if agreed < len(clauses) {
 			continue
 		}
 		at, agreed = at+"\x00", 0

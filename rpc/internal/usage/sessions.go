@@ -60,7 +60,8 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 			return true, err
 		}
 		summary, err := r.summarize(ctx, place.Position, session)
-		if size += proto.Size(summary) + framingBytes; err != nil || len(page) == f.limit || size > maxReplyBytes {
+		size += proto.Size(summary) + framingBytes
+		if err != nil || len(page) == f.limit || size > maxReplyBytes {
 			next = &last
 			return false, err
 		}
@@ -103,7 +104,8 @@ func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
 			s.FirstPrompt = firstRunes(n.GetPrompt().GetContent(), firstPromptRunes)
 			break
 		}
-		if skipped++; skipped == maxSkippedPrompts {
+		skipped++
+		if skipped == maxSkippedPrompts {
 			break
 		}
 	}
@@ -114,7 +116,8 @@ func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
 func firstRunes(text string, n int) string {
 	var runes []rune
 	for _, r := range text {
-		if runes = append(runes, r); len(runes) == n {
+		runes = append(runes, r)
+		if len(runes) == n {
 			break
 		}
 	}

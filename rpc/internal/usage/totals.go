@@ -98,7 +98,8 @@ func (h *histogram) add(other histogram, sign int64) {
 		if i == len(bins) || bins[i].index != b.index {
 			bins = slices.Insert(bins, i, bin{index: b.index})
 		}
-		if bins[i].count += sign * b.count; bins[i].count == 0 {
+		bins[i].count += sign * b.count
+		if bins[i].count == 0 {
 			bins = slices.Delete(bins, i, i+1)
 		}
 	}
@@ -116,7 +117,8 @@ func (h histogram) size() (n int64) {
 func (h histogram) percentile(p int64) float64 {
 	rank := (h.size()*p + 99) / 100
 	for _, b := range h {
-		if rank -= b.count; rank <= 0 {
+		rank -= b.count
+		if rank <= 0 {
 			return b.middle()
 		}
 	}

@@ -1,0 +1,156 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	"google.golang.org/grpc"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/checkpoint"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/erase"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/otlp"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/provenance"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/usage"
+)
+
+// newEngine returns the read and write path of the features and of the original calls.
+func (s *Server) newEngine() *txn.Engine {
+	cfg := s.cfg
+	e := &txn.Engine{
+		Log: s.log, Machine: s.machine, Tenants: s.tenants, Plugins: cfg.Plugins, CheckSession: s.checkRetentionPolicy,
+		Metrics: s.metrics, Logger: s.logger, Clock: cfg.Clock, Stop: s.stop,
+		LeaderTimeout: cfg.LeaderTimeout, InTouch: cfg.InTouch, Limit: cfg.Limit, AwaitErasureReplay: cfg.AwaitErasureReplay,
+	}
+	if cfg.Fleet != nil {
+		e.PluginsSettled = cfg.Fleet.Settled
+	}
+	return e
+}
+
+// registerFeatures creates the services that have a package of their own.
+func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
+	e := s.engine
+	searches := &search.Service{Graph: e, Clock: s.cfg.Clock, Off: s.cfg.SearchOff, Progress: e.Indexer.Progress, Scanning: s.scanning}
+	if s.embedding != nil {
+		searches.Embed = s.embedding.Embed
+	}
+	s.memories = &memory.Service{Graph: e, Search: searches, Clock: s.cfg.Clock}
+	s.erasures = &erase.Service{Engine: e, Archiver: func() (erase.Archiver, error) { return s.loadArchiver() }}
+	if r := s.cfg.Registry; r != nil {
+		s.erasures.ForgetSession = r.Client.ForgetSession
+	}
+	graphgrpc.RegisterCallServiceServer(services, &record.Service{Graph: e})
+	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e})
+	graphgrpc.RegisterMemoryServiceServer(services, s.memories)
+	graphgrpc.RegisterSearchServiceServer(services, searches)
+	graphgrpc.RegisterProvenanceServiceServer(services, &provenance.Service{Graph: e})
+	graphgrpc.RegisterUsageServiceServer(services, &usage.Service{Graph: e, MetadataKeys: s.cfg.UsageMetadataKeys})
+	graphgrpc.RegisterErasureServiceServer(services, s.erasures)
+	s.registerOTLP(services)
+}
+
+func (s *Server) registerOTLP(services grpc.ServiceRegistrar) {
+	tracecollector.RegisterTraceServiceServer(services, &otlp.TraceService{Graph: s.engine})
+	logscollector.RegisterLogsServiceServer(services, &otlp.LogsService{Graph: s.engine})
+	for _, prefix := range []string{"", "/api/public/otel"} { // the second is Langfuse's
+		s.gateway.HandleOTLP(prefix+"/v1/traces", exportTraces, otlp.DecodeJSON)
+		s.gateway.HandleOTLP(prefix+"/v1/logs", exportLogs, otlp.DecodeJSON)
+	}
+}
+
+// expiryInterval is how often a node looks for memories and pending parts of traces that have expired.
+const expiryInterval = time.Minute
+
+// runExpiry deletes expired memories and parts of traces until ctx is done. Every node does, because deleting twice is harmless.
+func (s *Server) runExpiry(ctx context.Context) {
+	ticker := time.NewTicker(expiryInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if err := s.expire(ctx); err != nil && ctx.Err() == nil {
+			s.logger.Debug("expired memories or parts of traces remain on disk until the next attempt", "error", err)
+		}
+	}
+}
+
+func (s *Server) expire(ctx context.Context) error {
+	if !s.engine.AtLevel2() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, expiryInterval)
+	defer cancel()
+	return s.engine.EachTenant(ctx, func(ctx context.Context) error {
+		return errors.Join(otlp.Expire(ctx, s.engine), s.memories.Expire(ctx))
+	})
+}
+
+// derivedConsumers returns the derived data that this node maintains. It deletes any other.
+func (s *Server) derivedConsumers() []derived.Consumer {
+	consumers := []derived.Consumer{memory.Consumer(), usage.Consumer(s.cfg.UsageMetadataKeys)}
+	if s.embedding != nil {
+		consumers = append(consumers, s.embedding.Consumer())
+	}
+	if !s.cfg.SearchOff {
+		consumers = append(consumers, search.Consumer(s.indexStepBytes()))
+	}
+	return consumers
+}
+
+func (s *Server) indexStepBytes() int {
+	if n := s.cfg.IndexStepBytes; n > 0 {
+		return min(n, derived.DefaultStepBytes)
+	}
+	return derived.DefaultStepBytes
+}
+
+// startIndexer maintains derived data until the server stops.
+func (s *Server) startIndexer() {
+	consumers := s.derivedConsumers()
+	s.engine.Indexer = derived.New(s.machine.Store(), s.logger.Named("index"), consumers...)
+	s.engine.Indexer.StepBytes = s.indexStepBytes()
+	for _, c := range consumers {
+		s.metrics.Registry().MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "memory_graph_index_progress_ratio", Help: "How much of this node's data an index has passed, from 0 to 1. Node-local.",
+			ConstLabels: prometheus.Labels{"index": c.Name},
+		}, func() float64 {
+			progress, _ := s.engine.Indexer.Progress(c.Name) // the indexer logs the error
+			return progress
+		}))
+	}
+	s.metrics.Registry().MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "memory_graph_index_failures_total", Help: "Failed updates of this node's indexes. Node-local.",
+	}, func() float64 { return float64(s.engine.Indexer.Failures.Load()) }))
+	s.streams.Go(func() { s.engine.Indexer.Run(s.stop, s.machine.Changed) })
+}
+
+// Erasures is the graph as the erasure worker needs it.
+type Erasures = erase.Graph
+
+// Erasures returns the graph for an [erasure.Worker].
+func (s *Server) Erasures() Erasures { return s.erasures.Graph() }
+
+// ErasureReplay is the result of applying erasures to a restored graph.
+type ErasureReplay = erase.Replay
+
+// ReplayErasures applies erasures to a store that a backup has been loaded into and that no node is using: those of the
+// receipts, which the caller has verified, and those that were in progress when the backup was taken. A server on that
+// store looks for further receipts before it serves.
+func ReplayErasures(ctx context.Context, rows *store.Store, receipts []erasure.Receipt) (ErasureReplay, error) {
+	return erase.Offline(ctx, rows, receipts)
+}

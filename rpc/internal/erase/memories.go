@@ -1,0 +1,112 @@
+package erase
+
+// This file finds the memories of a subject, and erases memories with their sessions and subjects.
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+)
+
+// memoriesOf returns a test for the memories that an erasure covers. The record has the subject only as salted hashes.
+func memoriesOf(e *logpb.Erasure, draft erasure.Draft) func(stored.Node) bool {
+	sessions := map[string]bool{}
+	for _, s := range e.Sessions {
+		sessions[s.Id] = true
+	}
+	return func(s stored.Node) bool {
+		m := stored.Memory(s.Node)
+		if slices.ContainsFunc(m.SessionIds, func(id string) bool { return sessions[id] }) {
+			return true
+		}
+		if uint64(s.Record.Created) > e.BeganAt {
+			return false
+		}
+		for key, value := range m.Metadata {
+			if bytes.Equal(e.Subject, erasure.Subject(e.Salt, subjectText(key, value))) {
+				return true
+			}
+		}
+		return slices.ContainsFunc(s.Recording.SubjectDigests, func(d []byte) bool {
+			return bytes.Equal(draft.MaskedSubject, erasure.Subject(e.Salt, string(d)))
+		})
+	}
+}
+
+// addMemories counts the memories that a plan with all its sessions covers.
+func (p *erasurePlan) addMemories(st *txn.Snapshot) error {
+	covers := memoriesOf(p.Erasure, p.draft)
+	for s, err := range stored.WithOwnSubjects(st.Graph) {
+		if err != nil {
+			return err
+		}
+		if covers(s) {
+			if created := uint64(s.Record.Created); !p.AllDeleted && (len(p.Sessions) == 0 && p.Memories == 0 || created < p.draft.FirstRevision) {
+				p.draft.FirstRevision = created
+			}
+			p.Memories++
+		}
+	}
+	return nil
+}
+
+// hasDerivedMemories reports whether a memory names a session, which may no longer exist.
+func hasDerivedMemories(st *txn.Snapshot, sessionID string) (bool, error) {
+	for _, err := range st.Graph.Lookup(0, graph.ReferenceKey(sessionID)) {
+		return err == nil, err
+	}
+	return false, nil
+}
+
+// eraseMemories deletes the memories that erasures cover. Their sessions are gone, so no put can derive another from them.
+// One may still be derived from a memory that this deletes, so it looks again until it finds none.
+func (a remover) eraseMemories(ctx context.Context, t graph.Tenant, of []*logpb.Erasure) error {
+	var tests []func(stored.Node) bool
+	for _, e := range of {
+		tests = append(tests, memoriesOf(e, erasure.DraftOf(e)))
+	}
+	erased := map[string]bool{}
+	covers := func(s stored.Node) bool {
+		return slices.ContainsFunc(stored.Memory(s.Node).SourceIds, func(id string) bool { return erased[id] }) ||
+			slices.ContainsFunc(tests, func(covers func(stored.Node) bool) bool { return covers(s) })
+	}
+	for before := -1; len(erased) > before; {
+		before = len(erased)
+		if err := a.deleteMemories(ctx, t, func(s stored.Node) bool {
+			if covers(s) {
+				erased[s.Id] = true
+			}
+			return erased[s.Id]
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteMemories deletes the memories of the current state that pass a test.
+func (a remover) deleteMemories(ctx context.Context, t graph.Tenant, test func(stored.Node) bool) error {
+	snap := a.machine.Store().Snapshot()
+	defer snap.Close()
+	view, removal := snap.View(t), &memory.Removal{}
+	view.Watch(ctx.Err)
+	for s, err := range stored.WithOwnSubjects(view) {
+		if err == nil && test(s) && removal.Add(s, false) {
+			err, removal = a.propose(ctx, t, txn.WriteRecords(&removal.WriteRecords)), &memory.Removal{}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(removal.Writes) == 0 {
+		return nil
+	}
+	return a.propose(ctx, t, txn.WriteRecords(&removal.WriteRecords))
+}

@@ -1,0 +1,197 @@
+package memory
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+)
+
+// Get returns a memory.
+func (m *Service) Get(ctx context.Context, req *pb.MemoryRef) (*pb.Memory, error) {
+	found, err := m.BatchGet(ctx, &pb.BatchGetMemoriesRequest{Refs: []*pb.MemoryRef{req}})
+	switch {
+	case err != nil:
+		return nil, txn.RenameField(err, "refs[0].", "")
+	case len(found.Memories) == 0:
+		return nil, NotFound(req.Id)
+	}
+	return found.Memories[0], nil
+}
+
+// BatchGet returns the memories that exist, in the order asked for.
+func (m *Service) BatchGet(ctx context.Context, req *pb.BatchGetMemoriesRequest) (*pb.BatchMemoriesResponse, error) {
+	if err := CheckRefs("refs", req.GetRefs()); err != nil {
+		return nil, err
+	}
+	defer m.Graph.TimeRead()()
+	st, err := m.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	reply, now := &pb.BatchMemoriesResponse{}, m.Clock()
+	budget := txn.NewPageBudget(ctx, true)
+	for i, ref := range req.GetRefs() {
+		found, err := Get(st.Graph, ref, element("refs", i), now)
+		if err != nil {
+			return nil, err
+		}
+		if found == nil {
+			continue
+		}
+		if full, err := budget.Add(found); err != nil {
+			return nil, err
+		} else if full {
+			return nil, &graph.Error{Kind: graph.Exhausted, Field: "refs", Reason: graph.ReasonReplyTooLarge, Message: "the reply would exceed 4 MiB: ask for fewer memories"}
+		}
+		reply.Memories = append(reply.Memories, found)
+	}
+	return reply, nil
+}
+
+// List returns a page of the memories under a namespace, or of those that match a text.
+func (m *Service) List(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.ListMemoriesResponse, error) {
+	query := &pb.SearchRequest{Q: req.GetQ(), Types: []pb.NodeType{Type}, Limit: min(req.GetLimit(), search.MaxLimit)}
+	selection, err := NewSelection(req, m.Clock())
+	if err = cmp.Or(err, search.Validate(query)); err != nil {
+		return nil, err
+	}
+	defer m.Graph.TimeRead()()
+	finish, options, err := m.Search.Prepare(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	selection.Narrow = options.Accept
+	list := m.listMemories
+	if query.Q != "" {
+		list = m.searchMemories
+	}
+	request := proto.CloneOf(req)
+	request.Limit, request.PageToken = 0, ""
+	reply, err := list(ctx, memoryList{selection, request, query, req.GetPageToken()})
+	if err == nil {
+		finish(len(reply.Memories))
+	}
+	return reply, err
+}
+
+// A memoryList is a List that has passed the plugins.
+type memoryList struct {
+	*Selection
+	// request has the fields that are the same on every page.
+	request *pb.ListMemoriesRequest
+	query   *pb.SearchRequest
+	token   string
+}
+
+func (m *Service) listMemories(ctx context.Context, l memoryList) (*pb.ListMemoriesResponse, error) {
+	st, rows, err := m.Graph.OpenDerived(ctx, Name)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	pages, from := st.PageTokens(l.request), Cursor{Skip: int(l.request.Offset)}
+	if l.token != "" {
+		at, skip, err := pages.Verify(l.token)
+		if err != nil {
+			return nil, err
+		}
+		from = Cursor{At: graph.Position(at), Skip: int(skip)}
+	}
+	budget := txn.NewPageBudget(ctx, true)
+	page, next, err := l.Page(rows, st.Graph, from, func(n *pb.Node) (bool, error) {
+		full, err := budget.Add(stored.Memory(n))
+		return !full, err
+	})
+	reply := &pb.ListMemoriesResponse{Memories: page}
+	if next.At != 0 {
+		reply.NextPageToken = pages.Sign(uint64(next.At), uint64(next.Skip))
+	}
+	return reply, err
+}
+
+func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMemoriesResponse, error) {
+	if l.request.Offset > search.MaxOffset {
+		return nil, graph.Invalidf("offset", "is %d, at most %d with q", l.request.Offset, search.MaxOffset)
+	}
+	run, err := m.Search.Begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer run.Rows.Close()
+	pages, options := run.State.PageTokens(l.request), search.Options{Namespace: l.request.Namespace, Accept: l.Accepts, Offset: int(l.request.Offset)}
+	if l.token != "" {
+		if options.Offset, err = pages.Index(l.token, search.MaxOffset); err != nil {
+			return nil, err
+		}
+	}
+	found, next, err := run.Search(l.query, options)
+	if err != nil {
+		return nil, err
+	}
+	reply := &pb.ListMemoriesResponse{Warnings: found.Warnings}
+	for _, hit := range found.Hits {
+		stored.Memory(hit.Node).Score = hit.Score
+		reply.Memories = append(reply.Memories, stored.Memory(hit.Node))
+	}
+	if next > 0 {
+		reply.NextPageToken = pages.Sign(uint64(next), 0)
+	}
+	return reply, nil
+}
+
+// ListNamespaces returns a page of the namespaces that have memories.
+func (m *Service) ListNamespaces(ctx context.Context, req *pb.ListNamespacesRequest) (*pb.ListNamespacesResponse, error) {
+	defer m.Graph.TimeRead()()
+	_, rows, err := m.Graph.BeginDerivedRead(ctx, Name)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	return ListNamespaces(rows, req, m.Clock(), ctx.Err)
+}
+
+// Recall returns the best memories and turns for a query.
+func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.RecallResponse, error) {
+	query := &pb.SearchRequest{Q: req.GetQ()}
+	if err := cmp.Or(ValidateRecall(req), search.Validate(query)); err != nil {
+		return nil, err
+	}
+	defer m.Graph.TimeRead()()
+	finish, narrowed, err := m.Search.Prepare(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	run, err := m.Search.Begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer run.Rows.Close()
+	var warnings []string
+	text := PlainQuery(query.Q)
+	r := &Recaller{View: run.State.Graph, Now: m.Clock(), Similar: func(at graph.Position) bool { return run.Similar[at] > 0 }}
+	r.Search = func(filters *pb.SearchRequest, namespace []string, accept func(*pb.Node) bool) ([]*pb.SearchHit, error) {
+		filters.Q = text
+		found, _, err := run.Search(filters, search.Options{Namespace: namespace, Accept: search.Both(narrowed.Accept, accept)})
+		warnings = append(warnings, found.GetWarnings()...)
+		return found.GetHits(), err
+	}
+	if r.Coverage, err = search.Coverage(run.Rows, text); err != nil {
+		return nil, err
+	}
+	reply, err := r.Recall(req)
+	if err != nil {
+		return nil, err
+	}
+	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(warnings)))
+	finish(len(reply.Items))
+	return reply, nil
+}

@@ -1,0 +1,95 @@
+package otlp
+
+import (
+	"context"
+	"errors"
+
+	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+)
+
+// Graph is what the services need of a [txn.Engine].
+type Graph interface {
+	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	OpenSnapshot(context.Context) (*txn.Snapshot, error)
+}
+
+// TraceService implements the OTLP service for spans.
+type TraceService struct {
+	tracecollector.UnimplementedTraceServiceServer
+	Graph Graph
+}
+
+// Export stores spans.
+func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTraceServiceRequest) (*tracecollector.ExportTraceServiceResponse, error) {
+	r, err := FromTraces(req)
+	if err == nil {
+		err = ingest(ctx, t.Graph, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	reply := &tracecollector.ExportTraceServiceResponse{}
+	if r.Message() != "" {
+		reply.PartialSuccess = &tracecollector.ExportTracePartialSuccess{RejectedSpans: r.Rejected, ErrorMessage: r.Message()}
+	}
+	return reply, nil
+}
+
+// LogsService implements the OTLP service for log records.
+type LogsService struct {
+	logscollector.UnimplementedLogsServiceServer
+	Graph Graph
+}
+
+// Export stores log records.
+func (l *LogsService) Export(ctx context.Context, req *logscollector.ExportLogsServiceRequest) (*logscollector.ExportLogsServiceResponse, error) {
+	r, err := FromLogs(req)
+	if err == nil {
+		err = ingest(ctx, l.Graph, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	reply := &logscollector.ExportLogsServiceResponse{}
+	if r.Message() != "" {
+		reply.PartialSuccess = &logscollector.ExportLogsPartialSuccess{RejectedLogRecords: r.Rejected, ErrorMessage: r.Message()}
+	}
+	return reply, nil
+}
+
+const action = "OTLP ingestion"
+
+func ingest(ctx context.Context, g Graph, r *Request) error {
+	store, err := g.Begin(ctx, action, nil)
+	if err == nil {
+		err = r.Ingest(store)
+	}
+	if errors.Is(err, graph.Stale) { // over HTTP that would be 409, after which an exporter drops the batch
+		return &txn.LogError{Kind: txn.Overloaded, Err: errors.New(err.Error())}
+	}
+	return err
+}
+
+// Expire deletes the parts of a tenant's traces that have waited for [record.PendingTTL].
+func Expire(ctx context.Context, g Graph) error {
+	st, err := g.OpenSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	count, err := st.Graph.CountNodes(0, stored.PendingType)
+	st.Close()
+	if err != nil || count == 0 {
+		return err
+	}
+	t, err := g.Begin(ctx, action, nil)
+	if err != nil {
+		return err
+	}
+	return expire(t)
+}

@@ -1,0 +1,75 @@
+package stored
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// Metadata entries that have a meaning.
+const (
+	// NameMetadata is the custom metadata with the speaker of a message, and ErrorMetadata that with the error of a call.
+	NameMetadata  = "name"
+	ErrorMetadata = "error"
+	// SessionKeyMetadata is the session metadata with the session key.
+	SessionKeyMetadata = "session_key"
+)
+
+// UnknownModel is the model of a prompt or response whose caller stated none.
+const UnknownModel = "unknown"
+
+// Speaker returns the name of the speaker of a prompt or a response, or "".
+func Speaker(n *pb.Node) string {
+	return cmp.Or(n.GetPrompt().GetMetadata().GetCustom()[NameMetadata], n.GetResponse().GetMetadata().GetCustom()[NameMetadata])
+}
+
+// Model returns the model of a response, or "" if it was not stated.
+func Model(n *pb.Node) string {
+	if model := n.GetResponse().GetMetadata().GetModel(); model != UnknownModel {
+		return model
+	}
+	return ""
+}
+
+// Failure returns the error of the call behind a response, and whether that call failed. The error may be empty.
+func Failure(n *pb.Node) (message string, failed bool) {
+	if !Call(n).GetFailed() {
+		return "", false
+	}
+	return n.GetResponse().GetMetadata().GetCustom()[ErrorMetadata], true
+}
+
+// Unstated reports whether a field holds a default because the caller did not state it.
+func Unstated(n *pb.Node, field string) bool {
+	return slices.Contains(n.GetRecording().GetUnstated(), field)
+}
+
+// Call returns the call that produced a response, or nil.
+func Call(n *pb.Node) *pb.ModelCall { return n.GetRecording().GetCall() }
+
+// Entry returns the context entry of a node, or nil.
+func Entry(n *pb.Node) *pb.ContextEntry { return n.GetRecording().GetEntry() }
+
+// Memory returns the memory of a node, or nil.
+func Memory(n *pb.Node) *pb.Memory { return n.GetRecording().GetMemory() }
+
+// Checkpoint returns the checkpoint record of a node, or nil.
+func Checkpoint(n *pb.Node) *pb.CheckpointRecord { return n.GetRecording().GetCheckpoint() }
+
+// IsEvicted reports whether the records of a session exist only in its archive.
+func IsEvicted(a *logpb.ArchiveState) bool {
+	return a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_RESTORING
+}
+
+// Expired reports whether the time of a memory is over. It is then absent for every call, although it may still be stored.
+func Expired(m *pb.Memory, now time.Time) bool {
+	return m.GetExpiresAt() != nil && !m.ExpiresAt.AsTime().After(now)
+}
+
+// Current reports whether a memory, which may be nil, is neither expired nor superseded.
+func Current(m *pb.Memory, now time.Time) bool {
+	return m != nil && m.SupersededBy == "" && !Expired(m, now)
+}

@@ -1,0 +1,120 @@
+package stored
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"iter"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// View reads the graph of one tenant, and its lookup index.
+type View interface {
+	graph.View
+	graph.LookupView
+}
+
+// A Node is a decoded node with its record. The zero value stands for none.
+type Node struct {
+	*pb.Node
+	Record graph.NodeRecord
+}
+
+// Decode takes the results of View.NodeAt or View.NodeByID. An absent node is no error.
+func Decode(rec graph.NodeRecord, found bool, err error) (Node, error) {
+	if err != nil || !found {
+		return Node{}, err
+	}
+	n, err := rec.Node()
+	return Node{n, rec}, err
+}
+
+// Walk yields the nodes of a walk. It stops after an error.
+func Walk(v graph.View, w graph.Walk) iter.Seq2[Node, error] {
+	return func(yield func(Node, error) bool) {
+		for e, err := range v.Walk(w) {
+			var n Node
+			if err == nil {
+				n, err = Decode(v.NodeAt(e.Position))
+			}
+			if (n.Node != nil || err != nil) && (!yield(n, err) || err != nil) {
+				return
+			}
+		}
+	}
+}
+
+// Lookup yields the nodes with a lookup key that has a prefix, by key and then newest first. It stops after an error.
+func Lookup(v View, prefix []byte) iter.Seq2[Node, error] {
+	return func(yield func(Node, error) bool) {
+		for at, err := range v.Lookup(0, prefix) {
+			var n Node
+			if err == nil {
+				n, err = Decode(v.NodeAt(at))
+			}
+			if (n.Node != nil || err != nil) && (!yield(n, err) || err != nil) {
+				return
+			}
+		}
+	}
+}
+
+// Get returns a node as callers see it. resource and label name it in the error if there is none.
+func Get(v graph.View, resource, label, id string) (*pb.Node, graph.NodeRecord, error) {
+	rec, ok, err := v.NodeByID(id)
+	if err != nil {
+		return nil, rec, err
+	}
+	if !ok {
+		return nil, rec, NotFound(resource, label, id)
+	}
+	n, err := graph.Present(v, rec)
+	return n, rec, err
+}
+
+// GetSession is Get for a session.
+func GetSession(v graph.View, id string) (*pb.Session, graph.NodeRecord, error) {
+	n, rec, err := Get(v, "session", "Session", id)
+	if err == nil && n.GetSession() == nil {
+		err = NotFound("session", "Session", id)
+	}
+	return n.GetSession(), rec, err
+}
+
+// NotFound returns the error for an unknown id.
+func NotFound(resource, label, id string) error {
+	return &graph.Error{Kind: graph.NotFound, Message: label + " not found: " + id, ResourceType: resource, ResourceName: id}
+}
+
+// PlainKey returns a lookup key for values that the same node stores in the clear. It needs no secret, so it still works
+// after an import into another cluster. Lookup keys are stored, so the encoding must not change.
+func PlainKey(fields ...string) []byte {
+	sum := sha256.Sum256(AppendFields(nil, fields))
+	return sum[:graph.LookupKeyBytes]
+}
+
+// AppendFields appends each string with its length.
+func AppendFields(b []byte, fields []string) []byte {
+	for _, f := range fields {
+		b = append(binary.AppendUvarint(b, uint64(len(f))), f...)
+	}
+	return b
+}
+
+// WithOwnSubjects yields the records whose subjects are not those of a session, oldest first within each kind. It stops
+// after an error.
+func WithOwnSubjects(v graph.View) iter.Seq2[Node, error] {
+	return func(yield func(Node, error) bool) {
+		for _, k := range kinds {
+			if k.Subjects != OwnAndSources {
+				continue
+			}
+			for n, err := range Walk(v, graph.Walk{Type: k.Type, OldestFirst: true}) {
+				if !yield(n, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package stored
+
+import (
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// The node types.
+const (
+	SessionType    = pb.NodeType_NODE_TYPE_SESSION
+	PromptType     = pb.NodeType_NODE_TYPE_PROMPT
+	ResponseType   = pb.NodeType_NODE_TYPE_RESPONSE
+	ToolType       = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
+	AgentType      = pb.NodeType_NODE_TYPE_AGENT
+	TemplateType   = pb.NodeType_NODE_TYPE_TEMPLATE
+	MessageType    = pb.NodeType_NODE_TYPE_MESSAGE
+	EntryType      = pb.NodeType_NODE_TYPE_CONTEXT_ENTRY
+	ChunkType      = pb.NodeType_NODE_TYPE_CHUNK
+	PendingType    = pb.NodeType_NODE_TYPE_PENDING
+	MemoryType     = pb.NodeType_NODE_TYPE_MEMORY
+	CheckpointType = pb.NodeType_NODE_TYPE_CHECKPOINT
+	BlobType       = pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB
+)
+
+// kinds is the table. The rows leave out the identifiers that every node has: its ids, its writer, and the lists of its
+// unstated fields, changed fields and attachments.
+var kinds = []*Kind{{
+	Type: SessionType, Owner: Session, Subjects: OfSession, Screening: Direct,
+	Text:        paths("session.metadata"),
+	Identifiers: paths("session.{id,written_by}"),
+	Opaque:      paths("recording.{keys,session_keys,key_id}"),
+}, {
+	Type: PromptType, Owner: Session, Subjects: OfSession, Screening: Direct,
+	Text:        paths("prompt.content prompt.metadata.{model,tools_available,custom}"),
+	Identifiers: paths("prompt.{id,session_id}"),
+	Searched:    []NamedText{{"content", "prompt.content"}},
+}, {
+	Type: ResponseType, Owner: Session, Subjects: OfSession, Screening: Direct,
+	Text: paths("response.content response.metadata.{model,finish_reason,custom}"),
+	Identifiers: paths("response.{id,prompt_id} recording.tool_invocation_ids " +
+		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids} " +
+		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id}"),
+	Opaque:   paths("recording.keys recording.call.{reasoning,input_digest,output_digest}"),
+	Searched: []NamedText{{"content", "response.content"}, {"error", "response.metadata.custom." + ErrorMetadata}},
+}, {
+	Type: ToolType, Owner: Session, Subjects: OfSession, Screening: Direct,
+	Text:        paths("tool_invocation.{tool_name,parameters,result,error,metadata}"),
+	Identifiers: paths("tool_invocation.{id,response_id,status} recording.{tool_call_id,trace_id,span_id}"),
+	Opaque:      paths("recording.{keys,result_digest,execution_digest}"),
+	Searched: []NamedText{
+		{"result", "tool_invocation.result"}, {"error", "tool_invocation.error"},
+		{"parameters", "tool_invocation.parameters"}, {"tool_name", "tool_invocation.tool_name"},
+	},
+}, {
+	Type: AgentType, Owner: Shared, Subjects: NoSubjects, Screening: Direct,
+	Text:        paths("agent.{name,role,capabilities,metadata}"),
+	Identifiers: paths("agent.{id,status}"),
+	Opaque:      paths("recording.keys"),
+}, {
+	Type: TemplateType, Owner: Shared, Subjects: NoSubjects, Screening: Direct,
+	Text: paths("template.{name,template_text,metadata} " +
+		"template.variables.{name,type_hint,default_value,validation_pattern,description}"),
+	Identifiers: paths("template.{id,version}"),
+	Opaque:      paths("recording.keys"),
+	Searched:    []NamedText{{"template_text", "template.template_text"}, {"name", "template.name"}},
+}, {
+	Type: MessageType, Owner: Session, Subjects: OfSession, Screening: EachText,
+	Text:        paths("recording.{text,name}"),
+	Identifiers: paths("recording.role"),
+	Searched:    []NamedText{{"content", "recording.text"}}, SearchedOnRequest: true,
+}, {
+	Type: EntryType, Owner: Session, Subjects: OfSession, Screening: EachText,
+	Identifiers: paths("recording.entry.{parent_id,node_id,role,tool_call_id}"),
+	Opaque:      paths("recording.entry.digest"),
+}, {
+	Type: ChunkType, Owner: Session, Subjects: OfSession, Screening: Whole,
+	Text: paths("recording.text"),
+}, {
+	Type: PendingType, Owner: Trace, Subjects: OfSession, Screening: Whole,
+	Opaque: paths("recording.{keys,pending}"),
+}, {
+	Type: MemoryType, Owner: Standalone, Subjects: OwnAndSources, Screening: AsMemory,
+	Text:        paths("recording.memory.{namespace,key,text,json,metadata}"),
+	Identifiers: paths("recording.memory.{id,source_ids,session_ids,supersedes,superseded_by}"),
+	Opaque:      paths("recording.subject_digests"),
+	Searched: []NamedText{
+		{"content", "recording.memory.text"}, {"content", "recording.memory.json"}, {"key", "recording.memory.key"},
+	},
+}, {
+	Type: CheckpointType, Owner: Session, Subjects: OfSession, Screening: Unreadable,
+	Identifiers: paths("recording.checkpoint.{thread,namespace,checkpoint_id,task_id,parent_id,run_id,caller_id,inherited}"),
+	Opaque:      paths("recording.keys recording.checkpoint.{data,refs}"),
+}, {
+	Type: BlobType, Owner: Session, Subjects: OfSession, Screening: Unreadable,
+	Opaque: paths("recording.keys recording.blob.{digest,data,refs}"),
+}}
+
+// paths expands a list such as "a.b c.{d,e}".
+func paths(list string) (all []string) {
+	for _, item := range strings.Fields(list) {
+		prefix, names, _ := strings.Cut(strings.TrimSuffix(item, "}"), "{")
+		for name := range strings.SplitSeq(names, ",") {
+			all = append(all, prefix+name)
+		}
+	}
+	return all
+}

@@ -1,0 +1,35 @@
+package txn
+
+import (
+	"context"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
+)
+
+// RunQueryHooks passes a query to this node's plugins, which may modify or refuse it. afterQuery runs the after-hooks
+// with the number of nodes returned; it is nil if there are no plugins.
+func (e *Engine) RunQueryHooks(ctx context.Context, req *pb.QueryRequest) (afterQuery func(nodes int), err error) {
+	if e.Plugins == nil {
+		return nil, nil
+	}
+	if e.PluginsSettled != nil {
+		if err := e.PluginsSettled(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if e.Plugins.Idle() {
+		return nil, nil
+	}
+	caller, r := callerOf(ctx), &plugin.Record{Message: req}
+	if err := e.Plugins.Before(ctx, sdk.BeforeQuery, caller, r); err != nil {
+		return nil, withFieldPath(err, "")
+	}
+	return func(nodes int) {
+		r.Returned = nodes
+		ctx, end := e.afterHookContext(ctx, 0)
+		defer end()
+		e.Plugins.After(ctx, sdk.AfterQuery, caller, r)
+	}, nil
+}

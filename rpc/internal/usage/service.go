@@ -1,0 +1,126 @@
+package usage
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+)
+
+// Graph is what the service needs of a [txn.Engine].
+type Graph interface {
+	BeginRead(context.Context) (*txn.Snapshot, error)
+	BeginDerivedRead(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
+	TimeRead() func()
+	RequireLevel2(ctx context.Context, action string) error
+	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
+}
+
+// Service implements UsageService.
+type Service struct {
+	graphgrpc.UnimplementedUsageServiceServer
+	Graph Graph
+	// MetadataKeys are those of the [Consumer].
+	MetadataKeys []string
+}
+
+// read calls fn with the usage rows of the call's tenant, without what is under a tombstone.
+func (u *Service) read(ctx context.Context, fn func(*txn.Snapshot, *Reader) error) error {
+	defer u.Graph.TimeRead()()
+	st, rows, err := u.Graph.BeginDerivedRead(ctx, Name)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	if err := rows.ExcludeHidden(); err != nil {
+		return err
+	}
+	prices, err := st.Prices(st.Tenant)
+	if err != nil {
+		return err
+	}
+	return fn(st, &Reader{View: st.Graph, Rows: rows.Tx, MetadataKeys: u.MetadataKeys, Prices: prices})
+}
+
+// Usage returns totals by group.
+func (u *Service) Usage(ctx context.Context, req *pb.UsageRequest) (reply *pb.UsageResponse, err error) {
+	query, err := NewQuery(req)
+	if err != nil {
+		return nil, err
+	}
+	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
+		reply, err = r.Usage(ctx, query)
+		return err
+	})
+	return reply, err
+}
+
+// ListSessionSummaries returns a page of sessions with their totals.
+func (u *Service) ListSessionSummaries(ctx context.Context, req *pb.ListSessionSummariesRequest) (*pb.ListSessionSummariesResponse, error) {
+	filter, err := NewSessionFilter(req)
+	if err != nil {
+		return nil, err
+	}
+	// The times are left out of the token: a client that computes them from the clock sends others with each page.
+	selection := proto.CloneOf(req)
+	selection.Limit, selection.PageToken = 0, ""
+	selection.After, selection.Before, selection.ActiveAfter, selection.ActiveBefore = nil, nil, nil, nil
+	reply := &pb.ListSessionSummariesResponse{}
+	return reply, u.read(ctx, func(st *txn.Snapshot, r *Reader) error {
+		pages := st.PageTokens(selection)
+		cursor, err := pages.Cursor(req.GetPageToken())
+		if err != nil {
+			return err
+		}
+		reply.Sessions, cursor, err = r.Sessions(ctx, filter, cursor)
+		reply.NextPageToken = pages.Token(cursor)
+		return err
+	})
+}
+
+// GetSessionSummary returns one session with its totals.
+func (u *Service) GetSessionSummary(ctx context.Context, req *pb.GetSessionSummaryRequest) (reply *pb.SessionSummary, err error) {
+	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
+	if err != nil {
+		return nil, err
+	}
+	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
+		reply, err = r.Session(ctx, id)
+		return err
+	})
+	return reply, err
+}
+
+// ListPrices returns the price table of the call's tenant.
+func (u *Service) ListPrices(ctx context.Context, _ *pb.ListPricesRequest) (*pb.PriceTable, error) {
+	st, err := u.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	prices, err := st.Prices(st.Tenant)
+	return &pb.PriceTable{Prices: prices}, err
+}
+
+// UpdatePrices changes the price table of the call's tenant.
+func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest) (*pb.PriceTable, error) {
+	update, err := PriceUpdate(req)
+	if err != nil {
+		return nil, err
+	}
+	if err := u.Graph.RequireLevel2(ctx, "setting a price"); err != nil {
+		return nil, err
+	}
+	command := &logpb.Command{Operation: &logpb.Command_UpdatePrices{UpdatePrices: update}}
+	if _, err := u.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), command); err != nil {
+		return nil, err
+	}
+	return u.ListPrices(ctx, nil)
+}
