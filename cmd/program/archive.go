@@ -93,7 +93,8 @@ func (c *call) untilDone(stream grpc.ServerStreamingClient[pb.ArchiveProgress], 
 		if p.GetProblem() != "" {
 			fmt.Fprintf(c.stderr, "session %s was not %s: %s\n", render.Sanitize(p.GetSessionId()), done, render.Sanitize(p.GetProblem()))
 		}
-		if last = p; p.GetArchived() > 0 {
+		last = p
+		if p.GetArchived() > 0 {
 			fmt.Fprintf(c.stderr, "%s %s\n", whole(uint64(p.GetArchived())), done)
 		}
 	}

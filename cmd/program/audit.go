@@ -111,7 +111,8 @@ verify prints outside the cluster, and pass it to a later run.`,
 			flagged = cmd.Flags().Changed
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
-			if req.Head = strings.Trim(req.Head, "\ufeff \t\r\n"); req.Head == "" && flagged("head") {
+			req.Head = strings.Trim(req.Head, "\ufeff \t\r\n")
+			if req.Head == "" && flagged("head") {
 				return usagef("--head is empty")
 			}
 			r, err := c.audit.Verify(ctx, req)

@@ -84,7 +84,8 @@ func (rr *restoreReceipts) read(ctx context.Context, where string, origin receip
 	if inBucket(where) {
 		return rr.readBucket(ctx, where, min(origin, inNamedDirectory))
 	}
-	if where = localPath(where); !isDirectory(where) {
+	where = localPath(where)
+	if !isDirectory(where) {
 		text, err := rr.p.readInput(where)
 		if err != nil {
 			return err

@@ -191,7 +191,8 @@ func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags
 	finish := func() {}
 	r.Progress = func(done, total int64) error {
 		if bar == nil {
-			if bar, finish = p.byteBar("restore", total); bar == nil {
+			bar, finish = p.byteBar("restore", total)
+			if bar == nil {
 				bar = func(int64) {}
 			}
 		}

@@ -203,7 +203,8 @@ func verifyFull(v *render.BackupVerification, in *backup.Reader, f verifyFlags, 
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
 	checked, err := backup.Verify(in, rows, func(found store.Finding) {
-		if v.Total++; v.Total <= f.most {
+		v.Total++
+		if v.Total <= f.most {
 			v.Findings = append(v.Findings, found)
 		}
 	}, progress)

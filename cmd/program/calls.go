@@ -125,7 +125,8 @@ the messages are in OpenAI chat form.`,
 				} else {
 					all.Messages, all.NodeIds, all.Output = append(all.Messages, page.Messages...), append(all.NodeIds, page.NodeIds...), page.Output
 				}
-				if req.ResponseId, req.PageToken = page.ResponseId, page.NextPageToken; req.PageToken == "" {
+				req.ResponseId, req.PageToken = page.ResponseId, page.NextPageToken
+				if req.PageToken == "" {
 					break
 				}
 			}

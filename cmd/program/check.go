@@ -96,7 +96,8 @@ func (p *program) check(cmd *cobra.Command, f checkFlags, out *render.Printer) e
 	report, err := inspect.Folder(f.dataDir, inspect.Options{
 		Replay: f.replay, Scratch: f.scratch, Progress: progress, Keys: f.keys,
 		Report: func(found store.Finding) {
-			if result.Total++; result.Total > f.most {
+			result.Total++
+			if result.Total > f.most {
 				return
 			}
 			if out.Format != render.FormatTable {

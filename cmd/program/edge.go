@@ -109,7 +109,8 @@ func (p *program) newEdgeListCommand() *cobra.Command {
 					return err
 				}
 				all.Edges = append(all.Edges, page.GetEdges()...)
-				if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+				req.PageToken = page.GetNextPageToken()
+				if req.PageToken == "" {
 					break
 				}
 			}

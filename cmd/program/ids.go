@@ -106,7 +106,8 @@ func (c *call) expandSessionPrefix(ctx context.Context, given string) (string, e
 				found = append(found, s.GetId())
 			}
 		}
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.PageToken == "" {
 			break
 		}
 	}

@@ -109,13 +109,15 @@ func (c *call) importOnce(ctx context.Context, paths []string, options importer.
 	options.Progress = progress
 	options.Problem = func(p importer.Problem) {
 		problems++
-		if ofFile[p.Source]++; c.verbose || told < maxProblems && ofFile[p.Source] <= most {
+		ofFile[p.Source]++
+		if c.verbose || told < maxProblems && ofFile[p.Source] <= most {
 			told++
 			c.printProblem(p)
 		}
 	}
 	options.Note = func(n importer.Note) {
-		if notes++; notes <= maxProblems || c.verbose {
+		notes++
+		if notes <= maxProblems || c.verbose {
 			c.printNote(n)
 		}
 	}

@@ -25,7 +25,8 @@ func (c *call) followPaths(ctx context.Context, paths []string, options importer
 		case err != nil && !failing:
 			fmt.Fprintf(c.stderr, "%s; retrying until the import succeeds\n", explain(err))
 		case err == nil && (failing || options.DryRun || s.Created+s.Updated > 0):
-			if unwritten = c.out.ShowValue(s, func() string { return followText(s, c.now(), options.DryRun) }); unwritten != nil {
+			unwritten = c.out.ShowValue(s, func() string { return followText(s, c.now(), options.DryRun) })
+			if unwritten != nil {
 				stop()
 			}
 		}

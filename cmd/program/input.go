@@ -80,7 +80,8 @@ func readMessages[M proto.Message](p *program, file string, fresh func() M) (mes
 	}
 	raw = bytes.TrimSpace(raw)
 	parts := []json.RawMessage{raw}
-	if list = bytes.HasPrefix(raw, []byte("[")); list {
+	list = bytes.HasPrefix(raw, []byte("["))
+	if list {
 		if err := json.Unmarshal(raw, &parts); err != nil {
 			return nil, true, usagef("%s: %w", file, err)
 		}

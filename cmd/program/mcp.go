@@ -85,7 +85,8 @@ session whose session_key is its "session_id" are left out. A failure has exit c
 	cmd.Flags().Int32Var(&req.MaxChars, "max-chars", 2000, "size of the output, 200 to 200000")
 	cmd.Flags().Float64Var(&floor, "min-relevance", 0, "leave out items below this relevance, from 0 to 1 (default: that of recall)")
 	run := p.mcpClient(cmd, func(ctx context.Context, b *rpc.MCPBridge, _ []string) error {
-		if req.Namespace, req.Metadata = b.Namespace, b.Metadata; cmd.Flags().Changed("min-relevance") {
+		req.Namespace, req.Metadata = b.Namespace, b.Metadata
+		if cmd.Flags().Changed("min-relevance") {
 			req.MinRelevance = &floor
 		}
 		return p.recallForHook(ctx, b, req)

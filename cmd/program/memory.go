@@ -97,7 +97,8 @@ a value that the namespace has already is not stored again.`,
 			if isJSON {
 				req.Text, req.Json = "", req.Text
 			}
-			if req.IfVersion = versionCondition(version); ifAbsent {
+			req.IfVersion = versionCondition(version)
+			if ifAbsent {
 				req.IfVersion = new(int64)
 			}
 			if lifetime, err := parseDuration(expires); err == nil && lifetime > 0 {
@@ -179,7 +180,8 @@ func (p *program) newMemoryListCommand(byWords bool) *cobra.Command {
 			f.StringArrayVar(&metadata, "metadata", nil, "only memories with this key=value; may be repeated")
 			f.BoolVar(&req.IncludeSuperseded, "superseded", false, "include superseded memories")
 			f.Int32Var(&req.Limit, "limit", 0, "memories per page; 0 means 100 for list and 10 for search")
-			if f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned"); !byWords {
+			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
+			if !byWords {
 				f.BoolVar(&req.NewestFirst, "newest-first", false, "reverse the order")
 			}
 		},

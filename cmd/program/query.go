@@ -127,7 +127,8 @@ func (c *call) queryAll(ctx context.Context, req *pb.QueryRequest) error {
 				return err
 			}
 		}
-		if req.PageToken = got.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = got.GetNextPageToken()
+		if req.PageToken == "" {
 			return nil
 		}
 	}

@@ -101,7 +101,8 @@ func (s *searchFlags) complete(ctx context.Context, c *call, text string) (err e
 	if r.After, r.Before, err = parseTimeRange(s.after, s.before, c.now()); err != nil {
 		return err
 	}
-	if c.warnIfFuture("after", r.After); r.SessionId != "" {
+	c.warnIfFuture("after", r.After)
+	if r.SessionId != "" {
 		r.SessionId, err = c.resolveSession(ctx, r.SessionId)
 	}
 	return err

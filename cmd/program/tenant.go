@@ -26,7 +26,8 @@ func (p *program) tenantName(cmd *cobra.Command, flag string) (string, error) {
 		if ignoresTenantVariable(cmd) {
 			return "", nil
 		}
-		if source, name = tenantVariable, strings.TrimSpace(p.getenv(tenantVariable)); name == "" {
+		source, name = tenantVariable, strings.TrimSpace(p.getenv(tenantVariable))
+		if name == "" {
 			return "", nil
 		}
 	}

@@ -74,7 +74,8 @@ sessions do not count. Cost comes from the price table (memory-graph price), whi
 // dimensions returns the values of --by as the server spells them in its groups.
 func dimensions(by []string) (names []string) {
 	for name := range strings.SplitSeq(strings.Join(by, ","), ",") {
-		if name = strings.TrimSpace(name); !strings.Contains(name, ".") {
+		name = strings.TrimSpace(name)
+		if !strings.Contains(name, ".") {
 			name = strings.ToLower(name)
 		}
 		if name != "" && !slices.Contains(names, name) {

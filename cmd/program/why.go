@@ -32,7 +32,8 @@ of events, has a question mark in the tree and a dashed line in a diagram.`,
 			f.BoolVar(&tree.IDs, "ids", false, "show the id of each node in the tree")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
-			if req.NodeId = args[0]; downstream {
+			req.NodeId = args[0]
+			if downstream {
 				req.Direction = "downstream"
 			}
 			if err := c.resolveNodeIDs(ctx, &req.NodeId); err != nil {

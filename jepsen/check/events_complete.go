@@ -119,7 +119,8 @@ func (s *feedState) surplus(visit func(e FeedEvent, possible, failed []history.C
 	told := map[subject]int{}
 	for _, e := range s.all {
 		what := subject{e.Type, e.About}
-		if told[what]++; told[what] > len(possible[what]) {
+		told[what]++
+		if told[what] > len(possible[what]) {
 			visit(e, possible[what], failed[what])
 		}
 	}

@@ -182,7 +182,8 @@ const places = 4
 func (c *Cluster) startSomewhere(ctx context.Context, prepare func() error) error {
 	var last error
 	for range places {
-		if last = c.Start(ctx); last == nil || !strings.Contains(last.Error(), "address already in use") {
+		last = c.Start(ctx)
+		if last == nil || !strings.Contains(last.Error(), "address already in use") {
 			return last
 		}
 		if err := errors.Join(c.Kill(), c.move(), prepare()); err != nil {

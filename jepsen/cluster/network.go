@@ -56,7 +56,8 @@ func (Loopback) Place(int) (Addresses, error) {
 		}
 		port := leastPort + rand.IntN(mostPort-leastPort)
 		found := addressesAt(host, port)
-		if last = found.free(); last == nil {
+		last = found.free()
+		if last == nil {
 			return found, nil
 		}
 	}

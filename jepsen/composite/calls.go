@@ -99,7 +99,8 @@ func (m *modelCalls) plan(c *client) ([]call, error) {
 		return []call{w}, err
 	}
 	active := c.random.Perm(branches)
-	if m.steps++; m.steps%stepsOfKey == 1 {
+	m.steps++
+	if m.steps%stepsOfKey == 1 {
 		key := c.unique()
 		m.branches = nil
 		for range branches {
@@ -136,7 +137,8 @@ func (m *modelCalls) last(ctx context.Context, c *client, address string) error 
 			for id := range ids {
 				q := getContext(id, address)
 				q.within = exportWithin
-				if errs[i] = reader.ask(ctx, q); errs[i] != nil {
+				errs[i] = reader.ask(ctx, q)
+				if errs[i] != nil {
 					return
 				}
 			}

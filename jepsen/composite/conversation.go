@@ -78,7 +78,8 @@ func (v *conversation) next(c *client, large bool) (*pb.RecordCallRequest, check
 		v.add(chat{"role": "user", "content": v.label(id + "/user")})
 	}
 	output := chat{"role": "assistant", "content": v.label(id)}
-	if v.awaited = ""; c.random.IntN(3) == 0 {
+	v.awaited = ""
+	if c.random.IntN(3) == 0 {
 		arguments := fmt.Sprintf(`{"of":%q}`, id)
 		v.awaited, v.labels = id+"/tool", append(v.labels, arguments)
 		output["tool_calls"] = []any{chat{"id": v.awaited, "type": "function", "function": chat{"name": "find", "arguments": arguments}}}

@@ -134,7 +134,8 @@ func stopUnderLoad(t *testing.T, e *Env) {
 				prompt, err := graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{SessionId: session, Content: "q"})
 				mu.Lock()
 				if err == nil {
-					if acknowledged[prompt.GetId()] = true; len(acknowledged) == 100 {
+					acknowledged[prompt.GetId()] = true
+					if len(acknowledged) == 100 {
 						close(enough)
 					}
 				} else {

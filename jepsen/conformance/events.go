@@ -388,7 +388,8 @@ func foreignEventID(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
 	lineage := e.lineage(t)
 	foreign := []byte(e.lastEvent(t))
-	if foreign[0]++; foreign[0] == 'g' || foreign[0] == ':' {
+	foreign[0]++
+	if foreign[0] == 'g' || foreign[0] == ':' {
 		foreign[0] = '0'
 	}
 	got := refusal(refusedStream(e.Graph.StreamEvents(open(t), &graphpb.StreamEventsRequest{AfterEventId: string(foreign)})))(

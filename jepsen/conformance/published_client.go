@@ -76,7 +76,8 @@ func pagesFit(t *testing.T, e *Env) {
 		}
 		seen += len(page.GetNodes())
 		wantEqual(t, "total on every page", 7, int(page.GetTotalCount()))
-		if request.PageToken = page.GetNextPageToken(); request.PageToken == "" {
+		request.PageToken = page.GetNextPageToken()
+		if request.PageToken == "" {
 			break
 		}
 	}

@@ -171,7 +171,8 @@ func revisionKeeps(t *testing.T, e *Env) {
 			t.Errorf("revision is %d after %d", now, last)
 		}
 		again(t)
-		if last = own.readRevision(t, session); last < now {
+		last = own.readRevision(t, session)
+		if last < now {
 			t.Errorf("revision is %d after a restart, before it %d", last, now)
 		}
 		wantEqual(t, "lineage", lineage, own.lineage(t))

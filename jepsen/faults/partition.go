@@ -82,7 +82,8 @@ func cut(p partition) func(context.Context, *Rig, []*cluster.Node) (wound, error
 		}
 		lost := p(r, hit)
 		for _, w := range lost {
-			if r.lost[w]++; r.lost[w] > 1 {
+			r.lost[w]++
+			if r.lost[w] > 1 {
 				continue // another fault has cut it
 			}
 			if err := network.Cut(w.from, w.to); err != nil {
@@ -94,7 +95,8 @@ func cut(p partition) func(context.Context, *Rig, []*cluster.Node) (wound, error
 			heal: func(context.Context) error {
 				var errs []error
 				for _, w := range lost {
-					if r.lost[w]--; r.lost[w] == 0 {
+					r.lost[w]--
+					if r.lost[w] == 0 {
 						errs = append(errs, network.Mend(w.from, w.to))
 					}
 				}

@@ -107,7 +107,8 @@ func (r *Rig) Search(ctx context.Context, texts, sessions []string) (disks map[s
 	}
 	for session, files := range disks["vault"] { // what was on its way when the vault was killed goes after two days
 		files = slices.DeleteFunc(files, func(path string) bool { return strings.Contains(path, "incoming/") })
-		if disks["vault"][session] = files; len(files) == 0 {
+		disks["vault"][session] = files
+		if len(files) == 0 {
 			delete(disks["vault"], session)
 		}
 	}

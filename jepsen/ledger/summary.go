@@ -229,7 +229,8 @@ func (l Ledger) compact(dir string, now time.Time) error {
 	var removed []Run
 	var failed error
 	for _, r := range l.superseded(now) {
-		if failed = os.Remove(filepath.Join(dir, r.fileName())); failed != nil {
+		failed = os.Remove(filepath.Join(dir, r.fileName()))
+		if failed != nil {
 			failed = fmt.Errorf("compact the ledger: %w", failed)
 			break
 		}

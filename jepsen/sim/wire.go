@@ -278,7 +278,8 @@ func (w *wire) takeLocked(first *segment, p []byte) (int, error) {
 	for arrived := first.at; ; first = &w.segments[0] {
 		n := copy(p[c:], first.data)
 		c += n
-		if first.data = first.data[n:]; len(first.data) > 0 {
+		first.data = first.data[n:]
+		if len(first.data) > 0 {
 			break
 		}
 		w.segments = w.segments[1:]

@@ -92,7 +92,8 @@ func receive(stream interface {
 			return err
 		}
 		n, err := w.Write(m.Chunk)
-		if total += int64(n); progress != nil {
+		total += int64(n)
+		if progress != nil {
 			progress(total)
 		}
 		if err != nil {

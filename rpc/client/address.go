@@ -40,7 +40,8 @@ func ParseAddresses(text string) ([]string, error) {
 	var all []string
 	var wrong []error
 	for _, a := range strings.Split(text, ",") {
-		if a = strings.TrimSpace(a); a == "" {
+		a = strings.TrimSpace(a)
+		if a == "" {
 			continue
 		}
 		p, err := parsePlace(a)

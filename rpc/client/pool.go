@@ -174,7 +174,8 @@ func (p *pool) says(n *node, serving bool) {
 		n.aside = time.Time{}
 	}
 	n.settling = time.Time{}
-	if n.serving = serving; serving {
+	n.serving = serving
+	if serving {
 		p.changeLocked()
 	}
 }

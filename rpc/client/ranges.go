@@ -50,7 +50,8 @@ func QueryAll(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, req
 					return
 				}
 			}
-			if page.PageToken = reply.GetNextPageToken(); page.PageToken == "" {
+			page.PageToken = reply.GetNextPageToken()
+			if page.PageToken == "" {
 				return
 			}
 		}

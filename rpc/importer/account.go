@@ -76,7 +76,8 @@ type audit struct {
 }
 
 func (a *audit) walk(path, key string, raw json.RawMessage, depth int) {
-	if raw = embedded(raw); depth > maxAccountDepth || len(raw) == 0 {
+	raw = embedded(raw)
+	if depth > maxAccountDepth || len(raw) == 0 {
 		return
 	}
 	switch raw[0] {
@@ -116,10 +117,12 @@ func looksLikeAnswer(key string) bool {
 }
 
 func (a *audit) check(path, text string) {
-	if text = strings.TrimSpace(text); text == "" || a.hasText(text) {
+	text = strings.TrimSpace(text)
+	if text == "" || a.hasText(text) {
 		return
 	}
-	if a.found++; a.found <= maxUnaccounted {
+	a.found++
+	if a.found <= maxUnaccounted {
 		a.problem(strings.TrimPrefix(a.where+", "+cutText(path, 200), ", "), "looks like a message and is in no prompt, response or tool result: %q", cutLong(text))
 	}
 }

@@ -66,7 +66,8 @@ func anthropicKeys() []string {
 func anthropicResponse(where string, f fields, b *blocks, spec responseSpec) responseSpec {
 	spec.where, spec.text, spec.model, spec.finishReason = where, b.text(), f.firstText("model"), f.firstText("stop_reason")
 	spec.usage = readUsage(f.object("usage"))
-	if spec.latencyMs = f.whole("latency_ms"); spec.latencyMs == 0 {
+	spec.latencyMs = f.whole("latency_ms")
+	if spec.latencyMs == 0 {
 		spec.latencyMs = f.whole("duration_ms")
 	}
 	spec.custom = append(spec.custom, b.custom()...)

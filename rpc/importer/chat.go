@@ -116,7 +116,8 @@ func (chatFormat) read(it *item, out *scribe) error {
 		}
 	}
 	for i, m := range call.output {
-		if m.key = strconv.Itoa(len(c.messages) + i); out.row.name == FormatAnthropic && c.hasRequest() {
+		m.key = strconv.Itoa(len(c.messages) + i)
+		if out.row.name == FormatAnthropic && c.hasRequest() {
 			m.key = "response"
 		}
 		m.key += c.answerID

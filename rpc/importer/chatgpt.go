@@ -57,7 +57,8 @@ func chatGPTMessage(node, m fields) fields {
 	case plain.hasRole(message.Assistant) && !plain.present("import_item") && joinLines(parts) == "" && firstFields(listOf(parts)) == nil:
 		plain["role"] = quote("system") // an empty placeholder, which writes nothing
 	}
-	if plain["content"] = quote(""); parts != nil {
+	plain["content"] = quote("")
+	if parts != nil {
 		plain["content"] = listOf(parts)
 	}
 	maps.DeleteFunc(plain, func(_ string, raw json.RawMessage) bool { return raw == nil })

@@ -146,7 +146,8 @@ func (l *claudeLog) load(next func() (*item, error)) error {
 		case kind == "":
 			l.problem(it.where, "is no entry of a log: it has no type")
 		default:
-			if others[kind]++; others[kind] == 1 {
+			others[kind]++
+			if others[kind] == 1 {
 				kinds = append(kinds, kind)
 			}
 		}

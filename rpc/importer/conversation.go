@@ -76,7 +76,8 @@ func findConversation(f fields) *conversation {
 		if f.isMessage() && !f.isAnthropicReply() {
 			return nil
 		}
-		if c = findPrompt(f); c == nil {
+		c = findPrompt(f)
+		if c == nil {
 			c = &conversation{rest: f.without()}
 		}
 	}
@@ -343,7 +344,8 @@ func messagesIn(list []json.RawMessage) []fields {
 	var messages []fields
 	for i, raw := range list {
 		f := unwrapMessage(raw)
-		if messages = append(messages, f); f == nil && raw[0] == '[' || i >= lookAhead || f.hasMessageList() {
+		messages = append(messages, f)
+		if f == nil && raw[0] == '[' || i >= lookAhead || f.hasMessageList() {
 			return nil
 		}
 		if f.isMessage() {

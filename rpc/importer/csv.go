@@ -134,7 +134,8 @@ func (c *csvReader) character(state csvState, b byte) csvState {
 }
 
 func (c *csvReader) keep(b byte) {
-	if c.size++; c.size > maxRecordBytes {
+	c.size++
+	if c.size > maxRecordBytes {
 		c.field, c.record = nil, nil
 		c.fault = fmt.Sprintf("the record is longer than %d bytes", maxRecordBytes)
 		return
@@ -147,7 +148,8 @@ const fieldBytes = 16
 
 // endField puts the field down.
 func (c *csvReader) endField() {
-	if c.size += fieldBytes; c.size <= maxRecordBytes {
+	c.size += fieldBytes
+	if c.size <= maxRecordBytes {
 		c.record = append(c.record, string(c.field))
 	} else if c.fault == "" {
 		c.fault = fmt.Sprintf("the record is longer than %d bytes", maxRecordBytes)

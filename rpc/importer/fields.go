@@ -41,7 +41,8 @@ func elements(raw json.RawMessage) []json.RawMessage {
 
 // jsonIn returns the object or array that a text holds.
 func jsonIn(text string) (json.RawMessage, bool) {
-	if text = strings.TrimSpace(text); text == "" || text[0] != '{' && text[0] != '[' {
+	text = strings.TrimSpace(text)
+	if text == "" || text[0] != '{' && text[0] != '[' {
 		return nil, false
 	}
 	if raw := replaceNonFinite([]byte(text)); json.Valid(raw) {

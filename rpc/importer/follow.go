@@ -131,7 +131,8 @@ func (f *follower) poll(ctx context.Context) (summary Summary, changed bool, err
 		entries, closeArchive := expand(s, s.Name)
 		defer func() { err = errors.Join(err, closeArchive()) }()
 		for _, entry := range entries {
-			if entry.growing = true; entry.Name == s.Name && entry.Fault == nil {
+			entry.growing = true
+			if entry.Name == s.Name && entry.Fault == nil {
 				entry.cursor = f.resume(entry, state, next[state])
 			}
 			sources = append(sources, entry)
@@ -166,15 +167,18 @@ func (f *follower) due() (sources []Source) {
 				continue
 			}
 			state, known := f.files[s.Name]
-			if present[s.Name] = true; !known {
+			present[s.Name] = true
+			if !known {
 				state = &followedFile{}
 				f.files[s.Name] = state
 			}
 			quiet := sameState(state.seen, s.info)
-			if state.seen = s.info; known && sameState(state.imported, s.info) {
+			state.seen = s.info
+			if known && sameState(state.imported, s.info) {
 				continue
 			}
-			if state.busyPolls++; first || quiet || state.busyPolls > maxBusyPolls {
+			state.busyPolls++
+			if first || quiet || state.busyPolls > maxBusyPolls {
 				sources = append(sources, s)
 			}
 		}

@@ -105,7 +105,8 @@ type item struct {
 // newItem takes a JSON value apart as far as formats need it to recognise it.
 func newItem(raw json.RawMessage, where string, source Source) (*item, error) {
 	it := &item{where: where, raw: raw, source: source}
-	if it.list = elements(raw); raw[0] == '{' {
+	it.list = elements(raw)
+	if raw[0] == '{' {
 		var err error
 		it.fields, err = parseFields(raw)
 		return it, err

@@ -67,7 +67,8 @@ func (r *reader) joinsRequest(it *item) (bool, error) {
 		return false, nil
 	case it.isChunk() && open.bytes+len(it.raw) <= r.limit:
 		event, _ := it.chunk()
-		if open.chunks, open.bytes = append(open.chunks, event), open.bytes+len(it.raw); string(it.fields["done"]) != "true" {
+		open.chunks, open.bytes = append(open.chunks, event), open.bytes+len(it.raw)
+		if string(it.fields["done"]) != "true" {
 			return true, nil
 		}
 	case it.isAnswer() && open.chunks == nil && it.found.groupID() == "":
@@ -82,7 +83,8 @@ func (r *reader) joinsRequest(it *item) (bool, error) {
 // readRequest reads the open request, if there is one.
 func (r *reader) readRequest() error {
 	open := r.open
-	if r.open = nil; open == nil {
+	r.open = nil
+	if open == nil {
 		return nil
 	}
 	if open.chunks != nil {

@@ -74,7 +74,8 @@ func (t *transcript) addCall(c modelCall) {
 	// A question that comes without a history is new even if it was asked before.
 	alone := !c.isState && len(slices.DeleteFunc(slices.Clone(input), func(m *chatMessage) bool { return m.role.IsInstruction() })) == 1
 	for i, m := range input {
-		if m.key = c.key + " " + strconv.Itoa(i); alone && m.role == message.User || !t.replays(r, m, input[i+1:]) {
+		m.key = c.key + " " + strconv.Itoa(i)
+		if alone && m.role == message.User || !t.replays(r, m, input[i+1:]) {
 			t.addNew(r, m)
 		}
 	}
@@ -95,7 +96,8 @@ func singles(list []*chatMessage) (all []*chatMessage) {
 		}
 		for i, p := range m.parsed {
 			one := *m
-			if one.role, one.parsed = p.Role, m.parsed[i:i+1]; len(m.parsed) > 1 && p.Role == message.Tool {
+			one.role, one.parsed = p.Role, m.parsed[i:i+1]
+			if len(m.parsed) > 1 && p.Role == message.Tool {
 				one.custom, one.rest, one.latencyMs = nil, nil, 0
 			}
 			all = append(all, &one)
@@ -156,7 +158,8 @@ func (t *transcript) replays(r *replay, m *chatMessage, later []*chatMessage) bo
 
 // addNew writes a message and remembers it.
 func (t *transcript) addNew(r *replay, m *chatMessage) {
-	if t.add(m); m.problem != nil {
+	t.add(m)
+	if m.problem != nil {
 		return
 	}
 	digest := digestOf(m.parsed[0])
@@ -203,10 +206,12 @@ func (t *transcript) addRun(run toolRun) {
 		call.node.Timestamp = cmp.Or(run.call.time, call.node.Timestamp)
 		addMetadata(call.node.Metadata, run.call.metadata)
 	}
-	if t.executed[call] = true; !call.ok {
+	t.executed[call] = true
+	if !call.ok {
 		return
 	}
-	if call.node.DurationMs = run.tookMs; run.result != nil {
+	call.node.DurationMs = run.tookMs
+	if run.result != nil {
 		t.result(call, *run.result)
 	}
 }

@@ -114,7 +114,8 @@ func (i *identifier) next(mapping string, content []byte) (identity []string, gr
 		i.fileOrdinal++
 		return i.adopt(mapping, i.filePrefixes, 0, i.fileOrdinal-1)
 	}
-	if i.ordinal++; i.ordinal == 1 {
+	i.ordinal++
+	if i.ordinal == 1 {
 		i.digest = itemDigest(i.text)
 		i.repeat = i.repeats.next(i.digest)
 		if i.document && i.stored != nil {

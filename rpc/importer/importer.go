@@ -203,7 +203,8 @@ func (r *importRun) sources(ctx context.Context, sources []Source) error {
 		if unreadable == nil {
 			continue
 		}
-		if unread++; first == nil && !s.growing {
+		unread++
+		if first == nil && !s.growing {
 			first = fmt.Errorf("%s: %w", s.Name, unreadable)
 		}
 		r.problem(Problem{Source: s.Name, Reason: unreadable.Error()})

@@ -183,7 +183,8 @@ func (j *jinja) statement(name string, words []word) {
 func (j *jinja) skipRaw() {
 	for {
 		_, rest, found := strings.Cut(j.text, "{%")
-		if j.text = rest; !found {
+		j.text = rest
+		if !found {
 			return
 		}
 		if strings.HasPrefix(strings.TrimLeft(rest, "-+ \t\r\n"), "endraw") {

@@ -214,7 +214,8 @@ func (t *traceWriter) steps() []*observation {
 			continue
 		}
 		o := &observation{fields: f, where: where, id: f.firstText("id"), name: f.firstText("name"), start: t.time(f, "startTime"), end: t.time(f, "endTime")}
-		if o.kind = kindOf(f.firstText("type"), o.name); byID[o.id] == nil || o.id == "" {
+		o.kind = kindOf(f.firstText("type"), o.name)
+		if byID[o.id] == nil || o.id == "" {
 			steps, byID[o.id] = append(steps, o), o
 		}
 	}
@@ -256,7 +257,8 @@ func kindOf(kind, name string) string {
 // above yields the ancestors, the nearest first. Parents in corrupt files may form a cycle.
 func (o *observation) above(yield func(*observation) bool) {
 	for range maxNestedSpans {
-		if o = o.parent; o == nil || !yield(o) {
+		o = o.parent
+		if o == nil || !yield(o) {
 			return
 		}
 	}
@@ -293,7 +295,8 @@ func (t *traceWriter) generation(o *observation) {
 	call.key, call.start = t.trace.firstText("id")+" "+o.id, cmp.Or(o.start, t.trace.start)
 	call.settings.model = cmp.Or(o.firstText("model", "providedModelName"), call.settings.model)
 	call.settings.custom = slices.Concat(t.notes, o.custom(), flatten(o.pick("modelParameters", "promptName", "promptVersion").without("tools")))
-	if t.notes = nil; len(call.input) == 0 {
+	t.notes = nil
+	if len(call.input) == 0 {
 		call.input = []*chatMessage{newMessage(o.where, message.User, "")}
 	}
 	raw := unquoted(o.fields["output"])

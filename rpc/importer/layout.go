@@ -87,7 +87,8 @@ func (s *layoutScanner) Write(p []byte) (int, error) {
 		case separator && s.first == 0:
 			continue
 		case s.first == 0:
-			if s.first = b; b != '{' && b != '[' {
+			s.first = b
+			if b != '{' && b != '[' {
 				return 0, errSeen
 			}
 		case b == '\r' || b == '\n':
@@ -105,7 +106,8 @@ func (s *layoutScanner) Write(p []byte) (int, error) {
 			return 0, errSeen
 		}
 		_, s.ended = s.scan(p[i : i+1])
-		if s.last, s.size = b, s.size+1; s.size > MaxConversationBytes {
+		s.last, s.size = b, s.size+1
+		if s.size > MaxConversationBytes {
 			return 0, errSeen
 		}
 	}

@@ -69,7 +69,8 @@ func (m *matcher) match(g Graph) map[string]action {
 		}
 		stored := m.byID[n.Id]
 		if stored == nil {
-			if stored = m.find(given); stored == nil {
+			stored = m.find(given)
+			if stored == nil {
 				continue
 			}
 			m.claimed[stored.id], m.storedAs[stored.id], m.renamed[n.Id] = true, true, stored.id
@@ -77,7 +78,8 @@ func (m *matcher) match(g Graph) map[string]action {
 		}
 		actions[n.Id], last = m.compare(stored, given), i
 		if actions[n.Id] == actionUpdate && proto.Size(n) > graph.MaxContentBytes {
-			if actions[n.Id] = actionSend; n.GetToolInvocation() != nil {
+			actions[n.Id] = actionSend
+			if n.GetToolInvocation() != nil {
 				actions[n.Id] = actionReplace
 			}
 		}

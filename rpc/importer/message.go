@@ -212,7 +212,8 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 	}
 	f = s.withParts(f, role, where)
 	m := &chatMessage{where: where}
-	if m.role, m.isItem = role, f.isItem() || f.present("import_item"); role == "" && name == "" {
+	m.role, m.isItem = role, f.isItem() || f.present("import_item")
+	if role == "" && name == "" {
 		m.role = fallback
 	}
 	m.details, m.parent, m.action = detailsIn(f), f.firstValue(parentKeys...), f.firstText("action")
@@ -225,7 +226,8 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 		m.problem, m.named = fmt.Errorf("role %q is unknown", cutLong(name)), f.isNamed()
 		return m
 	}
-	if m.parsed, m.problem = m.parse(f, contentKey); m.problem != nil {
+	m.parsed, m.problem = m.parse(f, contentKey)
+	if m.problem != nil {
 		return m
 	}
 	if m.role == message.Assistant && len(m.parsed) > 0 {
@@ -306,7 +308,8 @@ func (m *chatMessage) parse(f fields, contentKey string) ([]message.Message, err
 // findCalls decodes tool calls that are JSON text: in a column of their own, or in place of the content.
 func (m *chatMessage) findCalls(o map[string]any, f fields) {
 	if text, ok := o["tool_calls"].(string); ok {
-		if o["tool_calls"] = rawjson.Value(embedded(f["tool_calls"])); text == "" || text == "None" || isNullWord(text) {
+		o["tool_calls"] = rawjson.Value(embedded(f["tool_calls"]))
+		if text == "" || text == "None" || isNullWord(text) {
 			o["tool_calls"] = nil
 		}
 	}
@@ -386,7 +389,8 @@ func (m *chatMessage) readOtherParts(of *message.Message) (results []message.Mes
 			if failure := errorIn(f); failure != "" || status == "failed" {
 				result.Parts, result.IsError = message.NewText(message.Tool, cmp.Or(failure, result.Text(), status)).Parts, true
 			}
-			if of.ToolCalls = append(of.ToolCalls, call); len(result.Parts) > 0 || status == "completed" && !f.present("call_id") {
+			of.ToolCalls = append(of.ToolCalls, call)
+			if len(result.Parts) > 0 || status == "completed" && !f.present("call_id") {
 				results = append(results, result)
 			}
 		case strings.HasSuffix(kind, "_tool_result") || strings.HasSuffix(kind, "_call_output"):
@@ -444,7 +448,8 @@ func answerAll(parsed []message.Message, f fields, role message.Role) []message.
 		status := strings.ToLower(f.firstText("status"))
 		if role == message.Tool {
 			r.IsError = r.IsError || strings.HasPrefix(r.Text(), "Error") || status == "error" || status == "failed" || status == "failure"
-			if r.Name = cmp.Or(r.Name, f.firstText("tool_name")); r.ToolCallID == f.firstText("id") && !f.filled("tool_call_id") {
+			r.Name = cmp.Or(r.Name, f.firstText("tool_name"))
+			if r.ToolCallID == f.firstText("id") && !f.filled("tool_call_id") {
 				r.ToolCallID = "" // the id is the message's own
 			}
 		}

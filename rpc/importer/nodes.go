@@ -62,7 +62,8 @@ func (s *session) prompt(spec promptSpec) *promptRef {
 	}
 	addMetadata(custom, spec.custom)
 	meta := &pb.PromptMetadata{Model: modelName(spec.model, s.spec.model), Temperature: temperature(spec.temperature, s.spec.temperature), Custom: custom}
-	if meta.ToolsAvailable = toolNames(spec.tools); spec.tools == nil {
+	meta.ToolsAvailable = toolNames(spec.tools)
+	if spec.tools == nil {
 		meta.ToolsAvailable = toolNames(s.spec.tools)
 	}
 	if spec.maxTokens > 0 && spec.maxTokens == int64(int32(spec.maxTokens)) {
@@ -139,7 +140,8 @@ type responseRef struct {
 
 // setUsage gives a response that was written without token counts those that came later.
 func (r *responseRef) setUsage(u usage) {
-	if r.node.TokenUsage = u.record(); u.stated() && r.recording != nil {
+	r.node.TokenUsage = u.record()
+	if u.stated() && r.recording != nil {
 		r.recording.Unstated = slices.DeleteFunc(r.recording.Unstated, func(field string) bool { return field == "token_usage" })
 	}
 }
@@ -216,7 +218,8 @@ func (s *session) call(of *responseRef, spec callSpec) *callRef {
 	added := &callRef{node: t, callID: spec.callID}
 	added.whole = &pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: t},
 		Recording: recording(len(t.Parameters) > graph.MaxContentBytes)}
-	if added.ref = s.add(spec.where, added.whole, t.Parameters, t.ToolName); !added.ok {
+	added.ref = s.add(spec.where, added.whole, t.Parameters, t.ToolName)
+	if !added.ok {
 		of.calls++
 		return added
 	}
@@ -244,7 +247,8 @@ func (s *session) result(of *callRef, spec resultSpec) {
 		s.problem(s.position(spec.where), "is left out with the tool call that it answers")
 		return
 	}
-	if spec.text = s.bounded(spec.where, spec.text, maxTextBytes); len(spec.text) > graph.MaxContentBytes {
+	spec.text = s.bounded(spec.where, spec.text, maxTextBytes)
+	if len(spec.text) > graph.MaxContentBytes {
 		of.whole.Recording = &pb.Recording{}
 	}
 	of.settled = true
@@ -281,7 +285,8 @@ func (s *session) bounded(where, text string, limit int) string {
 // recording returns the recording of a node: the fields that hold a default although the file does not state them. It is
 // nil if there is nothing to record, and no text or count needs feature level 2.
 func recording(needed bool, unstated ...string) *pb.Recording {
-	if unstated = slices.DeleteFunc(unstated, func(field string) bool { return field == "" }); len(unstated) == 0 && !needed {
+	unstated = slices.DeleteFunc(unstated, func(field string) bool { return field == "" })
+	if len(unstated) == 0 && !needed {
 		return nil
 	}
 	return &pb.Recording{Unstated: unstated}

@@ -89,7 +89,8 @@ func areReversed(steps []step) bool {
 	var messages []*chatMessage
 	var times []*timestamppb.Timestamp
 	for _, st := range steps {
-		if times = append(times, st.time); st.message != nil {
+		times = append(times, st.time)
+		if st.message != nil {
 			messages = append(messages, st.message)
 		}
 	}

@@ -84,7 +84,8 @@ func groupCalls(calls []*record.Call) (groups []*spanGroup) {
 		history, continued := c.Service, []*spanGroup(nil)
 		for i, m := range slices.Concat(c.Input, c.Output) {
 			if m.Role == message.User || m.Role == message.Assistant {
-				if history = sum([]byte(history), []byte(digestOf(m))); i < len(c.Input) && byHistory[history] != nil {
+				history = sum([]byte(history), []byte(digestOf(m)))
+				if i < len(c.Input) && byHistory[history] != nil {
 					continued = byHistory[history]
 				}
 			}
@@ -95,7 +96,8 @@ func groupCalls(calls []*record.Call) (groups []*spanGroup) {
 			byKey[key] = &spanGroup{key: key[:]}
 			groups = append(groups, byKey[key])
 		}
-		if byKey[key].calls = append(byKey[key].calls, c); len(c.Input) > 0 && len(c.Output) > 0 {
+		byKey[key].calls = append(byKey[key].calls, c)
+		if len(c.Input) > 0 && len(c.Output) > 0 {
 			byHistory[history] = append(byHistory[history], byKey[key])
 		}
 	}
@@ -118,7 +120,8 @@ func mergeReports(reports []*record.Call) (calls []*record.Call) {
 		if known == nil || c.SpanID == "" {
 			known, calls = c, append(calls, c)
 		}
-		if bySpan[span] = known; c.ParentSpanID != "" {
+		bySpan[span] = known
+		if c.ParentSpanID != "" {
 			byParent[parent] = known
 		}
 		if c.CallID != "" {
@@ -166,7 +169,8 @@ func callOf(c *record.Call) modelCall {
 	where := "span " + c.SpanID
 	call := modelCall{key: c.TraceID + c.SpanID, start: inRange(cmp.Or(c.Start, c.End)), input: fromParsed(where, c.Input)}
 	temperature, maxTokens := message.Sampling(c.Parameters)
-	if call.settings = (promptSpec{model: c.Model, temperature: temperature, tools: message.ToolNames(c.Tools)}); maxTokens != nil && *maxTokens < math.MaxInt32 {
+	call.settings = promptSpec{model: c.Model, temperature: temperature, tools: message.ToolNames(c.Tools)}
+	if maxTokens != nil && *maxTokens < math.MaxInt32 {
 		call.settings.maxTokens = int64(*maxTokens)
 	}
 	if len(c.Input) == 0 { // content was not captured

@@ -88,7 +88,8 @@ func placeholders(text string) []*pb.VariableSpec {
 	known := make(map[string]*pb.VariableSpec)
 	for {
 		var found bool
-		if _, text, found = strings.Cut(text, "${"); !found {
+		_, text, found = strings.Cut(text, "${")
+		if !found {
 			return all
 		}
 		end := strings.IndexAny(text[:min(len(text), graph.MaxNameBytes+1)], "{}:$\n")

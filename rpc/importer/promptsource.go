@@ -114,7 +114,8 @@ func (g *templateGroup) follow(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.AliasNode {
 		return n
 	}
-	if g.aliased -= weight(n.Alias, g.aliased); g.aliased < 0 {
+	g.aliased -= weight(n.Alias, g.aliased)
+	if g.aliased < 0 {
 		g.problem(lineOf(n), "the aliases of the file stand for more than %d bytes; this one is left out", maxTemplateFileBytes)
 		return &yaml.Node{Line: n.Line}
 	}

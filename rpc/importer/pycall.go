@@ -211,7 +211,8 @@ func (p *python) list(opening, closing byte, depth int) (list []json.RawMessage,
 			return nil, false, err
 		}
 		list = append(list, value)
-		if comma = p.take(','); !comma && p.next() != closing && (!p.printed || p.next() != '{') {
+		comma = p.take(',')
+		if !comma && p.next() != closing && (!p.printed || p.next() != '{') {
 			return nil, false, errNoLiteral
 		}
 	}

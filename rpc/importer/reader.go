@@ -78,7 +78,8 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 
 // prepare finds the layout of the source and the place where reading begins.
 func (r *reader) prepare(yield func(Graph) error) (l layout, err error) {
-	if r.resumed = r.cursor.end.bytes > 0; r.resumed {
+	r.resumed = r.cursor.end.bytes > 0
+	if r.resumed {
 		r.source = r.source.from(r.cursor.end.bytes)
 		l = layout{lines: true, json: true, cr: r.cursor.cr}
 	} else if l, err = inspect(r.source); err != nil {
@@ -214,7 +215,8 @@ func (r *reader) bounded(next func() (*item, error)) func() (*item, error) {
 		if err != nil {
 			return nil, err
 		}
-		if r.out.held += len(it.raw); r.out.held > r.limit {
+		r.out.held += len(it.raw)
+		if r.out.held > r.limit {
 			r.problem(it.where, "the session is larger than %d bytes; nothing from here on is read", r.limit)
 			return nil, io.EOF
 		}
@@ -262,7 +264,8 @@ func (l *lookahead) next() (*item, error) {
 
 func (r *reader) read(row formatRow, it *item) error {
 	if it.raw == nil {
-		if r.wholeFile = true; r.resumed {
+		r.wholeFile = true
+		if r.resumed {
 			return errReadWhole
 		}
 	}

@@ -177,7 +177,8 @@ func (r *reader) part(row formatRow, it *item) error {
 		return fmt.Errorf("%s: the conversation has more than %d messages, which is the limit; %s", it.where, maxSessionNodes, splitAdvice)
 	}
 	continues := id != "" && id == r.partsEnd && held <= maxParts+maxSessionNodes
-	if r.partsEnd = id; r.partsBytes+len(it.raw) > r.limit || held >= maxParts && !continues {
+	r.partsEnd = id
+	if r.partsBytes+len(it.raw) > r.limit || held >= maxParts && !continues {
 		if isChat && id == "" {
 			r.problem(it.where, "the conversation is larger than %d bytes", r.limit)
 			return nil

@@ -97,7 +97,8 @@ func (d *delivery) isolate(c *chunk, refusal error) error {
 	}
 	first, second := c.halves()
 	for _, half := range []*chunk{first, second} {
-		if d.drop(half); half.records() == 0 {
+		d.drop(half)
+		if half.records() == 0 {
 			continue
 		}
 		if err := d.sendPart(half); err != nil {

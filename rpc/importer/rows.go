@@ -75,7 +75,8 @@ func rowsOfValues(list []json.RawMessage) (rows []row) {
 			at, open[id] = len(rows), len(rows)
 			rows = append(rows, row{place: at, fields: f, call: &conversation{rest: rest}, group: cmp.Or(f.conversationID(), id)})
 		}
-		if streams[at] = append(streams[at], chunk); string(event["done"]) == "true" {
+		streams[at] = append(streams[at], chunk)
+		if string(event["done"]) == "true" {
 			delete(open, id)
 		}
 	}
@@ -219,7 +220,8 @@ func (s *scribe) readGroups(groups []rowGroup) {
 				t.account(fmt.Sprintf("%s, call %d", name, st.place+1), st.row.call.rest)
 			}
 		}
-		if s.err = s.release(); s.err != nil {
+		s.err = s.release()
+		if s.err != nil {
 			return
 		}
 	}
@@ -234,7 +236,8 @@ func (s *scribe) readSteps(rows []row, name string) []step {
 	all = s.withNamedUsers(all, name)
 	for i, r := range rows {
 		st := &steps[i]
-		if st.row = r; r.call != nil {
+		st.row = r
+		if r.call != nil {
 			st.call = s.readCall(r.call, fmt.Sprintf("%s, call %d", name, r.place+1))
 			st.time = st.call.start
 		} else {

@@ -199,7 +199,8 @@ func (s *scribe) session(spec sessionSpec) *session {
 	if lower, ok := uuidText(spec.id); ok && len(spec.key) == 0 {
 		one.spec.key = []string{"id", lower}
 	}
-	if one.graph.Keyed = len(one.spec.key) > 0; one.graph.Keyed {
+	one.graph.Keyed = len(one.spec.key) > 0
+	if one.graph.Keyed {
 		one.identity = append([]string{"key"}, one.spec.key...)
 	} else {
 		if s.err == nil {
@@ -243,7 +244,8 @@ func (s *session) fillTimes() {
 		default:
 			continue
 		}
-		if now, undated = cmp.Or(*at, now), append(undated, at); now != nil {
+		now, undated = cmp.Or(*at, now), append(undated, at)
+		if now != nil {
 			for _, at := range undated {
 				*at = now
 			}

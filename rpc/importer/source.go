@@ -209,7 +209,8 @@ func withoutSideFiles(root string, found []Source, names []string) []Source {
 	var removed []string
 	found = slices.DeleteFunc(found, func(s Source) bool {
 		_, other := slices.BinarySearch(others, filepath.ToSlash(s.Name))
-		if other = other && s.Fault == nil; other {
+		other = other && s.Fault == nil
+		if other {
 			removed = append(removed, filepath.Base(s.Name))
 		}
 		return other

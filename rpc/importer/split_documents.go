@@ -135,7 +135,8 @@ func (s *documentSplitter) frame() (text []byte, tooLarge bool, err error) {
 		buffered, _ := s.text.Peek(s.text.Buffered())
 		var n int
 		n, done = f.scan(buffered)
-		if tooLarge = tooLarge || size+n > s.limit; !tooLarge {
+		tooLarge = tooLarge || size+n > s.limit
+		if !tooLarge {
 			parts, size = append(parts, bytes.Clone(buffered[:n])), size+n
 		}
 		s.skip(n)

@@ -60,7 +60,8 @@ func (s *lineSplitter) next() (json.RawMessage, string, error) {
 
 // record takes the next record from a line that is not one JSON value.
 func (s *lineSplitter) record() json.RawMessage {
-	if s.rest = bytes.TrimLeft(s.rest, separators+","); len(s.rest) == 0 {
+	s.rest = bytes.TrimLeft(s.rest, separators+",")
+	if len(s.rest) == 0 {
 		return nil
 	}
 	if raw, size := s.leading(s.rest); raw != nil {
@@ -129,7 +130,8 @@ func readLineTo(text *bufio.Reader, end byte, limit int) (line []byte, size int6
 	var parts [][]byte // joined once, because growing a long line by append allocates five times its size
 	for {
 		part, err := text.ReadSlice(end)
-		if size += int64(len(part)); size > int64(limit) {
+		size += int64(len(part))
+		if size > int64(limit) {
 			parts, part = nil, nil
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {

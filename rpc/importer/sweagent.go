@@ -28,7 +28,8 @@ func (t *transcript) addTrajectory(history []*chatMessage, steps []json.RawMessa
 		if isAction {
 			p.ToolCalls = []message.ToolCall{{Name: cutText(strings.Fields(m.action)[0], graph.MaxNameBytes), Arguments: m.action}}
 		}
-		if t.add(m); p.Role != message.Assistant {
+		t.add(m)
+		if p.Role != message.Assistant {
 			continue
 		}
 		var step fields
@@ -36,7 +37,8 @@ func (t *transcript) addTrajectory(history []*chatMessage, steps []json.RawMessa
 			step, _ = parseFields(steps[0])
 			steps = steps[1:]
 		}
-		if waiting = nil; len(t.last.calls) == 0 {
+		waiting = nil
+		if len(t.last.calls) == 0 {
 			continue
 		}
 		call := t.last.calls[0]

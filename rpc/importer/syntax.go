@@ -47,7 +47,8 @@ func (f *framer) scan(p []byte) (n int, done bool) {
 		case b == '{' || b == '[':
 			f.depth++
 		case b == '}' || b == ']':
-			if f.depth--; f.depth <= 0 {
+			f.depth--
+			if f.depth <= 0 {
 				return i + 1, true
 			}
 		}
@@ -146,7 +147,8 @@ func checkComplexity(raw []byte) error {
 				open[last]++
 				longest = max(longest, open[last])
 			}
-			if open = append(open, 0); b == '{' {
+			open = append(open, 0)
+			if b == '{' {
 				open[len(open)-1] = -1
 			}
 		case '}', ']':

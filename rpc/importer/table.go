@@ -52,9 +52,11 @@ func findHeader(begin []byte) (best tableHeader) {
 			for _, name := range record {
 				name = strings.Trim(strings.TrimSpace(name), byteOrderMark)
 				h.columns = append(h.columns, name)
-				if name = plain.Replace(strings.ToLower(name)); !seen[name] {
+				name = plain.Replace(strings.ToLower(name))
+				if !seen[name] {
 					seen[name] = true
-					if h.named++; slices.Contains(usual, name) {
+					h.named++
+					if slices.Contains(usual, name) {
 						h.known++
 					}
 				}
@@ -127,7 +129,8 @@ type rowSplitter struct {
 
 func (s *rowSplitter) next() (json.RawMessage, string, error) {
 	record, where, err := s.table.next(s.problem)
-	if s.rows++; s.rows == 1 && errors.Is(err, io.EOF) && !s.source.growing {
+	s.rows++
+	if s.rows == 1 && errors.Is(err, io.EOF) && !s.source.growing {
 		s.problem("line "+strconv.Itoa(s.table.line), "is the header of a table, and no readable row follows it")
 	}
 	if err != nil {

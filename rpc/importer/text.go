@@ -106,7 +106,8 @@ func newZstdReader(r io.Reader) io.ReadCloser {
 func detectEncoding(begin []byte, named encoding.Encoding) encoding.Encoding {
 	zeros := make([]byte, len(begin))
 	for i, b := range begin {
-		if zeros[i] = 'x'; b == 0 {
+		zeros[i] = 'x'
+		if b == 0 {
 			zeros[i] = '0'
 		}
 	}

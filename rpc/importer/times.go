@@ -75,7 +75,8 @@ func parseTime(raw json.RawMessage, zone *time.Location) (stamp *timestamppb.Tim
 		if seconds := cmp.Or(f.whole("seconds"), f.whole("_seconds")); seconds > 0 {
 			return inRange(time.Unix(seconds, cmp.Or(f.whole("nanos"), f.whole("nanoseconds"), f.whole("_nanoseconds")))), false
 		}
-		if raw = f["$date"]; f.object("$date") != nil {
+		raw = f["$date"]
+		if f.object("$date") != nil {
 			raw = f.object("$date")["$numberLong"]
 		}
 	}

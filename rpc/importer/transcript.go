@@ -52,7 +52,8 @@ func (t *transcript) key(m *chatMessage) []string {
 	if t.countsKeys {
 		return nil
 	}
-	if t.keys[m.key]++; t.keys[m.key] > 1 {
+	t.keys[m.key]++
+	if t.keys[m.key] > 1 {
 		return []string{m.key, "#" + strconv.Itoa(t.keys[m.key])}
 	}
 	return []string{m.key}
@@ -61,7 +62,8 @@ func (t *transcript) key(m *chatMessage) []string {
 // add writes a message.
 func (t *transcript) add(m *chatMessage) {
 	m.time = cmp.Or(m.time, t.now)
-	if t.now = m.time; t.rec.CreatedAt == nil {
+	t.now = m.time
+	if t.rec.CreatedAt == nil {
 		t.rec.CreatedAt = m.time
 	}
 	for _, fault := range m.faults {
@@ -111,7 +113,8 @@ func (m *chatMessage) customFor(p message.Message) []pair {
 func (t *transcript) addPrompt(m *chatMessage, p message.Message) {
 	spec := t.settings
 	spec.where, spec.key, spec.text, spec.time, spec.root = m.where, t.key(m), p.Text(), m.time, t.at == nil
-	if spec.custom = append(m.customFor(p), spec.custom...); t.at != nil {
+	spec.custom = append(m.customFor(p), spec.custom...)
+	if t.at != nil {
 		spec.follows = []*promptRef{t.at}
 	}
 	t.at, t.lost = t.prompt(spec), false
@@ -138,7 +141,8 @@ func (t *transcript) addResponse(m *chatMessage, p message.Message) {
 		t.handledBy(t.last.ref, a)
 	}
 	for i, c := range p.ToolCalls {
-		if delete(t.handoffs, c.ID); c.Handoff != "" {
+		delete(t.handoffs, c.ID)
+		if c.Handoff != "" {
 			t.handoffs[cmp.Or(c.ID, c.Name)], t.handoffs[c.Name] = true, true
 			t.transfersTo(t.last.responseRef, t.agent(agentSpec{name: c.Handoff}), handoff{reason: c.Name})
 			continue
@@ -244,7 +248,8 @@ func inTreeOrder(list []*chatMessage) (ordered []*chatMessage, isTree bool) {
 	}
 	for push(""); len(stack) > 0; {
 		m := stack[len(stack)-1]
-		if stack = stack[:len(stack)-1]; !visited[m] {
+		stack = stack[:len(stack)-1]
+		if !visited[m] {
 			visited[m], ordered = true, append(ordered, m)
 			for _, id := range m.ids {
 				push(id)

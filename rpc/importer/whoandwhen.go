@@ -118,7 +118,8 @@ func (t *groupTalk) who(name string) *agentRef {
 // roleIn is the first line of a system text that is no heading.
 func roleIn(text string) string {
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "#") {
 			return cutText(line, graph.MaxNameBytes)
 		}
 	}
@@ -139,7 +140,8 @@ func codeBlocks(text string) string {
 			break
 		}
 		var code string
-		if code, text, ok = strings.Cut(rest, fence); !ok {
+		code, text, ok = strings.Cut(rest, fence)
+		if !ok {
 			blocks = append(blocks, rest)
 			break
 		}

@@ -121,7 +121,8 @@ func (a zipArchive) source(name string) Source {
 	f := a.entries[name]
 	s := Source{Name: a.name + "/" + name, Open: f.Open, Size: int64(min(f.UncompressedSize64, maxZipBytes))} // #nosec G115 -- bounded
 	s.Beside = func(other string) (Source, error) {
-		if other = path.Join(path.Dir(name), other); a.entries[other] == nil {
+		other = path.Join(path.Dir(name), other)
+		if a.entries[other] == nil {
 			return Source{}, fs.ErrNotExist
 		}
 		beside := a.source(other)

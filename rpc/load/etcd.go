@@ -161,7 +161,8 @@ func (r *etcdReader) pair(pair []byte) error {
 	if !bytes.Equal(value, r.text) {
 		return fmt.Errorf("read back: key %s has another value than was written", want)
 	}
-	if r.key++; r.key == r.of.keys {
+	r.key++
+	if r.key == r.of.keys {
 		r.call, r.key = r.call+1, 0
 	}
 	return nil

@@ -189,7 +189,8 @@ func (p *pace) take(now time.Time, c *client) (meant time.Time, due bool) {
 		c.loop.working.Done()
 		return time.Time{}, false
 	}
-	if meant = p.due(); meant.After(now) {
+	meant = p.due()
+	if meant.After(now) {
 		p.idle = append(p.idle, c)
 		return time.Time{}, false
 	}

@@ -219,7 +219,8 @@ func (m *mixer) next(b []byte) (method, []byte) {
 	at := m.random.IntN(100)
 	for _, p := range m.parts {
 		m.now = p.script
-		if at -= p.percent; at < 0 {
+		at -= p.percent
+		if at < 0 {
 			break
 		}
 	}

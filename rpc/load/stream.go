@@ -236,7 +236,8 @@ func (c *conn) data(h frameHeader, p []byte) error {
 	if s == nil {
 		return nil
 	}
-	if s.credit += len(p); s.credit >= streamWindow/2 {
+	s.credit += len(p)
+	if s.credit >= streamWindow/2 {
 		c.control(func(b []byte) []byte { return appendWindowUpdate(b, s.id, s.credit) })
 		s.credit = 0
 	}

@@ -65,7 +65,8 @@ func eachField(m []byte, f func(field protowire.Number, v []byte) error) error {
 		}
 		m = m[n:]
 		if kind != protowire.BytesType {
-			if n = protowire.ConsumeFieldValue(number, kind, m); n < 0 {
+			n = protowire.ConsumeFieldValue(number, kind, m)
+			if n < 0 {
 				return errMalformed
 			}
 			m = m[n:]

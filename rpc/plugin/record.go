@@ -165,7 +165,8 @@ func (s shapes) changeOne(r *Record, form sdk.Form, c sdk.Change) error {
 		return err
 	}
 	if name, ok := strings.CutPrefix(c.Name, Bindings); ok && r.Bindings != nil {
-		if r.Bindings[name] = c.Value; c.Removed {
+		r.Bindings[name] = c.Value
+		if c.Removed {
 			delete(r.Bindings, name)
 		}
 		return nil

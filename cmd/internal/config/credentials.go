@@ -67,7 +67,8 @@ func ReadAPIKeys(path string) ([]string, error) {
 
 func splitKeys(text string) (keys []string) {
 	for key := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' || r == ',' }) {
-		if key = strings.TrimSpace(key); key != "" {
+		key = strings.TrimSpace(key)
+		if key != "" {
 			keys = append(keys, key)
 		}
 	}
@@ -123,7 +124,8 @@ func (c *Config) OwnKey() string { return c.credentials.ownKey }
 type autoBool struct{ given, value bool }
 
 func (b *autoBool) Set(text string) (err error) {
-	if b.given = text != "auto"; b.given {
+	b.given = text != "auto"
+	if b.given {
 		if b.value, err = strconv.ParseBool(text); err != nil {
 			return errors.New("want true, false or auto")
 		}

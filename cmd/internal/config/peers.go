@@ -189,7 +189,8 @@ func (c *Peers) readSecrets(getenv func(string) string) {
 		c.secretsError = fmt.Errorf("%s and --cluster-secret-file (%s) are both set: use only one",
 			ClusterSecretVariable, ClusterSecretFileVariable)
 	case c.secretsFromEnv:
-		if c.Secrets, c.secretsError = ParseSecrets(inline); c.secretsError != nil {
+		c.Secrets, c.secretsError = ParseSecrets(inline)
+		if c.secretsError != nil {
 			c.secretsError = fmt.Errorf("%s: %w", ClusterSecretVariable, c.secretsError)
 		}
 	case c.SecretFile != "":

@@ -48,7 +48,8 @@ func ParseSecrets(text string) (ClusterSecrets, error) {
 	s := ClusterSecrets{Accepted: all, Configured: len(all), RawUTF16: textfile.IsUTF16(raw)}
 	for line := range bytes.Lines(raw) {
 		other, hadBOM := bytes.CutPrefix(bytes.TrimSpace(line), []byte(textfile.BOM))
-		if other = bytes.TrimSpace(other); !hadBOM {
+		other = bytes.TrimSpace(other)
+		if !hadBOM {
 			other = append([]byte(textfile.BOM), other...)
 		}
 		alias, err := secret.New(other)

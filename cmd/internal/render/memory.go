@@ -56,7 +56,8 @@ func Memories(r *pb.ListMemoriesResponse) string {
 func Namespaces(r *pb.ListNamespacesResponse) string {
 	var lines []string
 	for _, n := range r.GetNamespaces() {
-		if lines = append(lines, Sanitize(MemoryPath(n.GetElements(), ""))); len(n.GetElements()) == 0 {
+		lines = append(lines, Sanitize(MemoryPath(n.GetElements(), "")))
+		if len(n.GetElements()) == 0 {
 			lines[len(lines)-1] = "/"
 		}
 	}

@@ -59,7 +59,8 @@ func provenanceHeading(n *pb.ProvenanceNode) string {
 		notes = append(notes, "changed")
 	}
 	heading := Truncate(oneLine(strings.ToLower(kind)+" "+n.GetName()), MaxCellWidth)
-	if notes = slices.DeleteFunc(notes, func(s string) bool { return s == "" }); len(notes) > 0 {
+	notes = slices.DeleteFunc(notes, func(s string) bool { return s == "" })
+	if len(notes) > 0 {
 		heading += " (" + oneLine(strings.Join(notes, ", ")) + ")"
 	}
 	return heading

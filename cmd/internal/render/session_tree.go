@@ -139,7 +139,8 @@ func BatchGetNodes(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient
 			return nil, err
 		}
 		nodes = append(nodes, page.GetNodes()...)
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+		req.PageToken = page.GetNextPageToken()
+		if req.PageToken == "" {
 			return nodes, nil
 		}
 	}

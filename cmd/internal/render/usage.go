@@ -131,7 +131,8 @@ func UsageTable(groupBy []string, reply *pb.UsageResponse) string {
 	for _, r := range reply.GetRows() {
 		labels := make([]string, len(groupBy))
 		for i, dimension := range groupBy {
-			if labels[i] = r.GetGroup()[dimension]; labels[i] == "" {
+			labels[i] = r.GetGroup()[dimension]
+			if labels[i] == "" {
 				labels[i] = "(none)"
 			}
 		}

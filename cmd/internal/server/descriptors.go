@@ -48,7 +48,8 @@ func newDescriptorBudget(limit int, hasPeers bool) (descriptorBudget, error) {
 	if hasPeers {
 		reserved += min(limit/4, maxPeerFiles)
 	}
-	if b.clients = limit - reserved; b.clients < minClientConnections {
+	b.clients = limit - reserved
+	if b.clients < minClientConnections {
 		return b, fmt.Errorf("the limit on open files is %d, too low for the store and %d clients: raise it to 1024 or more "+
 			"(ulimit -n, or LimitNOFILE in a systemd unit)", limit, minClientConnections)
 	}

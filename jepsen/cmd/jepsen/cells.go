@@ -69,7 +69,8 @@ func (o *options) parse(ctx context.Context, args []string, errs io.Writer) (don
 			return nil, fmt.Errorf("%s: there is no workload %q; there are %s: %w", o.flags.Name(), name, strings.Join(composite.Names(), ", "), errUsage)
 		}
 	}
-	if o.cell.Checkers = o.cell.Workloads; o.workloads == "" {
+	o.cell.Checkers = o.cell.Workloads
+	if o.workloads == "" {
 		o.cell.Checkers = composite.Names()
 	}
 	o.cell.Open, o.cell.Vault = open, o.workloads == "" || slices.Contains(o.cell.Workloads, "archive")

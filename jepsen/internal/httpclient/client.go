@@ -244,7 +244,8 @@ func (s *stream) Trailer() metadata.MD     { return nil }
 func (s *stream) Context() context.Context { return s.ctx }
 
 func (s *stream) RecvMsg(m any) error {
-	if <-s.replied; s.err != nil {
+	<-s.replied
+	if s.err != nil {
 		return s.err
 	}
 	line, err := s.lines.ReadBytes('\n')

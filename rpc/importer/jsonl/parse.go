@@ -139,7 +139,8 @@ func (p *parser) escaped() ([]byte, error) {
 			text, i = append(text, rest[i:j]...), j
 		default:
 			var n int
-			if text, n = appendUnescaped(text, rest[i:]); n == 0 {
+			text, n = appendUnescaped(text, rest[i:])
+			if n == 0 {
 				return nil, errShape
 			}
 			i += n
@@ -325,7 +326,8 @@ func (p *parser) value() ([]byte, error) {
 		case '{', '[':
 			depth++
 		case '}', ']':
-			if depth--; depth <= 0 {
+			depth--
+			if depth <= 0 {
 				p.at++
 				return p.in[start:p.at], nil
 			}

@@ -431,7 +431,8 @@ func (a *Archiver) recordError(ctx context.Context, id string, problem error) {
 		return
 	}
 	next := proto.CloneOf(s.Archive)
-	if next.Problem = problem.Error(); len(next.Problem) > maxProblemBytes {
+	next.Problem = problem.Error()
+	if len(next.Problem) > maxProblemBytes {
 		next.Problem = strings.ToValidUTF8(next.Problem[:maxProblemBytes], "")
 	}
 	if err := a.config.Graph.Step(ctx, &logpb.SetArchive{State: next}); err != nil {

@@ -240,7 +240,8 @@ func (a *Archiver) forEachArchive(ctx context.Context, do func(Archived) error) 
 				return err
 			}
 		}
-		if after = next; after == 0 {
+		after = next
+		if after == 0 {
 			return nil
 		}
 	}

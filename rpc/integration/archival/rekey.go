@@ -27,7 +27,8 @@ func (a *Archiver) Rekey(ctx context.Context, report func(Progress) error) (p Pr
 				p.Failed, p.Session, p.Problem = p.Failed+1, one.State.SessionId, err
 				return report(p)
 			}
-			if p.Archived++; p.Archived%maxRecords == 0 {
+			p.Archived++
+			if p.Archived%maxRecords == 0 {
 				if err := report(p); err != nil {
 					return err
 				}

@@ -75,7 +75,8 @@ func (a *Archiver) loadArchives(ctx context.Context, state *logpb.ArchiveState, 
 			continue
 		}
 		more, err := a.loadArchive(ctx, state, old.VaultId, true)
-		if leftOut += more; err != nil {
+		leftOut += more
+		if err != nil {
 			return leftOut, err
 		}
 	}

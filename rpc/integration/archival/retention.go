@@ -116,10 +116,12 @@ func (r *Retention) Sweep(ctx context.Context) (deleted, failed int, err error) 
 				return deleted, failed, ctx.Err()
 			}
 			r.Logger.Warn("could not delete an expired session", "session", d.SessionID, "policy", d.Policy.Name, "error", err)
-			if failed++; isSessionError(err) || errors.Is(err, errNoVault) {
+			failed++
+			if isSessionError(err) || errors.Is(err, errNoVault) {
 				continue
 			}
-			if consecutive[evicted]++; consecutive[evicted] < maxFailures {
+			consecutive[evicted]++
+			if consecutive[evicted] < maxFailures {
 				continue
 			}
 			if !evicted {

@@ -114,7 +114,8 @@ func (a *Archiver) sweep(ctx context.Context, idle time.Duration, report func(Pr
 			if isSessionError(one.err) {
 				continue
 			}
-			if consecutive++; consecutive == maxFailures || errors.Is(one.err, outbound.ErrOpen) {
+			consecutive++
+			if consecutive == maxFailures || errors.Is(one.err, outbound.ErrOpen) {
 				return p, one.err
 			}
 		}

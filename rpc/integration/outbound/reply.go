@@ -22,7 +22,8 @@ func (r *reply) Read(into []byte) (int, error) {
 		return 0, r.err
 	}
 	n, err := r.body.Read(into[:min(int64(len(into)), r.left+1)])
-	if r.left -= int64(n); r.left < 0 {
+	r.left -= int64(n)
+	if r.left < 0 {
 		n, err = n-1, ErrTooLarge
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -40,7 +41,8 @@ func (r *reply) finish() {
 // JSON makes a call with a value as its body and reads the reply into another; either may be nil. Fields of the reply that are not known
 // are passed over.
 func (c *Client) JSON(ctx context.Context, r Request, send, receive any) error {
-	if r.Header = r.Header.Clone(); r.Header == nil {
+	r.Header = r.Header.Clone()
+	if r.Header == nil {
 		r.Header = http.Header{}
 	}
 	r.Header.Set("Accept", "application/json")

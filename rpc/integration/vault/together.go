@@ -70,7 +70,8 @@ func (t *together) take() []*handed {
 	defer t.mu.Unlock()
 	n, size := 0, int64(0)
 	for ; n < min(len(t.waiting), MaxBatch); n++ {
-		if size += t.waiting[n].item.Payload.Size(); size > maxTogetherBytes {
+		size += t.waiting[n].item.Payload.Size()
+		if size > maxTogetherBytes {
 			break
 		}
 	}

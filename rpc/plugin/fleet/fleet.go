@@ -147,7 +147,8 @@ func (f *Fleet) Run(ctx context.Context) {
 		case <-changed:
 		case whole := <-fetched:
 			// What has come to lack since then is seen by the next look.
-			if busy = false; !whole || f.lacks() {
+			busy = false
+			if !whole || f.lacks() {
 				retry = time.After(retryAfter)
 			} else if f.failed() {
 				retry = time.After(restartAfter)

@@ -124,7 +124,8 @@ func fixTables(body []byte) ([]byte, error) {
 		var least uint32
 		least, body, err = cutLimits(body[1:])
 		out = binary.AppendUvarint(binary.AppendUvarint(out, uint64(least)), uint64(least))
-		if total += uint64(least); total > maxTableEntries {
+		total += uint64(least)
+		if total > maxTableEntries {
 			return nil, fmt.Errorf("%w: tables of more than %d entries", ErrInvalid, maxTableEntries)
 		}
 	}

@@ -160,7 +160,8 @@ func ReadReply(b []byte, c *Call) error {
 	var verdict error
 	changes := 0
 	err := eachEntry(string(b), func(kind byte, name, value string) error {
-		if changes++; changes > MaxChanges {
+		changes++
+		if changes > MaxChanges {
 			return fmt.Errorf("more than %d entries", MaxChanges)
 		}
 		switch kind {

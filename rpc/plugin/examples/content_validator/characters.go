@@ -36,7 +36,8 @@ func hiddenAt(text string) int {
 			if row == 0 {
 				from = i
 			}
-			if row++; row > most {
+			row++
+			if row > most {
 				return from
 			}
 		default:

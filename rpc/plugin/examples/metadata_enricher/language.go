@@ -66,7 +66,8 @@ func (g *guesser) guess(text string) string {
 	for i := 0; i <= len(text); {
 		r, size := rune(' '), 1
 		if i < len(text) {
-			if r = rune(text[i]); r >= utf8.RuneSelf {
+			r = rune(text[i])
+			if r >= utf8.RuneSelf {
 				r, size = utf8.DecodeRuneInString(text[i:])
 			}
 		}

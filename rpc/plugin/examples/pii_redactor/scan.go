@@ -39,7 +39,8 @@ func scan(label, text string, yield func(hit)) {
 		case '%':
 			h, ok = address(text, i, i+len(escapedAt), done)
 		default:
-			if h, ok = number(l, text, i, done); !ok {
+			h, ok = number(l, text, i, done)
+			if !ok {
 				for i+1 < len(text) && isDigit(text[i+1]) {
 					i++
 				}

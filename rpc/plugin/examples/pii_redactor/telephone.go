@@ -18,8 +18,10 @@ func telephone(l *name, text string, g groups) (start, end int) {
 	if start > 0 && strings.IndexByte(".-/:#$=", text[start-1]) >= 0 && start > 1 && (isDigit(text[start-2]) || isLetter(text[start-2])) && text[start-1] != ':' && text[start-1] != '=' {
 		return 0, 0
 	}
-	if end = american(text, g); end == 0 {
-		if end = dialled(text, g, 7); end == 0 || !isCalledPhone(l, text[:start]) {
+	end = american(text, g)
+	if end == 0 {
+		end = dialled(text, g, 7)
+		if end == 0 || !isCalledPhone(l, text[:start]) {
 			return 0, 0
 		}
 	}

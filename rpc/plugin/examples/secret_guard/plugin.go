@@ -108,7 +108,8 @@ func (g *guard) refuse(call *sdk.Call) error {
 	}
 	for name, value := range call.Texts() {
 		safe := record.Name(call, g.mask, name)
-		if record.Rewrite(look, name, value); kind != "" {
+		record.Rewrite(look, name, value)
+		if kind != "" {
 			return sdk.Refuse(safe, "holds a secret (%s)", kind)
 		}
 		if safe != name {

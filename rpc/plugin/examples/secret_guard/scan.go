@@ -202,7 +202,8 @@ func (p *pass) webToken(i int) (hit, bool) {
 		if !strings.HasPrefix(p.text[at:], object) {
 			return hit{}, false
 		}
-		if at = p.end(at, word); at >= len(p.text) || p.text[at] != '.' {
+		at = p.end(at, word)
+		if at >= len(p.text) || p.text[at] != '.' {
 			return hit{}, false
 		}
 		at++
