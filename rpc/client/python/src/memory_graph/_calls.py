@@ -4,14 +4,11 @@ import functools
 import json
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, Literal, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import types
 from ._json import encode, segment
 from ._retry import Request
-
-if TYPE_CHECKING:
-    from ._client import AsyncClient, Client
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -21,11 +18,19 @@ Time = datetime | str
 _NO_VALUE: Any = object()
 
 
+class Blocking:
+    """Marks, for type checkers, a client whose calls return their reply."""
+
+
+class Awaiting:
+    """Marks, for type checkers, a client whose calls return a coroutine."""
+
+
 class _Method(Protocol[P, T]):  # type: ignore[misc]  # T is covariant here, but invariant in `returns`
     @overload
-    def __get__(self, client: "Client", owner: Any) -> Callable[P, T]: ...
+    def __get__(self, client: Blocking, owner: Any) -> Callable[P, T]: ...
     @overload
-    def __get__(self, client: "AsyncClient", owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
+    def __get__(self, client: Awaiting, owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
 
 
 def returns(reply: type[T]) -> Callable[[Callable[Concatenate[Any, P], Request]], _Method[P, T]]:

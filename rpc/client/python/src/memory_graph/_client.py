@@ -11,7 +11,7 @@ from typing import Any
 import httpx2
 
 from . import _config, _json
-from ._calls import Calls
+from ._calls import Awaiting, Blocking, Calls
 from ._errors import MemoryGraphError, Unavailable, error_from_reply
 from ._events import Feed
 from ._retry import Attempts, Nodes, Request
@@ -66,7 +66,7 @@ def _is_feed(response: httpx2.Response) -> bool:
     return response.status_code == 200 and response.headers.get("content-type", "").startswith("text/event-stream")
 
 
-class Client(_Base):
+class Client(_Base, Blocking):
     """A client for a cluster. Threads may share it, and it keeps working in the child of a fork."""
 
     def _http(self) -> httpx2.Client:
@@ -118,7 +118,7 @@ class Client(_Base):
         self.close()
 
 
-class AsyncClient(_Base):
+class AsyncClient(_Base, Awaiting):
     """Client for asyncio: the same methods, awaitable. Several event loops may use it."""
 
     def _http(self) -> httpx2.AsyncClient:
