@@ -1,5 +1,5 @@
 // Command protogen compiles the protocol files of this repository and writes their Go code and their OpenAPI
-// document, without protoc.
+// document, without protoc. It also writes the clients' lists of the calls that are safe to retry.
 //
 // Messages go into the Go package that the file names. Services go into a package of their own beside it (graphgrpc), so
 // that a program which needs only the messages does not link gRPC. With -descriptor it also writes the descriptor set of
@@ -205,15 +205,18 @@ func generate(root, plugin string, names []string, all []*descriptorpb.FileDescr
 		return err
 	}
 	for _, f := range files {
-		name := filepath.Join(root, filepath.FromSlash(f.GetName()))
-		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
-			return err
-		}
 		// The stubs' file exists only for the generator: what they name as their source is the file people read.
 		content := stubSource.ReplaceAllString(f.GetContent(), "/$1")
-		if err := os.WriteFile(name, []byte(content), 0o644); err != nil {
+		if err := writeFile(filepath.Join(root, filepath.FromSlash(f.GetName())), content); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func writeFile(name, content string) error {
+	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(name, []byte(content), 0o644)
 }

@@ -50,15 +50,23 @@ func writeOpenAPI(root string, files linker.Files) error {
 			}
 		}
 	}
+	classes, err := readRetryClasses(filepath.Join(root, "retry.txt"), methods)
+	if err != nil {
+		return err
+	}
 	slices.SortStableFunc(doc.Tags, func(a, b *openapi3.Tag) int { return tagRank(a) - tagRank(b) })
 	for path, item := range generated.Paths.Map() {
 		for verb, op := range item.Operations() {
-			method := methods[strings.TrimRight(op.OperationID, "0123456789")] // additional bindings are numbered
+			key := strings.TrimRight(op.OperationID, "0123456789") // additional bindings are numbered
+			method := methods[key]
 			if method == nil {
 				return fmt.Errorf("%s %s: no method for operation %s", verb, path, op.OperationID)
 			}
 			op.Summary, op.Description = string(method.Name()), comment(method)
-			op.Extensions = map[string]any{"x-grpc-method": fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name())}
+			op.Extensions = map[string]any{
+				"x-grpc-method": fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name()),
+				"x-retry":       classes[key],
+			}
 			adaptBody(op, method, doc.Components.Examples[op.OperationID])
 			adaptResponses(op, method)
 			renamed := adaptParameters(op, method, path)
@@ -69,6 +77,9 @@ func writeOpenAPI(root string, files linker.Files) error {
 	doc.Components.Examples = nil // they are in their operations now
 	for _, s := range doc.Components.Schemas {
 		adaptSchema(s)
+	}
+	if err := writeRetryLists(filepath.Join(root, "..", "rpc", "client"), doc); err != nil {
+		return err
 	}
 	return writeValid(filepath.Join(dir, "openapi.json"), doc)
 }

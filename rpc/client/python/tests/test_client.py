@@ -88,10 +88,11 @@ def test_a_failed_write_says_whether_it_may_have_happened(url: str, graph: Clien
     assert len(graph.list_sessions(metadata={"test": key})["sessions"]) == 1
 
 
-def test_a_write_without_a_key_is_not_repeated(url: str) -> None:
+@pytest.mark.parametrize("path", ["/v1/cluster/snapshot", "/v1/prices", "/v1/sessions/s/restore"])
+def test_a_write_without_a_key_is_not_repeated(url: str, path: str) -> None:
     replies = itertools.count()
     with servers.proxy(url, lambda _: next(replies) < 1) as lossy, pytest.raises(memory_graph.Unavailable):
-        Client(lossy).request("POST", "/v1/cluster/snapshot")
+        Client(lossy).request("POST", path)
 
 
 def test_a_silent_node_is_left(url: str) -> None:

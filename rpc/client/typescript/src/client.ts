@@ -1,5 +1,6 @@
 import { fromReply, MemoryGraphError } from "./error.js";
 import { Attempts, Exchange, type Nodes } from "./retry.js";
+import { keyedRoutes, readRoutes } from "./routes.js";
 import type { components, paths } from "./schema.js";
 import { frames } from "./sse.js";
 
@@ -46,11 +47,9 @@ type Call<M extends Method> = <P extends Route<M>>(
 ) => Promise<Reply<paths[P][M]>>;
 type AnyInput = CallOptions & { body?: unknown; path?: Record<string, string>; query?: object };
 
-// The writes of these routes take effect once for each idempotency key. The others, which administer the cluster, are
-// repeated only if they surely did not happen.
-const keyed =
-  /^\/v1\/(calls|sessions|prompts|responses|nodes|edges|templates|memory|memories|checkpoints|prices)\b(?!\/[^/]+\/(archive|restore|hold)\b)/;
-const readByPost = /^\/v1\/(search|usage|recall|memories\/(search|batch-get)|checkpoints\/(list|blobs)|[\w-]+:(query|batchGet))$/;
+// Every GET is a read too. Other writes administer the cluster, and are repeated only if they surely did not happen.
+const read = pattern(readRoutes);
+const keyed = pattern(keyedRoutes);
 const maxServerTimeoutMs = 600_000;
 const silenceMs = 40_000; // the server sends a comment every 15 s
 const stableMs = 1000;
@@ -117,8 +116,8 @@ export class Client {
     const target = route.replace(/\{(.+?)\}/g, (_, name: string) => segment(name, input.path?.[name]));
     const query = queryString(input.query ?? {});
     const body = input.body === undefined ? undefined : JSON.stringify(input.body);
-    const writes = method !== "GET" && !readByPost.test(route);
-    const repeatable = !writes || keyed.test(route);
+    const writes = method !== "GET" && !read.test(`${method} ${target}`);
+    const repeatable = !writes || keyed.test(`${method} ${target}`);
     const headers = this.#headers({ "Content-Type": "application/json", ...input.headers });
     if (input.idempotencyKey) {
       headers.set("Idempotency-Key", input.idempotencyKey);
@@ -158,6 +157,11 @@ export class Client {
   #fetch(url: string, exchange: Exchange, init: RequestInit): Promise<Response> {
     return (this.#options.fetch ?? fetch)(url, { ...init, signal: exchange.signal, redirect: "manual" });
   }
+}
+
+/** Matches `METHOD /path` for any of the routes. A {variable} is one path segment. */
+function pattern(routes: string[]): RegExp {
+  return new RegExp(`^(${routes.join("|").replace(/\{\w+\}/g, "[^/]+")})(\\?|$)`);
 }
 
 async function reply(response: Response): Promise<unknown> {

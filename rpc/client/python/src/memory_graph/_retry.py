@@ -12,21 +12,22 @@ import httpx2
 
 from . import _json
 from ._errors import DeadlineExceeded, MemoryGraphError, Unavailable
+from ._routes import KEYED_ROUTES, READ_ROUTES
 
 CONNECT_SECONDS = 3.0
 FIRST_PAUSE_SECONDS = 0.02
 MAX_PAUSE_SECONDS = 1.0
 MAX_SERVER_TIMEOUT_SECONDS = 600.0
 
-# The writes of these routes take effect once for each idempotency key. The others, which administer the cluster, are
-# repeated only if they surely did not happen.
-_KEYED = re.compile(
-    r"/v1/(calls|sessions|prompts|responses|nodes|edges|templates|memory|memories|checkpoints|prices)\b"
-    r"(?!/[^/]+/(archive|restore|hold)\b)"
-)
-_READ_BY_POST = re.compile(
-    r"/v1/(search|usage|recall|memories/(search|batch-get)|checkpoints/(list|blobs)|[\w-]+:(query|batchGet))$"
-)
+
+def _pattern(routes: list[str]) -> re.Pattern[str]:
+    """Match `METHOD /path` for any of the routes. A {variable} is one path segment."""
+    return re.compile("|".join("[^/]+".join(map(re.escape, re.split(r"\{\w+\}", route))) for route in routes))
+
+
+# Every GET is a read too. Other writes administer the cluster, and are repeated only if they surely did not happen.
+_READ = _pattern(READ_ROUTES)
+_KEYED = _pattern(KEYED_ROUTES)
 
 
 @dataclass(frozen=True)
@@ -61,8 +62,9 @@ class Attempts:
         self._attempt_timeout = attempt_timeout if len(nodes.urls) > 1 else timeout
         self._content = None if request.body is None else _json.encode(request.body)
         self._target = request.path + ("?" + query if (query := _json.query(request.params or {})) else "")
-        self._writes = request.method != "GET" and not _READ_BY_POST.match(request.path)
-        self._repeatable = not self._writes or bool(_KEYED.match(request.path))
+        route = f"{request.method} {request.path.partition('?')[0]}"
+        self._writes = request.method != "GET" and not _READ.fullmatch(route)
+        self._repeatable = not self._writes or bool(_KEYED.fullmatch(route))
         self._key = request.idempotency_key or (uuid.uuid4().hex if self._writes else None)
         self._index = self._count = 0
         self._uncertain = False
