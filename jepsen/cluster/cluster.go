@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -297,7 +298,7 @@ func await(ctx context.Context, claim string, holds func(context.Context) (bool,
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("wait until %s: %w: %w", claim, ctx.Err(), errorOrNone(err))
+			return fmt.Errorf("wait until %s: %w: %w", claim, ctx.Err(), cmp.Or(err, errNone))
 		}
 	}
 }
@@ -306,10 +307,3 @@ func await(ctx context.Context, claim string, holds func(context.Context) (bool,
 type final struct{ error }
 
 var errNone = errors.New("nothing wrong was seen")
-
-func errorOrNone(err error) error {
-	if err == nil {
-		return errNone
-	}
-	return err
-}

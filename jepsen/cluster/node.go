@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,7 +167,7 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 		case <-run.out.ready: // it was, before it ended
 			return nil
 		default:
-			return fmt.Errorf("%w (%w):\n%s", ErrExited, errorOrOK(run.err), run.out)
+			return fmt.Errorf("%w (%w):\n%s", ErrExited, cmp.Or(run.err, errExitedWithoutError), run.out)
 		}
 	case <-ctx.Done():
 		return fmt.Errorf("server is not ready: %w:\n%s", ctx.Err(), run.out)
@@ -174,13 +175,6 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 }
 
 var errExitedWithoutError = errors.New("exit code 0")
-
-func errorOrOK(err error) error {
-	if err == nil {
-		return errExitedWithoutError
-	}
-	return err
-}
 
 func (n *Node) arguments() []string {
 	if m := n.options.member; m != nil {
@@ -263,7 +257,7 @@ func (n *Node) lives() error {
 	}
 	select {
 	case <-run.done:
-		return fmt.Errorf("%w (%w): %s", ErrDied, errorOrOK(run.err), run.out.reason())
+		return fmt.Errorf("%w (%w): %s", ErrDied, cmp.Or(run.err, errExitedWithoutError), run.out.reason())
 	default:
 		return nil
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -85,7 +86,7 @@ func (v *Vault) Restart(ctx context.Context, args ...string) error {
 	case <-out.ready:
 		return nil
 	case <-run.done:
-		return fmt.Errorf("vault: %w (%w):\n%s", ErrExited, errorOrOK(run.err), out)
+		return fmt.Errorf("vault: %w (%w):\n%s", ErrExited, cmp.Or(run.err, errExitedWithoutError), out)
 	case <-ctx.Done():
 		return fmt.Errorf("vault is not ready: %w:\n%s", ctx.Err(), out)
 	}

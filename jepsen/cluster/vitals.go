@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -50,7 +51,7 @@ func (c *Cluster) Vitals(ctx context.Context, node *Node) (v Vitals, err error) 
 	}
 	for name, figure := range figures {
 		if figure < 0 {
-			return v, fmt.Errorf("vitals of %s: its metrics have no %s: %w", node.Name(), name, errorOrNone(lines.Err()))
+			return v, fmt.Errorf("vitals of %s: its metrics have no %s: %w", node.Name(), name, cmp.Or(lines.Err(), errNone))
 		}
 	}
 	return Vitals{int(figures["go_goroutines"]), int(figures["process_open_fds"]) - tables(node.PID()), int64(figures["process_resident_memory_bytes"])}, nil

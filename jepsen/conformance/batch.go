@@ -29,13 +29,13 @@ func batchInOrder(t *testing.T, e *Env) {
 	asked = append(asked, agentNode(unique("a"), "agent"), templateNode(unique("t"), "template", "text"))
 	reply := must(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: asked}))(t)
 	wantEqual(t, "created_count", int32(12), reply.GetCreatedCount())
-	wantEqual(t, "ids", nodeIDs(asked), nodeIDs(reply.GetNodes()))
+	wantEqual(t, "ids", recordIDs(asked), recordIDs(reply.GetNodes()))
 	for _, node := range reply.GetNodes() {
 		wantEqual(t, "node as read", node, e.node(t, node.GetId()))
 		wantEqual(t, "revision of the batch", reply.GetNodes()[0].GetRevision(), node.GetRevision())
 	}
 	prompts := e.query(t, &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
-	wantEqual(t, "newest first", reversed(nodeIDs(asked[:10])), nodeIDs(prompts.GetNodes()))
+	wantEqual(t, "newest first", reversed(recordIDs(asked[:10])), recordIDs(prompts.GetNodes()))
 }
 
 func batchReferences(t *testing.T, e *Env) {
@@ -102,7 +102,7 @@ func batchLimits(t *testing.T, e *Env) {
 	made := e.batch(t, nodes...)
 	all := e.query(t, &graphpb.QueryRequest{SessionId: &session, Limit: 10_000})
 	wantEqual(t, "total", int64(1001), all.GetTotalCount())
-	wantEqual(t, "newest first", reversed(nodeIDs(made)), nodeIDs(all.GetNodes())[:1000])
+	wantEqual(t, "newest first", reversed(recordIDs(made)), recordIDs(all.GetNodes())[:1000])
 	invalid(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{nil}}))(t, "nodes")
 }
 

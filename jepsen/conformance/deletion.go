@@ -143,7 +143,7 @@ func crossSessionEdges(t *testing.T, e *Env) {
 	left := e.edges(t, stays.prompts[0].GetId(), graphpb.EdgeDirection_EDGE_DIRECTION_BOTH, 0)
 	wantEqual(t, "edges that went", 3, before-len(left))
 	references := e.edges(t, stays.prompts[0].GetId(), graphpb.EdgeDirection_EDGE_DIRECTION_BOTH, graphpb.EdgeType_EDGE_TYPE_REFERENCES)
-	wantEqual(t, "references that stay", []string{kept.GetId()}, edgeIDs(references))
+	wantEqual(t, "references that stay", []string{kept.GetId()}, recordIDs(references))
 	e.node(t, stays.responses[0].GetId())
 }
 
@@ -165,7 +165,7 @@ func (e *Env) large(t *testing.T) (session string, ids []string) {
 			prompt := unique(fmt.Sprintf("p%d", i))
 			nodes = append(nodes, promptNode(prompt, session, "q"), responseNode(unique(fmt.Sprintf("r%d", i)), prompt, "a"))
 		}
-		ids = append(ids, nodeIDs(e.batch(t, nodes...))...)
+		ids = append(ids, recordIDs(e.batch(t, nodes...))...)
 	}
 	return session, ids
 }

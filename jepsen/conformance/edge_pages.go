@@ -17,7 +17,7 @@ func edgeDirections(t *testing.T, e *Env) {
 	in2 := e.edge(t, references, template, centre).GetId()
 	out2 := e.edge(t, references, centre, template).GetId()
 	ask := func(direction *graphpb.EdgeDirection, kind *graphpb.EdgeType) []string {
-		return edgeIDs(must(e.Graph.GetEdges(t.Context(), &graphpb.GetEdgesRequest{
+		return recordIDs(must(e.Graph.GetEdges(t.Context(), &graphpb.GetEdgesRequest{
 			NodeId: centre, Direction: direction, Type: kind,
 		}))(t).GetEdges())
 	}

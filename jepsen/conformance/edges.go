@@ -270,13 +270,13 @@ func parallelEdges(t *testing.T, e *Env) {
 	agent, other := e.agent(t, "a").GetId(), e.agent(t, "b").GetId()
 	one, two := e.edge(t, references, agent, other), e.edge(t, references, agent, other)
 	loop := e.edge(t, references, agent, agent)
-	wantEqual(t, "outgoing", []string{one.GetId(), two.GetId(), loop.GetId()}, edgeIDs(e.edges(t, agent, outgoing, 0)))
-	wantEqual(t, "incoming", []string{loop.GetId()}, edgeIDs(e.edges(t, agent, incoming, 0)))
-	wantEqual(t, "both", []string{one.GetId(), two.GetId(), loop.GetId()}, edgeIDs(e.edges(t, agent, both, 0)))
+	wantEqual(t, "outgoing", []string{one.GetId(), two.GetId(), loop.GetId()}, recordIDs(e.edges(t, agent, outgoing, 0)))
+	wantEqual(t, "incoming", []string{loop.GetId()}, recordIDs(e.edges(t, agent, incoming, 0)))
+	wantEqual(t, "both", []string{one.GetId(), two.GetId(), loop.GetId()}, recordIDs(e.edges(t, agent, both, 0)))
 	must(e.Graph.DeleteEdge(t.Context(), &graphpb.DeleteEdgeRequest{EdgeId: one.GetId()}))(t)
 	refusal(e.Graph.DeleteEdge(t.Context(), &graphpb.DeleteEdgeRequest{EdgeId: one.GetId()}))(t, codes.NotFound)
-	wantEqual(t, "after a deletion", []string{two.GetId(), loop.GetId()}, edgeIDs(e.edges(t, agent, both, 0)))
-	wantEqual(t, "on the other side", []string{two.GetId()}, edgeIDs(e.edges(t, other, incoming, 0)))
+	wantEqual(t, "after a deletion", []string{two.GetId(), loop.GetId()}, recordIDs(e.edges(t, agent, both, 0)))
+	wantEqual(t, "on the other side", []string{two.GetId()}, recordIDs(e.edges(t, other, incoming, 0)))
 	again := must(e.Graph.CreateEdge(t.Context(), &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
 		Id: one.GetId(), Type: references, FromNodeId: other, ToNodeId: agent,
 	}}))(t)

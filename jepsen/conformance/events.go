@@ -355,7 +355,7 @@ func oneOrder(t *testing.T, e *Env) {
 	for _, event := range first {
 		byID[event.GetId()] = event
 	}
-	wantEqual(t, "ids", eventIDs(first), eventIDs(second))
+	wantEqual(t, "ids", recordIDs(first), recordIDs(second))
 	created := 0
 	for _, event := range second {
 		wantEqual(t, "chain of "+event.GetId(), byID[event.GetId()].GetChain(), event.GetChain())

@@ -60,7 +60,7 @@ func exampleFiveNodes(t *testing.T, e *Env) {
 		t.Errorf("the session has %d nodes, want 5", n)
 	}
 	got := must(e.Graph.BatchGetNodes(t.Context(), &graphpb.BatchGetNodesRequest{NodeIds: prompts}))(t)
-	wantEqual(t, "batch of 2", prompts, nodeIDs(got.GetNodes()))
+	wantEqual(t, "batch of 2", prompts, recordIDs(got.GetNodes()))
 	if len(e.edges(t, prompts[0], outgoing, 0)) == 0 {
 		t.Error("a prompt has no outgoing edges")
 	}
@@ -108,7 +108,7 @@ func exampleFifty(t *testing.T, e *Env) {
 		ids = append(ids, e.prompt(t, session, fmt.Sprint("question ", i)).GetId())
 	}
 	got := must(e.Graph.BatchGetNodes(t.Context(), &graphpb.BatchGetNodesRequest{NodeIds: ids}))(t)
-	wantEqual(t, "ids", ids, nodeIDs(got.GetNodes()))
+	wantEqual(t, "ids", ids, recordIDs(got.GetNodes()))
 	for i, node := range got.GetNodes() {
 		wantEqual(t, "content", fmt.Sprint("question ", i), node.GetPrompt().GetContent())
 	}
@@ -139,7 +139,7 @@ func exampleThread(t *testing.T, e *Env) {
 	}
 	wantEqual(t, "chain", reversed(ids), e.thread(t, ids[5]))
 	prompts := e.query(t, &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
-	wantEqual(t, "query", reversed(ids), nodeIDs(prompts.GetNodes()))
+	wantEqual(t, "query", reversed(ids), recordIDs(prompts.GetNodes()))
 	for i := 1; i < len(ids); i++ {
 		earlier, later := e.node(t, ids[i-1]).GetPrompt(), e.node(t, ids[i]).GetPrompt()
 		if !later.GetTimestamp().AsTime().After(earlier.GetTimestamp().AsTime()) {
@@ -200,5 +200,5 @@ func exampleHammer(t *testing.T, e *Env) {
 	})
 	page := e.query(t, &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
 	wantEqual(t, "prompts", prompts, len(page.GetNodes()))
-	wantEqual(t, "chain and query", nodeIDs(page.GetNodes()), e.thread(t, page.GetNodes()[0].GetId()))
+	wantEqual(t, "chain and query", recordIDs(page.GetNodes()), e.thread(t, page.GetNodes()[0].GetId()))
 }

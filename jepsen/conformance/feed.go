@@ -148,14 +148,6 @@ func (e *Env) lineage(t *testing.T) string {
 	}, lineageHeader)
 }
 
-func eventIDs(events []*graphpb.Event) []string {
-	ids := make([]string, len(events))
-	for i, event := range events {
-		ids[i] = event.GetId()
-	}
-	return ids
-}
-
 // subscription is an open subscription to one session whose headers have arrived.
 type subscription struct {
 	t       *testing.T

@@ -127,10 +127,10 @@ func filtersTogether(t *testing.T, e *Env) {
 		}, c.want)
 	}
 	page := e.query(t, &graphpb.QueryRequest{SessionId: &session, Limit: 1, Offset: 1, Filters: map[string]string{"model": "claude"}})
-	wantEqual(t, "page of a filtered query", []string{ids["r2"]}, nodeIDs(page.GetNodes()))
+	wantEqual(t, "page of a filtered query", []string{ids["r2"]}, recordIDs(page.GetNodes()))
 	wantEqual(t, "total of a filtered query", int64(3), page.GetTotalCount())
 	walked := e.pages(t, &graphpb.QueryRequest{SessionId: &session, Limit: 1, Filters: map[string]string{"content": "capital"}})
-	wantEqual(t, "filtered pages", []string{ids["r3"], ids["r2"], ids["r1"], ids["p2"]}, nodeIDs(walked))
+	wantEqual(t, "filtered pages", []string{ids["r3"], ids["r2"], ids["r1"], ids["p2"]}, recordIDs(walked))
 }
 
 func filtersElsewhere(t *testing.T, e *Env) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -34,18 +35,7 @@ func hostileCases() []Case {
 	}
 }
 
-// precise are the codes of an answer that says what is wrong.
-var precise = []codes.Code{
-	codes.OK, codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.FailedPrecondition, codes.ResourceExhausted,
-	codes.OutOfRange, codes.Aborted,
-}
-
 func codeOf(err error) codes.Code { return status.Code(err) }
-
-func methods(t *testing.T) []method {
-	t.Helper()
-	return must(contractMethods())(t)
-}
 
 // basis is a small graph with the requests that work on it.
 type basis struct {
@@ -195,7 +185,7 @@ func hostileFields(t *testing.T, e *Env) {
 				sent++
 				err := m.send(t.Context(), own.Conn, mutant.request)
 				what := fmt.Sprintf("%s of base %d with %s", m.name, i, mutant.name)
-				if !slices.Contains(precise, codeOf(err)) {
+				if !rawcall.Precise(codeOf(err)) {
 					t.Errorf("%s: %v", what, err)
 				}
 				after := own.footprint(t)
@@ -204,7 +194,7 @@ func hostileFields(t *testing.T, e *Env) {
 				}
 				before = after
 			}
-			if err := m.send(t.Context(), own.Conn, base); !slices.Contains(precise, codeOf(err)) {
+			if err := m.send(t.Context(), own.Conn, base); !rawcall.Precise(codeOf(err)) {
 				t.Errorf("%s of base %d after all that: %v", m.name, i, err)
 			}
 			before = own.footprint(t)
@@ -258,7 +248,7 @@ func randomBytes(t *testing.T, e *Env) {
 					bytes[i] = byte(1+random.IntN(8))<<3 | byte(random.IntN(3))
 				}
 			}
-			if err := m.sendRaw(t.Context(), own.Raw, bytes); !slices.Contains(precise, codeOf(err)) {
+			if err := m.sendRaw(t.Context(), own.Raw, bytes); !rawcall.Precise(codeOf(err)) {
 				t.Errorf("seed %d: %s with %x: %v", seed, m.name, bytes, err)
 			}
 		}
@@ -288,7 +278,7 @@ func hostileSizes(t *testing.T, e *Env) {
 
 func emptyRequests(t *testing.T, e *Env) {
 	for _, m := range methods(t) {
-		if err := m.sendRaw(t.Context(), e.Raw, nil); !slices.Contains(precise, codeOf(err)) {
+		if err := m.sendRaw(t.Context(), e.Raw, nil); !rawcall.Precise(codeOf(err)) {
 			t.Errorf("%s with an empty request: %v", m.name, err)
 		}
 	}

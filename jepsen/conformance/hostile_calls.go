@@ -3,10 +3,10 @@ package conformance
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
+	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -24,32 +24,21 @@ type method struct {
 	desc   grpc.StreamDesc
 }
 
-// contractMethods are the calls of both services.
-func contractMethods() ([]method, error) {
+// methods returns the calls of both services.
+func methods(t *testing.T) []method {
+	t.Helper()
 	var all []method
-	for _, file := range []protoreflect.FileDescriptor{
-		graphpb.File_llm_memory_graph_v1_memory_graph_proto, graphpb.File_llm_memory_graph_v1_transfer_proto,
-	} {
-		for i := range file.Services().Len() {
-			service := file.Services().Get(i)
-			for j := range service.Methods().Len() {
-				m := service.Methods().Get(j)
-				output, err := protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName())
-				if err != nil {
-					return nil, fmt.Errorf("reply of %s: %w", m.FullName(), err)
-				}
-				all = append(all, method{
-					name:   fmt.Sprintf("/%s/%s", service.FullName(), m.Name()),
-					input:  m.Input(),
-					output: output,
-					desc: grpc.StreamDesc{
-						StreamName: string(m.Name()), ServerStreams: m.IsStreamingServer(), ClientStreams: m.IsStreamingClient(),
-					},
-				})
-			}
-		}
+	for _, m := range rawcall.Methods() {
+		all = append(all, method{
+			name:   rawcall.Path(m),
+			input:  m.Input(),
+			output: must(protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName()))(t),
+			desc: grpc.StreamDesc{
+				StreamName: string(m.Name()), ServerStreams: m.IsStreamingServer(), ClientStreams: m.IsStreamingClient(),
+			},
+		})
 	}
-	return all, nil
+	return all
 }
 
 // call sends one request, a message or raw bytes, and returns what became of it. A stream of events that is accepted counts as
@@ -98,30 +87,5 @@ func (m method) send(ctx context.Context, conn *grpc.ClientConn, request proto.M
 
 // sendRaw sends bytes in place of a message.
 func (m method) sendRaw(ctx context.Context, conn *grpc.ClientConn, request []byte) error {
-	return m.call(ctx, conn, &request, func() any { return new([]byte) }, grpc.ForceCodec(rawCodec{}))
+	return m.call(ctx, conn, &request, func() any { return new([]byte) }, grpc.ForceCodec(rawcall.Codec{}))
 }
-
-// rawCodec sends and receives bytes as they are.
-type rawCodec struct{}
-
-// Marshal implements encoding.Codec.
-func (rawCodec) Marshal(v any) ([]byte, error) {
-	b, ok := v.(*[]byte)
-	if !ok {
-		return nil, fmt.Errorf("send raw: %T is no bytes", v)
-	}
-	return *b, nil
-}
-
-// Unmarshal implements encoding.Codec.
-func (rawCodec) Unmarshal(data []byte, v any) error {
-	b, ok := v.(*[]byte)
-	if !ok {
-		return fmt.Errorf("receive raw: %T is no bytes", v)
-	}
-	*b = append([]byte(nil), data...)
-	return nil
-}
-
-// Name implements encoding.Codec.
-func (rawCodec) Name() string { return "proto" }

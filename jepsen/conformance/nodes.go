@@ -137,7 +137,7 @@ func batchGet(t *testing.T, e *Env) {
 	ids := made.nodeIDs()
 	asked := []string{ids[5], unique("nobody"), ids[0], ids[3], unique("nobody"), ids[1]}
 	got := must(e.Graph.BatchGetNodes(t.Context(), &graphpb.BatchGetNodesRequest{NodeIds: asked}))(t)
-	wantEqual(t, "ids", []string{ids[5], ids[0], ids[3], ids[1]}, nodeIDs(got.GetNodes()))
+	wantEqual(t, "ids", []string{ids[5], ids[0], ids[3], ids[1]}, recordIDs(got.GetNodes()))
 	for _, node := range got.GetNodes() {
 		wantEqual(t, "node "+node.GetId(), e.node(t, node.GetId()), node)
 	}
@@ -155,7 +155,7 @@ func batchGetPages(t *testing.T, e *Env) {
 		if len(page.GetNodes()) > 5 {
 			t.Errorf("page of %d nodes", len(page.GetNodes()))
 		}
-		seen = append(seen, nodeIDs(page.GetNodes())...)
+		seen = append(seen, recordIDs(page.GetNodes())...)
 		if page.GetNextPageToken() == "" {
 			break
 		}
@@ -177,7 +177,7 @@ func batchGetLarge(t *testing.T, e *Env) {
 	request := &graphpb.BatchGetNodesRequest{NodeIds: ids, PageSize: 3}
 	for pages := 0; pages < 10; pages++ {
 		page := must(e.Graph.BatchGetNodes(t.Context(), request))(t)
-		seen = append(seen, nodeIDs(page.GetNodes())...)
+		seen = append(seen, recordIDs(page.GetNodes())...)
 		if page.GetNextPageToken() == "" {
 			break
 		}
@@ -194,7 +194,7 @@ func batchGetLarge(t *testing.T, e *Env) {
 		t.Errorf("page of %d bytes", size)
 	}
 	all := e.pages(t, &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
-	wantEqual(t, "nodes of all pages of the query", reversed(ids), nodeIDs(all))
+	wantEqual(t, "nodes of all pages of the query", reversed(ids), recordIDs(all))
 }
 
 func chainCloses(t *testing.T, e *Env) {
@@ -266,10 +266,10 @@ func cascade(t *testing.T, e *Env) {
 	}
 	left := e.query(t, &graphpb.QueryRequest{SessionId: &made.session.Id})
 	want := []string{made.tools[1].GetId(), made.responses[1].GetId(), made.prompts[1].GetId(), made.session.GetId()}
-	wantEqual(t, "nodes that stay", want, nodeIDs(left.GetNodes()))
+	wantEqual(t, "nodes that stay", want, recordIDs(left.GetNodes()))
 	must(e.Graph.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: made.responses[1].GetId()}))(t)
 	left = e.query(t, &graphpb.QueryRequest{SessionId: &made.session.Id})
-	wantEqual(t, "nodes that stay at last", want[2:], nodeIDs(left.GetNodes()))
+	wantEqual(t, "nodes that stay at last", want[2:], recordIDs(left.GetNodes()))
 }
 
 func deleteSessionless(t *testing.T, e *Env) {

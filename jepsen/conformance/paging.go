@@ -53,12 +53,12 @@ func offsetPages(t *testing.T, e *Env) {
 		page := e.query(t, &graphpb.QueryRequest{SessionId: &session, NodeType: kind, Limit: 10, Offset: offset})
 		wantEqual(t, "size of a page", 10, len(page.GetNodes()))
 		wantEqual(t, "total", int64(20), page.GetTotalCount())
-		seen = append(seen, nodeIDs(page.GetNodes())...)
+		seen = append(seen, recordIDs(page.GetNodes())...)
 	}
 	wantEqual(t, "both pages", reversed(made), seen)
 	for _, size := range []int32{1, 7, 19, 20, 21} {
 		walked := e.pages(t, &graphpb.QueryRequest{SessionId: &session, NodeType: kind, Limit: size})
-		wantEqual(t, fmt.Sprintf("pages of %d by token", size), reversed(made), nodeIDs(walked))
+		wantEqual(t, fmt.Sprintf("pages of %d by token", size), reversed(made), recordIDs(walked))
 	}
 }
 
@@ -72,7 +72,7 @@ func tokenPages(t *testing.T, e *Env) {
 	var seen []string
 	for {
 		page := e.query(t, request)
-		seen = append(seen, nodeIDs(page.GetNodes())...)
+		seen = append(seen, recordIDs(page.GetNodes())...)
 		if page.GetNextPageToken() == "" {
 			break
 		}
@@ -95,7 +95,7 @@ func tokenOfDeleted(t *testing.T, e *Env) {
 		e.deleteNode(t, node.GetId())
 	}
 	request.PageToken = page.GetNextPageToken()
-	wantEqual(t, "rest of the walk", reversed(made[:4]), nodeIDs(e.pages(t, request)))
+	wantEqual(t, "rest of the walk", reversed(made[:4]), recordIDs(e.pages(t, request)))
 }
 
 func totals(t *testing.T, e *Env) {
@@ -204,7 +204,7 @@ func tokensSurvive(t *testing.T, e *Env) {
 	sessions := must(own.Graph.ListSessions(t.Context(), &graphpb.ListSessionsRequest{Limit: 1}))(t)
 	own.crash(t)
 	rest := own.pages(t, &graphpb.QueryRequest{SessionId: &id, Limit: 4, PageToken: first.GetNextPageToken()})
-	wantEqual(t, "both parts", reversed(made.nodeIDs()), append(nodeIDs(first.GetNodes()), nodeIDs(rest)...))
+	wantEqual(t, "both parts", reversed(made.nodeIDs()), append(recordIDs(first.GetNodes()), recordIDs(rest)...))
 	more := must(own.Graph.ListSessions(t.Context(), &graphpb.ListSessionsRequest{PageToken: sessions.GetNextPageToken()}))(t)
-	wantEqual(t, "rest of the sessions", []string{id}, sessionIDs(more.GetSessions()))
+	wantEqual(t, "rest of the sessions", []string{id}, recordIDs(more.GetSessions()))
 }

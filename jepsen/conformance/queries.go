@@ -31,9 +31,9 @@ func queryCases() []Case {
 func (e *Env) wantQuery(t *testing.T, what string, request *graphpb.QueryRequest, want []string) {
 	t.Helper()
 	page := e.query(t, request)
-	wantEqual(t, what, want, nodeIDs(page.GetNodes()))
+	wantEqual(t, what, want, recordIDs(page.GetNodes()))
 	wantEqual(t, what+": total", int64(len(want)), page.GetTotalCount())
-	wantEqual(t, what+", streamed", want, nodeIDs(e.streamQuery(t, request)))
+	wantEqual(t, what+", streamed", want, recordIDs(e.streamQuery(t, request)))
 }
 
 func sessionQuery(t *testing.T, e *Env) {
@@ -59,7 +59,7 @@ func queryOrder(t *testing.T, e *Env) {
 		return promptAt(session, fmt.Sprint("at ", seconds), start.Add(time.Duration(seconds)*time.Second))
 	}
 	late := e.create(t, at(9)).GetId()
-	ties := nodeIDs(e.batch(t, at(5), at(5), at(5)))
+	ties := recordIDs(e.batch(t, at(5), at(5), at(5)))
 	early := e.create(t, at(1)).GetId()
 	tie := e.create(t, at(5)).GetId()
 	want := []string{session, late, tie, ties[2], ties[1], ties[0], early}
@@ -70,7 +70,7 @@ func queryOrder(t *testing.T, e *Env) {
 	e.wantQuery(t, "order of the filtered", prompts, want[2:6])
 	prompts.Filters = map[string]string{"model": "unknown"}
 	e.wantQuery(t, "order by an index", prompts, want[1:])
-	wantEqual(t, "order in pages", want[1:], nodeIDs(e.pages(t, &graphpb.QueryRequest{
+	wantEqual(t, "order in pages", want[1:], recordIDs(e.pages(t, &graphpb.QueryRequest{
 		SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum(), Limit: 2,
 	})))
 }
@@ -164,11 +164,11 @@ func defaultLimits(t *testing.T, e *Env) {
 	for i := range 149 {
 		nodes = append(nodes, promptNode("", session, fmt.Sprint("q", i)))
 	}
-	made := append([]string{session}, nodeIDs(e.batch(t, nodes...))...)
+	made := append([]string{session}, recordIDs(e.batch(t, nodes...))...)
 	page := e.query(t, &graphpb.QueryRequest{SessionId: &session})
-	wantEqual(t, "first 100", reversed(made)[:100], nodeIDs(page.GetNodes()))
+	wantEqual(t, "first 100", reversed(made)[:100], recordIDs(page.GetNodes()))
 	wantEqual(t, "total", int64(150), page.GetTotalCount())
-	wantEqual(t, "streamed", reversed(made), nodeIDs(e.streamQuery(t, &graphpb.QueryRequest{SessionId: &session})))
+	wantEqual(t, "streamed", reversed(made), recordIDs(e.streamQuery(t, &graphpb.QueryRequest{SessionId: &session})))
 }
 
 func streamLimits(t *testing.T, e *Env) {
@@ -179,9 +179,9 @@ func streamLimits(t *testing.T, e *Env) {
 	} {
 		request := &graphpb.QueryRequest{SessionId: &id, Limit: int32(c.limit), Offset: int32(c.offset)}
 		want := append([]string{}, all[c.from:c.to]...)
-		wantEqual(t, fmt.Sprintf("streamed, limit %d offset %d", c.limit, c.offset), want, nodeIDs(e.streamQuery(t, request)))
+		wantEqual(t, fmt.Sprintf("streamed, limit %d offset %d", c.limit, c.offset), want, recordIDs(e.streamQuery(t, request)))
 		page := e.query(t, request)
-		wantEqual(t, fmt.Sprintf("limit %d offset %d", c.limit, c.offset), want, nodeIDs(page.GetNodes()))
+		wantEqual(t, fmt.Sprintf("limit %d offset %d", c.limit, c.offset), want, recordIDs(page.GetNodes()))
 		wantEqual(t, "total", int64(13), page.GetTotalCount())
 	}
 }
@@ -195,7 +195,7 @@ func sessionsApart(t *testing.T, e *Env) {
 func queriesFresh(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
 	find := func(model string) []string {
-		return nodeIDs(e.query(t, &graphpb.QueryRequest{
+		return recordIDs(e.query(t, &graphpb.QueryRequest{
 			SessionId: &session, Filters: map[string]string{"model": model},
 		}).GetNodes())
 	}

@@ -71,7 +71,7 @@ func (s *Server) remember(t *testing.T) memory {
 	for _, filter := range [][2]string{{"model", "unknown"}, {"tool_name", "tool-1"}, {"status", "pending"}, {"content", "question"}} {
 		add("Query by filter", s.query(t, &graphpb.QueryRequest{Filters: map[string]string{filter[0]: filter[1]}}))
 	}
-	add("BatchGetNodes", must(s.Graph.BatchGetNodes(ctx, &graphpb.BatchGetNodesRequest{NodeIds: nodeIDs(all)}))(t))
+	add("BatchGetNodes", must(s.Graph.BatchGetNodes(ctx, &graphpb.BatchGetNodesRequest{NodeIds: recordIDs(all)}))(t))
 	add("ListSessions", must(s.Graph.ListSessions(ctx, &graphpb.ListSessionsRequest{}))(t))
 	metrics := s.metrics(t)
 	metrics.AvgReadLatencyMs, metrics.AvgWriteLatencyMs, metrics.RequestsPerSecond = 0, 0, 0

@@ -60,7 +60,7 @@ func resumeDeleted(t *testing.T, e *Env) {
 	wantEqual(t, "last event and reason", []any{sessionClosed, "deleted"}, []any{closed.GetType(), payloadOf(t, closed)["reason"]})
 
 	f := e.events(t, &graphpb.StreamEventsRequest{SessionId: &session, AfterEventId: last})
-	wantEqual(t, "the same as a stream with the session", eventIDs(rest), eventIDs(f.take(t, len(rest))))
+	wantEqual(t, "the same as a stream with the session", recordIDs(rest), recordIDs(f.take(t, len(rest))))
 	wantEqual(t, "events after the last", 0,
 		len(e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, AfterEventId: closed.GetId()}).rest()))
 	for _, request := range []*graphpb.SubscribeRequest{

@@ -119,18 +119,18 @@ func listOrder(t *testing.T, e *Env) {
 	list := func(limit, offset int32) *graphpb.ListSessionsResponse {
 		return must(own.Graph.ListSessions(t.Context(), &graphpb.ListSessionsRequest{Limit: limit, Offset: offset}))(t)
 	}
-	wantEqual(t, "all", newest, sessionIDs(list(0, 0).GetSessions()))
+	wantEqual(t, "all", newest, recordIDs(list(0, 0).GetSessions()))
 	wantEqual(t, "total", int64(7), list(0, 0).GetTotalCount())
 	wantEqual(t, "token of the last page", "", list(0, 0).GetNextPageToken())
-	wantEqual(t, "first three", newest[:3], sessionIDs(list(3, 0).GetSessions()))
-	wantEqual(t, "next three", newest[3:6], sessionIDs(list(3, 3).GetSessions()))
+	wantEqual(t, "first three", newest[:3], recordIDs(list(3, 0).GetSessions()))
+	wantEqual(t, "next three", newest[3:6], recordIDs(list(3, 3).GetSessions()))
 	wantEqual(t, "total of a page", int64(7), list(3, 3).GetTotalCount())
-	wantEqual(t, "last one", newest[6:], sessionIDs(list(3, 6).GetSessions()))
+	wantEqual(t, "last one", newest[6:], recordIDs(list(3, 6).GetSessions()))
 	beyond := list(3, 100)
 	wantEqual(t, "beyond the end", 0, len(beyond.GetSessions()))
 	wantEqual(t, "total beyond the end", int64(7), beyond.GetTotalCount())
 	own.closeSession(t, made[3])
-	wantEqual(t, "all with a closed one", newest, sessionIDs(list(0, 0).GetSessions()))
+	wantEqual(t, "all with a closed one", newest, recordIDs(list(0, 0).GetSessions()))
 	own.deleteSession(t, made[3])
 	wantEqual(t, "total after a deletion", int64(6), list(0, 0).GetTotalCount())
 }
@@ -158,7 +158,7 @@ func listTokens(t *testing.T, e *Env) {
 	request := &graphpb.ListSessionsRequest{Limit: 4}
 	for {
 		page := must(own.Graph.ListSessions(t.Context(), request))(t)
-		seen = append(seen, sessionIDs(page.GetSessions())...)
+		seen = append(seen, recordIDs(page.GetSessions())...)
 		if page.GetNextPageToken() == "" {
 			break
 		}

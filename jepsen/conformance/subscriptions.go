@@ -200,7 +200,7 @@ func reducedEvents(t *testing.T, e *Env) {
 	after = own.history(t)
 	wantReduced(t, find(t, before, nodeCreated, prompt), find(t, after, nodeCreated, prompt), "node_id", "node_type", "session_id", "timestamp")
 	wantReduced(t, find(t, before, sessionOpened, other), find(t, after, sessionOpened, other), "session_id")
-	wantEqual(t, "ids", eventIDs(before), eventIDs(after)[:len(before)])
+	wantEqual(t, "ids", recordIDs(before), recordIDs(after)[:len(before)])
 	own.deleteSession(t, session)
 	for _, event := range own.history(t) {
 		payload := payloadOf(t, event)

@@ -210,7 +210,7 @@ func renderedPrompt(t *testing.T, e *Env) {
 	wantRecent(t, "timestamp", prompt.GetTimestamp())
 	wantEqual(t, "prompt as read", prompt, e.node(t, prompt.GetId()).GetPrompt())
 	found := e.query(t, &graphpb.QueryRequest{SessionId: &prompt.SessionId, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
-	wantEqual(t, "prompts of the session", []string{prompt.GetId()}, nodeIDs(found.GetNodes()))
+	wantEqual(t, "prompts of the session", []string{prompt.GetId()}, recordIDs(found.GetNodes()))
 }
 
 func usageCount(t *testing.T, e *Env) {

@@ -221,7 +221,7 @@ func wholeSession(t *testing.T, e *Env) {
 	var ids []string
 	edges := 0
 	for _, part := range must(drain(stream))(t) {
-		ids = append(ids, nodeIDs(part.GetNodes())...)
+		ids = append(ids, recordIDs(part.GetNodes())...)
 		edges += len(part.GetEdges())
 	}
 	wantUnordered(t, "nodes", made.nodeIDs(), ids, func(id string) string { return id })

@@ -164,8 +164,8 @@ func roundTrip(t *testing.T, e *Env) {
 	got := to.exportAll(t)
 	wantEqual(t, "nodes", want.withoutRevisions().nodes, got.withoutRevisions().nodes)
 	wantEqual(t, "edges", want.withoutRevisions().edges, got.withoutRevisions().edges)
-	wantEqual(t, "order of a query", nodeIDs(from.streamQuery(t, &graphpb.QueryRequest{})),
-		nodeIDs(to.streamQuery(t, &graphpb.QueryRequest{})))
+	wantEqual(t, "order of a query", recordIDs(from.streamQuery(t, &graphpb.QueryRequest{})),
+		recordIDs(to.streamQuery(t, &graphpb.QueryRequest{})))
 	was, is := from.metrics(t), to.metrics(t)
 	wantEqual(t, "nodes, edges, sessions, active",
 		[]int64{was.GetTotalNodes(), was.GetTotalEdges(), was.GetTotalSessions(), was.GetActiveSessions()},
@@ -243,7 +243,7 @@ func importVerbatim(t *testing.T, e *Env) {
 	got := e.onlyEdge(t, nodes[1].GetId(), outgoing, belongsTo)
 	got.Revision, edges[0].WrittenBy = 0, e.writtenBy(t)
 	wantEqual(t, "edge", edges[0], got)
-	e.wantQuery(t, "nodes of the session", &graphpb.QueryRequest{SessionId: &session}, reversed(nodeIDs(nodes)))
+	e.wantQuery(t, "nodes of the session", &graphpb.QueryRequest{SessionId: &session}, reversed(recordIDs(nodes)))
 }
 
 func importEqual(t *testing.T, e *Env) {

@@ -78,7 +78,7 @@ func exportSessions(t *testing.T, e *Env) {
 	e.edge(t, handledBy, two.prompts[0].GetId(), stranger)
 	got := e.exportAll(t, one.session.GetId())
 	want := append(one.nodeIDs(), rendered, agent, template)
-	wantUnordered(t, "nodes", want, nodeIDs(got.nodes), func(s string) string { return s })
+	wantUnordered(t, "nodes", want, recordIDs(got.nodes), func(s string) string { return s })
 	// 7 BELONGS_TO, 2 FOLLOWS, 2 RESPONDS_TO, 2 INVOKES, HANDLED_BY, INSTANTIATES.
 	wantEqual(t, "edges", 15, len(got.edges))
 	whole := e.exportAll(t, one.session.GetId(), two.session.GetId())
@@ -86,7 +86,7 @@ func exportSessions(t *testing.T, e *Env) {
 
 	nobody := uuid.NewString()
 	refusal(refusedStream(e.Transfer.Export(ctx, &graphpb.ExportRequest{SessionIds: []string{nobody}})))(t, codes.NotFound, nobody)
-	everything := nodeIDs(e.export(t))
+	everything := recordIDs(e.export(t))
 	for _, id := range append(want, stranger) {
 		if !slices.Contains(everything, id) {
 			t.Errorf("an export of everything lacks %s", id)
@@ -105,7 +105,7 @@ func exportOneRevision(t *testing.T, e *Env) {
 	for _, m := range must(drain(stream))(t) {
 		wantEqual(t, "revision", first.GetRevision(), m.GetRevision())
 		count += len(m.GetNodes())
-		if slices.Contains(nodeIDs(m.GetNodes()), late) {
+		if slices.Contains(recordIDs(m.GetNodes()), late) {
 			t.Error("the export shows a later node")
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -94,26 +93,10 @@ func wantUnordered[T any](t *testing.T, what string, want, got []T, key func(T) 
 	wantEqual(t, what, want, got)
 }
 
-func nodeIDs(nodes []*graphpb.Node) []string {
-	ids := make([]string, len(nodes))
-	for i, node := range nodes {
-		ids[i] = node.GetId()
-	}
-	return ids
-}
-
-func edgeIDs(edges []*graphpb.Edge) []string {
-	ids := make([]string, len(edges))
-	for i, edge := range edges {
-		ids[i] = edge.GetId()
-	}
-	return ids
-}
-
-func sessionIDs(sessions []*graphpb.Session) []string {
-	ids := make([]string, len(sessions))
-	for i, session := range sessions {
-		ids[i] = session.GetId()
+func recordIDs[T interface{ GetId() string }](records []T) []string {
+	ids := make([]string, len(records))
+	for i, record := range records {
+		ids[i] = record.GetId()
 	}
 	return ids
 }

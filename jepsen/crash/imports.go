@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/grpc"
 )
@@ -215,7 +216,7 @@ func (r *importRun) crash(ctx context.Context, l *life) error {
 // that they come in the middle however fast or slow that goes.
 func (r *importRun) moment(ctx context.Context, l *life, imported <-chan struct{}) {
 	if r.random.IntN(4) == 0 {
-		wait(ctx, time.Duration(r.random.Int64N(int64(r.took)*5/4+1)))
+		_ = workload.Pause(ctx, time.Duration(r.random.Int64N(int64(r.took)*5/4+1)))
 		return
 	}
 	enough := l.watcher.imported.Load() + 1 + r.random.Int64N(int64(max(1, len(r.reference)-len(l.had))))
@@ -287,15 +288,6 @@ func (r *importRun) complete(ctx context.Context, l *life) error {
 func (r *importRun) logf(format string, args ...any) {
 	if r.config.Logf != nil {
 		r.config.Logf(format, args...)
-	}
-}
-
-func wait(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
 	}
 }
 

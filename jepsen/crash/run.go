@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/grpc"
 )
@@ -148,7 +149,7 @@ func (r *run) round(ctx context.Context) error {
 		busy.Go(func() { failures[i] = w.write(load, graphgrpc.NewMemoryGraphServiceClient(conn)) })
 	}
 	busy.Go(func() { failures[len(r.writers)] = r.watcher.follow(load, graphgrpc.NewMemoryGraphServiceClient(conn)) })
-	r.wait(ctx, shortestRound+time.Duration(r.random.Int64N(int64(longestRound-shortestRound))))
+	_ = workload.Pause(ctx, shortestRound+time.Duration(r.random.Int64N(int64(longestRound-shortestRound))))
 	compactions, scrapeErr := r.compactions(ctx)
 	r.report.Compactions += compactions
 	err = r.node.Kill()
@@ -188,18 +189,9 @@ func (r *run) crashEarly() error {
 	if err := r.node.Launch(); err != nil {
 		return err
 	}
-	r.wait(context.Background(), time.Duration(r.random.Int64N(int64(latestEarlyCrash))))
+	_ = workload.Pause(context.Background(), time.Duration(r.random.Int64N(int64(latestEarlyCrash))))
 	r.report.EarlyCrashes++
 	return r.node.Kill()
-}
-
-func (*run) wait(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }
 
 // inspect starts the server if need be, settles what is unknown and holds everything against the models.

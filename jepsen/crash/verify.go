@@ -1,6 +1,7 @@
 package crash
 
 import (
+	stdcmp "cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,7 +136,7 @@ func (v verifier) gone(ctx context.Context, m *model) error {
 	for _, id := range m.gone[max(0, len(m.gone)-50):] {
 		node, err := v.graph.GetNode(ctx, &graphpb.GetNodeRequest{NodeId: id})
 		if status.Code(err) != codes.NotFound {
-			return fmt.Errorf("%w: %s was deleted and is %v, %w", errSurplus, id, node, errorOrNone(err))
+			return fmt.Errorf("%w: %s was deleted and is %v, %w", errSurplus, id, node, stdcmp.Or(err, errNone))
 		}
 	}
 	return nil

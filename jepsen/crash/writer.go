@@ -1,6 +1,7 @@
 package crash
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,7 +120,7 @@ func (w *writer) sameOutcome(op *operation, reply proto.Message, err error) erro
 			return nil // what a batch answers of which a part is left is not promised
 		}
 		if status.Code(err) != codes.NotFound || !hasReason(err, "RESULT_SINCE_DELETED") {
-			return fmt.Errorf("answer is %v, %w; want NOT_FOUND, RESULT_SINCE_DELETED", reply, errorOrNone(err))
+			return fmt.Errorf("answer is %v, %w; want NOT_FOUND, RESULT_SINCE_DELETED", reply, cmp.Or(err, errNone))
 		}
 		return nil
 	}
@@ -139,13 +140,6 @@ var (
 	errOtherOutcome = errors.New("other outcome")
 	errNone         = errors.New("no error")
 )
-
-func errorOrNone(err error) error {
-	if err == nil {
-		return errNone
-	}
-	return err
-}
 
 func (w *writer) isGone(id string) bool {
 	_, isNode := w.model.nodes[id]

@@ -378,10 +378,3 @@ func (r *Rig) ask(ctx context.Context, claim string, holds func(context.Context)
 var ErrNoMount = errors.New("a small file system can be mounted only by root, on Linux")
 
 var errNone = errors.New("nothing wrong was seen")
-
-func errorOrNone(err error) error {
-	if err == nil {
-		return errNone
-	}
-	return err
-}

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -49,7 +50,7 @@ func (r *Rig) round(ctx context.Context, hurt Hurt) (time.Duration, error) {
 	}
 	gap, err := hurt(ctx, r)
 	if err != nil {
-		return 0, fmt.Errorf("%w; the load: %w", err, errorOrNone(r.Load.Failed()))
+		return 0, fmt.Errorf("%w; the load: %w", err, cmp.Or(r.Load.Failed(), errNone))
 	}
 	if err := workload.Pause(ctx, warmUp); err != nil {
 		return 0, err

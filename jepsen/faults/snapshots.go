@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,7 +157,7 @@ func killInInstall(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, err
 			return fmt.Errorf("kill it while a snapshot comes in: %w", err)
 		}
 		if now, err := generations(node); err != nil || now <= before {
-			return fmt.Errorf("%w: the snapshot was in, %w", ErrNotInForce, errorOrNone(err))
+			return fmt.Errorf("%w: the snapshot was in, %w", ErrNotInForce, cmp.Or(err, errNone))
 		}
 		return nil
 	})

@@ -3,9 +3,7 @@ package hostile
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 )
 
 // method is one call of the contract.
@@ -27,16 +25,8 @@ type method struct {
 // methods are the calls of both services.
 func methods() []method {
 	var all []method
-	for _, file := range []protoreflect.FileDescriptor{
-		graphpb.File_llm_memory_graph_v1_memory_graph_proto, graphpb.File_llm_memory_graph_v1_transfer_proto,
-	} {
-		for i := range file.Services().Len() {
-			service := file.Services().Get(i)
-			for j := range service.Methods().Len() {
-				m := service.Methods().Get(j)
-				all = append(all, method{desc: m, path: fmt.Sprintf("/%s/%s", service.FullName(), m.Name()), input: m.Input()})
-			}
-		}
+	for _, m := range rawcall.Methods() {
+		all = append(all, method{desc: m, path: rawcall.Path(m), input: m.Input()})
 	}
 	return all
 }
@@ -67,11 +57,11 @@ func (m method) send(ctx context.Context, conn *grpc.ClientConn, bodies ...[]byt
 	defer cancel()
 	if !m.streams() {
 		var header, trailer metadata.MD
-		err := conn.Invoke(ctx, m.path, &bodies[0], new([]byte), grpc.ForceCodec(bare{}), grpc.Header(&header), grpc.Trailer(&trailer))
+		err := conn.Invoke(ctx, m.path, &bodies[0], new([]byte), grpc.ForceCodec(rawcall.Codec{}), grpc.Header(&header), grpc.Trailer(&trailer))
 		return answer{err, metadata.Join(header, trailer)}
 	}
 	desc := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
-	stream, err := conn.NewStream(ctx, desc, m.path, grpc.ForceCodec(bare{}))
+	stream, err := conn.NewStream(ctx, desc, m.path, grpc.ForceCodec(rawcall.Codec{}))
 	if err != nil {
 		return answer{err: err}
 	}
@@ -107,28 +97,3 @@ func (m method) receive(stream grpc.ClientStream) error {
 
 // maxReceived is after how many messages a stream is left alone: it has been accepted.
 const maxReceived = 100
-
-// bare sends and receives bytes as they are.
-type bare struct{}
-
-// Marshal implements encoding.Codec.
-func (bare) Marshal(v any) ([]byte, error) {
-	b, ok := v.(*[]byte)
-	if !ok {
-		return nil, fmt.Errorf("send bytes: %T is none", v)
-	}
-	return *b, nil
-}
-
-// Unmarshal implements encoding.Codec.
-func (bare) Unmarshal(data []byte, v any) error {
-	b, ok := v.(*[]byte)
-	if !ok {
-		return fmt.Errorf("receive bytes: %T is none", v)
-	}
-	*b = slices.Clone(data)
-	return nil
-}
-
-// Name implements encoding.Codec.
-func (bare) Name() string { return "proto" }

@@ -6,17 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
-
-// precise are the codes that say what is wrong with a message, or that nothing is.
-var precise = []codes.Code{
-	codes.OK, codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.FailedPrecondition, codes.ResourceExhausted,
-	codes.OutOfRange, codes.Aborted,
-}
 
 const (
 	// maxBody is what a message may have; above it gRPC answers, without details.
@@ -33,7 +28,7 @@ func judge(m method, bodies [][]byte, hurried bool, a answer) error {
 	if hurried && code == codes.DeadlineExceeded {
 		return nil // perhaps told by the client itself
 	}
-	if !slices.Contains(precise, code) {
+	if !rawcall.Precise(code) {
 		return fmt.Errorf("%v does not say what is wrong", code)
 	}
 	large := slices.ContainsFunc(bodies, func(b []byte) bool { return len(b) > maxBody })

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
@@ -70,7 +70,7 @@ func storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint
 			method.begin(limited, conn, bodies)()
 		default:
 			a := method.send(limited, conn, bodies...)
-			if !slices.Contains(precise, a.code()) && !(hurried && a.code() == codes.DeadlineExceeded) {
+			if !rawcall.Precise(a.code()) && !(hurried && a.code() == codes.DeadlineExceeded) {
 				report(fmt.Errorf("message %d of seed %d, %s %s: %w", i, seed, method.name(), shown(bodies), a.err))
 			}
 		}
@@ -85,7 +85,7 @@ const mostOpen = 60
 // begin sends the messages of a call and waits for nothing. The call lives until it is ended, or ctx is.
 func (m method) begin(ctx context.Context, conn *grpc.ClientConn, bodies [][]byte) (end context.CancelFunc) {
 	ctx, end = context.WithCancel(ctx)
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, m.path, grpc.ForceCodec(bare{}))
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, m.path, grpc.ForceCodec(rawcall.Codec{}))
 	if err != nil {
 		return end // it was given up already
 	}

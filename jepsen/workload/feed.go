@@ -2,6 +2,7 @@ package workload
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -203,7 +204,7 @@ func (w *watcher) caughtUp(ctx context.Context, id string) error {
 		select {
 		case <-grown:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: a watcher has %d events up to %s and not %s: %w", ErrEvents, seen, last, id, errorOrNone(w.load.Failed()))
+			return fmt.Errorf("%w: a watcher has %d events up to %s and not %s: %w", ErrEvents, seen, last, id, cmp.Or(w.load.Failed(), errNone))
 		}
 	}
 }

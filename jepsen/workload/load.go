@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -193,7 +194,7 @@ func (l *Load) acknowledged(o client.Outcome) {
 func (l *Load) Gap(ctx context.Context, since time.Time) (time.Duration, error) {
 	gap, err := l.Acks.Gap(ctx, since)
 	if err != nil {
-		err = fmt.Errorf("%w: %w", err, errorOrNone(l.Failed()))
+		err = fmt.Errorf("%w: %w", err, cmp.Or(l.Failed(), errNone))
 	}
 	return gap, err
 }
@@ -206,13 +207,6 @@ func (l *Load) Counts() Counts {
 }
 
 var errNone = errors.New("nothing wrong was seen")
-
-func errorOrNone(err error) error {
-	if err == nil {
-		return errNone
-	}
-	return err
-}
 
 // Pause waits for a while, or until the context ends, and returns its error then.
 func Pause(ctx context.Context, d time.Duration) error {

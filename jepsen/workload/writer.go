@@ -151,21 +151,30 @@ func (w *writer) write(ctx context.Context) error {
 	}
 }
 
-func (w *writer) prompt(ctx context.Context) error {
-	r := &record{kind: pb.NodeType_NODE_TYPE_PROMPT, content: w.text()}
-	revision, err := w.send(ctx, "AddPrompt", func(ctx context.Context, g graph, o ...grpc.CallOption) error {
-		p, err := g.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: w.session, Content: r.content}, o...)
-		r.id = p.GetId()
-		return err
-	})
+// create sends a write that creates the record r, and notes r once the write is acknowledged.
+func (w *writer) create(ctx context.Context, what string, r *record, call func(context.Context, graph, ...grpc.CallOption) error) error {
+	revision, err := w.send(ctx, what, call)
 	if err != nil {
 		return err
 	}
 	r.revision = revision
 	w.made(r)
-	w.prompts = append(w.prompts, r)
+	if r.kind == pb.NodeType_NODE_TYPE_PROMPT {
+		w.prompts = append(w.prompts, r)
+	} else {
+		w.leaves = append(w.leaves, r)
+	}
 	w.load.board.post(r)
 	return nil
+}
+
+func (w *writer) prompt(ctx context.Context) error {
+	r := &record{kind: pb.NodeType_NODE_TYPE_PROMPT, content: w.text()}
+	return w.create(ctx, "AddPrompt", r, func(ctx context.Context, g graph, o ...grpc.CallOption) error {
+		p, err := g.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: w.session, Content: r.content}, o...)
+		r.id = p.GetId()
+		return err
+	})
 }
 
 // respond takes a prompt out of those that may be answered, so that each has one answer at most, and answers it.
@@ -175,21 +184,13 @@ func (w *writer) respond(ctx context.Context) error {
 	w.prompts[at] = w.prompts[len(w.prompts)-1]
 	w.prompts = w.prompts[:len(w.prompts)-1]
 	r := &record{kind: pb.NodeType_NODE_TYPE_RESPONSE, content: w.text(), parent: parent.id}
-	revision, err := w.send(ctx, "AddResponse", func(ctx context.Context, g graph, o ...grpc.CallOption) error {
+	return w.create(ctx, "AddResponse", r, func(ctx context.Context, g graph, o ...grpc.CallOption) error {
 		a, err := g.AddResponse(ctx, &pb.AddResponseRequest{
 			PromptId: parent.id, Content: r.content, TokenUsage: &pb.TokenUsage{PromptTokens: 1, CompletionTokens: 1},
 		}, o...)
 		r.id = a.GetId()
 		return err
 	})
-	if err != nil {
-		return err
-	}
-	r.revision = revision
-	w.made(r)
-	w.leaves = append(w.leaves, r)
-	w.load.board.post(r)
-	return nil
 }
 
 // batch makes a prompt, its response and a tool call at once, under ids of its own.
@@ -270,7 +271,7 @@ func raiseTo(v *atomic.Int64, n int64) {
 // instantiate makes a prompt from the template that all share, whose uses are counted.
 func (w *writer) instantiate(ctx context.Context) error {
 	r := &record{kind: pb.NodeType_NODE_TYPE_PROMPT, content: templateText}
-	revision, err := w.send(ctx, "InstantiateTemplate", func(ctx context.Context, g graph, o ...grpc.CallOption) error {
+	err := w.create(ctx, "InstantiateTemplate", r, func(ctx context.Context, g graph, o ...grpc.CallOption) error {
 		p, err := g.InstantiateTemplate(ctx, &pb.InstantiateTemplateRequest{TemplateId: w.load.template, SessionId: w.session}, o...)
 		r.id = p.GetId()
 		return err
@@ -279,10 +280,6 @@ func (w *writer) instantiate(ctx context.Context) error {
 		return err
 	}
 	w.uses++
-	r.revision = revision
-	w.made(r)
-	w.prompts = append(w.prompts, r)
-	w.load.board.post(r)
 	return nil
 }
 
