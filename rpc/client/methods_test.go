@@ -67,8 +67,12 @@ func TestRetryListsAreCurrent(t *testing.T) {
 	routes := map[string][]string{}
 	for path, operations := range document.Paths {
 		for verb, op := range operations {
-			if got := classes[kindOf(op.Method)]; got != op.Class {
-				t.Errorf("kinds.go: %s is %s, want %s; run make gen", op.Method, got, op.Class)
+			want := op.Class
+			if op.Class == "upsert" { // only the HTTP clients repeat it, and list it with the keyed writes
+				want, op.Class = "unsafe", "keyed"
+			}
+			if got := classes[kindOf(op.Method)]; got != want {
+				t.Errorf("kinds.go: %s is %s, want %s; run make gen", op.Method, got, want)
 			}
 			if verb != "get" {
 				routes[op.Class] = append(routes[op.Class], strings.ToUpper(verb)+" "+path)

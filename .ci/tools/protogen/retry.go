@@ -29,8 +29,8 @@ func readRetryClasses(name string, methods map[string]protoreflect.MethodDescrip
 			continue
 		}
 		key := strings.Replace(row[len(row)-1], ".", "_", 1)
-		if len(row) != 2 || !slices.Contains([]string{"read", "keyed", "unsafe"}, row[0]) || methods[key] == nil {
-			return nil, fmt.Errorf("%s: row %q: want read, keyed or unsafe, and a public Service.Method", name, row)
+		if len(row) != 2 || !slices.Contains([]string{"read", "keyed", "upsert", "unsafe"}, row[0]) || methods[key] == nil {
+			return nil, fmt.Errorf("%s: row %q: want read, keyed, upsert or unsafe, and a public Service.Method", name, row)
 		}
 		if classes[key] != "" {
 			return nil, fmt.Errorf("%s: %s has two rows", name, row[1])
@@ -57,7 +57,7 @@ func writeRetryLists(dir string, doc *openapi3.T) error {
 			} else if class != "read" { // the HTTP clients repeat every GET
 				return fmt.Errorf("GET %s: its call is %s in retry.txt, want read", path, class)
 			}
-			if class != "unsafe" {
+			if class == "read" || class == "keyed" {
 				calls[fmt.Sprintf("%q: %s,\n", op.Extensions["x-grpc-method"], goKind(op))] = true
 			}
 		}
@@ -67,12 +67,13 @@ func writeRetryLists(dir string, doc *openapi3.T) error {
 	if err != nil {
 		return err
 	}
+	writes := slices.Concat(routes["keyed"], routes["upsert"])
 	for name, content := range map[string]string{
 		"kinds.go": string(goList),
-		"python/src/memory_graph/_routes.py": fmt.Sprintf("# %s\n\nREAD_ROUTES = [\n%s]\nKEYED_ROUTES = [\n%s]\n",
-			generatedNotice, listItems("    ", routes["read"]), listItems("    ", routes["keyed"])),
-		"typescript/src/routes.ts": fmt.Sprintf("// %s\n\nexport const readRoutes = [\n%s];\nexport const keyedRoutes = [\n%s];\n",
-			generatedNotice, listItems("  ", routes["read"]), listItems("  ", routes["keyed"])),
+		"python/src/memory_graph/_routes.py": fmt.Sprintf("# %s\n\nREAD_ROUTES = [\n%s]\nWRITE_ROUTES = [\n%s]\n",
+			generatedNotice, listItems("    ", routes["read"]), listItems("    ", writes)),
+		"typescript/src/routes.ts": fmt.Sprintf("// %s\n\nexport const readRoutes = [\n%s];\nexport const writeRoutes = [\n%s];\n",
+			generatedNotice, listItems("  ", routes["read"]), listItems("  ", writes)),
 	} {
 		if err := writeFile(filepath.Join(dir, name), content); err != nil {
 			return err

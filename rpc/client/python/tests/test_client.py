@@ -88,11 +88,19 @@ def test_a_failed_write_says_whether_it_may_have_happened(url: str, graph: Clien
     assert len(graph.list_sessions(metadata={"test": key})["sessions"]) == 1
 
 
-@pytest.mark.parametrize("path", ["/v1/cluster/snapshot", "/v1/prices", "/v1/sessions/s/restore"])
+@pytest.mark.parametrize("path", ["/v1/cluster/snapshot", "/v1/sessions/s/restore"])
 def test_a_write_without_a_key_is_not_repeated(url: str, path: str) -> None:
     replies = itertools.count()
     with servers.proxy(url, lambda _: next(replies) < 1) as lossy, pytest.raises(memory_graph.Unavailable):
         Client(lossy).request("POST", path)
+
+
+def test_a_price_update_whose_reply_is_lost_is_repeated(url: str, key: str) -> None:
+    replies = itertools.count()
+    price = {"model": key, "input": 1, "output": 2}
+    with servers.proxy(url, lambda _: next(replies) < 1) as lossy:
+        table = Client(lossy).request("POST", "/v1/prices", {"prices": [price]})
+    assert [row["output"] for row in table["prices"] if row["model"] == key] == [2]
 
 
 def test_a_silent_node_is_left(url: str) -> None:

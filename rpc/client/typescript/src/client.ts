@@ -1,6 +1,6 @@
 import { fromReply, MemoryGraphError } from "./error.js";
 import { Attempts, Exchange, type Nodes } from "./retry.js";
-import { keyedRoutes, readRoutes } from "./routes.js";
+import { readRoutes, writeRoutes } from "./routes.js";
 import type { components, paths } from "./schema.js";
 import { frames } from "./sse.js";
 
@@ -49,7 +49,7 @@ type AnyInput = CallOptions & { body?: unknown; path?: Record<string, string>; q
 
 // Every GET is a read too. Other writes administer the cluster, and are repeated only if they surely did not happen.
 const read = pattern(readRoutes);
-const keyed = pattern(keyedRoutes);
+const repeatableWrite = pattern(writeRoutes);
 const maxServerTimeoutMs = 600_000;
 const silenceMs = 40_000; // the server sends a comment every 15 s
 const stableMs = 1000;
@@ -117,7 +117,7 @@ export class Client {
     const query = queryString(input.query ?? {});
     const body = input.body === undefined ? undefined : JSON.stringify(input.body);
     const writes = method !== "GET" && !read.test(`${method} ${target}`);
-    const repeatable = !writes || keyed.test(`${method} ${target}`);
+    const repeatable = !writes || repeatableWrite.test(`${method} ${target}`);
     const headers = this.#headers({ "Content-Type": "application/json", ...input.headers });
     if (input.idempotencyKey) {
       headers.set("Idempotency-Key", input.idempotencyKey);

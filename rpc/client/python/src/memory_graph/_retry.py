@@ -12,7 +12,7 @@ import httpx2
 
 from . import _json
 from ._errors import DeadlineExceeded, MemoryGraphError, Unavailable
-from ._routes import KEYED_ROUTES, READ_ROUTES
+from ._routes import READ_ROUTES, WRITE_ROUTES
 
 CONNECT_SECONDS = 3.0
 FIRST_PAUSE_SECONDS = 0.02
@@ -27,7 +27,7 @@ def _pattern(routes: list[str]) -> re.Pattern[str]:
 
 # Every GET is a read too. Other writes administer the cluster, and are repeated only if they surely did not happen.
 _READ = _pattern(READ_ROUTES)
-_KEYED = _pattern(KEYED_ROUTES)
+_REPEATABLE_WRITE = _pattern(WRITE_ROUTES)
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ class Attempts:
         self._target = request.path + ("?" + query if (query := _json.query(request.params or {})) else "")
         route = f"{request.method} {request.path.partition('?')[0]}"
         self._writes = request.method != "GET" and not _READ.fullmatch(route)
-        self._repeatable = not self._writes or bool(_KEYED.fullmatch(route))
+        self._repeatable = not self._writes or bool(_REPEATABLE_WRITE.fullmatch(route))
         self._key = request.idempotency_key or (uuid.uuid4().hex if self._writes else None)
         self._index = self._count = 0
         self._uncertain = False

@@ -17,7 +17,7 @@ READ_ROUTES = [
     "POST /v1/sessions/{session_id}/archive/verify",
     "POST /v1/usage",
 ]
-KEYED_ROUTES = [
+WRITE_ROUTES = [
     "DELETE /v1/edges/{edge_id}",
     "DELETE /v1/memories/{id}",
     "DELETE /v1/memory",
@@ -31,6 +31,7 @@ KEYED_ROUTES = [
     "POST /v1/memories/batch",
     "POST /v1/nodes",
     "POST /v1/nodes:batchCreate",
+    "POST /v1/prices",
     "POST /v1/prompts/{prompt_id}/responses",
     "POST /v1/responses/{response_id}/tool-invocations",
     "POST /v1/sessions",
