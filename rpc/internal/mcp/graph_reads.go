@@ -67,8 +67,8 @@ func (p *graphPage) addEntity(e entity) {
 // returns a page of everything, dangling relations included.
 func (c *Client) subgraph(ctx context.Context, from paging, match func(entity) bool) (graphPage, error) {
 	p, names := graphPage{Entities: []entity{}, Relations: []relation{}, offset: int(from.Offset)}, map[string]bool{}
-	err := c.scan(ctx, entities, func(m *pb.Memory) bool {
-		if e, ok := entityOf(m); ok && (match == nil || match(e)) {
+	err := c.scanEntities(ctx, func(e entity) bool {
+		if match == nil || match(e) {
 			names[e.Name] = true
 			p.addEntity(e)
 		}

@@ -26,6 +26,8 @@ const (
 	entities = "entities"
 	// relations have a digest as key, and the value ["FROM", "TYPE", "TO"].
 	relations = "relations"
+	// additions are the observations that callers added to the entities of others; see graph_additions.go.
+	additions = "additions"
 )
 
 // Limits of MemoryService.
@@ -41,7 +43,7 @@ const (
 	maxBatchBytes = 3 << 20
 )
 
-var errBatchTooLarge = errors.New("the call changes more than 3 MiB of entities or relations: split it")
+var errBatchTooLarge = errors.New("the call changes more than 3 MiB or 1000 memories: split it")
 
 type entity struct {
 	Name         string   `json:"name" jsonschema:"unique name of the entity"`
@@ -98,8 +100,8 @@ func relationOf(m *pb.Memory) (r relation, ok bool) {
 	return relation{From: value[0], RelationType: value[1], To: value[2]}, true
 }
 
-func (c *Client) namespaceOf(kind string) []string {
-	return slices.Concat(c.Namespace, []string{"mcp", kind})
+func (c *Client) namespaceOf(path ...string) []string {
+	return slices.Concat(c.Namespace, []string{"mcp"}, path)
 }
 
 func (c *Client) ref(kind, key string) *pb.MemoryRef {
@@ -108,18 +110,25 @@ func (c *Client) ref(kind, key string) *pb.MemoryRef {
 
 // scan visits the entities or the relations in the order of their creation, until visit returns false.
 func (c *Client) scan(ctx context.Context, kind string, visit func(*pb.Memory) bool) error {
-	req := &pb.ListMemoriesRequest{Namespace: c.namespaceOf(kind), Limit: maxBatch}
+	namespace := c.namespaceOf(kind)
+	return c.list(ctx, namespace, func(m *pb.Memory) bool { return len(m.Namespace) > len(namespace) || visit(m) })
+}
+
+// list visits the memories in and below a namespace in the order of their creation, until visit returns false.
+func (c *Client) list(ctx context.Context, namespace []string, visit func(*pb.Memory) bool) error {
+	req := &pb.ListMemoriesRequest{Namespace: namespace, Limit: maxBatch}
 	for {
 		page, err := c.memories().List(ctx, req)
 		if err != nil {
 			return err
 		}
 		for _, m := range page.Memories {
-			if len(m.Namespace) == len(req.Namespace) && !visit(m) {
+			if !visit(m) {
 				return nil
 			}
 		}
-		if req.PageToken = page.NextPageToken; req.PageToken == "" {
+		req.PageToken = page.NextPageToken
+		if req.PageToken == "" {
 			return nil
 		}
 	}
@@ -132,6 +141,11 @@ type transaction struct {
 	// values has the new JSON of the keys in written, which is in the order of their first write.
 	values  map[string]string
 	written []string
+
+	// metadata is the caller's. readAdditions reads the additions to an entity, and additions has those that were read.
+	metadata      map[string]string
+	readAdditions func(name string) ([]*added, error)
+	additions     map[string][]*added
 }
 
 func (t *transaction) exists(key string) bool { return t.stored[key] != nil || t.values[key] != "" }
@@ -163,7 +177,8 @@ func (c *Client) update(ctx context.Context, kind string, keys []string, change 
 	}
 	keys = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(keys))), func(key string) bool { return !validName(key) })
 	for delay := 2 * time.Millisecond; ; delay = min(2*delay, maxRetryDelay) {
-		t := &transaction{stored: map[string]*pb.Memory{}, values: map[string]string{}}
+		t := &transaction{stored: map[string]*pb.Memory{}, values: map[string]string{}, metadata: c.Metadata, additions: map[string][]*added{}}
+		t.readAdditions = func(name string) ([]*added, error) { return c.additionsTo(ctx, name) }
 		if err := c.read(ctx, kind, keys, t.stored); err != nil {
 			return err
 		}
@@ -200,21 +215,13 @@ func (c *Client) read(ctx context.Context, kind string, keys []string, into map[
 }
 
 func (c *Client) commit(ctx context.Context, kind string, keys []string, t *transaction) error {
-	if len(t.written) == 0 {
-		return nil
-	}
 	batch := &pb.BatchMemoriesRequest{}
 	for _, key := range t.written {
-		old := t.stored[key]
-		// A put replaces everything, and an erasure depends on the metadata and the sources.
-		put := &pb.PutMemoryRequest{
-			Namespace: c.namespaceOf(kind), Key: key, Json: t.values[key], IfVersion: new(old.GetVersion()),
-			Metadata: merged(c.Metadata, old.GetMetadata()), SourceIds: old.GetSourceIds(), TtlSeconds: old.GetTtlSeconds(),
-		}
-		if put.TtlSeconds == 0 {
-			put.ExpiresAt = old.GetExpiresAt()
-		}
-		batch.Puts = append(batch.Puts, put)
+		batch.Puts = append(batch.Puts, c.put(c.ref(kind, key), t.stored[key], t.values[key]))
+	}
+	c.writeAdditions(batch, keys, t)
+	if len(batch.Puts)+len(batch.Deletes) == 0 {
+		return nil
 	}
 	for _, key := range keys {
 		if t.values[key] == "" {
@@ -223,11 +230,23 @@ func (c *Client) commit(ctx context.Context, kind string, keys []string, t *tran
 			batch.Checks = append(batch.Checks, check)
 		}
 	}
-	if proto.Size(batch) > maxBatchBytes {
+	if proto.Size(batch) > maxBatchBytes || len(batch.Puts)+len(batch.Deletes)+len(batch.Checks) > maxBatch {
 		return errBatchTooLarge
 	}
 	_, err := c.memories().Batch(ctx, batch)
 	return err
+}
+
+// put returns the request that gives a memory a new value. old is nil for a new memory, which gets the caller's metadata.
+func (c *Client) put(ref *pb.MemoryRef, old *pb.Memory, value string) *pb.PutMemoryRequest {
+	put := &pb.PutMemoryRequest{Namespace: ref.Namespace, Key: ref.Key, Json: value, IfVersion: new(old.GetVersion()), Metadata: c.Metadata}
+	if old != nil { // a put replaces everything
+		put.Metadata, put.SourceIds, put.TtlSeconds = old.Metadata, old.SourceIds, old.TtlSeconds
+		if put.TtlSeconds == 0 {
+			put.ExpiresAt = old.ExpiresAt
+		}
+	}
+	return put
 }
 
 // deleteAll deletes in batches, in order.

@@ -63,13 +63,19 @@ func (t *transaction) observe(name string, observations []string) ([]string, err
 		//lint:ignore ST1005 the reference server's text, which clients may match
 		return nil, fmt.Errorf("Entity with name %s not found", name)
 	}
-	known := setOf(e.Observations)
-	added := slices.DeleteFunc(append([]string{}, observations...), func(o string) bool { return known[o] })
-	if len(added) == 0 {
-		return added, nil
+	others, err := t.additionsTo(name)
+	known := setOf(e.with(others).Observations)
+	missing := slices.DeleteFunc(append([]string{}, observations...), func(o string) bool { return known[o] })
+	if err != nil || len(missing) == 0 {
+		return missing, err
 	}
-	e.Observations = append(e.Observations, added...)
-	return added, t.setEntity(e)
+	if t.owns(name) {
+		e.Observations = append(e.Observations, missing...)
+	} else {
+		t.additions[name] = append(others, &added{name: name, observations: missing, changed: true})
+	}
+	t.set(name, e.value()) // the version of the entity orders its additions too
+	return missing, e.with(t.additions[name]).validate()
 }
 
 type relationList struct {
@@ -160,6 +166,21 @@ func (c *Client) deleteEntities(ctx context.Context, in entityNames) (outcome, e
 			refs = append(refs, c.ref(entities, name))
 		}
 	}
+	if err := c.deleteAll(ctx, refs); err != nil {
+		return outcome{}, err
+	}
+	// An addition needs its entity, so none can follow now.
+	all, err := c.listAdditions(ctx, c.namespaceOf(additions))
+	if err != nil {
+		return outcome{}, err
+	}
+	digests := setOf(keysOf(in.EntityNames, nameDigest))
+	refs = nil
+	for _, a := range all {
+		if digests[a.entityDigest()] {
+			refs = append(refs, &pb.MemoryRef{Id: a.stored.Id})
+		}
+	}
 	return deleted("Entities"), c.deleteAll(ctx, refs)
 }
 
@@ -177,9 +198,18 @@ func (c *Client) deleteObservations(ctx context.Context, in deletionList) (outco
 	return deleted("Observations"), c.update(ctx, entities, names, func(t *transaction) error {
 		for _, d := range in.Deletions {
 			e, ok := t.entity(d.EntityName)
-			before, unwanted := len(e.Observations), setOf(d.Observations)
-			e.Observations = slices.DeleteFunc(e.Observations, func(o string) bool { return unwanted[o] })
-			if ok && len(e.Observations) < before {
+			others, err := t.additionsTo(d.EntityName)
+			if err != nil {
+				return err
+			}
+			before, unwanted := len(e.with(others).Observations), setOf(d.Observations)
+			isUnwanted := func(o string) bool { return unwanted[o] }
+			e.Observations = slices.DeleteFunc(e.Observations, isUnwanted)
+			for _, a := range others {
+				a.changed = a.changed || slices.ContainsFunc(a.observations, isUnwanted)
+				a.observations = slices.DeleteFunc(a.observations, isUnwanted)
+			}
+			if ok && len(e.with(others).Observations) < before {
 				t.set(e.Name, e.value())
 			}
 		}
