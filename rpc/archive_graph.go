@@ -199,6 +199,11 @@ func laggingJob(s *store.Store, revision graph.Revision) (*logpb.JobState, error
 
 // Step advances the archival of a session by one step.
 func (a Archives) Step(ctx context.Context, s *logpb.SetArchive) error {
+	if s.GetState().GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING {
+		if err := a.server.keepSubjects(ctx, s.State.SessionId); err != nil {
+			return err
+		}
+	}
 	_, err := a.propose(ctx, &logpb.Command{Operation: &logpb.Command_SetArchive{SetArchive: s}})
 	return err
 }

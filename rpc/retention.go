@@ -348,11 +348,15 @@ func isDue(st *txn.Snapshot, at graph.Position, policies []*logpb.RetentionPolic
 	return d, true, err
 }
 
-// Expire deletes a session that has been kept for long enough, unless its policy was changed, or somebody has written to it meanwhile and its days count from that.
+// Expire deletes a session that has been kept for long enough, unless its policy has changed, or a write has restarted
+// its period.
 func (a Archives) Expire(ctx context.Context, d archival.Due) error {
 	deletion := &logpb.DeleteSession{SessionId: d.SessionID, Position: uint64(d.Position), UnchangedSince: d.Updated.UnixNano(), Policy: d.Policy}
 	if d.Policy.Level == retention.GDPR {
 		deletion.UnchangedSince = 0
+	}
+	if err := a.server.keepSubjects(ctx, d.SessionID); err != nil {
+		return err
 	}
 	_, err := a.propose(ctx, &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: deletion}})
 	return err

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -50,10 +51,28 @@ func (s *Server) DeleteSession(ctx context.Context, req *pb.DeleteSessionRequest
 	if err != nil {
 		return nil, err
 	}
+	if err := s.keepSubjects(ctx, id); err != nil {
+		return nil, err
+	}
 	_, err = w.Propose(ctx, &logpb.Command{Operation: &logpb.Command_DeleteSession{
 		DeleteSession: &logpb.DeleteSession{SessionId: id},
 	}})
 	return &emptypb.Empty{}, err
+}
+
+// keepSubjects passes the subjects of a session that is about to be deleted to its memories.
+func (s *Server) keepSubjects(ctx context.Context, id string) error {
+	if !s.engine.AtLevel2() { // there are no memories
+		return nil
+	}
+	err := s.memories.KeepSubjects(ctx, id)
+	var refusal *graph.Error
+	if errors.As(err, &refusal) && refusal.ResourceType == "tenant" { // a tenant that cannot write must still be able to delete
+		s.logger.Warn("an erasure by subject may miss memories of a deleted session; `memory-graph erase session --deleted` finds them",
+			"session", id, "error", err)
+		return nil
+	}
+	return err
 }
 
 // CloseSession ends a session.

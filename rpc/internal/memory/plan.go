@@ -14,6 +14,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -189,9 +190,10 @@ func (p *planner) put(put *Put) string {
 	}
 	n.Id = m.Id
 	if put.Supersedes != "" {
-		p.supersede(put, m.Id)
+		p.inherit(n, p.supersede(put, m.Id))
 	}
 	if inPlace {
+		p.inherit(n, current.Node)
 		p.replace(n, put.Path)
 	} else {
 		p.write(n, put.Path, txn.Create(n))
@@ -199,8 +201,17 @@ func (p *planner) put(put *Put) string {
 	return m.Id
 }
 
-func (p *planner) supersede(put *Put, successor string) {
-	switch s, m := p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path); {
+// inherit gives a memory the subjects of the version that it replaces, which may be nil. The new value is often made
+// from the old one, and a caller that passes masked metadata back cannot name the subject again.
+func (p *planner) inherit(n, old *pb.Node) {
+	dropped := p.Digester().Dropped(stored.Memory(old).GetMetadata(), stored.Memory(n).Metadata)
+	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, old.GetRecording().GetSubjectDigests(), dropped)
+}
+
+// supersede plans the end of the memory that a put supersedes, and returns it.
+func (p *planner) supersede(put *Put, successor string) *pb.Node {
+	s, m := p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
+	switch {
 	case m == nil:
 		p.ok(NotFound(put.Supersedes))
 	case m.SupersededBy != "":
@@ -209,34 +220,41 @@ func (p *planner) supersede(put *Put, successor string) {
 		m.SupersededBy, m.Version = successor, 0
 		p.replace(s.Node, put.Path)
 	}
+	return s.Node
 }
 
-// putUnlessKnown plans a put without a key. If the namespace has the value already, with at least the same metadata, it
-// returns that memory and only makes it last as long as the put asks.
+// putUnlessKnown plans a put without a key. If the namespace has the value already, with at least the metadata that the
+// caller sent, it returns that memory and only makes it last as long as the put asks.
 func (p *planner) putUnlessKnown(put *Put) string {
 	key := graph.MemoryValueKey(put.Memory)
-	same := string(graph.Encode(&pb.Memory{Metadata: put.Metadata, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt})) + string(key)
+	same := string(graph.Encode(&pb.Memory{Metadata: put.sent, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt})) + string(key)
 	if id := p.added[same]; id != "" || p.err != nil {
 		return id
 	}
 	s := p.watchKey(key)
 	m := stored.Memory(s.Node)
-	// Masked entries look alike, so only their digests show that both are about the same subject.
-	otherSubject := slices.ContainsFunc(put.SubjectDigests, func(d []byte) bool {
-		return !slices.ContainsFunc(s.GetRecording().GetSubjectDigests(), func(other []byte) bool { return bytes.Equal(d, other) })
-	})
-	if !stored.Current(m, p.Now) || p.claimed[m.Id] || !HasEntries(m.Metadata, put.Metadata) || otherSubject {
-		id := p.put(put)
-		if len(put.SubjectDigests) == 0 {
-			p.added[same] = id
-		}
-		return id
+	if !stored.Current(m, p.Now) || p.claimed[m.Id] || !put.isCoveredBy(s.Node) {
+		p.added[same] = p.put(put)
+		return p.added[same]
 	}
 	if until := p.expiry(put.Memory); m.ExpiresAt != nil && (until == nil || until.AsTime().After(m.ExpiresAt.AsTime())) {
 		m.ExpiresAt, m.TtlSeconds, p.added[same] = until, put.TtlSeconds, m.Id
 		p.replace(s.Node, put.Path)
 	}
 	return m.Id
+}
+
+// isCoveredBy reports whether a memory has all the metadata that the caller sent. Entries that plugins added do not count.
+// Masked entries look alike, so only their digests show that both are about the same subject.
+func (put *Put) isCoveredBy(n *pb.Node) bool {
+	for key, value := range put.sent {
+		if kept, has := put.Metadata[key]; has && kept == value && !HasEntries(stored.Memory(n).Metadata, map[string]string{key: value}) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(put.SubjectDigests, func(digest []byte) bool {
+		return !slices.ContainsFunc(n.Recording.SubjectDigests, func(other []byte) bool { return bytes.Equal(digest, other) })
+	})
 }
 
 // addSources gives a new version of a memory the sessions and subjects of its sources. A source that the old version has
@@ -271,13 +289,16 @@ func (p *planner) addSources(n, old *pb.Node, path string) {
 		r.SubjectDigests = append(r.SubjectDigests, digests...)
 	}
 	if keepsOld {
-		m.SessionIds, r.SubjectDigests = append(m.SessionIds, stored.Memory(old).SessionIds...), append(r.SubjectDigests, old.Recording.SubjectDigests...)
+		m.SessionIds = append(m.SessionIds, stored.Memory(old).SessionIds...)
 	}
 	slices.Sort(m.SessionIds)
 	slices.SortFunc(r.SubjectDigests, bytes.Compare)
 	m.SessionIds, r.SubjectDigests = slices.Compact(m.SessionIds), slices.CompactFunc(r.SubjectDigests, bytes.Equal)
 	if len(r.SubjectDigests) > maxSubjectDigests {
 		p.ok(graph.Invalidf(path+"source_ids", "lead to %d distinct metadata entries, at most %d", len(r.SubjectDigests), maxSubjectDigests))
+	}
+	if keepsOld {
+		p.inherit(n, old)
 	}
 	p.ok(graph.Moved(graph.CheckMemory(m), "", path))
 }

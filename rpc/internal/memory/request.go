@@ -44,6 +44,8 @@ type Put struct {
 	// Path is the prefix of its fields in the request.
 	Path      string
 	ifVersion *int64
+	// sent is the metadata of the request.
+	sent map[string]string
 }
 
 // A Batch is a valid request to change memories.
@@ -61,7 +63,7 @@ func NewBatch(req *pb.BatchMemoriesRequest) (*Batch, error) {
 		return nil, graph.Invalidf("puts", "and the other lists have %d entries together, must be 1 to %d", n, MaxBatch)
 	}
 	for i, put := range req.GetPuts() {
-		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, Memory: &pb.Memory{
+		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, sent: put.Metadata, Memory: &pb.Memory{
 			Id: txn.NewID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(put.Metadata),
 			SourceIds: put.SourceIds, Supersedes: put.Supersedes, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt,
 		}}

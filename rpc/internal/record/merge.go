@@ -3,7 +3,6 @@ package record
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,6 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -126,12 +126,7 @@ func (p *planner) mergeMetadata(from *session) {
 	}
 	before := len(data.Metadata)
 	addMissing(data.Metadata, p.node(from.ID).GetSession().GetMetadata())
-	if subjects == "" {
-		subjects = from.subjects
-	} else if from.subjects != "" && !strings.Contains(subjects, from.subjects[1:]) { // the first byte is the format
-		subjects += from.subjects[1:]
-	}
-	subjects = p.withOtherSubjects(subjects, p.node(from.ID).GetSession().GetMetadata(), data.Metadata)
+	subjects = p.withOtherSubjects(subject.Join(subjects, from.subjects), p.node(from.ID).GetSession().GetMetadata(), data.Metadata)
 	if len(data.Metadata) > before || subjects != p.current.subjects {
 		p.current.subjects = subjects
 		p.put(n, "").SubjectDigests = []byte(subjects)

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -142,11 +142,8 @@ func (p *planner) markThread(source *session) {
 	for _, key := range threadKeys(n.Recording.SessionKeys) {
 		addKey(n, key)
 	}
-	if source != nil && source.subjects != "" && !strings.Contains(s.subjects, source.subjects[1:]) { // the first byte is their format
-		s.subjects = cmp.Or(s.subjects, source.subjects[:1]) + source.subjects[1:]
-	}
 	if source != nil {
-		s.subjects = p.withOtherSubjects(s.subjects, p.copiedMetadata(source), n.GetSession().GetMetadata())
+		s.subjects = p.withOtherSubjects(subject.Join(s.subjects, source.subjects), p.copiedMetadata(source), n.GetSession().GetMetadata())
 	}
 	p.put(n, "").SubjectDigests = []byte(s.subjects)
 }

@@ -16,7 +16,7 @@ import (
 // [mail] and [mail:TOKEN], and the usual ones of other tools.
 var maskedValue = regexp.MustCompile(`(?i)\[(mail|phone|card|iban|secret)(:[^\]]*)?\]|[\[<](redacted|masked|hidden)[^\]>]*[\]>]|^redacted$|\*\*\*`)
 
-// A Matcher selects the sessions of one subject, and counts those for which it cannot decide.
+// A Matcher selects the sessions and memories of one subject, and counts those for which it cannot decide.
 type Matcher struct {
 	view       graph.View
 	key, value string
@@ -24,14 +24,16 @@ type Matcher struct {
 	Digest string
 	// unknownMasks is true if a plugin whose placeholders are unknown may have changed the metadata of older sessions.
 	unknownMasks bool
-	// Unmatched counts the sessions whose original value is unknown.
+	// Unmatched counts the sessions and memories whose original value is unknown.
 	Unmatched int64
+	// sessions has the ids of the sessions that matched.
+	sessions map[string]bool
 }
 
 // NewMatcher returns the matcher of a metadata entry. plugins are the cluster's plugin settings.
 func NewMatcher(v graph.View, d Digester, plugins []*logpb.PluginSetting, key, value string) *Matcher {
 	return &Matcher{
-		view: v, key: key, value: value, Digest: d.Digest(key, value),
+		view: v, key: key, value: value, Digest: d.Digest(key, value), sessions: map[string]bool{},
 		unknownMasks: slices.ContainsFunc(plugins, func(p *logpb.PluginSetting) bool {
 			return !strings.HasPrefix(p.Digest, "built-in") && slices.Contains(p.Hooks, string(sdk.BeforeCreateSession))
 		}),
@@ -44,30 +46,36 @@ func (m *Matcher) Matches(at graph.Position) (bool, error) {
 	if err != nil || n.GetSession() == nil {
 		return false, err
 	}
-	value, has := n.GetSession().Metadata[m.key]
-	if has && value == m.value {
-		return true, nil
-	}
 	state, _, err := m.view.Session(at)
 	if err != nil {
 		return false, err
 	}
-	known := false
-	for digest := range Each(state.SubjectDigests) {
-		if digest == m.Digest {
-			return true, nil
-		}
-		known = known || digest[:keyBytes] == m.Digest[:keyBytes]
+	if m.matches(n.GetSession().Metadata, slices.Collect(Each(state.SubjectDigests)), m.unknownMasks && state.SubjectDigests == "") {
+		m.sessions[n.Id] = true
 	}
-	if !known && (maskedValue.MatchString(value) || m.unknownMasks && state.SubjectDigests == "") {
-		m.Unmatched++
-	}
-	return false, nil
+	return m.sessions[n.Id], nil
 }
 
-// MatchesMemory reports whether a memory has the subject's entry, had it before plugins ran, or has a source that did.
+// MatchesMemory reports whether a memory has the subject's entry, once had it, or has a source that does or did. Call it
+// after Matches has seen the sessions.
 func (m *Matcher) MatchesMemory(n *pb.Node) bool {
-	value, has := stored.Memory(n).GetMetadata()[m.key]
-	return has && value == m.value ||
-		slices.ContainsFunc(n.GetRecording().GetSubjectDigests(), func(d []byte) bool { return string(d) == m.Digest })
+	memory := stored.Memory(n)
+	return slices.ContainsFunc(memory.GetSessionIds(), func(id string) bool { return m.sessions[id] }) ||
+		m.matches(memory.GetMetadata(), asStrings(n.GetRecording().GetSubjectDigests()), false)
+}
+
+// matches compares the metadata and the digests of a record with the subject, and counts the record if that is not
+// enough to decide. mayBeMasked is true if any value may be the work of a plugin.
+func (m *Matcher) matches(metadata map[string]string, digests []string, mayBeMasked bool) bool {
+	value, has := metadata[m.key]
+	if has && value == m.value || slices.Contains(digests, m.Digest) {
+		return true
+	}
+	key := keyOf(m.Digest)
+	known := slices.ContainsFunc(digests, func(digest string) bool { return keyOf(digest) == key })
+	lost := slices.Contains(digests, lostMark(key)) || slices.Contains(digests, lostMark(anyKey))
+	if lost || !known && (mayBeMasked || maskedValue.MatchString(value)) {
+		m.Unmatched++
+	}
+	return false
 }

@@ -3,14 +3,12 @@
 package subject
 
 import (
-	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
 	"iter"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
@@ -73,28 +71,6 @@ func Each(stored string) iter.Seq[string] {
 	}
 }
 
-// Limits of a session's digests, in all and for one key. Its calls may keep sending metadata that is not stored.
-const (
-	maxDigests = 4 * graph.MaxMetadataEntries
-	MaxValues  = 32
-)
-
-// Add returns the stored form before, with the digests of the sent entries that are not stored as they were sent.
-func (d Digester) Add(before string, sent, stored map[string]string) string {
-	added := string(d.Changed(sent, stored))
-	all := cmp.Or(before, added)
-	for digest := range Each(added) {
-		values, limit := strings.Count(all, digest[:keyBytes]), maxDigests
-		if values > 0 { // keys that change with every call must not crowd out the first value of another
-			limit -= graph.MaxMetadataEntries
-		}
-		if !strings.Contains(all, digest) && values < MaxValues && len(all) < limit*digestBytes {
-			all += digest
-		}
-	}
-	return all
-}
-
 // Of returns the digests of all the metadata entries by which an erasure finds a session or a memory. A memory that is
 // derived from it keeps them, so an erasure by subject finds that memory even after its source was deleted.
 func (d Digester) Of(v graph.View, n stored.Node) (digests [][]byte, err error) {
@@ -107,8 +83,13 @@ func (d Digester) Of(v graph.View, n stored.Node) (digests [][]byte, err error) 
 			digests = append(digests, []byte(digest))
 		}
 	}
-	for key, value := range metadata {
-		digests = append(digests, []byte(d.Digest(key, value)))
+	return slices.Concat(digests, d.Dropped(metadata, nil), n.GetRecording().GetSubjectDigests()), err
+}
+
+// Dropped returns the digests of the entries that one metadata has and a later one lacks.
+func (d Digester) Dropped(before, after map[string]string) (digests [][]byte) {
+	for digest := range Each(string(d.Changed(before, after))) {
+		digests = append(digests, []byte(digest))
 	}
-	return append(digests, n.GetRecording().GetSubjectDigests()...), err
+	return digests
 }

@@ -16,7 +16,6 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -186,9 +185,7 @@ func (h *hooks) beforeMemory(m *pb.Memory, shown *plugin.Record, path string) (d
 			"a plugin would change the namespace or the key, which cannot be masked: keep personal data and secrets out of them")
 	}
 	delete(custom, AddressEntry)
-	for digest := range subject.Each(string(h.engine.digester(h.ctx).Changed(m.Metadata, custom))) {
-		digests = append(digests, []byte(digest))
-	}
+	digests = h.engine.digester(h.ctx).Dropped(m.Metadata, custom)
 	*value, m.Metadata = n.GetPrompt().GetContent(), custom
 	if m.Json != "" && !json.Valid([]byte(m.Json)) {
 		return nil, graph.Invalidf(path+"json", "is no longer valid JSON after a plugin changed it")
