@@ -15,8 +15,9 @@ import (
 // bring the session back. It is stored as an idempotency record that holds a refusal, because those already expire, are
 // backed up, and are deleted with their tenant.
 
-// erasedKeyID returns the request id under which the erasure of a session's lookup key is remembered.
-func erasedKeyID(sys *store.System, key []byte) [RequestIDBytes]byte {
+// ErasedKeyID returns the request id under which the erasure of a key is remembered. Apply does so for the lookup keys
+// of sessions. A refused command with this id does it for any other key.
+func ErasedKeyID(sys *store.System, key []byte) [RequestIDBytes]byte {
 	mac := hmac.New(sha256.New, sys.Key[:])
 	mac.Write(append([]byte("erased key"), key...))
 	id := [RequestIDBytes]byte(mac.Sum(nil))
@@ -44,17 +45,17 @@ func (a *applier) rememberErasedKeys(e *logpb.Erasure) error {
 			return err
 		}
 		for _, key := range n.GetRecording().GetSessionKeys() {
-			a.batch.PutOutcome(t, erasedKeyID(sys, key), o.Expires, graph.Encode(o))
+			a.batch.PutOutcome(t, ErasedKeyID(sys, key), o.Expires, graph.Encode(o))
 		}
 	}
 	return nil
 }
 
-// KeyErasedAt returns when the erasure of a session with this lookup key began, or 0 if none did in the 24 hours before
+// KeyErasedAt returns when the erasure of this key began, or 0 if none did in the 24 hours before
 // now. Times are Unix nanoseconds.
 func KeyErasedAt(snap *store.Snapshot, t graph.Tenant, key []byte, now int64) (int64, error) {
 	sys := snap.System()
-	row, ok, err := snap.Outcome(t, erasedKeyID(&sys, key))
+	row, ok, err := snap.Outcome(t, ErasedKeyID(&sys, key))
 	if err != nil || !ok {
 		return 0, err
 	}

@@ -195,7 +195,7 @@ func TestOTLPPendingPartsAreErased(t *testing.T) {
 		r.ingest(spans(chatSpan(1, 2, 1, "q", "a:r"), toolSpan(1, 3, 1, "zebra"), keySpan(1, 1, 0, "k")), spans(keySpan(2, 1, 0, "k")))
 		r.ingest(messageLogs(2, 2, "zebra", "a:r")[0])
 	}
-	f.ingest(spans(keySpan(3, 1, 0, "other")))
+	f.ingest(spans(testSpan(3, 1, 0, obj{"session.id": "other", "user.id": "bob"})), spans(keySpan(6, 1, 0, "no call yet")))
 	f.eraseNow(&pb.EraseRequest{MetadataKey: "user_id", MetadataValue: "ann"})
 	if f.pendingNodes() != 1 || acme.pendingNodes() != 4 {
 		t.Errorf("%d pending nodes, and %d of another tenant; want 1 and 4", f.pendingNodes(), acme.pendingNodes())

@@ -99,7 +99,7 @@ func (b erasureBackups) Backups(ctx context.Context) (backups []erasure.Backup, 
 			related[one.Lineage] = b.mayBeRelated(ctx, one, sys)
 		}
 		if related[one.Lineage] {
-			backups = append(backups, erasure.Backup{Name: one.Name, Lineage: one.Lineage, Revision: one.Revision})
+			backups = append(backups, erasure.Backup{Name: one.Name, Lineage: one.Lineage, Revision: one.Revision, Taken: one.Taken})
 		}
 	}
 	return backups, err

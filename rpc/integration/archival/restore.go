@@ -126,36 +126,52 @@ func (a *Archiver) abortRestore(ctx context.Context, id string, why error) error
 // loadArchive reads one archive and restores its records, or only the previously skipped edges. The records of a
 // session at RESTORING stay hidden until the whole archive has been read and verified.
 func (a *Archiver) loadArchive(ctx context.Context, state *logpb.ArchiveState, vaultID string, onlyEdges bool) (leftOut int64, err error) {
-	m, payload, err := a.config.Vault.Open(ctx, vaultID)
-	a.config.Done("retrieve", err)
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, payload.Close()) }()
-	if !isOf(ctx, m, state.SessionId) {
-		return 0, fmt.Errorf("the vault returned the archive of another session or tenant: %w", archive.ErrDamaged)
-	}
-	r, err := archive.NewReader(ctx, m, payload, a.config.Keys)
-	if err != nil {
-		return 0, err
-	}
-	defer r.Close()
 	b := &batch{onlyEdges: onlyEdges, restore: func(nodes []*pb.Node, edges []*pb.Edge) error {
 		n, err := a.config.Graph.Restore(ctx, &logpb.Import{Nodes: nodes, Edges: edges, RestoredSession: state.SessionId, LeftOut: onlyEdges, Changed: state.Changed})
 		leftOut += n
 		return err
 	}}
+	err = a.readArchive(ctx, state.SessionId, vaultID, b)
+	return leftOut, err
+}
+
+// ReadNodes visits the nodes in the archive of a session, and restores nothing.
+func (a *Archiver) ReadNodes(ctx context.Context, state *logpb.ArchiveState, visit func(*pb.Node)) error {
+	return a.readArchive(ctx, state.SessionId, state.VaultId, &batch{restore: func(nodes []*pb.Node, _ []*pb.Edge) error {
+		for _, n := range nodes {
+			visit(n)
+		}
+		return nil
+	}})
+}
+
+// readArchive passes the records of one archive to a batch.
+func (a *Archiver) readArchive(ctx context.Context, sessionID, vaultID string, b *batch) (err error) {
+	m, payload, err := a.config.Vault.Open(ctx, vaultID)
+	a.config.Done("retrieve", err)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, payload.Close()) }()
+	if !isOf(ctx, m, sessionID) {
+		return fmt.Errorf("the vault returned the archive of another session or tenant: %w", archive.ErrDamaged)
+	}
+	r, err := archive.NewReader(ctx, m, payload, a.config.Keys)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxLineBytes)
 	for lines.Scan() {
 		if err := b.add(lines.Bytes()); err != nil {
-			return leftOut, err
+			return err
 		}
 	}
 	if err := lines.Err(); err != nil {
-		return leftOut, err
+		return err
 	}
-	return leftOut, b.flush()
+	return b.flush()
 }
 
 // A batch collects the records of one restore command.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
@@ -14,7 +15,12 @@ type Draft struct {
 	// MaskedSubject and Unmatched are as in [Receipt], under the same JSON names.
 	MaskedSubject []byte     `json:"masked_subject_sha256,omitempty"`
 	Unmatched     *Unmatched `json:"unmatched,omitempty"`
-	// FirstRevision is the revision that created the oldest session. DeletedRevision is the revision by which a replay
+	Marks
+	// Resolved is true once the marks are complete and the cluster has stored them.
+	Resolved bool `json:"resolved,omitempty"`
+	// FirstTime, if not zero, is the earliest time at which parts of the sessions' traces can have been stored.
+	FirstTime time.Time `json:"first_time,omitzero"`
+	// FirstRevision is the revision that created the oldest record. DeletedRevision is the revision by which a replay
 	// had removed all of them.
 	FirstRevision   uint64 `json:"first_revision,omitempty"`
 	DeletedRevision uint64 `json:"deleted_revision,omitempty"`
@@ -25,7 +31,19 @@ type Draft struct {
 	ArchivesUnknown bool `json:"archives_unknown,omitempty"`
 }
 
-// Unmatched reports the sessions that an erasure by subject could not compare, because their values are masked.
+// Marks identify erased records that an older backup may hold in another session, or without the subject. Each list is
+// a concatenation of digests of 8 bytes.
+type Marks struct {
+	// CallDigests are those of the subject, and of the ids of the erased calls, spans and traces.
+	CallDigests []byte `json:"call_digests,omitempty"`
+	// MemoryDigests are those of the ids of the erased memories.
+	MemoryDigests []byte `json:"memory_digests,omitempty"`
+	// DigestsIncomplete is true if a list reached its limit, or an archive could not be read.
+	DigestsIncomplete bool `json:"digests_incomplete,omitempty"`
+}
+
+// Unmatched reports the sessions and memories that an erasure by subject could not compare, because their values are
+// masked or were not kept.
 type Unmatched struct {
 	Key      string `json:"key"`
 	Sessions int64  `json:"sessions"`
@@ -40,7 +58,8 @@ func NewUnmatched(key string, sessions int64) *Unmatched {
 		count = "1 session"
 	}
 	return &Unmatched{key, sessions, fmt.Sprintf("%s cannot be matched and may belong to the subject: the value of the metadata key %q "+
-		"was masked, or may have been, and no digest of the original was kept. Review such sessions and select them by id", count, key)}
+		"was masked, or may have been, or was one of too many, and no digest of the original was kept. The count includes memories. "+
+		"Review such records and select them by id", count, key)}
 }
 
 // DraftOf returns the draft of an erasure or, if it is done, the fields that its receipt shares with a draft.
@@ -64,7 +83,7 @@ func (d Draft) Store(e *logpb.Erasure) {
 // which the worker had seen the data gone.
 func (d Draft) mayBeIn(b Backup, lineage string, deleted uint64) bool {
 	switch {
-	case b.Revision != 0 && b.Revision < d.FirstRevision:
+	case b.Revision != 0 && b.Revision < d.FirstRevision && (d.FirstTime.IsZero() || b.Taken.Before(d.FirstTime)):
 		return false
 	case b.Lineage == lineage:
 		return b.Revision < cmp.Or(d.DeletedRevision, deleted)

@@ -30,6 +30,7 @@ type Receipt struct {
 	MaskedSubject []byte `json:"masked_subject_sha256,omitempty"`
 	// Unmatched is set if some sessions could not be compared with the subject, and were not erased.
 	Unmatched *Unmatched `json:"unmatched,omitempty"`
+	Marks
 	// Tenant and TenantID are absent for `default`. TenantDeleted means that the whole tenant was erased; Sessions is
 	// then empty, and TenantSessions is their number.
 	Tenant         string `json:"tenant,omitempty"`

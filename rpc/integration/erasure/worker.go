@@ -92,6 +92,8 @@ type Depot interface {
 type Backup struct {
 	Name, Lineage string
 	Revision      uint64
+	// Taken is when the backup began.
+	Taken time.Time
 }
 
 // A Listener is somebody outside who is told of sessions.
@@ -291,8 +293,19 @@ func (w *Worker) work(ctx context.Context, e **logpb.Erasure) error {
 	return nil
 }
 
-// delete deletes the sessions with all that tells of them.
+// A resolver is a [Graph] that completes an erasure before anything is deleted. Resolve returns the next state of the
+// erasure, or nil if it has nothing to add.
+type resolver interface {
+	Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
+}
+
+// delete deletes the sessions and everything that refers to them.
 func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
+	if r, ok := w.Graph.(resolver); ok {
+		if next, err := r.Resolve(ctx, e); next != nil || err != nil {
+			return next, err
+		}
+	}
 	if w.Depot != nil && !e.Ordered {
 		next := proto.CloneOf(e)
 		next.Ordered = true
@@ -472,7 +485,7 @@ func receiptOf(e *logpb.Erasure, now State) Receipt {
 		r.Version, r.Tenant, r.TenantID, r.TenantDeleted, r.TenantSessions = tenantReceiptVersion, e.TenantName, e.OfTenant, e.WholeTenant, e.TenantSessions
 	}
 	draft := DraftOf(e)
-	r.MaskedSubject, r.Unmatched = draft.MaskedSubject, draft.Unmatched
+	r.MaskedSubject, r.Unmatched, r.Marks = draft.MaskedSubject, draft.Unmatched, draft.Marks
 	if e.Memories > 0 {
 		r.Sessions = []string{} // there may be none
 	}

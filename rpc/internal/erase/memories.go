@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -21,6 +22,7 @@ func memoriesOf(e *logpb.Erasure, draft erasure.Draft) func(stored.Node) bool {
 	for _, s := range e.Sessions {
 		sessions[s.Id] = true
 	}
+	marked := markSet(draft.MemoryDigests)
 	return func(s stored.Node) bool {
 		m := stored.Memory(s.Node)
 		if slices.ContainsFunc(m.SessionIds, func(id string) bool { return sessions[id] }) {
@@ -28,6 +30,9 @@ func memoriesOf(e *logpb.Erasure, draft erasure.Draft) func(stored.Node) bool {
 		}
 		if uint64(s.Record.Created) > e.BeganAt {
 			return false
+		}
+		if len(marked) > 0 && marked[string(memoryMark(s.Id))] { // in a backup it may not have the subject yet
+			return true
 		}
 		for key, value := range m.Metadata {
 			if bytes.Equal(e.Subject, erasure.Subject(e.Salt, subjectText(key, value))) {
@@ -40,19 +45,22 @@ func memoriesOf(e *logpb.Erasure, draft erasure.Draft) func(stored.Node) bool {
 	}
 }
 
-// addMemories counts the memories that a plan with all its sessions covers.
-func (p *erasurePlan) addMemories(st *txn.Snapshot) error {
+// addMemories adds the memories that a plan with all its sessions covers. matcher, if not nil, counts those of the
+// others that it cannot compare with the subject.
+func (p *erasurePlan) addMemories(st *txn.Snapshot, matcher *subject.Matcher) error {
 	covers := memoriesOf(p.Erasure, p.draft)
 	for s, err := range stored.WithOwnSubjects(st.Graph) {
 		if err != nil {
 			return err
 		}
-		if covers(s) {
-			if created := uint64(s.Record.Created); !p.AllDeleted && (len(p.Sessions) == 0 && p.Memories == 0 || created < p.draft.FirstRevision) {
-				p.draft.FirstRevision = created
-			}
-			p.Memories++
+		if !covers(s) && (matcher == nil || !matcher.MatchesMemory(s.Node)) {
+			continue
 		}
+		if created := uint64(s.Record.Created); !p.AllDeleted && (len(p.Sessions) == 0 && p.Memories == 0 || created < p.draft.FirstRevision) {
+			p.draft.FirstRevision = created
+		}
+		p.addMark(&p.draft.MemoryDigests, maxMemoryMarks, memoryMark(s.Id))
+		p.Memories++
 	}
 	return nil
 }

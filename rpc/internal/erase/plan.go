@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
@@ -17,6 +18,8 @@ import (
 type erasurePlan struct {
 	*logpb.Erasure
 	draft erasure.Draft
+	// marked has the marks of the draft.
+	marked map[string]bool
 }
 
 // newErasurePlan returns the plan of an erasure that begins at this state.
@@ -55,14 +58,15 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, key, value string) error {
 		}
 	}
 	p.draft.MaskedSubject = erasure.Subject(p.Salt, matcher.Digest)
+	p.addMark(&p.draft.CallDigests, maxCallMarks, record.SubjectMark(st.Digester(), key, value))
+	if err := p.addMemories(st, matcher); err != nil {
+		return err
+	}
 	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)
 	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
 	if matcher.Unmatched > 0 {
 		p.draft.Unmatched = erasure.NewUnmatched(key, matcher.Unmatched)
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "no session matches, but "+p.draft.Unmatched.Warning
-	}
-	if err := p.addMemories(st); err != nil {
-		return err
 	}
 	if len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted {
 		return refusal

@@ -146,7 +146,7 @@ func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) 
 			return nil, err
 		}
 		for _, p := range byTenant[t] {
-			if err := p.addMemories(st); err != nil {
+			if err := cmp.Or(p.addMerged(st), p.addMemories(st, nil), p.addWaiting(st)); err != nil {
 				return nil, err
 			}
 			if len(p.Sessions) > 0 || p.Memories > 0 || p.AllDeleted {
@@ -170,11 +170,12 @@ func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPl
 	if p.BeganAt > uint64(st.Revision)+fsm.RevisionLeap/2 { // the receipt is from a cluster that was itself restored later
 		p.BeganAt = uint64(st.Revision)
 	}
-	p.draft.MaskedSubject, p.draft.Unmatched = r.MaskedSubject, r.Unmatched
+	p.draft.MaskedSubject, p.draft.Unmatched, p.draft.Marks = r.MaskedSubject, r.Unmatched, r.Marks
+	p.draft.Resolved = time.Since(r.Started) > markTTL // new marks would refuse what the subject has sent since
 	if !r.Finished.IsZero() {
 		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
 	}
-	p.bySubject = len(r.Sessions) != 1 || !bytes.Equal(r.Subject, erasure.Subject(r.Salt, "session "+r.Sessions[0]))
+	p.bySubject = !slices.ContainsFunc(r.Sessions, func(id string) bool { return bytes.Equal(r.Subject, erasure.Subject(r.Salt, "session "+id)) })
 	return p
 }
 
@@ -199,6 +200,19 @@ func (p replayPlan) covers(s *pb.Session, created graph.Revision, digests string
 		}
 	}
 	return false
+}
+
+// addWaiting keeps a plan whose only records in the backup are parts of traces. An erasure needs a session, so it gets
+// one of the receipt's, which does not exist.
+func (p replayPlan) addWaiting(st *txn.Snapshot) error {
+	if len(p.Sessions) > 0 || len(p.receipt.Sessions) == 0 {
+		return nil
+	}
+	ids, err := pendingOf(st.Graph, p.draft)
+	if len(ids) > 0 {
+		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
+	}
+	return err
 }
 
 // addRestored adds every existing session to the plans that cover it.
@@ -386,13 +400,16 @@ func (a remover) sweep(ctx context.Context) error {
 	}
 }
 
-// eraseTraces deletes the erasures' memories, and removes the ids of their sessions from events and idempotency records.
+// eraseTraces deletes the erasures' memories and waiting parts, and removes the ids of their sessions from events and idempotency records.
 func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.Erasure) error {
 	if err := a.eraseMemories(ctx, t, of); err != nil {
 		return err
 	}
 	sessions := map[graph.Position]bool{0: false} // an empty map would select all sessions
 	for _, e := range of {
+		if err := a.erasePending(ctx, t, e); err != nil {
+			return err
+		}
 		for _, s := range e.Sessions {
 			sessions[graph.Position(s.Position)] = s.Position != 0
 		}

@@ -5,12 +5,14 @@
 package erase
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -18,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -29,6 +32,8 @@ type Service struct {
 	Archiver func() (Archiver, error)
 	// ForgetSession, if not nil, deletes a session from the model registry.
 	ForgetSession func(ctx context.Context, id string) (bool, error)
+	// PendingTraces returns the traces whose waiting spans name a subject.
+	PendingTraces func(st *txn.Snapshot, key, value string) ([]string, error)
 
 	// replaying serializes replays.
 	replaying sync.Mutex
@@ -52,6 +57,54 @@ func newSalt() []byte {
 
 // Erase starts an erasure.
 func (a *Service) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Erasure, error) {
+	e, err := a.start(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return erasureOf(e, nil), nil
+}
+
+// EraseLate erases a session that a late report has shown to belong to an earlier erasure, and deletes it before it
+// returns. It does nothing if the session is gone or under a legal hold.
+func (a *Service) EraseLate(ctx context.Context, sessionID string) error {
+	e, err := a.start(ctx, &pb.EraseRequest{SessionId: sessionID})
+	if errors.Is(err, graph.NotFound) || txn.HasReason(err, graph.ReasonHeld) {
+		return nil
+	}
+	if errors.Is(err, graph.Exhausted) { // exporters retry after this error
+		return &txn.LogError{Kind: txn.Overloaded, Err: errors.New(err.Error())}
+	}
+	if err != nil {
+		return err
+	}
+	resolved, err := a.Graph().Resolve(ctx, e)
+	if err != nil || resolved == nil {
+		return err
+	}
+	if _, err := a.Graph().Save(ctx, resolved); err != nil {
+		return nil // the worker was faster, or does the same
+	}
+	if err := a.Graph().Delete(ctx, e, e.Sessions[0]); !errors.Is(err, graph.NotFound) {
+		return err
+	}
+	return nil
+}
+
+// addPending adds the marks of the traces that name a subject but may have no call yet.
+func (a *Service) addPending(st *txn.Snapshot, p *erasurePlan, req *pb.EraseRequest) error {
+	if a.PendingTraces == nil {
+		return nil
+	}
+	traceIDs, err := a.PendingTraces(st, req.GetMetadataKey(), req.GetMetadataValue())
+	for _, id := range traceIDs {
+		p.addMark(&p.draft.CallDigests, maxCallMarks, record.TraceMark(id))
+		p.draft.FirstTime = time.Now().Add(-record.PendingTTL)
+	}
+	return err
+}
+
+// start stores a new erasure.
+func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasure, error) {
 	id, asked, err := subjectOf(req)
 	if err != nil {
 		return nil, err
@@ -68,12 +121,12 @@ func (a *Service) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Erasure,
 	p.Salt = newSalt()
 	p.Subject, p.AllDeleted = erasure.Subject(p.Salt, asked), req.GetDeletedBefore() && id == ""
 	if id == "" {
-		err = p.addSubject(st, req.GetMetadataKey(), req.GetMetadataValue())
+		err = cmp.Or(p.addSubject(st, req.GetMetadataKey(), req.GetMetadataValue()), a.addPending(st, p, req))
 	} else if err = p.addSession(st, id); errors.Is(err, graph.NotFound) && req.GetDeletedBefore() {
 		err = a.addDeletedSession(st, p, id)
 	}
 	if err == nil && id != "" {
-		err = p.addMemories(st)
+		err = p.addMemories(st, nil)
 	}
 	if err != nil {
 		return nil, err
@@ -82,11 +135,7 @@ func (a *Service) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Erasure,
 	if st.System().FeatureLevel >= 2 || p.draft.Unmatched != nil {
 		p.draft.Store(p.Erasure)
 	}
-	e, err := a.Graph().Save(ctx, p.Erasure)
-	if err != nil {
-		return nil, err
-	}
-	return erasureOf(e, nil), nil
+	return a.Graph().Save(ctx, p.Erasure)
 }
 
 // subjectOf validates a request. It returns the session id, if there is one, and the text that the receipt has a hash of.

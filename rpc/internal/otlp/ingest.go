@@ -116,11 +116,6 @@ func (r *round) run() error {
 	}
 	for i, result := range results.Calls {
 		r.report(batch.Calls[i], result, i < len(r.own))
-		if id := result.ErasedSessionID; id != "" {
-			if err := r.store.DeleteSession(id); err != nil {
-				return err
-			}
-		}
 	}
 	merged, err := r.merge(results.Calls)
 	if err == nil {
@@ -197,7 +192,7 @@ func (r *round) updatePending(results []record.Result) error {
 	items := map[*record.Pending]int{}
 	wait := func(traceID string, p parts, keys []string, count int) {
 		data, _ := json.Marshal(p) // it holds only strings, numbers and times in range
-		add = append(add, &record.Pending{TraceID: traceID, SessionKeys: keys, Data: data})
+		add = append(add, &record.Pending{TraceID: traceID, SessionKeys: keys, Data: data, Date: p.date()})
 		items[add[len(add)-1]] = count
 	}
 	for _, e := range unmatched {

@@ -2,12 +2,14 @@ package otlp
 
 import (
 	"cmp"
+	"encoding/json"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
 // maxAncestors bounds the walk from a span to its root, which may be a cycle.
@@ -28,7 +30,7 @@ func (s scope) or(other scope) scope {
 func (s scope) apply(c *record.Call) {
 	c.SessionKey, c.Agent = cmp.Or(c.SessionKey, s.Session), cmp.Or(c.Agent, s.Agent)
 	if s.User != "" && c.SessionMetadata == nil {
-		c.SessionMetadata = map[string]string{"user_id": s.User}
+		c.SessionMetadata = map[string]string{record.UserMetadata: s.User}
 	}
 }
 
@@ -52,6 +54,33 @@ type parts struct {
 	Links     []*link           `json:"links,omitempty"`
 	Fragments []*fragment       `json:"fragments,omitempty"`
 	Execution *record.Execution `json:"execution,omitempty"`
+}
+
+// date returns the time of the oldest fragment, or the zero time.
+func (p parts) date() (oldest time.Time) {
+	for _, f := range p.Fragments {
+		if oldest.IsZero() || f.Time.Before(oldest) {
+			oldest = f.Time
+		}
+	}
+	return oldest
+}
+
+// TracesOfSubject returns the traces with a waiting span that would give its session a metadata entry.
+func TracesOfSubject(st *txn.Snapshot, key, value string) (traceIDs []string, err error) {
+	if value == "" || key != record.UserMetadata && key != record.SessionKeyMetadata {
+		return nil, nil
+	}
+	names := func(l *link) bool {
+		return key == record.UserMetadata && l.User == value || key == record.SessionKeyMetadata && l.Session == value
+	}
+	err = record.EachPending(st, func(pending *record.Pending) {
+		var p parts
+		if json.Unmarshal(pending.Data, &p) == nil && slices.ContainsFunc(p.Links, names) {
+			traceIDs = append(traceIDs, pending.TraceID)
+		}
+	})
+	return traceIDs, err
 }
 
 // A tree is the known spans of a trace.

@@ -94,9 +94,9 @@ type Result struct {
 	Refused []Refusal
 	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
 	Merge *Merge
-	// ErasedSessionID is set beside Err if the call's key was erased, and an earlier report of the call, which lacked the
-	// key, made this session.
-	ErasedSessionID string
+	// erasedSessionID is set beside Err if the call's key or subject was erased, and an earlier report of the call, which
+	// lacked it, is in this session.
+	erasedSessionID string
 }
 
 // A Refusal is a plugin's refusal of a part of a call.

@@ -116,8 +116,10 @@ func hasOtherID(response *pb.Node, byID []byte) bool {
 	return byID != nil && response.Recording.Call.CallId != "" && !hasKey(response, byID)
 }
 
-func spanKey(c *call, spanID string) []byte {
-	return stored.PlainKey("span", c.TraceID, spanID, strconv.Itoa(c.choice))
+func spanKey(c *call, spanID string) []byte { return choiceKey(c.TraceID, spanID, c.choice) }
+
+func choiceKey(traceID, spanID string, choice int) []byte {
+	return stored.PlainKey("span", traceID, spanID, strconv.Itoa(choice))
 }
 
 // childKey returns the lookup key of the calls whose spans are directly below a span.

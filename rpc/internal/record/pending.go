@@ -6,6 +6,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"iter"
+	"math"
 	"slices"
 	"time"
 
@@ -25,7 +27,7 @@ const (
 	// maxLoadedBytes bounds what is read at once.
 	maxLoadedBytes = 4 * MaxPendingBytes
 	pieceBytes     = 900 << 10
-	expiredAtOnce  = 1000
+	pendingAtOnce  = 1000
 )
 
 // A Pending is parts of a trace that wait for others. It is stored in hidden nodes outside any session, which are
@@ -38,7 +40,9 @@ type Pending struct {
 	TraceID     string
 	SessionKeys []string
 	Data        []byte
-	// Err is set by [UpdatePending] if a limit refuses it.
+	// Date is the time of the oldest message in Data, if it has messages.
+	Date time.Time
+	// Err is set by [UpdatePending] if a limit or an erasure refuses it.
 	Err error
 	ids []string
 }
@@ -112,20 +116,46 @@ func LoadPending(t *txn.Txn, traceIDs []string) (all []*Pending, err error) {
 // ExpiredPending returns some of what has waited for PendingTTL, oldest first.
 func ExpiredPending(t *txn.Txn) (all []*Pending, err error) {
 	err = runPlan(t, func(p *planner) {
+		for some := range p.pendingUntil(p.snap.Now.Add(-PendingTTL).UnixNano()) {
+			all = some
+			break
+		}
+	})
+	return all, err
+}
+
+// EachPending visits all that waits in a tenant.
+func EachPending(snap *txn.Snapshot, visit func(*Pending)) error {
+	p := newPlanner(nil, snap)
+	for some := range p.pendingUntil(math.MaxInt64) {
+		for _, pending := range some {
+			visit(pending)
+		}
+	}
+	return p.err
+}
+
+// pendingUntil yields what was stored up to a time, oldest first, in portions of bounded size.
+func (p *planner) pendingUntil(until int64) iter.Seq[[]*Pending] {
+	return func(yield func([]*Pending) bool) {
 		var nodes []*pb.Node
-		bytes, last := 0, int64(0)
+		aead, bytes, last := p.sealer(), 0, int64(0)
 		for e, err := range p.view.Walk(graph.Walk{Type: pendingType, OldestFirst: true}) {
-			full := (len(nodes) >= expiredAtOnce || bytes > MaxPendingBytes) && e.Time != last // the pieces of one command stay together
-			if !p.ok(err) || full || e.Time > p.snap.Now.Add(-PendingTTL).UnixNano() {
+			if !p.ok(err) || e.Time > until {
 				break
+			}
+			if (len(nodes) >= pendingAtOnce || bytes > MaxPendingBytes) && e.Time != last { // the pieces of one command stay together
+				if !yield(p.unseal(aead, nodes)) {
+					return
+				}
+				nodes, bytes = nil, 0
 			}
 			if n := p.read(p.view.NodeAt(e.Position)); n != nil {
 				nodes, bytes, last = append(nodes, n), bytes+len(n.GetRecording().GetPending()), e.Time
 			}
 		}
-		all = p.unseal(p.sealer(), nodes)
-	})
-	return all, err
+		yield(p.unseal(aead, nodes))
+	}
 }
 
 // UpdatePending stores some pending parts and deletes others.
@@ -150,7 +180,9 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 				u = usage{len(nodes), bytes}
 			}
 			pieces := len(g.Data)/pieceBytes + 1
-			switch {
+			switch erased := p.checkErasedTrace(g.TraceID, g.Date); {
+			case erased != nil && !g.Date.IsZero():
+				g.Err = erased
 			case total >= MaxPendingOfTenant:
 				g.Err = fmt.Errorf("the tenant has %d pending parts, which is the limit", total)
 			case u.nodes+pieces > MaxPendingOfTrace || u.bytes+len(g.Data) > MaxPendingBytes:

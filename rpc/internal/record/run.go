@@ -44,6 +44,14 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 		}
 		order = order[done:]
 	}
+	for _, result := range results {
+		if result.erasedSessionID == "" {
+			continue
+		}
+		if err := t.EraseSession(result.erasedSessionID); err != nil {
+			return Results{}, err
+		}
+	}
 	return Results{Calls: results[:len(b.Calls)], Executions: results[len(b.Calls):]}, nil
 }
 

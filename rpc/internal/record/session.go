@@ -2,13 +2,11 @@ package record
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
@@ -19,6 +17,8 @@ import (
 const (
 	SessionKeyMetadata      = stored.SessionKeyMetadata
 	PreviousSessionMetadata = "previous_session_id"
+	// UserMetadata is the user that a trace names.
+	UserMetadata = "user_id"
 )
 
 const (
@@ -98,27 +98,10 @@ func (p *planner) latest(s *session) *session {
 	return s
 }
 
-// checkErasure refuses a call that is dated before a recent erasure of its key.
-func (p *planner) checkErasure(keys [][]byte, date time.Time) error {
-	if date.IsZero() {
-		return nil
-	}
-	for _, key := range keys {
-		if at, err := fsm.KeyErasedAt(p.snap.Snapshot, p.snap.Tenant, key, p.snap.Now.UnixNano()); p.ok(err) && at != 0 && date.UnixNano() < at {
-			return &graph.Error{Kind: graph.Precondition, Reason: "SESSION_ERASED", Field: "session_key", Message: fmt.Sprintf(
-				"the session with this key was erased at %s, and the call is dated before that", time.Unix(0, at).UTC().Format(time.RFC3339))}
-		}
-	}
-	return nil
-}
-
 // route sets the current session for a call, and returns its response if the call is known. An error refuses the call
 // before anything is planned.
 func (p *planner) route(c *call) (known *pb.Node, err error) {
-	if err := p.checkErasure(c.sessionKeys, firstTime(c.Start, c.End)); err != nil {
-		if id := p.findCall(c, nil).GetSessionId(); id != "" && !p.isKeyed(id) {
-			p.result.ErasedSessionID = id
-		}
+	if err := p.checkErasedCall(c); err != nil {
 		return nil, err
 	}
 	own := p.sessionByKey(c.sessionKeys)

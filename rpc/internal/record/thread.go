@@ -100,7 +100,7 @@ func (p *planner) openThread(name string) error {
 func (p *planner) routeThread(req *pb.PutCheckpointsRequest) error {
 	c := &call{Call: &Call{SessionKey: req.Thread, SessionMetadata: map[string]string{}}, sessionKeys: p.sessionKeys(req.Thread)}
 	if req.ContinuesFrom != nil {
-		if err := p.checkErasure(c.sessionKeys, req.ContinuesFrom.AsTime()); err != nil {
+		if err := p.checkErasedKey(c.sessionKeys, req.ContinuesFrom.AsTime()); err != nil {
 			return graph.Moved(err, "session_key", "thread")
 		}
 	}

@@ -126,7 +126,11 @@ func (p *planner) execution(e *Execution) error {
 	v := validator{now: p.snap.Now}
 	v.execution("", e)
 	keys := p.sessionKeys(e.SessionKey)
-	if err := cmp.Or(v.err, p.checkErasure(keys, firstTime(e.Start, e.End))); err != nil {
+	date := firstTime(e.Start, e.End)
+	if err := cmp.Or(v.err, p.checkErasedKey(keys, date)); err != nil {
+		return err
+	}
+	if err := p.checkErasedTrace(e.TraceID, date); err != nil && e.SessionKey == "" {
 		return err
 	}
 	ofTrace := func(yield func(*pb.Node) bool) {

@@ -73,3 +73,8 @@ func Expired(m *pb.Memory, now time.Time) bool {
 func Current(m *pb.Memory, now time.Time) bool {
 	return m != nil && m.SupersededBy == "" && !Expired(m, now)
 }
+
+// TraceID returns the trace of a response or a tool invocation, or "".
+func TraceID(n *pb.Node) string {
+	return cmp.Or(n.GetRecording().GetCall().GetTraceId(), n.GetRecording().GetTraceId())
+}

@@ -35,9 +35,11 @@ type Engine struct {
 	PluginsSettled func(context.Context) error
 	// CheckSession refuses the metadata of a new session.
 	CheckSession func(ctx context.Context, metadata map[string]string) error
-	Metrics      *telemetry.Metrics
-	Logger       hclog.Logger
-	Clock        func() time.Time
+	// EraseLate erases a session that turned out to belong to an earlier erasure.
+	EraseLate func(ctx context.Context, sessionID string) error
+	Metrics   *telemetry.Metrics
+	Logger    hclog.Logger
+	Clock     func() time.Time
 	// Stop is cancelled when the server begins to shut down.
 	Stop context.Context
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
 // A Txn is the planned writes of one request. Each plan commits only if what it read is unchanged.
@@ -113,14 +112,4 @@ func (t *Txn) Run(makePlan func(*Snapshot) (*Plan, error)) (fsm.Result, error) {
 func HasReason(err error, reasons ...string) bool {
 	var refusal *graph.Error
 	return errors.As(err, &refusal) && slices.Contains(reasons, refusal.Reason)
-}
-
-// DeleteSession deletes a session as the call of that name does, unless it is gone or under a legal hold.
-func (t *Txn) DeleteSession(id string) error {
-	c := &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: id}}}
-	_, err := t.engine.NewUnkeyedWrite(t.ctx).Propose(t.ctx, c)
-	if errors.Is(err, graph.NotFound) || errors.Is(err, graph.Precondition) {
-		return nil
-	}
-	return err
 }

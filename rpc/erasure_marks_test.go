@@ -1,0 +1,133 @@
+package rpc
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
+)
+
+func TestErasedCallsAndSubjectsAreRefusedForADay(t *testing.T) {
+	f := startForgetful(t)
+	acme := f.forgetfulTwin("acme")
+	before := f.server.cfg.Clock()
+	byID := obj{"call_id": "c1", "input": "zebra", "output": "a", "session_metadata": obj{"user": dave}}
+	byTrace := obj{"trace_id": "ab", "input": "zebra 2", "output": "b", "session_metadata": obj{"user": dave}}
+	f.record(byID)
+	f.archiveNow(f.record(byTrace).SessionId)
+	f.eraseNow(eraseUser(dave))
+	retries := map[string]obj{
+		"the call with this id": byID, "a session of this trace": byTrace,
+		"a subject of the session": {"session_key": "new", "input": "zebra 3", "start_time": before, "session_metadata": obj{"user": dave}},
+	}
+	for cause, call := range retries {
+		_, err := f.tryRecord(call)
+		wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", cause)
+		acme.record(call)
+	}
+	f.wantCounts(0, 0, 0, 0)
+	f.record(obj{"session_key": "reuses the id", "call_id": "c1", "input": "q", "output": "a"})
+	f.record(obj{"session_key": "shares the trace", "trace_id": "ab", "input": "q", "output": "a"})
+	f.record(obj{"input": "comes back later", "start_time": f.server.cfg.Clock(), "session_metadata": obj{"user": dave}})
+	f.log.set(func() { f.log.stamp += int64(24 * time.Hour) })
+	for _, call := range retries {
+		f.record(call)
+	}
+}
+
+func TestAnErasureTakesTheAnonymousSessionsOfItsTraces(t *testing.T) {
+	f := startForgetful(t)
+	for trace := range byte(2) {
+		f.ingest(spans(chatSpan(trace+1, 3, 2, "zebra", "a:r"), keySpan(trace+1, 2, 1, "k")))
+		f.ingest(spans(chatSpan(trace+1, 5, 4, "waits in trace "+strconv.Itoa(int(trace)), "a:r")))
+	}
+	f.ingest(spans(chatSpan(2, 7, 6, "of another", "a:r"), testSpan(2, 6, 1, obj{"session.id": "bob"})))
+	f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: "ann"})
+	if len(f.remains("waits in trace 0")) > 0 || len(f.remains("waits in trace 1")) == 0 {
+		t.Error("only the call in the trace with one conversation is the subject's")
+	}
+}
+
+func TestAReceiptListsTheBackupsOfAMergedTrace(t *testing.T) {
+	f, repository := startForgetful(t), &listedBackups{}
+	f.worker.Depot = repository
+	take := func(name string) {
+		now := f.worker.Graph.Now()
+		repository.backups = append(repository.backups, erasure.Backup{Name: name, Lineage: now.Lineage, Revision: now.Revision, Taken: f.server.cfg.Clock()})
+	}
+	f.session()
+	take("long before")
+	f.log.set(func() { f.log.stamp += int64(2 * record.PendingTTL) })
+	f.ingest(spans(chatSpan(1, 2, 1, "zebra", "a:r")))
+	take("before the merge")
+	f.ingest(spans(chatSpan(2, 2, 1, "q", "a:r"), keySpan(2, 1, 0, "k")), spans(keySpan(1, 1, 0, "k")))
+	receipt := f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: "ann"})
+	if want := []string{"before the merge"}; !slices.Equal(receipt.Backups, want) {
+		t.Errorf("the receipt lists %q, want %q", receipt.Backups, want)
+	}
+}
+
+func TestSubjectsBeyondTheLimitsAreReported(t *testing.T) {
+	f := startForgetful(t)
+	for i := range subject.MaxValues + 2 {
+		f.record(obj{"session_key": "crowd", "input": "q", "session_metadata": obj{"user": strconv.Itoa(i)}})
+	}
+	for i := range 260 {
+		f.rememberAbout(strconv.Itoa(i), "shared/note", "text")
+	}
+	_, err := f.Erase(f.ctx(), eraseUser("257"))
+	wantRefusal(t, err, codes.NotFound, "SUBJECT_MASKED", "2 sessions cannot be matched")
+	if r := f.eraseNow(eraseUser("3")); len(r.Sessions) != 1 || r.Memories != 1 || r.Unmatched != nil {
+		t.Errorf("a subject within the limits: %+v", r)
+	}
+}
+
+func TestMCPAdditionsOutliveTheirEntityAndCanBeDeleted(t *testing.T) {
+	f := startForgetful(t)
+	create := obj{"entities": []any{obj{"name": "Project", "entityType": "plan", "observations": []string{"bob's"}}}}
+	add := obj{"observations": []any{obj{"entityName": "Project", "contents": []string{"bob's", "ada's", "wrong"}}}}
+	want := func(entities string) {
+		t.Helper()
+		if got := f.callTool("ada", "read_graph", obj{}); !strings.Contains(got, `"structuredContent":{"entities":[`+entities+`]`) {
+			t.Errorf("got %s, want the entities %s", got, entities)
+		}
+	}
+	f.callTool("bob", "create_entities", create)
+	f.callTool("ada", "add_observations", add)
+	f.callTool("cy", "add_observations", add)
+	f.callTool("bob", "delete_observations", obj{"deletions": []any{obj{"entityName": "Project", "observations": []string{"wrong"}}}})
+	want(`{"entityType":"plan","name":"Project","observations":["bob's","ada's"]}`)
+	f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: "bob"})
+	want(`{"entityType":"","name":"Project","observations":["ada's"]}`)
+	f.callTool("cy", "delete_entities", obj{"entityNames": []string{"Project"}})
+	want("")
+	f.wantMemories(&pb.ListMemoriesRequest{})
+}
+
+func TestMetadataThatAPluginAddsDoesNotDefeatDeduplication(t *testing.T) {
+	count := 0
+	r := start(t, with(plugged(t, on("counter", func(_ context.Context, c *sdk.Call) error {
+		if c.Hook.Before() {
+			count++
+			c.Set("metadata.custom.count", strconv.Itoa(count))
+		}
+		return nil
+	}))))
+	put := func(user string) string {
+		return r.putMemory(&pb.PutMemoryRequest{Text: "likes tea", Metadata: map[string]string{"user": user}}).Id
+	}
+	first := r.putMemory(&pb.PutMemoryRequest{Text: "likes tea", Metadata: map[string]string{"user": "ada"}})
+	if first.Metadata["count"] == "" || put("ada") != first.Id || put("bob") == first.Id {
+		t.Errorf("only the same user's put returns %v", first)
+	}
+}

@@ -1,0 +1,63 @@
+package txn
+
+// This file remembers for 24 hours what was erased, so that a report that is still in an exporter's queue does not bring
+// it back. Each mark is an idempotency record, as for the keys of erased sessions (fsm/erased_keys.go).
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+)
+
+// markWriters is how many marks are proposed at once. The log commits them together.
+const markWriters = 64
+
+// MarkErased remembers that the keys of a tenant are erased as of now. A key that has a mark keeps its time.
+func (e *Engine) MarkErased(ctx context.Context, t graph.Tenant, keys [][]byte) error {
+	sys := e.Machine.Store().System()
+	problems := make([]error, markWriters)
+	var writers sync.WaitGroup
+	for w := range min(markWriters, len(keys)) {
+		writers.Go(func() {
+			for i := w; i < len(keys) && problems[w] == nil; i += markWriters {
+				id := fsm.ErasedKeyID(&sys, keys[i])
+				problems[w] = e.mark(ctx, t, id[:])
+			}
+		})
+	}
+	writers.Wait()
+	return cmp.Or(problems...)
+}
+
+func (e *Engine) mark(ctx context.Context, t graph.Tenant, id []byte) error {
+	w := &Write{engine: e, tenant: t, id: id, keyed: true, longLived: true}
+	c := &logpb.Command{Operation: &logpb.Command_RefuseMissing{RefuseMissing: &logpb.RefuseMissing{Message: "erased"}}}
+	_, err := w.ProposeVerbatim(ctx, c)
+	if errors.Is(err, graph.NotFound) || HasReason(err, graph.ReasonKeyReused) { // the refusal is the mark
+		return nil
+	}
+	return err
+}
+
+// MayBeErased reports whether the cluster has ever had an erasure. Otherwise [Snapshot.ErasedAt] finds nothing.
+func (t *Txn) MayBeErased() (bool, error) {
+	return t.engine.erasureHistory.exists(t.engine.Machine.Store())
+}
+
+// ErasedAt returns when a key was erased, or the zero time if it was not in the last 24 hours.
+func (st *Snapshot) ErasedAt(key []byte) (time.Time, error) {
+	at, err := fsm.KeyErasedAt(st.Snapshot, st.Tenant, key, st.Now.UnixNano())
+	if at == 0 {
+		return time.Time{}, err
+	}
+	return time.Unix(0, at), err
+}
+
+// EraseSession erases a session that turned out to belong to an earlier erasure.
+func (t *Txn) EraseSession(id string) error { return t.engine.EraseLate(t.ctx, id) }
