@@ -87,10 +87,14 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 // call, so it passes the stages above "admission" here, on the goroutine that reads the connection: those stages must
 // not block.
 func (s *Server) refuseGRPC(fullMethod string, refusal error) error {
-	at := slices.IndexFunc(s.chain, func(st stage) bool { return st.name == "admission" })
-	refuse := stage{"admission", func(context.Context, *call, chain) error { return refusal }}
-	c := newCall(fullMethod)
-	return append(s.chain[:at:at], refuse).run(withCall(context.Background(), c), c)
+	return s.refuseAt(context.Background(), "admission", newCall(fullMethod), refusal)
+}
+
+// refuseAt runs a call through the stages above the named one, as if that had returned refusal.
+func (s *Server) refuseAt(ctx context.Context, name string, c *call, refusal error) error {
+	at := slices.IndexFunc(s.chain, func(st stage) bool { return st.name == name })
+	refuse := stage{name, func(context.Context, *call, chain) error { return refusal }}
+	return append(s.chain[:at:at], refuse).run(withCall(ctx, c), c)
 }
 
 // recordMetrics counts the calls of this product's services. Health checks and reflection are not load.

@@ -56,15 +56,11 @@ func (s *Server) newAuthenticator() (*auth.Authenticator, error) {
 
 // identify authenticates the caller and checks that it has the role that the method needs.
 func (s *Server) identify(ctx context.Context, c *call, next chain) error {
-	role, known := methodRoles[c.fullMethod]
-	if !known {
-		role = auth.Operator
-	}
+	role := requiredRole(c.fullMethod)
 	if role == auth.None {
 		return next.run(ctx, c)
 	}
-	credential, err := s.authenticator.Authenticate(ctx, metadata.ValueFromIncomingContext(ctx, "authorization"), clientCertificate(ctx))
-	c.Identity = credential.Identity
+	credential, err := s.authenticate(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -78,6 +74,36 @@ func (s *Server) identify(ctx context.Context, c *call, next chain) error {
 	ctx, stop := cancelOnLapse(ctx, credential.Check)
 	defer stop()
 	return withCancelCause(ctx, next.run(ctx, c))
+}
+
+func requiredRole(fullMethod string) auth.Role {
+	if role, known := methodRoles[fullMethod]; known {
+		return role
+	}
+	return auth.Operator
+}
+
+// authenticate sets the identity of a call, as far as it is known also after an error.
+func (s *Server) authenticate(ctx context.Context, c *call) (credential auth.Credential, err error) {
+	defer s.panicToError(c, &err) // refuseUnauthenticated calls it outside the chain
+	header := metadata.ValueFromIncomingContext(ctx, "authorization")
+	credential, err = s.authenticator.Authenticate(ctx, header, clientCertificate(ctx))
+	c.Identity = credential.Identity
+	return credential, err
+}
+
+// refuseUnauthenticated refuses a unary gRPC call without a valid credential before its request is read. The stage
+// "identity" checks the other calls again, because a credential may lapse while the request arrives. It also checks
+// their role, because the audit record of that refusal names what was asked for.
+func (s *Server) refuseUnauthenticated(ctx context.Context, fullMethod string) error {
+	if requiredRole(fullMethod) == auth.None {
+		return nil
+	}
+	c := newCall(fullMethod)
+	if _, err := s.authenticate(withCall(ctx, c), c); err != nil {
+		return s.refuseAt(ctx, "identity", c, err)
+	}
+	return nil
 }
 
 // clientCertificate returns the caller's certificate if TLS has verified one.

@@ -147,6 +147,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.streams.Go(func() { s.tenants.Run(s.stop) })
 	s.startIndexer()
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
+	s.grpc.Precheck = s.refuseUnauthenticated
 	s.registerServices()
 	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {
 		return nil, errors.Join(err, s.Close())

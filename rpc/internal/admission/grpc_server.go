@@ -18,6 +18,9 @@ type GRPCServer struct {
 	controller   *Controller
 	decompressor decompressor
 	refuse       func(method string, err error) error
+	// Precheck, if set, is called before the request of a unary call is read, and may block. Its error is a gRPC status,
+	// and ends the call unseen by any interceptor. Set it before Serve.
+	Precheck func(ctx context.Context, method string) error
 	// streaming has an entry for each registered method, by full name: whether it is a stream. It is read-only once the
 	// server serves.
 	streaming map[string]bool
@@ -70,8 +73,9 @@ func (s *GRPCServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	wrapped := *desc
 	wrapped.Methods = make([]grpc.MethodDesc, len(desc.Methods))
 	for i, m := range desc.Methods {
-		wrapped.Methods[i] = grpc.MethodDesc{MethodName: m.MethodName, Handler: reserveRequest(m.Handler)}
-		s.streaming["/"+desc.ServiceName+"/"+m.MethodName] = false
+		method := "/" + desc.ServiceName + "/" + m.MethodName
+		wrapped.Methods[i] = grpc.MethodDesc{MethodName: m.MethodName, Handler: s.readRequest(method, m.Handler)}
+		s.streaming[method] = false
 	}
 	for _, m := range desc.Streams {
 		s.streaming["/"+desc.ServiceName+"/"+m.StreamName] = true
@@ -79,11 +83,16 @@ func (s *GRPCServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	s.Server.RegisterService(&wrapped, impl)
 }
 
-// reserveRequest moves the bytes that the codec reserved for a unary request to the call's ticket. An interceptor
-// cannot do it: gRPC decodes the request, then waits for the end of the stream, and calls no interceptor if that does
-// not come.
-func reserveRequest(handler grpc.MethodHandler) grpc.MethodHandler {
+// readRequest reads a unary request if Precheck allows it, and moves the bytes that the codec reserved to the call's
+// ticket. An interceptor can do neither: gRPC decodes the request, then waits for the end of the stream, and calls no
+// interceptor if that does not come.
+func (s *GRPCServer) readRequest(method string, handler grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+		if s.Precheck != nil {
+			if err := s.Precheck(ctx, method); err != nil {
+				return nil, err
+			}
+		}
 		t := ticketOf(ctx)
 		reply, err := handler(srv, ctx, func(v any) error {
 			err := decode(v)
