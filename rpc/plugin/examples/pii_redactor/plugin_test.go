@@ -204,3 +204,14 @@ func BenchmarkPrompt(b *testing.B) {
 		}
 	}
 }
+
+// The texts of a recorded call may exceed the content limit.
+func TestALongTextKeepsItsEnd(t *testing.T) {
+	filler := strings.Repeat("some words. ", 100_000)
+	for _, config := range []string{`{}`, tokens} {
+		got := redacted(t, start(t, config), "result", filler+"ann@example.com, bob@example.com. The end.")
+		if !strings.HasPrefix(got, filler) || !strings.HasSuffix(got, "]. The end.") || strings.Contains(got, "@") {
+			t.Errorf("%s: the text ends with %q", config, got[len(got)-40:])
+		}
+	}
+}

@@ -40,7 +40,7 @@ func isJSON(text string) bool {
 }
 
 // A patch is a text that is written anew as its pieces come: a list of them would take more memory than a module has for a large text. When it
-// is longer than any record may have, it ends there.
+// is full, it ends there: [Change] then takes the shorter pieces.
 type patch struct {
 	text string
 	now  strings.Builder
@@ -48,9 +48,13 @@ type patch struct {
 	at int
 }
 
+// full reports that the patch is over the content limit and twice as long as its text. The text of a recorded call may
+// exceed that limit, and must not lose its end.
+func (p *patch) full() bool { return p.now.Len() > max(maxText, 2*len(p.text)) }
+
 func (p *patch) put(piece Piece) {
 	switch {
-	case p.now.Len() > maxText:
+	case p.full():
 		return
 	case p.at == 0:
 		p.now.Grow(len(p.text))
@@ -64,7 +68,7 @@ func (p *patch) String() string {
 	if p.at == 0 {
 		return p.text
 	}
-	if p.now.Len() <= maxText {
+	if !p.full() {
 		p.now.WriteString(p.text[p.at:])
 	}
 	return p.now.String()
