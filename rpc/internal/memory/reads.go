@@ -122,7 +122,7 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 	if l.request.Offset > search.MaxOffset {
 		return nil, graph.Invalidf("offset", "is %d, at most %d with q", l.request.Offset, search.MaxOffset)
 	}
-	run, err := m.Search.Begin(ctx)
+	run, err := m.Search.Begin(ctx, l.query)
 	if err != nil {
 		return nil, err
 	}
@@ -170,13 +170,16 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	if err != nil {
 		return nil, err
 	}
-	run, err := m.Search.Begin(ctx)
+	run, err := m.Search.Begin(ctx, query)
 	if err != nil {
 		return nil, err
 	}
 	defer run.Rows.Close()
 	var warnings []string
 	text := PlainQuery(query.Q)
+	if run.Masked != nil {
+		run.Masked = new(PlainQuery(*run.Masked))
+	}
 	r := &Recaller{View: run.State.Graph, Now: m.Clock(), Similar: func(at graph.Position) bool { return run.Similar[at] > 0 }}
 	r.Search = func(filters *pb.SearchRequest, namespace []string, accept func(*pb.Node) bool) ([]*pb.SearchHit, error) {
 		filters.Q = text

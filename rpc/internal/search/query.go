@@ -90,6 +90,21 @@ func (q *query) add(words []word, sequence phrase, required bool) {
 	}
 }
 
+// withoutExclusions returns the text with spaces in place of its exclusions.
+func (q *query) withoutExclusions() []byte {
+	text := []byte(q.text)
+	for _, p := range q.excluded {
+		blank(text[p[0].start-1 : p[len(p)-1].end])
+	}
+	return text
+}
+
+func blank(text []byte) {
+	for i := range text {
+		text[i] = ' '
+	}
+}
+
 // clause returns the range of the quoted phrase or of the run without spaces at i, and where the next clause may begin. A
 // quote that is not closed, or that is inside a word, is a separator.
 func clause(text string, i int) (start, end, after int, quoted bool) {

@@ -186,18 +186,10 @@ func (s *searcher) admitsPosition(at graph.Position) (bool, error) {
 
 // topicText returns the query without its exclusions and the name of its speaker.
 func (s *searcher) topicText() string {
-	text := []byte(s.query.text)
-	blank := func(start, end int) {
-		for i := start; i < end; i++ {
-			text[i] = ' '
-		}
-	}
-	for _, p := range s.query.excluded {
-		blank(p[0].start-1, p[len(p)-1].end)
-	}
+	text := s.query.withoutExclusions()
 	if s.speaker != nil && s.topics > 0 {
 		for _, m := range s.speaker.mentions {
-			blank(m[0], m[1])
+			blank(text[m[0]:m[1]])
 		}
 	}
 	return string(text)

@@ -19,6 +19,7 @@ import (
 type Graph interface {
 	AwaitConsistency(context.Context) error
 	RunQueryHooks(context.Context, *pb.QueryRequest) (afterQuery func(nodes int), err error)
+	ScreenQueryText(ctx context.Context, text string) (string, error)
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 	TimeRead() func()
 	AtLevel2() bool
@@ -52,7 +53,7 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	if err != nil {
 		return nil, err
 	}
-	run, err := s.Begin(ctx)
+	run, err := s.Begin(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -91,17 +92,30 @@ type Run struct {
 	ctx     context.Context
 	State   *txn.Snapshot
 	Rows    *derived.Reader
-	// Similar holds the nodes that embeddings matched in the last
+	// Similar holds the nodes that embeddings matched in the last search.
 	Similar map[graph.Position]float64
+	// Masked, if not nil, is the query as plugins changed it. The embedding endpoint gets it in place of a search's text.
+	Masked *string
+	// withheld is set if a plugin refused the query or failed, so that the endpoint gets nothing.
+	withheld bool
 }
 
-// Begin opens the index for a call that has passed Prepare.
-func (s *Service) Begin(ctx context.Context) (*Run, error) {
+// Begin opens the index for a request that has passed Prepare. Plugins see its whole text here, because a search cuts
+// pieces out of it, after which they might not recognize the rest.
+func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest) (run *Run, err error) {
 	if s.Off {
 		return nil, errSearchOff
 	}
-	st, rows, err := s.Graph.OpenDerived(ctx, Name)
-	return &Run{service: s, ctx: ctx, State: st, Rows: rows}, err
+	run = &Run{service: s, ctx: ctx}
+	if s.Embed != nil && !req.WordsOnly {
+		text, err := s.Graph.ScreenQueryText(ctx, req.Q)
+		run.withheld = err != nil
+		if text != req.Q {
+			run.Masked = &text
+		}
+	}
+	run.State, run.Rows, err = s.Graph.OpenDerived(ctx, Name)
+	return run, err
 }
 
 // Search returns a page that fits into a reply, and the offset of the next page or 0.

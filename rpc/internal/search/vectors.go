@@ -2,6 +2,7 @@ package search
 
 import (
 	"context"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -28,6 +29,16 @@ func (v *vectorSearch) signal() Signal { return Signal{Name: "vector", Weight: 1
 
 // scores runs with a slot of Service.Scanning held, and gives it up while it waits for the endpoint.
 func (v *vectorSearch) scores(text string, admits func(graph.Position) (bool, error)) (none Scores, err error) {
+	if v.withheld {
+		v.warnings = append(v.warnings, "a plugin did not let the query pass to the embedding endpoint: ranked by words only")
+		return none, v.ctx.Err()
+	}
+	if v.Masked != nil {
+		text = string(new(analyzer).parse(*v.Masked).withoutExclusions())
+	}
+	if strings.TrimSpace(text) == "" {
+		return none, nil
+	}
 	var session graph.NodeRecord
 	if v.sessionID != "" {
 		var found bool

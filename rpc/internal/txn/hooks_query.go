@@ -33,3 +33,16 @@ func (e *Engine) RunQueryHooks(ctx context.Context, req *pb.QueryRequest) (after
 		e.Plugins.After(ctx, sdk.AfterQuery, caller, r)
 	}, nil
 }
+
+// ScreenQueryText returns the text of a query as it may leave the server. Plugins see it as a prompt, because one that
+// masks what is stored need not look at queries. Call it after RunQueryHooks, which waits for the plugin settings.
+func (e *Engine) ScreenQueryText(ctx context.Context, text string) (string, error) {
+	if e.Plugins == nil || e.Plugins.Idle() {
+		return text, nil
+	}
+	owner := &pb.Node{Id: NewID(), SessionId: NewID()}
+	if err := e.newHooks(ctx).beforeText(owner, "part", "query", &text, &plugin.Record{Recorded: true}); err != nil {
+		return "", err
+	}
+	return text, nil
+}
