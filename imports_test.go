@@ -112,7 +112,7 @@ var layers = []layer{
 	{dir: "rpc/internal/usage", dirs: feature(), modules: []string{protobuf}},
 	{dir: "rpc/internal/rawjson"},
 	{dir: "rpc/internal/memory", dirs: feature("rpc/internal/rawjson", "rpc/internal/search"), modules: []string{protobuf}},
-	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}},
+	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}, modules: []string{xtext}},
 	{dir: "rpc/internal/record", dirs: feature("rpc/internal/message"), modules: []string{protobuf}},
 	{dir: "rpc/internal/otlp", dirs: feature("rpc/internal/record", "rpc/internal/message"), modules: []string{protobuf, otelProto}},
 	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/otlp", "rpc/internal/rawjson", "rpc/internal/record", "rpc/internal/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress}},

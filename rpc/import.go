@@ -132,6 +132,9 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 	if err := cmp.Or(im.wait(), err); err != nil {
 		return err
 	}
+	if err := im.server.engine.CheckUnscreenedImport(ctx, req.Nodes, req.WithoutPlugins); err != nil {
+		return err
+	}
 	im.startCommit(body, propose)
 	return nil
 }

@@ -24,7 +24,7 @@ import (
 var _ archival.Sessions = Archives{}
 
 // reasonUnmet: the server does not meet the requirements of a retention policy's level.
-const reasonUnmet = "LEVEL_UNMET"
+const reasonUnmet = txn.ReasonLevelUnmet
 
 // cardPlugin is the plugin that keeps payment cards out of the graph, and cardKind how its settings call them.
 const (
@@ -124,12 +124,41 @@ func (a *archiveService) ListPolicies(ctx context.Context, _ *pb.ListRetentionPo
 	reply := &pb.ListRetentionPoliciesResponse{}
 	for _, p := range all {
 		shown := policyOf(p)
-		if shown.Unmet, err = a.unmet(ctx, st, p.Level); err != nil {
+		shown.Unmet, err = a.unmet(ctx, st, p.Level)
+		if err == nil && shown.Unmet == "" && p.Level == retention.PCI {
+			shown.Unmet, err = earlierCheckpoints(st, all, p)
+		}
+		if err != nil {
 			return nil, err
 		}
 		reply.Policies = append(reply.Policies, shown)
 	}
 	return reply, err
+}
+
+// earlierCheckpoints names a session under a policy that has checkpoints from before the policy applied, or returns "".
+func earlierCheckpoints(st *txn.Snapshot, all []*logpb.RetentionPolicy, p *logpb.RetentionPolicy) (string, error) {
+	count := func(session graph.Position) (int64, error) {
+		records, err := st.Graph.CountNodes(session, stored.CheckpointType)
+		blobs, otherErr := st.Graph.CountNodes(session, stored.BlobType)
+		return records + blobs, errors.Join(err, otherErr)
+	}
+	if total, err := count(0); err != nil || total == 0 {
+		return "", err
+	}
+	for s, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.SessionType}) {
+		var found int64
+		if err == nil && retention.Of(all, s.GetSession().GetMetadata()) == p {
+			found, err = count(s.Record.Position)
+		}
+		if err != nil {
+			return "", err
+		}
+		if found > 0 {
+			return "pci allows no checkpoints, which plugins cannot read: delete those of session " + s.Id, nil
+		}
+	}
+	return "", nil
 }
 
 func policyOf(p *logpb.RetentionPolicy) *pb.RetentionPolicy {

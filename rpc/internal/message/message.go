@@ -113,6 +113,17 @@ func (m *Message) addText(kind Kind, text string) {
 	}
 }
 
+// Size returns the bytes of the message's parts and tool arguments.
+func (m Message) Size() (bytes int) {
+	for _, p := range m.Parts {
+		bytes += p.Size()
+	}
+	for _, c := range m.ToolCalls {
+		bytes += len(c.Arguments)
+	}
+	return bytes
+}
+
 // Text returns the text parts, joined by line breaks.
 func (m Message) Text() string { return m.join(Text) }
 

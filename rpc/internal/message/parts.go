@@ -131,6 +131,9 @@ func mediaPart(o object, kind string) (Part, bool) {
 		URL:  source.text("url", "image_url", "file_url", "uri", "fileUri", "file_uri"),
 		Data: source.text("data", "file_data", "image", "content", "base64"),
 	}
+	if source["type"] == "content" && p.MediaType == "" { // an Anthropic document whose content is a string
+		p.MediaType = "text/plain"
+	}
 	if strings.Contains(p.Data[:min(len(p.Data), 16)], ":") { // a URL, since base64 has no colon
 		p.URL, p.Data = p.Data, ""
 	}

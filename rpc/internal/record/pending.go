@@ -222,31 +222,36 @@ func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*Execut
 	}
 	return runPlan(t, func(p *planner) {
 		owner := &pb.Node{Id: txn.NewID(), SessionId: txn.NewID()}
-		screen := func(texts ...*string) (changed, refused bool) {
-			for _, text := range texts {
-				before := *text
-				if !p.screenText(owner, "pending", "pending", text) {
-					*text, refused = "", true
-				}
-				changed = changed || *text != before
+		var changed, refused bool
+		screen := func(text *string) {
+			before := *text
+			if !p.screenText(owner, "pending", "pending", text) {
+				*text, refused = "", true
 			}
-			return changed, refused
+			changed = changed || *text != before
 		}
 		for _, m := range messages {
-			digest, texts := p.message(*m), []*string{&m.Name}
+			digest := p.message(*m)
+			changed, refused = false, false
+			screen(&m.Name)
 			for i := range m.Parts {
-				texts = append(texts, &m.Parts[i].Text, &m.Parts[i].URL, &m.Parts[i].Filename)
+				if m.Role == message.Tool {
+					message.EditEmbedded(&m.Parts[i].Text, screen)
+				}
+				m.Parts[i].EditTexts(screen)
 			}
 			for i := range m.ToolCalls {
-				texts = append(texts, &m.ToolCalls[i].Arguments)
+				screen(&m.ToolCalls[i].Arguments)
 			}
-			if changed, refused := screen(texts...); changed {
+			if changed {
 				m.Screened = &message.Screened{Digest: digest, Refused: refused}
 			}
 		}
 		for _, e := range executions {
-			screen(&e.Arguments, &e.Error)
+			screen(&e.Arguments)
+			screen(&e.Error)
 			if e.Result != nil {
+				message.EditEmbedded(e.Result, screen)
 				screen(e.Result)
 			}
 		}

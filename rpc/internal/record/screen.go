@@ -5,6 +5,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
@@ -22,7 +23,7 @@ func (p *planner) screen(n *pb.Node, l *layout, field string) bool {
 	}
 	graph.SetID(n, n.Id)
 	before := stored.Texts(n)
-	ok := p.err == nil && p.accepted(field)(p.txn.Screen(n, p.nodes[n.Id] != nil))
+	ok := p.err == nil && p.screenToolResult(n, field) && p.accepted(field)(p.txn.Screen(n, p.nodes[n.Id] != nil))
 	for i, text := range stored.Texts(n) {
 		if text != before[i] && ok {
 			markChanged(n, graph.TextFields()[i])
@@ -31,31 +32,54 @@ func (p *planner) screen(n *pb.Node, l *layout, field string) bool {
 	return ok && p.screenLayout(n, l, field)
 }
 
-// screenLayout passes every text of a layout to the plugins. Binary data is not text, and is not shown.
+// screenToolResult passes the encoded text files in a tool's result to the plugins. A result that has a part of an
+// unknown kind is stored as JSON text, not as parts.
+func (p *planner) screenToolResult(n *pb.Node, field string) (ok bool) {
+	text := graph.TextField(n, resultField)
+	if n.Recording.Role == string(message.Tool) {
+		text = &n.Recording.Text
+	}
+	ok = true
+	if text != nil {
+		message.EditEmbedded(text, func(file *string) { ok = ok && p.screenText(n, string(message.File), field, file) })
+	}
+	return ok
+}
+
+// screenLayout passes every text of a layout to the plugins. They cannot read binary data, so a session that must
+// have none loses those parts.
 func (p *planner) screenLayout(n *pb.Node, l *layout, field string) bool {
-	if l == nil || !p.txn.HasPlugins() {
+	if l == nil {
 		return true
 	}
-	one := func(kind string, text *string) bool {
-		before := *text
-		ok := p.screenText(n, kind, field, text)
-		if *text != before {
+	ok := true
+	editor := func(kind string) message.Editor {
+		return func(text *string) {
+			before := *text
+			ok = ok && p.screenText(n, kind, field, text)
+			if *text != before {
+				markChanged(n, partsField)
+			}
+		}
+	}
+	kept := l.Parts[:0]
+	for _, part := range l.Parts {
+		if binary := part.EditTexts(editor(string(part.Kind))); !binary || !ok || p.acceptsBinary(field) {
+			kept = append(kept, part)
+		} else {
 			markChanged(n, partsField)
 		}
-		return ok
 	}
-	for i := range l.Parts {
-		part := &l.Parts[i]
-		if kind := string(part.Kind); !one(kind, &part.Text) || !one(kind, &part.URL) || !one(kind, &part.Filename) {
-			return false
-		}
-	}
+	l.Parts = kept
 	for i := range l.Handoffs {
-		if !one("handoff", &l.Handoffs[i].Arguments) {
-			return false
-		}
+		editor("handoff")(&l.Handoffs[i].Arguments)
 	}
-	return true
+	return ok
+}
+
+// acceptsBinary reports whether the current session takes binary data, and else adds a refusal to the result.
+func (p *planner) acceptsBinary(field string) bool {
+	return p.accepted(field + ".content")(p.snap.RefuseUnscreened(p.node(p.current.ID).GetSession(), "binary data"))
 }
 
 // screenText passes a text that is in no field of its node to the plugins. part says what it is.

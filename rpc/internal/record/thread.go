@@ -28,10 +28,15 @@ func FindThread(snap *txn.Snapshot, name string) (Thread, error) {
 	return p.thread(p.openThread(name))
 }
 
-// RouteThread returns the session of the thread of a request, and plans to create it or to add to its metadata.
+// RouteThread returns the session of the thread of a request, and plans to create it or to add to its metadata. It
+// fails if the session's retention policy allows no checkpoints.
 func RouteThread(t *txn.Txn, snap *txn.Snapshot, req *pb.PutCheckpointsRequest) (Thread, error) {
 	p := newPlanner(t, snap)
-	return p.thread(p.routeThread(req))
+	err := p.routeThread(req)
+	if err == nil && p.err == nil {
+		err = cmp.Or(snap.RefuseUnscreened(p.node(p.current.ID).GetSession(), "checkpoints"))
+	}
+	return p.thread(err)
 }
 
 func (p *planner) thread(err error) (Thread, error) {
