@@ -136,7 +136,8 @@ func TestDeletingATenantLeavesNothing(t *testing.T) {
 	interrupted := f.backUp()
 
 	receipt := f.receiptOf(e)
-	if !receipt.TenantDeleted || receipt.TenantID != row.Id || receipt.TenantSessions != 2+4+erase.DeletionsAtOnce || len(receipt.Members) != 3 {
+	if !receipt.TenantDeleted || receipt.TenantID != row.Id || receipt.TenantSessions != 2+4+erase.DeletionsAtOnce || len(receipt.Members) != 3 ||
+		receipt.Memories != 1 {
 		t.Errorf("receipt: %+v", receipt)
 	}
 	// A replay does not use the vault. It leaves the row of the archive of a session that was not evicted to the worker.

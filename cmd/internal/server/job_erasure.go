@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 
@@ -153,6 +154,9 @@ func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
 	}
 	if j.observatory != nil {
 		all = append(all, erasure.Listener{Name: observatoryJob})
+	}
+	if u, err := url.Parse(j.embedding.URL); err == nil && u.Host != "" { // any other part of the URL may hold a credential
+		all = append(all, erasure.Listener{Name: "embedding endpoint " + u.Scheme + "://" + u.Host})
 	}
 	if j.vault != nil {
 		listable := canList(j.vault)

@@ -77,3 +77,14 @@ func TestABackupYieldsToThePurgeOfItsNode(t *testing.T) {
 		})
 	}
 }
+
+func TestReceiptsNameTheEmbeddingEndpointWithoutCredentials(t *testing.T) {
+	j := &leaderJobs{}
+	if got := j.erasureListeners(); len(got) != 0 {
+		t.Errorf("without an endpoint: %v", got)
+	}
+	j.embedding.URL = "https://ann:secret@models.example:8443/secret/v1?key=secret"
+	if got := j.erasureListeners(); len(got) != 1 || got[0].Name != "embedding endpoint https://models.example:8443" || got[0].Forget != nil {
+		t.Errorf("with an endpoint: %v", got)
+	}
+}

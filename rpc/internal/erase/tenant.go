@@ -63,6 +63,9 @@ func (p *erasurePlan) addTenant(st *txn.Snapshot) (held *logpb.ArchiveState, hol
 		return nil, 0, err
 	}
 	p.WholeTenant, p.AllDeleted, p.TenantSessions, p.Nodes, p.Edges = true, true, counts.Sessions, counts.Nodes, counts.Edges
+	if p.Memories, err = st.View(t).CountNodes(0, stored.MemoryType); err != nil {
+		return nil, 0, err
+	}
 	for row, err := range st.Archives(t, 0) {
 		if err != nil {
 			return nil, 0, err
