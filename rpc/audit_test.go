@@ -407,3 +407,11 @@ func TestHIPAANeedsReadAuditingAndEncryption(t *testing.T) {
 		}
 	}
 }
+
+func TestTheRecordOfUsageListsItsSessions(t *testing.T) {
+	operator := startAuditRig(t)
+	session := operator.turn("k", "a", "a:b").SessionId
+	must[*pb.ReadAuditing](t)(operator.SetReadAuditing(operator.ctx(), &pb.SetReadAuditingRequest{Enabled: new(true)}))
+	must[*pb.UsageResponse](t)(operator.usage().Usage(operator.ctx(), &pb.UsageRequest{GroupBy: []string{"model,session"}}))
+	operator.want(&pb.ListAuditRecordsRequest{Method: "Usage"}, "default Usage OK session_id="+session)
+}

@@ -48,6 +48,8 @@ func (ids *IDs) Collect(message any) {
 		} else {
 			ids.add("node_id", m.GetId(), 0)
 		}
+	case *pb.UsageRow:
+		ids.add("session_id", m.GetGroup()["session"], 0)
 	case *pb.Plugin:
 		ids.add("name", m.GetName(), idFields["name"])
 	case *pb.ImportRequest:
