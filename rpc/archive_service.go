@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -238,24 +237,24 @@ func (a *archiveService) List(ctx context.Context, req *pb.ListArchivesRequest) 
 	if limit == 0 {
 		limit = defaultArchivesInReply
 	}
-	after, err := uint64(0), error(nil)
-	if req.GetPageToken() != "" {
-		if after, err = strconv.ParseUint(req.GetPageToken(), 16, 64); err != nil {
-			return nil, graph.Invalidf("page_token", "is not a token that a previous page returned")
-		}
-	}
 	st, err := a.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
+	pages, after := st.PageTokens(&pb.ListArchivesRequest{}), uint64(0)
+	if req.GetPageToken() != "" {
+		if after, _, err = pages.Verify(req.GetPageToken()); err != nil {
+			return nil, err
+		}
+	}
 	reply, last, seen := &pb.ListArchivesResponse{}, graph.Position(0), 0
 	for row, err := range st.Archives(txn.TenantOf(ctx), graph.Position(after)) {
 		if err != nil {
 			return nil, err
 		}
 		if len(reply.Archives) == limit || seen == maxSessionsSeen {
-			reply.NextPageToken = strconv.FormatUint(uint64(last), 16)
+			reply.NextPageToken = pages.Sign(uint64(last), 0)
 			break
 		}
 		last, seen = row.Session, seen+1

@@ -2,7 +2,6 @@ package checkpoint
 
 import (
 	"cmp"
-	"encoding/base64"
 	"encoding/json"
 	"iter"
 	"slices"
@@ -23,7 +22,7 @@ const (
 	maxBlobDigests = 4096
 )
 
-// A listed is a checkpoint's place in a list. A page token is the JSON of the last one.
+// A listed is a checkpoint's place in a list. A page token holds the JSON of the last one.
 type listed struct{ ID, Session, Namespace string }
 
 func (a listed) compare(b listed) int {
@@ -36,8 +35,12 @@ func list(snap *txn.Snapshot, req *pb.ListCheckpointsRequest) (*pb.ListCheckpoin
 		return nil, graph.Invalidf("limit", "is %d, must be 0 to %d", req.Limit, maxItems)
 	}
 	var after listed
-	if text, err := base64.RawURLEncoding.DecodeString(req.PageToken); req.PageToken != "" && (err != nil || json.Unmarshal(text, &after) != nil) {
-		return nil, graph.Invalidf("page_token", "is not a token of this call")
+	pages := snap.PageTokens(&pb.ListCheckpointsRequest{}) // a place means the same under any filter
+	if req.PageToken != "" {
+		text, err := pages.VerifyBytes(req.PageToken)
+		if err = cmp.Or(err, json.Unmarshal(text, &after)); err != nil {
+			return nil, err
+		}
 	}
 	t, reply := newThreadView(snap, record.Thread{}), &pb.ListCheckpointsResponse{}
 	if req.Thread != "" {
@@ -50,7 +53,7 @@ func list(snap *txn.Snapshot, req *pb.ListCheckpointsRequest) (*pb.ListCheckpoin
 	for i, c := range t.selectCheckpoints(req, after, limit+1) {
 		if i == limit || bytes > pageBytes {
 			text, err := json.Marshal(after)
-			reply.NextPageToken = base64.RawURLEncoding.EncodeToString(text)
+			reply.NextPageToken = pages.SignBytes(text)
 			t.err = cmp.Or(t.err, err)
 			break
 		}

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -74,6 +75,30 @@ func (t Tokens) Sign(a, b uint64) string {
 	raw = binary.BigEndian.AppendUint64(raw, a)
 	raw = binary.BigEndian.AppendUint64(raw, b)
 	return base64.RawURLEncoding.EncodeToString(append(raw, t.mac(raw)...))
+}
+
+// SignBytes returns a token for a cursor of any length. The token reveals the cursor.
+func (t Tokens) SignBytes(cursor []byte) string {
+	return t.Sign(digestOf(cursor)) + "." + base64.RawURLEncoding.EncodeToString(cursor)
+}
+
+// VerifyBytes checks a token of SignBytes and returns its cursor.
+func (t Tokens) VerifyBytes(token string) ([]byte, error) {
+	signed, encoded, _ := strings.Cut(token, ".")
+	a, b, err := t.Verify(signed)
+	if err != nil {
+		return nil, err
+	}
+	cursor, err := base64.RawURLEncoding.DecodeString(encoded)
+	if wantA, wantB := digestOf(cursor); err != nil || a != wantA || b != wantB {
+		return nil, graph.Invalidf(t.Field, "is not a token that this server issued")
+	}
+	return cursor, nil
+}
+
+func digestOf(cursor []byte) (a, b uint64) {
+	sum := sha256.Sum256(cursor)
+	return binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])
 }
 
 // mac covers the whole token, including the lineage, because a restored graph has the same key.

@@ -1,0 +1,36 @@
+package rpc
+
+import (
+	"testing"
+
+	"google.golang.org/grpc/codes"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func TestPageTokensOfCheckpointsAndArchivesBelongToTheirTenant(t *testing.T) {
+	a := startArchiveRig(t)
+	for _, id := range []string{"1", "2"} {
+		a.hold(a.putCheckpoints(checkpointOf(id, id, "text")), "a case")
+	}
+	acme := a.twin("acme")
+	for name, list := range map[string]func(r *archiveRig, token string) (string, error){
+		"checkpoints": func(r *archiveRig, token string) (string, error) {
+			page, err := r.checkpoints().List(r.ctx(), &pb.ListCheckpointsRequest{Limit: 1, PageToken: token})
+			return page.GetNextPageToken(), err
+		},
+		"archives": func(r *archiveRig, token string) (string, error) {
+			page, err := r.List(r.ctx(), &pb.ListArchivesRequest{Limit: 1, PageToken: token})
+			return page.GetNextPageToken(), err
+		},
+	} {
+		token := must[string](t)(list(a, ""))
+		if next := must[string](t)(list(a, token)); token == "" || next != "" {
+			t.Errorf("%s: the tokens of two pages are %q and %q", name, token, next)
+		}
+		_, err := list(acme, token)
+		refusedWith(t, err, codes.InvalidArgument, "", "page_token")
+		_, err = list(a, token[:len(token)-4])
+		refusedWith(t, err, codes.InvalidArgument, "", "page_token")
+	}
+}
