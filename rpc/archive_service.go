@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
@@ -170,7 +171,27 @@ func (a *archiveService) Restore(ctx context.Context, req *pb.RestoreSessionRequ
 		return nil, archiverError(ctx, err)
 	}
 	now, err := a.readArchive(ctx, id)
+	if err == nil {
+		err = a.discountRepeats(ctx, now)
+	}
 	return &pb.RestoreSessionResponse{Archive: now, EdgesLeftOut: leftOut}, err
+}
+
+// discountRepeats makes the calls of a restored session count once, also those that were reported again while it was
+// archived. Repeating a restore repeats this.
+func (a *archiveService) discountRepeats(ctx context.Context, restored *pb.SessionArchive) error {
+	if !a.engine.AtLevel2() || restored.ArchiveId == "" {
+		return nil
+	}
+	archivedAt, err := archival.RevisionOf(restored.ArchiveId)
+	if err != nil {
+		return err
+	}
+	t, err := a.engine.Begin(ctx, "restoring a session", nil)
+	if err != nil {
+		return err
+	}
+	return record.DiscountRepeats(t, restored.SessionId, graph.Revision(archivedAt))
 }
 
 func (a *archiveService) Delete(ctx context.Context, req *pb.DeleteArchiveRequest) (*pb.DeleteArchiveResponse, error) {

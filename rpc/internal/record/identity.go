@@ -189,7 +189,6 @@ func (p *planner) mayShare(c *call, own *session, id string) bool {
 // reuse ids. Two instrumentors may format one input differently, so for spans only its length is compared.
 func (p *planner) contradicts(c *call, response *pb.Node) bool {
 	stored := response.Recording.Call
-	differ := func(a, b []byte) bool { return a != nil && b != nil && !slices.Equal(a, b) }
 	if stored.InputCount > 0 && len(c.turns) > 0 && int(stored.InputCount) != len(c.turns) {
 		return true
 	}
@@ -203,3 +202,6 @@ func (p *planner) contradicts(c *call, response *pb.Node) bool {
 	}
 	return differ(stored.OutputDigest, c.outputDigest) || c.SpanID+stored.SpanId == "" && differ(stored.InputDigest, c.inputDigest)
 }
+
+// differ reports whether two digests are known and unequal.
+func differ(a, b []byte) bool { return a != nil && b != nil && !slices.Equal(a, b) }

@@ -70,6 +70,14 @@ func (p *planner) storeInput(c *call, recorded *pb.ModelCall) (promptID string) 
 	// Another report of the call is compared by the count before any split.
 	recorded.InputCount = uint32(len(c.turns))
 	c = p.splitReplies(c)
+	p.storeMessages(c, t)
+	recorded.ParentEntryId, recorded.InputDigest = t.entryID, c.inputDigest
+	setContext(recorded, c.input, inherited)
+	return t.promptID
+}
+
+// storeMessages gives each message of an input its entry, plans those that are new, and advances t past them.
+func (p *planner) storeMessages(c *call, t *thread) {
 	for _, in := range c.input {
 		if in.Role.IsInstruction() {
 			in.entry = p.sideEntry(in.Message, in.digest, place("input", in.Message))
@@ -100,9 +108,6 @@ func (p *planner) storeInput(c *call, recorded *pb.ModelCall) (promptID string) 
 			t.replyID, t.calls = stored.Entry(in.entry).NodeId, slices.Clone(in.ToolCalls)
 		}
 	}
-	recorded.ParentEntryId, recorded.InputDigest = t.entryID, c.inputDigest
-	setContext(recorded, c.input, inherited)
-	return t.promptID
 }
 
 // setContext stores the entries of an input as runs. The inherited runs come after its leading system messages.
@@ -148,28 +153,86 @@ func (p *planner) continuation(c *call, recorded *pb.ModelCall) (*thread, []*pb.
 	recorded.Partial = true
 	for previous := range p.lookup(callKey(c.PreviousCallID, 0), maxCandidates) {
 		before := previous.Recording.Call
-		if previous.SessionId != p.current.ID || before.GetOutputDigest() == nil || len(before.Context) > maxInheritedRuns ||
+		if before.GetOutputDigest() == nil || len(before.Context) > maxInheritedRuns ||
 			contextLength(before)+len(c.input) >= graph.MaxContextMessages {
 			continue
 		}
-		entry := p.child(before.ParentEntryId, before.OutputDigest)
-		if entry == nil {
+		var t *thread
+		var runs []*pb.ContextRun
+		if previous.SessionId == p.current.ID {
+			t, runs = p.threadAfter(previous)
+		} else if p.continues(previous.SessionId) {
+			t, runs = p.copyConversation(c, previous)
+		}
+		if t == nil {
 			continue
 		}
-		runs := slices.Clone(before.Context)
 		// New instructions replace those of the previous call.
 		for c.input[0].Role.IsInstruction() && len(runs) > 0 && message.Role(stored.Entry(p.node(runs[0].LastEntryId)).GetRole()).IsInstruction() {
 			runs = runs[1:]
 		}
-		t := &thread{entryID: entry.Id, promptID: previous.GetResponse().GetPromptId(), replyID: previous.Id}
-		for _, id := range previous.Recording.ToolInvocationIds {
-			tool := p.node(id)
-			t.calls = append(t.calls, message.ToolCall{ID: tool.GetRecording().GetToolCallId(), Name: tool.GetToolInvocation().GetToolName()})
-		}
 		recorded.Partial = before.Partial
-		return t, appendRun(runs, entry)
+		return t, runs
 	}
 	return &thread{}, nil
+}
+
+// threadAfter returns where the conversation stands after a response of the current session, and the context up to
+// there. The thread is nil if the response has no place in a conversation.
+func (p *planner) threadAfter(previous *pb.Node) (*thread, []*pb.ContextRun) {
+	before := previous.Recording.Call
+	entry := p.child(before.ParentEntryId, before.OutputDigest)
+	if entry == nil {
+		return nil, nil
+	}
+	t := &thread{entryID: entry.Id, promptID: previous.GetResponse().GetPromptId(), replyID: previous.Id}
+	for _, id := range previous.Recording.ToolInvocationIds {
+		tool := p.node(id)
+		t.calls = append(t.calls, message.ToolCall{ID: tool.GetRecording().GetToolCallId(), Name: tool.GetToolInvocation().GetToolName()})
+	}
+	return t, appendRun(slices.Clone(before.Context), entry)
+}
+
+// continues reports whether the current session is a successor of another.
+func (p *planner) continues(id string) bool {
+	for seen := map[string]bool{}; id != "" && id != p.current.ID && !seen[id]; {
+		seen[id], id = true, p.newest(successorKey(id)).GetId()
+	}
+	return id == p.current.ID
+}
+
+// copyConversation is threadAfter for a response of a closed session. It stores that conversation in the current session
+// as if the call had resent it, because a context must survive the archival or deletion of any other session.
+func (p *planner) copyConversation(c *call, previous *pb.Node) (*thread, []*pb.ContextRun) {
+	before := previous.Recording.Call
+	entries := p.contextEntries(before)
+	if len(entries) == 0 {
+		return nil, nil
+	}
+	output := &pb.ContextEntry{Role: string(message.Assistant), NodeId: previous.Id, Digest: before.OutputDigest}
+	entries = append(entries, &pb.Node{Recording: &pb.Recording{Entry: output}})
+	resent, bytes := *c.Call, 0
+	resent.Input = nil
+	for _, e := range entries {
+		it := p.item(stored.Entry(e))
+		if it.Changed || it.Deleted || it.Refused {
+			it.Screened = &message.Screened{Digest: stored.Entry(e).Digest, Refused: it.Deleted || it.Refused}
+		}
+		resent.Input, bytes = append(resent.Input, it.Message), bytes+it.Size()
+		if bytes > graph.MaxCallBytes {
+			return nil, nil
+		}
+	}
+	history, t, copied := p.prepare(&resent), &thread{}, &pb.ModelCall{}
+	p.storeMessages(history, t)
+	for i, in := range history.input {
+		e, id := stored.Entry(in.entry), stored.Entry(entries[i]).NodeId
+		if p.pending[in.entry.Id] != nil && e.NodeId == "" && p.node(id) == nil {
+			e.NodeId = id // so that it reads as deleted, not as refused
+		}
+	}
+	setContext(copied, history.input, nil)
+	return t, copied.Context
 }
 
 // putEntry plans the entry of a message. nodeID is empty if a plugin refused the message.

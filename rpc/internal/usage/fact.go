@@ -161,7 +161,7 @@ func otherEnd(e graph.EdgeRecord, w graph.EdgeWalk) graph.Position {
 func (d *deriver) fact(at graph.Position, n *pb.Node) []byte {
 	f := fact{time: graph.Time(n)}
 	switch tool := n.GetToolInvocation(); {
-	case tool != nil:
+	case tool != nil && !n.GetRecording().GetInferred():
 		response := d.neighbor(graph.EdgeWalk{Node: at, Type: invokes, Incoming: true})
 		var cached bool
 		f.cell, cached = d.cells[response]
