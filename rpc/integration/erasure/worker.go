@@ -15,9 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
 )
 
 // The steps of a [logpb.Erasure].
@@ -400,106 +398,4 @@ func (w *Worker) purgeNext(ctx context.Context, e *logpb.Erasure, members []Memb
 
 func hasPurged(e *logpb.Erasure, m Member) bool {
 	return slices.ContainsFunc(e.Members, func(p *logpb.ErasureMember) bool { return p.NodeId == m.ID })
-}
-
-// finish writes the receipt.
-func (w *Worker) finish(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
-	next, now := proto.CloneOf(e), w.Graph.Now()
-	next.Step, next.Finished, next.DigestAfter, next.Problem = done, w.Now().UnixNano(), now.Digest[:], ""
-	r := receiptOf(e, now)
-	r.Finished, r.DigestAfter = time.Unix(0, next.Finished).UTC(), next.DigestAfter
-	for _, m := range e.Members {
-		r.Members = append(r.Members, Purged{m.NodeId, time.Unix(0, m.Purged).UTC()})
-	}
-	var err error
-	if r.Backups, err = w.backups(ctx, DraftOf(e), now.Lineage, now.Revision-now.Index+e.Index); err != nil {
-		return nil, fmt.Errorf("list the backups that still hold the data: %w", err)
-	}
-	if r.Elsewhere, err = w.tell(tenantctx.With(ctx, graph.Tenant(e.OfTenant)), r.Sessions, e); err != nil {
-		return nil, err
-	}
-	if DraftOf(e).ArchivesUnknown && !slices.Contains(r.Elsewhere, "vault") {
-		r.Elsewhere = append(r.Elsewhere, "vault")
-	}
-	text, err := json.Marshal(r)
-	if err != nil {
-		return nil, fmt.Errorf("receipt: %w", err)
-	}
-	next.Receipt, next.Signature = text, ed25519.Sign(Key(now.Secret), text)
-	if w.Depot != nil {
-		err = w.Depot.PutReceipt(ctx, fileName(e, now), Sealed(next, now.Secret))
-	}
-	return next, err
-}
-
-// backups returns the names of the backups that can hold the erased data, which was gone by the revision deleted.
-func (w *Worker) backups(ctx context.Context, d Draft, lineage string, deleted uint64) ([]string, error) {
-	names := []string{}
-	if w.Depot == nil {
-		return names, nil
-	}
-	all, err := w.Depot.Backups(ctx)
-	for _, b := range all {
-		if d.mayBeIn(b, lineage, deleted) {
-			names = append(names, b.Name)
-		}
-	}
-	return names, err
-}
-
-// tell has others forget the sessions, and names those who cannot, or who may know of more.
-func (w *Worker) tell(ctx context.Context, sessions []string, e *logpb.Erasure) ([]string, error) {
-	elsewhere := []string{}
-	for _, l := range w.Listeners {
-		if l.Settle != nil {
-			l.Settle()
-		}
-		all := l.Forget != nil && !e.AllDeleted
-		if e.WholeTenant && l.ForgotTenant != nil {
-			var err error
-			if all, err = l.ForgotTenant(ctx); err != nil {
-				return nil, fmt.Errorf("%s: %w", l.Name, err)
-			}
-		}
-		for i := 0; l.Forget != nil && i < len(sessions); i++ {
-			can, err := l.Forget(ctx, sessions[i])
-			if err != nil {
-				return nil, fmt.Errorf("ask %s to delete session %s: %w", l.Name, sessions[i], err)
-			}
-			all = all && can
-		}
-		if !all {
-			elsewhere = append(elsewhere, l.Name)
-		}
-	}
-	return elsewhere, nil
-}
-
-// receiptOf says what is erased.
-func receiptOf(e *logpb.Erasure, now State) Receipt {
-	r := Receipt{
-		Version: receiptVersion, Erasure: e.Name, Cluster: now.Cluster, Lineage: now.Lineage, Revision: now.Revision, BeganAt: e.BeganAt, AllDeleted: e.AllDeleted, Subject: e.Subject, Salt: e.Salt, Nodes: e.Nodes, Edges: e.Edges,
-		Started: time.Unix(0, e.Started).UTC(), DigestBefore: e.DigestBefore, Memories: e.Memories, Backups: []string{}, Elsewhere: []string{},
-	}
-	if e.TenantName != "" {
-		r.Version, r.Tenant, r.TenantID, r.TenantDeleted, r.TenantSessions = tenantReceiptVersion, e.TenantName, e.OfTenant, e.WholeTenant, e.TenantSessions
-	}
-	draft := DraftOf(e)
-	r.MaskedSubject, r.Unmatched, r.Marks = draft.MaskedSubject, draft.Unmatched, draft.Marks
-	if e.Memories > 0 {
-		r.Sessions = []string{} // there may be none
-	}
-	for _, s := range e.Sessions {
-		r.Sessions = append(r.Sessions, s.Id)
-	}
-	return r
-}
-
-// Sealed is the signed receipt of an erasure that is done, as it is handed out.
-func Sealed(e *logpb.Erasure, clusterSecret []byte) []byte {
-	text, err := json.Marshal(Signed{Receipt: e.Receipt, Signature: e.Signature, PublicKey: PublicKey(clusterSecret)})
-	if err != nil {
-		panic("erasure: encode receipt: " + err.Error()) // it was made by json.Marshal
-	}
-	return text
 }
