@@ -230,6 +230,14 @@ func (h *privacyHistory) remember(user string, source *owned) {
 	h.memories = append(h.memories, o)
 }
 
+// tagMemory extends a memory in the name of a user.
+func (h *privacyHistory) tagMemory(o *owned, user string) {
+	put := putAt("notes/"+o.key, strings.Join(o.markers, " ")+" "+h.mark(o))
+	put.Metadata = asUser(user)
+	o.tag(user)
+	h.putMemory(put)
+}
+
 // update extends or supersedes a memory. It passes the stored metadata back, none, or that of a user.
 func (h *privacyHistory) update(user string) {
 	o := h.pick(h.memories)
@@ -366,6 +374,9 @@ func (h *privacyHistory) write(steps int) {
 	for _, path := range paths {
 		path(erasedUser)
 	}
+	h.remember(otherUser, nil)
+	h.takeBackup("")
+	h.tagMemory(h.memories[len(h.memories)-1], erasedUser)
 	h.sessions = h.sessions[3:] // no later step removes these, so that the erasure meets every kind
 	paths = append(paths, h.trace, h.update, h.update, h.deleteSession, h.archive, h.takeBackup,
 		func(string) { h.deliver() },
