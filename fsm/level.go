@@ -8,7 +8,7 @@ import (
 )
 
 // FeatureLevel is the highest level of replicated state that this program can apply (docs/DECISIONS.md, D1).
-const FeatureLevel = 2
+const FeatureLevel = 3
 
 // isProbe and probe belong to the simulated next release of the upgrade tests (level_next.go). This one has no probe.
 func isProbe(*logpb.Command) bool { return false }

@@ -20,11 +20,13 @@ const (
 	memory         = pb.NodeType_NODE_TYPE_MEMORY
 	checkpoint     = pb.NodeType_NODE_TYPE_CHECKPOINT
 	checkpointBlob = pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB
+	span           = pb.NodeType_NODE_TYPE_SPAN
+	document       = pb.NodeType_NODE_TYPE_DOCUMENT
 )
 
-var hiddenTypes = [...]pb.NodeType{storedMessage, contextEntry, chunk, pending, memory, checkpoint, checkpointBlob}
+var hiddenTypes = [...]pb.NodeType{storedMessage, contextEntry, chunk, pending, memory, checkpoint, checkpointBlob, span, document}
 
-// Hidden reports whether a node type is internal to recorded calls, or is that of memories or checkpoints.
+// Hidden reports whether a node type is internal to recorded calls, or is that of memories, checkpoints, spans or documents.
 func Hidden(t pb.NodeType) bool { return slices.Contains(hiddenTypes[:], t) }
 
 // CountListed is [View.CountNodes] for all types that are not hidden.
@@ -90,7 +92,7 @@ func TextField(n *pb.Node, field string) *string {
 		return &n.GetPrompt().Content
 	case field == "content" && n.GetResponse() != nil:
 		return &n.GetResponse().Content
-	case field == "content" && n.GetType() == storedMessage && n.Recording != nil:
+	case field == "content" && (n.GetType() == storedMessage || n.GetType() == document) && n.Recording != nil:
 		return &n.Recording.Text
 	case field == "parameters" && t != nil:
 		return &t.Parameters
@@ -153,6 +155,12 @@ func (c *checker) recording(n *pb.Node) {
 		c.fail("memory", "must be set in a memory, and absent from any other node")
 	} else if r.Memory != nil {
 		c.under("memory", func() { c.storedMemory(n) })
+	}
+	if (n.Type == span) != (r.Span != nil) || r.Span != nil && (r.Span.TraceId == "" || r.Span.SpanId == "") {
+		c.fail("span", "must have a trace_id and a span_id in a span, and be absent from any other node")
+	}
+	if (n.Type == document) != (r.Document != nil) {
+		c.fail("document", "must be set in a document, and absent from any other node")
 	}
 	if len(r.Call.GetMemoryIds()) > maxRecalled {
 		c.fail("call.memory_ids", "has %d entries, at most %d", len(r.Call.MemoryIds), maxRecalled)

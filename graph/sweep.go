@@ -37,15 +37,15 @@ type sweep struct {
 }
 
 // sessionPhases is the order in which the members of a session go; the session itself is last.
-var sessionPhases = [...]pb.NodeType{tool, response, prompt, storedMessage, contextEntry, chunk, checkpoint, checkpointBlob}
+var sessionPhases = [...]pb.NodeType{tool, response, prompt, storedMessage, contextEntry, chunk, checkpoint, checkpointBlob, span, document}
 
 func (s *sweep) session() (done bool, err error) {
 	if s.at.Archived {
 		s.c.Emit = emitNothing
 	}
 	for int(s.at.Phase) < len(sessionPhases) {
-		// The phase is stored. Without hidden members it must end where it does in a release that has none.
-		if sessionPhases[s.at.Phase] == storedMessage {
+		// The phase is stored. Without members of the types that a release added, it must end where it did before that release.
+		if phase := sessionPhases[s.at.Phase]; phase == storedMessage || phase == span {
 			nodes, err := s.view.CountNodes(s.at.Position, 0)
 			if err != nil {
 				return false, err

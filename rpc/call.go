@@ -94,7 +94,7 @@ func shortName(fullMethod string) string {
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
 	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" ||
-		service == "ProvenanceService/" || service == "UsageService/" || fullMethod[last:] == "Search" {
+		service == "ProvenanceService/" || service == "UsageService/" || service == "TraceService/" || fullMethod[last:] == "Search" {
 		return fullMethod[last:]
 	}
 	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]

@@ -86,7 +86,7 @@ func with(host *plugin.Host) func(*Config) { return func(c *Config) { c.Plugins 
 // unseen lists the calls that run no hooks, with the reason.
 var unseen = map[string]string{
 	"they manage tenants, not records":      "TenantCreate TenantList TenantUpdate TenantDelete TenantUsage",
-	"reads, and nothing that a query finds": "GetContext GetSession ListSessions GetNode BatchGetNodes GetEdges StreamEvents SubscribeToSession Health GetMetrics Check List Watch ServerReflectionInfo",
+	"reads, and nothing that a query finds": "GetContext GetTrace GetSession ListSessions GetNode BatchGetNodes GetEdges StreamEvents SubscribeToSession Health GetMetrics Check List Watch ServerReflectionInfo",
 	"takes or brings a copy as it is":       "Export SessionRead BackupCreate BackupFollow",
 	"is about members and their jobs": "ClusterStatus ClusterMembers ClusterHealth ClusterRemove ClusterPromote ClusterDemote ClusterTransferLeader ClusterSnapshot ClusterDigest " +
 		"ClusterCompact ClusterFinalize ClusterJobs ClusterSetJob EncryptionStatus",

@@ -55,6 +55,7 @@ var methodRoles = map[string]auth.Role{
 
 	graphgrpc.CallService_RecordCall_FullMethodName: auth.Writer,
 	graphgrpc.CallService_GetContext_FullMethodName: auth.Reader,
+	graphgrpc.TraceService_GetTrace_FullMethodName:  auth.Reader,
 
 	graphgrpc.ProvenanceService_Provenance_FullMethodName: auth.Reader,
 

@@ -126,4 +126,5 @@ http:
     - {selector: llm.memory.graph.v1.RegistryService.Usage, get: "/v1/registry/sessions/{session_id}/usage"}
 
     - {selector: llm.memory.graph.v1.CallService.RecordCall, post: "/v1/calls", body: "*"}
+    - {selector: llm.memory.graph.v1.TraceService.GetTrace, get: "/v1/traces/{trace_id}"}
     - {selector: llm.memory.graph.v1.CallService.GetContext, get: "/v1/responses/{response_id}/context"}

@@ -74,6 +74,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.SessionService/Read":                    readStreams,
 	"/llm.memory.graph.v1.TenantService/List":                     reads,
 	"/llm.memory.graph.v1.TenantService/Usage":                    reads,
+	"/llm.memory.graph.v1.TraceService/GetTrace":                  reads,
 	"/llm.memory.graph.v1.UsageService/GetSessionSummary":         reads,
 	"/llm.memory.graph.v1.UsageService/ListPrices":                reads,
 	"/llm.memory.graph.v1.UsageService/ListSessionSummaries":      reads,

@@ -56,6 +56,12 @@ func (r *Request) reject(items int, spanID string, err error) {
 	}
 }
 
+func (r *Request) addWarnings(s *span) {
+	for _, w := range s.warnings {
+		r.reject(0, s.id, errors.New(w.Message))
+	}
+}
+
 func (r *Request) trace(id string) *trace {
 	if r.traces[id] == nil {
 		r.traces[id] = newTrace(id)
@@ -128,9 +134,7 @@ func (r *Request) addSpan(s *span) {
 			t.executions = append(t.executions, e)
 		}
 	}
-	if s.problem != nil {
-		r.reject(0, s.id, s.problem)
-	}
+	r.addWarnings(s)
 	t.arrived.Links = append(t.arrived.Links, l)
 	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope == scope{} && (l.Parent == "" || s.isLeaf())
 }
@@ -182,9 +186,7 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 			t := r.trace(s.traceID)
 			t.calls = append(t.calls, s.call())
 		}
-		if s.problem != nil {
-			r.reject(0, s.id, s.problem)
-		}
+		r.addWarnings(s)
 		return
 	}
 	f, err := newFragment(s, body, repeats)

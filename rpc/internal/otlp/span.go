@@ -2,7 +2,6 @@ package otlp
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +9,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // A span is one that is being translated.
@@ -22,8 +22,8 @@ type span struct {
 	status                      string
 	// truncated: the SDK dropped attributes, so a flattened list may lack any of its entries.
 	truncated bool
-	// problem is the first part that could not be read and was left out.
-	problem error
+	// warnings say what was not understood, or was cut.
+	warnings []*pb.Warning
 	// definitions has the tool definitions that the spans of the request have decoded, by their text. It may be nil.
 	definitions map[string]any
 }
@@ -67,12 +67,6 @@ func (s *span) addAttributes(more object) {
 		if s.attributes[key] == nil {
 			s.attributes[key] = v
 		}
-	}
-}
-
-func (s *span) leaveOut(what string, err error) {
-	if err != nil && s.problem == nil {
-		s.problem = fmt.Errorf("%s was left out: %w", what, err)
 	}
 }
 

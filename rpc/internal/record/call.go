@@ -7,6 +7,7 @@ package record
 import (
 	"time"
 
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 )
 
@@ -57,6 +58,29 @@ type Call struct {
 	MemoryIDs []string
 	// Executions are runs of the tools that this call's input or output names.
 	Executions []*Execution
+	// Incomplete marks an input that lacks something that the model saw.
+	Incomplete bool
+
+	// The fields below are stored from feature level 3 on. Of several reports the first value is kept.
+	Labels    Labels
+	Documents []*pb.Document
+	// FirstToken is the time from Start to the first token, 0 if unknown.
+	FirstToken time.Duration
+	// PromptName and PromptVersion name a managed prompt.
+	PromptName, PromptVersion string
+	// Cost is what the application says that the call cost in USD, or nil.
+	Cost        *float64
+	ServiceTier string
+}
+
+// MaxTags bounds the tags of a call.
+const MaxTags = 50
+
+// Labels say where a call ran. Each value is at most graph.MaxNameBytes long.
+type Labels struct {
+	Environment string   `json:"environment,omitempty"`
+	Release     string   `json:"release,omitempty"`
+	Tags        []string `json:"tags,omitempty"`
 }
 
 // A Template is an existing template (ID), or one that is created on first use.

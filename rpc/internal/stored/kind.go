@@ -120,15 +120,39 @@ func Value(n *pb.Node, path string) string {
 	}
 }
 
-// SetValue replaces the string at a path that leads through no list or map.
-func SetValue(n *pb.Node, path, text string) {
-	m := n.ProtoReflect()
-	for name := range strings.SplitSeq(path, ".") {
-		f := m.Descriptor().Fields().ByName(protoreflect.Name(name))
-		if f.Message() == nil {
-			m.Set(f, protoreflect.ValueOfString(text))
-			return
+// EditValues calls edit for each string at a path, also in lists and as the values of maps, and stores what it leaves.
+// It stops at the first error.
+func EditValues(n *pb.Node, path string, edit func(*string) error) error {
+	return editValues(n.ProtoReflect(), path, edit)
+}
+
+func editValues(m protoreflect.Message, path string, edit func(*string) error) (err error) {
+	name, rest, _ := strings.Cut(path, ".")
+	f := m.Descriptor().Fields().ByName(protoreflect.Name(name))
+	edited := func(v protoreflect.Value) protoreflect.Value {
+		if rest != "" {
+			err = editValues(v.Message(), rest, edit)
+			return v
 		}
-		m = m.Mutable(f).Message()
+		text := v.String()
+		err = edit(&text)
+		return protoreflect.ValueOfString(text)
 	}
+	switch {
+	case !m.Has(f):
+	case f.IsMap():
+		values := m.Mutable(f).Map()
+		values.Range(func(key protoreflect.MapKey, v protoreflect.Value) bool {
+			values.Set(key, edited(v))
+			return err == nil
+		})
+	case f.IsList():
+		values := m.Mutable(f).List()
+		for i := 0; i < values.Len() && err == nil; i++ {
+			values.Set(i, edited(values.Get(i)))
+		}
+	default:
+		m.Set(f, edited(m.Get(f)))
+	}
+	return err
 }

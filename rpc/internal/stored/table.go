@@ -21,6 +21,8 @@ const (
 	MemoryType     = pb.NodeType_NODE_TYPE_MEMORY
 	CheckpointType = pb.NodeType_NODE_TYPE_CHECKPOINT
 	BlobType       = pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB
+	SpanType       = pb.NodeType_NODE_TYPE_SPAN
+	DocumentType   = pb.NodeType_NODE_TYPE_DOCUMENT
 )
 
 // kinds is the table. The rows leave out the identifiers that every node has: its ids, its writer, and the lists of its
@@ -37,9 +39,10 @@ var kinds = []*Kind{{
 	Searched:    []NamedText{{"content", "prompt.content"}},
 }, {
 	Type: ResponseType, Owner: Session, Subjects: OfSession, Screening: Direct,
-	Text: paths("response.content response.metadata.{model,finish_reason,custom}"),
+	Text: paths("response.content response.metadata.{model,finish_reason,custom} " +
+		"recording.call.{labels.environment,labels.release,labels.tags,prompt_name,prompt_version}"),
 	Identifiers: paths("response.{id,prompt_id} recording.tool_invocation_ids " +
-		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids} " +
+		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids,documents.node_id,service_tier} " +
 		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id}"),
 	Opaque:   paths("recording.keys recording.call.{reasoning,input_digest,output_digest}"),
 	Searched: []NamedText{{"content", "response.content"}, {"error", "response.metadata.custom." + ErrorMetadata}},
@@ -94,6 +97,17 @@ var kinds = []*Kind{{
 }, {
 	Type: BlobType, Owner: Session, Subjects: OfSession, Screening: Unreadable,
 	Opaque: paths("recording.keys recording.blob.{digest,data,refs}"),
+}, {
+	Type: SpanType, Owner: Session, Subjects: OfSession, Screening: EachText,
+	Text: paths("recording.span.{name,error,input,output,attributes,warnings.message,agent,model} " +
+		"recording.span.labels.{environment,release,tags}"),
+	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,kind,json_attributes,warnings.reason,documents.node_id}"),
+	Opaque:      paths("recording.keys recording.span.scope_digest"),
+}, {
+	Type: DocumentType, Owner: Session, Subjects: OfSession, Screening: EachText,
+	Text:     paths("recording.text recording.document.{id,source}"),
+	Opaque:   paths("recording.keys"),
+	Searched: []NamedText{{"content", "recording.text"}, {"source", "recording.document.source"}}, SearchedOnRequest: true,
 }}
 
 // paths expands a list such as "a.b c.{d,e}".

@@ -71,8 +71,17 @@ func TestEveryStringAndBytesFieldHasAClass(t *testing.T) {
 }
 
 func TestValuesAreReadAndSetByPath(t *testing.T) {
-	n := &pb.Node{}
-	SetValue(n, "response.content", "hello")
+	span := &pb.StoredSpan{Name: "a", Attributes: map[string]string{"k": "b"}, Warnings: []*pb.Warning{{Message: "c"}}, Labels: &pb.Labels{Tags: []string{"d"}}}
+	for _, path := range KindOf(SpanType).Text {
+		_ = EditValues(&pb.Node{Recording: &pb.Recording{Span: span}}, path, func(text *string) error {
+			*text = strings.ToUpper(*text)
+			return nil
+		})
+	}
+	if got := span.Name + span.Attributes["k"] + span.Warnings[0].Message + span.Labels.Tags[0]; got != "ABCD" {
+		t.Errorf("got %q", got)
+	}
+	n := &pb.Node{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{Content: "hello"}}}
 	if got := Value(n, "response.content") + Value(n, "prompt.content") + Value(n, "response.metadata.custom.error"); got != "hello" {
 		t.Errorf("got %q", got)
 	}

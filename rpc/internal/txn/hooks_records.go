@@ -107,28 +107,29 @@ func shownAs(n *pb.Node) proto.Message {
 	return n
 }
 
-// before runs a before-hook on a node whose kind is screened directly or by its texts. shown holds the flags of the record
-// that plugins get, and is filled in.
+// before runs a before-hook on a node whose kind is screened directly or by its texts. Plugins get the texts in a
+// recording one by one. shown holds the flags of the record that they get, and is filled in.
 func (h *hooks) before(hook sdk.Hook, n *pb.Node, shown *plugin.Record) error {
-	if !graph.Hidden(n.Type) {
-		recording := n.Recording
-		n.Recording = nil // plugins that were built before this field must be able to return the node
-		defer func() { n.Recording = recording }()
-		shown.Message = shownAs(n)
-		return h.engine.Plugins.Before(h.ctx, hook, h.caller, shown)
-	}
 	for i, path := range stored.KindOf(n.Type).Text {
+		if !strings.HasPrefix(path, "recording.") {
+			continue
+		}
 		key, value := "part", path[strings.LastIndexByte(path, '.')+1:]
 		if i == 0 && n.Recording.GetRole() != "" {
 			key, value = "role", n.Recording.Role
 		}
-		text := stored.Value(n, path)
-		if err := h.beforeText(n, key, value, &text, shown); err != nil {
+		if err := stored.EditValues(n, path, func(text *string) error { return h.beforeText(n, key, value, text, shown) }); err != nil {
 			return err
 		}
-		stored.SetValue(n, path, text)
 	}
-	return nil
+	if graph.Hidden(n.Type) {
+		return nil
+	}
+	recording := n.Recording
+	n.Recording = nil // plugins that were built before this field must be able to return the node
+	defer func() { n.Recording = recording }()
+	shown.Message = shownAs(n)
+	return h.engine.Plugins.Before(h.ctx, hook, h.caller, shown)
 }
 
 // beforeText shows a text as the content of a prompt, so that every existing redactor and validator covers it. An entry

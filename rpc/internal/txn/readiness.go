@@ -1,10 +1,10 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
@@ -17,31 +17,60 @@ import (
 // have seen it rise.
 func (e *Engine) AtLevel2() bool { return e.Machine.Store().System().FeatureLevel >= 2 }
 
-// RequireLevel2 refuses an action unless the cluster is at feature level 2. action is the subject of the message. This
-// node may lag, so it waits for a read index before it refuses.
+// RequireLevel2 is [Engine.RequireLevel] for feature level 2.
 func (e *Engine) RequireLevel2(ctx context.Context, action string) error {
-	if e.AtLevel2() {
+	return e.RequireLevel(ctx, 2, action)
+}
+
+// TraceLevel is the feature level of spans, documents, and the labels, times and cost of a call.
+const TraceLevel = 3
+
+// RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
+// node may lag, so it waits for a read index before it refuses.
+func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {
+	if e.Machine.Store().System().FeatureLevel >= level {
 		return nil
 	}
-	if err := e.Barrier(ctx); err != nil || e.AtLevel2() {
+	err := e.Barrier(ctx)
+	now := e.Machine.Store().System().FeatureLevel
+	if err != nil || now >= level {
 		return err
 	}
 	return &graph.Error{Kind: graph.Precondition, Reason: "FEATURE_LEVEL", Message: fmt.Sprintf(
-		"%s needs feature level 2, and this cluster is at level %d: upgrade every node, then run `memory-graph cluster finalize`",
-		action, e.Machine.Store().System().FeatureLevel)}
+		"%s needs feature level %d, and this cluster is at level %d: upgrade every node, then run `memory-graph cluster finalize`",
+		action, level, now)}
 }
 
-// checkNodeFields refuses a command whose nodes have fields of feature level 2 below that level. A node of the previous
-// release would drop them, and diverge.
+// checkNodeFields refuses a command whose nodes have fields of a feature level that the cluster has not reached. A node
+// of an earlier release would drop them, and diverge.
 func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
-	isNew := func(n *pb.Node) bool {
-		u := n.GetResponse().GetTokenUsage()
-		return n.GetRecording() != nil || u.GetCachedTokens()|u.GetCacheCreationTokens()|u.GetReasoningTokens() != 0
+	level := uint32(1)
+	for _, nodes := range [][]*pb.Node{c.GetCreateNodes().GetNodes(), c.GetImport().GetNodes(), {c.GetUpdateNode().GetNode()}} {
+		for _, n := range nodes {
+			level = max(level, levelOf(n))
+		}
 	}
-	if !slices.ContainsFunc(c.GetCreateNodes().GetNodes(), isNew) && !slices.ContainsFunc(c.GetImport().GetNodes(), isNew) && !isNew(c.GetUpdateNode().GetNode()) {
-		return nil
+	switch level {
+	case TraceLevel:
+		return e.RequireLevel(ctx, level, "storing spans, documents, or the labels, start time or cost of a call,")
+	case 2:
+		return e.RequireLevel(ctx, level, "storing recorded calls, or counts of cached or reasoning tokens,")
 	}
-	return e.RequireLevel2(ctx, "storing recorded calls, or counts of cached or reasoning tokens,")
+	return nil
+}
+
+// levelOf returns the lowest feature level that can store a node.
+func levelOf(n *pb.Node) uint32 {
+	r, u := n.GetRecording(), n.GetResponse().GetTokenUsage()
+	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
+	switch {
+	case r.GetSpan() != nil, r.GetDocument() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,
+		c.TimeToFirstTokenMs != nil, c.Cost != nil, c.PromptName+c.PromptVersion+c.ServiceTier != "":
+		return TraceLevel
+	case r != nil, u.GetCachedTokens()|u.GetCacheCreationTokens()|u.GetReasoningTokens() != 0:
+		return 2
+	}
+	return 1
 }
 
 // AwaitBootstrap waits until this node has applied the bootstrap command, which holds the cluster's id and key. Every

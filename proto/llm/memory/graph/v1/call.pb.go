@@ -75,9 +75,15 @@ type RecordCallRequest struct {
 	// come before the input.
 	PreviousCallId string `protobuf:"bytes,21,opt,name=previous_call_id,json=previousCallId,proto3" json:"previous_call_id,omitempty"`
 	// The application's name; keyless calls join by history only within one service. At most 256 bytes, like the two ids.
-	Service       string `protobuf:"bytes,22,opt,name=service,proto3" json:"service,omitempty"`
-	TraceId       string `protobuf:"bytes,23,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
-	SpanId        string `protobuf:"bytes,24,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	Service string `protobuf:"bytes,22,opt,name=service,proto3" json:"service,omitempty"`
+	TraceId string `protobuf:"bytes,23,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
+	SpanId  string `protobuf:"bytes,24,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	// The documents that were retrieved for the call, at most 1000. This field and the next three need feature level 3.
+	Documents []*Document `protobuf:"bytes,25,rep,name=documents,proto3" json:"documents,omitempty"`
+	// Where the call ran; each at most 256 bytes, and at most 50 tags.
+	Environment   string   `protobuf:"bytes,26,opt,name=environment,proto3" json:"environment,omitempty"`
+	Release       string   `protobuf:"bytes,27,opt,name=release,proto3" json:"release,omitempty"`
+	Tags          []string `protobuf:"bytes,28,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,6 +286,123 @@ func (x *RecordCallRequest) GetSpanId() string {
 	return ""
 }
 
+func (x *RecordCallRequest) GetDocuments() []*Document {
+	if x != nil {
+		return x.Documents
+	}
+	return nil
+}
+
+func (x *RecordCallRequest) GetEnvironment() string {
+	if x != nil {
+		return x.Environment
+	}
+	return ""
+}
+
+func (x *RecordCallRequest) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
+func (x *RecordCallRequest) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+// Document is a retrieved document. It needs an id, a source or a text.
+type Document struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 4096 bytes, like the source, which is a file, a URL or another origin.
+	Id     string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	// At most 16 MiB.
+	Text  string   `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	Score *float64 `protobuf:"fixed64,4,opt,name=score,proto3,oneof" json:"score,omitempty"`
+	// Output only: the node that holds it.
+	NodeId string `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Output only: whether the text is in the call's input, ignoring white space and JSON escapes. Absent if it has no text.
+	InContext     *bool `protobuf:"varint,6,opt,name=in_context,json=inContext,proto3,oneof" json:"in_context,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Document) Reset() {
+	*x = Document{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Document) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Document) ProtoMessage() {}
+
+func (x *Document) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Document.ProtoReflect.Descriptor instead.
+func (*Document) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Document) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Document) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *Document) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Document) GetScore() float64 {
+	if x != nil && x.Score != nil {
+		return *x.Score
+	}
+	return 0
+}
+
+func (x *Document) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Document) GetInContext() bool {
+	if x != nil && x.InContext != nil {
+		return *x.InContext
+	}
+	return false
+}
+
 // CallTemplate declares a template, which all sessions share. Give an id, or a text.
 type CallTemplate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -297,7 +420,7 @@ type CallTemplate struct {
 
 func (x *CallTemplate) Reset() {
 	*x = CallTemplate{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -309,7 +432,7 @@ func (x *CallTemplate) String() string {
 func (*CallTemplate) ProtoMessage() {}
 
 func (x *CallTemplate) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -322,7 +445,7 @@ func (x *CallTemplate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallTemplate.ProtoReflect.Descriptor instead.
 func (*CallTemplate) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{1}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CallTemplate) GetId() string {
@@ -379,7 +502,7 @@ type ToolExecution struct {
 
 func (x *ToolExecution) Reset() {
 	*x = ToolExecution{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -391,7 +514,7 @@ func (x *ToolExecution) String() string {
 func (*ToolExecution) ProtoMessage() {}
 
 func (x *ToolExecution) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -404,7 +527,7 @@ func (x *ToolExecution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToolExecution.ProtoReflect.Descriptor instead.
 func (*ToolExecution) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ToolExecution) GetToolCallId() string {
@@ -479,7 +602,7 @@ type RecordCallResponse struct {
 
 func (x *RecordCallResponse) Reset() {
 	*x = RecordCallResponse{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -491,7 +614,7 @@ func (x *RecordCallResponse) String() string {
 func (*RecordCallResponse) ProtoMessage() {}
 
 func (x *RecordCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -504,7 +627,7 @@ func (x *RecordCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordCallResponse.ProtoReflect.Descriptor instead.
 func (*RecordCallResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RecordCallResponse) GetSessionId() string {
@@ -555,7 +678,7 @@ type RefusedMessage struct {
 
 func (x *RefusedMessage) Reset() {
 	*x = RefusedMessage{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +690,7 @@ func (x *RefusedMessage) String() string {
 func (*RefusedMessage) ProtoMessage() {}
 
 func (x *RefusedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +703,7 @@ func (x *RefusedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedMessage.ProtoReflect.Descriptor instead.
 func (*RefusedMessage) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RefusedMessage) GetField() string {
@@ -611,7 +734,7 @@ type GetContextRequest struct {
 
 func (x *GetContextRequest) Reset() {
 	*x = GetContextRequest{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +746,7 @@ func (x *GetContextRequest) String() string {
 func (*GetContextRequest) ProtoMessage() {}
 
 func (x *GetContextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +759,7 @@ func (x *GetContextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContextRequest.ProtoReflect.Descriptor instead.
 func (*GetContextRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetContextRequest) GetResponseId() string {
@@ -671,7 +794,7 @@ type GetContextResponse struct {
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	SessionId     string `protobuf:"bytes,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	ResponseId    string `protobuf:"bytes,5,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
-	// False if the call's input was never recorded, as for a response from AddResponse. The messages are then only its prompt.
+	// False if the messages lack something that the model saw. For a response from AddResponse they are only its prompt.
 	Complete bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
 	// Empty if the call did not state it.
 	Model string `protobuf:"bytes,7,opt,name=model,proto3" json:"model,omitempty"`
@@ -681,14 +804,21 @@ type GetContextResponse struct {
 	// The response as a message, on the last page.
 	Output *structpb.Struct `protobuf:"bytes,10,opt,name=output,proto3" json:"output,omitempty"`
 	// The error of a call that failed.
-	Error         string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
+	// On the first page: the documents that were retrieved for the call, and the earlier ones of its session whose text is in its input.
+	Documents []*Document `protobuf:"bytes,12,rep,name=documents,proto3" json:"documents,omitempty"`
+	// The trace and the span that first reported the call, if any.
+	TraceId string `protobuf:"bytes,13,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
+	SpanId  string `protobuf:"bytes,14,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	// What was not understood of that span.
+	Warnings      []*Warning `protobuf:"bytes,15,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetContextResponse) Reset() {
 	*x = GetContextResponse{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +830,7 @@ func (x *GetContextResponse) String() string {
 func (*GetContextResponse) ProtoMessage() {}
 
 func (x *GetContextResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +843,7 @@ func (x *GetContextResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContextResponse.ProtoReflect.Descriptor instead.
 func (*GetContextResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetContextResponse) GetMessages() []*structpb.Struct {
@@ -793,11 +923,40 @@ func (x *GetContextResponse) GetError() string {
 	return ""
 }
 
+func (x *GetContextResponse) GetDocuments() []*Document {
+	if x != nil {
+		return x.Documents
+	}
+	return nil
+}
+
+func (x *GetContextResponse) GetTraceId() string {
+	if x != nil {
+		return x.TraceId
+	}
+	return ""
+}
+
+func (x *GetContextResponse) GetSpanId() string {
+	if x != nil {
+		return x.SpanId
+	}
+	return ""
+}
+
+func (x *GetContextResponse) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_llm_memory_graph_v1_call_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\n" +
-	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xcb\t\n" +
+	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xd8\n" +
+	"\n" +
 	"\x11RecordCallRequest\x12\x1f\n" +
 	"\vsession_key\x18\x01 \x01(\tR\n" +
 	"sessionKey\x12\x17\n" +
@@ -829,13 +988,27 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\x10previous_call_id\x18\x15 \x01(\tR\x0epreviousCallId\x12\x18\n" +
 	"\aservice\x18\x16 \x01(\tR\aservice\x12\x19\n" +
 	"\btrace_id\x18\x17 \x01(\tR\atraceId\x12\x17\n" +
-	"\aspan_id\x18\x18 \x01(\tR\x06spanId\x1aB\n" +
+	"\aspan_id\x18\x18 \x01(\tR\x06spanId\x12;\n" +
+	"\tdocuments\x18\x19 \x03(\v2\x1d.llm.memory.graph.v1.DocumentR\tdocuments\x12 \n" +
+	"\venvironment\x18\x1a \x01(\tR\venvironment\x12\x18\n" +
+	"\arelease\x18\x1b \x01(\tR\arelease\x12\x12\n" +
+	"\x04tags\x18\x1c \x03(\tR\x04tags\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb7\x01\n" +
+	"\bDocument\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12\x19\n" +
+	"\x05score\x18\x04 \x01(\x01H\x00R\x05score\x88\x01\x01\x12\x17\n" +
+	"\anode_id\x18\x05 \x01(\tR\x06nodeId\x12\"\n" +
+	"\n" +
+	"in_context\x18\x06 \x01(\bH\x01R\tinContext\x88\x01\x01B\b\n" +
+	"\x06_scoreB\r\n" +
+	"\v_in_context\"\xee\x01\n" +
 	"\fCallTemplate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -873,7 +1046,7 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"responseId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"\xb0\x03\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"\xdb\x04\n" +
 	"\x12GetContextResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.google.protobuf.StructR\bmessages\x12\x19\n" +
 	"\bnode_ids\x18\x02 \x03(\tR\anodeIds\x12&\n" +
@@ -890,7 +1063,11 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"parameters\x12/\n" +
 	"\x06output\x18\n" +
 	" \x01(\v2\x17.google.protobuf.StructR\x06output\x12\x14\n" +
-	"\x05error\x18\v \x01(\tR\x05error2\xcb\x01\n" +
+	"\x05error\x18\v \x01(\tR\x05error\x12;\n" +
+	"\tdocuments\x18\f \x03(\v2\x1d.llm.memory.graph.v1.DocumentR\tdocuments\x12\x19\n" +
+	"\btrace_id\x18\r \x01(\tR\atraceId\x12\x17\n" +
+	"\aspan_id\x18\x0e \x01(\tR\x06spanId\x128\n" +
+	"\bwarnings\x18\x0f \x03(\v2\x1c.llm.memory.graph.v1.WarningR\bwarnings2\xcb\x01\n" +
 	"\vCallService\x12]\n" +
 	"\n" +
 	"RecordCall\x12&.llm.memory.graph.v1.RecordCallRequest\x1a'.llm.memory.graph.v1.RecordCallResponse\x12]\n" +
@@ -909,53 +1086,58 @@ func file_llm_memory_graph_v1_call_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_call_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_llm_memory_graph_v1_call_proto_goTypes = []any{
 	(*RecordCallRequest)(nil),     // 0: llm.memory.graph.v1.RecordCallRequest
-	(*CallTemplate)(nil),          // 1: llm.memory.graph.v1.CallTemplate
-	(*ToolExecution)(nil),         // 2: llm.memory.graph.v1.ToolExecution
-	(*RecordCallResponse)(nil),    // 3: llm.memory.graph.v1.RecordCallResponse
-	(*RefusedMessage)(nil),        // 4: llm.memory.graph.v1.RefusedMessage
-	(*GetContextRequest)(nil),     // 5: llm.memory.graph.v1.GetContextRequest
-	(*GetContextResponse)(nil),    // 6: llm.memory.graph.v1.GetContextResponse
-	nil,                           // 7: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
-	nil,                           // 8: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
-	nil,                           // 9: llm.memory.graph.v1.CallTemplate.VariablesEntry
-	(*structpb.Value)(nil),        // 10: google.protobuf.Value
-	(*structpb.Struct)(nil),       // 11: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
-	(*structpb.ListValue)(nil),    // 13: google.protobuf.ListValue
+	(*Document)(nil),              // 1: llm.memory.graph.v1.Document
+	(*CallTemplate)(nil),          // 2: llm.memory.graph.v1.CallTemplate
+	(*ToolExecution)(nil),         // 3: llm.memory.graph.v1.ToolExecution
+	(*RecordCallResponse)(nil),    // 4: llm.memory.graph.v1.RecordCallResponse
+	(*RefusedMessage)(nil),        // 5: llm.memory.graph.v1.RefusedMessage
+	(*GetContextRequest)(nil),     // 6: llm.memory.graph.v1.GetContextRequest
+	(*GetContextResponse)(nil),    // 7: llm.memory.graph.v1.GetContextResponse
+	nil,                           // 8: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
+	nil,                           // 9: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
+	nil,                           // 10: llm.memory.graph.v1.CallTemplate.VariablesEntry
+	(*structpb.Value)(nil),        // 11: google.protobuf.Value
+	(*structpb.Struct)(nil),       // 12: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*structpb.ListValue)(nil),    // 14: google.protobuf.ListValue
+	(*Warning)(nil),               // 15: llm.memory.graph.v1.Warning
 }
 var file_llm_memory_graph_v1_call_proto_depIdxs = []int32{
-	10, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
-	10, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
-	11, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
-	10, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
-	12, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
-	12, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
-	7,  // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
-	8,  // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
-	1,  // 8: llm.memory.graph.v1.RecordCallRequest.template:type_name -> llm.memory.graph.v1.CallTemplate
-	13, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
-	11, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
-	2,  // 11: llm.memory.graph.v1.RecordCallRequest.tool_executions:type_name -> llm.memory.graph.v1.ToolExecution
-	9,  // 12: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
-	12, // 13: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
-	12, // 14: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
-	4,  // 15: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
-	11, // 16: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
-	13, // 17: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
-	11, // 18: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
-	11, // 19: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
-	0,  // 20: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
-	5,  // 21: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
-	3,  // 22: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
-	6,  // 23: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
-	22, // [22:24] is the sub-list for method output_type
-	20, // [20:22] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	11, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
+	11, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
+	12, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
+	11, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
+	13, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
+	13, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
+	8,  // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
+	9,  // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
+	2,  // 8: llm.memory.graph.v1.RecordCallRequest.template:type_name -> llm.memory.graph.v1.CallTemplate
+	14, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
+	12, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
+	3,  // 11: llm.memory.graph.v1.RecordCallRequest.tool_executions:type_name -> llm.memory.graph.v1.ToolExecution
+	1,  // 12: llm.memory.graph.v1.RecordCallRequest.documents:type_name -> llm.memory.graph.v1.Document
+	10, // 13: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
+	13, // 14: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
+	13, // 15: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
+	5,  // 16: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
+	12, // 17: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
+	14, // 18: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
+	12, // 19: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
+	12, // 20: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
+	1,  // 21: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
+	15, // 22: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
+	0,  // 23: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
+	6,  // 24: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
+	4,  // 25: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
+	7,  // 26: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
+	25, // [25:27] is the sub-list for method output_type
+	23, // [23:25] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_call_proto_init() }
@@ -963,14 +1145,16 @@ func file_llm_memory_graph_v1_call_proto_init() {
 	if File_llm_memory_graph_v1_call_proto != nil {
 		return
 	}
-	file_llm_memory_graph_v1_call_proto_msgTypes[2].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_init()
+	file_llm_memory_graph_v1_call_proto_msgTypes[1].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_call_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_call_proto_rawDesc), len(file_llm_memory_graph_v1_call_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

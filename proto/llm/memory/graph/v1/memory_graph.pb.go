@@ -73,6 +73,10 @@ const (
 	NodeType_NODE_TYPE_CHECKPOINT NodeType = 105
 	// Content that the checkpoints of a session share, in recording.blob.
 	NodeType_NODE_TYPE_CHECKPOINT_BLOB NodeType = 106
+	// A span of a trace, in recording.span. This type and the next need feature level 3.
+	NodeType_NODE_TYPE_SPAN NodeType = 107
+	// A retrieved document, in recording.document and recording.text. A session has each document once.
+	NodeType_NODE_TYPE_DOCUMENT NodeType = 108
 )
 
 // Enum value maps for NodeType.
@@ -92,6 +96,8 @@ var (
 		104: "NODE_TYPE_MEMORY",
 		105: "NODE_TYPE_CHECKPOINT",
 		106: "NODE_TYPE_CHECKPOINT_BLOB",
+		107: "NODE_TYPE_SPAN",
+		108: "NODE_TYPE_DOCUMENT",
 	}
 	NodeType_value = map[string]int32{
 		"NODE_TYPE_UNSPECIFIED":     0,
@@ -108,6 +114,8 @@ var (
 		"NODE_TYPE_MEMORY":          104,
 		"NODE_TYPE_CHECKPOINT":      105,
 		"NODE_TYPE_CHECKPOINT_BLOB": 106,
+		"NODE_TYPE_SPAN":            107,
+		"NODE_TYPE_DOCUMENT":        108,
 	}
 )
 
@@ -3505,7 +3513,7 @@ type Recording struct {
 	// Of a message: its role (also `tools` or `parameters`) and its speaker.
 	Role string `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`
 	Name string `protobuf:"bytes,18,opt,name=name,proto3" json:"name,omitempty"`
-	// Of a message or a chunk; at most 1,000,000 bytes.
+	// Of a message, a document or a chunk; at most 1,000,000 bytes.
 	Text string `protobuf:"bytes,19,opt,name=text,proto3" json:"text,omitempty"`
 	// Of a context entry.
 	Entry *ContextEntry `protobuf:"bytes,20,opt,name=entry,proto3" json:"entry,omitempty"`
@@ -3518,7 +3526,11 @@ type Recording struct {
 	// Of a checkpoint.
 	Checkpoint *CheckpointRecord `protobuf:"bytes,90,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	// Of a checkpoint blob.
-	Blob          *CheckpointBlob `protobuf:"bytes,91,opt,name=blob,proto3" json:"blob,omitempty"`
+	Blob *CheckpointBlob `protobuf:"bytes,91,opt,name=blob,proto3" json:"blob,omitempty"`
+	// Of a span.
+	Span *StoredSpan `protobuf:"bytes,92,opt,name=span,proto3" json:"span,omitempty"`
+	// Of a document.
+	Document      *StoredDocument `protobuf:"bytes,93,opt,name=document,proto3" json:"document,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3728,6 +3740,465 @@ func (x *Recording) GetBlob() *CheckpointBlob {
 	return nil
 }
 
+func (x *Recording) GetSpan() *StoredSpan {
+	if x != nil {
+		return x.Span
+	}
+	return nil
+}
+
+func (x *Recording) GetDocument() *StoredDocument {
+	if x != nil {
+		return x.Document
+	}
+	return nil
+}
+
+// StoredSpan is a span as it is kept. A span without an attribute of an AI convention has only ids, name, times and status.
+type StoredSpan struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	TraceId      string                 `protobuf:"bytes,1,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
+	SpanId       string                 `protobuf:"bytes,2,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	ParentSpanId string                 `protobuf:"bytes,3,opt,name=parent_span_id,json=parentSpanId,proto3" json:"parent_span_id,omitempty"`
+	Name         string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	// llm, tool, agent, chain, retriever, reranker, embedding, guardrail or evaluator; `other` for an AI span of any other
+	// kind; empty for a span that is no AI span.
+	Kind      string                 `protobuf:"bytes,5,opt,name=kind,proto3" json:"kind,omitempty"`
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	EndTime   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	Failed    bool                   `protobuf:"varint,8,opt,name=failed,proto3" json:"failed,omitempty"`
+	Error     string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`
+	Input     string                 `protobuf:"bytes,10,opt,name=input,proto3" json:"input,omitempty"`
+	Output    string                 `protobuf:"bytes,11,opt,name=output,proto3" json:"output,omitempty"`
+	// Each value as JSON, or as it is if it was a string. What a call or a document holds is left out.
+	Attributes map[string]string `protobuf:"bytes,12,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The keys of the attributes whose value is JSON.
+	JsonAttributes []string   `protobuf:"bytes,13,rep,name=json_attributes,json=jsonAttributes,proto3" json:"json_attributes,omitempty"`
+	Warnings       []*Warning `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// What a retriever returned, in order.
+	Documents []*DocumentUse `protobuf:"bytes,15,rep,name=documents,proto3" json:"documents,omitempty"`
+	// What the span itself says of the calls at and below it. scope_digest stands for its session key and user.
+	Labels      *Labels `protobuf:"bytes,16,opt,name=labels,proto3" json:"labels,omitempty"`
+	Agent       string  `protobuf:"bytes,17,opt,name=agent,proto3" json:"agent,omitempty"`
+	ScopeDigest []byte  `protobuf:"bytes,18,opt,name=scope_digest,json=scopeDigest,proto3" json:"scope_digest,omitempty"`
+	// Of an llm, embedding or reranker span. The tokens of an llm span are in its response.
+	Model      string      `protobuf:"bytes,19,opt,name=model,proto3" json:"model,omitempty"`
+	TokenUsage *TokenUsage `protobuf:"bytes,20,opt,name=token_usage,json=tokenUsage,proto3" json:"token_usage,omitempty"`
+	// Of an llm span: it carries no messages.
+	NoContent     bool `protobuf:"varint,21,opt,name=no_content,json=noContent,proto3" json:"no_content,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredSpan) Reset() {
+	*x = StoredSpan{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredSpan) ProtoMessage() {}
+
+func (x *StoredSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredSpan.ProtoReflect.Descriptor instead.
+func (*StoredSpan) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *StoredSpan) GetTraceId() string {
+	if x != nil {
+		return x.TraceId
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetSpanId() string {
+	if x != nil {
+		return x.SpanId
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetParentSpanId() string {
+	if x != nil {
+		return x.ParentSpanId
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
+func (x *StoredSpan) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetInput() string {
+	if x != nil {
+		return x.Input
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetAttributes() map[string]string {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetJsonAttributes() []string {
+	if x != nil {
+		return x.JsonAttributes
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetDocuments() []*DocumentUse {
+	if x != nil {
+		return x.Documents
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetLabels() *Labels {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetAgent() string {
+	if x != nil {
+		return x.Agent
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetScopeDigest() []byte {
+	if x != nil {
+		return x.ScopeDigest
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetTokenUsage() *TokenUsage {
+	if x != nil {
+		return x.TokenUsage
+	}
+	return nil
+}
+
+func (x *StoredSpan) GetNoContent() bool {
+	if x != nil {
+		return x.NoContent
+	}
+	return false
+}
+
+// Warning says that a part of what was sent was not understood, or was cut.
+type Warning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A fixed word, as in the metric memory_graph_ingest_warnings_total.
+	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Warning) Reset() {
+	*x = Warning{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Warning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Warning) ProtoMessage() {}
+
+func (x *Warning) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Warning.ProtoReflect.Descriptor instead.
+func (*Warning) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *Warning) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Warning) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// Labels say where a call ran. Each value is at most 256 bytes.
+type Labels struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Environment string                 `protobuf:"bytes,1,opt,name=environment,proto3" json:"environment,omitempty"`
+	Release     string                 `protobuf:"bytes,2,opt,name=release,proto3" json:"release,omitempty"`
+	// At most 50, sorted.
+	Tags          []string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Labels) Reset() {
+	*x = Labels{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Labels) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Labels) ProtoMessage() {}
+
+func (x *Labels) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Labels.ProtoReflect.Descriptor instead.
+func (*Labels) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *Labels) GetEnvironment() string {
+	if x != nil {
+		return x.Environment
+	}
+	return ""
+}
+
+func (x *Labels) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
+func (x *Labels) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+// StoredDocument describes a document, whose text is in recording.text.
+type StoredDocument struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The application's id of it, and its file, URL or other origin.
+	Id     string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	// When the session first retrieved it.
+	RetrievedAt   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=retrieved_at,json=retrievedAt,proto3" json:"retrieved_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredDocument) Reset() {
+	*x = StoredDocument{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredDocument) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredDocument) ProtoMessage() {}
+
+func (x *StoredDocument) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredDocument.ProtoReflect.Descriptor instead.
+func (*StoredDocument) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *StoredDocument) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *StoredDocument) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *StoredDocument) GetRetrievedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RetrievedAt
+	}
+	return nil
+}
+
+// DocumentUse is a document as one retrieval returned it.
+type DocumentUse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Score         *float64               `protobuf:"fixed64,2,opt,name=score,proto3,oneof" json:"score,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DocumentUse) Reset() {
+	*x = DocumentUse{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DocumentUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DocumentUse) ProtoMessage() {}
+
+func (x *DocumentUse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DocumentUse.ProtoReflect.Descriptor instead.
+func (*DocumentUse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *DocumentUse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *DocumentUse) GetScore() float64 {
+	if x != nil && x.Score != nil {
+		return *x.Score
+	}
+	return 0
+}
+
 // CheckpointRecord is a checkpoint of an agent's state or, with a task_id, what one task wrote after that checkpoint.
 type CheckpointRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3759,7 +4230,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +4242,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +4255,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{44}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CheckpointRecord) GetThread() string {
@@ -3879,7 +4350,7 @@ type CheckpointBlob struct {
 
 func (x *CheckpointBlob) Reset() {
 	*x = CheckpointBlob{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +4362,7 @@ func (x *CheckpointBlob) String() string {
 func (*CheckpointBlob) ProtoMessage() {}
 
 func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3904,7 +4375,7 @@ func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointBlob.ProtoReflect.Descriptor instead.
 func (*CheckpointBlob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{45}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CheckpointBlob) GetDigest() []byte {
@@ -3961,7 +4432,7 @@ type Memory struct {
 
 func (x *Memory) Reset() {
 	*x = Memory{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4444,7 @@ func (x *Memory) String() string {
 func (*Memory) ProtoMessage() {}
 
 func (x *Memory) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4457,7 @@ func (x *Memory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Memory.ProtoReflect.Descriptor instead.
 func (*Memory) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{46}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Memory) GetId() string {
@@ -4113,7 +4584,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4125,7 +4596,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4138,7 +4609,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{47}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Attachment) GetField() string {
@@ -4167,7 +4638,7 @@ type ModelCall struct {
 	Context []*ContextRun `protobuf:"bytes,5,rep,name=context,proto3" json:"context,omitempty"`
 	// One bit for each message of the context, lowest first: the call saw its reasoning.
 	Reasoning []byte `protobuf:"bytes,6,opt,name=reasoning,proto3" json:"reasoning,omitempty"`
-	// The call continued one that was not recorded, so the context lacks its beginning.
+	// The context lacks something that the model saw, such as the call that it continued.
 	Partial bool `protobuf:"varint,7,opt,name=partial,proto3" json:"partial,omitempty"`
 	// The entry that the output follows.
 	ParentEntryId string `protobuf:"bytes,8,opt,name=parent_entry_id,json=parentEntryId,proto3" json:"parent_entry_id,omitempty"`
@@ -4182,14 +4653,26 @@ type ModelCall struct {
 	// The call ended in an error, which is in the custom metadata as `error`.
 	Failed bool `protobuf:"varint,16,opt,name=failed,proto3" json:"failed,omitempty"`
 	// Above 0 for an alternative output of the same call, which has no token counts of its own.
-	Choice        uint32 `protobuf:"varint,17,opt,name=choice,proto3" json:"choice,omitempty"`
+	Choice uint32 `protobuf:"varint,17,opt,name=choice,proto3" json:"choice,omitempty"`
+	// The fields below need feature level 3.
+	Labels *Labels `protobuf:"bytes,18,opt,name=labels,proto3" json:"labels,omitempty"`
+	// The documents that the caller named. Those of the retrieval spans of its trace are not repeated here.
+	Documents          []*DocumentUse         `protobuf:"bytes,19,rep,name=documents,proto3" json:"documents,omitempty"`
+	StartTime          *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	TimeToFirstTokenMs *int64                 `protobuf:"varint,21,opt,name=time_to_first_token_ms,json=timeToFirstTokenMs,proto3,oneof" json:"time_to_first_token_ms,omitempty"`
+	// The managed prompt that the input was made from.
+	PromptName    string `protobuf:"bytes,22,opt,name=prompt_name,json=promptName,proto3" json:"prompt_name,omitempty"`
+	PromptVersion string `protobuf:"bytes,23,opt,name=prompt_version,json=promptVersion,proto3" json:"prompt_version,omitempty"`
+	// The cost that the application stated, in USD, and the provider's service tier, such as `flex`.
+	Cost          *float64 `protobuf:"fixed64,24,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	ServiceTier   string   `protobuf:"bytes,25,opt,name=service_tier,json=serviceTier,proto3" json:"service_tier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ModelCall) Reset() {
 	*x = ModelCall{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4684,7 @@ func (x *ModelCall) String() string {
 func (*ModelCall) ProtoMessage() {}
 
 func (x *ModelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4697,7 @@ func (x *ModelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelCall.ProtoReflect.Descriptor instead.
 func (*ModelCall) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{48}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ModelCall) GetCallId() string {
@@ -4336,6 +4819,62 @@ func (x *ModelCall) GetChoice() uint32 {
 	return 0
 }
 
+func (x *ModelCall) GetLabels() *Labels {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *ModelCall) GetDocuments() []*DocumentUse {
+	if x != nil {
+		return x.Documents
+	}
+	return nil
+}
+
+func (x *ModelCall) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *ModelCall) GetTimeToFirstTokenMs() int64 {
+	if x != nil && x.TimeToFirstTokenMs != nil {
+		return *x.TimeToFirstTokenMs
+	}
+	return 0
+}
+
+func (x *ModelCall) GetPromptName() string {
+	if x != nil {
+		return x.PromptName
+	}
+	return ""
+}
+
+func (x *ModelCall) GetPromptVersion() string {
+	if x != nil {
+		return x.PromptVersion
+	}
+	return ""
+}
+
+func (x *ModelCall) GetCost() float64 {
+	if x != nil && x.Cost != nil {
+		return *x.Cost
+	}
+	return 0
+}
+
+func (x *ModelCall) GetServiceTier() string {
+	if x != nil {
+		return x.ServiceTier
+	}
+	return ""
+}
+
 // ContextRun is consecutive messages of a context: an entry and its nearest ancestors.
 type ContextRun struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4347,7 +4886,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4359,7 +4898,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4372,7 +4911,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{49}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -4411,7 +4950,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4423,7 +4962,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4436,7 +4975,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{50}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -4812,7 +5351,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa4\a\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\x9a\b\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -4842,7 +5381,56 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18Z \x01(\v2%.llm.memory.graph.v1.CheckpointRecordR\n" +
 	"checkpoint\x127\n" +
-	"\x04blob\x18[ \x01(\v2#.llm.memory.graph.v1.CheckpointBlobR\x04blob\"\xb9\x02\n" +
+	"\x04blob\x18[ \x01(\v2#.llm.memory.graph.v1.CheckpointBlobR\x04blob\x123\n" +
+	"\x04span\x18\\ \x01(\v2\x1f.llm.memory.graph.v1.StoredSpanR\x04span\x12?\n" +
+	"\bdocument\x18] \x01(\v2#.llm.memory.graph.v1.StoredDocumentR\bdocument\"\xf4\x06\n" +
+	"\n" +
+	"StoredSpan\x12\x19\n" +
+	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
+	"\aspan_id\x18\x02 \x01(\tR\x06spanId\x12$\n" +
+	"\x0eparent_span_id\x18\x03 \x01(\tR\fparentSpanId\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\x12\x12\n" +
+	"\x04kind\x18\x05 \x01(\tR\x04kind\x129\n" +
+	"\n" +
+	"start_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
+	"\bend_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12\x16\n" +
+	"\x06failed\x18\b \x01(\bR\x06failed\x12\x14\n" +
+	"\x05error\x18\t \x01(\tR\x05error\x12\x14\n" +
+	"\x05input\x18\n" +
+	" \x01(\tR\x05input\x12\x16\n" +
+	"\x06output\x18\v \x01(\tR\x06output\x12O\n" +
+	"\n" +
+	"attributes\x18\f \x03(\v2/.llm.memory.graph.v1.StoredSpan.AttributesEntryR\n" +
+	"attributes\x12'\n" +
+	"\x0fjson_attributes\x18\r \x03(\tR\x0ejsonAttributes\x128\n" +
+	"\bwarnings\x18\x0e \x03(\v2\x1c.llm.memory.graph.v1.WarningR\bwarnings\x12>\n" +
+	"\tdocuments\x18\x0f \x03(\v2 .llm.memory.graph.v1.DocumentUseR\tdocuments\x123\n" +
+	"\x06labels\x18\x10 \x01(\v2\x1b.llm.memory.graph.v1.LabelsR\x06labels\x12\x14\n" +
+	"\x05agent\x18\x11 \x01(\tR\x05agent\x12!\n" +
+	"\fscope_digest\x18\x12 \x01(\fR\vscopeDigest\x12\x14\n" +
+	"\x05model\x18\x13 \x01(\tR\x05model\x12@\n" +
+	"\vtoken_usage\x18\x14 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\n" +
+	"tokenUsage\x12\x1d\n" +
+	"\n" +
+	"no_content\x18\x15 \x01(\bR\tnoContent\x1a=\n" +
+	"\x0fAttributesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
+	"\aWarning\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"X\n" +
+	"\x06Labels\x12 \n" +
+	"\venvironment\x18\x01 \x01(\tR\venvironment\x12\x18\n" +
+	"\arelease\x18\x02 \x01(\tR\arelease\x12\x12\n" +
+	"\x04tags\x18\x03 \x03(\tR\x04tags\"w\n" +
+	"\x0eStoredDocument\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\x12=\n" +
+	"\fretrieved_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\vretrievedAt\"K\n" +
+	"\vDocumentUse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
+	"\x05score\x18\x02 \x01(\x01H\x00R\x05score\x88\x01\x01B\b\n" +
+	"\x06_score\"\xb9\x02\n" +
 	"\x10CheckpointRecord\x12\x16\n" +
 	"\x06thread\x18\x01 \x01(\tR\x06thread\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12#\n" +
@@ -4892,7 +5480,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
-	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xb6\x04\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xc7\a\n" +
 	"\tModelCall\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
@@ -4913,7 +5501,19 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"memory_ids\x18\x0f \x03(\tR\tmemoryIds\x12\x16\n" +
 	"\x06failed\x18\x10 \x01(\bR\x06failed\x12\x16\n" +
-	"\x06choice\x18\x11 \x01(\rR\x06choice\"F\n" +
+	"\x06choice\x18\x11 \x01(\rR\x06choice\x123\n" +
+	"\x06labels\x18\x12 \x01(\v2\x1b.llm.memory.graph.v1.LabelsR\x06labels\x12>\n" +
+	"\tdocuments\x18\x13 \x03(\v2 .llm.memory.graph.v1.DocumentUseR\tdocuments\x129\n" +
+	"\n" +
+	"start_time\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x127\n" +
+	"\x16time_to_first_token_ms\x18\x15 \x01(\x03H\x00R\x12timeToFirstTokenMs\x88\x01\x01\x12\x1f\n" +
+	"\vprompt_name\x18\x16 \x01(\tR\n" +
+	"promptName\x12%\n" +
+	"\x0eprompt_version\x18\x17 \x01(\tR\rpromptVersion\x12\x17\n" +
+	"\x04cost\x18\x18 \x01(\x01H\x01R\x04cost\x88\x01\x01\x12!\n" +
+	"\fservice_tier\x18\x19 \x01(\tR\vserviceTierB\x19\n" +
+	"\x17_time_to_first_token_msB\a\n" +
+	"\x05_cost\"F\n" +
 	"\n" +
 	"ContextRun\x12\"\n" +
 	"\rlast_entry_id\x18\x01 \x01(\tR\vlastEntryId\x12\x14\n" +
@@ -4927,7 +5527,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"toolCallId\x12\x19\n" +
 	"\bis_error\x18\x06 \x01(\bR\aisError\x12\x14\n" +
 	"\x05named\x18\a \x01(\bR\x05named\x12 \n" +
-	"\vprovisional\x18\b \x01(\bR\vprovisional*\xe5\x02\n" +
+	"\vprovisional\x18\b \x01(\bR\vprovisional*\x91\x03\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -4942,7 +5542,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x11NODE_TYPE_PENDING\x10g\x12\x14\n" +
 	"\x10NODE_TYPE_MEMORY\x10h\x12\x18\n" +
 	"\x14NODE_TYPE_CHECKPOINT\x10i\x12\x1d\n" +
-	"\x19NODE_TYPE_CHECKPOINT_BLOB\x10j*\x8c\x02\n" +
+	"\x19NODE_TYPE_CHECKPOINT_BLOB\x10j\x12\x12\n" +
+	"\x0eNODE_TYPE_SPAN\x10k\x12\x16\n" +
+	"\x12NODE_TYPE_DOCUMENT\x10l*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +
@@ -5017,7 +5619,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -5068,150 +5670,169 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*MetricsResponse)(nil),            // 46: llm.memory.graph.v1.MetricsResponse
 	(*CloseSessionRequest)(nil),        // 47: llm.memory.graph.v1.CloseSessionRequest
 	(*Recording)(nil),                  // 48: llm.memory.graph.v1.Recording
-	(*CheckpointRecord)(nil),           // 49: llm.memory.graph.v1.CheckpointRecord
-	(*CheckpointBlob)(nil),             // 50: llm.memory.graph.v1.CheckpointBlob
-	(*Memory)(nil),                     // 51: llm.memory.graph.v1.Memory
-	(*Attachment)(nil),                 // 52: llm.memory.graph.v1.Attachment
-	(*ModelCall)(nil),                  // 53: llm.memory.graph.v1.ModelCall
-	(*ContextRun)(nil),                 // 54: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 55: llm.memory.graph.v1.ContextEntry
-	nil,                                // 56: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 57: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 58: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 59: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 60: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 61: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 62: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 63: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 64: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 65: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 66: llm.memory.graph.v1.Memory.MetadataEntry
-	(*timestamppb.Timestamp)(nil),      // 67: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 68: google.protobuf.Empty
+	(*StoredSpan)(nil),                 // 49: llm.memory.graph.v1.StoredSpan
+	(*Warning)(nil),                    // 50: llm.memory.graph.v1.Warning
+	(*Labels)(nil),                     // 51: llm.memory.graph.v1.Labels
+	(*StoredDocument)(nil),             // 52: llm.memory.graph.v1.StoredDocument
+	(*DocumentUse)(nil),                // 53: llm.memory.graph.v1.DocumentUse
+	(*CheckpointRecord)(nil),           // 54: llm.memory.graph.v1.CheckpointRecord
+	(*CheckpointBlob)(nil),             // 55: llm.memory.graph.v1.CheckpointBlob
+	(*Memory)(nil),                     // 56: llm.memory.graph.v1.Memory
+	(*Attachment)(nil),                 // 57: llm.memory.graph.v1.Attachment
+	(*ModelCall)(nil),                  // 58: llm.memory.graph.v1.ModelCall
+	(*ContextRun)(nil),                 // 59: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 60: llm.memory.graph.v1.ContextEntry
+	nil,                                // 61: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 62: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 63: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 64: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 65: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 66: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 67: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 68: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 69: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 70: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 71: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 72: llm.memory.graph.v1.Memory.MetadataEntry
+	(*timestamppb.Timestamp)(nil),      // 73: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 74: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	67, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	67, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	56, // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
-	0,  // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	67, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
-	7,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
-	8,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
-	9,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
-	10, // 8: llm.memory.graph.v1.Node.agent:type_name -> llm.memory.graph.v1.AgentNode
-	11, // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
-	5,  // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
-	48, // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	67, // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
-	14, // 13: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	67, // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
-	13, // 15: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	15, // 16: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	67, // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	57, // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	67, // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	58, // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
-	16, // 21: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	67, // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	59, // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
-	1,  // 24: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	67, // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	60, // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	61, // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	62, // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	63, // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	5,  // 30: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
-	6,  // 31: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
-	6,  // 32: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
-	6,  // 33: llm.memory.graph.v1.BatchCreateNodesRequest.nodes:type_name -> llm.memory.graph.v1.Node
-	6,  // 34: llm.memory.graph.v1.BatchCreateNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	6,  // 35: llm.memory.graph.v1.BatchGetNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	12, // 36: llm.memory.graph.v1.CreateEdgeRequest.edge:type_name -> llm.memory.graph.v1.Edge
-	2,  // 37: llm.memory.graph.v1.GetEdgesRequest.direction:type_name -> llm.memory.graph.v1.EdgeDirection
-	1,  // 38: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
-	12, // 39: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
-	0,  // 40: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	67, // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	67, // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	64, // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
-	6,  // 44: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	14, // 45: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	13, // 46: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	15, // 47: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	9,  // 48: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
-	11, // 49: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	65, // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	3,  // 51: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
-	3,  // 52: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	67, // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
-	42, // 54: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
-	4,  // 55: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
-	52, // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
-	53, // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	55, // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
-	51, // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
-	49, // 60: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
-	50, // 61: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
-	66, // 62: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	67, // 63: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	67, // 64: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	67, // 65: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	54, // 66: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	17, // 67: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	18, // 68: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	19, // 69: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	20, // 70: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	22, // 71: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	23, // 72: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	24, // 73: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	25, // 74: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	26, // 75: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	28, // 76: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	30, // 77: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	31, // 78: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	33, // 79: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	34, // 80: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	34, // 81: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	36, // 82: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	37, // 83: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	38, // 84: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	39, // 85: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	40, // 86: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	41, // 87: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	43, // 88: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	68, // 89: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	68, // 90: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	47, // 91: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	5,  // 92: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	5,  // 93: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	68, // 94: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	21, // 95: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	6,  // 96: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	6,  // 97: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	6,  // 98: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	68, // 99: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	27, // 100: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	29, // 101: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	12, // 102: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	32, // 103: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	68, // 104: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	35, // 105: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	6,  // 106: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	7,  // 107: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	8,  // 108: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	9,  // 109: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	11, // 110: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	7,  // 111: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	42, // 112: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	44, // 113: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	45, // 114: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	46, // 115: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	5,  // 116: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	92, // [92:117] is the sub-list for method output_type
-	67, // [67:92] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	73,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	73,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	61,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
+	73,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	7,   // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
+	8,   // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
+	9,   // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
+	10,  // 8: llm.memory.graph.v1.Node.agent:type_name -> llm.memory.graph.v1.AgentNode
+	11,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
+	5,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
+	48,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
+	73,  // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	14,  // 13: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
+	73,  // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	13,  // 15: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	15,  // 16: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
+	73,  // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	62,  // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	73,  // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	63,  // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	16,  // 21: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
+	73,  // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	64,  // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	1,   // 24: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
+	73,  // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	65,  // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	66,  // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	67,  // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	68,  // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	5,   // 30: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
+	6,   // 31: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
+	6,   // 32: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
+	6,   // 33: llm.memory.graph.v1.BatchCreateNodesRequest.nodes:type_name -> llm.memory.graph.v1.Node
+	6,   // 34: llm.memory.graph.v1.BatchCreateNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	6,   // 35: llm.memory.graph.v1.BatchGetNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	12,  // 36: llm.memory.graph.v1.CreateEdgeRequest.edge:type_name -> llm.memory.graph.v1.Edge
+	2,   // 37: llm.memory.graph.v1.GetEdgesRequest.direction:type_name -> llm.memory.graph.v1.EdgeDirection
+	1,   // 38: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
+	12,  // 39: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
+	0,   // 40: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
+	73,  // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	73,  // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	69,  // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	6,   // 44: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	14,  // 45: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
+	13,  // 46: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	15,  // 47: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
+	9,   // 48: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
+	11,  // 49: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
+	70,  // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	3,   // 51: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
+	3,   // 52: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
+	73,  // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	42,  // 54: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
+	4,   // 55: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
+	57,  // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
+	58,  // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
+	60,  // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	56,  // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
+	54,  // 60: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
+	55,  // 61: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
+	49,  // 62: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
+	52,  // 63: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
+	73,  // 64: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	73,  // 65: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	71,  // 66: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	50,  // 67: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
+	53,  // 68: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	51,  // 69: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
+	13,  // 70: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	73,  // 71: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	72,  // 72: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	73,  // 73: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	73,  // 74: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	73,  // 75: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	59,  // 76: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	51,  // 77: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	53,  // 78: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	73,  // 79: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	17,  // 80: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	18,  // 81: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	19,  // 82: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	20,  // 83: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	22,  // 84: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	23,  // 85: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	24,  // 86: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	25,  // 87: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	26,  // 88: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	28,  // 89: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	30,  // 90: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	31,  // 91: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	33,  // 92: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	34,  // 93: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	34,  // 94: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	36,  // 95: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	37,  // 96: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	38,  // 97: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	39,  // 98: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	40,  // 99: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	41,  // 100: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	43,  // 101: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	74,  // 102: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	74,  // 103: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	47,  // 104: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	5,   // 105: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	5,   // 106: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	74,  // 107: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	21,  // 108: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	6,   // 109: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	6,   // 110: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	6,   // 111: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	74,  // 112: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	27,  // 113: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	29,  // 114: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	12,  // 115: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	32,  // 116: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	74,  // 117: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	35,  // 118: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	6,   // 119: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	7,   // 120: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	8,   // 121: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	9,   // 122: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	11,  // 123: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	7,   // 124: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	42,  // 125: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	44,  // 126: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	45,  // 127: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	46,  // 128: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	5,   // 129: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	105, // [105:130] is the sub-list for method output_type
+	80,  // [80:105] is the sub-list for method input_type
+	80,  // [80:80] is the sub-list for extension type_name
+	80,  // [80:80] is the sub-list for extension extendee
+	0,   // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -5238,13 +5859,15 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[31].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[32].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[36].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   62,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

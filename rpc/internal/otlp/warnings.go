@@ -1,0 +1,47 @@
+package otlp
+
+import (
+	"fmt"
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// The reasons of warnings. They are the values of a metric's label, and docs/OTLP.md lists them.
+const (
+	// unreadable: a value was not understood, and the call or the tool run lacks it. The span keeps the attribute.
+	unreadable = "unreadable"
+	// cutBySender: the SDK dropped or shortened attributes.
+	cutBySender = "cut_by_sender"
+	// cutByServer: a value exceeded a limit of this server.
+	cutByServer = "cut_by_server"
+	// tokens: a count fits nowhere, or the counts do not add up to their total.
+	tokens = "tokens"
+	// incomplete: the model saw something that the span does not have.
+	incomplete = "incomplete"
+	// refused: the span is invalid or erased, or a plugin refused a part of it.
+	refused = "refused"
+)
+
+// Reasons lists the reasons of warnings.
+func Reasons() []string {
+	return []string{unreadable, cutBySender, cutByServer, tokens, incomplete, refused}
+}
+
+// maxWarnings bounds the warnings of a span.
+const maxWarnings = 16
+
+// warn adds a warning. Its message goes to the exporter and to the log, so it names attributes but quotes no content.
+func (s *span) warn(reason, format string, args ...any) {
+	message := clip(fmt.Sprintf(format, args...), 300)
+	if len(s.warnings) < maxWarnings && !slices.ContainsFunc(s.warnings, func(w *pb.Warning) bool { return w.Message == message }) {
+		s.warnings = append(s.warnings, &pb.Warning{Reason: reason, Message: message})
+	}
+}
+
+// leaveOut warns that a part could not be read, if err is not nil.
+func (s *span) leaveOut(what string, err error) {
+	if err != nil {
+		s.warn(unreadable, "%s was left out: %v", what, err)
+	}
+}
