@@ -163,6 +163,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".GetSessionSummaryRequest":        "request of UsageService.GetSessionSummary",
 	apiPackage + ".SessionSummary":                  "a session with its totals",
 	apiPackage + ".ModelPrice":                      "the price of one model",
+	apiPackage + ".PriceTier":                       "the price of some calls of a model",
 	apiPackage + ".PriceTable":                      "the prices of a tenant",
 	apiPackage + ".ListPricesRequest":               "request of UsageService.ListPrices",
 	apiPackage + ".UpdatePricesRequest":             "request of UsageService.UpdatePrices",

@@ -28,8 +28,9 @@ const (
 // calls that have no such value.
 type UsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 8 of: model, agent, tool, template, template_version, session, metadata.KEY (of the session), and one of hour,
-	// day, week and month. An entry may be a comma-separated list. With `tool`, only tool invocations are counted.
+	// At most 8 of: model, agent, tool, template, template_version, session, environment, release, tag (or tags), metadata.KEY (of
+	// the session), and one of hour, day, week and month. An entry may be a comma-separated list. With `tool`, only tool
+	// invocations are counted. A call is in the row of each of its tags, and once in the total.
 	GroupBy []string `protobuf:"bytes,1,rep,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
 	// Inclusive.
 	After *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
@@ -48,7 +49,11 @@ type UsageRequest struct {
 	// calls, total_tokens, cost, failed_calls, tool_calls or tool_failures, highest first. By default rows are ordered by group.
 	OrderBy string `protobuf:"bytes,11,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
 	// 0 means 10,000; at most 100,000.
-	Limit         int32 `protobuf:"varint,12,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit       int32   `protobuf:"varint,12,opt,name=limit,proto3" json:"limit,omitempty"`
+	Environment *string `protobuf:"bytes,13,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	Release     *string `protobuf:"bytes,14,opt,name=release,proto3,oneof" json:"release,omitempty"`
+	// Tags that a call must all have; at most 16.
+	Tags          []string `protobuf:"bytes,15,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +172,27 @@ func (x *UsageRequest) GetLimit() int32 {
 	return 0
 }
 
+func (x *UsageRequest) GetEnvironment() string {
+	if x != nil && x.Environment != nil {
+		return *x.Environment
+	}
+	return ""
+}
+
+func (x *UsageRequest) GetRelease() string {
+	if x != nil && x.Release != nil {
+		return *x.Release
+	}
+	return ""
+}
+
+func (x *UsageRequest) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
 type UsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Groups without calls and tool invocations have no row.
@@ -178,9 +204,13 @@ type UsageResponse struct {
 	// The models that have token counts but no price; at most 1000, sorted.
 	UnpricedModels []string `protobuf:"bytes,4,rep,name=unpriced_models,json=unpricedModels,proto3" json:"unpriced_models,omitempty"`
 	// The query read one session after another, because no rollup covers its metadata keys or it names sessions.
-	Scanned       bool `protobuf:"varint,5,opt,name=scanned,proto3" json:"scanned,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Scanned bool `protobuf:"varint,5,opt,name=scanned,proto3" json:"scanned,omitempty"`
+	// As in PriceTable.
+	Currency string `protobuf:"bytes,6,opt,name=currency,proto3" json:"currency,omitempty"`
+	// The date of the built-in list prices, if they priced a call.
+	DefaultPricesDate string `protobuf:"bytes,7,opt,name=default_prices_date,json=defaultPricesDate,proto3" json:"default_prices_date,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UsageResponse) Reset() {
@@ -248,6 +278,20 @@ func (x *UsageResponse) GetScanned() bool {
 	return false
 }
 
+func (x *UsageResponse) GetCurrency() string {
+	if x != nil {
+		return x.Currency
+	}
+	return ""
+}
+
+func (x *UsageResponse) GetDefaultPricesDate() string {
+	if x != nil {
+		return x.DefaultPricesDate
+	}
+	return ""
+}
+
 // UsageRow is the totals of one group.
 type UsageRow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -268,18 +312,31 @@ type UsageRow struct {
 	ReasoningTokens     int64 `protobuf:"varint,9,opt,name=reasoning_tokens,json=reasoningTokens,proto3" json:"reasoning_tokens,omitempty"`
 	// Calls that state neither input nor output tokens.
 	CallsWithoutTokens int64 `protobuf:"varint,10,opt,name=calls_without_tokens,json=callsWithoutTokens,proto3" json:"calls_without_tokens,omitempty"`
-	// Of the calls that have a price and token counts, in the currency of the price table. Absent if there is no such call.
+	// Of the chat, embedding and reranking calls that have a price and token counts, or a stated cost. Absent if there is none.
 	Cost *float64 `protobuf:"fixed64,11,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
-	// Calls that `cost` leaves out, because they have no price or no token counts.
+	// Calls of all three kinds that `cost` leaves out, because they have no price or no token counts.
 	UnpricedCalls int64 `protobuf:"varint,12,opt,name=unpriced_calls,json=unpricedCalls,proto3" json:"unpriced_calls,omitempty"`
 	// Absent if no call states its latency.
 	Latency      *Latency `protobuf:"bytes,13,opt,name=latency,proto3" json:"latency,omitempty"`
 	ToolCalls    int64    `protobuf:"varint,14,opt,name=tool_calls,json=toolCalls,proto3" json:"tool_calls,omitempty"`
 	ToolFailures int64    `protobuf:"varint,15,opt,name=tool_failures,json=toolFailures,proto3" json:"tool_failures,omitempty"`
 	// Absent if no tool invocation states its duration.
-	ToolLatency   *Latency `protobuf:"bytes,16,opt,name=tool_latency,json=toolLatency,proto3" json:"tool_latency,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ToolLatency *Latency `protobuf:"bytes,16,opt,name=tool_latency,json=toolLatency,proto3" json:"tool_latency,omitempty"`
+	// The currency of the costs, as in PriceTable. Empty if `cost` is absent.
+	Currency string `protobuf:"bytes,17,opt,name=currency,proto3" json:"currency,omitempty"`
+	// Absent if no call states it.
+	TimeToFirstToken *Latency `protobuf:"bytes,18,opt,name=time_to_first_token,json=timeToFirstToken,proto3" json:"time_to_first_token,omitempty"`
+	// Embedding and reranking calls are not in `calls`, its failures, tokens and latency. Their costs are parts of `cost`.
+	EmbeddingCalls    int64    `protobuf:"varint,19,opt,name=embedding_calls,json=embeddingCalls,proto3" json:"embedding_calls,omitempty"`
+	EmbeddingFailures int64    `protobuf:"varint,20,opt,name=embedding_failures,json=embeddingFailures,proto3" json:"embedding_failures,omitempty"`
+	EmbeddingTokens   int64    `protobuf:"varint,21,opt,name=embedding_tokens,json=embeddingTokens,proto3" json:"embedding_tokens,omitempty"`
+	EmbeddingCost     *float64 `protobuf:"fixed64,22,opt,name=embedding_cost,json=embeddingCost,proto3,oneof" json:"embedding_cost,omitempty"`
+	RerankCalls       int64    `protobuf:"varint,23,opt,name=rerank_calls,json=rerankCalls,proto3" json:"rerank_calls,omitempty"`
+	RerankFailures    int64    `protobuf:"varint,24,opt,name=rerank_failures,json=rerankFailures,proto3" json:"rerank_failures,omitempty"`
+	RerankTokens      int64    `protobuf:"varint,25,opt,name=rerank_tokens,json=rerankTokens,proto3" json:"rerank_tokens,omitempty"`
+	RerankCost        *float64 `protobuf:"fixed64,26,opt,name=rerank_cost,json=rerankCost,proto3,oneof" json:"rerank_cost,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UsageRow) Reset() {
@@ -424,6 +481,76 @@ func (x *UsageRow) GetToolLatency() *Latency {
 	return nil
 }
 
+func (x *UsageRow) GetCurrency() string {
+	if x != nil {
+		return x.Currency
+	}
+	return ""
+}
+
+func (x *UsageRow) GetTimeToFirstToken() *Latency {
+	if x != nil {
+		return x.TimeToFirstToken
+	}
+	return nil
+}
+
+func (x *UsageRow) GetEmbeddingCalls() int64 {
+	if x != nil {
+		return x.EmbeddingCalls
+	}
+	return 0
+}
+
+func (x *UsageRow) GetEmbeddingFailures() int64 {
+	if x != nil {
+		return x.EmbeddingFailures
+	}
+	return 0
+}
+
+func (x *UsageRow) GetEmbeddingTokens() int64 {
+	if x != nil {
+		return x.EmbeddingTokens
+	}
+	return 0
+}
+
+func (x *UsageRow) GetEmbeddingCost() float64 {
+	if x != nil && x.EmbeddingCost != nil {
+		return *x.EmbeddingCost
+	}
+	return 0
+}
+
+func (x *UsageRow) GetRerankCalls() int64 {
+	if x != nil {
+		return x.RerankCalls
+	}
+	return 0
+}
+
+func (x *UsageRow) GetRerankFailures() int64 {
+	if x != nil {
+		return x.RerankFailures
+	}
+	return 0
+}
+
+func (x *UsageRow) GetRerankTokens() int64 {
+	if x != nil {
+		return x.RerankTokens
+	}
+	return 0
+}
+
+func (x *UsageRow) GetRerankCost() float64 {
+	if x != nil && x.RerankCost != nil {
+		return *x.RerankCost
+	}
+	return 0
+}
+
 // Latency summarizes durations. The mean is exact; percentiles are by nearest rank, within 1.6 %.
 type Latency struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -531,8 +658,12 @@ type ListSessionSummariesRequest struct {
 	Tool     *string `protobuf:"bytes,10,opt,name=tool,proto3,oneof" json:"tool,omitempty"`
 	Template *string `protobuf:"bytes,11,opt,name=template,proto3,oneof" json:"template,omitempty"`
 	// 0 means 100; at most 1000.
-	Limit         int32  `protobuf:"varint,12,opt,name=limit,proto3" json:"limit,omitempty"`
-	PageToken     string `protobuf:"bytes,13,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Limit     int32  `protobuf:"varint,12,opt,name=limit,proto3" json:"limit,omitempty"`
+	PageToken string `protobuf:"bytes,13,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// The session has a call with this environment, one with this release, and one with each of at most 16 tags.
+	Environment   *string  `protobuf:"bytes,14,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	Release       *string  `protobuf:"bytes,15,opt,name=release,proto3,oneof" json:"release,omitempty"`
+	Tags          []string `protobuf:"bytes,16,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -658,6 +789,27 @@ func (x *ListSessionSummariesRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ListSessionSummariesRequest) GetEnvironment() string {
+	if x != nil && x.Environment != nil {
+		return *x.Environment
+	}
+	return ""
+}
+
+func (x *ListSessionSummariesRequest) GetRelease() string {
+	if x != nil && x.Release != nil {
+		return *x.Release
+	}
+	return ""
+}
+
+func (x *ListSessionSummariesRequest) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
 type ListSessionSummariesResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sessions []*SessionSummary      `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
@@ -779,6 +931,9 @@ type SessionSummary struct {
 	Models        []string `protobuf:"bytes,13,rep,name=models,proto3" json:"models,omitempty"`
 	Agents        []string `protobuf:"bytes,14,rep,name=agents,proto3" json:"agents,omitempty"`
 	Tools         []string `protobuf:"bytes,15,rep,name=tools,proto3" json:"tools,omitempty"`
+	Environments  []string `protobuf:"bytes,16,rep,name=environments,proto3" json:"environments,omitempty"`
+	Releases      []string `protobuf:"bytes,17,rep,name=releases,proto3" json:"releases,omitempty"`
+	Tags          []string `protobuf:"bytes,18,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -918,19 +1073,45 @@ func (x *SessionSummary) GetTools() []string {
 	return nil
 }
 
-// ModelPrice is what a million tokens cost, from 0 to 1,000,000,000. All prices of a tenant are in one currency of its choice.
+func (x *SessionSummary) GetEnvironments() []string {
+	if x != nil {
+		return x.Environments
+	}
+	return nil
+}
+
+func (x *SessionSummary) GetReleases() []string {
+	if x != nil {
+		return x.Releases
+	}
+	return nil
+}
+
+func (x *SessionSummary) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+// ModelPrice is what a million tokens cost, from 0 to 1,000,000,000. All prices of a tenant are in the currency of its table.
 type ModelPrice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 256 bytes, matched in any case. It also covers this name with a provider prefix or a date, such as
 	// openai/gpt-4o-2024-08-06 for gpt-4o, unless that has a price of its own.
 	Model string `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
-	// Required.
+	// Input and output are required, unless only the tiers are to apply.
 	Input *float64 `protobuf:"fixed64,2,opt,name=input,proto3,oneof" json:"input,omitempty"`
-	// Required. It applies to reasoning too.
+	// It applies to reasoning too.
 	Output *float64 `protobuf:"fixed64,3,opt,name=output,proto3,oneof" json:"output,omitempty"`
 	// Input that was read from the provider's cache, and input that was written to it. By default the price of input.
 	CachedInput   *float64 `protobuf:"fixed64,4,opt,name=cached_input,json=cachedInput,proto3,oneof" json:"cached_input,omitempty"`
 	CacheCreation *float64 `protobuf:"fixed64,5,opt,name=cache_creation,json=cacheCreation,proto3,oneof" json:"cache_creation,omitempty"`
+	// What each call costs in addition to its tokens, as for a reranker.
+	PerCall *float64 `protobuf:"fixed64,6,opt,name=per_call,json=perCall,proto3,oneof" json:"per_call,omitempty"`
+	// At most 32. Of those whose conditions a call meets, the latest `from_date` applies, then one with a service tier, then the
+	// highest input size. If it meets none, the prices above apply.
+	Tiers         []*PriceTier `protobuf:"bytes,7,rep,name=tiers,proto3" json:"tiers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1000,17 +1181,147 @@ func (x *ModelPrice) GetCacheCreation() float64 {
 	return 0
 }
 
+func (x *ModelPrice) GetPerCall() float64 {
+	if x != nil && x.PerCall != nil {
+		return *x.PerCall
+	}
+	return 0
+}
+
+func (x *ModelPrice) GetTiers() []*PriceTier {
+	if x != nil {
+		return x.Tiers
+	}
+	return nil
+}
+
+// PriceTier is the price of all tokens of the calls that meet its conditions, of which it has at least one.
+type PriceTier struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first day on which it applies, in UTC, such as 2026-03-01.
+	FromDate string `protobuf:"bytes,1,opt,name=from_date,json=fromDate,proto3" json:"from_date,omitempty"`
+	// The call has more input tokens than this: 32000, 100000, 128000, 200000, 256000, 272000 or 512000.
+	AboveInputTokens int32 `protobuf:"varint,2,opt,name=above_input_tokens,json=aboveInputTokens,proto3" json:"above_input_tokens,omitempty"`
+	// The provider's service tier, such as flex, priority or batch; at most 64 bytes.
+	ServiceTier string `protobuf:"bytes,3,opt,name=service_tier,json=serviceTier,proto3" json:"service_tier,omitempty"`
+	// As in ModelPrice. Input and output are required.
+	Input         *float64 `protobuf:"fixed64,4,opt,name=input,proto3,oneof" json:"input,omitempty"`
+	Output        *float64 `protobuf:"fixed64,5,opt,name=output,proto3,oneof" json:"output,omitempty"`
+	CachedInput   *float64 `protobuf:"fixed64,6,opt,name=cached_input,json=cachedInput,proto3,oneof" json:"cached_input,omitempty"`
+	CacheCreation *float64 `protobuf:"fixed64,7,opt,name=cache_creation,json=cacheCreation,proto3,oneof" json:"cache_creation,omitempty"`
+	PerCall       *float64 `protobuf:"fixed64,8,opt,name=per_call,json=perCall,proto3,oneof" json:"per_call,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PriceTier) Reset() {
+	*x = PriceTier{}
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PriceTier) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PriceTier) ProtoMessage() {}
+
+func (x *PriceTier) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PriceTier.ProtoReflect.Descriptor instead.
+func (*PriceTier) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PriceTier) GetFromDate() string {
+	if x != nil {
+		return x.FromDate
+	}
+	return ""
+}
+
+func (x *PriceTier) GetAboveInputTokens() int32 {
+	if x != nil {
+		return x.AboveInputTokens
+	}
+	return 0
+}
+
+func (x *PriceTier) GetServiceTier() string {
+	if x != nil {
+		return x.ServiceTier
+	}
+	return ""
+}
+
+func (x *PriceTier) GetInput() float64 {
+	if x != nil && x.Input != nil {
+		return *x.Input
+	}
+	return 0
+}
+
+func (x *PriceTier) GetOutput() float64 {
+	if x != nil && x.Output != nil {
+		return *x.Output
+	}
+	return 0
+}
+
+func (x *PriceTier) GetCachedInput() float64 {
+	if x != nil && x.CachedInput != nil {
+		return *x.CachedInput
+	}
+	return 0
+}
+
+func (x *PriceTier) GetCacheCreation() float64 {
+	if x != nil && x.CacheCreation != nil {
+		return *x.CacheCreation
+	}
+	return 0
+}
+
+func (x *PriceTier) GetPerCall() float64 {
+	if x != nil && x.PerCall != nil {
+		return *x.PerCall
+	}
+	return 0
+}
+
 // PriceTable holds at most 2000 prices, ordered by model.
 type PriceTable struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prices        []*ModelPrice          `protobuf:"bytes,1,rep,name=prices,proto3" json:"prices,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tenant's own prices, which win over a stated cost and over the list prices.
+	Prices []*ModelPrice `protobuf:"bytes,1,rep,name=prices,proto3" json:"prices,omitempty"`
+	// An ISO 4217 code, by default USD. Empty for prices that were set below feature level 3, until it is set. Stated costs and
+	// list prices count only in USD.
+	Currency string `protobuf:"bytes,2,opt,name=currency,proto3" json:"currency,omitempty"`
+	// When the built-in list prices apply: on, off, or auto for while `prices` is empty.
+	Defaults string `protobuf:"bytes,3,opt,name=defaults,proto3" json:"defaults,omitempty"`
+	// Whether they apply now, and the day on which they were collected.
+	DefaultsApply     bool   `protobuf:"varint,4,opt,name=defaults_apply,json=defaultsApply,proto3" json:"defaults_apply,omitempty"`
+	DefaultPricesDate string `protobuf:"bytes,5,opt,name=default_prices_date,json=defaultPricesDate,proto3" json:"default_prices_date,omitempty"`
+	// The list prices, in USD. Only with include_defaults.
+	DefaultPrices []*ModelPrice `protobuf:"bytes,6,rep,name=default_prices,json=defaultPrices,proto3" json:"default_prices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PriceTable) Reset() {
 	*x = PriceTable{}
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1333,7 @@ func (x *PriceTable) String() string {
 func (*PriceTable) ProtoMessage() {}
 
 func (x *PriceTable) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1346,7 @@ func (x *PriceTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PriceTable.ProtoReflect.Descriptor instead.
 func (*PriceTable) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PriceTable) GetPrices() []*ModelPrice {
@@ -1045,15 +1356,52 @@ func (x *PriceTable) GetPrices() []*ModelPrice {
 	return nil
 }
 
+func (x *PriceTable) GetCurrency() string {
+	if x != nil {
+		return x.Currency
+	}
+	return ""
+}
+
+func (x *PriceTable) GetDefaults() string {
+	if x != nil {
+		return x.Defaults
+	}
+	return ""
+}
+
+func (x *PriceTable) GetDefaultsApply() bool {
+	if x != nil {
+		return x.DefaultsApply
+	}
+	return false
+}
+
+func (x *PriceTable) GetDefaultPricesDate() string {
+	if x != nil {
+		return x.DefaultPricesDate
+	}
+	return ""
+}
+
+func (x *PriceTable) GetDefaultPrices() []*ModelPrice {
+	if x != nil {
+		return x.DefaultPrices
+	}
+	return nil
+}
+
 type ListPricesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also return the built-in list prices.
+	IncludeDefaults bool `protobuf:"varint,1,opt,name=include_defaults,json=includeDefaults,proto3" json:"include_defaults,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListPricesRequest) Reset() {
 	*x = ListPricesRequest{}
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1413,7 @@ func (x *ListPricesRequest) String() string {
 func (*ListPricesRequest) ProtoMessage() {}
 
 func (x *ListPricesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1426,14 @@ func (x *ListPricesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPricesRequest.ProtoReflect.Descriptor instead.
 func (*ListPricesRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ListPricesRequest) GetIncludeDefaults() bool {
+	if x != nil {
+		return x.IncludeDefaults
+	}
+	return false
 }
 
 type UpdatePricesRequest struct {
@@ -1086,14 +1441,17 @@ type UpdatePricesRequest struct {
 	// Each replaces the price of its model.
 	Prices []*ModelPrice `protobuf:"bytes,1,rep,name=prices,proto3" json:"prices,omitempty"`
 	// Models whose price is removed. NOT_FOUND if one has none.
-	Remove        []string `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`
+	Remove []string `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`
+	// As in PriceTable; empty keeps the setting. A new currency converts nothing.
+	Defaults      string `protobuf:"bytes,3,opt,name=defaults,proto3" json:"defaults,omitempty"`
+	Currency      string `protobuf:"bytes,4,opt,name=currency,proto3" json:"currency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdatePricesRequest) Reset() {
 	*x = UpdatePricesRequest{}
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1463,7 @@ func (x *UpdatePricesRequest) String() string {
 func (*UpdatePricesRequest) ProtoMessage() {}
 
 func (x *UpdatePricesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1476,7 @@ func (x *UpdatePricesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePricesRequest.ProtoReflect.Descriptor instead.
 func (*UpdatePricesRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{11}
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UpdatePricesRequest) GetPrices() []*ModelPrice {
@@ -1135,11 +1493,25 @@ func (x *UpdatePricesRequest) GetRemove() []string {
 	return nil
 }
 
+func (x *UpdatePricesRequest) GetDefaults() string {
+	if x != nil {
+		return x.Defaults
+	}
+	return ""
+}
+
+func (x *UpdatePricesRequest) GetCurrency() string {
+	if x != nil {
+		return x.Currency
+	}
+	return ""
+}
+
 var File_llm_memory_graph_v1_usage_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x04\n" +
+	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x96\x05\n" +
 	"\fUsageRequest\x12\x19\n" +
 	"\bgroup_by\x18\x01 \x03(\tR\agroupBy\x120\n" +
 	"\x05after\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
@@ -1154,20 +1526,28 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\ttime_zone\x18\n" +
 	" \x01(\tR\btimeZone\x12\x19\n" +
 	"\border_by\x18\v \x01(\tR\aorderBy\x12\x14\n" +
-	"\x05limit\x18\f \x01(\x05R\x05limit\x1a;\n" +
+	"\x05limit\x18\f \x01(\x05R\x05limit\x12%\n" +
+	"\venvironment\x18\r \x01(\tH\x04R\venvironment\x88\x01\x01\x12\x1d\n" +
+	"\arelease\x18\x0e \x01(\tH\x05R\arelease\x88\x01\x01\x12\x12\n" +
+	"\x04tags\x18\x0f \x03(\tR\x04tags\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
 	"\x06_modelB\b\n" +
 	"\x06_agentB\a\n" +
 	"\x05_toolB\v\n" +
-	"\t_template\"\xd8\x01\n" +
+	"\t_templateB\x0e\n" +
+	"\f_environmentB\n" +
+	"\n" +
+	"\b_release\"\xa4\x02\n" +
 	"\rUsageResponse\x121\n" +
 	"\x04rows\x18\x01 \x03(\v2\x1d.llm.memory.graph.v1.UsageRowR\x04rows\x123\n" +
 	"\x05total\x18\x02 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05total\x12\x1c\n" +
 	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12'\n" +
 	"\x0funpriced_models\x18\x04 \x03(\tR\x0eunpricedModels\x12\x18\n" +
-	"\ascanned\x18\x05 \x01(\bR\ascanned\"\xee\x05\n" +
+	"\ascanned\x18\x05 \x01(\bR\ascanned\x12\x1a\n" +
+	"\bcurrency\x18\x06 \x01(\tR\bcurrency\x12.\n" +
+	"\x13default_prices_date\x18\a \x01(\tR\x11defaultPricesDate\"\xc0\t\n" +
 	"\bUsageRow\x12>\n" +
 	"\x05group\x18\x01 \x03(\v2(.llm.memory.graph.v1.UsageRow.GroupEntryR\x05group\x12\x14\n" +
 	"\x05calls\x18\x02 \x01(\x03R\x05calls\x12!\n" +
@@ -1186,19 +1566,32 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\n" +
 	"tool_calls\x18\x0e \x01(\x03R\ttoolCalls\x12#\n" +
 	"\rtool_failures\x18\x0f \x01(\x03R\ftoolFailures\x12?\n" +
-	"\ftool_latency\x18\x10 \x01(\v2\x1c.llm.memory.graph.v1.LatencyR\vtoolLatency\x1a8\n" +
+	"\ftool_latency\x18\x10 \x01(\v2\x1c.llm.memory.graph.v1.LatencyR\vtoolLatency\x12\x1a\n" +
+	"\bcurrency\x18\x11 \x01(\tR\bcurrency\x12K\n" +
+	"\x13time_to_first_token\x18\x12 \x01(\v2\x1c.llm.memory.graph.v1.LatencyR\x10timeToFirstToken\x12'\n" +
+	"\x0fembedding_calls\x18\x13 \x01(\x03R\x0eembeddingCalls\x12-\n" +
+	"\x12embedding_failures\x18\x14 \x01(\x03R\x11embeddingFailures\x12)\n" +
+	"\x10embedding_tokens\x18\x15 \x01(\x03R\x0fembeddingTokens\x12*\n" +
+	"\x0eembedding_cost\x18\x16 \x01(\x01H\x01R\rembeddingCost\x88\x01\x01\x12!\n" +
+	"\frerank_calls\x18\x17 \x01(\x03R\vrerankCalls\x12'\n" +
+	"\x0frerank_failures\x18\x18 \x01(\x03R\x0ererankFailures\x12#\n" +
+	"\rrerank_tokens\x18\x19 \x01(\x03R\frerankTokens\x12$\n" +
+	"\vrerank_cost\x18\x1a \x01(\x01H\x02R\n" +
+	"rerankCost\x88\x01\x01\x1a8\n" +
 	"\n" +
 	"GroupEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\a\n" +
-	"\x05_cost\"\x94\x01\n" +
+	"\x05_costB\x11\n" +
+	"\x0f_embedding_costB\x0e\n" +
+	"\f_rerank_cost\"\x94\x01\n" +
 	"\aLatency\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x17\n" +
 	"\amean_ms\x18\x02 \x01(\x01R\x06meanMs\x12\x15\n" +
 	"\x06p50_ms\x18\x03 \x01(\x01R\x05p50Ms\x12\x15\n" +
 	"\x06p90_ms\x18\x04 \x01(\x01R\x05p90Ms\x12\x15\n" +
 	"\x06p95_ms\x18\x05 \x01(\x01R\x05p95Ms\x12\x15\n" +
-	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\xad\x05\n" +
+	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\xa3\x06\n" +
 	"\x1bListSessionSummariesRequest\x12Z\n" +
 	"\bmetadata\x18\x01 \x03(\v2>.llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntryR\bmetadata\x12\x1f\n" +
 	"\vsession_key\x18\x02 \x01(\tR\n" +
@@ -1216,20 +1609,26 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\btemplate\x18\v \x01(\tH\x03R\btemplate\x88\x01\x01\x12\x14\n" +
 	"\x05limit\x18\f \x01(\x05R\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\r \x01(\tR\tpageToken\x1a;\n" +
+	"page_token\x18\r \x01(\tR\tpageToken\x12%\n" +
+	"\venvironment\x18\x0e \x01(\tH\x04R\venvironment\x88\x01\x01\x12\x1d\n" +
+	"\arelease\x18\x0f \x01(\tH\x05R\arelease\x88\x01\x01\x12\x12\n" +
+	"\x04tags\x18\x10 \x03(\tR\x04tags\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
 	"\x06_modelB\b\n" +
 	"\x06_agentB\a\n" +
 	"\x05_toolB\v\n" +
-	"\t_template\"\x87\x01\n" +
+	"\t_templateB\x0e\n" +
+	"\f_environmentB\n" +
+	"\n" +
+	"\b_release\"\x87\x01\n" +
 	"\x1cListSessionSummariesResponse\x12?\n" +
 	"\bsessions\x18\x01 \x03(\v2#.llm.memory.graph.v1.SessionSummaryR\bsessions\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"9\n" +
 	"\x18GetSessionSummaryRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa9\x05\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xfd\x05\n" +
 	"\x0eSessionSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\n" +
@@ -1250,28 +1649,56 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x05usage\x18\f \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05usage\x12\x16\n" +
 	"\x06models\x18\r \x03(\tR\x06models\x12\x16\n" +
 	"\x06agents\x18\x0e \x03(\tR\x06agents\x12\x14\n" +
-	"\x05tools\x18\x0f \x03(\tR\x05tools\x1a;\n" +
+	"\x05tools\x18\x0f \x03(\tR\x05tools\x12\"\n" +
+	"\fenvironments\x18\x10 \x03(\tR\fenvironments\x12\x1a\n" +
+	"\breleases\x18\x11 \x03(\tR\breleases\x12\x12\n" +
+	"\x04tags\x18\x12 \x03(\tR\x04tags\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe7\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xca\x02\n" +
 	"\n" +
 	"ModelPrice\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x19\n" +
 	"\x05input\x18\x02 \x01(\x01H\x00R\x05input\x88\x01\x01\x12\x1b\n" +
 	"\x06output\x18\x03 \x01(\x01H\x01R\x06output\x88\x01\x01\x12&\n" +
 	"\fcached_input\x18\x04 \x01(\x01H\x02R\vcachedInput\x88\x01\x01\x12*\n" +
-	"\x0ecache_creation\x18\x05 \x01(\x01H\x03R\rcacheCreation\x88\x01\x01B\b\n" +
+	"\x0ecache_creation\x18\x05 \x01(\x01H\x03R\rcacheCreation\x88\x01\x01\x12\x1e\n" +
+	"\bper_call\x18\x06 \x01(\x01H\x04R\aperCall\x88\x01\x01\x124\n" +
+	"\x05tiers\x18\a \x03(\v2\x1e.llm.memory.graph.v1.PriceTierR\x05tiersB\b\n" +
 	"\x06_inputB\t\n" +
 	"\a_outputB\x0f\n" +
 	"\r_cached_inputB\x11\n" +
-	"\x0f_cache_creation\"E\n" +
+	"\x0f_cache_creationB\v\n" +
+	"\t_per_call\"\xeb\x02\n" +
+	"\tPriceTier\x12\x1b\n" +
+	"\tfrom_date\x18\x01 \x01(\tR\bfromDate\x12,\n" +
+	"\x12above_input_tokens\x18\x02 \x01(\x05R\x10aboveInputTokens\x12!\n" +
+	"\fservice_tier\x18\x03 \x01(\tR\vserviceTier\x12\x19\n" +
+	"\x05input\x18\x04 \x01(\x01H\x00R\x05input\x88\x01\x01\x12\x1b\n" +
+	"\x06output\x18\x05 \x01(\x01H\x01R\x06output\x88\x01\x01\x12&\n" +
+	"\fcached_input\x18\x06 \x01(\x01H\x02R\vcachedInput\x88\x01\x01\x12*\n" +
+	"\x0ecache_creation\x18\a \x01(\x01H\x03R\rcacheCreation\x88\x01\x01\x12\x1e\n" +
+	"\bper_call\x18\b \x01(\x01H\x04R\aperCall\x88\x01\x01B\b\n" +
+	"\x06_inputB\t\n" +
+	"\a_outputB\x0f\n" +
+	"\r_cached_inputB\x11\n" +
+	"\x0f_cache_creationB\v\n" +
+	"\t_per_call\"\x9c\x02\n" +
 	"\n" +
 	"PriceTable\x127\n" +
-	"\x06prices\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\"\x13\n" +
-	"\x11ListPricesRequest\"f\n" +
+	"\x06prices\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\x12\x1a\n" +
+	"\bcurrency\x18\x02 \x01(\tR\bcurrency\x12\x1a\n" +
+	"\bdefaults\x18\x03 \x01(\tR\bdefaults\x12%\n" +
+	"\x0edefaults_apply\x18\x04 \x01(\bR\rdefaultsApply\x12.\n" +
+	"\x13default_prices_date\x18\x05 \x01(\tR\x11defaultPricesDate\x12F\n" +
+	"\x0edefault_prices\x18\x06 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\rdefaultPrices\">\n" +
+	"\x11ListPricesRequest\x12)\n" +
+	"\x10include_defaults\x18\x01 \x01(\bR\x0fincludeDefaults\"\x9e\x01\n" +
 	"\x13UpdatePricesRequest\x127\n" +
 	"\x06prices\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\x12\x16\n" +
-	"\x06remove\x18\x02 \x03(\tR\x06remove2\xf6\x03\n" +
+	"\x06remove\x18\x02 \x03(\tR\x06remove\x12\x1a\n" +
+	"\bdefaults\x18\x03 \x01(\tR\bdefaults\x12\x1a\n" +
+	"\bcurrency\x18\x04 \x01(\tR\bcurrency2\xf6\x03\n" +
 	"\fUsageService\x12N\n" +
 	"\x05Usage\x12!.llm.memory.graph.v1.UsageRequest\x1a\".llm.memory.graph.v1.UsageResponse\x12{\n" +
 	"\x14ListSessionSummaries\x120.llm.memory.graph.v1.ListSessionSummariesRequest\x1a1.llm.memory.graph.v1.ListSessionSummariesResponse\x12g\n" +
@@ -1292,7 +1719,7 @@ func file_llm_memory_graph_v1_usage_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_usage_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_llm_memory_graph_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_llm_memory_graph_v1_usage_proto_goTypes = []any{
 	(*UsageRequest)(nil),                 // 0: llm.memory.graph.v1.UsageRequest
 	(*UsageResponse)(nil),                // 1: llm.memory.graph.v1.UsageResponse
@@ -1303,53 +1730,57 @@ var file_llm_memory_graph_v1_usage_proto_goTypes = []any{
 	(*GetSessionSummaryRequest)(nil),     // 6: llm.memory.graph.v1.GetSessionSummaryRequest
 	(*SessionSummary)(nil),               // 7: llm.memory.graph.v1.SessionSummary
 	(*ModelPrice)(nil),                   // 8: llm.memory.graph.v1.ModelPrice
-	(*PriceTable)(nil),                   // 9: llm.memory.graph.v1.PriceTable
-	(*ListPricesRequest)(nil),            // 10: llm.memory.graph.v1.ListPricesRequest
-	(*UpdatePricesRequest)(nil),          // 11: llm.memory.graph.v1.UpdatePricesRequest
-	nil,                                  // 12: llm.memory.graph.v1.UsageRequest.MetadataEntry
-	nil,                                  // 13: llm.memory.graph.v1.UsageRow.GroupEntry
-	nil,                                  // 14: llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
-	nil,                                  // 15: llm.memory.graph.v1.SessionSummary.MetadataEntry
-	(*timestamppb.Timestamp)(nil),        // 16: google.protobuf.Timestamp
+	(*PriceTier)(nil),                    // 9: llm.memory.graph.v1.PriceTier
+	(*PriceTable)(nil),                   // 10: llm.memory.graph.v1.PriceTable
+	(*ListPricesRequest)(nil),            // 11: llm.memory.graph.v1.ListPricesRequest
+	(*UpdatePricesRequest)(nil),          // 12: llm.memory.graph.v1.UpdatePricesRequest
+	nil,                                  // 13: llm.memory.graph.v1.UsageRequest.MetadataEntry
+	nil,                                  // 14: llm.memory.graph.v1.UsageRow.GroupEntry
+	nil,                                  // 15: llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
+	nil,                                  // 16: llm.memory.graph.v1.SessionSummary.MetadataEntry
+	(*timestamppb.Timestamp)(nil),        // 17: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_usage_proto_depIdxs = []int32{
-	16, // 0: llm.memory.graph.v1.UsageRequest.after:type_name -> google.protobuf.Timestamp
-	16, // 1: llm.memory.graph.v1.UsageRequest.before:type_name -> google.protobuf.Timestamp
-	12, // 2: llm.memory.graph.v1.UsageRequest.metadata:type_name -> llm.memory.graph.v1.UsageRequest.MetadataEntry
+	17, // 0: llm.memory.graph.v1.UsageRequest.after:type_name -> google.protobuf.Timestamp
+	17, // 1: llm.memory.graph.v1.UsageRequest.before:type_name -> google.protobuf.Timestamp
+	13, // 2: llm.memory.graph.v1.UsageRequest.metadata:type_name -> llm.memory.graph.v1.UsageRequest.MetadataEntry
 	2,  // 3: llm.memory.graph.v1.UsageResponse.rows:type_name -> llm.memory.graph.v1.UsageRow
 	2,  // 4: llm.memory.graph.v1.UsageResponse.total:type_name -> llm.memory.graph.v1.UsageRow
-	13, // 5: llm.memory.graph.v1.UsageRow.group:type_name -> llm.memory.graph.v1.UsageRow.GroupEntry
+	14, // 5: llm.memory.graph.v1.UsageRow.group:type_name -> llm.memory.graph.v1.UsageRow.GroupEntry
 	3,  // 6: llm.memory.graph.v1.UsageRow.latency:type_name -> llm.memory.graph.v1.Latency
 	3,  // 7: llm.memory.graph.v1.UsageRow.tool_latency:type_name -> llm.memory.graph.v1.Latency
-	14, // 8: llm.memory.graph.v1.ListSessionSummariesRequest.metadata:type_name -> llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
-	16, // 9: llm.memory.graph.v1.ListSessionSummariesRequest.after:type_name -> google.protobuf.Timestamp
-	16, // 10: llm.memory.graph.v1.ListSessionSummariesRequest.before:type_name -> google.protobuf.Timestamp
-	16, // 11: llm.memory.graph.v1.ListSessionSummariesRequest.active_after:type_name -> google.protobuf.Timestamp
-	16, // 12: llm.memory.graph.v1.ListSessionSummariesRequest.active_before:type_name -> google.protobuf.Timestamp
-	7,  // 13: llm.memory.graph.v1.ListSessionSummariesResponse.sessions:type_name -> llm.memory.graph.v1.SessionSummary
-	16, // 14: llm.memory.graph.v1.SessionSummary.created_at:type_name -> google.protobuf.Timestamp
-	16, // 15: llm.memory.graph.v1.SessionSummary.updated_at:type_name -> google.protobuf.Timestamp
-	15, // 16: llm.memory.graph.v1.SessionSummary.metadata:type_name -> llm.memory.graph.v1.SessionSummary.MetadataEntry
-	16, // 17: llm.memory.graph.v1.SessionSummary.started_at:type_name -> google.protobuf.Timestamp
-	16, // 18: llm.memory.graph.v1.SessionSummary.last_activity_at:type_name -> google.protobuf.Timestamp
-	2,  // 19: llm.memory.graph.v1.SessionSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	8,  // 20: llm.memory.graph.v1.PriceTable.prices:type_name -> llm.memory.graph.v1.ModelPrice
-	8,  // 21: llm.memory.graph.v1.UpdatePricesRequest.prices:type_name -> llm.memory.graph.v1.ModelPrice
-	0,  // 22: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
-	4,  // 23: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
-	6,  // 24: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
-	10, // 25: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
-	11, // 26: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
-	1,  // 27: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
-	5,  // 28: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
-	7,  // 29: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
-	9,  // 30: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
-	9,  // 31: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
-	27, // [27:32] is the sub-list for method output_type
-	22, // [22:27] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	3,  // 8: llm.memory.graph.v1.UsageRow.time_to_first_token:type_name -> llm.memory.graph.v1.Latency
+	15, // 9: llm.memory.graph.v1.ListSessionSummariesRequest.metadata:type_name -> llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
+	17, // 10: llm.memory.graph.v1.ListSessionSummariesRequest.after:type_name -> google.protobuf.Timestamp
+	17, // 11: llm.memory.graph.v1.ListSessionSummariesRequest.before:type_name -> google.protobuf.Timestamp
+	17, // 12: llm.memory.graph.v1.ListSessionSummariesRequest.active_after:type_name -> google.protobuf.Timestamp
+	17, // 13: llm.memory.graph.v1.ListSessionSummariesRequest.active_before:type_name -> google.protobuf.Timestamp
+	7,  // 14: llm.memory.graph.v1.ListSessionSummariesResponse.sessions:type_name -> llm.memory.graph.v1.SessionSummary
+	17, // 15: llm.memory.graph.v1.SessionSummary.created_at:type_name -> google.protobuf.Timestamp
+	17, // 16: llm.memory.graph.v1.SessionSummary.updated_at:type_name -> google.protobuf.Timestamp
+	16, // 17: llm.memory.graph.v1.SessionSummary.metadata:type_name -> llm.memory.graph.v1.SessionSummary.MetadataEntry
+	17, // 18: llm.memory.graph.v1.SessionSummary.started_at:type_name -> google.protobuf.Timestamp
+	17, // 19: llm.memory.graph.v1.SessionSummary.last_activity_at:type_name -> google.protobuf.Timestamp
+	2,  // 20: llm.memory.graph.v1.SessionSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
+	9,  // 21: llm.memory.graph.v1.ModelPrice.tiers:type_name -> llm.memory.graph.v1.PriceTier
+	8,  // 22: llm.memory.graph.v1.PriceTable.prices:type_name -> llm.memory.graph.v1.ModelPrice
+	8,  // 23: llm.memory.graph.v1.PriceTable.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
+	8,  // 24: llm.memory.graph.v1.UpdatePricesRequest.prices:type_name -> llm.memory.graph.v1.ModelPrice
+	0,  // 25: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
+	4,  // 26: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
+	6,  // 27: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
+	11, // 28: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
+	12, // 29: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
+	1,  // 30: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
+	5,  // 31: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
+	7,  // 32: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
+	10, // 33: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
+	10, // 34: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
+	30, // [30:35] is the sub-list for method output_type
+	25, // [25:30] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_usage_proto_init() }
@@ -1361,13 +1792,14 @@ func file_llm_memory_graph_v1_usage_proto_init() {
 	file_llm_memory_graph_v1_usage_proto_msgTypes[2].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_usage_proto_msgTypes[4].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_usage_proto_msgTypes[8].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_usage_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_usage_proto_rawDesc), len(file_llm_memory_graph_v1_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

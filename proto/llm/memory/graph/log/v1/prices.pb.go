@@ -24,12 +24,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Prices is the row of a tenant's price table. A tenant without prices has no row.
+// Prices is the row of a tenant's price table. A tenant without prices and settings has no row.
 type Prices struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Ordered by model, which is in lower case.
-	Prices        []*v1.ModelPrice `protobuf:"bytes,2,rep,name=prices,proto3" json:"prices,omitempty"`
+	Prices []*v1.ModelPrice `protobuf:"bytes,2,rep,name=prices,proto3" json:"prices,omitempty"`
+	// The settings need feature level 3. defaults is on, off, or empty for auto.
+	Defaults      string `protobuf:"bytes,3,opt,name=defaults,proto3" json:"defaults,omitempty"`
+	Currency      string `protobuf:"bytes,4,opt,name=currency,proto3" json:"currency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -78,11 +81,28 @@ func (x *Prices) GetPrices() []*v1.ModelPrice {
 	return nil
 }
 
+func (x *Prices) GetDefaults() string {
+	if x != nil {
+		return x.Defaults
+	}
+	return ""
+}
+
+func (x *Prices) GetCurrency() string {
+	if x != nil {
+		return x.Currency
+	}
+	return ""
+}
+
 // UpdatePrices changes the price table of the command's tenant. Model names are in lower case.
 type UpdatePrices struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prices        []*v1.ModelPrice       `protobuf:"bytes,1,rep,name=prices,proto3" json:"prices,omitempty"`
-	Remove        []string               `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Prices []*v1.ModelPrice       `protobuf:"bytes,1,rep,name=prices,proto3" json:"prices,omitempty"`
+	Remove []string               `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`
+	// Feature level 3. Each replaces the setting of Prices if it is present.
+	Defaults      *string `protobuf:"bytes,3,opt,name=defaults,proto3,oneof" json:"defaults,omitempty"`
+	Currency      *string `protobuf:"bytes,4,opt,name=currency,proto3,oneof" json:"currency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -131,17 +151,37 @@ func (x *UpdatePrices) GetRemove() []string {
 	return nil
 }
 
+func (x *UpdatePrices) GetDefaults() string {
+	if x != nil && x.Defaults != nil {
+		return *x.Defaults
+	}
+	return ""
+}
+
+func (x *UpdatePrices) GetCurrency() string {
+	if x != nil && x.Currency != nil {
+		return *x.Currency
+	}
+	return ""
+}
+
 var File_llm_memory_graph_log_v1_prices_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_prices_proto_rawDesc = "" +
 	"\n" +
-	"$llm/memory/graph/log/v1/prices.proto\x12\x17llm.memory.graph.log.v1\x1a\x1fllm/memory/graph/v1/usage.proto\"Y\n" +
+	"$llm/memory/graph/log/v1/prices.proto\x12\x17llm.memory.graph.log.v1\x1a\x1fllm/memory/graph/v1/usage.proto\"\x91\x01\n" +
 	"\x06Prices\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x127\n" +
-	"\x06prices\x18\x02 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\"_\n" +
+	"\x06prices\x18\x02 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\x12\x1a\n" +
+	"\bdefaults\x18\x03 \x01(\tR\bdefaults\x12\x1a\n" +
+	"\bcurrency\x18\x04 \x01(\tR\bcurrency\"\xbb\x01\n" +
 	"\fUpdatePrices\x127\n" +
 	"\x06prices\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\x12\x16\n" +
-	"\x06remove\x18\x02 \x03(\tR\x06removeBXZVgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1;logpbb\x06proto3"
+	"\x06remove\x18\x02 \x03(\tR\x06remove\x12\x1f\n" +
+	"\bdefaults\x18\x03 \x01(\tH\x00R\bdefaults\x88\x01\x01\x12\x1f\n" +
+	"\bcurrency\x18\x04 \x01(\tH\x01R\bcurrency\x88\x01\x01B\v\n" +
+	"\t_defaultsB\v\n" +
+	"\t_currencyBXZVgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1;logpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_log_v1_prices_proto_rawDescOnce sync.Once
@@ -176,6 +216,7 @@ func file_llm_memory_graph_log_v1_prices_proto_init() {
 	if File_llm_memory_graph_log_v1_prices_proto != nil {
 		return
 	}
+	file_llm_memory_graph_log_v1_prices_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -40,10 +40,10 @@ type UsageServiceClient interface {
 	ListSessionSummaries(ctx context.Context, in *v1.ListSessionSummariesRequest, opts ...grpc.CallOption) (*v1.ListSessionSummariesResponse, error)
 	// GetSessionSummary returns one session with its totals. NOT_FOUND if there is no such session.
 	GetSessionSummary(ctx context.Context, in *v1.GetSessionSummaryRequest, opts ...grpc.CallOption) (*v1.SessionSummary, error)
-	// ListPrices returns the tenant's price table, which is empty until it is filled.
+	// ListPrices returns the tenant's own prices and its price settings.
 	ListPrices(ctx context.Context, in *v1.ListPricesRequest, opts ...grpc.CallOption) (*v1.PriceTable, error)
 	// UpdatePrices sets and removes prices, all or none, and returns the table. The cost of past calls follows at once.
-	// Needs feature level 2.
+	// Needs feature level 2; tiers, per_call, defaults and currency need level 3.
 	UpdatePrices(ctx context.Context, in *v1.UpdatePricesRequest, opts ...grpc.CallOption) (*v1.PriceTable, error)
 }
 
@@ -118,10 +118,10 @@ type UsageServiceServer interface {
 	ListSessionSummaries(context.Context, *v1.ListSessionSummariesRequest) (*v1.ListSessionSummariesResponse, error)
 	// GetSessionSummary returns one session with its totals. NOT_FOUND if there is no such session.
 	GetSessionSummary(context.Context, *v1.GetSessionSummaryRequest) (*v1.SessionSummary, error)
-	// ListPrices returns the tenant's price table, which is empty until it is filled.
+	// ListPrices returns the tenant's own prices and its price settings.
 	ListPrices(context.Context, *v1.ListPricesRequest) (*v1.PriceTable, error)
 	// UpdatePrices sets and removes prices, all or none, and returns the table. The cost of past calls follows at once.
-	// Needs feature level 2.
+	// Needs feature level 2; tiers, per_call, defaults and currency need level 3.
 	UpdatePrices(context.Context, *v1.UpdatePricesRequest) (*v1.PriceTable, error)
 	mustEmbedUnimplementedUsageServiceServer()
 }
