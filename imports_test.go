@@ -93,7 +93,7 @@ var layers = []layer{
 	{dir: "cluster/gossip", dirs: []string{"cluster/gossip", "cluster/peer/secret"}, modules: []string{protobuf, memberlist, hclog}, forbidden: []string{"net/http"}},
 	{
 		dir: "rpc", dirs: []string{"rpc", "cluster", "fsm", "graph", "proto"},
-		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid, otelProto},
+		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid, otelProto, xtime},
 	},
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
@@ -106,6 +106,7 @@ var layers = []layer{
 		modules: []string{protobuf, grpcModule, hclog, uuid},
 	},
 	{dir: "rpc/internal/checkpoint", dirs: feature("rpc/internal/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/trace", dirs: feature("rpc/internal/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/provenance", dirs: feature("rpc/internal/record", "rpc/internal/message"), modules: []string{protobuf}},
 	{dir: "rpc/internal/erase", dirs: feature("rpc/integration/erasure", "rpc/internal/auth", "rpc/internal/memory", "rpc/internal/record", "rpc/internal/tenancy", "cluster/jobs"), modules: []string{protobuf}},
 	{dir: "rpc/internal/search", dirs: feature(), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},

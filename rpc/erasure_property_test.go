@@ -115,8 +115,9 @@ func (h *privacyHistory) recordCall(user string) {
 	if len(h.all) == 1 { // one text with chunks is enough
 		long += strings.Repeat(" -", 600_000)
 	}
-	call := obj{"session_key": o.key, "call_id": "c" + o.key, "output": say("a:" + h.mark(o))[0],
-		"input": say("s:"+h.mark(o), long, toolCall, obj{"role": "tool", "tool_call_id": "t", "content": h.mark(o)})}
+	call := obj{"session_key": o.key, "call_id": "c" + o.key, "documents": []any{obj{"source": h.mark(o), "text": h.mark(o)}}, "tags": []string{h.mark(o)},
+		"output": say("a:" + h.mark(o))[0],
+		"input":  say("s:"+h.mark(o), long, toolCall, obj{"role": "tool", "tool_call_id": "t", "content": h.mark(o)})}
 	o.id = h.record(call).SessionId
 	if h.IntN(2) == 0 {
 		h.remember(user, o)
@@ -175,7 +176,7 @@ func (h *privacyHistory) trace(user string) {
 	h.traces++
 	parts := []proto.Message{spans(chatSpan(h.traces, 2, 1, h.mark(o), "a:"+h.mark(o))), spans(toolSpan(h.traces, 3, 1, h.mark(o)))}
 	parts = append(parts, messageLogs(h.traces, 4, h.mark(o), "a:"+h.mark(o))...)
-	parts = append(parts, spans(chatSpan(h.traces, 4, 1)))
+	parts = append(parts, spans(chatSpan(h.traces, 4, 1)), spans(retrieverSpan(h.traces, 5, 1, h.mark(o))), spans(chainSpan(h.traces, 6, 1, h.mark(o))))
 	h.Shuffle(len(parts), func(i, j int) { parts[i], parts[j] = parts[j], parts[i] })
 	parts = append(parts, spans(testSpan(h.traces, 1, 0, obj{"session.id": o.key, "user.id": user})))
 	send := func(some ...proto.Message) {
@@ -196,11 +197,11 @@ func (h *privacyHistory) trace(user string) {
 	})
 }
 
-// waitingTrace leaves a tool run in a trace that has no call.
+// waitingTrace leaves a message in a trace that has no call.
 func (h *privacyHistory) waitingTrace(user string) {
 	o := h.own(user)
 	h.traces++
-	h.ingest(spans(toolSpan(h.traces, 2, 1, h.mark(o)), testSpan(h.traces, 1, 0, obj{"user.id": user})))
+	h.ingest(messageLogs(h.traces, 2, h.mark(o), "a:never sent")[0], spans(testSpan(h.traces, 1, 0, obj{"user.id": user})))
 }
 
 func (h *privacyHistory) deliver() {

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -21,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/provenance"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/trace"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/usage"
 )
@@ -63,11 +65,32 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 }
 
 func (s *Server) registerOTLP(services grpc.ServiceRegistrar) {
-	tracecollector.RegisterTraceServiceServer(services, &otlp.TraceService{Graph: s.engine})
-	logscollector.RegisterLogsServiceServer(services, &otlp.LogsService{Graph: s.engine})
+	options := otlp.Options{WithoutContent: s.cfg.SpanContentOff, Warn: s.newIngestWarnings()}
+	tracecollector.RegisterTraceServiceServer(services, &otlp.TraceService{Graph: s.engine, Options: options})
+	logscollector.RegisterLogsServiceServer(services, &otlp.LogsService{Graph: s.engine, Options: options})
+	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: s.engine})
 	for _, prefix := range []string{"", "/api/public/otel"} { // the second is Langfuse's
 		s.gateway.HandleOTLP(prefix+"/v1/traces", exportTraces, otlp.DecodeJSON)
 		s.gateway.HandleOTLP(prefix+"/v1/logs", exportLogs, otlp.DecodeJSON)
+	}
+}
+
+// newIngestWarnings returns the function that counts a warning of OTLP ingestion, and logs one of each reason a minute.
+func (s *Server) newIngestWarnings() func(reason, message string) {
+	counts := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "memory_graph_ingest_warnings_total", Help: "Parts of OTLP requests that were not understood, cut or refused, by reason. Node-local.",
+	}, []string{"reason"})
+	s.metrics.Registry().MustRegister(counts)
+	logs := map[string]*rate.Sometimes{}
+	for _, reason := range otlp.Reasons() {
+		counts.WithLabelValues(reason)
+		logs[reason] = &rate.Sometimes{Interval: time.Minute}
+	}
+	return func(reason, message string) {
+		counts.WithLabelValues(reason).Inc()
+		logs[reason].Do(func() {
+			s.logger.Warn("OTLP ingestion did not keep all that it was sent", "reason", reason, "example", message)
+		})
 	}
 }
 

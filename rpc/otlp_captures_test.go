@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -67,24 +66,32 @@ func eachCaptureOf(t *testing.T, paths []string, test func(*testing.T, capture))
 	for _, path := range paths {
 		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) {
 			c := capture{files: must[[]string](t)(filepath.Glob(filepath.Join(filepath.Dir(path), "[0-9]*")))}
-			err := json.Unmarshal(must[[]byte](t)(os.ReadFile(path)), &c.want)
-			for _, file := range c.files {
-				var req proto.Message = &tracecollector.ExportTraceServiceRequest{}
-				if strings.Contains(filepath.Base(file), ".logs.") {
-					req = &logscollector.ExportLogsServiceRequest{}
-				}
-				decode := proto.Unmarshal
-				if strings.HasSuffix(file, ".json") {
-					decode = otlp.DecodeJSON
-				}
-				err, c.requests = cmp.Or(err, decode(must[[]byte](t)(os.ReadFile(file)), req)), append(c.requests, req)
-			}
-			if err != nil {
+			if err := json.Unmarshal(must[[]byte](t)(os.ReadFile(path)), &c.want); err != nil {
 				t.Fatal(err)
 			}
+			c.requests = readRequests(t, c.files)
 			test(t, c)
 		})
 	}
+}
+
+// readRequests reads the files of a capture.
+func readRequests(t *testing.T, files []string) (requests []proto.Message) {
+	for _, file := range files {
+		var req proto.Message = &tracecollector.ExportTraceServiceRequest{}
+		if strings.Contains(filepath.Base(file), ".logs.") {
+			req = &logscollector.ExportLogsServiceRequest{}
+		}
+		decode := proto.Unmarshal
+		if strings.HasSuffix(file, ".json") {
+			decode = otlp.DecodeJSON
+		}
+		if err := decode(must[[]byte](t)(os.ReadFile(file)), req); err != nil {
+			t.Fatal(err)
+		}
+		requests = append(requests, req)
+	}
+	return requests
 }
 
 // startNodes returns servers on one log, whose plans conflict as those of a cluster's nodes do. Their clock is after the captures.

@@ -62,6 +62,7 @@ type Config struct {
 	TLS                        rpc.TLSConfig
 	http                       rpc.HTTPConfig
 	console                    consoleFlags
+	spanContent                bool
 	usageKeys                  []string
 	credentials                Credentials
 	memory                     memory
@@ -207,7 +208,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 		cfg.Logger = logger.Named("rpc")
 	}
 	cfg.TLS, cfg.HTTP, cfg.Console = c.TLS, c.httpConfig(), c.console.config()
-	cfg.UsageMetadataKeys = c.usageMetadataKeys()
+	cfg.UsageMetadataKeys, cfg.SpanContentOff = c.usageMetadataKeys(), !c.spanContent
 	c.limits.apply(&cfg)
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
 	cfg.EncryptedAtRest, cfg.BackupKeys = c.Encryption.Keys.Encrypts(), c.Encryption.Keys

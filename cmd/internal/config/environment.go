@@ -50,6 +50,7 @@ var envBindings = [...]envBinding{
 	{name: "USAGE_METADATA", flag: "usage-metadata"},
 	{name: "REDOC_URL", flag: "redoc-url"},
 	{name: "ENABLE_CONSOLE", flag: "console"},
+	{name: "SPAN_CONTENT", flag: "span-content"},
 	{name: "OIDC_CLIENT_ID", flag: "oidc-client-id"},
 	{name: "OIDC_CLIENT_SECRET_FILE", flag: "oidc-client-secret-file"},
 	{name: "OIDC_SCOPES", flag: "oidc-scopes"},

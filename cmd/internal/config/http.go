@@ -17,6 +17,7 @@ func (c *Config) addHTTPFlags(cmd *cobra.Command) {
 		"web origins that may call the HTTP API from a browser: SCHEME://HOST[:PORT] or * (HTTP_CORS_ORIGINS)")
 	f.StringVar(&c.http.RedocURL, "redoc-url", "",
 		"URL of the script that /redoc loads; if empty, a public CDN (REDOC_URL)")
+	f.BoolVar(&c.spanContent, "span-content", true, "keep the attributes, input and output of AI spans (SPAN_CONTENT)")
 	f.BoolVar(&c.console.enabled, "console", true, "serve the web console at /ui/ (ENABLE_CONSOLE)")
 	f.StringVar(&c.console.clientID, "oidc-client-id", "", "client id with which the console signs users in at the OIDC issuer (OIDC_CLIENT_ID)")
 	f.StringVar(&c.console.secretFile, "oidc-client-secret-file", "",

@@ -136,7 +136,7 @@ type archiveReader interface {
 	ReadNodes(context.Context, *logpb.ArchiveState, func(*pb.Node)) error
 }
 
-// eachCall visits at least the responses and tool invocations of a session, in the graph or in its archive.
+// eachCall visits at least the responses, tool invocations and spans of a session, in the graph or in its archive.
 func (e Graph) eachCall(ctx context.Context, st *txn.Snapshot, p *erasurePlan, at graph.Position, visit func(stored.Node)) error {
 	state, err := st.Graph.Archive(at)
 	if err != nil || at == 0 {
@@ -151,7 +151,7 @@ func (e Graph) eachCall(ctx context.Context, st *txn.Snapshot, p *erasurePlan, a
 		p.draft.DigestsIncomplete = p.draft.DigestsIncomplete || err != nil || !ok // a damaged archive must still be erased
 		return ctx.Err()
 	}
-	for _, t := range []pb.NodeType{stored.ResponseType, stored.ToolType} {
+	for _, t := range []pb.NodeType{stored.ResponseType, stored.ToolType, stored.SpanType} {
 		for n, err := range stored.Walk(st.Graph, graph.Walk{Session: at, Type: t}) {
 			if err != nil {
 				return err
@@ -197,8 +197,21 @@ func (p *erasurePlan) addAnonymous(st *txn.Snapshot, traceMark []byte, erased ma
 	return nil
 }
 
-// addMerged adds the sessions without a key that hold a call which the receipt has a mark of. They were merged into one
-// of its sessions after the backup was taken.
+// wasMerged reports whether a node that a mark finds is in a session without a key, and is either the call that the mark
+// was made of, or a span of the marked trace in a session that has no call.
+func wasMerged(st *txn.Snapshot, n stored.Node, mark []byte) (bool, error) {
+	if n.Type == stored.SpanType {
+		if calls, err := st.Graph.CountNodes(n.Record.Session, stored.ResponseType); err != nil || calls > 0 {
+			return false, err
+		}
+	} else if !bytes.Equal(record.SpanMark(n.Node), mark) {
+		return false, nil
+	}
+	session, err := stored.Decode(st.Graph.NodeAt(n.Record.Session))
+	return err == nil && len(session.GetRecording().GetSessionKeys()) == 0, err
+}
+
+// addMerged adds the sessions that were merged into one of the receipt's after the backup was taken.
 func (p replayPlan) addMerged(st *txn.Snapshot) error {
 	erased := map[string]bool{}
 	for _, s := range p.Sessions {
@@ -209,11 +222,11 @@ func (p replayPlan) addMerged(st *txn.Snapshot) error {
 			if err != nil {
 				return err
 			}
-			if erased[n.SessionId] || uint64(n.Record.Created) > p.receipt.Began() || !bytes.Equal(record.SpanMark(n.Node), mark) {
+			if erased[n.SessionId] || uint64(n.Record.Created) > p.receipt.Began() {
 				continue
 			}
-			session, err := stored.Decode(st.Graph.NodeAt(n.Record.Session))
-			if err == nil && len(session.GetRecording().GetSessionKeys()) == 0 {
+			merged, err := wasMerged(st, n, mark)
+			if merged {
 				erased[n.SessionId] = true
 				err = p.add(st, n.Record.Session)
 			}

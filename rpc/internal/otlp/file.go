@@ -18,7 +18,7 @@ func (f *File) Add(body []byte, isLogs bool) (problems string, err error) {
 	r := &f.request
 	r.problems = nil
 	if r.traces == nil {
-		r.traces = map[string]*trace{}
+		r.traces, r.options.WithoutContent = map[string]*trace{}, true
 	}
 	if isLogs {
 		req := &logscollector.ExportLogsServiceRequest{}

@@ -34,15 +34,12 @@ func (r *Request) Ingest(store *txn.Txn) error {
 		return err
 	}
 	for i := 0; i < maxRounds && len(r.order) > 0; i++ {
-		if err := r.load(store); err != nil {
+		if err := store.View(func(snap *txn.Snapshot) error { return r.load(snap, i == 0) }); err != nil {
 			return err
 		}
 		next := &round{Request: r, store: store}
 		for _, t := range r.order {
-			if i == 0 {
-				t.begin()
-			}
-			if t.retry || len(t.changed) > 0 {
+			if t.retry || len(t.changed)+len(t.adopted) > 0 {
 				next.add(t)
 			}
 		}
@@ -56,22 +53,59 @@ func (r *Request) Ingest(store *txn.Txn) error {
 	return nil
 }
 
-func (r *Request) load(store *txn.Txn) error {
+// load takes in what other requests stored of the traces. first is true before the first round.
+func (r *Request) load(snap *txn.Snapshot, first bool) error {
+	if first {
+		r.keepsSpans = snap.System().FeatureLevel >= txn.TraceLevel
+	}
 	var ids []string
 	for _, t := range r.order {
-		t.waiting = nil
-		if t.id != "" {
+		t.waiting, t.scopes, t.adopted = nil, nil, nil
+		needed, err := r.decideKeeping(snap, t)
+		if err != nil {
+			return err
+		}
+		if needed {
 			ids = append(ids, t.id)
 		}
+		if first {
+			t.add(parts{Links: t.arrived.Links})
+		}
 	}
-	all, err := record.LoadPending(store, ids)
+	all, err := record.LoadPending(snap, ids)
+	if err != nil {
+		return err
+	}
 	for _, pending := range all {
 		var p parts
 		if t := r.traces[pending.TraceID]; t != nil && json.Unmarshal(pending.Data, &p) == nil {
 			t.addStored(p, pending)
 		}
 	}
-	return err
+	for _, t := range r.order {
+		if t.keeps {
+			if err := t.loadLinks(record.Trace{View: snap.Graph, ID: t.id}); err != nil {
+				return err
+			}
+		}
+		if first {
+			t.begin()
+		}
+	}
+	return nil
+}
+
+// decideKeeping sets whether the spans of a trace are kept, and reports whether the request needs the parts that wait in it.
+// Spans that only wait themselves do not.
+func (r *Request) decideKeeping(snap *txn.Snapshot, t *trace) (needed bool, err error) {
+	if t.id == "" || !r.keepsSpans {
+		return t.id != "", nil
+	}
+	t.keeps = t.keeps || slices.ContainsFunc(t.spans, func(s *record.Span) bool { return s.Kind != "" })
+	if !t.keeps {
+		t.keeps, err = record.Trace{View: snap.Graph, ID: t.id}.Exists()
+	}
+	return t.keeps || len(t.own) == 0, err
 }
 
 // A round records what is new in some traces, and then updates what waits.
@@ -83,6 +117,8 @@ type round struct {
 	// own, and those that wait.
 	own, assembled, amendments []*record.Call
 	executions                 []waitingExecution
+	// spans are to be kept, and moves are kept spans that have gained a session key.
+	spans, moves []*record.Span
 }
 
 func (r *round) add(t *trace) {
@@ -93,6 +129,9 @@ func (r *round) add(t *trace) {
 	}
 	assembled, amendments := t.derivedCalls(now)
 	r.assembled, r.amendments = append(r.assembled, assembled...), append(r.amendments, amendments...)
+	if t.keeps {
+		r.spans, r.moves = append(r.spans, t.placeSpans(now)...), append(r.moves, t.moves(now)...)
+	}
 	for _, e := range t.executions {
 		r.executions = append(r.executions, waitingExecution{t.prepare(e, now), nil})
 	}
@@ -102,13 +141,16 @@ func (r *round) add(t *trace) {
 }
 
 func (r *round) run() error {
-	batch := record.Batch{Calls: slices.Concat(r.own, r.assembled, r.amendments)}
+	batch := record.Batch{Calls: slices.Concat(r.own, r.assembled, r.amendments), Spans: r.spans}
 	for _, w := range r.executions {
 		batch.Executions = append(batch.Executions, w.Execution)
 	}
 	var results record.Results
-	err := record.RetractInputs(r.store, r.assembled)
-	if err == nil && len(batch.Calls)+len(batch.Executions) > 0 {
+	err := r.storeScopes()
+	if err == nil {
+		err = record.RetractInputs(r.store, r.assembled)
+	}
+	if err == nil && len(batch.Calls)+len(batch.Executions)+len(batch.Spans) > 0 {
 		results, err = record.Run(r.store, batch)
 	}
 	if err != nil {
@@ -117,9 +159,15 @@ func (r *round) run() error {
 	for i, result := range results.Calls {
 		r.report(batch.Calls[i], result, i < len(r.own))
 	}
-	merged, err := r.merge(results.Calls)
+	unplaced := r.reportSpans(results.Spans)
+	merged, err := r.merge(slices.Concat(results.Calls, results.Spans))
+	for some := range slices.Chunk(r.moves, movesAtOnce) {
+		if err == nil {
+			_, err = record.Run(r.store, record.Batch{Spans: some})
+		}
+	}
 	if err == nil {
-		err = r.updatePending(results.Executions)
+		err = r.updatePending(results.Executions, unplaced)
 	}
 	for _, t := range r.traces {
 		t.before, t.retry = maps.Clone(t.links), merged && len(t.waiting) > 0
@@ -128,9 +176,46 @@ func (r *round) run() error {
 		for _, f := range t.arrived.Fragments {
 			t.changed[f.Span] = true
 		}
-		t.calls, t.executions, t.arrived = nil, nil, parts{}
+		t.calls, t.executions, t.spans, t.arrived = nil, nil, nil, parts{}
 	}
 	return err
+}
+
+// movesAtOnce bounds the spans that one plan reads in order to move them.
+const movesAtOnce = 256
+
+// storeScopes lets the new session keys and users of kept spans wait. They are stored before the spans, which refer to them.
+func (r *round) storeScopes() error {
+	var add []*record.Pending
+	for _, t := range r.traces {
+		var p parts
+		for _, l := range t.newScopes() {
+			p.Scopes = append(p.Scopes, &link{Span: l.Span, Parent: l.Parent, scope: l.scope, Call: l.Call, Model: l.Model, NoContent: l.NoContent, Failed: l.Failed, End: l.End})
+		}
+		if t.keeps && p.Scopes != nil {
+			add = append(add, p.pending(t.id))
+		}
+	}
+	return r.storePending(add, nil, nil)
+}
+
+// reportSpans adds the outcomes of the spans to that of the request, and returns the traces with a span that found no session.
+func (r *round) reportSpans(results []record.Result) (unplaced map[string]bool) {
+	unplaced = map[string]bool{}
+	for i, result := range results {
+		s := r.spans[i]
+		for _, refusal := range result.Refused {
+			r.reject(0, s.SpanId, fmt.Errorf("a plugin refused %s: %s", refusal.Field, refusal.Reason))
+		}
+		switch {
+		case s.OfCall: // the call is counted
+		case result.Err != nil && s.Kind != "" && s.Kind != "tool" && r.Request.traces[s.TraceId].own[s.SpanId]:
+			r.reject(1, s.SpanId, result.Err)
+		case result.Err == nil && result.NodeID == "":
+			unplaced[s.TraceId] = true
+		}
+	}
+	return unplaced
 }
 
 // report adds the outcome of a call to that of the request. The log records of a refused call do not wait.
@@ -172,8 +257,9 @@ func (r *round) merge(results []record.Result) (bool, error) {
 	return len(movedTo) > 0, nil
 }
 
-// updatePending stores what must wait, and deletes the executions that have found their invocations.
-func (r *round) updatePending(results []record.Result) error {
+// updatePending stores what must wait, and deletes the executions that have found their invocations and the links that
+// are kept now. The spans of the unplaced traces are not kept.
+func (r *round) updatePending(results []record.Result, unplaced map[string]bool) error {
 	var add, remove []*record.Pending
 	var unmatched []*record.Execution
 	for i, result := range results {
@@ -189,21 +275,46 @@ func (r *round) updatePending(results []record.Result) error {
 	if err := record.ScreenPending(r.store, nil, unmatched); err != nil {
 		return err
 	}
+	// items counts what is lost if a record cannot wait. A kept span is not, and neither is a call whose link cannot.
 	items := map[*record.Pending]int{}
-	wait := func(traceID string, p parts, keys []string, count int) {
-		data, _ := json.Marshal(p) // it holds only strings, numbers and times in range
-		add = append(add, &record.Pending{TraceID: traceID, SessionKeys: keys, Data: data, Date: p.date()})
-		items[add[len(add)-1]] = count
-	}
 	for _, e := range unmatched {
-		wait(e.TraceID, parts{Execution: e}, []string{e.SessionKey}, 1)
-	}
-	for _, t := range r.traces {
-		// A model span is stored even if its link is not.
-		if p, keys := t.unstored(); len(p.Links)+len(p.Fragments) > 0 {
-			wait(t.id, p, keys, len(p.Fragments))
+		add = append(add, parts{Execution: e}.pending(e.TraceID))
+		if !r.keepsSpans {
+			items[add[len(add)-1]] = 1
 		}
 	}
+	for _, t := range r.traces {
+		p := t.unstored(func(l *link) bool { return r.mustWait(t, l, unplaced[t.id]) })
+		var texts []*string
+		for _, l := range p.Links {
+			texts = append(texts, &l.Name, &l.Error)
+		}
+		if err := record.ScreenPendingTexts(r.store, texts); err != nil {
+			return err
+		}
+		if len(p.Links)+len(p.Fragments) > 0 {
+			add = append(add, p.pending(t.id))
+			items[add[len(add)-1]] = len(p.Fragments)
+		}
+		if unplaced[t.id] {
+			t.keeps = false // every AI span was refused
+		} else {
+			remove = append(remove, t.adopted...)
+		}
+	}
+	return r.storePending(add, remove, items)
+}
+
+// mustWait reports whether the link of one of the request's spans must wait.
+func (r *round) mustWait(t *trace, l *link, unplaced bool) bool {
+	if !r.keepsSpans {
+		return !l.transient
+	}
+	return l.Kind == "" && (!t.keeps || unplaced)
+}
+
+// storePending is [record.UpdatePending]. For a record that cannot wait, it rejects as many items as that has.
+func (r *round) storePending(add, remove []*record.Pending, items map[*record.Pending]int) error {
 	if err := record.UpdatePending(r.store, add, remove); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-// Package otlp translates OpenTelemetry spans and log records into the calls and tool executions of package record.
+// Package otlp translates OpenTelemetry spans and log records into the calls, tool executions and spans of package record.
 //
 // It recognizes conventions, not libraries, and keeps nothing in memory between requests: what must wait for another
 // part of its trace is stored through the log. It knows no transport. See DESIGN.md.
@@ -14,8 +14,11 @@ import (
 
 	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 )
 
 // MaxItems bounds the spans or log records of a request. SDKs send up to 512, and the Collector 8,192.
@@ -28,11 +31,22 @@ const (
 	maxProblems = 5
 )
 
+// Options configure ingestion.
+type Options struct {
+	// WithoutContent keeps no attributes, input or output of spans.
+	WithoutContent bool
+	// Warn, if not nil, is called for each warning and each rejection.
+	Warn func(reason, message string)
+}
+
 // A Request is the translation of an export request, and its outcome.
 type Request struct {
 	// Rejected counts the spans or log records that were not stored and must not be sent again.
 	Rejected int64
 	problems []string
+	options  Options
+	// keepsSpans is true from feature level 3 on.
+	keepsSpans bool
 
 	traces map[string]*trace
 	// order has the traces as they first appear.
@@ -47,18 +61,26 @@ func (r *Request) Message() string { return strings.Join(r.problems, "; ") }
 // reject counts items as rejected. With 0 it only warns.
 func (r *Request) reject(items int, spanID string, err error) {
 	r.Rejected += int64(items)
-	problem := clip(err.Error(), 300)
+	r.warn(spanID, &pb.Warning{Reason: refused, Message: clip(err.Error(), 300)}, true)
+}
+
+// warn reports a warning to the operator and, if inReply is true, to the exporter.
+func (r *Request) warn(spanID string, w *pb.Warning, inReply bool) {
+	problem := w.Message
 	if spanID != "" {
 		problem = "span " + spanID + ": " + problem
 	}
-	if len(r.problems) < maxProblems && !slices.Contains(r.problems, problem) {
+	if r.options.Warn != nil {
+		r.options.Warn(w.Reason, problem)
+	}
+	if inReply && len(r.problems) < maxProblems && !slices.Contains(r.problems, problem) {
 		r.problems = append(r.problems, problem)
 	}
 }
 
 func (r *Request) addWarnings(s *span) {
 	for _, w := range s.warnings {
-		r.reject(0, s.id, errors.New(w.Message))
+		r.warn(s.id, w, true)
 	}
 }
 
@@ -89,8 +111,8 @@ func hexID(id []byte, size int) string {
 var errIDs = errors.New("a trace id must have 16 bytes and a span id 8, not all zero")
 
 // FromTraces translates spans. The error refuses the whole request.
-func FromTraces(req *tracecollector.ExportTraceServiceRequest) (*Request, error) {
-	r, items := &Request{traces: map[string]*trace{}}, 0
+func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options) (*Request, error) {
+	r, items := &Request{traces: map[string]*trace{}, options: options}, 0
 	for _, resource := range req.GetResourceSpans() {
 		for _, scope := range resource.GetScopeSpans() {
 			items += len(scope.GetSpans())
@@ -111,37 +133,43 @@ func (r *Request) addTraces(req *tracecollector.ExportTraceServiceRequest) {
 				if s := newSpan(raw, shared); s.traceID == "" || s.id == "" {
 					r.reject(1, "", errIDs)
 				} else {
-					r.addSpan(s)
+					r.addSpan(s, raw)
 				}
 			}
 		}
 	}
 }
 
-func (r *Request) addSpan(s *span) {
-	t, l := r.trace(s.traceID), s.link()
-	switch s.kind() {
+func (r *Request) addSpan(s *span, raw *tracepb.Span) {
+	t, k := r.trace(s.traceID), s.kind()
+	l := s.link(k)
+	var c *record.Call
+	switch k {
 	case modelSpan:
 		if r.definitions == nil {
 			r.definitions = map[string]any{}
 		}
 		s.definitions = r.definitions
-		c := s.call()
-		l.Call, l.Model, l.Failed, l.NoContent, l.End = true, c.Model, s.failed, len(c.Input)+len(c.Output) == 0, c.End
+		c = s.call()
+		l.Call, l.Model, l.NoContent = true, c.Model, len(c.Input)+len(c.Output) == 0
 		t.calls, t.executions = append(t.calls, c), append(t.executions, unpairedResults(c)...)
 	case toolSpan:
 		if e := s.execution(); e != nil {
 			t.executions = append(t.executions, e)
 		}
 	}
-	r.addWarnings(s)
-	t.arrived.Links = append(t.arrived.Links, l)
-	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope == scope{} && (l.Parent == "" || s.isLeaf())
+	ofCall := len(s.warnings)
+	t.spans = append(t.spans, s.kept(l, c, raw, !r.options.WithoutContent))
+	for i, w := range s.warnings {
+		r.warn(s.id, w, i < ofCall || k != toolSpan) // the invocation has the whole of what a tool span cuts
+	}
+	t.arrived.Links, t.own[s.id] = append(t.arrived.Links, l), true
+	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope.equal(scope{}) && (l.Parent == "" || s.isLeaf())
 }
 
 // FromLogs translates log records. Those that are not GenAI events are accepted and dropped.
-func FromLogs(req *logscollector.ExportLogsServiceRequest) (*Request, error) {
-	r, items := &Request{traces: map[string]*trace{}}, 0
+func FromLogs(req *logscollector.ExportLogsServiceRequest, options Options) (*Request, error) {
+	r, items := &Request{traces: map[string]*trace{}, options: options}, 0
 	for _, resource := range req.GetResourceLogs() {
 		for _, scope := range resource.GetScopeLogs() {
 			items += len(scope.GetLogRecords())
@@ -184,7 +212,9 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 		if s.attributes["gen_ai.operation.name"] == nil || s.kind() == modelSpan {
 			s.failed = s.attributes["error.type"] != nil
 			t := r.trace(s.traceID)
-			t.calls = append(t.calls, s.call())
+			c := s.call()
+			c.Labels = s.labels(true)
+			t.calls = append(t.calls, c)
 		}
 		r.addWarnings(s)
 		return

@@ -22,12 +22,13 @@ type Graph interface {
 // TraceService implements the OTLP service for spans.
 type TraceService struct {
 	tracecollector.UnimplementedTraceServiceServer
-	Graph Graph
+	Graph   Graph
+	Options Options
 }
 
 // Export stores spans.
 func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTraceServiceRequest) (*tracecollector.ExportTraceServiceResponse, error) {
-	r, err := FromTraces(req)
+	r, err := FromTraces(req, t.Options)
 	if err == nil {
 		err = ingest(ctx, t.Graph, r)
 	}
@@ -44,12 +45,13 @@ func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTra
 // LogsService implements the OTLP service for log records.
 type LogsService struct {
 	logscollector.UnimplementedLogsServiceServer
-	Graph Graph
+	Graph   Graph
+	Options Options
 }
 
 // Export stores log records.
 func (l *LogsService) Export(ctx context.Context, req *logscollector.ExportLogsServiceRequest) (*logscollector.ExportLogsServiceResponse, error) {
-	r, err := FromLogs(req)
+	r, err := FromLogs(req, l.Options)
 	if err == nil {
 		err = ingest(ctx, l.Graph, r)
 	}

@@ -179,7 +179,15 @@ func (s *span) scope() scope {
 	return sc
 }
 
-func (s *span) link() *link { return &link{Span: s.id, Parent: s.parentID, scope: s.scope()} }
+// link returns the link of a span of a kind.
+func (s *span) link(k kind) *link {
+	l := &link{
+		Span: s.id, Parent: s.parentID, scope: s.scope(), Name: clip(s.name, maxErrorBytes), Kind: s.keptKind(k), Start: s.start, End: s.end,
+		Failed: s.failed, Error: clip(s.errorText(), maxErrorBytes),
+	}
+	l.Labels = s.labels(l.Kind != "")
+	return l
+}
 
 // errorText returns the error of a span that failed. An exception's message comes first: a status may hold a stack trace.
 func (s *span) errorText() string {

@@ -20,38 +20,65 @@ type scope struct {
 	Session string `json:"session,omitempty"`
 	User    string `json:"user,omitempty"`
 	Agent   string `json:"agent,omitempty"`
+	// The tags are those of all the spans above.
+	Labels record.Labels `json:"labels,omitzero"`
 }
 
 func (s scope) or(other scope) scope {
-	return scope{cmp.Or(s.Session, other.Session), cmp.Or(s.User, other.User), cmp.Or(s.Agent, other.Agent)}
+	return scope{cmp.Or(s.Session, other.Session), cmp.Or(s.User, other.User), cmp.Or(s.Agent, other.Agent), s.Labels.Or(other.Labels)}
+}
+
+func (s scope) equal(other scope) bool {
+	return s.Session == other.Session && s.User == other.User && s.Agent == other.Agent && s.Labels.Equal(other.Labels)
+}
+
+// without returns the part of a scope that passes a span with its own.
+func (s scope) without(own scope) scope {
+	unless := func(value, own string) string {
+		if own != "" {
+			return ""
+		}
+		return value
+	}
+	tags := slices.DeleteFunc(slices.Clone(s.Labels.Tags), func(tag string) bool { return slices.Contains(own.Labels.Tags, tag) })
+	return scope{unless(s.Session, own.Session), unless(s.User, own.User), unless(s.Agent, own.Agent),
+		record.Labels{Environment: unless(s.Labels.Environment, own.Labels.Environment), Release: unless(s.Labels.Release, own.Labels.Release), Tags: tags}}
 }
 
 // apply gives a call what it lacks.
 func (s scope) apply(c *record.Call) {
 	c.SessionKey, c.Agent = cmp.Or(c.SessionKey, s.Session), cmp.Or(c.Agent, s.Agent)
+	c.Labels = c.Labels.Or(s.Labels)
 	if s.User != "" && c.SessionMetadata == nil {
 		c.SessionMetadata = map[string]string{record.UserMetadata: s.User}
 	}
 }
 
-// A link is what is kept of a span. Its JSON is stored while it waits.
+// A link is a span without its content. Its JSON is stored while it waits.
 type link struct {
 	Span   string `json:"span"`
 	Parent string `json:"parent,omitempty"`
 	scope
+	Name   string    `json:"name,omitempty"`
+	Kind   string    `json:"kind,omitempty"`
+	Start  time.Time `json:"start,omitzero"`
+	End    time.Time `json:"end,omitzero"`
+	Failed bool      `json:"failed,omitempty"`
+	Error  string    `json:"error,omitempty"`
 	// The rest is set for a model span.
-	Call      bool      `json:"call,omitempty"`
-	Model     string    `json:"model,omitempty"`
-	Failed    bool      `json:"failed,omitempty"`
-	NoContent bool      `json:"no_content,omitempty"`
-	End       time.Time `json:"end,omitzero"`
-	// transient: no other part needs the link, so it is not stored.
+	Call      bool   `json:"call,omitempty"`
+	Model     string `json:"model,omitempty"`
+	NoContent bool   `json:"no_content,omitempty"`
+	// transient: no other part needs the link to find its scope.
 	transient bool
 }
 
-// parts is the stored form of what waits: the links and fragments of one request, or one execution.
+// parts is the stored form of what waits: the links, the scopes or the fragments of one request, or one execution.
 type parts struct {
-	Links     []*link           `json:"links,omitempty"`
+	// Links are spans that are not kept, because their trace has no AI span yet or the cluster is at feature level 2.
+	Links []*link `json:"links,omitempty"`
+	// Scopes are the links of the kept spans that first had a session key or a user.
+	Scopes    []*link           `json:"scopes,omitempty"`
 	Fragments []*fragment       `json:"fragments,omitempty"`
 	Execution *record.Execution `json:"execution,omitempty"`
 }
@@ -76,7 +103,7 @@ func TracesOfSubject(st *txn.Snapshot, key, value string) (traceIDs []string, er
 	}
 	err = record.EachPending(st, func(pending *record.Pending) {
 		var p parts
-		if json.Unmarshal(pending.Data, &p) == nil && slices.ContainsFunc(p.Links, names) {
+		if json.Unmarshal(pending.Data, &p) == nil && slices.ContainsFunc(append(p.Links, p.Scopes...), names) {
 			traceIDs = append(traceIDs, pending.TraceID)
 		}
 	})
@@ -136,6 +163,14 @@ type trace struct {
 	calls      []*record.Call
 	executions []*record.Execution
 	arrived    parts
+	// own has the ids of the request's spans. spans are those that are not kept yet, with the links that waited for an AI span.
+	own   map[string]bool
+	spans []*record.Span
+	// keeps is true once the trace has an AI span or a call, from feature level 3 on. adopted held the links among spans.
+	keeps   bool
+	adopted []*record.Pending
+	// scopes has the scopes that wait.
+	scopes []*link
 
 	links     map[string]*link
 	fragments map[string][]*fragment
@@ -161,16 +196,20 @@ func executionID(e *record.Execution) string { return cmp.Or(e.SpanID, "call "+e
 func newTrace(id string) *trace {
 	return &trace{
 		id: id, links: map[string]*link{}, fragments: map[string][]*fragment{},
-		known: map[string]bool{}, stored: map[string]bool{}, changed: map[string]bool{},
+		own: map[string]bool{}, known: map[string]bool{}, stored: map[string]bool{}, changed: map[string]bool{},
+	}
+}
+
+func (t *trace) addLink(l *link) {
+	if t.links[l.Span] == nil {
+		t.links[l.Span], t.changed[l.Span] = l, true
 	}
 }
 
 // add takes in links and fragments, and marks the spans of those that are new.
 func (t *trace) add(p parts) {
-	for _, l := range p.Links {
-		if t.links[l.Span] == nil {
-			t.links[l.Span], t.changed[l.Span] = l, true
-		}
+	for _, l := range slices.Concat(p.Links, p.Scopes) {
+		t.addLink(l)
 	}
 	for _, f := range p.Fragments {
 		if !t.known[f.ID] {
@@ -183,8 +222,18 @@ func (t *trace) add(p parts) {
 // addStored takes in what waits.
 func (t *trace) addStored(p parts, from *record.Pending) {
 	t.add(p)
+	t.scopes = append(t.scopes, p.Scopes...)
 	for _, l := range p.Links {
 		t.stored[l.Span] = true
+		if l.Call { // release 6c8e0beb stored no kind
+			l.Kind = "llm"
+		}
+		if t.keeps {
+			t.spans = append(t.spans, l.bare(t.id))
+		}
+	}
+	if t.keeps && len(p.Links) > 0 {
+		t.adopted = append(t.adopted, from)
 	}
 	for _, f := range p.Fragments {
 		t.stored[f.ID] = true
@@ -226,7 +275,7 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*record.Call) {
 	}
 	before := newTree(t.before)
 	for _, id := range slices.Sorted(maps.Keys(t.links)) {
-		if l := t.links[id]; l.Call && !reported[id] && now.scopeOf(id) != before.scopeOf(id) {
+		if l := t.links[id]; l.Call && !reported[id] && !now.scopeOf(id).equal(before.scopeOf(id)) {
 			amendments = append(amendments, now.place(&record.Call{Amendment: true, TraceID: t.id, SpanID: id, End: l.End}))
 		}
 	}
@@ -245,14 +294,11 @@ func (t *trace) prepare(e *record.Execution, now tree) *record.Execution {
 	return e
 }
 
-// unstored returns the request's links and fragments that must wait and do not yet, and the session keys among them.
-func (t *trace) unstored() (p parts, keys []string) {
+// unstored returns the request's fragments that must wait and do not yet, and those of its links that mustWait accepts.
+func (t *trace) unstored(mustWait func(*link) bool) (p parts) {
 	for _, l := range t.arrived.Links {
-		if !l.transient && !t.stored[l.Span] {
+		if mustWait(l) && !t.stored[l.Span] {
 			p.Links = append(p.Links, l)
-			if l.Session != "" && len(keys) < graph.MaxLookupKeys && !slices.Contains(keys, l.Session) {
-				keys = append(keys, l.Session)
-			}
 		}
 	}
 	for _, f := range t.arrived.Fragments {
@@ -260,5 +306,21 @@ func (t *trace) unstored() (p parts, keys []string) {
 			p.Fragments = append(p.Fragments, f)
 		}
 	}
-	return p, keys
+	return p
+}
+
+// pending returns the record in which parts of a trace wait.
+func (p parts) pending(traceID string) *record.Pending {
+	data, _ := json.Marshal(p) // it holds only strings, numbers and times in range
+	pending := &record.Pending{TraceID: traceID, Data: data, Date: p.date()}
+	if p.Execution != nil {
+		pending.SessionKeys = []string{p.Execution.SessionKey}
+	}
+	for _, l := range slices.Concat(p.Links, p.Scopes) {
+		pending.Scope = pending.Scope || l.Session+l.User != ""
+		if l.Session != "" && len(pending.SessionKeys) < graph.MaxLookupKeys && !slices.Contains(pending.SessionKeys, l.Session) {
+			pending.SessionKeys = append(pending.SessionKeys, l.Session)
+		}
+	}
+	return pending
 }

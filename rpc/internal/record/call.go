@@ -15,11 +15,13 @@ import (
 type Batch struct {
 	Calls      []*Call
 	Executions []*Execution
+	// Spans are planned last, in their order.
+	Spans []*Span
 }
 
-// Results has one entry for each call and for each execution of a batch.
+// Results has one entry for each call, execution and span of a batch.
 type Results struct {
-	Calls, Executions []Result
+	Calls, Executions, Spans []Result
 }
 
 // A Call is one report of a model call. Any field may be missing: a later report with the same CallID, or the same
@@ -73,16 +75,6 @@ type Call struct {
 	ServiceTier string
 }
 
-// MaxTags bounds the tags of a call.
-const MaxTags = 50
-
-// Labels say where a call ran. Each value is at most graph.MaxNameBytes long.
-type Labels struct {
-	Environment string   `json:"environment,omitempty"`
-	Release     string   `json:"release,omitempty"`
-	Tags        []string `json:"tags,omitempty"`
-}
-
 // A Template is an existing template (ID), or one that is created on first use.
 type Template struct {
 	ID, Name, Version, Text string
@@ -105,12 +97,12 @@ type Execution struct {
 	Create bool
 }
 
-// Result is what became of one call or execution.
+// Result is what became of one call, execution or span.
 type Result struct {
-	// Err refuses this call or execution alone, and would do so again. Nothing of it was stored.
+	// Err refuses this item alone, and would do so again. Nothing of it was stored.
 	Err       error
 	SessionID string
-	// NodeID is the response or the tool invocation. It is empty for an execution that matches nothing yet.
+	// NodeID is the response, the tool invocation or the span. It is empty for an execution that matches nothing yet.
 	NodeID            string
 	PromptID          string
 	ToolInvocationIDs []string

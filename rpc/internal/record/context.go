@@ -161,7 +161,8 @@ type Context struct {
 	entries  []*pb.ContextEntry
 }
 
-// FindNode returns the node with an id or, if there is none, the newest response with that call id, or nil.
+// FindNode returns the node with an id or, if there is none, the newest response with that call id, or the
+// last of the trace with that id; or nil.
 func FindNode(v stored.View, id string) (*pb.Node, error) {
 	r := newReader(v)
 	n := r.node(id)
@@ -172,6 +173,9 @@ func FindNode(v stored.View, id string) (*pb.Node, error) {
 				break
 			}
 		}
+	}
+	if n == nil && r.err == nil {
+		return Trace{v, id}.LastResponse()
 	}
 	return n, r.err
 }

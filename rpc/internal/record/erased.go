@@ -36,7 +36,7 @@ func SpanMark(n *pb.Node) []byte {
 	return choiceKey(c.TraceId, c.SpanId, int(c.Choice))[:MarkBytes]
 }
 
-// Marks returns the marks by which a later report of a response or a tool invocation is recognized.
+// Marks returns the marks by which a later report of a response, a tool invocation or a span is recognized.
 func Marks(n *pb.Node) (marks [][]byte) {
 	c, keys := n.GetRecording().GetCall(), n.GetRecording().GetKeys()
 	if id := stored.TraceID(n); id != "" {

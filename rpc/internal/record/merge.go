@@ -16,17 +16,34 @@ import (
 )
 
 // MergeSessions moves a session without a key into the one that it belongs to, in one command. Messages that both have
-// become one. It does nothing if either is gone, closed or held, or if the first is too large.
+// become one. It does nothing if either is gone, closed or held. If the first is too large to move, it takes the key and
+// the metadata of the other instead.
 func MergeSessions(t *txn.Txn, m Merge) error {
-	return runPlan(t, func(p *planner) {
-		from, into := p.session(m.From), p.session(m.Into)
-		if from == into || !from.rearrangeable() || !into.rearrangeable() || p.isKeyed(from.ID) {
-			return
-		}
+	each := func(plan func(p *planner, from, into *session)) error {
+		return runPlan(t, func(p *planner) {
+			from, into := p.session(m.From), p.session(m.Into)
+			if from != into && from.rearrangeable() && into.rearrangeable() && !p.isKeyed(from.ID) {
+				plan(p, from, into)
+			}
+		})
+	}
+	err := each(func(p *planner, from, into *session) {
 		if members, ok := p.members(from, 0, graph.MaxMergedNodes); ok {
 			p.current = into
 			p.merge(from, members)
 			p.requireOneCommand()
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return each(func(p *planner, from, into *session) {
+		if p.isKeyed(into.ID) {
+			p.current = from
+			n := p.edit(p.node(from.ID))
+			n.Recording.SessionKeys = p.node(into.ID).Recording.SessionKeys
+			p.put(n, "").SubjectDigests = []byte(from.subjects)
+			p.mergeMetadata(into)
 		}
 	})
 }
@@ -87,6 +104,9 @@ func (p *planner) merge(from *session, members []*pb.Node) {
 	for _, n := range members {
 		if stored.Entry(n) != nil && !isParent[n.Id] {
 			m.matchPath(p.path(n.Id, graph.MaxMergedNodes))
+		}
+		if n.Type == stored.DocumentType {
+			m.mergeDocument(n)
 		}
 	}
 	op := &logpb.Rearrange{SessionId: p.current.ID, FromSessionId: from.ID}
@@ -241,6 +261,9 @@ func (p *planner) copyExecution(n, duplicate *pb.Node) bool {
 		return false
 	}
 	n.Recording.ExecutionDigest, n.Recording.TraceId, n.Recording.SpanId = r.ExecutionDigest, r.TraceId, r.SpanId
+	for _, key := range r.Keys {
+		addKey(n, key)
+	}
 	to.Timestamp, to.DurationMs, to.Metadata = from.Timestamp, from.DurationMs, from.Metadata
 	var text *string
 	if n.Recording.ResultDigest == nil && graph.TextField(duplicate, resultField) != nil {
@@ -273,6 +296,9 @@ func (m *merger) rewriteReferences(n *pb.Node) {
 	}
 	for i, id := range r.ToolInvocationIds {
 		r.ToolInvocationIds[i] = m.resolve(id)
+	}
+	for _, use := range documentUses(n) {
+		use.NodeId = m.resolve(use.NodeId)
 	}
 	if t := n.GetToolInvocation(); t != nil {
 		t.ResponseId = m.resolve(t.ResponseId)

@@ -26,8 +26,10 @@ const (
 	MaxPendingBytes    = 64 << 20 // of a trace
 	// maxLoadedBytes bounds what is read at once.
 	maxLoadedBytes = 4 * MaxPendingBytes
-	pieceBytes     = 900 << 10
-	pendingAtOnce  = 1000
+	// smallPendingBytes is the size up to which a part is only counted, so that it costs no read of the others.
+	smallPendingBytes = 16 << 10
+	pieceBytes        = 900 << 10
+	pendingAtOnce     = 1000
 )
 
 // A Pending is parts of a trace that wait for others. It is stored in hidden nodes outside any session, which are
@@ -42,6 +44,8 @@ type Pending struct {
 	Data        []byte
 	// Date is the time of the oldest message in Data, if it has messages.
 	Date time.Time
+	// Scope marks the session keys and users of a trace. They may wait when the trace is at its limit of other parts.
+	Scope bool
 	// Err is set by [UpdatePending] if a limit or an erasure refuses it.
 	Err error
 	ids []string
@@ -93,24 +97,22 @@ func (p *planner) unseal(aead cipher.AEAD, nodes []*pb.Node) (all []*Pending) {
 }
 
 // LoadPending returns what waits in some traces, oldest first within each.
-func LoadPending(t *txn.Txn, traceIDs []string) (all []*Pending, err error) {
-	err = runPlan(t, func(p *planner) {
-		if count, err := p.view.CountNodes(0, pendingType); !p.ok(err) || count == 0 {
-			return
+func LoadPending(snap *txn.Snapshot, traceIDs []string) (all []*Pending, err error) {
+	if count, err := snap.Graph.CountNodes(0, pendingType); err != nil || count == 0 {
+		return nil, err
+	}
+	p := newPlanner(nil, snap)
+	aead, total := p.sealer(), 0
+	for _, id := range traceIDs {
+		nodes, bytes := p.pendingOf(id)
+		total += bytes
+		if total > maxLoadedBytes {
+			return nil, &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+				"the traces of the request have more than %d bytes of pending parts: send smaller batches", maxLoadedBytes)}
 		}
-		aead, total := p.sealer(), 0
-		for _, id := range traceIDs {
-			nodes, bytes := p.pendingOf(id)
-			total += bytes
-			if total > maxLoadedBytes {
-				p.ok(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
-					"the traces of the request have more than %d bytes of pending parts: send smaller batches", maxLoadedBytes)})
-				return
-			}
-			all = append(all, p.unseal(aead, nodes)...)
-		}
-	})
-	return slices.DeleteFunc(all, func(g *Pending) bool { return g.Data == nil }), err
+		all = append(all, p.unseal(aead, nodes)...)
+	}
+	return slices.DeleteFunc(all, func(g *Pending) bool { return g.Data == nil }), p.err
 }
 
 // ExpiredPending returns some of what has waited for PendingTTL, oldest first.
@@ -175,17 +177,22 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 		aead, used := p.sealer(), map[string]usage{}
 		for _, g := range add {
 			u, known := used[g.TraceID]
-			if !known {
+			if !known && len(g.Data) > smallPendingBytes {
 				nodes, bytes := p.pendingOf(g.TraceID)
 				u = usage{len(nodes), bytes}
+			} else if !known {
+				u.nodes = len(p.positions(0, graph.PendingKey(traceKey(g.TraceID)), 2*MaxPendingOfTrace))
 			}
-			pieces := len(g.Data)/pieceBytes + 1
+			pieces, most := len(g.Data)/pieceBytes+1, MaxPendingOfTrace
+			if g.Scope {
+				most *= 2
+			}
 			switch erased := p.checkErasedTrace(g.TraceID, g.Date); {
 			case erased != nil && !g.Date.IsZero():
 				g.Err = erased
 			case total >= MaxPendingOfTenant:
 				g.Err = fmt.Errorf("the tenant has %d pending parts, which is the limit", total)
-			case u.nodes+pieces > MaxPendingOfTrace || u.bytes+len(g.Data) > MaxPendingBytes:
+			case u.nodes+pieces > most || u.bytes+len(g.Data) > MaxPendingBytes:
 				g.Err = fmt.Errorf("its trace is at the limit of %d pending parts or %d bytes", MaxPendingOfTrace, MaxPendingBytes)
 			default:
 				p.putPending(aead, g)
@@ -256,4 +263,19 @@ func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*Execut
 			}
 		}
 	})
+}
+
+// ScreenPendingTexts is [ScreenPending] for other texts.
+func ScreenPendingTexts(t *txn.Txn, texts []*string) error {
+	owner := &pb.Node{Id: txn.NewID(), SessionId: txn.NewID()}
+	for _, text := range texts {
+		refusal, err := t.ScreenText(owner, "pending", text)
+		if err != nil {
+			return err
+		}
+		if refusal != nil {
+			*text = ""
+		}
+	}
+	return nil
 }

@@ -196,7 +196,10 @@ func (p *planner) put(n *pb.Node, parts string) *txn.Step {
 	}
 	p.pending[n.Id] = w
 	p.remember(n)
-	p.bytes += nodeOverhead + len(parts)
+	if n.Type == responseType && p.current != nil {
+		p.current.hasCall = true
+	}
+	p.bytes += nodeOverhead + len(parts) + proto.Size(stored.Span(n))
 	for _, text := range stored.Texts(n) {
 		p.bytes += len(text)
 	}
@@ -209,7 +212,8 @@ func (p *planner) add(op *logpb.RecordWrite) *txn.Step {
 		w.Session = &p.current.Guard
 	}
 	if n := len(p.writes); n > 0 { // the writes of a message end with its entry
-		w.Continued = p.writes[n-1].GetCreate().GetType() != entryType
+		last := p.writes[n-1].GetCreate().GetType()
+		w.Continued = last != entryType && last != stored.SpanType
 	}
 	p.writes = append(p.writes, w)
 	return w

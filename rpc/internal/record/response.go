@@ -165,7 +165,9 @@ func (p *planner) identify(n *pb.Node, c *call) {
 func (p *planner) putResponse(n *pb.Node, c *call, withOutput bool) {
 	before := p.nodes[n.Id]
 	describeResponse(n, c)
+	p.describeCall(n.Recording.Call, c)
 	bare := proto.CloneOf(n)
+	labelled := p.labelCall(n.Recording.Call, c)
 	addCustom(n, c.Metadata)
 	if c.Error != "" {
 		addCustom(n, map[string]string{stored.ErrorMetadata: clip(c.Error, maxErrorBytes)})
@@ -175,10 +177,11 @@ func (p *planner) putResponse(n *pb.Node, c *call, withOutput bool) {
 	if withOutput {
 		l, field = setReply(n, *c.output), place(field, *c.output)
 	}
-	if (l != nil || !proto.Equal(n.GetResponse(), before.GetResponse())) && !p.screen(n, l, field) {
+	if (l != nil || labelled || !proto.Equal(n.GetResponse(), before.GetResponse())) && !p.screen(n, l, field) {
 		n.NodeData, n.Recording, l = bare.NodeData, bare.Recording, nil
 		n.Recording.Refused = n.Recording.Refused || withOutput && !before.GetRecording().GetInferred()
 	}
+	n.Recording.Call.Labels = LabelsOf(n.Recording.Call.Labels).Or(Labels{}).Stored() // masked tags may be equal
 	if l != nil || !proto.Equal(n.GetResponse(), before.GetResponse()) || !proto.Equal(n.Recording, before.GetRecording()) {
 		p.put(n, l.encode())
 	}

@@ -24,7 +24,7 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 		return Results{}, err
 	}
 	defer unlock()
-	results := make([]Result, len(b.Calls)+len(b.Executions))
+	results := make([]Result, len(b.Calls)+len(b.Executions)+len(b.Spans))
 	for order := b.order(); len(order) > 0; {
 		done := 0
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
@@ -52,7 +52,8 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 			return Results{}, err
 		}
 	}
-	return Results{Calls: results[:len(b.Calls)], Executions: results[len(b.Calls):]}, nil
+	calls, executions := len(b.Calls), len(b.Calls)+len(b.Executions)
+	return Results{Calls: results[:calls], Executions: results[calls:executions], Spans: results[executions:]}, nil
 }
 
 // conversations names the sessions that a batch is likely to write to.
@@ -63,18 +64,21 @@ func (b Batch) conversations() (names []string) {
 	for _, e := range b.Executions {
 		names = append(names, cmp.Or(e.SessionKey, e.TraceID))
 	}
+	for _, s := range b.Spans {
+		names = append(names, cmp.Or(s.SessionKey, s.TraceId))
+	}
 	return names
 }
 
-// order returns the indexes of the calls, and then those of the executions after them, in the order to plan them in.
+// order returns the indexes of the calls, and then those of the executions and the spans, in the order to plan them in.
 func (b Batch) order() []int {
-	order := make([]int, len(b.Calls)+len(b.Executions))
+	order := make([]int, len(b.Calls)+len(b.Executions)+len(b.Spans))
 	for i := range order {
 		order[i] = i
 	}
 	slices.SortStableFunc(order[:len(b.Calls)], func(i, j int) int { return compareCalls(b.Calls[i], b.Calls[j]) })
 	innerSpansFirst(b.Calls, order[:len(b.Calls)])
-	slices.SortStableFunc(order[len(b.Calls):], func(i, j int) int {
+	slices.SortStableFunc(order[len(b.Calls):len(b.Calls)+len(b.Executions)], func(i, j int) int {
 		return b.Executions[i-len(b.Calls)].Start.Compare(b.Executions[j-len(b.Calls)].Start)
 	})
 	return order
@@ -92,13 +96,16 @@ func compareCalls(a, b *Call) int {
 	return cmp.Or(a.Start.Compare(b.Start), cmp.Compare(length(a), length(b)))
 }
 
-// batchItem plans the call or the execution at an index of [Batch.order].
+// batchItem plans the item at an index of [Batch.order].
 func (p *planner) batchItem(b Batch, i int, result *Result) {
 	*result, p.result = Result{}, result
-	if i < len(b.Calls) {
+	switch spans := len(b.Calls) + len(b.Executions); {
+	case i < len(b.Calls):
 		result.Err = p.call(b.Calls[i])
-	} else {
+	case i < spans:
 		result.Err = p.execution(b.Executions[i-len(b.Calls)])
+	default:
+		result.Err = p.span(b.Spans[i-spans])
 	}
 }
 

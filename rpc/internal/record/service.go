@@ -34,6 +34,9 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 		return nil, err
 	}
 	t, err := s.Graph.Begin(ctx, "recording a call", req)
+	if err == nil && (len(call.Documents) > 0 || call.Labels.Stored() != nil) {
+		err = t.RequireLevel(txn.TraceLevel, "recording documents, an environment, a release or tags")
+	}
 	var results Results
 	if err == nil && t.Replayed == nil {
 		results, err = Run(t, Batch{Calls: []*Call{call}})
@@ -83,7 +86,7 @@ func (s *Service) GetContext(ctx context.Context, req *pb.GetContextRequest) (*p
 	if err != nil {
 		return nil, err
 	}
-	page := &contextPage{ctx: ctx, seen: seen, size: size}
+	page := &contextPage{ctx: ctx, view: st.Graph, seen: seen, size: size}
 	reply, next, err := page.read(first)
 	if err == nil && next <= seen.Len() {
 		reply.NextPageToken = pages.Sign(uint64(next), 0)
@@ -94,6 +97,7 @@ func (s *Service) GetContext(ctx context.Context, req *pb.GetContextRequest) (*p
 // A contextPage builds one reply of GetContext.
 type contextPage struct {
 	ctx  context.Context
+	view stored.View
 	seen *Context
 	// size is the page size, 0 for everything. bytes is the size of the reply so far.
 	size, bytes int
@@ -108,7 +112,7 @@ func (p *contextPage) read(first int) (reply *pb.GetContextResponse, next int, e
 		reply.Error = cmp.Or(message, "error")
 	}
 	if first == 0 {
-		if err := p.readSettings(reply); err != nil {
+		if err := cmp.Or(p.readTrace(reply), p.readSettings(reply)); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -154,6 +158,21 @@ func (p *contextPage) message(i int) (item Item, m *structpb.Struct, err error) 
 		m, err = structpb.NewStruct(item.Chat())
 	}
 	return item, m, err
+}
+
+// readTrace adds the documents of the call, and its span.
+func (p *contextPage) readTrace(reply *pb.GetContextResponse) (err error) {
+	call := p.seen.Response.GetRecording().GetCall()
+	reply.TraceId, reply.SpanId = call.GetTraceId(), call.GetSpanId()
+	if reply.SpanId != "" {
+		var span *pb.Node
+		span, err = Trace{p.view, reply.TraceId}.Span(reply.SpanId)
+		reply.Warnings = stored.Span(span).GetWarnings()
+	}
+	if err == nil {
+		reply.Documents, err = p.seen.Documents(p.view)
+	}
+	return err
 }
 
 func (p *contextPage) readSettings(reply *pb.GetContextResponse) error {

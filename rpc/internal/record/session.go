@@ -34,6 +34,8 @@ type session struct {
 	// position is 0 for a session that the plan creates.
 	position     graph.Position
 	active, held bool
+	// hasCall is true if it is known to have a response.
+	hasCall bool
 	// foreign: it was imported from another cluster, so its stored digests are under another key.
 	foreign, reindexed bool
 	// subjects is graph.SessionRecord.SubjectDigests.
@@ -132,6 +134,9 @@ func (p *planner) route(c *call) (known *pb.Node, err error) {
 		if other := p.relatedByHistory(c); other != nil && other != related && other.active {
 			p.result.Merge = &Merge{From: related.ID, Into: other.ID}
 		}
+	}
+	if p.current == nil && !c.IgnoreTrace {
+		p.current = p.looseSession(c.TraceID)
 	}
 	if known == nil && (p.current == nil || !p.current.active) {
 		return nil, p.createSession(c, p.current)

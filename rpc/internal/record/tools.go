@@ -257,7 +257,7 @@ func (p *planner) execute(e *Execution, responses iter.Seq[*pb.Node]) *pb.Node {
 
 func (p *planner) executionDigest(e *Execution) []byte {
 	if e.SpanID != "" {
-		return stored.PlainKey("execution", e.TraceID, e.SpanID)
+		return executionKey(e.TraceID, e.SpanID)
 	}
 	return p.sum("execution", e.ToolCallID, e.Name, e.Arguments, e.Error, message.JSONText(e.Result), timestamp(e.Start).AsTime().String())
 }
@@ -297,6 +297,9 @@ func (p *planner) complete(n *pb.Node, e *Execution) *pb.Node {
 		r.ExecutionDigest, r.TraceId, r.SpanId = p.executionDigest(e), e.TraceID, e.SpanID
 		t.Timestamp = cmp.Or(timestamp(e.Start, e.End), t.Timestamp)
 		t.DurationMs, _ = milliseconds(e.Start, e.End)
+	}
+	if e.SpanID != "" {
+		addKey(n, executionKey(e.TraceID, e.SpanID))
 	}
 	if !p.screen(n, nil, "tool_executions") {
 		return nil

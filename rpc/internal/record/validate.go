@@ -161,6 +161,8 @@ func (c *Call) validate(now time.Time) error {
 		v.text("memory_ids", id, graph.MaxIDBytes)
 	}
 	v.template(c.Template)
+	v.labels(c.Labels)
+	v.documents(c.Documents)
 	v.count("tool_executions", len(c.Executions), maxToolCalls)
 	for i, e := range c.Executions {
 		v.execution(fmt.Sprintf("tool_executions[%d].", i), e)

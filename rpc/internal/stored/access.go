@@ -74,7 +74,10 @@ func Current(m *pb.Memory, now time.Time) bool {
 	return m != nil && m.SupersededBy == "" && !Expired(m, now)
 }
 
-// TraceID returns the trace of a response or a tool invocation, or "".
+// TraceID returns the trace of a response, a tool invocation or a span, or "".
 func TraceID(n *pb.Node) string {
-	return cmp.Or(n.GetRecording().GetCall().GetTraceId(), n.GetRecording().GetTraceId())
+	return cmp.Or(n.GetRecording().GetCall().GetTraceId(), n.GetRecording().GetTraceId(), Span(n).GetTraceId())
 }
+
+// Span returns the span in a node, or nil.
+func Span(n *pb.Node) *pb.StoredSpan { return n.GetRecording().GetSpan() }

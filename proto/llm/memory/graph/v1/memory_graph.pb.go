@@ -3777,10 +3777,11 @@ type StoredSpan struct {
 	Warnings       []*Warning `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// What a retriever returned, in order.
 	Documents []*DocumentUse `protobuf:"bytes,15,rep,name=documents,proto3" json:"documents,omitempty"`
-	// What the span itself says of the calls at and below it. scope_digest stands for its session key and user.
+	// What the span says of the calls at and below it. Plugins may mask its session key and user, so those wait for an hour
+	// outside the session, under the id of the first span of the trace that had them.
 	Labels      *Labels `protobuf:"bytes,16,opt,name=labels,proto3" json:"labels,omitempty"`
 	Agent       string  `protobuf:"bytes,17,opt,name=agent,proto3" json:"agent,omitempty"`
-	ScopeDigest []byte  `protobuf:"bytes,18,opt,name=scope_digest,json=scopeDigest,proto3" json:"scope_digest,omitempty"`
+	ScopeSpanId string  `protobuf:"bytes,18,opt,name=scope_span_id,json=scopeSpanId,proto3" json:"scope_span_id,omitempty"`
 	// Of an llm, embedding or reranker span. The tokens of an llm span are in its response.
 	Model      string      `protobuf:"bytes,19,opt,name=model,proto3" json:"model,omitempty"`
 	TokenUsage *TokenUsage `protobuf:"bytes,20,opt,name=token_usage,json=tokenUsage,proto3" json:"token_usage,omitempty"`
@@ -3939,11 +3940,11 @@ func (x *StoredSpan) GetAgent() string {
 	return ""
 }
 
-func (x *StoredSpan) GetScopeDigest() []byte {
+func (x *StoredSpan) GetScopeSpanId() string {
 	if x != nil {
-		return x.ScopeDigest
+		return x.ScopeSpanId
 	}
-	return nil
+	return ""
 }
 
 func (x *StoredSpan) GetModel() string {
@@ -5383,7 +5384,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"checkpoint\x127\n" +
 	"\x04blob\x18[ \x01(\v2#.llm.memory.graph.v1.CheckpointBlobR\x04blob\x123\n" +
 	"\x04span\x18\\ \x01(\v2\x1f.llm.memory.graph.v1.StoredSpanR\x04span\x12?\n" +
-	"\bdocument\x18] \x01(\v2#.llm.memory.graph.v1.StoredDocumentR\bdocument\"\xf4\x06\n" +
+	"\bdocument\x18] \x01(\v2#.llm.memory.graph.v1.StoredDocumentR\bdocument\"\xf5\x06\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
@@ -5406,8 +5407,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\bwarnings\x18\x0e \x03(\v2\x1c.llm.memory.graph.v1.WarningR\bwarnings\x12>\n" +
 	"\tdocuments\x18\x0f \x03(\v2 .llm.memory.graph.v1.DocumentUseR\tdocuments\x123\n" +
 	"\x06labels\x18\x10 \x01(\v2\x1b.llm.memory.graph.v1.LabelsR\x06labels\x12\x14\n" +
-	"\x05agent\x18\x11 \x01(\tR\x05agent\x12!\n" +
-	"\fscope_digest\x18\x12 \x01(\fR\vscopeDigest\x12\x14\n" +
+	"\x05agent\x18\x11 \x01(\tR\x05agent\x12\"\n" +
+	"\rscope_span_id\x18\x12 \x01(\tR\vscopeSpanId\x12\x14\n" +
 	"\x05model\x18\x13 \x01(\tR\x05model\x12@\n" +
 	"\vtoken_usage\x18\x14 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\n" +
 	"tokenUsage\x12\x1d\n" +

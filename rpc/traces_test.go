@@ -1,0 +1,355 @@
+package rpc
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+)
+
+func chainSpan(trace, id, parent byte, input string) *tracepb.Span {
+	return testSpan(trace, id, parent, obj{"openinference.span.kind": "CHAIN", "input.value": input})
+}
+
+func retrieverSpan(trace, id, parent byte, text string) *tracepb.Span {
+	return testSpan(trace, id, parent, obj{"openinference.span.kind": "RETRIEVER", "retrieval.documents.0.document.content": text})
+}
+
+// traceID returns the id that testSpan gives a trace.
+func traceID(trace byte) string { return strings.Repeat(fmt.Sprintf("%02x", trace), 16) }
+
+func (r *rig) tryTrace(req *pb.GetTraceRequest) (*pb.Trace, error) {
+	return graphgrpc.NewTraceServiceClient(r.conn).GetTrace(r.ctx(), req)
+}
+
+func (r *rig) trace(id string) *pb.Trace {
+	r.t.Helper()
+	return must[*pb.Trace](r.t)(r.tryTrace(&pb.GetTraceRequest{TraceId: id}))
+}
+
+func (r *rig) contextOf(id string) *pb.GetContextResponse {
+	r.t.Helper()
+	return must[*pb.GetContextResponse](r.t)(r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: id}))
+}
+
+// A retrievalCapture has the form of an expected.json in testdata/otlp-retrieval.
+type retrievalCapture struct {
+	Spans, Calls int
+	Traces, Tags []string
+	Environment  string
+	Conversation string `json:"conversation_id"`
+	Documents    []struct{ Contains, Source, ID string }
+	Answers      []struct {
+		Contains, Trace string
+		Documents       []string
+		ReachedModel    []string `json:"reached_model"`
+	}
+}
+
+func (r *rig) wantRetrievals(want retrievalCapture) {
+	r.t.Helper()
+	sessions, spans := r.nodesOf(stored.SessionType), 0
+	if len(sessions) != 1 || sessions[0].GetSession().Metadata["session_key"] != want.Conversation {
+		r.t.Fatalf("sessions: %v", sessions)
+	}
+	for _, id := range want.Traces {
+		got := r.trace(id)
+		spans += len(got.Spans)
+		if got.SessionId != sessions[0].Id || got.Environment != want.Environment || !slices.Equal(got.Tags, want.Tags) {
+			r.t.Errorf("trace %s: session %s, environment %q, tags %q", id, got.SessionId, got.Environment, got.Tags)
+		}
+	}
+	counts := []int{spans, len(r.nodesOf(stored.SpanType)), len(r.nodesOf(stored.ResponseType)), len(r.nodesOf(stored.DocumentType))}
+	if !slices.Equal(counts, []int{want.Spans, want.Spans, want.Calls, len(want.Documents)}) {
+		r.t.Errorf("spans in traces, spans, calls and documents: %v", counts)
+	}
+	for _, answer := range want.Answers {
+		got := r.contextOf(answer.Trace)
+		labels := must[*pb.Node](r.t)(r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: got.ResponseId})).Recording.Call.Labels
+		if !strings.Contains(got.Output.String(), answer.Contains) || len(got.Documents) != len(answer.Documents) ||
+			labels.GetEnvironment() != want.Environment || !slices.Equal(labels.GetTags(), want.Tags) {
+			r.t.Fatalf("trace %s: %v with %v", answer.Trace, got, labels)
+		}
+		for i, d := range got.Documents {
+			known := want.Documents[slices.IndexFunc(want.Documents, func(w struct{ Contains, Source, ID string }) bool { return w.Contains == answer.Documents[i] })]
+			if !strings.Contains(d.Text+d.Id, known.Contains) || d.Source != known.Source || d.Id != known.ID ||
+				(d.InContext == nil) != (answer.ReachedModel == nil) || d.GetInContext() != slices.Contains(answer.ReachedModel, known.Contains) {
+				r.t.Errorf("trace %s: got %v, want %v", answer.Trace, d, known)
+			}
+		}
+	}
+	r.checkState()
+}
+
+func TestRetrievalCapturesGiveTheirTracesInAnyOrder(t *testing.T) {
+	paths := must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp-retrieval", "*", "expected.json")))
+	if len(paths) == 0 {
+		t.Fatal("no captures in testdata/otlp-retrieval")
+	}
+	for _, path := range paths {
+		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) {
+			var want retrievalCapture
+			if err := json.Unmarshal(must[[]byte](t)(os.ReadFile(path)), &want); err != nil {
+				t.Fatal(err)
+			}
+			requests := readRequests(t, must[[]string](t)(filepath.Glob(filepath.Join(filepath.Dir(path), "[0-9]*"))))
+			reversed, shuffled := singly(requests), singly(requests)
+			slices.Reverse(reversed)
+			rand.New(rand.NewPCG(1, 40)).Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
+			for name, requests := range map[string][]proto.Message{"in order": requests, "reversed": reversed, "twice": slices.Concat(requests, requests), "concurrently": shuffled} {
+				t.Run(name, func(t *testing.T) {
+					nodes := startNodes(t, 3)
+					sendAll(nodes, requests, name == "concurrently")
+					nodes[0].wantRetrievals(want)
+				})
+			}
+		})
+	}
+}
+
+func TestATraceKeepsItsAISpansWholeAndOthersBare(t *testing.T) {
+	r := start(t)
+	r.ingest(spans(testSpan(1, 5, 1, obj{"db.system": "postgresql", "db.statement": "select secret"})))
+	_, err := r.tryTrace(&pb.GetTraceRequest{TraceId: traceID(1)})
+	wantRefusal(t, err, codes.NotFound, "", "Trace not found")
+	chain := testSpan(1, 2, 1, obj{"openinference.span.kind": "CHAIN", "input.value": "in", "output.value": "out", "big": int(1<<53 + 1), "n": 7})
+	r.ingest(spans(chain), spans(chatSpan(1, 3, 2, "question", "a:answer"), toolSpan(1, 4, 2, "found")))
+	r.ingest(spans(testSpan(1, 1, 0, obj{"http.request.method": "POST", "gen_ai.request.model": "m", "http.request.header.cookie": "secret", "session.id": "k"})))
+	got := r.trace(strings.ToUpper(traceID(1)))
+	var lines []string
+	for _, s := range got.Spans {
+		attributes := s.Attributes.AsMap()
+		lines = append(lines, fmt.Sprintf("%.2s<%.2s %s %s>%s %v %v %d", s.SpanId, s.ParentSpanId, s.Kind, s.Input, s.Output, attributes["big"], attributes["n"], len(s.NodeIds)))
+	}
+	want := []string{"01<  > <nil> <nil> 0", "02<01 chain in>out 9007199254740993 7 0", "03<02 llm > <nil> <nil> 2", "04<02 tool >found <nil> <nil> 0", "05<01  > <nil> <nil> 0"}
+	if diff := gocmp.Diff(want, lines); diff != "" {
+		t.Error(diff)
+	}
+	if all := strings.Join(r.lines(), ""); strings.Contains(all, "secret") || strings.Count(all, "question") != 1 {
+		t.Errorf("the export has %s", all)
+	}
+	r.wantCounts(1, 1, 1, 0)
+	var paged []*pb.Span
+	for req := (&pb.GetTraceRequest{TraceId: traceID(1), PageSize: 2}); len(paged) == 0 || req.PageToken != ""; {
+		page := must[*pb.Trace](t)(r.tryTrace(req))
+		paged, req.PageToken = append(paged, page.Spans...), page.NextPageToken
+	}
+	other := start(t)
+	other.take(r.lines())
+	if !proto.Equal(&pb.Trace{Spans: paged}, &pb.Trace{Spans: got.Spans}) || !proto.Equal(other.trace(traceID(1)), got) {
+		t.Errorf("the pages have %v, and an import %v", paged, other.trace(traceID(1)))
+	}
+	r.createTenant("acme", nil)
+	_, err = r.adminOf("acme").tryTrace(&pb.GetTraceRequest{TraceId: traceID(1)})
+	wantRefusal(t, err, codes.NotFound, "", "Trace not found")
+}
+
+func TestSpansFollowTheirConversationInASharedTrace(t *testing.T) {
+	f := startForgetful(t)
+	f.ingest(spans(chainSpan(1, 4, 2, "ada's input"), retrieverSpan(1, 5, 3, "bob's file"), retrieverSpan(1, 6, 2, "ada's file")))
+	f.ingest(spans(testSpan(1, 2, 1, obj{"gen_ai.conversation.id": "a", "user.id": "ada"})), spans(testSpan(1, 3, 1, obj{"gen_ai.conversation.id": "b", "user.id": "bob"})))
+	f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: "bob"})
+	if len(f.remains("bob's file")) > 0 || len(f.remains("ada's input")) == 0 || len(f.remains("ada's file")) == 0 {
+		t.Errorf("left: %v", f.lines())
+	}
+	f.checkState()
+}
+
+func TestALongTraceKeepsItsKey(t *testing.T) {
+	count := 20_000
+	if testing.Short() {
+		count = 2_100 // more than a merge moves
+	}
+	r := start(t)
+	r.turn("k", "an earlier turn", "a:r")
+	list := []*tracepb.Span{chatSpan(1, 2, 1, "q", "a:r")}
+	for i := range count {
+		list = append(list, chainSpan(1, 3, 1, "x"))
+		list[i+1].SpanId = fmt.Appendf(nil, "%08d", i)
+	}
+	for some := range slices.Chunk(list, 512) {
+		r.ingest(spans(some...))
+	}
+	r.ingest(spans(keySpan(1, 1, 0, "k")))
+	got := r.trace(traceID(1))
+	session := must[*pb.Session](t)(r.GetSession(r.ctx(), &pb.GetSessionRequest{SessionId: got.SessionId}))
+	if len(got.Spans) != count+2 || session.Metadata["session_key"] != "k" || session.Metadata["user_id"] != "ann" {
+		t.Errorf("%d spans in %v", len(got.Spans), session)
+	}
+}
+
+func TestWaitingPartsArePickedUpAfterFinalize(t *testing.T) {
+	r := startOtherCluster(t, 2)
+	r.ingest(spans(chatSpan(1, 3, 2, "q", "a:r"), chainSpan(1, 2, 1, "not kept")))
+	_, err := r.tryRecord(obj{"input": "q", "tags": []string{"t"}})
+	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "level 3")
+	if call := r.nodesOf(stored.ResponseType)[0].Recording.Call; call.StartTime != nil || len(r.nodesOf(stored.SpanType)) > 0 {
+		t.Errorf("level 2 stored what release 6c8e0beb would drop: %v", call)
+	}
+	must[fsm.Result](t)(r.server.engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: 3}}}))
+	r.ingest(spans(testSpan(1, 1, 0, obj{"session.id": "k"})))
+	got := r.trace(traceID(1))
+	if len(got.Spans) != 3 || got.Spans[2].ResponseId == "" || r.summarize().Conversation != "k" {
+		t.Errorf("got %v in the session %q", got, r.summarize().Conversation)
+	}
+}
+
+func TestDocumentsAreListedAgainOnlyWhileTheyAreInTheInput(t *testing.T) {
+	r := start(t)
+	text := "Refunds take \"five\" days.\nCafé 🐝"
+	documents := []any{obj{"id": "kb-7", "text": text, "score": 0.5}, obj{"text": "unused"}, obj{"source": "a.pdf"}}
+	quoted := `{"context": "Refunds  take \"five\" days.\nCaf\u00e9 \ud83d\udc1d"}`
+	describe := func(call obj) (lines []string) {
+		call["session_key"] = "k"
+		for _, d := range r.contextOf(r.record(call).ResponseId).Documents {
+			lines = append(lines, fmt.Sprint(d.Id, d.Source, " ", d.InContext != nil, d.GetInContext(), d.GetScore()))
+		}
+		return lines
+	}
+	got := [][]string{
+		describe(obj{"input": quoted, "output": "a", "documents": documents}),
+		describe(obj{"input": say(quoted, "a:a", "more"), "output": "b"}),
+		describe(obj{"input": "new topic", "output": "c"}),
+		describe(obj{"input": "again", "output": "d", "documents": documents[:1]}),
+	}
+	want := [][]string{{"kb-7 true true 0.5", " true false 0", "a.pdf false false 0"}, {"kb-7 true true 0"}, nil, {"kb-7 true false 0.5"}}
+	if diff := gocmp.Diff(want, got); diff != "" || len(r.nodesOf(stored.DocumentType)) != 3 {
+		t.Errorf("%d documents\n%s", len(r.nodesOf(stored.DocumentType)), diff)
+	}
+	_, err := r.tryRecord(obj{"input": "q", "documents": []any{obj{"score": 1}}})
+	wantRefusal(t, err, codes.InvalidArgument, "", "documents[0].text")
+}
+
+func TestPluginsSeeSpansDocumentsAndLabels(t *testing.T) {
+	r := start(t, maskingHost(t))
+	labelled := testSpan(1, 1, 0, obj{"tag.tags": []any{dave}, "langfuse.environment": dave, "note": dave})
+	labelled.Name = dave
+	waits := testSpan(2, 2, 1, nil)
+	waits.Name = dave
+	r.ingest(spans(chatSpan(1, 2, 1, "q", "a:r"), chainSpan(1, 3, 1, dave), retrieverSpan(1, 4, 1, dave), labelled, waits), spans(chainSpan(2, 3, 1, "x")))
+	if _, message, err := r.tryExport(spans(chainSpan(1, 5, 1, "forbidden"))); err != nil || !strings.Contains(message, "a plugin refused span") {
+		t.Errorf("a refused span: %q, %v", message, err)
+	}
+	if refused := r.trace(traceID(1)).Spans[4]; r.logged(dave)+r.logged("forbidden") > 0 || len(refused.Warnings) != 1 {
+		t.Errorf("a text reached the log, or %v has no warning", refused)
+	}
+}
+
+func TestSpanContentCanBeTurnedOff(t *testing.T) {
+	r := start(t, func(c *Config) { c.SpanContentOff = true })
+	r.ingest(spans(chainSpan(1, 1, 0, "zebra"), retrieverSpan(1, 2, 1, "a document"), chatSpan(1, 3, 1, "q", "a:r")))
+	if got := r.trace(traceID(1)); len(got.Spans) != 3 || r.logged("zebra") > 0 || len(r.contextOf(traceID(1)).Documents) != 1 {
+		t.Errorf("got %v", got)
+	}
+}
+
+// A spanGenerator makes spans of known and unknown shapes, with a marker in every text.
+type spanGenerator struct {
+	*rand.Rand
+	markers []string
+}
+
+func (g *spanGenerator) text() string {
+	g.markers = append(g.markers, fmt.Sprintf("zq%dx", len(g.markers)))
+	return g.markers[len(g.markers)-1]
+}
+
+func (g *spanGenerator) oneOf(choices ...func() any) any { return choices[g.IntN(len(choices))]() }
+
+// value returns any JSON, often in the shape of messages or documents with unknown members.
+func (g *spanGenerator) value(depth int) any {
+	text, inner := func() any { return g.text() }, func() any { return g.value(depth + 1) }
+	if depth > 2 {
+		return text()
+	}
+	return g.oneOf(text,
+		func() any { return []any{inner(), inner()} },
+		func() any { return obj{"messages": []any{inner()}, "unknown": inner()} },
+		func() any { return []any{obj{"role": "user", "content": text(), "unknown": text()}} },
+		func() any {
+			return []any{obj{"role": "assistant", "parts": []any{obj{"type": "text", "content": text(), "note": text()}, obj{"type": "new", "x": inner()}}}}
+		},
+		func() any {
+			return []any{obj{"page_content": text(), "metadata": obj{"source": text(), "author": text()}}}
+		},
+		func() any { return message.JSONText(inner()) },
+	)
+}
+
+func (g *spanGenerator) span(trace byte) *tracepb.Span {
+	kinds := []obj{
+		{"gen_ai.operation.name": "chat"}, {"gen_ai.operation.name": "execute_tool"}, {"gen_ai.operation.name": "retrieval"}, {"gen_ai.operation.name": "dream"},
+		{"openinference.span.kind": "LLM"}, {"openinference.span.kind": "RETRIEVER"}, {"openinference.span.kind": "EMBEDDING"},
+		{"langfuse.observation.type": "generation"}, {"langfuse.observation.type": "retriever"}, {"traceloop.span.kind": "task"},
+	}
+	keys := []string{
+		"gen_ai.input.messages", "gen_ai.output.messages", "gen_ai.system_instructions", "gen_ai.prompt", "gen_ai.retrieval.documents", "input.value", "output.value",
+		"langfuse.observation.input", "langfuse.observation.output", "traceloop.entity.output", "llm.input_messages.0.message.content",
+		"llm.output_messages.0.message.unknown", "retrieval.documents.0.document.content", "gen_ai.tool.call.result", "vendor.unknown",
+	}
+	attributes := kinds[g.IntN(len(kinds))]
+	for _, i := range g.Perm(len(keys))[:1+g.IntN(5)] {
+		attributes[keys[i]] = g.value(0)
+	}
+	s := testSpan(trace, 1, 0, attributes)
+	s.Events = []*tracepb.Span_Event{{Name: "note", Attributes: testSpan(trace, 1, 0, obj{"text": g.text()}).Attributes}}
+	return s
+}
+
+func TestEveryTextOfAnAISpanCanBeReadBack(t *testing.T) {
+	r := start(t)
+	for seed := range byte(200) {
+		g := &spanGenerator{Rand: rand.New(rand.NewPCG(uint64(seed), 40))}
+		span := g.span(seed + 1)
+		rejected, problem, err := r.tryExport(spans(span))
+		if err != nil || rejected > 0 {
+			t.Errorf("seed %d: %q, %v", seed, problem, err)
+			continue
+		}
+		got := r.trace(traceID(seed + 1))
+		all := protojson.Format(got)
+		for _, id := range got.Spans[0].NodeIds {
+			n := must[*pb.Node](t)(r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: id}))
+			all += protojson.Format(n)
+			if n.GetResponse() != nil {
+				all += protojson.Format(r.contextOf(id))
+			}
+		}
+		for _, marker := range g.markers {
+			if !strings.Contains(all, marker) {
+				t.Fatalf("seed %d: %s of %v is not in %s", seed, marker, span, all)
+			}
+		}
+	}
+}
+
+func TestALongValueIsCutWithAWarning(t *testing.T) {
+	r := start(t)
+	state := string(must[[]byte](t)(json.Marshal(obj{"messages": slices.Repeat([]string{"a line\n"}, 100_000)})))
+	_, message, err := r.tryExport(spans(chainSpan(1, 1, 0, state)))
+	got := r.trace(traceID(1)).Spans[0]
+	if err != nil || !strings.Contains(message, "bytes of input") || len(got.Warnings) != 1 || !json.Valid([]byte(got.Input)) || len(got.Input) < 64<<10 {
+		t.Errorf("%q, %v: %d bytes with the warnings %q", message, err, len(got.Input), got.Warnings)
+	}
+	if count := r.metric("memory_graph_ingest_warnings_total", "reason", "cut_by_server"); count != 1 {
+		t.Errorf("the metric is %v", count)
+	}
+}
