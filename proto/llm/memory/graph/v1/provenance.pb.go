@@ -26,7 +26,8 @@ const (
 
 type ProvenanceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of a node, or the call_id that a response was recorded with. A session stands for its members.
+	// The id of a node, the call_id that a response was recorded with, or the id of a trace, which stands for its last response.
+	// A session stands for its members.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// `upstream` (the default) or `downstream`.
 	Direction string `protobuf:"bytes,2,opt,name=direction,proto3" json:"direction,omitempty"`
@@ -190,7 +191,7 @@ type ProvenanceNode struct {
 	Depth int32 `protobuf:"varint,4,opt,name=depth,proto3" json:"depth,omitempty"`
 	// Of a message: user, assistant, tool, system, developer, or `tools` for tool definitions. Of an agent: its role.
 	Role string `protobuf:"bytes,5,opt,name=role,proto3" json:"role,omitempty"`
-	// The name of the tool, agent, template or speaker, or the key of the session.
+	// The name of the tool, agent, template or speaker, the key of the session, or the source (or else the id) of the document.
 	Name string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
 	// The first 240 characters of its text, then `…` if there are more. Of a tool invocation: its result or error.
 	Text string `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"`
@@ -363,12 +364,13 @@ type ProvenanceEdge struct {
 	// The node that saw, used or was made from the other.
 	FromNodeId string `protobuf:"bytes,1,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
 	ToNodeId   string `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	// saw, responds_to, invoked_by, handled_by, instantiates, inherits, references, received_handoff, continues_handoff or
-	// member. Later releases may add others.
+	// saw, responds_to, invoked_by, handled_by, instantiates, inherits, references, retrieved, received_handoff,
+	// continues_handoff or member. Later releases may add others.
 	Relation string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
 	// The relation follows from the order of events, and was not recorded.
 	Inferred bool `protobuf:"varint,4,opt,name=inferred,proto3" json:"inferred,omitempty"`
-	// The properties of the stored edge of a template, hand-off or reference, with values shortened like texts.
+	// The properties of the stored edge of a template, hand-off or reference, with values shortened like texts. Of
+	// `retrieved`: the `score`, if there is one.
 	Properties    map[string]string `protobuf:"bytes,5,rep,name=properties,proto3" json:"properties,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

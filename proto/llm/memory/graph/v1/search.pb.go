@@ -28,7 +28,7 @@ const (
 type SearchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Any text of at most 65,536 bytes. A node matches if it has one of the words. "A phrase in quotes" is required, and
-	// -word or -"a phrase" is excluded.
+	// -word or -"a phrase" is excluded. The id of a trace returns the responses of that trace, newest first.
 	Q string `protobuf:"bytes,1,opt,name=q,proto3" json:"q,omitempty"`
 	// Hits, or sessions, per page. 0 means 10; at most 100.
 	Limit int32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -39,7 +39,7 @@ type SearchRequest struct {
 	// Only members of sessions whose metadata has all these entries.
 	SessionMetadata map[string]string `protobuf:"bytes,5,rep,name=session_metadata,json=sessionMetadata,proto3" json:"session_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Only these types. Empty means prompts, responses, tool invocations, templates and current memories. NODE_TYPE_MESSAGE
-	// selects the system prompts and tool definitions of recorded calls.
+	// selects the system prompts and tool definitions of recorded calls, and NODE_TYPE_DOCUMENT retrieved documents.
 	Types []NodeType `protobuf:"varint,6,rep,packed,name=types,proto3,enum=llm.memory.graph.v1.NodeType" json:"types,omitempty"`
 	// Only prompts and responses of this model.
 	Model string `protobuf:"bytes,7,opt,name=model,proto3" json:"model,omitempty"`
@@ -56,7 +56,12 @@ type SearchRequest struct {
 	// Do not return a turn only because the turns next to it match.
 	MatchesOnly bool `protobuf:"varint,13,opt,name=matches_only,json=matchesOnly,proto3" json:"matches_only,omitempty"`
 	// Do not use embeddings, even if the server has them.
-	WordsOnly     bool `protobuf:"varint,14,opt,name=words_only,json=wordsOnly,proto3" json:"words_only,omitempty"`
+	WordsOnly bool `protobuf:"varint,14,opt,name=words_only,json=wordsOnly,proto3" json:"words_only,omitempty"`
+	// Only what belongs to a call with this environment, this release and all of these tags: its response, its prompt, its tool
+	// invocations and its documents.
+	Environment   string   `protobuf:"bytes,15,opt,name=environment,proto3" json:"environment,omitempty"`
+	Release       string   `protobuf:"bytes,16,opt,name=release,proto3" json:"release,omitempty"`
+	Tags          []string `protobuf:"bytes,17,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,6 +192,27 @@ func (x *SearchRequest) GetWordsOnly() bool {
 		return x.WordsOnly
 	}
 	return false
+}
+
+func (x *SearchRequest) GetEnvironment() string {
+	if x != nil {
+		return x.Environment
+	}
+	return ""
+}
+
+func (x *SearchRequest) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
+func (x *SearchRequest) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
 }
 
 type SearchResponse struct {
@@ -578,7 +604,7 @@ var File_llm_memory_graph_v1_search_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"\n" +
-	" llm/memory/graph/v1/search.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xe4\x04\n" +
+	" llm/memory/graph/v1/search.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xb4\x05\n" +
 	"\rSearchRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -597,7 +623,10 @@ const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"\x10group_by_session\x18\f \x01(\bR\x0egroupBySession\x12!\n" +
 	"\fmatches_only\x18\r \x01(\bR\vmatchesOnly\x12\x1d\n" +
 	"\n" +
-	"words_only\x18\x0e \x01(\bR\twordsOnly\x1aB\n" +
+	"words_only\x18\x0e \x01(\bR\twordsOnly\x12 \n" +
+	"\venvironment\x18\x0f \x01(\tR\venvironment\x12\x18\n" +
+	"\arelease\x18\x10 \x01(\tR\arelease\x12\x12\n" +
+	"\x04tags\x18\x11 \x03(\tR\x04tags\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x01\n" +
