@@ -226,7 +226,8 @@ func TestOTLPPendingPartsPassPlugins(t *testing.T) {
 	}))))
 	r.ingest(spans(toolSpan(1, 3, 1, "zebra found"), keySpan(1, 1, 0, "zebra key"), chatSpan(1, 2, 1)))
 	r.ingest(messageLogs(1, 2, "zebra asks", callsTools("c1"))...)
-	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "reading", nil))
+	store := must[*txn.Snapshot](t)(r.server.engine.OpenSnapshot(t.Context()))
+	defer store.Close()
 	for _, p := range must[[]*record.Pending](t)(record.LoadPending(store, []string{strings.Repeat("01", 16)})) {
 		if bytes.Contains(p.Data, []byte("zebra asks")) {
 			t.Errorf("unmasked text waits: %s", p.Data)

@@ -4,6 +4,7 @@ package record
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -120,6 +121,7 @@ func (p *planner) routeSpan(s *Span, c *call, loose *session) error {
 func (p *planner) putSpan(s *Span) *pb.Node {
 	n := p.newNode(stored.SpanType)
 	n.Recording.Span = proto.CloneOf(s.StoredSpan)
+	p.hideMaskedScope(n.Recording.Span, s)
 	if !p.screenFiles(n) || !p.screen(n, nil, "span") {
 		n.Recording.Span = &pb.StoredSpan{
 			TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, ScopeSpanId: s.ScopeSpanId, Kind: s.Kind,
@@ -137,6 +139,17 @@ func (p *planner) putSpan(s *Span) *pb.Node {
 	n.Recording.Keys = spanKeys(kept)
 	p.put(n, "")
 	return n
+}
+
+// hideMaskedScope removes the attributes that repeat a session key or a user which the session does not store as it was
+// sent. A plugin may mask those only as session metadata.
+func (p *planner) hideMaskedScope(kept *pb.StoredSpan, s *Span) {
+	metadata := p.node(p.current.ID).GetSession().GetMetadata()
+	for key, sent := range map[string]string{SessionKeyMetadata: s.SessionKey, UserMetadata: s.User} {
+		if p.txn.HasPlugins() && sent != "" && metadata[key] != sent {
+			maps.DeleteFunc(kept.Attributes, func(_, value string) bool { return value == sent })
+		}
+	}
 }
 
 // screenFiles passes the encoded text files in the content of a span to the plugins. A session that must have no binary
