@@ -108,7 +108,8 @@ func TestReflection(t *testing.T) {
 		"llm.memory.graph.v1.EncryptionService", "llm.memory.graph.v1.ErasureService", "llm.memory.graph.v1.GraphTransferService",
 		"llm.memory.graph.v1.KeyService", "llm.memory.graph.v1.MemoryGraphService", "llm.memory.graph.v1.MemoryService",
 		"llm.memory.graph.v1.ProvenanceService", "llm.memory.graph.v1.RegistryService",
-		"llm.memory.graph.v1.SearchService", "llm.memory.graph.v1.SessionService", "llm.memory.graph.v1.TenantService", "llm.memory.graph.v1.UsageService",
+		"llm.memory.graph.v1.SearchService", "llm.memory.graph.v1.SessionService", "llm.memory.graph.v1.TenantService",
+		"llm.memory.graph.v1.TraceService", "llm.memory.graph.v1.UsageService",
 		"opentelemetry.proto.collector.logs.v1.LogsService", "opentelemetry.proto.collector.trace.v1.TraceService",
 	}
 	if diff := cmp.Diff(want, names); diff != "" {

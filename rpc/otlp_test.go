@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -141,7 +142,7 @@ func TestOTLPMergedSessionSurvivesExportAndArchival(t *testing.T) {
 	f := startForgetful(t)
 	f.ingest(eachSpan(chatSpan(2, 5, 4, "q1", "a:r1", "q2", callsTools("c1")), keySpan(1, 1, 0, "k"), chatSpan(1, 2, 1, "q1", "a:r1"), keySpan(2, 4, 0, "k"))...)
 	f.wantCounts(1, 2, 2, 1)
-	want, other := f.describeVisible(), startOtherCluster(t, 2)
+	want, other := f.describeVisible(), startOtherCluster(t, fsm.FeatureLevel)
 	other.take(f.lines())
 	id := f.nodesOf(sessionType)[0].Id
 	f.archiveNow(id)
@@ -168,7 +169,7 @@ func TestOTLPConversationsOfOneTraceStayApart(t *testing.T) {
 func TestOTLPPendingPartsExpire(t *testing.T) {
 	r := start(t)
 	long := strings.Repeat("x", 2<<20)
-	r.ingest(spans(testSpan(9, 2, 1, obj{"http.route": "/"}), keySpan(9, 1, 0, "no model")), spans(toolSpan(1, 3, 1, long), chatSpan(1, 2, 1, "q", "a:r")))
+	r.ingest(spans(testSpan(9, 2, 1, obj{"http.route": "/"}), testSpan(9, 1, 0, obj{"session.id": "no AI span"})), spans(toolSpan(1, 3, 1, long), chatSpan(1, 2, 1, "q", "a:r")))
 	r.ingest(messageLogs(2, 2, "half a call", "a:r")[0])
 	if err := r.server.expire(t.Context()); err != nil {
 		t.Fatal(err)
@@ -200,7 +201,7 @@ func TestOTLPPendingPartsAreErased(t *testing.T) {
 	if f.pendingNodes() != 1 || acme.pendingNodes() != 4 {
 		t.Errorf("%d pending nodes, and %d of another tenant; want 1 and 4", f.pendingNodes(), acme.pendingNodes())
 	}
-	if rejected, message, err := f.tryExport(spans(chatSpan(4, 2, 1, "q", "a:r"), keySpan(4, 1, 0, "k"))); rejected != 1 || !strings.Contains(message, "erased") {
+	if rejected, message, err := f.tryExport(spans(chatSpan(4, 2, 1, "q", "a:r"), keySpan(4, 1, 0, "k"))); rejected != 2 || !strings.Contains(message, "erased") {
 		t.Errorf("a late call: %d rejected, %q, %v", rejected, message, err)
 	}
 	f.ingest(spans(chatSpan(5, 2, 1, "before its parent", "a:r")))

@@ -129,7 +129,7 @@ func TestATraceKeepsItsAISpansWholeAndOthersBare(t *testing.T) {
 	r := start(t)
 	r.ingest(spans(testSpan(1, 5, 1, obj{"db.system": "postgresql", "db.statement": "select secret"})))
 	_, err := r.tryTrace(&pb.GetTraceRequest{TraceId: traceID(1)})
-	wantRefusal(t, err, codes.NotFound, "", "Trace not found")
+	wantRefusal(t, err, codes.NotFound, "NOT_FOUND", "Trace not found")
 	chain := testSpan(1, 2, 1, obj{"openinference.span.kind": "CHAIN", "input.value": "in", "output.value": "out", "big": int(1<<53 + 1), "n": 7})
 	r.ingest(spans(chain), spans(chatSpan(1, 3, 2, "question", "a:answer"), toolSpan(1, 4, 2, "found")))
 	r.ingest(spans(testSpan(1, 1, 0, obj{"http.request.method": "POST", "gen_ai.request.model": "m", "http.request.header.cookie": "secret", "session.id": "k"})))
@@ -159,7 +159,7 @@ func TestATraceKeepsItsAISpansWholeAndOthersBare(t *testing.T) {
 	}
 	r.createTenant("acme", nil)
 	_, err = r.adminOf("acme").tryTrace(&pb.GetTraceRequest{TraceId: traceID(1)})
-	wantRefusal(t, err, codes.NotFound, "", "Trace not found")
+	wantRefusal(t, err, codes.NotFound, "NOT_FOUND", "Trace not found")
 }
 
 func TestSpansFollowTheirConversationInASharedTrace(t *testing.T) {
@@ -235,7 +235,7 @@ func TestDocumentsAreListedAgainOnlyWhileTheyAreInTheInput(t *testing.T) {
 		t.Errorf("%d documents\n%s", len(r.nodesOf(stored.DocumentType)), diff)
 	}
 	_, err := r.tryRecord(obj{"input": "q", "documents": []any{obj{"score": 1}}})
-	wantRefusal(t, err, codes.InvalidArgument, "", "documents[0].text")
+	wantRefusal(t, err, codes.InvalidArgument, "INVALID_ARGUMENT", "documents[0].text")
 }
 
 func TestPluginsSeeSpansDocumentsAndLabels(t *testing.T) {
@@ -310,6 +310,7 @@ func (g *spanGenerator) span(trace byte) *tracepb.Span {
 		attributes[keys[i]] = g.value(0)
 	}
 	s := testSpan(trace, 1, 0, attributes)
+	s.Name = "work"
 	s.Events = []*tracepb.Span_Event{{Name: "note", Attributes: testSpan(trace, 1, 0, obj{"text": g.text()}).Attributes}}
 	return s
 }
