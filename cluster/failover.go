@@ -50,6 +50,7 @@ func (f *failover) watchLeaderProcess(ctx context.Context) {
 
 // checkLeader probes the leader, and campaigns if its process has exited.
 func (f *failover) checkLeader(ctx context.Context) {
+	term := f.raft.CurrentTerm()
 	leader, _ := f.knownLeader.get()
 	for range probeAttempts {
 		if now, _ := f.knownLeader.get(); now != leader || !f.mayCampaign(leader) {
@@ -62,7 +63,7 @@ func (f *failover) checkLeader(ctx context.Context) {
 		if !refused {
 			f.deadLeader.Store(nil)
 		} else if preferred, dead := f.confirmLeaderDead(ctx, leader); dead {
-			f.campaign(ctx, leader, preferred)
+			f.campaign(ctx, leader, term, preferred)
 			return
 		}
 		select {
@@ -126,8 +127,9 @@ func (f *failover) probeLeader(leader Leader) (alive, refused bool) {
 	return err == nil, errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// campaign starts an election, after waiting one heartbeat timeout for each preferred candidate.
-func (f *failover) campaign(ctx context.Context, dead Leader, preferred int) {
+// campaign starts an election, after waiting one heartbeat timeout for each preferred candidate. It does
+// nothing once the dead leader's term is over: another voter is campaigning or has won, and would be deposed.
+func (f *failover) campaign(ctx context.Context, dead Leader, term uint64, preferred int) {
 	turn := time.After(time.Duration(preferred) * f.config.Timing.Heartbeat)
 	for {
 		now, moved := f.knownLeader.get()
@@ -136,7 +138,7 @@ func (f *failover) campaign(ctx context.Context, dead Leader, preferred int) {
 		}
 		select {
 		case <-turn:
-			if f.raft.State() == raft.Follower {
+			if f.raft.State() == raft.Follower && f.raft.CurrentTerm() == term {
 				f.logger.Info("leader process has exited: starting an election", "leader", dead.NodeID)
 				soon, cancel := context.WithTimeout(ctx, f.config.Timing.Heartbeat)
 				f.peers.transport.Campaign(soon)

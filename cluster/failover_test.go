@@ -18,8 +18,10 @@ func TestALeaderWhoseProcessHasEndedIsSucceededAtOnce(t *testing.T) {
 			propose(t, c.nodes[0], repeatable(t, 0))
 			for i := range 2 {
 				_, old := c.leader()
-				c.crash(old)
+				// Voters whose logs still grow while they compare them can split the vote, which only a timeout resolves.
+				synctest.Wait()
 				killed := time.Now()
+				c.crash(old)
 				c.leader(old)
 				if took := time.Since(killed); took >= LAN().Heartbeat {
 					t.Errorf("another leads after %v", took)
@@ -32,6 +34,26 @@ func TestALeaderWhoseProcessHasEndedIsSucceededAtOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestAVoterDoesNotCampaignAfterTheTermHasEnded: two voters can each find that they are the best candidate. The slower
+// one has voted for the other by then, but may not know yet that it has won.
+func TestAVoterDoesNotCampaignAfterTheTermHasEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		leader, at := c.leader()
+		term := leader.raft.CurrentTerm()
+		follower := c.nodes[(at+1)%3]
+		known, _ := follower.Leader()
+		for _, step := range []struct{ checked, want uint64 }{{term - 1, term}, {term, term + 1}} {
+			synctest.Wait()
+			follower.failover.campaign(t.Context(), known, step.checked, 0)
+			synctest.Wait()
+			if got := follower.raft.CurrentTerm(); got != step.want {
+				t.Errorf("after a check in term %d: got term %d, want %d", step.checked, got, step.want)
+			}
+		}
+	})
 }
 
 // TestALeaderThatOthersReachIsNotDeposed by a follower whose streams break and whose way to the leader is refused.

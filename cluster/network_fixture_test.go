@@ -26,12 +26,17 @@ type network struct {
 	cut     map[[2]string]bool
 	changed chan struct{}
 	links   map[*link]struct{}
+	// crashed holds the addresses whose process has exited, until a port is opened there again.
+	crashed map[string]bool
 	// streams counts the Raft streams dialled, by target address.
 	streams map[string]int
 }
 
 func newNetwork() *network {
-	return &network{ports: map[string]*memoryPort{}, cut: map[[2]string]bool{}, changed: make(chan struct{}), links: map[*link]struct{}{}, streams: map[string]int{}}
+	return &network{
+		ports: map[string]*memoryPort{}, cut: map[[2]string]bool{}, changed: make(chan struct{}),
+		links: map[*link]struct{}{}, crashed: map[string]bool{}, streams: map[string]int{},
+	}
 }
 
 // streamsTo returns how many Raft streams were dialled to an address.
@@ -75,6 +80,7 @@ func (w *network) open(nodeID, address string) (Port, error) {
 	}
 	p := &memoryPort{network: w, nodeID: nodeID, address: address, streams: streams, calls: calls}
 	w.ports[address] = p
+	delete(w.crashed, address)
 	return p, nil
 }
 
@@ -102,9 +108,11 @@ func (w *network) changedLocked() {
 	w.changed = make(chan struct{})
 }
 
-// crash closes every link of an address and frees it, as when a process exits.
+// crash closes every link of an address and frees it, as when a process exits. The node there may still be running,
+// but it cannot dial any more.
 func (w *network) crash(address string) {
 	w.mu.Lock()
+	w.crashed[address] = true
 	delete(w.ports, address)
 	w.mu.Unlock()
 	w.crashLinks(address)
@@ -114,8 +122,9 @@ func (w *network) crash(address string) {
 func (w *network) refuse(address string) (putBack func()) {
 	w.mu.Lock()
 	p := w.ports[address]
+	delete(w.ports, address)
 	w.mu.Unlock()
-	w.crash(address)
+	w.crashLinks(address)
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -159,9 +168,9 @@ func (w *network) dial(ctx context.Context, from, to string, listener func(*memo
 		}
 	}
 	w.mu.Lock()
-	p := w.ports[to]
+	p, crashed := w.ports[to], w.crashed[from]
 	w.mu.Unlock()
-	if p == nil {
+	if p == nil || crashed {
 		return nil, fmt.Errorf("dial %s: %w", to, syscall.ECONNREFUSED)
 	}
 	l, err := listener(p)
@@ -172,15 +181,19 @@ func (w *network) dial(ctx context.Context, from, to string, listener func(*memo
 	if err != nil {
 		return nil, err
 	}
-	return w.link(c, from, to), nil
+	return w.link(c, from, to)
 }
 
-func (w *network) link(c net.Conn, from, to string) *link {
-	l := &link{Conn: c, network: w, from: from, to: to, closed: make(chan struct{})}
+// link registers a connection, unless one of its ends crashed during the dial.
+func (w *network) link(c net.Conn, from, to string) (net.Conn, error) {
 	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.crashed[from] || w.crashed[to] {
+		return nil, errors.Join(fmt.Errorf("dial %s: %w", to, syscall.ECONNRESET), c.Close())
+	}
+	l := &link{Conn: c, network: w, from: from, to: to, closed: make(chan struct{})}
 	w.links[l] = struct{}{}
-	w.mu.Unlock()
-	return l
+	return l, nil
 }
 
 // A link is the dialling end of a connection. It blocks each direction while that is cut.
