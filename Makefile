@@ -16,6 +16,8 @@ TOOLS    := .ci/tools
 LDFLAGS  := -X main.version=$(VERSION) -X $(MODULE)/cmd/program.commit=$(COMMIT)
 CONTRACT := proto/testdata/contract.proto
 GOFMT     = "$$($(GO) env GOROOT)/bin/gofmt"
+# The compiler and the linters spend much of their time collecting garbage. Not exported: tests and servers keep the default.
+COMPILE_GC := GOGC=400
 
 # The least percentage of statements, generated code aside, that the tests and the servers they start must run.
 COVER_MIN := 85
@@ -23,13 +25,10 @@ COVER_MIN := 85
 COVER_PACKAGES := ./...
 # The packages that must build for wasip1, so that a simulation can be replayed.
 WASM_PACKAGES := ./graph/... ./fsm ./cluster
+# Lists every package. go test starts them in this order, so the slowest come first and do not end up running alone.
+ALL_PACKAGES = $(GO) list ./rpc ./cluster ./jepsen ./cmd/program ./jepsen/hostile ./...
 # The packages whose tests start no server process.
 UNIT_PACKAGES = $$($(GO) list ./... | grep -vE '^$(MODULE)/(cmd|jepsen)(/|$$)')
-# The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
-CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
-	rpc rpc/(backups|client|internal/.*|load|nodeapi|plugin|plugin/fleet|telemetry) \
-	rpc/integration/(depot|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
-CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
 
 # Tests take the server that they start from MEMORY_GRAPH_BINARY. Most of their time is waiting, so more packages run at
 # once than a small machine has cores. `make lint` runs vet.
@@ -45,7 +44,7 @@ FUZZARGS :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help build run cluster test test-long test-unit test-integration test-e2e test-npm test-s3 test-tools cover race fuzz gen clean \
+.PHONY: help build run cluster test test-long test-unit test-integration test-e2e test-npm test-s3 test-tools cover fuzz gen clean \
 	check check-long lint check-format check-vet check-lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay datasets \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
@@ -55,7 +54,8 @@ help: ## list the targets
 	@sed -n 's/^\([a-z][a-z0-9-]*\):[^#]*## /  make \1\t/p' $(MAKEFILE_LIST) | expand -t 28
 
 build: ## build bin/memory-graph, one static binary
-	$(GO) build -ldflags '-s -w $(LDFLAGS)' -o bin/memory-graph ./cmd/memory-graph
+	@echo 'Compiling bin/memory-graph. The first build takes 3 to 6 minutes on two cores; later builds take seconds.'
+	$(COMPILE_GC) $(GO) build -ldflags '-s -w $(LDFLAGS)' -o bin/memory-graph ./cmd/memory-graph
 
 run: build ## build and start the dev server; an empty store gets a small sample (ARGS="--in-memory" …)
 	exec bin/memory-graph dev --sample $(ARGS)
@@ -63,12 +63,13 @@ run: build ## build and start the dev server; an empty store gets a small sample
 cluster: build ## run three nodes on 127.0.0.1, .2 and .3 and print what to try (ARGS="--nodes 5", --any-port)
 	exec bin/memory-graph cluster local --dir bin/cluster $(ARGS)
 
-test: build ## run the tests but the slow ones, each once (RACE=1: concurrent packages under the race detector, which needs gcc)
+test: build ## run the tests but the slow ones, each once (RACE=1: concurrent packages under the race detector, which needs gcc; see .ci/race.mk)
 ifeq ($(RACE),1)
-	$(GOTEST) -short $$($(GO) list ./... | grep -vxE $(CONCURRENT_PATTERNS))
-	CGO_ENABLED=1 $(GOTEST) -short -race $$($(GO) list ./... | grep -xE $(CONCURRENT_PATTERNS))
+	$(GOTEST) -short $$($(ALL_PACKAGES) | grep -vxE $(CONCURRENT_PATTERNS))
+	$(GOTEST) -short -run $(SEQUENTIAL_PATTERN) $(SEQUENTIAL_PACKAGES)
+	$(RACETEST) -skip $(SEQUENTIAL_PATTERN) $$($(ALL_PACKAGES) | grep -xE $(CONCURRENT_PATTERNS))
 else
-	$(GOTEST) -short ./...
+	$(GOTEST) -short $$($(ALL_PACKAGES))
 endif
 
 test-long: TEST_PACKAGES := 2
@@ -102,20 +103,16 @@ cover: ## run all tests and measure coverage, servers included; writes cover.out
 	$(GO) tool covdata textfmt -i $(COVER)/servers -o $(COVER)/servers.out
 	$(GO) -C $(TOOLS) run ./coverage -min $(COVER_MIN) -module $(MODULE) -out $(CURDIR)/cover.out $(COVER)/tests.out $(COVER)/servers.out
 
-# Separate from cover: counting statements under the race detector is three times as slow.
-race: build ## run the race detector on every package whose tests work in their own process (needs gcc)
-	CGO_ENABLED=1 $(GOTEST) -p 2 -short -race -skip '^TestProcess$$' \
-		$$($(GO) list ./... | grep -vE '^$(MODULE)($$|/(deploy|jepsen)(/|$$))') ./jepsen/client ./jepsen/sim ./jepsen/workload
-
 lint: check-format check-modules check-gen check-vet check-lint check-python check-sdk check-api check-tools ## check format, modules, generated code, vet, staticcheck, ruff, mypy, eslint, tsc and the released Go API
 
-check: ## run what CI runs: lint, the tests with RACE=1, and two fault cells
+check: ## run what CI runs: lint, the tests with RACE=1, the SDK tests and two fault cells
 	$(MAKE) lint
 	$(MAKE) test RACE=1
+	$(MAKE) test-sdk
 	$(MAKE) jepsen-short
 	@echo 'make check: passed'
 
-check-long: check-security check-wasm check-install test-tools test-sdk test-mcp cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: security checks, SDK and MCP tests, slow tests, coverage, all race tests, go install, upgrade, faults, replay, fuzzing (as root)
+check-long: check-security check-wasm check-install test-tools test-mcp cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: security checks, MCP tests, slow tests, coverage, all race tests, go install, upgrade, faults, replay, fuzzing (as root)
 	$(MAKE) jepsen-seeded ARGS='-bugs S9'
 	@echo 'make check-long: passed'
 
@@ -138,11 +135,11 @@ check-gen:
 	rm -rf $(BIN)/.gen
 
 check-vet:
-	$(GO) vet ./...
+	$(COMPILE_GC) $(GO) vet ./...
 
 check-lint:
 	$(GO) -C $(TOOLS) build -o $(BIN)/staticcheck honnef.co/go/tools/cmd/staticcheck
-	$(BIN)/staticcheck ./...
+	$(COMPILE_GC) $(BIN)/staticcheck ./...
 
 # The Python in jepsen is test code. make test-openapi, which installs their imports, also type-checks its scripts.
 RUFF := $(BIN)/ruff/bin/ruff
@@ -297,6 +294,7 @@ gen: ## regenerate the Go code of proto/, the OpenAPI document and the descripto
 clean: ## remove what was built
 	rm -rf $(BIN) cover.out cover.html
 
+include .ci/race.mk
 include .ci/compat.mk
 include .ci/security.mk
 include .ci/otlp.mk

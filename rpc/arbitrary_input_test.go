@@ -106,6 +106,7 @@ var blamed = []codes.Code{codes.Internal, codes.Unknown, codes.Unimplemented, co
 
 // No input causes a code that blames the server.
 func TestNoInputIsOurFault(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	p := r.prompt(s.Id, "x")

@@ -483,6 +483,7 @@ func TestAMisspelledTokenCountIsRefused(t *testing.T) {
 }
 
 func TestLongPartsAreKeptWhole(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	long := strings.Repeat("é", record.MaxPartBytes/2)
 	reply := r.turn("k", long, callsTools("c1"), toolResult("c1", long[:3<<20]), "a:ok")

@@ -137,6 +137,7 @@ func (r *rig) observe(key, name string, m protoreflect.MethodDescriptor, req pro
 // Two new tenants make the same calls: one with the ids of a third tenant, the other with ids that do not exist. They
 // must learn the same, and the third tenant's data must not change.
 func TestAnotherTenantsIDsLookMissingInEveryField(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t, requireKeys)
 	r := a.rig
 	victimKey := r.newTenantAdmin("victim")

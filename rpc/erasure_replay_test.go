@@ -54,6 +54,7 @@ func restoreWith(t *testing.T, file []byte, receipts []erasure.Receipt, configur
 }
 
 func TestARestoreErasesSessionsInEveryState(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.changeUser(maskUser)
 	live, large, archived, held, deletedLater, other := f.about(dave), f.about(dave), f.about(dave), f.about(dave), f.about(dave), f.about("eve")
@@ -104,6 +105,7 @@ func TestARestoreContinuesAnErasureThatItsBackupInterrupted(t *testing.T) {
 }
 
 func TestARestoreAppliesMoreErasuresThanItCanRecord(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	var receipts []erasure.Receipt
 	for i := range graph.MaxErasures + 1 {

@@ -15,6 +15,7 @@ import (
 // TestAnyGraphExportsTheSameAfterAnImport makes graphs at random through the calls, moves each one into an empty store as
 // lines of text, and compares the lines that the two stores give: ids, times, bytes, edges, properties, counts and order.
 func TestAnyGraphExportsTheSameAfterAnImport(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			from, to := start(t), start(t)

@@ -39,6 +39,7 @@ func stalledBody(t *testing.T, text string) io.Reader {
 }
 
 func TestOversizedHTTPRequestsAreRefused(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	for _, route := range []string{"POST /v1/nodes:batchCreate", "POST /v1/import"} {
 		send := func(body string) webReply { return w.call(route, gzipped(body), "Content-Encoding", "gzip") }

@@ -18,6 +18,7 @@ func annotatedPrompt(id, session, text string) *pb.ImportRequest {
 }
 
 func TestImportKeepsLongTextsWholeAndShowsThemToPlugins(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, masking("***"))))
 	session := r.session().Id
 	padding := strings.Repeat("x", 5*graph.MaxContentBytes-3) // the word after it spans two chunks

@@ -123,6 +123,7 @@ func TestRevocationEndsAnImport(t *testing.T) {
 }
 
 func TestKeyLimitDropsDeadKeysFirst(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	ctx, req := r.withKey(staticKey), &pb.CreateKeyRequest{Role: "reader"}
 	var made []*pb.CreateKeyResponse

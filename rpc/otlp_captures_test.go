@@ -281,6 +281,7 @@ func wantSameInAnyOrder(t *testing.T, requests []proto.Message, want summary, se
 }
 
 func TestOTLPCapturesGiveTheirGraphInAnyOrder(t *testing.T) {
+	t.Parallel()
 	eachCapture(t, func(t *testing.T, c capture) {
 		seeds := uint64(40)
 		if testing.Short() || len(c.requests) > 20 {
@@ -291,6 +292,7 @@ func TestOTLPCapturesGiveTheirGraphInAnyOrder(t *testing.T) {
 }
 
 func TestOTLPCapturesGiveTheirGraphOverHTTP(t *testing.T) {
+	t.Parallel()
 	eachCapture(t, func(t *testing.T, c capture) {
 		r := startNodes(t, 1)[0]
 		for _, file := range c.files {

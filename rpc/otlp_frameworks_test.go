@@ -13,6 +13,7 @@ import (
 
 // The captures are described in testdata/otlp/README.md.
 func TestOTLPFrameworksGiveTheirGraphInAnyOrder(t *testing.T) {
+	t.Parallel()
 	paths := must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp", "*", "expected.json")))
 	if len(paths) == 0 {
 		t.Fatal("no captures in testdata/otlp")

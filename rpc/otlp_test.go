@@ -94,6 +94,7 @@ func messageLogs(trace, id byte, messages ...any) (all []proto.Message) {
 func (r *rig) pendingNodes() int { return len(r.nodesOf(pb.NodeType_NODE_TYPE_PENDING)) }
 
 func TestOTLPOrderDoesNotChangeTheGraph(t *testing.T) {
+	t.Parallel()
 	first := say("s:rules", "q1", callsTools("c1"))
 	second := slices.Concat(first, say(toolResult("c1", "found"), "a:r1"))
 	third := slices.Concat(second, say("q2", "a:r2"))

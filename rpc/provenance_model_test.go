@@ -219,6 +219,7 @@ func writeRandomHistory(r *rig, rng *rand.Rand) {
 
 // TestProvenanceAgreesWithTheModel holds both directions against one set of dependencies, so they are inverse.
 func TestProvenanceAgreesWithTheModel(t *testing.T) {
+	t.Parallel()
 	covered := map[string]bool{}
 	for seed := range uint64(8) {
 		r := start(t)

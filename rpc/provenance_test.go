@@ -46,6 +46,7 @@ func (r *rig) wantProvenance(req *pb.ProvenanceRequest, truncated bool, want ...
 }
 
 func TestProvenanceIsBounded(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	call := r.record(obj{
 		"session_key": "k", "call_id": "c", "tools": []any{"t"}, "template": obj{"name": "T", "text": "."},

@@ -226,6 +226,7 @@ func (w *searchWorld) compare(q modelQuery) {
 }
 
 func TestSearchAgreesWithABruteForceModel(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w, step := &searchWorld{random: rand.New(rand.NewPCG(seed, 28))}, 0

@@ -293,6 +293,7 @@ func (h *usageHistory) compareFollower(t *testing.T, dir string) {
 }
 
 func TestUsageAgreesWithABruteForceModel(t *testing.T) {
+	t.Parallel()
 	seeds := uint64(3)
 	if testing.Short() {
 		seeds = 1

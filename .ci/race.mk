@@ -1,0 +1,29 @@
+# What runs under the race detector. Included by the Makefile.
+
+.PHONY: race
+
+# With cgo, which the detector needs, Pebble would compile a C library for zstd. The tag selects the Go one, which ships.
+RACETEST = CGO_ENABLED=1 $(GOTEST) -short -race -tags pebblegozstd
+
+# The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
+CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
+	rpc rpc/(backups|client|internal/.*|load|nodeapi|plugin|plugin/fleet|telemetry) \
+	rpc/integration/(depot|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
+CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
+
+# Tests of those packages that make one call at a time, against a model or with a large payload. The detector makes them
+# ten times as slow, so `make test RACE=1` runs them without it. Each must be in one of SEQUENTIAL_PACKAGES.
+SEQUENTIAL_PACKAGES := ./rpc
+SEQUENTIAL := \
+	TestUsageAgreesWithABruteForceModel TestSearchAgreesWithABruteForceModel TestProvenanceAgreesWithTheModel \
+	TestOTLPCapturesGiveTheirGraphInAnyOrder TestOTLPFrameworksGiveTheirGraphInAnyOrder \
+	TestOTLPOrderDoesNotChangeTheGraph TestAnyGraphExportsTheSameAfterAnImport TestNoInputIsOurFault \
+	TestAnotherTenantsIDsLookMissingInEveryField TestARestoreErasesSessionsInEveryState TestKeyLimitDropsDeadKeysFirst \
+	TestLongPartsAreKeptWhole TestImportKeepsLongTextsWholeAndShowsThemToPlugins TestOversizedHTTPRequestsAreRefused \
+	TestProvenanceIsBounded TestOTLPCapturesGiveTheirGraphOverHTTP TestARestoreAppliesMoreErasuresThanItCanRecord
+SEQUENTIAL_PATTERN := "^($$(echo $(SEQUENTIAL) | tr ' ' '|'))\$$"
+
+# Separate from cover: counting statements under the race detector is three times as slow.
+race: build ## run the race detector on every package whose tests work in their own process (needs gcc)
+	$(RACETEST) -p 2 -skip '^TestProcess$$' \
+		$$($(GO) list ./... | grep -vE '^$(MODULE)($$|/(deploy|jepsen)(/|$$))') ./jepsen/client ./jepsen/sim ./jepsen/workload
