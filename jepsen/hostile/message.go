@@ -15,10 +15,12 @@ type maker struct {
 	*rand.Rand
 	// known are ids that exist.
 	known []string
+	// textBytes counts the bytes of the long texts generated so far.
+	textBytes int
 }
 
 func newMaker(seed, number uint64, known []string) *maker {
-	return &maker{rand.New(rand.NewPCG(seed, number)), known}
+	return &maker{Rand: rand.New(rand.NewPCG(seed, number)), known: known}
 }
 
 func (m *maker) one(in int) bool { return m.IntN(in) == 0 }
@@ -27,6 +29,10 @@ func pick[V any](m *maker, from []V) V { return from[m.IntN(len(from))] }
 
 // maxDepth is how deep messages nest.
 const maxDepth = 5
+
+// maxTextBytes is the size at which the messages of a call get no further fields: twice the limit for a request.
+// Without it, nested lists multiply to gigabytes, which the server refuses unread.
+const maxTextBytes = 8 << 20
 
 // message is a valid encoding of something that is not meant well.
 func (m *maker) message(d protoreflect.MessageDescriptor) []byte {
@@ -42,6 +48,9 @@ func (m *maker) message(d protoreflect.MessageDescriptor) []byte {
 func (m *maker) fill(msg protoreflect.Message, depth int) {
 	fields := msg.Descriptor().Fields()
 	for i := range fields.Len() {
+		if m.textBytes > maxTextBytes {
+			return
+		}
 		f := fields.Get(i)
 		if m.one(4) || f.Message() != nil && depth == 0 {
 			continue // left out, the arms of a oneof all at times
@@ -95,6 +104,7 @@ func (m *maker) text() string {
 		return pick(m, m.known)
 	case m.one(60):
 		n := pick(m, lengths)
+		m.textBytes += n
 		unit := pick(m, []string{"a", "é", "\x00", "[", `{"a":`, "{{name}}", "\U0001f600", `(?:`, "\\"})
 		return strings.Repeat(unit, n/len(unit)) + strings.Repeat("a", n%len(unit))
 	case m.one(10):
