@@ -21,7 +21,13 @@ func TestConformance(t *testing.T) {
 				t.Skip("slow: make test-long runs it")
 			}
 			t.Parallel()
-			conformance.Run(t, conformance.Start(t, binary, inMemory))
+			target := conformance.Start(t, binary, inMemory)
+			if testing.Short() {
+				target.Except = map[string]string{
+					"hostile_fields_get_a_precise_answer_and_change_nothing": "slow: make test-long runs it",
+				}
+			}
+			conformance.Run(t, target)
 		})
 	}
 	t.Run("every call has a case", func(t *testing.T) {
