@@ -32,6 +32,9 @@ func exportsMakeTheSameGraph(t *testing.T, binary string) {
 			t.Parallel()
 			folder := tt.folder
 			if folder == "" {
+				if testing.Short() {
+					t.Skip("slow: make test-long runs it")
+				}
 				folder = filepath.Dir(dataFolder(t, "tau-bench"))
 			}
 			from := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir()})

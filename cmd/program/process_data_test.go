@@ -41,6 +41,9 @@ func realConversations(t *testing.T, binary string) {
 		{"swe-agent", map[string]int64{"sessions": 10, "prompts": 10, "responses": 105, "tool_invocations": 105, "templates": 9, "agents": 2}, readSWEAgent},
 	} {
 		t.Run(set.name, func(t *testing.T) {
+			if testing.Short() && set.want["sessions"] > 100 {
+				t.Skip("slow: make test-long runs it")
+			}
 			t.Parallel()
 			set.roundTrip(t, binary)
 		})
