@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
@@ -99,7 +100,7 @@ func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions, output *string)
 	flags.StringVar(&f.CPUProfile, "cpu-profile", "", "write a CPU profile of this client to this file")
 	_ = cmd.MarkFlagFilename("cpu-profile")
 	_ = cmd.MarkFlagDirname("data-dir")
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
+	config.SetChoices(cmd, "output", "table", "json", "yaml")
 }
 
 func (p *program) newBenchGrowCommand() *cobra.Command {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
@@ -185,7 +186,7 @@ func (c *connection) addFlags(cmd *cobra.Command, k kind, formats ...render.Form
 	if k != download {
 		names, choice := outputFormats(formats)
 		f.StringVarP(&c.output, "output", "o", c.output, choice)
-		_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
+		config.SetChoices(cmd, "output", names...)
 	}
 	switch k {
 	case read, streaming, download:

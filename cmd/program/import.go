@@ -11,6 +11,7 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
@@ -62,7 +63,7 @@ reports every problem instead of only the first few.`,
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused")
 			cmd.Flags().BoolVar(&f.withoutPlugins, "without-plugins", false, "bypass the server's plugins; meant for exports, whose records have already passed them")
-			_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
+			config.SetChoices(cmd, "format", names...)
 		},
 		run: func(ctx context.Context, c *call, args []string) error { return c.importPaths(ctx, f, args) },
 	})

@@ -37,8 +37,7 @@ manages its tenant's keys; operator also manages the cluster, backups, plugins a
 			f.StringVar(&req.Description, "description", "", "what the key is for; at most 256 bytes")
 			f.StringVar(&expires, "expires", "", "a lifetime such as 90d, or a time such as 2030-01-31 (default: never)")
 			_ = cmd.MarkFlagRequired("role")
-			_ = cmd.RegisterFlagCompletionFunc("role",
-				cobra.FixedCompletions([]string{"reader", "writer", "admin", "operator"}, cobra.ShellCompDirectiveNoFileComp))
+			config.SetChoices(cmd, "role", "reader", "writer", "admin", "operator")
 		},
 		run: func(ctx context.Context, c *call, _ []string) (err error) {
 			if req.ExpiresAt, err = parseExpiry(expires, p.now()); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -126,7 +127,7 @@ func (s *pluginSettings) flags(cmd *cobra.Command) {
 	f.StringVar(&s.onError, "on-error", "", "what happens to a call when the plugin fails: refuse or allow")
 	f.StringVar(&s.config, "config", "", configUsage)
 	_ = cmd.MarkFlagFilename("config", "json")
-	_ = cmd.RegisterFlagCompletionFunc("on-error", cobra.FixedCompletions([]string{"refuse", "allow"}, cobra.ShellCompDirectiveNoFileComp))
+	config.SetChoices(cmd, "on-error", "refuse", "allow")
 }
 
 const configUsage = "configuration, as a JSON object or the name of a file; - is standard input"

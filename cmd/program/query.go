@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -75,8 +76,7 @@ func (q *queryFlags) add(cmd *cobra.Command) {
 	f.BoolVar(&q.skipTotal, "skip-total", false, "do not count all matches")
 	f.BoolVar(&q.stream, "stream", false, "stream all matches from one consistent snapshot")
 	f.BoolVar(&q.all, "all", false, "fetch and print all pages")
-	types := cobra.FixedCompletions([]string{"session", "prompt", "response", "tool", "agent", "template"}, cobra.ShellCompDirectiveNoFileComp)
-	_ = cmd.RegisterFlagCompletionFunc("type", types)
+	config.SetChoices(cmd, "type", "session", "prompt", "response", "tool", "agent", "template")
 }
 
 func (q *queryFlags) request(now time.Time) (*pb.QueryRequest, error) {

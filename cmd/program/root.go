@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
 // Exit codes.
@@ -105,6 +107,11 @@ Exit codes: 0 success, 1 failure, 2 usage error.`,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
 		RunE:          p.chooseSubcommand,
+		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
+			if cmd.Name() == cobra.ShellCompRequestCmd {
+				config.RegisterChoices(cmd.Root())
+			}
+		},
 	}
 	root.SetVersionTemplate("memory-graph {{.Version}}\n")
 	root.Flags().Bool("version", false, "print the version")

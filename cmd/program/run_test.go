@@ -6,10 +6,15 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"io"
 	"os"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
+	"weak"
 
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
@@ -21,8 +26,19 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// memberlist does not wait for the question that it asks when it is shut down; it ends by itself.
+// testMemoryLimit is the Go memory limit of the test process. Without one, the first in-process server would set a limit
+// that is sized for a single node, and the garbage collector would run continuously while several tests share it.
+const testMemoryLimit = 2 << 30
+
+// testDiskReserve is the servers' default in these tests. With the real one, each writes and syncs a 64 MiB ballast file.
+const testDiskReserve = "4MiB"
+
 func TestMain(m *testing.M) {
+	debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), testMemoryLimit))
+	if err := os.Setenv("DISK_RESERVE", testDiskReserve); err != nil {
+		panic(err)
+	}
+	// memberlist does not wait for its last probe at shutdown; the probe ends by itself.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
@@ -364,7 +380,29 @@ func TestCompletion(t *testing.T) {
 			t.Errorf("%s: exit code %d, %d bytes", shell, r.code, len(r.out))
 		}
 	}
-	if r := execute(t, "", "__complete", "query", "--type", ""); !strings.Contains(r.out, "template") {
-		t.Errorf("types are not completed: %q", r.out)
+	for line, want := range map[string]string{
+		"query --type": "template", "search --type": "memory", "session list --output": "yaml", "bench --output": "yaml",
+		"import --format": "kdconv", "key create --role": "operator", "tls client --role": "reader",
+		"dev --log-level": "debug", "server --raft-timing": "wan", "server --observatory-format": "webhook",
+	} {
+		for _, request := range []string{"__complete", "__completeNoDesc"} {
+			r := execute(t, "", append(strings.Fields(request+" "+line), "")...)
+			if !slices.Contains(strings.Fields(r.out), want) {
+				t.Errorf("%s %s: got %q, want %s among them", request, line, r.out, want)
+			}
+		}
+	}
+}
+
+// The tests run thousands of command lines in one process, so a retained command tree adds up to gigabytes.
+func TestACommandTreeIsNotRetained(t *testing.T) {
+	p := surroundings(nil, io.Discard, io.Discard)
+	if code := p.run(t.Context(), []string{"version"}); code != exitOK {
+		t.Fatalf("exit code %d", code)
+	}
+	retained := weak.Make(p)
+	runtime.GC()
+	if retained.Value() != nil {
+		t.Error("the program is still reachable: use config.SetChoices, not cobra's RegisterFlagCompletionFunc")
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -80,8 +81,7 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 	f.StringVar(&r.PageToken, "page-token", "", "continue from the token that the previous page returned")
 	f.BoolVar(&s.explain, "explain", false, "show each signal's share of the score")
 	f.BoolVar(&s.index, "index", false, "show the state of the node's index instead of searching")
-	types := cobra.FixedCompletions([]string{"prompt", "response", "tool", "template", "memory", "message"}, cobra.ShellCompDirectiveNoFileComp)
-	_ = cmd.RegisterFlagCompletionFunc("type", types)
+	config.SetChoices(cmd, "type", "prompt", "response", "tool", "template", "memory", "message")
 }
 
 // complete fills in the fields of the request that need conversion.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"strings"
@@ -113,7 +114,9 @@ func startHere(t *testing.T, env map[string]string, name string, args ...string)
 	t.Helper()
 	ctx, ask := context.WithCancel(context.Background())
 	s := &devServer{out: newWatchedBuffer(), err: newWatchedBuffer(), ask: ask, code: make(chan int, 1)}
-	p := surroundings(env, s.out, s.err)
+	withReserve := map[string]string{"DISK_RESERVE": testDiskReserve}
+	maps.Copy(withReserve, env)
+	p := surroundings(withReserve, s.out, s.err)
 	go func() {
 		s.code <- p.run(ctx, append([]string{name}, args...))
 		close(s.code)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/certgen"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
@@ -114,7 +115,7 @@ the CA in --tls-ca accepts it as a credential with that name, tenant and role.`,
 	cmd.Flags().StringVar(&tenant, "tenant", "default", "tenant of the credential")
 	cmd.Flags().StringVar(&role, "role", "", "role of the credential: "+strings.Join(certgen.Roles(), ", "))
 	_ = cmd.MarkFlagRequired("role")
-	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(certgen.Roles(), cobra.ShellCompDirectiveNoFileComp))
+	config.SetChoices(cmd, "role", certgen.Roles()...)
 	return cmd
 }
 

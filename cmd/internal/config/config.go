@@ -126,7 +126,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	f.Var(&c.diskReserve, "disk-reserve", "refuse writes when the data directory's disk has less free space than this: "+
 		"a size such as 512MiB, auto for the larger of 1 GiB and 5%, or 0 for no reserve (DISK_RESERVE)")
 	_ = cmd.MarkFlagDirname("data-dir")
-	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(logLevels(), cobra.ShellCompDirectiveNoFileComp))
+	SetChoices(cmd, "log-level", logLevels()...)
 }
 
 // keyVariables maps each environment variable that holds a key to the field that stores its value.

@@ -36,9 +36,7 @@ func (c *Observatory) addFlags(cmd *cobra.Command) {
 		"file with the collector's API key or the webhook's signing key "+
 			"(or set the key in "+ObservatoryKeyVariable+")")
 	_ = cmd.MarkFlagFilename("observatory-api-key-file")
-	_ = cmd.RegisterFlagCompletionFunc("observatory-format",
-		cobra.FixedCompletions([]string{string(observatory.OTLP), string(observatory.Webhook)},
-			cobra.ShellCompDirectiveNoFileComp))
+	SetChoices(cmd, "observatory-format", string(observatory.OTLP), string(observatory.Webhook))
 }
 
 // resolve reads the OTEL_* variables that apply to the observatory. OTEL_EXPORTER_OTLP_HEADERS does not: it holds the

@@ -95,8 +95,7 @@ func (c *Peers) AddFlags(cmd *cobra.Command) {
 	for _, file := range []string{"cluster-secret-file", "peer-cert", "peer-key", "peer-ca"} {
 		_ = cmd.MarkFlagFilename(file)
 	}
-	_ = cmd.RegisterFlagCompletionFunc("raft-timing",
-		cobra.FixedCompletions([]string{timingLAN, timingWAN}, cobra.ShellCompDirectiveNoFileComp))
+	SetChoices(cmd, "raft-timing", timingLAN, timingWAN)
 }
 
 // Enabled reports whether the node has peers. Any peer setting enables them, so that none is silently ignored.
