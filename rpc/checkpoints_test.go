@@ -150,6 +150,35 @@ func TestCheckpointsFollowTheirSession(t *testing.T) {
 	f.checkState()
 }
 
+func TestAPutFromBeforeTheDeletionOfItsThreadIsRefused(t *testing.T) {
+	r := start(t)
+	put := func(id, generation string) (*pb.PutCheckpointsResponse, error) {
+		req := checkpointOf("t", id, "state")
+		req.Generation = generation
+		return r.checkpoints().Put(r.ctx(), req)
+	}
+	for _, deleted := range []string{"thread", "thread", "session"} {
+		first := must[*pb.PutCheckpointsResponse](t)(put("1", ""))
+		must[*pb.PutCheckpointsResponse](t)(put("2", first.Generation))
+		if err := r.pruneError("t"); err != nil {
+			t.Fatal(err)
+		}
+		listed := must[*pb.ListCheckpointsResponse](t)(r.checkpoints().List(r.ctx(), &pb.ListCheckpointsRequest{Thread: "t"}))
+		if listed.Generation != first.Generation {
+			t.Errorf("after a prune the generation is %q, want %q", listed.Generation, first.Generation)
+		}
+		if deleted == "session" {
+			r.deleted(first.SessionId)
+		} else {
+			must[*pb.DeleteCheckpointsResponse](t)(r.checkpoints().Delete(r.ctx(), &pb.DeleteCheckpointsRequest{Thread: "t"}))
+		}
+		if _, err := put("3", first.Generation); infoOf(err).GetReason() != "THREAD_DELETED" {
+			t.Errorf("put after the deletion of the %s: %v, want THREAD_DELETED", deleted, err)
+		}
+		r.wantCheckpoints("t")
+	}
+}
+
 func TestALegalHoldKeepsCheckpoints(t *testing.T) {
 	f := startForgetful(t)
 	hold := func(id string) {

@@ -67,6 +67,10 @@ func planDelete(snap *txn.Snapshot, name string, req *pb.DeleteCheckpointsReques
 	if t.Held && len(t.Plan.Steps) > 0 {
 		return nil, heldError(t.sessionID)
 	}
+	// This comes last, so that no run reads a checkpoint of the old generation together with the new one.
+	if len(t.Plan.Steps) > 0 && !req.KeepLatest && len(req.RunIds) == 0 {
+		t.Plan.Steps = append(t.Plan.Steps, t.EndGeneration())
+	}
 	return t.Plan, t.err
 }
 

@@ -48,6 +48,7 @@ func list(snap *txn.Snapshot, req *pb.ListCheckpointsRequest) (*pb.ListCheckpoin
 		if t, err = openThread(snap, req.Thread); err != nil || t.sessionID == "" {
 			return reply, err
 		}
+		reply.Generation = record.Generation(t.Session)
 	}
 	limit, bytes := int(cmp.Or(req.Limit, 100)), 0
 	for i, c := range t.selectCheckpoints(req, after, limit+1) {

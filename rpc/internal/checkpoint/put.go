@@ -33,11 +33,15 @@ func checkPut(req *pb.PutCheckpointsRequest) error {
 	return err
 }
 
-// planPut plans a valid request. The result is the session of its thread.
-func planPut(tx *txn.Txn, snap *txn.Snapshot, req *pb.PutCheckpointsRequest) (*txn.Plan, error) {
-	thread, err := record.RouteThread(tx, snap, req)
-	if err != nil {
-		return nil, err
+var errThreadDeleted = &graph.Error{
+	Kind: graph.Precondition, Reason: "THREAD_DELETED", Field: "generation",
+	Message: "the thread was deleted after this run read its state: start a new run",
+}
+
+// planPut adds the writes of a valid request to the plan of its thread. The result is the session of the thread.
+func planPut(snap *txn.Snapshot, thread record.Thread, req *pb.PutCheckpointsRequest) (_ *txn.Plan, err error) {
+	if req.Generation != "" && req.Generation != record.Generation(thread.Session) {
+		return nil, errThreadDeleted
 	}
 	t := &threadWriter{threadView: newThreadView(snap, thread), name: req.Thread, present: map[string]bool{}, last: map[[3]string]*txn.Step{}}
 	for i := 0; err == nil && i < len(req.Blobs); i++ {

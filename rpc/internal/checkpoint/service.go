@@ -10,6 +10,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -31,20 +32,22 @@ func (s *Service) Put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.P
 		return nil, err
 	}
 	t, err := s.Graph.Begin(ctx, "storing checkpoints", req)
-	var plan *txn.Plan
+	var thread record.Thread
 	if err == nil && t.Replayed == nil {
 		err = inThread(t, req.Thread, func(snap *txn.Snapshot) (_ *txn.Plan, err error) {
-			plan, err = planPut(t, snap, req)
-			return plan, err
+			if thread, err = record.RouteThread(t, snap, req); err != nil {
+				return nil, err
+			}
+			return planPut(snap, thread, req)
 		})
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case t.Replayed != nil:
-		return &pb.PutCheckpointsResponse{SessionId: txn.FirstNode(*t.Replayed).GetId()}, nil
 	}
-	return &pb.PutCheckpointsResponse{SessionId: plan.ResultID}, nil
+	if t.Replayed != nil {
+		thread.Session = txn.FirstNode(*t.Replayed)
+	}
+	return &pb.PutCheckpointsResponse{SessionId: thread.Session.GetId(), Generation: record.Generation(thread.Session)}, nil
 }
 
 // Delete deletes checkpoints of a thread, or those of some runs.

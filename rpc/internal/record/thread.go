@@ -18,8 +18,12 @@ type Thread struct {
 	Guard    *txn.Guard
 	Position graph.Position
 	Held     bool
+	// Session is the node of the session as the plan leaves it, or nil.
+	Session *pb.Node
 	// Plan has the conditions under which this is the session, and the writes that make it so.
 	Plan *txn.Plan
+	// subjects is graph.SessionRecord.SubjectDigests.
+	subjects string
 }
 
 // FindThread returns the session of a thread, if it has one.
@@ -43,6 +47,7 @@ func (p *planner) thread(err error) (Thread, error) {
 	t := Thread{Plan: p.plan()}
 	if s := p.current; s != nil {
 		t.Guard, t.Position, t.Held = &s.Guard, s.position, s.held
+		t.Session, t.subjects = p.node(s.ID), s.subjects
 	}
 	return t, cmp.Or(p.err, err)
 }

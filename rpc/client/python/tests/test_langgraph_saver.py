@@ -270,6 +270,40 @@ def test_erasing_a_subject_erases_threads_and_stops_their_runs(graph: Client, ke
     assert agent.invoke({"value": "anew"}, config) == {"value": "secret"}
 
 
+@pytest.mark.parametrize("durability", ["sync", "async", "exit"])
+@pytest.mark.parametrize("deleted", ["session", "thread", "thread, and used again"])
+@pytest.mark.parametrize("use_async", [False, True])
+def test_a_run_does_not_restore_a_deleted_thread(
+    graph: Client, key: str, durability: Any, deleted: str, use_async: bool
+) -> None:
+    config, other = thread(key), chat(MemoryGraphSaver(graph))
+
+    def delete(state: MessagesState) -> Any:
+        if state["messages"][-1].content != "delete":
+            return None
+        if deleted == "session":
+            graph.delete_session(graph.list_sessions(session_key=key)["sessions"][0]["id"])
+        else:
+            other.checkpointer.delete_thread(key)
+        if "again" in deleted:
+            ThreadPoolExecutor(1).submit(other.invoke, {"messages": "new"}, config).result()  # outside this run
+
+    def invoke(message: str) -> Any:
+        if use_async:
+            return asyncio.run(agent.ainvoke({"messages": message}, config, durability=durability))
+        return agent.invoke({"messages": message}, config, durability=durability)
+
+    saver, steps = MemoryGraphSaver(graph), [("delete", delete), ("sub", chat(None)), ("last", lambda state: state)]
+    agent = StateGraph(MessagesState).add_sequence(steps).add_edge(START, "delete").compile(saver)
+    invoke("an old secret")
+    with pytest.raises(memory_graph.FailedPrecondition, match="thread was deleted"):
+        invoke("delete")
+    assert "an old secret" not in repr(list(saver.list(config)))
+    if deleted == "session":
+        assert graph.list_sessions(session_key=key)["sessions"] == []
+    assert invoke("anew")["messages"][0].content == ("new" if "again" in deleted else "anew")
+
+
 def test_any_bytes_are_split_and_joined() -> None:
     choose = random.Random(3)
     pieces = [b"\xda\x01\x00", b"\xdb\0\0\x40\0", b"\xda\xff\xff", b"a" * 256, bytes(9000), text(1, 20_000).encode()]

@@ -40,6 +40,9 @@ type PutCheckpointsRequest struct {
 	// When the state that the records continue was saved. For 24 hours after the thread's erasure, a request with an
 	// earlier time is refused with the reason SESSION_ERASED.
 	ContinuesFrom *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=continues_from,json=continuesFrom,proto3" json:"continues_from,omitempty"`
+	// The generation in which the state that the records continue was read or saved. If it is set and the thread has been
+	// deleted since, the request is refused with the reason THREAD_DELETED.
+	Generation    string `protobuf:"bytes,100,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -116,9 +119,18 @@ func (x *PutCheckpointsRequest) GetContinuesFrom() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *PutCheckpointsRequest) GetGeneration() string {
+	if x != nil {
+		return x.Generation
+	}
+	return ""
+}
+
 type PutCheckpointsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// Changes when all checkpoints of the thread, or its session, are deleted.
+	Generation    string `protobuf:"bytes,100,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,6 +168,13 @@ func (*PutCheckpointsResponse) Descriptor() ([]byte, []int) {
 func (x *PutCheckpointsResponse) GetSessionId() string {
 	if x != nil {
 		return x.SessionId
+	}
+	return ""
+}
+
+func (x *PutCheckpointsResponse) GetGeneration() string {
+	if x != nil {
+		return x.Generation
 	}
 	return ""
 }
@@ -257,7 +276,9 @@ type ListCheckpointsResponse struct {
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// The sessions of the records.
-	SessionIds    []string `protobuf:"bytes,3,rep,name=session_ids,json=sessionIds,proto3" json:"session_ids,omitempty"`
+	SessionIds []string `protobuf:"bytes,3,rep,name=session_ids,json=sessionIds,proto3" json:"session_ids,omitempty"`
+	// As in PutCheckpointsResponse, if the request names a thread that has a session.
+	Generation    string `protobuf:"bytes,100,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,6 +332,13 @@ func (x *ListCheckpointsResponse) GetSessionIds() []string {
 		return x.SessionIds
 	}
 	return nil
+}
+
+func (x *ListCheckpointsResponse) GetGeneration() string {
+	if x != nil {
+		return x.Generation
+	}
+	return ""
 }
 
 type GetCheckpointBlobsRequest struct {
@@ -524,20 +552,26 @@ var File_llm_memory_graph_v1_checkpoint_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
-	"$llm/memory/graph/v1/checkpoint.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xc3\x03\n" +
+	"$llm/memory/graph/v1/checkpoint.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xe3\x03\n" +
 	"\x15PutCheckpointsRequest\x12\x16\n" +
 	"\x06thread\x18\x01 \x01(\tR\x06thread\x12?\n" +
 	"\arecords\x18\x02 \x03(\v2%.llm.memory.graph.v1.CheckpointRecordR\arecords\x129\n" +
 	"\x05blobs\x18\x03 \x03(\v2#.llm.memory.graph.v1.CheckpointBlobR\x05blobs\x12j\n" +
 	"\x10session_metadata\x18\x04 \x03(\v2?.llm.memory.graph.v1.PutCheckpointsRequest.SessionMetadataEntryR\x0fsessionMetadata\x12#\n" +
 	"\rsource_thread\x18\x05 \x01(\tR\fsourceThread\x12A\n" +
-	"\x0econtinues_from\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\rcontinuesFrom\x1aB\n" +
+	"\x0econtinues_from\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\rcontinuesFrom\x12\x1e\n" +
+	"\n" +
+	"generation\x18d \x01(\tR\n" +
+	"generation\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"7\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"W\n" +
 	"\x16PutCheckpointsResponse\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xd3\x01\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1e\n" +
+	"\n" +
+	"generation\x18d \x01(\tR\n" +
+	"generation\"\xd3\x01\n" +
 	"\x16ListCheckpointsRequest\x12\x16\n" +
 	"\x06thread\x18\x01 \x01(\tR\x06thread\x12!\n" +
 	"\tnamespace\x18\x02 \x01(\tH\x00R\tnamespace\x88\x01\x01\x12#\n" +
@@ -547,12 +581,15 @@ const file_llm_memory_graph_v1_checkpoint_proto_rawDesc = "" +
 	"\n" +
 	"page_token\x18\x06 \x01(\tR\tpageTokenB\f\n" +
 	"\n" +
-	"_namespace\"\xa3\x01\n" +
+	"_namespace\"\xc3\x01\n" +
 	"\x17ListCheckpointsResponse\x12?\n" +
 	"\arecords\x18\x01 \x03(\v2%.llm.memory.graph.v1.CheckpointRecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1f\n" +
 	"\vsession_ids\x18\x03 \x03(\tR\n" +
-	"sessionIds\"M\n" +
+	"sessionIds\x12\x1e\n" +
+	"\n" +
+	"generation\x18d \x01(\tR\n" +
+	"generation\"M\n" +
 	"\x19GetCheckpointBlobsRequest\x12\x16\n" +
 	"\x06thread\x18\x01 \x01(\tR\x06thread\x12\x18\n" +
 	"\adigests\x18\x02 \x03(\fR\adigests\"v\n" +

@@ -12,6 +12,7 @@ from weakref import WeakValueDictionary
 from .._calls import _post
 from .._errors import FailedPrecondition, InvalidArgument, MemoryGraphError, ResourceExhausted
 from .._retry import Request
+from ..types import Json
 
 PUT = "/v1/checkpoints"
 # Together these keep a combined request within the limits of one.
@@ -22,7 +23,7 @@ _MAX_PUTS, _MAX_ITEMS, _MAX_BYTES = 32, 30, 32 << 10
 class _Put:
     request: Request
     taken: bool = False
-    done: bool = False
+    reply: Json | None = None
     error: MemoryGraphError | None = None
 
 
@@ -44,18 +45,18 @@ def _combined(puts: list[_Put]) -> Request:
 
 
 class Combiner:
-    def __init__(self, send: Callable[[Request], object]) -> None:
+    def __init__(self, send: Callable[[Request], Json]) -> None:
         self._send = send
         self._lock = threading.Lock()
         self._queues: WeakValueDictionary[object, _Queue] = WeakValueDictionary()
 
-    def put(self, request: Request) -> None:
+    def put(self, request: Request) -> Json:
         body, own = request.body, _Put(request)
         items = body["blobs"] + body["records"]
         size = sum(len(item["data"]) + 24 * len(item["refs"]) + len(item.get("namespace", "")) for item in items)
         if len(items) <= _MAX_ITEMS and size <= _MAX_BYTES and "source_thread" not in body:
             with self._lock:
-                key = (os.getpid(), body["thread"], repr(body["session_metadata"]))
+                key = (os.getpid(), body["thread"], body.get("generation"), repr(body["session_metadata"]))
                 queue = self._queues.setdefault(key, _Queue())
                 queue.waiting.append(own)
             with queue.turn:
@@ -63,8 +64,7 @@ class Combiner:
                     self._lead(queue, own)
         if own.error:
             raise own.error
-        if not own.done:
-            self._send(request)
+        return self._send(request) if own.reply is None else own.reply
 
     def _lead(self, queue: _Queue, own: _Put) -> None:
         with self._lock:
@@ -72,12 +72,12 @@ class Combiner:
             puts, queue.waiting = [own, *queue.waiting[: _MAX_PUTS - 1]], queue.waiting[_MAX_PUTS - 1 :]
         for put in puts:
             put.taken = True
-        error = None
+        reply, error = None, None
         try:
-            self._send(_combined(puts))
+            reply = self._send(_combined(puts))
         except MemoryGraphError as failure:
             error = failure
         if len(puts) > 1 and isinstance(error, FailedPrecondition | InvalidArgument | ResourceExhausted):
             return  # one of them may be the cause, so each is sent alone
         for put in puts:
-            put.done, put.error = True, error
+            put.reply, put.error = reply, error

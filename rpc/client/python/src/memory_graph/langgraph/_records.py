@@ -15,6 +15,7 @@ from ..types import Json
 from ._blobs import Blob, Prefix, Rope, Splitter, join, reachable
 from ._combine import PUT
 from ._io import Operation, batches
+from ._runs import Run
 
 MAX_RECORD_BYTES = 256 << 20
 _FORMAT = b"\x01"
@@ -125,7 +126,7 @@ def _fetch(cache: Cache, known: Known, records: Sequence[Json]) -> Operation[dic
             cache.add(thread, known, blobs)
 
 
-def _send(fields: Json, blobs: Mapping[bytes, Blob], records: Sequence[Json]) -> Operation[None]:
+def _send(fields: Json, blobs: Mapping[bytes, Blob], records: Sequence[Json], run: Run) -> Operation[None]:
     """Put blobs and then records, in one request if they fit."""
 
     def size(item: Json) -> int:
@@ -135,10 +136,11 @@ def _send(fields: Json, blobs: Mapping[bytes, Blob], records: Sequence[Json]) ->
     items = [*({"digest": digest, "data": blob.data, "refs": blob.refs} for digest, blob in blobs.items()), *records]
     for batch in batches(items, size):
         some_blobs, some_records = [i for i in batch if "digest" in i], [i for i in batch if "digest" not in i]
-        yield _post(PUT, **fields, blobs=some_blobs, records=some_records)
+        reply = yield _post(PUT, **fields, generation=run.generation, blobs=some_blobs, records=some_records)
+        run.generation = run.generation or reply.get("generation")  # an older server names none
 
 
-def put(cache: Cache, fields: Json, build: Callable[[Splitter, Known], Json]) -> Operation[Known]:
+def put(cache: Cache, fields: Json, run: Run, build: Callable[[Splitter, Known], Json]) -> Operation[Known]:
     """Store the record that `build` returns. If the server lacks a blob, it is built again and sent whole."""
     thread, attempts = fields["thread"], 0
     known = cache.of(thread)
@@ -147,7 +149,7 @@ def put(cache: Cache, fields: Json, build: Callable[[Splitter, Known], Json]) ->
         record = build(splitter, known)
         new = {digest: blob for digest, blob in splitter.blobs.items() if digest not in known.blobs}
         try:
-            yield from _send(fields, new, [record])
+            yield from _send(fields, new, [record], run)
         except FailedPrecondition as error:
             attempts += 1
             if not is_missing(error) or attempts == _PUT_ATTEMPTS:
@@ -170,6 +172,12 @@ def page(**fields: Any) -> Operation[tuple[list[list[Json]], str]]:
     return groups, reply["next_page_token"]
 
 
+def latest(**fields: Any) -> Operation[tuple[list[Json], Run]]:
+    """Return the records of the first checkpoint of a list, if there is one, and a run that begins with them."""
+    reply = yield _post("/v1/checkpoints/list", **fields, limit=1)
+    return reply["records"], Run(reply.get("generation") if reply["records"] else None)
+
+
 def copy(cache: Cache, source: str, fields: Json) -> Operation[None]:
     """Copy a thread, oldest checkpoint first and tasks before their checkpoint, so that what is visible is complete."""
     groups, token = yield from page(thread=source, limit=1000)
@@ -180,4 +188,4 @@ def copy(cache: Cache, source: str, fields: Json) -> Operation[None]:
         blobs = yield from _fetch(cache, cache.of(source), records)
         for record in records:
             del record["thread"]
-        yield from _send(fields | {"source_thread": source}, blobs, records)
+        yield from _send(fields | {"source_thread": source}, blobs, records, Run())

@@ -27,6 +27,7 @@ from . import _records
 from ._blobs import Splitter
 from ._io import Connection, Operation, Url, batches
 from ._records import Known, Part
+from ._runs import LATEST, Run, Runs
 
 Typed = tuple[str, bytes]
 _PAGE = 200
@@ -102,6 +103,7 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         self._connection = Connection(url)
         self._metadata = dict(metadata or {})
         self._cache = _records.Cache(cache_bytes)
+        self._runs = Runs()
 
     def get_next_version(self, current: Any, channel: None) -> Any:
         if isinstance(current, str):  # the checkpoint was copied from another saver
@@ -119,6 +121,14 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
             "session_metadata": self._metadata | dict(values.get("session_metadata") or {}),
             "continues_from": _time_of(values.get("checkpoint_id")),
         }
+
+    def _run_of(self, config: RunnableConfig, *otherwise: str) -> Run:
+        """Return the run of the checkpoint in a config or, in a subgraph, of the graphs around it."""
+        values = config["configurable"]
+        own, around = values.get("checkpoint_id"), (values.get("checkpoint_map") or {}).values()
+        if around and values.get("checkpoint_ns"):  # their puts may still be waiting
+            otherwise = (LATEST,)
+        return self._runs.find(_address(config)["thread"], [*filter(None, (own, *around)), *otherwise])
 
     def _put(
         self, config: RunnableConfig, checkpoint: Checkpoint, metadata: CheckpointMetadata, changed: ChannelVersions
@@ -149,7 +159,11 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
             parts = [self._part(splitter, 0, rest), self._part(splitter, 0, metadata)]
             return record | _records.encode(splitter, parts + [part for _, part in channels.values()])
 
-        known = yield from _records.put(self._cache, fields, build)
+        run = self._run_of(config)
+        self._runs.add(fields["thread"], checkpoint["id"], run)
+        if not namespace and not parent:
+            self._runs.add(fields["thread"], LATEST, run)
+        known = yield from _records.put(self._cache, fields, run, build)
         if namespace not in known.last and len(known.last) >= _MAX_NAMESPACES:
             known.last = {}
         known.last[namespace] = (checkpoint["id"], channels)
@@ -169,8 +183,8 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
             ]
             return record | {"task_id": task_id} | _records.encode(splitter, parts)
 
-        if writes:
-            yield from _records.put(self._cache, self._put_fields(config), build)
+        if writes:  # they may come before their checkpoint
+            yield from _records.put(self._cache, self._put_fields(config), self._run_of(config, LATEST), build)
 
     def _load(self, records: builtins.list[Json]) -> Operation[_Stored | None]:
         """Fetch the content of a listed checkpoint, or return None if it has been deleted since."""
@@ -195,11 +209,16 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         )
 
     def _get(self, config: RunnableConfig) -> Operation[CheckpointTuple | None]:
-        checkpoint_id = config["configurable"].get("checkpoint_id")
-        while groups := (yield from _records.page(**_address(config), checkpoint_id=checkpoint_id, limit=1))[0]:
-            if stored := (yield from self._load(groups[0])):
+        address, checkpoint_id = _address(config), config["configurable"].get("checkpoint_id")
+        while True:
+            records, run = yield from _records.latest(**address, checkpoint_id=checkpoint_id)
+            if not address["namespace"]:
+                self._runs.add(address["thread"], LATEST, run)
+            if not records:
+                return None
+            self._runs.add(address["thread"], records[0]["checkpoint_id"], run)
+            if stored := (yield from self._load(records)):
                 return self._tuple(stored)
-        return None
 
     def _delta_history(
         self, config: RunnableConfig, channels: Sequence[str]
