@@ -98,7 +98,8 @@ var layers = []layer{
 	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
 	{dir: "rpc/internal/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
-	{dir: "rpc/internal/subject", dirs: []string{"rpc/internal/stored", "rpc/plugin/sdk", "graph", "proto"}},
+	{dir: "rpc/internal/mask"},
+	{dir: "rpc/internal/subject", dirs: []string{"rpc/internal/mask", "rpc/internal/stored", "rpc/plugin/sdk", "graph", "proto"}},
 	// The read and write path knows no feature.
 	{
 		dir:     "rpc/internal/txn",
@@ -159,7 +160,7 @@ var layers = []layer{
 		},
 	},
 	// So is the MCP server.
-	{dir: "rpc/internal/mcp", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, jsonSchema, mcpSDK}},
+	{dir: "rpc/internal/mcp", dirs: []string{"proto", "rpc/internal/mask"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, jsonSchema, mcpSDK}},
 	// A client that takes backups and restores data directories from them.
 	{dir: "rpc/backups", dirs: []string{"rpc/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
 	// Archive formats and storage clients, which do not depend on the graph.
@@ -250,7 +251,7 @@ var (
 
 // feature returns what the package of any feature may import, and more.
 func feature(more ...string) []string {
-	return append(more, "rpc/internal/txn", "rpc/internal/stored", "rpc/internal/subject", "rpc/internal/derived", "fsm", "graph", "proto")
+	return append(more, "rpc/internal/txn", "rpc/internal/stored", "rpc/internal/subject", "rpc/internal/mask", "rpc/internal/derived", "fsm", "graph", "proto")
 }
 
 func layerOf(dir string) layer {

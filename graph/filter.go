@@ -14,6 +14,21 @@ import (
 type filter struct {
 	attribute *Attribute
 	matches   func(*pb.Node) bool
+	// entry is what a filter on metadata wants in the map that of returns.
+	entry Attribute
+	of    func(*pb.Node) map[string]string
+}
+
+// MatchEntries lets a node also pass a filter on metadata if it has the key, and also accepts its value for the wanted one.
+func (q *Query) MatchEntries(also func(n *pb.Node, value string, wanted Attribute) bool) {
+	for i, f := range q.filters {
+		if f.of != nil {
+			q.filters[i].matches = func(n *pb.Node) bool {
+				value, has := f.of(n)[f.entry.Key]
+				return has && (value == f.entry.Value || also(n, value, f.entry))
+			}
+		}
+	}
 }
 
 const knownFilters = "model, finish_reason, tool_name, status, role, name, version, content, metadata.<key>, custom.<key>, " +
@@ -71,7 +86,7 @@ func newFilter(key, value string) (filter, error) {
 func hasAttribute(n *pb.Node, key string) bool { return attribute(n, key) != "" }
 
 func mapFilter(name, value string, of func(*pb.Node) map[string]string) filter {
-	return filter{matches: func(n *pb.Node) bool {
+	return filter{entry: Attribute{Key: name, Value: value}, of: of, matches: func(n *pb.Node) bool {
 		v, ok := of(n)[name]
 		return ok && v == value
 	}}

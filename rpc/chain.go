@@ -290,6 +290,9 @@ func (s *Server) runHandler(ctx context.Context, c *call, _ chain) (err error) {
 	if c.stream != nil {
 		return c.stream.runHandler(ctx)
 	}
-	c.unary.reply, err = c.unary.handler(ctx, c.unary.request)
+	if c.unary.reply, err = c.unary.handler(ctx, c.unary.request); err != nil {
+		return err
+	}
+	c.unary.reply, err = withoutDigests(c.unary.reply)
 	return err
 }

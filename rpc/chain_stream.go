@@ -76,7 +76,8 @@ func (st *serverStream) sendHeaders(extra metadata.MD) error {
 
 // SendMsg sends a message. If the stream holds a snapshot, the time spent waiting for the reader is measured.
 func (st *serverStream) SendMsg(m any) error {
-	if err := cmp.Or(st.credentialError(), st.sendHeaders(nil)); err != nil {
+	m, err := withoutDigests(m)
+	if err := cmp.Or(err, st.credentialError(), st.sendHeaders(nil)); err != nil {
 		return err
 	}
 	if st.lease == nil {

@@ -46,12 +46,12 @@ func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStream
 	if err != nil {
 		return err
 	}
-	ex.hasMemory = exportedMemories(req, matcher)
+	ex.hasMemory, ex.digester = exportedMemories(req, matcher), new(st.Digester())
 	if len(ids) > 0 || req.GetUpdatedSince() != nil || req.GetMetadataKey() != "" {
 		if err := ex.choose(ids, func(at graph.Position) (bool, error) { return isSelected(st, at, req, matcher) }); err != nil {
 			return err
 		}
-		ex.unmatched = matcher.Unmatched
+		ex.matcher = matcher
 	}
 	return ex.run()
 }
@@ -102,12 +102,14 @@ type export struct {
 	leftOut int64
 	// archived counts sessions of which the graph has no more than themselves.
 	archived int64
-	// unmatched counts the sessions that were left out because their metadata is masked.
-	unmatched int64
+	// matcher, if not nil, counts the sessions and memories that were left out because they cannot be matched.
+	matcher *subject.Matcher
 	// crossing says that there are edges between sessions, which come last.
 	crossing bool
 	// hasMemory selects the memories of the export. It is nil if there are none.
 	hasMemory func(*pb.Node) bool
+	// digester is nil for an archive, which is verbatim.
+	digester *subject.Digester
 
 	message pb.ExportResponse
 	size    int
@@ -204,7 +206,10 @@ func (ex *export) run() error {
 	if err != nil {
 		return err
 	}
-	ex.message.EdgesLeftOut, ex.message.SessionsArchived, ex.message.SessionsUnmatched = ex.leftOut, ex.archived, ex.unmatched
+	ex.message.EdgesLeftOut, ex.message.SessionsArchived = ex.leftOut, ex.archived
+	if ex.matcher != nil {
+		ex.message.SessionsUnmatched = ex.matcher.Unmatched
+	}
 	return ex.flush()
 }
 
@@ -373,6 +378,9 @@ func (ex *export) node(at graph.Position) error {
 		return err
 	}
 	n, err := graph.Present(ex.view, rec)
+	if err == nil && ex.digester != nil {
+		err = ex.describeSubjects(*ex.digester, stored.Node{Node: n, Record: rec})
+	}
 	if err != nil {
 		return err
 	}

@@ -142,6 +142,9 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 // prepareImport returns the function that commits a chunk. It encodes the command at once unless plugins must see it.
 // Hooks run only when the chunk's turn comes, because a retry must not run them again.
 func (s *Server) prepareImport(ctx context.Context, w *txn.Write, c *logpb.Command, verbatim bool) (func() (fsm.Result, error), error) {
+	if err := s.restoreSubjects(ctx, c.GetImport()); err != nil {
+		return nil, err
+	}
 	if op := c.GetImport(); len(op.Nodes) == 1 && stored.HasLongText(op.Nodes[0]) {
 		return func() (fsm.Result, error) { return s.proposeLongImport(ctx, w, op.Nodes[0], verbatim) }, nil
 	}

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/mask"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -28,6 +31,25 @@ type parsedQuery struct {
 	limit, offset int
 	// afterQuery runs the after-hooks with the number of nodes returned. It is nil if there are no plugins.
 	afterQuery func(nodes int)
+	// lookup has the warnings about masked values, and lookupErr is the first error in reading a digest.
+	lookup    *subject.Lookup
+	lookupErr error
+}
+
+// matchMasked lets the filters on metadata find masked values by their originals. Only sessions and memories keep digests.
+func (q *parsedQuery) matchMasked(st *txn.Snapshot) {
+	q.lookup = st.NewLookup()
+	q.MatchEntries(func(n *pb.Node, value string, wanted graph.Attribute) bool {
+		if !mask.In(value) {
+			return false
+		}
+		metadata, err := q.lookup.Resolve(st.Graph, n)
+		if metadata == nil {
+			metadata = subject.Resolved{wanted.Key: subject.Unknown(value)}
+		}
+		q.lookupErr = cmp.Or(q.lookupErr, err)
+		return q.lookup.Has(metadata, map[string]string{wanted.Key: wanted.Value})
+	})
 }
 
 // finish runs the after-hooks, if there are any.
@@ -95,10 +117,11 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 	if err != nil {
 		return nil, err
 	}
+	q.matchMasked(st)
 	page, err := q.Page(st.Graph, graph.Paging{
 		From: from, Offset: q.offset, Limit: q.limit, SkipTotal: req.GetSkipTotal(), MaxBytes: txn.MaxPageBytes, Grown: callOf(ctx).ReserveReply, Expired: nearDeadline(ctx),
 	})
-	if err != nil {
+	if err := cmp.Or(err, q.lookupErr); err != nil {
 		return nil, err
 	}
 	if seeded.QueryReportsLaterRevision {
@@ -108,6 +131,7 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 	q.finish(len(page.Nodes))
 	return &pb.QueryResponse{
 		Nodes: page.Nodes, TotalCount: page.Total, TotalIsLowerBound: page.LowerBound, NextPageToken: pages.Token(page.Next),
+		Warnings: q.lookup.Warnings(),
 	}, nil
 }
 
@@ -147,6 +171,7 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 		s.metrics.Streamed(callOf(ctx).Method, sent%countEvery)
 		q.finish(sent)
 	}()
+	q.matchMasked(st)
 	err = q.Each(st.Graph, from, q.offset, q.limit, func(m graph.Match) (bool, error) {
 		node, err := m.Wire()
 		if err == nil {
@@ -162,10 +187,14 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 		}
 		return true, nil
 	}, nil)
-	if err == nil {
-		done()
+	if err := cmp.Or(err, q.lookupErr); err != nil {
+		return err
 	}
-	return err
+	done()
+	if warnings := q.lookup.Warnings(); sent == 0 && len(warnings) > 0 { // a stream of nodes has no place for them
+		return &graph.Error{Kind: graph.NotFound, Reason: "SUBJECT_MASKED", Message: "nothing matches, but " + warnings[0]}
+	}
+	return nil
 }
 
 // countEvery is the number of streamed nodes after which the metric is updated.

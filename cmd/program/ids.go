@@ -68,6 +68,7 @@ func readSession[T any](ctx context.Context, c *call, given string, read func(id
 		return result, err
 	}
 	list, listErr := c.usage().ListSessionSummaries(ctx, &pb.ListSessionSummariesRequest{SessionKey: given, Limit: 1})
+	c.printWarnings(list.GetWarnings())
 	switch {
 	case len(list.GetSessions()) > 0:
 		return read(list.Sessions[0].GetId())

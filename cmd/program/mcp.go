@@ -125,6 +125,9 @@ func (p *program) recallForHook(ctx context.Context, b *rpc.MCPBridge, req *pb.R
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("recall did not finish within %v; check the server with: memory-graph health", hookTimeout)
 	}
+	for _, warning := range reply.GetWarnings() {
+		fmt.Fprintln(p.stderr, "warning:", render.Sanitize(warning))
+	}
 	if err == nil && reply.Text != "" {
 		_, err = fmt.Fprintln(p.stdout, render.Recalled(reply, false))
 	}

@@ -106,6 +106,7 @@ func (c *call) queryPage(ctx context.Context, req *pb.QueryRequest) error {
 	if err != nil {
 		return err
 	}
+	c.printWarnings(got.GetWarnings())
 	return c.out.Show(got, func() string {
 		text := render.NodeTable(got.GetNodes())
 		if !req.GetSkipTotal() || got.GetNextPageToken() != "" {
@@ -117,10 +118,14 @@ func (c *call) queryPage(ctx context.Context, req *pb.QueryRequest) error {
 
 func (c *call) queryAll(ctx context.Context, req *pb.QueryRequest) error {
 	req.SkipTotal = true
-	for {
+	for warned := false; ; {
 		got, err := c.graph.Query(ctx, req)
 		if err != nil {
 			return err
+		}
+		if !warned {
+			c.printWarnings(got.GetWarnings())
+			warned = len(got.GetWarnings()) > 0
 		}
 		for _, n := range got.GetNodes() {
 			if err := c.node(n); err != nil {

@@ -86,6 +86,7 @@ func (c *call) listSummaries(ctx context.Context, f *sessionFilter, paging *pb.L
 	if err != nil {
 		return err
 	}
+	c.printWarnings(list.GetWarnings())
 	more := ""
 	if token := list.GetNextPageToken(); token != "" {
 		more = "there are more; continue with --page-token " + render.Sanitize(token) + "\n"

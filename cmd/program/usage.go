@@ -90,6 +90,7 @@ func (c *call) showUsage(ctx context.Context, req *pb.UsageRequest) error {
 	if err != nil {
 		return err
 	}
+	c.printWarnings(reply.GetWarnings())
 	if reply.GetTruncated() {
 		fmt.Fprintf(c.stderr, "warning: only the first %d groups are shown; raise --limit, filter, or shorten the time range\n", len(reply.GetRows()))
 	}

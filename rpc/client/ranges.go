@@ -7,6 +7,8 @@ import (
 	"iter"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -39,8 +41,11 @@ func QueryAll(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, req
 	return func(yield func(*pb.Node, error) bool) {
 		page := proto.CloneOf(req)
 		page.SkipTotal = true
-		for {
+		for first := true; ; first = false {
 			reply, err := graph.Query(ctx, page, options...)
+			if first && len(reply.GetNodes()) == 0 && len(reply.GetWarnings()) > 0 { // as StreamQuery does
+				err = status.Error(codes.NotFound, "nothing matches, but "+reply.Warnings[0])
+			}
 			if err != nil {
 				yield(nil, err)
 				return

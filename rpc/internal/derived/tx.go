@@ -8,6 +8,8 @@ import (
 // Tx reads and writes the derived rows of one tenant. Reads see its writes. It is not safe for concurrent use.
 type Tx struct {
 	Tenant graph.Tenant
+	// Secret is the cluster's, for keyed digests.
+	Secret [32]byte
 	// View is the graph after the changes, with tombstones ignored.
 	View graph.View
 	// Tombstones hide nodes that View and the derived rows still have.
@@ -18,7 +20,7 @@ type Tx struct {
 
 func newTx(nodes *store.Snapshot, batch *store.DerivedBatch, t graph.Tenant) (*Tx, error) {
 	tombstones, view, err := nodes.Tombstones(t)
-	return &Tx{Tenant: t, View: view, Tombstones: tombstones, batch: batch}, err
+	return &Tx{Tenant: t, Secret: nodes.System().Key, View: view, Tombstones: tombstones, batch: batch}, err
 }
 
 // Get returns the value of a row, or nil. The caller may keep it but not change it. Calls of Get alone may be concurrent.

@@ -22,6 +22,7 @@ type graphPage struct {
 	Relations  []relation `json:"relations"`
 	Truncated  string     `json:"truncated,omitempty"`
 	NextOffset int        `json:"nextOffset,omitempty"`
+	Warning    string     `json:"warning,omitempty"`
 	// offset is the first item of the page, and seen counts the items so far.
 	offset, seen, bytes int
 }
@@ -78,7 +79,15 @@ func (c *Client) subgraph(ctx context.Context, from paging, match func(entity) b
 		return p, err
 	}
 	err = c.scan(ctx, relations, func(m *pb.Memory) bool {
-		if r, ok := relationOf(m); ok && (match == nil || names[r.From] || names[r.To]) && p.admit(&r.From, &r.To, &r.RelationType) {
+		r, ok := relationOf(m)
+		if ok && match != nil {
+			var undecided bool
+			ok, undecided = r.touches(m.Key, names)
+			if undecided {
+				p.Warning = undecidedRelations
+			}
+		}
+		if ok && p.admit(&r.From, &r.To, &r.RelationType) {
 			p.Relations = append(p.Relations, r)
 		}
 		return !p.full()

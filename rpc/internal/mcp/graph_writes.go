@@ -1,7 +1,9 @@
 package mcp
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -152,9 +154,13 @@ type entityNames struct {
 func (c *Client) deleteEntities(ctx context.Context, in entityNames) (outcome, error) {
 	names := setOf(in.EntityNames)
 	var refs []*pb.MemoryRef
+	var incomplete error
 	err := c.scan(ctx, relations, func(m *pb.Memory) bool {
-		if r, ok := relationOf(m); ok && (names[r.From] || names[r.To]) {
+		r, ok := relationOf(m)
+		if touches, undecided := r.touches(m.Key, names); ok && touches {
 			refs = append(refs, c.ref(relations, m.Key))
+		} else if undecided {
+			incomplete = errors.New("the entities are deleted, but " + undecidedRelations)
 		}
 		return true
 	})
@@ -181,7 +187,7 @@ func (c *Client) deleteEntities(ctx context.Context, in entityNames) (outcome, e
 			refs = append(refs, &pb.MemoryRef{Id: a.stored.Id})
 		}
 	}
-	return deleted("Entities"), c.deleteAll(ctx, refs)
+	return deleted("Entities"), cmp.Or(c.deleteAll(ctx, refs), incomplete)
 }
 
 type deletion struct {
@@ -199,7 +205,7 @@ func (c *Client) deleteObservations(ctx context.Context, in deletionList) (outco
 		for _, d := range in.Deletions {
 			e, ok := t.entity(d.EntityName)
 			others, err := t.additionsTo(d.EntityName)
-			if err != nil {
+			if err := cmp.Or(err, e.with(others).checkUnmasked(d.Observations)); err != nil {
 				return err
 			}
 			before, unwanted := len(e.with(others).Observations), setOf(d.Observations)
@@ -218,8 +224,12 @@ func (c *Client) deleteObservations(ctx context.Context, in deletionList) (outco
 }
 
 func (c *Client) deleteRelations(ctx context.Context, in relationList) (outcome, error) {
+	masked, err := c.maskedRelationKeys(ctx, in.Relations)
+	if err != nil {
+		return outcome{}, err
+	}
 	var refs []*pb.MemoryRef
-	for key := range setOf(keysOf(in.Relations, relation.key)) {
+	for key := range setOf(append(masked, keysOf(in.Relations, relation.key)...)) {
 		refs = append(refs, c.ref(relations, key))
 	}
 	return deleted("Relations"), c.deleteAll(ctx, refs)

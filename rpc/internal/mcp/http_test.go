@@ -218,3 +218,40 @@ func TestAMemoryLeadsToItsSession(t *testing.T) {
 	connectHTTP(t, address+"/mcp?namespace=users/ada", nil).call("add_observations", observe("Ada", "drinks tea"))
 	wantCommand(t, 0, "drinks tea", "", "memory", "list", "--metadata", "user=ada", "-o", "json", "--address", address)
 }
+
+func TestRelationsAreFoundByNamesThatAreMasked(t *testing.T) {
+	const ada, bob = "ada@example.com", "bob@example.com"
+	address := startServer(t)
+	a := connectHTTP(t, address+"/mcp", nil)
+	relations := func(ends ...string) obj {
+		var all []obj
+		for ; len(ends) > 0; ends = ends[2:] {
+			all = append(all, obj{"from": ends[0], "to": ends[1], "relationType": "knows"})
+		}
+		return obj{"relations": all}
+	}
+	wantRelations := func(tool string, arguments obj, want int) {
+		t.Helper()
+		if text := a.call(tool, arguments); strings.Count(text, "knows") != want {
+			t.Errorf("%s: want %d relations in %s", tool, want, text)
+		}
+	}
+	a.call("create_entities", person(ada))
+	a.call("create_entities", person("Eve"))
+	wantCommand(t, 0, "pii_redactor", "", "plugin", "enable", "pii_redactor", "--address", address)
+	a.refused("create_entities", person(bob), "cannot be masked")
+	a.call("create_relations", relations(ada, "Eve", bob, "Eve"))
+	wantRelations("open_nodes", obj{"names": []string{ada}}, 1)
+	a.refused("delete_relations", relations("[mail]", "Eve"), "2 relations")
+	a.call("delete_entities", obj{"entityNames": []string{ada}})
+	wantRelations("read_graph", obj{}, 1)
+	a.call("delete_relations", relations(ada, "Eve"))
+	wantRelations("read_graph", obj{}, 1)
+	a.call("delete_relations", relations("[mail]", "Eve"))
+	a.call("create_relations", relations(ada, bob))
+	a.refused("delete_entities", obj{"entityNames": []string{ada}}, "cannot be matched")
+	a.call("delete_entities", obj{"entityNames": []string{ada, bob}})
+	wantRelations("read_graph", obj{}, 0)
+	a.call("add_observations", observe("Eve", "writes to "+bob))
+	a.refused("delete_observations", obj{"deletions": []obj{{"entityName": "Eve", "observations": []string{"writes to " + bob}}}}, "is masked")
+}

@@ -179,6 +179,9 @@ func (c *Client) findSession(ctx context.Context, given string) (string, error) 
 	}
 	list, err := graphgrpc.NewUsageServiceClient(c.Conn).ListSessionSummaries(ctx, &pb.ListSessionSummariesRequest{SessionKey: given, Limit: 1})
 	if len(list.GetSessions()) == 0 {
+		if len(list.GetWarnings()) > 0 {
+			notFound = fmt.Errorf("%w, but %s", notFound, list.Warnings[0])
+		}
 		return "", cmp.Or(err, notFound)
 	}
 	return list.Sessions[0].Id, nil

@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/mask"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // Limits of a filter.
@@ -24,8 +26,25 @@ type condition func(json.RawMessage) bool
 
 func rawValue(text string) json.RawMessage { return bytes.TrimSpace([]byte(text)) }
 
-// parseFilter returns nil for a filter without conditions.
-func parseFilter(text string) (condition, error) {
+// A compiler turns filters into conditions. Values keep no digests, so a masked string that may have been the wanted one
+// becomes a warning of the lookup.
+type compiler struct{ lookup *subject.Lookup }
+
+// equalTo returns the condition that a value is want or, with same false, that it is not.
+func (k compiler) equalTo(want json.RawMessage, same bool) condition {
+	wanted, isString := rawjson.String(want)
+	return func(v json.RawMessage) bool {
+		if isString && bytes.ContainsAny(v, "[<*") {
+			if text, _ := rawjson.String(v); mask.Fits(text, wanted) {
+				k.lookup.Undecided("filter")
+			}
+		}
+		return equal(v, want) == same
+	}
+}
+
+// parse returns nil for a filter without conditions.
+func (k compiler) parse(text string) (condition, error) {
 	raw := rawValue(text)
 	switch {
 	case len(text) > maxFilterBytes:
@@ -35,20 +54,20 @@ func parseFilter(text string) (condition, error) {
 	case raw[0] != '{' || !json.Valid(raw):
 		return nil, graph.Invalidf("filter", "must be a JSON object")
 	}
-	return compile(raw, 0)
+	return k.compile(raw, 0)
 }
 
-func compile(pattern json.RawMessage, depth int) (condition, error) {
+func (k compiler) compile(pattern json.RawMessage, depth int) (condition, error) {
 	if depth > maxFilterDepth {
 		return nil, graph.Invalidf("filter", "is nested deeper than %d levels", maxFilterDepth)
 	}
 	switch pattern[0] {
 	case '{':
-		return compileObject(pattern, depth)
+		return k.compileObject(pattern, depth)
 	case '[':
 		var each []condition
 		for e := range rawjson.Elements(pattern) {
-			c, err := compile(e, depth+1)
+			c, err := k.compile(e, depth+1)
 			if err != nil {
 				return nil, err
 			}
@@ -58,19 +77,19 @@ func compile(pattern json.RawMessage, depth int) (condition, error) {
 			return begins(v, '[') && slices.EqualFunc(each, slices.Collect(rawjson.Elements(v)), func(c condition, e json.RawMessage) bool { return c(e) })
 		}, nil
 	}
-	return func(v json.RawMessage) bool { return equal(v, pattern) }, nil
+	return k.equalTo(pattern, true), nil
 }
 
 // compileObject takes the members whose names begin with $ as operators.
-func compileObject(pattern json.RawMessage, depth int) (condition, error) {
+func (k compiler) compileObject(pattern json.RawMessage, depth int) (condition, error) {
 	var operators []condition
 	members := map[string]condition{}
 	for name, operand := range rawjson.Members(pattern) {
-		c, err := compile(operand, depth+1) // for an operator, this only checks the depth
+		c, err := k.compile(operand, depth+1) // for an operator, this only checks the depth
 		members[name] = c
 		if err == nil && strings.HasPrefix(name, "$") {
 			delete(members, name)
-			c, err = operator(name, operand)
+			c, err = k.operator(name, operand)
 			operators = append(operators, c)
 		}
 		if err != nil {
@@ -94,9 +113,9 @@ func compileObject(pattern json.RawMessage, depth int) (condition, error) {
 	}, nil
 }
 
-func operator(name string, operand json.RawMessage) (condition, error) {
+func (k compiler) operator(name string, operand json.RawMessage) (condition, error) {
 	if name == "$eq" || name == "$ne" {
-		return func(v json.RawMessage) bool { return equal(v, operand) == (name == "$eq") }, nil
+		return k.equalTo(operand, name == "$eq"), nil
 	}
 	wanted, known := map[string][]int{"$gt": {1}, "$gte": {0, 1}, "$lt": {-1}, "$lte": {-1, 0}}[name]
 	if !known {

@@ -13,6 +13,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // Name is that of the consumer of derived data.
@@ -103,12 +104,15 @@ type Selection struct {
 	request *pb.ListMemoriesRequest
 	filter  condition
 	now     time.Time
+	// lookup gets its digester when the snapshot is open.
+	lookup *subject.Lookup
 }
 
 // NewSelection validates a request.
 func NewSelection(req *pb.ListMemoriesRequest, now time.Time) (*Selection, error) {
-	filter, err := parseFilter(req.GetFilter())
-	return &Selection{request: req, filter: filter, now: now}, cmp.Or(err, checkPaging(req.GetLimit(), req.GetOffset()),
+	lookup := &subject.Lookup{}
+	filter, err := compiler{lookup}.parse(req.GetFilter())
+	return &Selection{request: req, filter: filter, now: now, lookup: lookup}, cmp.Or(err, checkPaging(req.GetLimit(), req.GetOffset()),
 		graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
 }
 
@@ -116,7 +120,7 @@ func NewSelection(req *pb.ListMemoriesRequest, now time.Time) (*Selection, error
 func (s *Selection) Accepts(n *pb.Node) bool {
 	m := stored.Memory(n)
 	return m != nil && !stored.Expired(m, s.now) && (m.SupersededBy == "" || s.request.IncludeSuperseded) &&
-		HasEntries(m.Metadata, s.request.Metadata) && (s.Narrow == nil || s.Narrow(n)) &&
+		(s.Narrow == nil || s.Narrow(n)) && (len(s.request.Metadata) == 0 || s.lookup.Has(s.lookup.ResolveMemory(n), s.request.Metadata)) &&
 		(s.filter == nil || m.Json != "" && s.filter(rawValue(m.Json)))
 }
 

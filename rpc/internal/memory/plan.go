@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/mask"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
@@ -189,11 +190,16 @@ func (p *planner) put(put *Put) string {
 		p.delete(current, put.Path) // it has expired
 	}
 	n.Id = m.Id
+	var superseded *pb.Node
 	if put.Supersedes != "" {
-		p.inherit(n, p.supersede(put, m.Id))
+		superseded = p.supersede(put, m.Id)
+		p.inherit(n, superseded)
 	}
 	if inPlace {
 		p.inherit(n, current.Node)
+	}
+	p.Digester().SetOriginals(n, put.SubjectDigests, current.Node, superseded)
+	if inPlace {
 		p.replace(n, put.Path)
 	} else {
 		p.write(n, put.Path, txn.Create(n))
@@ -233,7 +239,7 @@ func (p *planner) putUnlessKnown(put *Put) string {
 	}
 	s := p.watchKey(key)
 	m := stored.Memory(s.Node)
-	if !stored.Current(m, p.Now) || p.claimed[m.Id] || !put.isCoveredBy(s.Node) {
+	if !stored.Current(m, p.Now) || p.claimed[m.Id] || !put.isCoveredBy(s.Node, p.NewLookup()) {
 		p.added[same] = p.put(put)
 		return p.added[same]
 	}
@@ -246,9 +252,10 @@ func (p *planner) putUnlessKnown(put *Put) string {
 
 // isCoveredBy reports whether a memory has all the metadata that the caller sent. Entries that plugins added do not count.
 // Masked entries look alike, so only their digests show that both are about the same subject.
-func (put *Put) isCoveredBy(n *pb.Node) bool {
+func (put *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
+	metadata := lookup.ResolveMemory(n)
 	for key, value := range put.sent {
-		if kept, has := put.Metadata[key]; has && kept == value && !HasEntries(stored.Memory(n).Metadata, map[string]string{key: value}) {
+		if kept, has := put.Metadata[key]; has && (kept == value || mask.In(kept)) && !lookup.Has(metadata, map[string]string{key: value}) {
 			return false
 		}
 	}

@@ -78,6 +78,7 @@ func (m *Service) List(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.Li
 	request.Limit, request.PageToken = 0, ""
 	reply, err := list(ctx, memoryList{selection, request, query, req.GetPageToken()})
 	if err == nil {
+		reply.Warnings = append(reply.Warnings, selection.lookup.Warnings()...)
 		finish(len(reply.Memories))
 	}
 	return reply, err
@@ -98,6 +99,7 @@ func (m *Service) listMemories(ctx context.Context, l memoryList) (*pb.ListMemor
 		return nil, err
 	}
 	defer rows.Close()
+	l.lookup.Digester = st.Digester()
 	pages, from := st.PageTokens(l.request), Cursor{Skip: int(l.request.Offset)}
 	if l.token != "" {
 		at, skip, err := pages.Verify(l.token)
@@ -127,6 +129,7 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 		return nil, err
 	}
 	defer run.Rows.Close()
+	l.lookup.Digester = run.State.Digester()
 	pages, options := run.State.PageTokens(l.request), search.Options{Namespace: l.request.Namespace, Accept: l.Accepts, Offset: int(l.request.Offset)}
 	if l.token != "" {
 		if options.Offset, err = pages.Index(l.token, search.MaxOffset); err != nil {
@@ -180,7 +183,8 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	if run.Masked != nil {
 		run.Masked = new(PlainQuery(*run.Masked))
 	}
-	r := &Recaller{View: run.State.Graph, Now: m.Clock(), Similar: func(at graph.Position) bool { return run.Similar[at] > 0 }}
+	r := &Recaller{View: run.State.Graph, Now: m.Clock(), Lookup: run.State.NewLookup()}
+	r.Similar = func(at graph.Position) bool { return run.Similar[at] > 0 }
 	r.Search = func(filters *pb.SearchRequest, namespace []string, accept func(*pb.Node) bool) ([]*pb.SearchHit, error) {
 		filters.Q = text
 		found, _, err := run.Search(filters, search.Options{Namespace: namespace, Accept: search.Both(narrowed.Accept, accept)})
@@ -194,7 +198,7 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	if err != nil {
 		return nil, err
 	}
-	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(warnings)))
+	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(append(warnings, r.Lookup.Warnings()...))))
 	finish(len(reply.Items))
 	return reply, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // Limits and defaults of a recall.
@@ -48,6 +49,8 @@ func PlainQuery(text string) string {
 type Recaller struct {
 	View graph.View
 	Now  time.Time
+	// Lookup compares metadata, and has the warnings about masked values.
+	Lookup *subject.Lookup
 	// Search runs the query with the filters of req, under a namespace, and returns the hits that accept takes.
 	Search func(req *pb.SearchRequest, namespace []string, accept func(*pb.Node) bool) ([]*pb.SearchHit, error)
 	// Coverage returns how much of the query a text and its key or speaker have, from 0 to 1.
@@ -70,7 +73,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	}
 	wanted := min(3*limit, maxItems) // some will be irrelevant, repeated or too long
 	hits, err := r.Search(&pb.SearchRequest{Types: []pb.NodeType{Type}, Limit: wanted}, req.Namespace, func(n *pb.Node) bool {
-		return stored.Current(stored.Memory(n), r.Now) && (len(req.Namespace) > 0 || HasEntries(stored.Memory(n).Metadata, req.Metadata))
+		return stored.Current(stored.Memory(n), r.Now) && (len(req.Namespace) > 0 || r.Lookup.Has(r.Lookup.ResolveMemory(n), req.Metadata))
 	})
 	if err != nil {
 		return nil, err
@@ -95,10 +98,12 @@ func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.Search
 	var accept func(*pb.Node) bool
 	var failed error
 	if req.ExcludeSession != "" {
+		excluded := map[string]string{stored.SessionKeyMetadata: req.ExcludeSession}
 		accept = func(n *pb.Node) bool {
 			s, err := stored.Decode(r.View.NodeByID(n.SessionId))
-			failed = cmp.Or(failed, err)
-			return !strings.EqualFold(n.SessionId, req.ExcludeSession) && s.GetSession().GetMetadata()[stored.SessionKeyMetadata] != req.ExcludeSession
+			metadata, otherErr := r.Lookup.Resolve(r.View, s.Node)
+			failed = cmp.Or(failed, err, otherErr)
+			return !strings.EqualFold(n.SessionId, req.ExcludeSession) && !r.Lookup.Has(metadata, excluded)
 		}
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}

@@ -25,16 +25,6 @@ const (
 	maxMetadataBytes   = 8 << 10
 )
 
-// HasEntries reports whether metadata has all the wanted entries.
-func HasEntries(metadata, wanted map[string]string) bool {
-	for key, value := range wanted {
-		if stored, ok := metadata[key]; !ok || stored != value {
-			return false
-		}
-	}
-	return true
-}
-
 // A Put is a valid request to write one memory.
 type Put struct {
 	// Memory has the id that it gets if it is new. Plugins may change its value and metadata before it is planned.

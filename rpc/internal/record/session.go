@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -205,7 +206,6 @@ func (p *planner) createSession(c *call, previous *session) error {
 	}
 	s := &session{Guard: txn.Guard{ID: id}, active: true}
 	if previous != nil {
-		s.subjects = previous.subjects
 		data.Metadata[PreviousSessionMetadata] = previous.ID
 		old := p.node(previous.ID)
 		n.Recording.SessionKeys, n.Recording.Keys = old.GetRecording().GetSessionKeys(), [][]byte{successorKey(previous.ID)}
@@ -215,6 +215,9 @@ func (p *planner) createSession(c *call, previous *session) error {
 	addMissing(data.Metadata, c.SessionMetadata)
 	if err := p.screenSession(s, data); err != nil {
 		return err
+	}
+	if previous != nil { // after its own, because a filter goes by the first digest of a key
+		s.subjects = subject.Join(s.subjects, previous.subjects)
 	}
 	setSessionKeys(n, c)
 	p.current, p.sessions[id] = s, s

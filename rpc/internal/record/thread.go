@@ -72,6 +72,18 @@ func threadKeys(sessionKeys [][]byte) (keys [][]byte) {
 	return keys
 }
 
+// AdoptThread gives an imported session whose session key is masked this cluster's lookup keys for its thread, unless a
+// session has them already.
+func AdoptThread(snap *txn.Snapshot, session *pb.Node, name string) error {
+	p, r := newPlanner(nil, snap), session.Recording
+	keyed := p.sessionKeys(name)[:1]
+	if p.threadSession(name) == nil && !hasKey(session, keyed[0]) && len(r.SessionKeys) < graph.MaxLookupKeys {
+		r.SessionKeys = append(r.SessionKeys, keyed[0])
+		addKey(session, threadKeys(keyed)[0])
+	}
+	return cmp.Or(CheckThread(name), p.err)
+}
+
 // CheckThread validates the name of a thread.
 func CheckThread(name string) error {
 	if name == "" || len(name) > maxSessionKeyBytes {

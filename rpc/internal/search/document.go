@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/mask"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
@@ -116,6 +117,9 @@ func labelsOf(n *pb.Node) (labels []term) {
 	}
 	for key, value := range n.GetSession().GetMetadata() {
 		labels = append(labels, label("metadata", key, value))
+		if mask.In(value) {
+			labels = append(labels, label("masked", key))
+		}
 	}
 	namespace := stored.Memory(n).GetNamespace()
 	for i := range namespace {

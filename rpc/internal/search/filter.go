@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // Limits of a request.
@@ -64,6 +66,8 @@ type filter struct {
 	tests []func(document) (bool, error)
 	// masks caches, for each segment, how many conditions of required each document meets.
 	masks map[int][]uint8
+	// lookup compares masked session metadata.
+	lookup subject.Lookup
 }
 
 // maxConditions bounds the terms that are required or excluded through the index. Further words of phrases are checked
@@ -72,6 +76,7 @@ const maxConditions = 32
 
 func newFilter(x *index, view graph.View, req *pb.SearchRequest, q *query) (*filter, error) {
 	f := &filter{index: x, masks: map[int][]uint8{}}
+	f.lookup.Digester = subject.Digester{Key: x.tx.Secret, Tenant: x.tx.Tenant}
 	for _, t := range searchable() {
 		byDefault := !stored.KindOf(t).SearchedOnRequest
 		f.types[t] = slices.Contains(req.Types, t) || byDefault && len(req.Types) == 0
@@ -112,7 +117,7 @@ func newFilter(x *index, view graph.View, req *pb.SearchRequest, q *query) (*fil
 	if req.GroupBySession {
 		f.test(func(d document) bool { return d.session != 0 })
 	}
-	if err := f.restrictSessions(req.SessionMetadata); err != nil {
+	if err := f.restrictSessions(view, req.SessionMetadata); err != nil {
 		return nil, err
 	}
 	return f, f.restrictAgent(view, req.Agent)
@@ -146,19 +151,46 @@ func (f *filter) restrictTime(after, before *timestamppb.Timestamp) {
 	}
 }
 
-func (f *filter) restrictSessions(metadata map[string]string) error {
+// restrictSessions keeps the documents of the sessions with these entries. The index does not know what a masked value was,
+// so such a session is read when one of its documents scores high enough.
+func (f *filter) restrictSessions(view graph.View, metadata map[string]string) error {
 	if len(metadata) == 0 {
 		return nil
 	}
 	var labels []term
+	masked := map[graph.Position]bool{}
 	for key, value := range metadata {
 		labels = append(labels, label("metadata", key, value))
+		if err := f.addSessions(masked, label("masked", key)); err != nil {
+			return err
+		}
 	}
+	sessions := map[graph.Position]bool{}
+	if err := f.addSessions(sessions, labels...); err != nil {
+		return err
+	}
+	if len(sessions)+len(masked) == 0 {
+		f.required = append(f.required, nil)
+	}
+	f.tests = append(f.tests, func(d document) (bool, error) {
+		if !masked[d.session] {
+			return sessions[d.session], nil
+		}
+		delete(masked, d.session)
+		n, err := stored.Decode(view.NodeAt(d.session))
+		resolved, otherErr := f.lookup.Resolve(view, n.Node)
+		sessions[d.session] = f.lookup.Has(resolved, metadata)
+		return sessions[d.session], cmp.Or(err, otherErr)
+	})
+	return nil
+}
+
+// addSessions adds the sessions that have all the labels to a set.
+func (f *filter) addSessions(sessions map[graph.Position]bool, labels ...term) error {
 	matching, err := f.postingsOf(labels...)
 	if err != nil {
 		return err
 	}
-	sessions := map[graph.Position]bool{}
 	for i, l := range matching.lists {
 		for _, p := range l.decode(nil) {
 			d, err := f.document(ref{i, int(p.doc)})
@@ -168,10 +200,6 @@ func (f *filter) restrictSessions(metadata map[string]string) error {
 			sessions[d.position] = true
 		}
 	}
-	if len(sessions) == 0 {
-		f.required = append(f.required, nil)
-	}
-	f.test(func(d document) bool { return sessions[d.session] })
 	return nil
 }
 

@@ -84,6 +84,7 @@ func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o 
 	if !exhausted && !p.more {
 		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf("only the best %d matches were considered: narrow the query", maxCandidates))
 	}
+	p.reply.Warnings = append(p.reply.Warnings, s.lookup.Warnings()...)
 	next = o.Offset + p.results
 	if p.more && next > MaxOffset {
 		p.more, p.reply.Warnings = false, append(p.reply.Warnings, fmt.Sprintf("paging ends after %d results: narrow the query", MaxOffset))

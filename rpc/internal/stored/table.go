@@ -28,7 +28,7 @@ const (
 var kinds = []*Kind{{
 	Type: SessionType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text:        paths("session.metadata"),
-	Identifiers: paths("session.{id,written_by}"),
+	Identifiers: paths("session.{id,written_by} recording.{lost_keys,thread}"),
 	Opaque:      paths("recording.{keys,session_keys,key_id}"),
 }, {
 	Type: PromptType, Owner: Session, Subjects: OfSession, Screening: Direct,
@@ -82,7 +82,7 @@ var kinds = []*Kind{{
 }, {
 	Type: MemoryType, Owner: Standalone, Subjects: OwnAndSources, Screening: AsMemory,
 	Text:        paths("recording.memory.{namespace,key,text,json,metadata}"),
-	Identifiers: paths("recording.memory.{id,source_ids,session_ids,supersedes,superseded_by}"),
+	Identifiers: paths("recording.memory.{id,source_ids,session_ids,supersedes,superseded_by} recording.lost_keys"),
 	Opaque:      paths("recording.subject_digests"),
 	Searched: []NamedText{
 		{"content", "recording.memory.text"}, {"content", "recording.memory.json"}, {"key", "recording.memory.key"},

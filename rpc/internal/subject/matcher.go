@@ -1,20 +1,16 @@
 package subject
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/mask"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
-
-// maskedValue matches what redactors leave in place of a value: the placeholders of the built-in plugins, such as
-// [mail] and [mail:TOKEN], and the usual ones of other tools.
-var maskedValue = regexp.MustCompile(`(?i)\[(mail|phone|card|iban|secret)(:[^\]]*)?\]|[\[<](redacted|masked|hidden)[^\]>]*[\]>]|^redacted$|\*\*\*`)
 
 // A Matcher selects the sessions and memories of one subject, and counts those for which it cannot decide.
 type Matcher struct {
@@ -74,7 +70,7 @@ func (m *Matcher) matches(metadata map[string]string, digests []string, mayBeMas
 	key := keyOf(m.Digest)
 	known := slices.ContainsFunc(digests, func(digest string) bool { return keyOf(digest) == key })
 	lost := slices.Contains(digests, lostMark(key)) || slices.Contains(digests, lostMark(anyKey))
-	if lost || !known && (mayBeMasked || maskedValue.MatchString(value)) {
+	if lost || !known && (mayBeMasked || mask.In(value)) {
 		m.Unmatched++
 	}
 	return false

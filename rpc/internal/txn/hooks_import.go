@@ -36,6 +36,9 @@ func (h *hooks) beforeImport(n *pb.Node, one *hookRecord) error {
 		one.record.Imported, one.record.Recorded = false, false // so that a change is checked as in a put
 		digests, err := h.beforeMemory(stored.Memory(n), &one.record, one.path+"memory.")
 		one.record.Imported, n.Recording.SubjectDigests = true, append(n.Recording.SubjectDigests, digests...)
+		if len(digests) > 0 {
+			h.engine.digester(h.ctx).SetOriginals(n, digests)
+		}
 		return err
 	case kind.Screening == stored.Whole, text != "" && len(kind.Text) == 0:
 		one.refusal = graph.Invalidf(one.path+"text",

@@ -43,6 +43,9 @@ func (st *Snapshot) Digester() subject.Digester {
 	return subject.Digester{Key: st.System().Key, Tenant: st.Tenant}
 }
 
+// NewLookup returns what compares metadata with the filters of a call.
+func (st *Snapshot) NewLookup() *subject.Lookup { return &subject.Lookup{Digester: st.Digester()} }
+
 // Subject returns the matcher of a metadata entry.
 func (st *Snapshot) Subject(key, value string) (*subject.Matcher, error) {
 	plugins, err := st.Plugins()

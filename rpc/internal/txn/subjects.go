@@ -38,8 +38,8 @@ func SentMetadata(c *logpb.Command) (sent map[string]map[string]string) {
 	return sent
 }
 
-// AddSubjectDigests adds the subject digests of its new sessions to a command that has passed the hooks. Below feature
-// level 2 it does nothing, because nodes of the previous release would not store them.
+// AddSubjectDigests adds the subject digests of its new sessions to a command that has passed the hooks, before those
+// that an import has already. Below feature level 2 it does nothing, because nodes of the previous release would not store them.
 func (w *Write) AddSubjectDigests(ctx context.Context, c *logpb.Command, sent map[string]map[string]string) error {
 	if len(sent) == 0 {
 		return nil
@@ -54,7 +54,7 @@ func (w *Write) AddSubjectDigests(ctx context.Context, c *logpb.Command, sent ma
 	d, digests := subject.Digester{Key: sys.Key, Tenant: w.tenant}, map[string][]byte{}
 	for id, s := range newSessions(c) {
 		if digests[id] == nil {
-			digests[id] = d.Changed(sent[id], s.Metadata)
+			digests[id] = []byte(subject.Join(string(d.Changed(sent[id], s.Metadata)), string(c.GetImport().GetSubjectDigests()[id])))
 		}
 	}
 	if create := c.GetCreateSession(); create != nil {

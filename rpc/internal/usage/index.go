@@ -190,12 +190,13 @@ func (s *step) deriveHeader(session graph.Position) *header {
 			break
 		}
 	}
-	metadata := n.GetSession().GetMetadata()
+	metadata, err := resolveSession(s.tx, s.view, n.GetSession())
+	s.ok(err)
 	for i, key := range s.keys {
 		h.values[i] = metadata[key]
 	}
 	for key, value := range metadata {
-		h.terms = append(h.terms, metadataTerm(key, value))
+		h.terms = append(h.terms, metadataTerms(key, value)...)
 	}
 	slices.Sort(h.terms)
 	return h

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // Bounds on the memory and the reply of a query.
@@ -43,6 +44,7 @@ type aggregation struct {
 	rollupKey string
 	position  graph.Position
 	session   *pb.Session
+	metadata  subject.Resolved
 	// targets caches by the part of a row's key that follows its bucket.
 	targets            map[string]target
 	series             map[string]*series
@@ -75,14 +77,18 @@ func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error)
 	if err != nil {
 		return nil, err
 	}
+	a.numberGroups()
 	reply := a.reply()
-	reply.Scanned = scans
+	reply.Scanned, reply.Warnings = scans, a.lookup.Warnings()
 	return reply, nil
 }
 
 func (a *aggregation) readSessions(ctx context.Context) error {
-	read := func(place graph.Place, session *pb.Session) (bool, error) {
+	read := func(place graph.Place, session *pb.Session) (_ bool, err error) {
 		a.position, a.session = place.Position, session
+		if a.metadata, err = resolveSession(a.Rows, a.View, session); err != nil {
+			return false, err
+		}
 		clear(a.targets)
 		return true, a.read(ctx, []level{{kindSessionHour, sessionKey(place.Position), hour}}, a.span)
 	}
@@ -146,10 +152,11 @@ func (a *aggregation) readFacts(ctx context.Context, s span) error {
 	return a.eachFact(ctx, a.position, s, func(session graph.Position, f *fact) (bool, error) {
 		if _, known := values[session]; !known && a.session == nil && a.rollupKey != "" {
 			n, _, err := nodeAt(a.View, session)
-			if err != nil {
+			metadata, otherErr := resolveSession(a.Rows, a.View, n.GetSession())
+			if err := cmp.Or(err, otherErr); err != nil {
 				return false, err
 			}
-			values[session] = n.GetSession().GetMetadata()[a.rollupKey]
+			values[session] = metadata[a.rollupKey]
 		}
 		key = append(f.cell.append(key[:0]), values[session]...)
 		return true, a.add(a.periodOf(f.time), key, &f.totals)
@@ -191,7 +198,7 @@ func (a *aggregation) add(period int64, key []byte, t *totals) error {
 // resolve applies the filters to the key of a row, and finds its series.
 func (a *aggregation) resolve(key []byte) (target, error) {
 	d := decoder{rest: key}
-	c, metadata := d.cell(), a.session.GetMetadata()
+	c, metadata := d.cell(), a.metadata
 	if a.session == nil {
 		metadata = map[string]string{a.rollupKey: string(d.rest)}
 	}
@@ -200,7 +207,7 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	matches := func(filter *string, value string) bool { return filter == nil || *filter == value }
 	if err := cmp.Or(d.err, err, otherErr); err != nil || c.tool == "" && slices.Contains(a.groupBy, "tool") ||
 		!matches(a.req.Model, c.model) || !matches(a.req.Tool, c.tool) || !matches(a.req.Agent, agent.name) ||
-		!matches(a.req.Template, template.name) || !hasMetadata(metadata, a.req.Metadata) {
+		!matches(a.req.Template, template.name) || !a.hasMetadata(metadata, a.req.Metadata) {
 		return target{}, err
 	}
 	named := map[string]string{
@@ -212,7 +219,7 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	for i, dimension := range a.groupBy {
 		values[i] = named[dimension]
 		if key, ok := strings.CutPrefix(dimension, metadataPrefix); ok {
-			values[i] = metadata[key]
+			values[i] = a.groupValue(key, metadata[key])
 		}
 		id = appendText(id, values[i])
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // maxReplyBytes leaves space in a reply for totals, model names and a page token.
@@ -24,6 +25,7 @@ type Reader struct {
 	MetadataKeys []string
 	Prices       []*pb.ModelPrice
 
+	lookup subject.Lookup
 	table  priceTable
 	priced map[string]*pb.ModelPrice
 	names  map[graph.Position]name

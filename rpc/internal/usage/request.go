@@ -60,16 +60,6 @@ func checkMetadataFilter(metadata map[string]string) error {
 	return nil
 }
 
-// hasMetadata treats an absent entry as an empty one.
-func hasMetadata(metadata, wanted map[string]string) bool {
-	for key, value := range wanted {
-		if metadata[key] != value {
-			return false
-		}
-	}
-	return true
-}
-
 // A Query is a valid UsageRequest.
 type Query struct {
 	req  *pb.UsageRequest

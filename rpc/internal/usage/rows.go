@@ -16,7 +16,7 @@ import (
 )
 
 // format is the version of the rows. Raising it rebuilds them.
-const format = 2
+const format = 3
 
 // The kinds of derived rows.
 const (

@@ -80,7 +80,7 @@ func (u *Service) ListSessionSummaries(ctx context.Context, req *pb.ListSessionS
 			return err
 		}
 		reply.Sessions, cursor, err = r.Sessions(ctx, filter, cursor)
-		reply.NextPageToken = pages.Token(cursor)
+		reply.NextPageToken, reply.Warnings = pages.Token(cursor), r.lookup.Warnings()
 		return err
 	})
 }

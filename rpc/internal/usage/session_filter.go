@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 const (
@@ -41,7 +42,7 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 	if req.GetSessionKey() != "" {
 		metadata["session_key"] = req.GetSessionKey()
 	}
-	if !hasMetadata(req.GetMetadata(), metadata) && req.GetMetadata()["session_key"] != "" {
+	if other := req.GetMetadata()["session_key"]; other != "" && req.GetSessionKey() != "" && other != req.GetSessionKey() {
 		return nil, graph.Invalidf("session_key", "differs from metadata[session_key]")
 	}
 	maps.Copy(metadata, req.GetMetadata())
@@ -55,6 +56,8 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 type posting struct {
 	term term
 	head string
+	// done, if not nil, ends the cursor early.
+	done func() bool
 }
 
 // end sorts after every encoded place.
@@ -67,7 +70,9 @@ type clause []posting
 func (c clause) seek(rows *derived.Tx, from string) (string, error) {
 	first := end
 	for i := range c {
-		if p := &c[i]; p.head < from {
+		if p := &c[i]; p.done != nil && p.done() {
+			p.head = end
+		} else if p.head < from {
 			p.head = end
 			r := derived.Range{Kind: kindTerm, From: []byte(string(p.term) + from), To: []byte(p.term + end)}
 			if err := rows.Scan(r, func(key, _ []byte) (bool, error) { p.head = string(key[len(p.term):]); return false, nil }); err != nil {
@@ -84,7 +89,7 @@ func (r *Reader) clauses(f *SessionFilter) ([]clause, error) {
 	var all []clause
 	for key, value := range f.metadata {
 		if value != "" {
-			all = append(all, clause{{term: metadataTerm(key, value)}})
+			all = append(all, r.metadataClause(key, value))
 		}
 	}
 	if f.hasFailure {
@@ -180,8 +185,12 @@ func (r *Reader) eachSession(ctx context.Context, f *SessionFilter, after *graph
 		}
 		at, agreed = at+"\x00", 0
 		session, err := r.sessionAt(place.Position)
+		var metadata subject.Resolved
+		if session != nil && len(f.metadata) > 0 {
+			metadata, err = resolveSession(r.Rows, r.View, session)
+		}
 		more := true
-		if session != nil && hasMetadata(session.Metadata, f.metadata) {
+		if err == nil && session != nil && r.hasMetadata(metadata, f.metadata) {
 			more, err = fn(place, session)
 		}
 		if err != nil || !more {

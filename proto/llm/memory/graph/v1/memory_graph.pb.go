@@ -2653,6 +2653,8 @@ type QueryResponse struct {
 	TotalIsLowerBound bool `protobuf:"varint,100,opt,name=total_is_lower_bound,json=totalIsLowerBound,proto3" json:"total_is_lower_bound,omitempty"`
 	// Empty on the last page. A page may hold less than limit: it is cut at 4 MiB.
 	NextPageToken string `protobuf:"bytes,101,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Set if masked values could not be compared with a filter.
+	Warnings      []string `protobuf:"bytes,102,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2713,6 +2715,13 @@ func (x *QueryResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *QueryResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type AddPromptRequest struct {
@@ -3513,12 +3522,18 @@ type Recording struct {
 	Pending []byte `protobuf:"bytes,70,opt,name=pending,proto3" json:"pending,omitempty"`
 	// Of a memory.
 	Memory *Memory `protobuf:"bytes,80,opt,name=memory,proto3" json:"memory,omitempty"`
-	// Of a memory: keyed digests of the metadata entries that plugins changed, and of those of its sources.
+	// Of a memory: keyed digests of the metadata entries that plugins changed, and of those of its sources. No call returns
+	// them; only backups have them.
 	SubjectDigests [][]byte `protobuf:"bytes,81,rep,name=subject_digests,json=subjectDigests,proto3" json:"subject_digests,omitempty"`
 	// Of a checkpoint.
 	Checkpoint *CheckpointRecord `protobuf:"bytes,90,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	// Of a checkpoint blob.
-	Blob          *CheckpointBlob `protobuf:"bytes,91,opt,name=blob,proto3" json:"blob,omitempty"`
+	Blob *CheckpointBlob `protobuf:"bytes,91,opt,name=blob,proto3" json:"blob,omitempty"`
+	// Only in an export, of a session or a memory: the metadata keys that had a value which the export lacks, because it was
+	// masked or came second. `*` stands for any key. After an import, an erasure by such a key reports the record as unmatched.
+	LostKeys []string `protobuf:"bytes,100,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
+	// Only in an export, of a session whose session_key is masked: the thread that its checkpoints name.
+	Thread        string `protobuf:"bytes,101,opt,name=thread,proto3" json:"thread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3726,6 +3741,20 @@ func (x *Recording) GetBlob() *CheckpointBlob {
 		return x.Blob
 	}
 	return nil
+}
+
+func (x *Recording) GetLostKeys() []string {
+	if x != nil {
+		return x.LostKeys
+	}
+	return nil
+}
+
+func (x *Recording) GetThread() string {
+	if x != nil {
+		return x.Thread
+	}
+	return ""
 }
 
 // CheckpointRecord is a checkpoint of an agent's state or, with a task_id, what one task wrote after that checkpoint.
@@ -4735,13 +4764,14 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"_node_typeB\b\n" +
 	"\x06_afterB\t\n" +
-	"\a_before\"\xba\x01\n" +
+	"\a_before\"\xd6\x01\n" +
 	"\rQueryResponse\x12/\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.NodeR\x05nodes\x12\x1f\n" +
 	"\vtotal_count\x18\x02 \x01(\x03R\n" +
 	"totalCount\x12/\n" +
 	"\x14total_is_lower_bound\x18d \x01(\bR\x11totalIsLowerBound\x12&\n" +
-	"\x0fnext_page_token\x18e \x01(\tR\rnextPageToken\"\x9e\x01\n" +
+	"\x0fnext_page_token\x18e \x01(\tR\rnextPageToken\x12\x1a\n" +
+	"\bwarnings\x18f \x03(\tR\bwarnings\"\x9e\x01\n" +
 	"\x10AddPromptRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +
@@ -4812,7 +4842,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa4\a\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xd9\a\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -4842,7 +4872,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18Z \x01(\v2%.llm.memory.graph.v1.CheckpointRecordR\n" +
 	"checkpoint\x127\n" +
-	"\x04blob\x18[ \x01(\v2#.llm.memory.graph.v1.CheckpointBlobR\x04blob\"\xb9\x02\n" +
+	"\x04blob\x18[ \x01(\v2#.llm.memory.graph.v1.CheckpointBlobR\x04blob\x12\x1b\n" +
+	"\tlost_keys\x18d \x03(\tR\blostKeys\x12\x16\n" +
+	"\x06thread\x18e \x01(\tR\x06thread\"\xb9\x02\n" +
 	"\x10CheckpointRecord\x12\x16\n" +
 	"\x06thread\x18\x01 \x01(\tR\x06thread\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12#\n" +

@@ -178,7 +178,9 @@ type UsageResponse struct {
 	// The models that have token counts but no price; at most 1000, sorted.
 	UnpricedModels []string `protobuf:"bytes,4,rep,name=unpriced_models,json=unpricedModels,proto3" json:"unpriced_models,omitempty"`
 	// The query read one session after another, because no rollup covers its metadata keys or it names sessions.
-	Scanned       bool `protobuf:"varint,5,opt,name=scanned,proto3" json:"scanned,omitempty"`
+	Scanned bool `protobuf:"varint,5,opt,name=scanned,proto3" json:"scanned,omitempty"`
+	// Set if masked values could not be compared with a filter, or told apart in a group.
+	Warnings      []string `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -246,6 +248,13 @@ func (x *UsageResponse) GetScanned() bool {
 		return x.Scanned
 	}
 	return false
+}
+
+func (x *UsageResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // UsageRow is the totals of one group.
@@ -663,6 +672,8 @@ type ListSessionSummariesResponse struct {
 	Sessions []*SessionSummary      `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	// Empty on the last page. A page may hold less than limit: it is cut at 4 MiB.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Set if masked values could not be compared with a filter.
+	Warnings      []string `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -709,6 +720,13 @@ func (x *ListSessionSummariesResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListSessionSummariesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type GetSessionSummaryRequest struct {
@@ -1161,13 +1179,14 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06_modelB\b\n" +
 	"\x06_agentB\a\n" +
 	"\x05_toolB\v\n" +
-	"\t_template\"\xd8\x01\n" +
+	"\t_template\"\xf4\x01\n" +
 	"\rUsageResponse\x121\n" +
 	"\x04rows\x18\x01 \x03(\v2\x1d.llm.memory.graph.v1.UsageRowR\x04rows\x123\n" +
 	"\x05total\x18\x02 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05total\x12\x1c\n" +
 	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12'\n" +
 	"\x0funpriced_models\x18\x04 \x03(\tR\x0eunpricedModels\x12\x18\n" +
-	"\ascanned\x18\x05 \x01(\bR\ascanned\"\xee\x05\n" +
+	"\ascanned\x18\x05 \x01(\bR\ascanned\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\xee\x05\n" +
 	"\bUsageRow\x12>\n" +
 	"\x05group\x18\x01 \x03(\v2(.llm.memory.graph.v1.UsageRow.GroupEntryR\x05group\x12\x14\n" +
 	"\x05calls\x18\x02 \x01(\x03R\x05calls\x12!\n" +
@@ -1223,10 +1242,11 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06_modelB\b\n" +
 	"\x06_agentB\a\n" +
 	"\x05_toolB\v\n" +
-	"\t_template\"\x87\x01\n" +
+	"\t_template\"\xa3\x01\n" +
 	"\x1cListSessionSummariesResponse\x12?\n" +
 	"\bsessions\x18\x01 \x03(\v2#.llm.memory.graph.v1.SessionSummaryR\bsessions\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"9\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"9\n" +
 	"\x18GetSessionSummaryRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa9\x05\n" +

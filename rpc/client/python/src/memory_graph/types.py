@@ -71,6 +71,7 @@ class Usage(TypedDict):
     total: UsageRow
     truncated: bool
     unpriced_models: list[str]
+    warnings: NotRequired[list[str]]
 
 
 class SessionSummary(Session):
@@ -88,6 +89,7 @@ class SessionSummary(Session):
 class SessionPage(TypedDict):
     sessions: list[SessionSummary]
     next_page_token: str
+    warnings: NotRequired[list[str]]
 
 
 class SearchHit(TypedDict):

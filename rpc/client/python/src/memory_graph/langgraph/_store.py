@@ -23,6 +23,7 @@ from langgraph.store.base import (
 from .._calls import _post
 from .._errors import ResourceExhausted
 from .._json import encode
+from .._recorder import log
 from .._retry import Request
 from ..types import Json
 from ._io import BATCH_ITEMS, Connection, Operation, Url, batches
@@ -60,6 +61,8 @@ def _list(count: int, offset: int = 0, **fields: Any) -> Operation[list[Json]]:
     while len(found) < count:
         reply = yield _post("/v1/memories/search", limit=min(count, BATCH_ITEMS), offset=offset, **fields)
         found += reply["memories"]
+        for warning in reply["warnings"]:
+            log.warning("memory_graph: %s", warning)
         if not reply["next_page_token"]:
             break
         fields["page_token"] = reply["next_page_token"]
