@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -75,8 +76,7 @@ func (q *queryFlags) add(cmd *cobra.Command) {
 	f.BoolVar(&q.skipTotal, "skip-total", false, "do not count all matches")
 	f.BoolVar(&q.stream, "stream", false, "stream all matches from one consistent snapshot")
 	f.BoolVar(&q.all, "all", false, "fetch and print all pages")
-	types := cobra.FixedCompletions([]string{"session", "prompt", "response", "tool", "agent", "template"}, cobra.ShellCompDirectiveNoFileComp)
-	_ = cmd.RegisterFlagCompletionFunc("type", types)
+	config.SetChoices(cmd, "type", "session", "prompt", "response", "tool", "agent", "template")
 }
 
 func (q *queryFlags) request(now time.Time) (*pb.QueryRequest, error) {
@@ -106,6 +106,7 @@ func (c *call) queryPage(ctx context.Context, req *pb.QueryRequest) error {
 	if err != nil {
 		return err
 	}
+	c.printWarnings(got.GetWarnings())
 	return c.out.Show(got, func() string {
 		text := render.NodeTable(got.GetNodes())
 		if !req.GetSkipTotal() || got.GetNextPageToken() != "" {
@@ -117,10 +118,14 @@ func (c *call) queryPage(ctx context.Context, req *pb.QueryRequest) error {
 
 func (c *call) queryAll(ctx context.Context, req *pb.QueryRequest) error {
 	req.SkipTotal = true
-	for {
+	for warned := false; ; {
 		got, err := c.graph.Query(ctx, req)
 		if err != nil {
 			return err
+		}
+		if !warned {
+			c.printWarnings(got.GetWarnings())
+			warned = len(got.GetWarnings()) > 0
 		}
 		for _, n := range got.GetNodes() {
 			if err := c.node(n); err != nil {

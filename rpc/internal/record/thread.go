@@ -18,8 +18,12 @@ type Thread struct {
 	Guard    *txn.Guard
 	Position graph.Position
 	Held     bool
+	// Session is the node of the session as the plan leaves it, or nil.
+	Session *pb.Node
 	// Plan has the conditions under which this is the session, and the writes that make it so.
 	Plan *txn.Plan
+	// subjects is graph.SessionRecord.SubjectDigests.
+	subjects string
 }
 
 // FindThread returns the session of a thread, if it has one.
@@ -43,6 +47,7 @@ func (p *planner) thread(err error) (Thread, error) {
 	t := Thread{Plan: p.plan()}
 	if s := p.current; s != nil {
 		t.Guard, t.Position, t.Held = &s.Guard, s.position, s.held
+		t.Session, t.subjects = p.node(s.ID), s.subjects
 	}
 	return t, cmp.Or(p.err, err)
 }
@@ -65,6 +70,18 @@ func threadKeys(sessionKeys [][]byte) (keys [][]byte) {
 		keys = append(keys, stored.PlainKey("thread", string(key)))
 	}
 	return keys
+}
+
+// AdoptThread gives an imported session whose session key is masked this cluster's lookup keys for its thread, unless a
+// session has them already.
+func AdoptThread(snap *txn.Snapshot, session *pb.Node, name string) error {
+	p, r := newPlanner(nil, snap), session.Recording
+	keyed := p.sessionKeys(name)[:1]
+	if p.threadSession(name) == nil && !hasKey(session, keyed[0]) && len(r.SessionKeys) < graph.MaxLookupKeys {
+		r.SessionKeys = append(r.SessionKeys, keyed[0])
+		addKey(session, threadKeys(keyed)[0])
+	}
+	return cmp.Or(CheckThread(name), p.err)
 }
 
 // CheckThread validates the name of a thread.

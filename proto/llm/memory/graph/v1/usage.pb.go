@@ -209,8 +209,10 @@ type UsageResponse struct {
 	Currency string `protobuf:"bytes,6,opt,name=currency,proto3" json:"currency,omitempty"`
 	// The date of the built-in list prices, if they priced a call.
 	DefaultPricesDate string `protobuf:"bytes,7,opt,name=default_prices_date,json=defaultPricesDate,proto3" json:"default_prices_date,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set if masked values could not be compared with a filter, or distinguished in a group.
+	Warnings      []string `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UsageResponse) Reset() {
@@ -290,6 +292,13 @@ func (x *UsageResponse) GetDefaultPricesDate() string {
 		return x.DefaultPricesDate
 	}
 	return ""
+}
+
+func (x *UsageResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // UsageRow is the totals of one group.
@@ -815,6 +824,8 @@ type ListSessionSummariesResponse struct {
 	Sessions []*SessionSummary      `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	// Empty on the last page. A page may hold less than limit: it is cut at 4 MiB.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Set if masked values could not be compared with a filter.
+	Warnings      []string `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -861,6 +872,13 @@ func (x *ListSessionSummariesResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListSessionSummariesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type GetSessionSummaryRequest struct {
@@ -1539,7 +1557,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\t_templateB\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\xa4\x02\n" +
+	"\b_release\"\xc0\x02\n" +
 	"\rUsageResponse\x121\n" +
 	"\x04rows\x18\x01 \x03(\v2\x1d.llm.memory.graph.v1.UsageRowR\x04rows\x123\n" +
 	"\x05total\x18\x02 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05total\x12\x1c\n" +
@@ -1547,7 +1565,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x0funpriced_models\x18\x04 \x03(\tR\x0eunpricedModels\x12\x18\n" +
 	"\ascanned\x18\x05 \x01(\bR\ascanned\x12\x1a\n" +
 	"\bcurrency\x18\x06 \x01(\tR\bcurrency\x12.\n" +
-	"\x13default_prices_date\x18\a \x01(\tR\x11defaultPricesDate\"\xc0\t\n" +
+	"\x13default_prices_date\x18\a \x01(\tR\x11defaultPricesDate\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\xc0\t\n" +
 	"\bUsageRow\x12>\n" +
 	"\x05group\x18\x01 \x03(\v2(.llm.memory.graph.v1.UsageRow.GroupEntryR\x05group\x12\x14\n" +
 	"\x05calls\x18\x02 \x01(\x03R\x05calls\x12!\n" +
@@ -1622,10 +1641,11 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\t_templateB\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\x87\x01\n" +
+	"\b_release\"\xa3\x01\n" +
 	"\x1cListSessionSummariesResponse\x12?\n" +
 	"\bsessions\x18\x01 \x03(\v2#.llm.memory.graph.v1.SessionSummaryR\bsessions\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"9\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"9\n" +
 	"\x18GetSessionSummaryRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\"\xfd\x05\n" +
