@@ -1,23 +1,38 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// maxPrices limits the price table of a tenant, which is one row and fits in one reply.
-const maxPrices = 2000
+// Limits of the price table of a tenant, which is one row and fits in one reply. Below feature level 3 a table cannot
+// reach maxPriceBytes.
+const (
+	maxPrices         = 10_000
+	maxPricesAtLevel2 = 2000
+	maxPriceBytes     = 3 << 20
+)
 
 // updatePrices changes the price table of the command's tenant. The proposer has validated the prices.
 func (a *applier) updatePrices(u *logpb.UpdatePrices) error {
-	table, err := a.batch.Prices(a.tenant)
+	row, err := a.batch.PriceTable(a.tenant)
 	if err != nil {
 		return fmt.Errorf("read prices: %w", err)
+	}
+	table, limit := row.Prices, maxPricesAtLevel2
+	if a.batch.System().FeatureLevel >= 3 {
+		limit = maxPrices
+		if len(table) == 0 { // the currency of prices that were set at level 2 is unknown
+			row.Currency = cmp.Or(row.Currency, "USD")
+		}
 	}
 	find := func(model string) (int, bool) {
 		return slices.BinarySearchFunc(table, model, func(p *pb.ModelPrice, model string) int { return strings.Compare(p.Model, model) })
@@ -33,12 +48,19 @@ func (a *applier) updatePrices(u *logpb.UpdatePrices) error {
 		switch i, found := find(p.Model); {
 		case found:
 			table[i] = p
-		case len(table) == maxPrices:
-			return &graph.Error{Kind: graph.Exhausted, Reason: "PRICES", Message: fmt.Sprintf("a price table holds at most %d models", maxPrices)}
+		case len(table) == limit:
+			return &graph.Error{Kind: graph.Exhausted, Reason: "PRICES", Message: fmt.Sprintf("a price table holds at most %d models", limit)}
 		default:
 			table = slices.Insert(table, i, p)
 		}
 	}
-	a.batch.PutPrices(a.tenant, table)
+	row.Prices, row.Defaults, row.Currency = table, *cmp.Or(u.Defaults, &row.Defaults), *cmp.Or(u.Currency, &row.Currency)
+	switch {
+	case row.Defaults == "on" && row.Currency != "" && row.Currency != "USD":
+		return graph.Invalidf("defaults", "cannot be on while the currency is %s: the list prices are in USD", row.Currency)
+	case proto.Size(row) > maxPriceBytes:
+		return &graph.Error{Kind: graph.Exhausted, Reason: "PRICES", Message: fmt.Sprintf("a price table holds at most %d bytes", maxPriceBytes)}
+	}
+	a.batch.PutPriceTable(row)
 	return nil
 }

@@ -50,3 +50,42 @@ func TestPricesChangeAllOrNoneAndGoWithTheirTenant(t *testing.T) {
 	want(graph.Tenant(acme.Id))
 	want(1, "a", "b")
 }
+
+func TestPriceSettingsAndLargerTablesAtLevel3(t *testing.T) {
+	w := newWorld(t)
+	settings := func(defaults, currency *string) *logpb.Command {
+		c := updatePrices(nil)
+		c.GetUpdatePrices().Defaults, c.GetUpdatePrices().Currency = defaults, currency
+		return c
+	}
+	want := func(defaults, currency string) {
+		t.Helper()
+		snap := w.m.Store().Snapshot()
+		defer snap.Close()
+		if row, err := snap.PriceTable(1); err != nil || row.Defaults != defaults || row.Currency != currency {
+			t.Errorf("got %q, %q, %v; want %q, %q", row.GetDefaults(), row.GetCurrency(), err, defaults, currency)
+		}
+	}
+	w.must(raise(2))
+	w.must(updatePrices(nil, "a"))
+	w.must(raise(3))
+	var many []string
+	for i := range 9999 {
+		many = append(many, fmt.Sprintf("b%04d", i))
+	}
+	w.must(updatePrices(nil, many...))
+	want("", "")
+	if r := w.do(updatePrices(nil, "c"))[0]; !errors.Is(r.Err, graph.Exhausted) {
+		t.Errorf("10,001 prices: %v", r.Err)
+	}
+	w.must(updatePrices(append(many, "a")))
+	w.must(updatePrices(nil, "a"))
+	want("", "USD")
+	w.must(settings(new("on"), nil))
+	if r := w.do(settings(nil, new("EUR")))[0]; r.Err == nil {
+		t.Error("the list prices are on in EUR")
+	}
+	want("on", "USD")
+	w.must(settings(new(""), new("EUR")))
+	want("", "EUR")
+}

@@ -16,31 +16,49 @@ var pricesPrefix = []byte{spaceSystem, kindPrices}
 
 func pricesKey(t graph.Tenant) []byte { return be32(extend(pricesPrefix), uint32(t)) }
 
-// Prices returns the price table of a tenant, ordered by model.
-func (sn *Snapshot) Prices(t graph.Tenant) ([]*pb.ModelPrice, error) {
+// PriceTable returns the prices of a tenant, ordered by model, and its price settings.
+func (sn *Snapshot) PriceTable(t graph.Tenant) (*logpb.Prices, error) {
 	return readPrices(sn.reader(), t)
 }
 
-// Prices is like [Snapshot.Prices], with the changes of the batch.
-func (b *Batch) Prices(t graph.Tenant) ([]*pb.ModelPrice, error) { return readPrices(b.rows, t) }
+// PriceTable is like [Snapshot.PriceTable], with the changes of the batch.
+func (b *Batch) PriceTable(t graph.Tenant) (*logpb.Prices, error) { return readPrices(b.rows, t) }
 
-func readPrices(rows reader, t graph.Tenant) ([]*pb.ModelPrice, error) {
+// Prices is [Snapshot.PriceTable] without the settings.
+func (sn *Snapshot) Prices(t graph.Tenant) ([]*pb.ModelPrice, error) {
+	row, err := sn.PriceTable(t)
+	return row.GetPrices(), err
+}
+
+// Prices is [Batch.PriceTable] without the settings.
+func (b *Batch) Prices(t graph.Tenant) ([]*pb.ModelPrice, error) {
+	row, err := b.PriceTable(t)
+	return row.GetPrices(), err
+}
+
+func readPrices(rows reader, t graph.Tenant) (*logpb.Prices, error) {
 	key := pricesKey(t)
 	value, ok, err := rows.get(key)
 	if err != nil || !ok {
-		return nil, withKey(key, err)
+		return &logpb.Prices{Tenant: uint32(t)}, withKey(key, err)
 	}
 	row, err := decodeMessage[logpb.Prices](value)
-	return row.GetPrices(), withKey(key, err)
+	return row, withKey(key, err)
 }
 
-// PutPrices replaces the price table of a tenant. An empty table has no row.
+// PutPrices replaces the price table of a tenant, and resets its settings.
 func (b *Batch) PutPrices(t graph.Tenant, prices []*pb.ModelPrice) {
-	if len(prices) == 0 {
-		b.take(pricesKey(t))
+	b.PutPriceTable(&logpb.Prices{Tenant: uint32(t), Prices: prices})
+}
+
+// PutPriceTable replaces the prices and settings of a tenant. A tenant with neither has no row.
+func (b *Batch) PutPriceTable(row *logpb.Prices) {
+	key := pricesKey(graph.Tenant(row.Tenant))
+	if len(row.Prices) == 0 && row.Defaults == "" && row.Currency == "" {
+		b.take(key)
 		return
 	}
-	b.rows.set(pricesKey(t), encodeSetting(&logpb.Prices{Tenant: uint32(t), Prices: prices}))
+	b.rows.set(key, encodeSetting(row))
 }
 
 func (w *recordWalk) prices(_, value []byte) error {

@@ -1318,7 +1318,7 @@ func (x *PriceTier) GetPerCall() float64 {
 	return 0
 }
 
-// PriceTable holds at most 2000 prices, ordered by model.
+// PriceTable holds at most 10,000 prices (2000 below feature level 3) in 3 MiB, ordered by model.
 type PriceTable struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tenant's own prices, which win over a stated cost and over the list prices.
@@ -1461,10 +1461,14 @@ type UpdatePricesRequest struct {
 	// Models whose price is removed. NOT_FOUND if one has none.
 	Remove []string `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`
 	// As in PriceTable; empty keeps the setting. A new currency converts nothing.
-	Defaults      string `protobuf:"bytes,3,opt,name=defaults,proto3" json:"defaults,omitempty"`
-	Currency      string `protobuf:"bytes,4,opt,name=currency,proto3" json:"currency,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Defaults string `protobuf:"bytes,3,opt,name=defaults,proto3" json:"defaults,omitempty"`
+	Currency string `protobuf:"bytes,4,opt,name=currency,proto3" json:"currency,omitempty"`
+	// Ignored. They let a client send the JSON of a PriceTable back.
+	DefaultsApply     bool          `protobuf:"varint,5,opt,name=defaults_apply,json=defaultsApply,proto3" json:"defaults_apply,omitempty"`
+	DefaultPricesDate string        `protobuf:"bytes,6,opt,name=default_prices_date,json=defaultPricesDate,proto3" json:"default_prices_date,omitempty"`
+	DefaultPrices     []*ModelPrice `protobuf:"bytes,7,rep,name=default_prices,json=defaultPrices,proto3" json:"default_prices,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UpdatePricesRequest) Reset() {
@@ -1523,6 +1527,27 @@ func (x *UpdatePricesRequest) GetCurrency() string {
 		return x.Currency
 	}
 	return ""
+}
+
+func (x *UpdatePricesRequest) GetDefaultsApply() bool {
+	if x != nil {
+		return x.DefaultsApply
+	}
+	return false
+}
+
+func (x *UpdatePricesRequest) GetDefaultPricesDate() string {
+	if x != nil {
+		return x.DefaultPricesDate
+	}
+	return ""
+}
+
+func (x *UpdatePricesRequest) GetDefaultPrices() []*ModelPrice {
+	if x != nil {
+		return x.DefaultPrices
+	}
+	return nil
 }
 
 var File_llm_memory_graph_v1_usage_proto protoreflect.FileDescriptor
@@ -1713,12 +1738,15 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x13default_prices_date\x18\x05 \x01(\tR\x11defaultPricesDate\x12F\n" +
 	"\x0edefault_prices\x18\x06 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\rdefaultPrices\">\n" +
 	"\x11ListPricesRequest\x12)\n" +
-	"\x10include_defaults\x18\x01 \x01(\bR\x0fincludeDefaults\"\x9e\x01\n" +
+	"\x10include_defaults\x18\x01 \x01(\bR\x0fincludeDefaults\"\xbd\x02\n" +
 	"\x13UpdatePricesRequest\x127\n" +
 	"\x06prices\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\tR\x06remove\x12\x1a\n" +
 	"\bdefaults\x18\x03 \x01(\tR\bdefaults\x12\x1a\n" +
-	"\bcurrency\x18\x04 \x01(\tR\bcurrency2\xf6\x03\n" +
+	"\bcurrency\x18\x04 \x01(\tR\bcurrency\x12%\n" +
+	"\x0edefaults_apply\x18\x05 \x01(\bR\rdefaultsApply\x12.\n" +
+	"\x13default_prices_date\x18\x06 \x01(\tR\x11defaultPricesDate\x12F\n" +
+	"\x0edefault_prices\x18\a \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\rdefaultPrices2\xf6\x03\n" +
 	"\fUsageService\x12N\n" +
 	"\x05Usage\x12!.llm.memory.graph.v1.UsageRequest\x1a\".llm.memory.graph.v1.UsageResponse\x12{\n" +
 	"\x14ListSessionSummaries\x120.llm.memory.graph.v1.ListSessionSummariesRequest\x1a1.llm.memory.graph.v1.ListSessionSummariesResponse\x12g\n" +
@@ -1786,21 +1814,22 @@ var file_llm_memory_graph_v1_usage_proto_depIdxs = []int32{
 	8,  // 22: llm.memory.graph.v1.PriceTable.prices:type_name -> llm.memory.graph.v1.ModelPrice
 	8,  // 23: llm.memory.graph.v1.PriceTable.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
 	8,  // 24: llm.memory.graph.v1.UpdatePricesRequest.prices:type_name -> llm.memory.graph.v1.ModelPrice
-	0,  // 25: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
-	4,  // 26: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
-	6,  // 27: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
-	11, // 28: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
-	12, // 29: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
-	1,  // 30: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
-	5,  // 31: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
-	7,  // 32: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
-	10, // 33: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
-	10, // 34: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
-	30, // [30:35] is the sub-list for method output_type
-	25, // [25:30] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	8,  // 25: llm.memory.graph.v1.UpdatePricesRequest.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
+	0,  // 26: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
+	4,  // 27: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
+	6,  // 28: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
+	11, // 29: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
+	12, // 30: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
+	1,  // 31: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
+	5,  // 32: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
+	7,  // 33: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
+	10, // 34: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
+	10, // 35: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
+	31, // [31:36] is the sub-list for method output_type
+	26, // [26:31] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_usage_proto_init() }
