@@ -176,6 +176,9 @@ func (m *usageModel) sum(items []usageItem) *pb.UsageRow {
 			row.UnpricedCalls++
 		}
 	}
+	if row.Cost != nil {
+		row.Currency = "USD"
+	}
 	row.Latency, row.ToolLatency = exactLatency(calls), exactLatency(tools)
 	return row
 }

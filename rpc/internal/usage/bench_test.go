@@ -82,7 +82,8 @@ func fillMonth(b *testing.B, s *store.Store) {
 	batch.Discard()
 }
 
-func succeed(b *testing.B, err error) {
+func succeed(b testing.TB, err error) {
+	b.Helper()
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"cmp"
+	"math"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -15,6 +16,7 @@ const (
 	toolType     = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
 	agentType    = pb.NodeType_NODE_TYPE_AGENT
 	templateType = pb.NodeType_NODE_TYPE_TEMPLATE
+	spanType     = pb.NodeType_NODE_TYPE_SPAN
 
 	respondsTo   = pb.EdgeType_EDGE_TYPE_RESPONDS_TO
 	invokes      = pb.EdgeType_EDGE_TYPE_INVOKES
@@ -25,6 +27,12 @@ const (
 // maxAmount is the highest token count or duration that is taken as stated. It keeps one absurd value from overflowing
 // the sums.
 const maxAmount = 1_000_000_000_000
+
+// maxStatedCost is the same for the cost of one call, in USD.
+const maxStatedCost = 1e6
+
+// hasFacts reports whether the nodes of a type can count.
+func hasFacts(typ pb.NodeType) bool { return typ == responseType || typ == toolType || typ == spanType }
 
 // A fact is what one call or tool invocation adds to the rollups.
 type fact struct {
@@ -57,7 +65,7 @@ func statedModel(name string) string {
 }
 
 func amount(n int64) int64 {
-	if n > maxAmount {
+	if n < 0 || n > maxAmount {
 		return 0
 	}
 	return n
@@ -75,20 +83,61 @@ func single(failed bool, ms int64, zeroIsStated bool) (t totals) {
 	return t
 }
 
-func callTotals(n *pb.Node) totals {
-	metadata, u := n.GetResponse().GetMetadata(), n.GetResponse().GetTokenUsage()
-	t := single(stored.Call(n).GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
-		stored.Call(n) != nil && !stored.Unstated(n, "latency_ms"))
-	c := &t.counters
+// setChatCall sets the billing and the totals of a response.
+func (f *fact) setChatCall(n *pb.Node) {
+	metadata, call := n.GetResponse().GetMetadata(), stored.Call(n)
+	f.totals = single(call.GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
+		call != nil && !stored.Unstated(n, "latency_ms"))
+	f.setTokens(n.GetResponse().GetTokenUsage())
+	if call == nil {
+		return
+	}
+	f.serviceTier = normalServiceTier(call.ServiceTier)
+	if ms := call.GetTimeToFirstTokenMs(); call.TimeToFirstTokenMs != nil && ms >= 0 && ms <= maxAmount {
+		f.counters[firstTokenSum], f.firstTokens = ms, histogram{{binOf(ms), 1}}
+	}
+	if cost := call.GetCost(); call.Cost != nil && cost >= 0 && cost <= maxStatedCost {
+		micros, rest := math.Modf(cost * 1e6)
+		f.statesCost, f.counters[statedMicros], f.counters[statedRemainder] = true, int64(micros), int64(math.Round(rest*1e9))
+	}
+}
+
+var spanCallKinds = map[string]callKind{"embedding": embeddingCall, "reranker": rerankCall}
+
+// isSpanCall reports whether a span is an embedding or reranking call. One that only wraps such a call has no token usage.
+func isSpanCall(s *pb.StoredSpan) bool {
+	return spanCallKinds[s.GetKind()] != chatCall && s.GetTokenUsage() != nil
+}
+
+// setSpanCall sets the fact of an embedding or reranking call. Like a response, it counts at its end.
+func (f *fact) setSpanCall(s *pb.StoredSpan) {
+	if at := cmp.Or(s.EndTime, s.StartTime); at != nil && graph.CheckTime("", at) == nil {
+		f.time = at.AsTime().UnixNano()
+	}
+	f.model, f.kind, f.totals = statedModel(s.Model), spanCallKinds[s.Kind], single(s.Failed, 0, false)
+	f.setLabels(s.Labels)
+	u := s.TokenUsage
+	if u.PromptTokens == 0 && u.CompletionTokens == 0 { // these calls have no output, so some providers state only a total
+		u = &pb.TokenUsage{PromptTokens: u.TotalTokens}
+	}
+	f.setTokens(u)
+}
+
+func (f *fact) setTokens(u *pb.TokenUsage) {
+	c := &f.counters
 	c[promptTokens], c[completionTokens], c[totalTokens] = amount(u.GetPromptTokens()), amount(u.GetCompletionTokens()), amount(u.GetTotalTokens())
 	if c[promptTokens]+c[completionTokens] == 0 {
 		c[withoutTokens] = 1
-		return t
+		return
 	}
 	c[cachedTokens], c[cacheCreationTokens] = amount(u.GetCachedTokens()), amount(u.GetCacheCreationTokens())
 	c[reasoningTokens] = amount(u.GetReasoningTokens())
 	c[uncachedTokens] = max(0, c[promptTokens]-c[cachedTokens]-c[cacheCreationTokens])
-	return t
+	for _, size := range tierSizes {
+		if c[promptTokens] > size {
+			f.size = size
+		}
+	}
 }
 
 // A deriver reads facts from the graph during one step of the indexer.
@@ -157,7 +206,7 @@ func otherEnd(e graph.EdgeRecord, w graph.EdgeWalk) graph.Position {
 	return e.To
 }
 
-// fact returns the encoded fact of a response or a tool invocation, or nil if it counts for nothing.
+// fact returns the encoded fact of a response, a tool invocation or a span, or nil if it counts for nothing.
 func (d *deriver) fact(at graph.Position, n *pb.Node) []byte {
 	f := fact{time: graph.Time(n)}
 	switch tool := n.GetToolInvocation(); {
@@ -171,7 +220,10 @@ func (d *deriver) fact(at graph.Position, n *pb.Node) []byte {
 		}
 		f.tool, f.totals = tool.ToolName, single(tool.Status == "failed", tool.DurationMs, false)
 	case n.GetResponse() != nil && isCall(n):
-		f.cell, f.totals = d.cellOf(at, n), callTotals(n)
+		f.cell = d.cellOf(at, n)
+		f.setChatCall(n)
+	case isSpanCall(n.GetRecording().GetSpan()):
+		f.setSpanCall(n.Recording.Span)
 	default:
 		return nil
 	}
@@ -182,6 +234,7 @@ func (d *deriver) fact(at graph.Position, n *pb.Node) []byte {
 // call takes no model from its prompt, which may be that of an earlier call.
 func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
 	c := cell{model: statedModel(n.GetResponse().GetMetadata().GetModel())}
+	c.setLabels(stored.Call(n).GetLabels())
 	needsModel := c.model == "" && n.GetRecording() == nil
 	if d.hasAgents {
 		c.agent = d.neighbor(graph.EdgeWalk{Node: at, Type: handledBy})

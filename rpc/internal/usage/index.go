@@ -39,7 +39,7 @@ func Consumer(metadataKeys []string) derived.Consumer {
 	}
 	sum := sha256.Sum256(layout)
 	return derived.Consumer{
-		Name: Name, FirstKind: kindFact, LastKind: kindTerm, Version: binary.BigEndian.Uint64(sum[:]) | 1,
+		Name: Name, FirstKind: kindFact, LastKind: kindSpanTime, Version: binary.BigEndian.Uint64(sum[:]) | 1,
 		Apply: func(tx *derived.Tx, changes []derived.Change) error {
 			s := &step{
 				deriver: newDeriver(tx.View), tx: tx, keys: keys, changed: make(map[graph.Position]bool, len(changes)),
@@ -232,7 +232,7 @@ func (s *step) put(kind byte, key, value []byte) {
 // applyMember applies an update or a removal.
 func (s *step) applyMember(c derived.Change) {
 	typ := c.Old.Type
-	if typ == responseType || typ == toolType {
+	if hasFacts(typ) {
 		if c.New == nil || c.New.Session != c.Old.Session {
 			s.setFact(c.Old.Session, c.Position, nil)
 		}
@@ -248,7 +248,7 @@ func (s *step) applyMember(c derived.Change) {
 // addMember is applyMember for a new node, which has no stored fact. No stored fact depends on it either: an older node
 // that gains an edge to it gets a change of its own.
 func (s *step) addMember(v *store.NodeVersion) {
-	if v.Type != responseType && v.Type != toolType {
+	if !hasFacts(v.Type) {
 		return
 	}
 	n, err := v.Node()
@@ -256,7 +256,7 @@ func (s *step) addMember(v *store.NodeVersion) {
 		return
 	}
 	if value := s.fact(v.Position, n); value != nil {
-		s.countFact(v.Session, value, 1)
+		s.countFact(v.Session, v.Position, value, 1)
 		s.tx.Set(kindFact, factKey(v.Session, v.Position), value)
 	}
 }
@@ -296,17 +296,28 @@ func (s *step) setFact(session, node graph.Position, value []byte) {
 	if !s.ok(err) || bytes.Equal(old, value) {
 		return
 	}
-	s.countFact(session, old, -1)
-	s.countFact(session, value, 1)
+	s.countFact(session, node, old, -1)
+	s.countFact(session, node, value, 1)
 	s.put(kindFact, key, value)
 }
 
-func (s *step) countFact(session graph.Position, value []byte, sign int64) {
+func (s *step) countFact(session, node graph.Position, value []byte, sign int64) {
 	var f fact
-	if value != nil && s.ok(f.decode(value)) {
-		s.key = appendOrdered(append(s.key[:0], kindSessionHour), int64(session))
-		s.key = f.cell.append(appendOrdered(s.key, bucketOf(f.time, hour)))
-		s.hours.at(s.key).add(&f.totals, sign)
+	if value == nil || !s.ok(f.decode(value)) {
+		return
+	}
+	s.key = appendOrdered(append(s.key[:0], kindSessionHour), int64(session))
+	s.key = f.cell.append(appendOrdered(s.key, bucketOf(f.time, hour)))
+	s.hours.at(s.key).add(&f.totals, sign)
+	if f.kind == chatCall {
+		return
+	}
+	var entry []byte
+	if sign > 0 {
+		entry = sessionKey(session)
+	}
+	for _, scope := range []graph.Position{0, session} {
+		s.put(kindSpanTime, appendOrdered(spanTimeKey(scope, f.time), int64(node)), entry)
 	}
 }
 
@@ -366,6 +377,10 @@ func (s *step) spread(h *header, key []byte, before, after *totals) {
 	appears := func(counter int) int64 { return min(after.counters[counter], 1) - min(before.counters[counter], 1) }
 	if n := appears(count); n != 0 {
 		s.countTerms(place, n, modelTerm(c.model), toolTerm(c.tool), agentTerm(c.agent), templateTerm(c.template), dayTerm(dayBucket))
+		s.countTerms(place, n, environmentTerm(c.environment), releaseTerm(c.release))
+		for _, tag := range c.tagList() {
+			s.countTerms(place, n, tagTerm(tag))
+		}
 	}
 	if n := appears(failures); n != 0 {
 		s.countTerms(place, n, failureTerm)

@@ -1,112 +1,130 @@
 package usage
 
 import (
-	"fmt"
-	"regexp"
+	"cmp"
+	"math"
+	"slices"
 	"strings"
+	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-const maxPrice = 1e9
+// The settings of the list prices. Auto is stored as "".
+const (
+	defaultsOn   = "on"
+	defaultsOff  = "off"
+	defaultsAuto = "auto"
+)
 
-// PriceUpdate validates a request and returns its command.
-func PriceUpdate(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
-	if len(req.GetPrices())+len(req.GetRemove()) == 0 {
-		return nil, graph.Invalidf("prices", "is empty, and so is remove")
+// usd is the currency of the list prices and of stated costs.
+const usd = "USD"
+
+// tierSizes are the input sizes above which a tier can apply. Cells record them, so a change needs a new format.
+var tierSizes = []int64{32_000, 100_000, 128_000, 200_000, 256_000, 272_000, 512_000}
+
+// normalServiceTier returns "" for the names that providers give to their standard tier.
+func normalServiceTier(name string) string {
+	name = strings.ToLower(strings.TrimSpace(name))
+	if name == "default" || name == "standard" || name == "auto" || len(name) > maxServiceTierBytes {
+		return ""
 	}
-	seen := map[string]bool{}
-	normalize := func(field, model string) (string, error) {
-		name := normalModel(model)
-		switch {
-		case name == "" || len(model) > graph.MaxNameBytes:
-			return "", graph.Invalidf(field, "must be a model name of 1 to %d bytes", graph.MaxNameBytes)
-		case seen[name]:
-			return "", graph.Invalidf(field, "names the model %q a second time", name)
-		}
-		seen[name] = true
-		return name, nil
-	}
-	u := &logpb.UpdatePrices{}
-	for i, p := range req.GetPrices() {
-		field := fmt.Sprintf("prices[%d].", i)
-		name, err := normalize(field+"model", p.GetModel())
-		if err != nil {
-			return nil, err
-		}
-		if err := checkPrice(field, p); err != nil {
-			return nil, err
-		}
-		u.Prices = append(u.Prices, &pb.ModelPrice{Model: name, Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation})
-	}
-	for i, model := range req.GetRemove() {
-		name, err := normalize(fmt.Sprintf("remove[%d]", i), model)
-		if err != nil {
-			return nil, err
-		}
-		u.Remove = append(u.Remove, name)
-	}
-	return u, nil
+	return name
 }
 
-func checkPrice(prefix string, p *pb.ModelPrice) error {
-	for _, f := range []struct {
-		name     string
-		value    *float64
-		required bool
-	}{{"input", p.Input, true}, {"output", p.Output, true}, {"cached_input", p.CachedInput, false}, {"cache_creation", p.CacheCreation, false}} {
-		switch {
-		case f.value == nil && f.required:
-			return graph.Invalidf(prefix+f.name, "is required; 0 means free")
-		case f.value != nil && !(*f.value >= 0 && *f.value <= maxPrice): // also NaN
-			return graph.Invalidf(prefix+f.name, "is %v, must be 0 to %.0f per million tokens", *f.value, maxPrice)
-		}
+// currencyOf returns "" for prices that were set before a table had a currency.
+func currencyOf(row *logpb.Prices) string {
+	if len(row.GetPrices()) == 0 || row.GetDefaults() == defaultsOn {
+		return cmp.Or(row.GetCurrency(), usd)
 	}
-	return nil
+	return row.GetCurrency()
 }
 
-func normalModel(name string) string { return strings.ToLower(strings.TrimSpace(name)) }
-
-// releaseSuffix matches what providers append to a model's name for one release of it: -2024-08-06, -20241022,
-// @20240620, -20240620-v1:0, -08-2024, -05-20, -0613, -002 and -latest.
-var releaseSuffix = regexp.MustCompile(`[-@](20\d\d-\d\d-\d\d|20\d{6}(-v\d+(:\d+)?)?|\d\d-20\d\d|\d\d-\d\d|[012]\d{3}|0\d\d|latest)$`)
-
-// A priceTable finds the prices of models by their normalized names.
-type priceTable map[string]*pb.ModelPrice
-
-func newPriceTable(prices []*pb.ModelPrice) priceTable {
-	table := make(priceTable, len(prices))
-	for _, p := range prices {
-		table[p.Model] = p
-	}
-	return table
+func defaultsApply(row *logpb.Prices) bool {
+	return currencyOf(row) == usd && (row.GetDefaults() == defaultsOn || row.GetDefaults() == "" && len(row.GetPrices()) == 0)
 }
 
-// find returns the price of a model, or nil. It tries the name, then the name without its release, and then both again
-// without each provider prefix. It never matches another prefix: gpt-4o-mini is not gpt-4o.
-func (t priceTable) find(model string) *pb.ModelPrice {
-	for name := normalModel(model); name != ""; _, name, _ = strings.Cut(name, "/") {
-		if p := t[name]; p != nil {
-			return p
-		}
-		if p := t[releaseSuffix.ReplaceAllString(name, "")]; p != nil {
-			return p
-		}
-	}
-	return nil
+// baseTier returns the prices of a model that have no condition.
+func baseTier(p *pb.ModelPrice) *pb.PriceTier {
+	return &pb.PriceTier{Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation, PerCall: p.PerCall}
 }
 
-// cost returns what the tokens of t cost.
-func cost(p *pb.ModelPrice, t *totals) float64 {
-	input := func(price *float64) float64 {
-		if price == nil {
-			return p.GetInput()
-		}
-		return *price
-	}
+// A rate is a tier of a model's price, or its base.
+type rate struct {
+	*pb.PriceTier
+	firstDay int64
+	// listed says that it is a list price. rank is its position among the rates of its model.
+	listed bool
+	rank   int
+}
+
+func (r *rate) covers(b billing, dayBucket int64) bool {
+	return dayBucket >= r.firstDay && b.size >= int64(r.AboveInputTokens) && (r.ServiceTier == "" || r.ServiceTier == b.serviceTier)
+}
+
+// cost returns what some calls cost, and how many of them that covers: those with token counts or, if only calls have a
+// price, those that succeeded.
+func (r *rate) cost(t *totals) (sum float64, priced int64) {
 	c := &t.counters
-	return (float64(c[uncachedTokens])*p.GetInput() + float64(c[cachedTokens])*input(p.CachedInput) +
-		float64(c[cacheCreationTokens])*input(p.CacheCreation) + float64(c[completionTokens])*p.GetOutput()) / 1e6
+	priced = c[count] - c[withoutTokens]
+	if r.GetPerCall() > 0 && r.GetInput() == 0 && r.GetOutput() == 0 {
+		priced = c[count] - c[failures]
+	}
+	tokens := float64(c[uncachedTokens])*r.GetInput() + float64(c[cachedTokens])**cmp.Or(r.CachedInput, r.Input) +
+		float64(c[cacheCreationTokens])**cmp.Or(r.CacheCreation, r.Input) + float64(c[completionTokens])*r.GetOutput()
+	return tokens/1e6 + float64(priced)*r.GetPerCall(), priced
+}
+
+// appendRates appends the rates of a valid price, or of nil, in the order in which they are tried.
+func appendRates(rates []*rate, p *pb.ModelPrice, listed bool) []*rate {
+	if p == nil {
+		return rates
+	}
+	for _, tier := range slices.Backward(append([]*pb.PriceTier{baseTier(p)}, p.Tiers...)) {
+		r := &rate{PriceTier: tier, firstDay: math.MinInt64, listed: listed, rank: len(rates)}
+		if from, err := time.Parse(time.DateOnly, tier.FromDate); err == nil {
+			r.firstDay = bucketOf(from.Unix(), day/int64(time.Second))
+		}
+		if tier.Input != nil {
+			rates = append(rates, r)
+		}
+	}
+	return rates
+}
+
+// A pricer prices the calls of one request.
+type pricer struct {
+	currency    string
+	own, listed priceTable
+	// rates caches by model, with the tenant's own rates first.
+	rates map[string][]*rate
+}
+
+func newPricer(row *logpb.Prices) *pricer {
+	p := &pricer{currency: currencyOf(row), own: newPriceTable(row.GetPrices()), rates: map[string][]*rate{}}
+	if defaultsApply(row) {
+		p.listed = listPrices().table
+	}
+	return p
+}
+
+// line decides how the calls of a cell on a UTC day are priced: by the tenant's price, else by the cost that they
+// state, else by the list price.
+func (p *pricer) line(c cell, dayBucket int64) line {
+	if c.tool != "" {
+		return line{isTool: true}
+	}
+	rates, ok := p.rates[c.model]
+	if !ok {
+		rates = appendRates(appendRates(nil, p.own.find(c.model), false), p.listed.find(c.model), true)
+		p.rates[c.model] = rates
+	}
+	stated := c.statesCost && p.currency == usd
+	for _, r := range rates {
+		if r.covers(c.billing, dayBucket) && !(r.listed && stated) {
+			return line{model: c.model, kind: c.kind, rate: r}
+		}
+	}
+	return line{model: c.model, kind: c.kind, stated: stated}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -30,10 +29,11 @@ type series struct {
 	periods map[int64]*tally
 }
 
-// A target is where the rows of a cell go. Its series is nil if the filters exclude them.
+// A target is where the rows of a cell go. It has no series if the filters exclude them, and one for each tag
+// if the query groups by tag.
 type target struct {
 	cell   cell
-	series *series
+	series []*series
 }
 
 // An aggregation is a running query.
@@ -49,6 +49,8 @@ type aggregation struct {
 	targets            map[string]target
 	series             map[string]*series
 	groups, labelBytes int
+	// total is summed row by row if the query groups by tag, because the groups then overlap.
+	total tally
 }
 
 // A level is a table of buckets. Below the finest level are the facts.
@@ -141,7 +143,7 @@ func (a *aggregation) readWholeBuckets(ctx context.Context, l level, s span) (sp
 		if err := cmp.Or(d.err, t.decode(value), ctx.Err()); err != nil {
 			return false, err
 		}
-		return true, a.add(period, d.rest, &t)
+		return true, a.add(period, bucketOf(bucketStart(current, l.width), day), d.rest, &t)
 	})
 	return split, err
 }
@@ -159,12 +161,12 @@ func (a *aggregation) readFacts(ctx context.Context, s span) error {
 			values[session] = metadata[a.rollupKey]
 		}
 		key = append(f.cell.append(key[:0]), values[session]...)
-		return true, a.add(a.periodOf(f.time), key, &f.totals)
+		return true, a.add(a.periodOf(f.time), bucketOf(f.time, day), key, &f.totals)
 	})
 }
 
-// add counts a row. key is its cell, followed by its metadata value.
-func (a *aggregation) add(period int64, key []byte, t *totals) error {
+// add counts a row of a UTC day. key is its cell, followed by its metadata value.
+func (a *aggregation) add(period, dayBucket int64, key []byte, t *totals) error {
 	to, ok := a.targets[string(key)]
 	if !ok {
 		var err error
@@ -178,20 +180,26 @@ func (a *aggregation) add(period int64, key []byte, t *totals) error {
 			a.targets[string(key)] = to
 		}
 	}
-	if to.series == nil {
+	if len(to.series) == 0 {
 		return nil
 	}
-	group := to.series.periods[period]
-	if group == nil {
-		a.groups++
-		if a.groups > maxGroups || a.labelBytes > maxLabelBytes {
-			return &graph.Error{Kind: graph.Exhausted, Reason: "USAGE_GROUPS", Message: fmt.Sprintf(
-				"the query has more than %d groups, or %d MiB of group names; group by less, filter, or shorten the time range", maxGroups, maxLabelBytes>>20)}
-		}
-		group = &tally{}
-		to.series.periods[period] = group
+	l := a.prices().line(to.cell, dayBucket)
+	if a.tag != "" {
+		a.total.of(l).add(t, 1)
 	}
-	group.of(to.cell).add(t, 1)
+	for _, s := range to.series {
+		group := s.periods[period]
+		if group == nil {
+			a.groups++
+			if a.groups > maxGroups || a.labelBytes > maxLabelBytes {
+				return &graph.Error{Kind: graph.Exhausted, Reason: "USAGE_GROUPS", Message: fmt.Sprintf(
+					"the query has more than %d groups, or %d MiB of group names; group by less, filter, or shorten the time range", maxGroups, maxLabelBytes>>20)}
+			}
+			group = &tally{}
+			s.periods[period] = group
+		}
+		group.of(l).add(t, 1)
+	}
 	return nil
 }
 
@@ -207,13 +215,31 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	matches := func(filter *string, value string) bool { return filter == nil || *filter == value }
 	if err := cmp.Or(d.err, err, otherErr); err != nil || c.tool == "" && slices.Contains(a.groupBy, "tool") ||
 		!matches(a.req.Model, c.model) || !matches(a.req.Tool, c.tool) || !matches(a.req.Agent, agent.name) ||
-		!matches(a.req.Template, template.name) || !a.hasMetadata(metadata, a.req.Metadata) {
+		!matches(a.req.Template, template.name) || !a.hasMetadata(metadata, a.req.Metadata) ||
+		!matches(a.req.Environment, c.environment) || !matches(a.req.Release, c.release) {
 		return target{}, err
+	}
+	tags := c.tagList()
+	if slices.ContainsFunc(a.req.Tags, func(tag string) bool { return !slices.Contains(tags, tag) }) {
+		return target{}, nil
 	}
 	named := map[string]string{
 		"model": c.model, "tool": c.tool, "agent": agent.name, "template": template.name, "template_version": template.version,
-		"session": a.session.GetId(),
+		"session": a.session.GetId(), "environment": c.environment, "release": c.release,
 	}
+	if a.tag == "" {
+		return target{c, []*series{a.seriesOf(named, metadata)}}, nil
+	}
+	to := target{cell: c}
+	for _, tag := range tags {
+		named[a.tag] = tag
+		to.series = append(to.series, a.seriesOf(named, metadata))
+	}
+	return to, nil
+}
+
+// seriesOf finds or creates the series with these values of the dimensions.
+func (a *aggregation) seriesOf(named, metadata map[string]string) *series {
 	values := make([]string, len(a.groupBy))
 	var id []byte
 	for i, dimension := range a.groupBy {
@@ -227,7 +253,7 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 		a.series[string(id)] = &series{values: values, periods: map[int64]*tally{}}
 		a.labelBytes += len(id)
 	}
-	return target{c, a.series[string(id)]}, nil
+	return a.series[string(id)]
 }
 
 // A result is a group with its row.
@@ -256,16 +282,18 @@ func (a *aggregation) compare(x, y result) int {
 }
 
 func (a *aggregation) reply() *pb.UsageResponse {
-	var total tally
+	currency := a.prices().currency
 	results := make([]result, 0, a.groups)
 	for _, s := range a.series {
 		for period, group := range s.periods {
-			total.add(group)
-			results = append(results, result{s.values, period, group.row(a.priceOf)})
+			if a.tag == "" {
+				a.total.add(group)
+			}
+			results = append(results, result{s.values, period, group.row(currency)})
 		}
 	}
 	slices.SortFunc(results, a.compare)
-	reply, size := &pb.UsageResponse{Total: total.row(a.priceOf)}, 0
+	reply, size := &pb.UsageResponse{Total: a.total.row(currency), Currency: currency}, 0
 	for _, r := range results[:min(len(results), cmp.Or(int(a.req.Limit), defaultRows))] {
 		r.row.Group = make(map[string]string, len(a.groupBy))
 		for i, dimension := range a.groupBy {
@@ -281,11 +309,17 @@ func (a *aggregation) reply() *pb.UsageResponse {
 		reply.Rows = append(reply.Rows, r.row)
 	}
 	reply.Truncated = len(reply.Rows) < len(results)
-	for _, model := range slices.Sorted(maps.Keys(total.calls)) {
-		c := &total.calls[model].counters
-		if model != "" && c[count] > c[withoutTokens] && a.priceOf(model) == nil && len(reply.UnpricedModels) < maxUnpricedModels {
-			reply.UnpricedModels = append(reply.UnpricedModels, model)
+	var unpriced []string
+	for l, t := range a.total {
+		if l.rate != nil && l.rate.listed {
+			reply.DefaultPricesDate = listPrices().date
+		}
+		if l.needsPrice(t) {
+			unpriced = append(unpriced, l.model)
 		}
 	}
+	slices.Sort(unpriced)
+	unpriced = slices.Compact(unpriced)
+	reply.UnpricedModels = unpriced[:min(len(unpriced), maxUnpricedModels)]
 	return reply
 }

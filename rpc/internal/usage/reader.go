@@ -3,8 +3,10 @@ package usage
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
@@ -23,11 +25,11 @@ type Reader struct {
 	Rows *derived.Tx
 	// MetadataKeys are those of the consumer.
 	MetadataKeys []string
-	Prices       []*pb.ModelPrice
+	// Prices is the tenant's row, or nil.
+	Prices *logpb.Prices
 
 	lookup subject.Lookup
-	table  priceTable
-	priced map[string]*pb.ModelPrice
+	pricer *pricer
 	names  map[graph.Position]name
 }
 
@@ -47,47 +49,51 @@ func (r *Reader) nameAt(at graph.Position) (name, error) {
 	return r.names[at], err
 }
 
-func (r *Reader) priceOf(model string) *pb.ModelPrice {
-	if r.table == nil {
-		r.table, r.priced = newPriceTable(r.Prices), map[string]*pb.ModelPrice{}
+func (r *Reader) prices() *pricer {
+	if r.pricer == nil {
+		r.pricer = newPricer(r.Prices)
 	}
-	p, ok := r.priced[model]
-	if !ok {
-		p = r.table.find(model)
-		r.priced[model] = p
-	}
-	return p
+	return r.pricer
 }
 
-// eachFact calls fn with the facts in a span, of one session or of all (0), until it returns false. It finds them through
-// the graph's time index.
+// eachFact calls fn with the facts in a span, of one session or of all (0), until it returns false. It finds responses
+// and tool invocations through the graph's time index, and the calls that are spans through kindSpanTime.
 func (r *Reader) eachFact(ctx context.Context, session graph.Position, s span, fn func(session graph.Position, f *fact) (bool, error)) error {
 	nodes := r.View.NodeReader()
 	defer nodes.Close()
 	var f fact
+	visit := func(session, node graph.Position) (more bool, err error) {
+		value, err := r.Rows.Get(kindFact, factKey(session, node))
+		if err := cmp.Or(err, ctx.Err()); err != nil || value == nil {
+			return true, err
+		}
+		// An update that the rows do not have yet may have moved it out of the span.
+		if err := f.decode(value); err != nil || !s.contains(f.time) {
+			return true, err
+		}
+		return fn(session, &f)
+	}
 	for _, typ := range []pb.NodeType{responseType, toolType} {
 		for e, err := range r.View.Walk(graph.Walk{Session: session, Type: typ, After: &s.from, Before: new(s.to - 1), OldestFirst: true}) {
 			rec := graph.NodeRecord{Session: session}
 			if err == nil && session == 0 {
 				rec, _, err = nodes.NodeAt(e.Position)
 			}
-			value, getErr := r.Rows.Get(kindFact, factKey(rec.Session, e.Position))
-			if err := cmp.Or(err, getErr, ctx.Err()); err != nil {
+			if err != nil {
 				return err
 			}
-			if value == nil {
-				continue
-			}
-			if err := f.decode(value); err != nil {
-				return err
-			}
-			if !s.contains(f.time) { // an update that the rows do not have yet has moved it
-				continue
-			}
-			if more, err := fn(rec.Session, &f); err != nil || !more {
+			if more, err := visit(rec.Session, e.Position); err != nil || !more {
 				return err
 			}
 		}
 	}
-	return nil
+	from := spanTimeKey(session, s.from)
+	return r.Rows.Scan(derived.Range{Kind: kindSpanTime, From: from, To: spanTimeKey(session, s.to)}, func(key, value []byte) (bool, error) {
+		d := decoder{rest: slices.Concat(value, key[len(from):])}
+		session, node := graph.Position(d.ordered()), graph.Position(d.ordered())
+		if d.err != nil {
+			return false, d.err
+		}
+		return visit(session, node)
+	})
 }

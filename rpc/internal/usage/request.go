@@ -19,6 +19,7 @@ import (
 const (
 	maxGroupBy         = 8
 	maxMetadataFilters = 16
+	maxTagFilters      = 16
 	defaultRows        = 10_000
 	maxGroups          = 100_000
 )
@@ -50,7 +51,10 @@ func parseSpan(prefix string, after, before *timestamppb.Timestamp) (span, error
 	return s, nil
 }
 
-func checkMetadataFilter(metadata map[string]string) error {
+func checkFilters(metadata map[string]string, tags []string) error {
+	if len(tags) > maxTagFilters {
+		return graph.Invalidf("tags", "has %d entries, at most %d", len(tags), maxTagFilters)
+	}
 	if len(metadata) > maxMetadataFilters {
 		return graph.Invalidf("metadata", "has %d entries, at most %d", len(metadata), maxMetadataFilters)
 	}
@@ -65,9 +69,10 @@ type Query struct {
 	req  *pb.UsageRequest
 	span span
 	zone *time.Location
-	// groupBy has the dimensions in the order of the request; period is the one that is a time, or "".
-	groupBy []string
-	period  string
+	// groupBy has the dimensions in the order of the request; period is the one that is a time, and tag the one that is
+	// `tag` or `tags`, or "".
+	groupBy     []string
+	period, tag string
 	// metadataKeys are those that the query groups or filters by.
 	metadataKeys []string
 	sessionID    string
@@ -112,7 +117,7 @@ func NewQuery(req *pb.UsageRequest) (*Query, error) {
 			}
 		}
 	}
-	return q, checkMetadataFilter(req.GetMetadata())
+	return q, checkFilters(req.GetMetadata(), req.GetTags())
 }
 
 func (q *Query) addDimension(name string) error {
@@ -136,9 +141,14 @@ func (q *Query) addDimension(name string) error {
 			return graph.Invalidf("group_by", "has both %s and %s; use one of them", q.period, name)
 		}
 		q.period = name
-	case !slices.Contains([]string{"model", "agent", "tool", "template", "template_version", "session"}, name):
-		return graph.Invalidf("group_by", "%.64q is unknown; use model, agent, tool, template, template_version, session, hour, day, week, month, "+
-			"or metadata.KEY for a key of the session's metadata", name)
+	case name == "tag" || name == "tags":
+		if q.tag != "" {
+			return graph.Invalidf("group_by", "has both tag and tags, which mean the same")
+		}
+		q.tag = name
+	case !slices.Contains([]string{"model", "agent", "tool", "template", "template_version", "session", "environment", "release"}, name):
+		return graph.Invalidf("group_by", "%.64q is unknown; use model, agent, tool, template, template_version, session, environment, "+
+			"release, tag, hour, day, week, month, or metadata.KEY for a key of the session's metadata", name)
 	}
 	q.groupBy = append(q.groupBy, name)
 	return nil
@@ -150,6 +160,8 @@ func (q *Query) projection() projection {
 		return filter != nil || slices.Contains(q.groupBy, dimension)
 	}
 	switch {
+	case needs(q.req.Release, "release") || q.tag != "" || len(q.req.Tags) > 0:
+		return wholeCells
 	case !needs(q.req.Agent, "agent") && !needs(q.req.Template, "template") && !needs(nil, "template_version"):
 		return withoutAgentsAndTemplates
 	case !needs(q.req.Tool, "tool"):

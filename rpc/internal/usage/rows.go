@@ -9,14 +9,16 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // format is the version of the rows. Raising it rebuilds them.
-const format = 3
+const format = 4
 
 // The kinds of derived rows.
 const (
@@ -26,6 +28,7 @@ const (
 	kindHour        = 0x23 // projection, metadata key, hour, cell, metadata value → totals
 	kindDay         = 0x24 // the same by UTC day
 	kindTerm        = 0x25 // term, ^started, ^session → count
+	kindSpanTime    = 0x26 // session or 0, time, node → session
 )
 
 // Widths of buckets, in nanoseconds.
@@ -57,13 +60,62 @@ func bucketStart(bucket, width int64) int64 {
 type cell struct {
 	model, tool     string
 	agent, template graph.Position
+	// tags is a sorted list of texts, encoded so that cells are comparable.
+	environment, release, tags string
+	billing
+}
+
+// billing is what the price of a call depends on, apart from its model and day. It is zero for a tool invocation.
+type billing struct {
+	kind callKind
+	// size is the highest of tierSizes that the input exceeds, or 0.
+	size        int64
+	serviceTier string
+	statesCost  bool
+}
+
+type callKind byte
+
+const (
+	chatCall callKind = iota
+	embeddingCall
+	rerankCall
+	numCallKinds
+)
+
+func (c *cell) setLabels(labels *pb.Labels) {
+	var tags []byte
+	for _, tag := range slices.Compact(slices.Sorted(slices.Values(labels.GetTags()))) {
+		if tag != "" {
+			tags = appendText(tags, tag)
+		}
+	}
+	c.environment, c.release, c.tags = labels.GetEnvironment(), labels.GetRelease(), string(tags)
+}
+
+// tagList returns the tags, or the empty tag if there are none.
+func (c cell) tagList() (tags []string) {
+	for d := (decoder{rest: []byte(c.tags)}); len(d.rest) > 0; {
+		tags = append(tags, d.text())
+	}
+	if tags == nil {
+		return []string{""}
+	}
+	return tags
 }
 
 func (c cell) append(b []byte) []byte {
-	return appendNumber(appendNumber(appendText(appendText(b, c.model), c.tool), int64(c.agent)), int64(c.template))
+	b = appendNumber(appendNumber(appendText(appendText(b, c.model), c.tool), int64(c.agent)), int64(c.template))
+	b = appendText(appendText(appendText(b, c.environment), c.release), c.tags)
+	kind := int64(c.kind) << 1
+	if c.statesCost {
+		kind |= 1
+	}
+	return appendText(appendNumber(appendNumber(b, kind), c.size), c.serviceTier)
 }
 
 // A projection is a rollup's choice of dimensions. Most queries need few, and whole cells can be as many as the calls.
+// Only they have the release and the tags.
 type projection byte
 
 const (
@@ -74,6 +126,9 @@ const (
 )
 
 func (c cell) project(p projection) cell {
+	if p != wholeCells {
+		c.release, c.tags = "", ""
+	}
 	switch {
 	case p == withoutAgentsAndTemplates:
 		c.agent, c.template = 0, 0
@@ -101,6 +156,10 @@ func factKey(session, node graph.Position) []byte {
 	return appendOrdered(sessionKey(session), int64(node))
 }
 
+func spanTimeKey(session graph.Position, time int64) []byte {
+	return appendOrdered(sessionKey(session), time)
+}
+
 // appendPlace appends the sort key of a session, so that the newest comes first.
 func appendPlace(b []byte, p graph.Place) []byte {
 	return appendOrdered(appendOrdered(b, ^p.Time), ^int64(p.Position))
@@ -117,6 +176,9 @@ const (
 
 func modelTerm(name string) term          { return term(appendText([]byte("m"), name)) }
 func toolTerm(name string) term           { return term(appendText([]byte("o"), name)) }
+func environmentTerm(name string) term    { return term(appendText([]byte("e"), name)) }
+func releaseTerm(name string) term        { return term(appendText([]byte("r"), name)) }
+func tagTerm(name string) term            { return term(appendText([]byte("g"), name)) }
 func agentTerm(at graph.Position) term    { return term(appendNumber([]byte("a"), int64(at))) }
 func templateTerm(at graph.Position) term { return term(appendNumber([]byte("t"), int64(at))) }
 func dayTerm(bucket int64) term           { return term(appendOrdered([]byte(dayTermStart), bucket)) }
@@ -165,5 +227,20 @@ func (d *decoder) ordered() int64 {
 func (d *decoder) text() string { return string(d.take(d.number())) }
 
 func (d *decoder) cell() cell {
-	return cell{d.text(), d.text(), graph.Position(d.number()), graph.Position(d.number())}
+	c := cell{model: d.text(), tool: d.text(), agent: graph.Position(d.number()), template: graph.Position(d.number())}
+	c.environment, c.release, c.tags = d.text(), d.text(), d.text()
+	kind := d.number()
+	if kind < 0 || kind>>1 >= int64(numCallKinds) {
+		kind, d.rest, d.err = 0, nil, errCorrupt
+	}
+	c.billing = billing{kind: callKind(kind >> 1), statesCost: kind&1 != 0, size: d.number(), serviceTier: d.text()}
+	return c
+}
+
+// histogram appends the next histogram to h.
+func (d *decoder) histogram(h histogram) histogram {
+	for n := d.number(); n > 0 && d.err == nil; n-- {
+		h = append(h, bin{d.number(), d.number()})
+	}
+	return h
 }

@@ -1,7 +1,9 @@
 package usage
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -19,7 +21,7 @@ type Graph interface {
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	BeginDerivedRead(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 	TimeRead() func()
-	RequireLevel2(ctx context.Context, action string) error
+	RequireLevel(ctx context.Context, level uint32, action string) error
 	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
 }
 
@@ -42,7 +44,7 @@ func (u *Service) read(ctx context.Context, fn func(*txn.Snapshot, *Reader) erro
 	if err := rows.ExcludeHidden(); err != nil {
 		return err
 	}
-	prices, err := st.Prices(st.Tenant)
+	prices, err := st.PriceTable(st.Tenant)
 	if err != nil {
 		return err
 	}
@@ -99,14 +101,24 @@ func (u *Service) GetSessionSummary(ctx context.Context, req *pb.GetSessionSumma
 }
 
 // ListPrices returns the price table of the call's tenant.
-func (u *Service) ListPrices(ctx context.Context, _ *pb.ListPricesRequest) (*pb.PriceTable, error) {
+func (u *Service) ListPrices(ctx context.Context, req *pb.ListPricesRequest) (*pb.PriceTable, error) {
 	st, err := u.Graph.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	prices, err := st.Prices(st.Tenant)
-	return &pb.PriceTable{Prices: prices}, err
+	row, err := st.PriceTable(st.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	table := &pb.PriceTable{
+		Prices: row.Prices, Currency: currencyOf(row), Defaults: cmp.Or(row.Defaults, defaultsAuto),
+		DefaultsApply: defaultsApply(row), DefaultPricesDate: listPrices().date,
+	}
+	if req.GetIncludeDefaults() {
+		table.DefaultPrices = proto.CloneOf(&pb.PriceTable{Prices: listPrices().prices}).Prices
+	}
+	return table, nil
 }
 
 // UpdatePrices changes the price table of the call's tenant.
@@ -115,7 +127,7 @@ func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest)
 	if err != nil {
 		return nil, err
 	}
-	if err := u.Graph.RequireLevel2(ctx, "setting a price"); err != nil {
+	if err := u.requireLevel(ctx, update); err != nil {
 		return nil, err
 	}
 	command := &logpb.Command{Operation: &logpb.Command_UpdatePrices{UpdatePrices: update}}
@@ -123,4 +135,23 @@ func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest)
 		return nil, err
 	}
 	return u.ListPrices(ctx, nil)
+}
+
+// requireLevel refuses an update that a node of an earlier release would apply differently. Below feature level 3 it
+// removes the settings `auto` and USD from an update of prices, so that a listed table can be sent back.
+func (u *Service) requireLevel(ctx context.Context, update *logpb.UpdatePrices) error {
+	if err := u.Graph.RequireLevel(ctx, 2, "setting a price"); err != nil {
+		return err
+	}
+	isNew := slices.ContainsFunc(update.Prices, func(p *pb.ModelPrice) bool { return p.PerCall != nil || len(p.Tiers) > 0 })
+	if !isNew && update.Defaults == nil && update.Currency == nil {
+		return nil
+	}
+	err := u.Graph.RequireLevel(ctx, txn.TraceLevel, "setting price tiers, a price per call, the currency or the use of list prices")
+	isListed := len(update.Prices) > 0 && update.GetDefaults() == "" && cmp.Or(update.GetCurrency(), usd) == usd
+	if !isNew && isListed && txn.HasReason(err, "FEATURE_LEVEL") {
+		update.Defaults, update.Currency = nil, nil
+		return nil
+	}
+	return err
 }

@@ -25,14 +25,16 @@ type SessionFilter struct {
 	started, active              span
 	hasFailure                   bool
 	model, tool, agent, template *string
-	limit                        int
+	// labels are the terms of the environment, the release and the tags.
+	labels []term
+	limit  int
 }
 
 // NewSessionFilter validates a request.
 func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, error) {
 	started, err := parseSpan("", req.GetAfter(), req.GetBefore())
 	active, otherErr := parseSpan("active_", req.GetActiveAfter(), req.GetActiveBefore())
-	if err := cmp.Or(err, otherErr, checkMetadataFilter(req.GetMetadata())); err != nil {
+	if err := cmp.Or(err, otherErr, checkFilters(req.GetMetadata(), req.GetTags())); err != nil {
 		return nil, err
 	}
 	if req.GetLimit() < 0 || req.GetLimit() > maxSessions {
@@ -46,8 +48,18 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 		return nil, graph.Invalidf("session_key", "differs from metadata[session_key]")
 	}
 	maps.Copy(metadata, req.GetMetadata())
+	var labels []term
+	if req.Environment != nil {
+		labels = append(labels, environmentTerm(*req.Environment))
+	}
+	if req.Release != nil {
+		labels = append(labels, releaseTerm(*req.Release))
+	}
+	for _, tag := range req.Tags {
+		labels = append(labels, tagTerm(tag))
+	}
 	return &SessionFilter{
-		metadata: metadata, started: started, active: active, hasFailure: req.GetHasFailure(),
+		metadata: metadata, started: started, active: active, hasFailure: req.GetHasFailure(), labels: labels,
 		model: req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, limit: cmp.Or(int(req.GetLimit()), defaultSessions),
 	}, nil
 }
@@ -91,6 +103,9 @@ func (r *Reader) clauses(f *SessionFilter) ([]clause, error) {
 		if value != "" {
 			all = append(all, r.metadataClause(key, value))
 		}
+	}
+	for _, t := range f.labels {
+		all = append(all, clause{{term: t}})
 	}
 	if f.hasFailure {
 		all = append(all, clause{{term: failureTerm}})

@@ -145,19 +145,25 @@ func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Po
 	var sum tally
 	var t totals
 	models, agents, tools := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	environments, releases, tags := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	prefix := sessionKey(at)
 	err := r.Rows.Scan(derived.Range{Kind: kindSessionHour, Prefix: prefix}, func(key, value []byte) (bool, error) {
 		d := decoder{rest: key[len(prefix):]}
-		_, c := d.ordered(), d.cell()
+		hourBucket, c := d.ordered(), d.cell()
 		agent, err := r.nameAt(c.agent)
 		if err := cmp.Or(err, d.err, t.decode(value), ctx.Err()); err != nil {
 			return false, err
 		}
-		sum.of(c).add(&t, 1)
+		sum.of(r.prices().line(c, bucketOf(hourBucket, day/hour))).add(&t, 1)
 		models[c.model], agents[agent.name], tools[c.tool] = true, true, true
+		environments[c.environment], releases[c.release] = true, true
+		for _, tag := range c.tagList() {
+			tags[tag] = true
+		}
 		return true, nil
 	})
-	s.Usage, s.Models, s.Agents, s.Tools = sum.row(r.priceOf), sortedNames(models), sortedNames(agents), sortedNames(tools)
+	s.Usage, s.Models, s.Agents, s.Tools = sum.row(r.prices().currency), sortedNames(models), sortedNames(agents), sortedNames(tools)
+	s.Environments, s.Releases, s.Tags = sortedNames(environments), sortedNames(releases), sortedNames(tags)
 	return err
 }
 

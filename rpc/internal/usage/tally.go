@@ -1,73 +1,135 @@
 package usage
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A tally sums one group. It keeps calls by model, because they are priced last.
-type tally struct {
-	calls map[string]*totals
-	tools totals
+// A line is the calls of a group that are priced alike, or its tool invocations.
+type line struct {
+	model  string
+	kind   callKind
+	isTool bool
+	// The calls are priced by a rate, by the cost that they state, or not at all.
+	rate   *rate
+	stated bool
 }
 
-// of returns the totals to which a cell's are added.
-func (t *tally) of(c cell) *totals {
-	if c.tool != "" {
-		return &t.tools
-	}
-	if t.calls[c.model] == nil {
-		if t.calls == nil {
-			t.calls = map[string]*totals{}
+func (l line) compare(other line) int {
+	rank := func(l line) int {
+		switch {
+		case l.rate != nil:
+			return l.rate.rank
+		case l.stated:
+			return -1
 		}
-		t.calls[c.model] = &totals{}
+		return -2
 	}
-	return t.calls[c.model]
+	return cmp.Or(strings.Compare(l.model, other.model), cmp.Compare(l.kind, other.kind), cmp.Compare(rank(l), rank(other)))
+}
+
+// cost returns what the calls of a line cost, and how many of them that covers.
+func (l line) cost(t *totals) (sum float64, priced int64) {
+	switch c := &t.counters; {
+	case l.rate != nil:
+		return l.rate.cost(t)
+	case l.stated:
+		return (float64(c[statedMicros]) + float64(c[statedRemainder])/1e9) / 1e6, c[count]
+	}
+	return 0, 0
+}
+
+// needsPrice reports whether a price for the model would give the line a cost. Rerankers are often priced by the call.
+func (l line) needsPrice(t *totals) bool {
+	return l.model != "" && l.rate == nil && !l.stated && (t.counters[count] > t.counters[withoutTokens] || l.kind == rerankCall)
+}
+
+// A tally sums one group. It keeps tokens by line and prices them last, so that the cost does not depend on the buckets.
+type tally map[line]*totals
+
+func (t *tally) of(l line) *totals {
+	sum := (*t)[l]
+	if sum == nil {
+		if *t == nil {
+			*t = tally{}
+		}
+		sum = &totals{}
+		(*t)[l] = sum
+	}
+	return sum
 }
 
 func (t *tally) add(other *tally) {
-	for model, calls := range other.calls {
-		t.of(cell{model: model}).add(calls, 1)
+	for l, sum := range *other {
+		t.of(l).add(sum, 1)
 	}
-	t.tools.add(&other.tools, 1)
 }
 
-func (t *tally) row(priceOf func(model string) *pb.ModelPrice) *pb.UsageRow {
-	var all totals
-	var priced int64
-	var sum float64
-	for _, model := range slices.Sorted(maps.Keys(t.calls)) { // in order, so that every node rounds alike
-		calls := t.calls[model]
-		all.add(calls, 1)
-		if p := priceOf(model); p != nil {
-			priced, sum = priced+calls.counters[count]-calls.counters[withoutTokens], sum+cost(p, calls)
-		}
+// A subtotal is the calls of one kind, or of all.
+type subtotal struct {
+	totals
+	sum    float64
+	priced int64
+}
+
+// cost is nil if no call is priced. Rounding to 14 digits drops the noise of binary fractions.
+func (s *subtotal) cost() *float64 {
+	if s.priced == 0 {
+		return nil
 	}
-	c := &all.counters
+	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(s.sum, 'g', 14, 64), 64) // a formatted number always parses
+	return &rounded
+}
+
+func (t *tally) row(currency string) *pb.UsageRow {
+	var kinds [numCallKinds]subtotal
+	var all subtotal
+	var tools totals
+	for _, l := range slices.SortedFunc(maps.Keys(*t), line.compare) { // in order, so that every node rounds alike
+		calls, kind := (*t)[l], &kinds[l.kind]
+		if l.isTool {
+			tools = *calls
+			continue
+		}
+		sum, priced := l.cost(calls)
+		kind.add(calls, 1)
+		kind.sum, kind.priced = kind.sum+sum, kind.priced+priced
+		all.sum, all.priced = all.sum+sum, all.priced+priced
+	}
+	chat := &kinds[chatCall]
+	c, e, r := &chat.counters, &kinds[embeddingCall].counters, &kinds[rerankCall].counters
 	row := &pb.UsageRow{
-		Calls: c[count], FailedCalls: c[failures], CallsWithoutTokens: c[withoutTokens], UnpricedCalls: c[count] - priced,
+		Calls: c[count], FailedCalls: c[failures], CallsWithoutTokens: c[withoutTokens],
 		PromptTokens: c[promptTokens], CompletionTokens: c[completionTokens], TotalTokens: c[totalTokens],
 		CachedTokens: c[cachedTokens], CacheCreationTokens: c[cacheCreationTokens], ReasoningTokens: c[reasoningTokens],
-		Latency: latency(&all), ToolCalls: t.tools.counters[count], ToolFailures: t.tools.counters[failures], ToolLatency: latency(&t.tools),
+		Latency: latency(chat.durations, c[durationSum]), TimeToFirstToken: latency(chat.firstTokens, c[firstTokenSum]),
+		Cost: all.cost(), UnpricedCalls: c[count] + e[count] + r[count] - all.priced,
+
+		ToolCalls: tools.counters[count], ToolFailures: tools.counters[failures],
+		ToolLatency: latency(tools.durations, tools.counters[durationSum]),
+
+		EmbeddingCalls: e[count], EmbeddingFailures: e[failures], EmbeddingTokens: e[promptTokens] + e[completionTokens],
+		RerankCalls: r[count], RerankFailures: r[failures], RerankTokens: r[promptTokens] + r[completionTokens],
+		EmbeddingCost: kinds[embeddingCall].cost(), RerankCost: kinds[rerankCall].cost(),
 	}
-	if priced > 0 {
-		// Rounding to 14 digits drops the noise of binary fractions. A formatted number always parses.
-		rounded, _ := strconv.ParseFloat(strconv.FormatFloat(sum, 'g', 14, 64), 64)
-		row.Cost = &rounded
+	if row.Cost != nil {
+		row.Currency = currency
 	}
 	return row
 }
 
-func latency(t *totals) *pb.Latency {
-	h, n := t.durations, t.durations.size()
+func latency(h histogram, sum int64) *pb.Latency {
+	n := h.size()
 	if n == 0 {
 		return nil
 	}
 	return &pb.Latency{
-		Count: n, MeanMs: float64(t.counters[durationSum]) / float64(n),
+		Count: n, MeanMs: float64(sum) / float64(n),
 		P50Ms: h.percentile(50), P90Ms: h.percentile(90), P95Ms: h.percentile(95), P99Ms: h.percentile(99),
 	}
 }

@@ -19,13 +19,17 @@ const (
 	cachedTokens
 	cacheCreationTokens
 	reasoningTokens
+	firstTokenSum
+	// A stated cost is in millionths of a dollar, and its remainder in billionths of those, so that sums are exact.
+	statedMicros
+	statedRemainder
 	numCounters
 )
 
 // totals are the sums over some calls, or over some tool invocations. They can be subtracted as well as added.
 type totals struct {
-	counters  [numCounters]int64
-	durations histogram
+	counters               [numCounters]int64
+	durations, firstTokens histogram
 }
 
 func (t *totals) add(other *totals, sign int64) {
@@ -33,15 +37,15 @@ func (t *totals) add(other *totals, sign int64) {
 		t.counters[i] += sign * n
 	}
 	t.durations.add(other.durations, sign)
+	t.firstTokens.add(other.firstTokens, sign)
 }
 
-func (t *totals) isZero() bool { return t.counters == [numCounters]int64{} && len(t.durations) == 0 }
+func (t *totals) isZero() bool {
+	return t.counters == [numCounters]int64{} && len(t.durations)+len(t.firstTokens) == 0
+}
 
 func (t *totals) append(b []byte) []byte {
-	b = appendNumber(b, int64(len(t.durations)))
-	for _, bin := range t.durations {
-		b = appendNumber(appendNumber(b, bin.index), bin.count)
-	}
+	b = t.firstTokens.append(t.durations.append(b))
 	end := numCounters
 	for end > 0 && t.counters[end-1] == 0 {
 		end--
@@ -56,14 +60,12 @@ func appendNumber(b []byte, n int64) []byte { return binary.AppendUvarint(b, uin
 
 // decode replaces t and reuses its memory. An absent row is zero.
 func (t *totals) decode(value []byte) error {
-	*t = totals{durations: t.durations[:0]}
+	*t = totals{durations: t.durations[:0], firstTokens: t.firstTokens[:0]}
 	if len(value) == 0 {
 		return nil
 	}
 	d := decoder{rest: value}
-	for n := d.number(); n > 0 && d.err == nil; n-- {
-		t.durations = append(t.durations, bin{d.number(), d.number()})
-	}
+	t.durations, t.firstTokens = d.histogram(t.durations), d.histogram(t.firstTokens)
 	for i := 0; i < numCounters && len(d.rest) > 0; i++ {
 		t.counters[i] = d.number()
 	}
@@ -104,6 +106,14 @@ func (h *histogram) add(other histogram, sign int64) {
 		}
 	}
 	*h = bins
+}
+
+func (h histogram) append(b []byte) []byte {
+	b = appendNumber(b, int64(len(h)))
+	for _, bin := range h {
+		b = appendNumber(appendNumber(b, bin.index), bin.count)
+	}
+	return b
 }
 
 func (h histogram) size() (n int64) {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -41,10 +42,14 @@ func TestCachedInputIsPricedOnceAndAFreeModelIsPriced(t *testing.T) {
 		0:   {Input: new(0.0), Output: new(0.0)},
 	} {
 		var sum tally
+		p.Model = "m"
+		prices := newPricer(&logpb.Prices{Prices: []*pb.ModelPrice{p}})
 		for _, u := range []*pb.TokenUsage{used, {TotalTokens: 5}, {PromptTokens: math.MaxInt64}} {
-			sum.of(cell{model: "m"}).add(new(callTotals(call(u))), 1)
+			f := fact{cell: cell{model: "m"}}
+			f.setChatCall(call(u))
+			sum.of(prices.line(f.cell, 0)).add(&f.totals, 1)
 		}
-		if row := sum.row(func(string) *pb.ModelPrice { return p }); row.Cost == nil || *row.Cost != want || row.UnpricedCalls != 2 {
+		if row := sum.row(usd); row.Cost == nil || *row.Cost != want || row.UnpricedCalls != 2 {
 			t.Errorf("got %v, want the cost %v and 2 unpriced calls", row, want)
 		}
 	}
@@ -63,6 +68,9 @@ func TestInvalidRequestsNameTheirField(t *testing.T) {
 	list := func(r *pb.ListSessionSummariesRequest) error { _, err := NewSessionFilter(r); return err }
 	prices := func(p ...*pb.ModelPrice) error { _, err := PriceUpdate(&pb.UpdatePricesRequest{Prices: p}); return err }
 	now, one := timestamppb.New(time.Unix(1e9, 0)), new(1.0)
+	settings := func(r *pb.UpdatePricesRequest) error { _, err := PriceUpdate(r); return err }
+	tiers := func(tiers ...*pb.PriceTier) error { return prices(&pb.ModelPrice{Model: "m", Tiers: tiers}) }
+	flex := &pb.PriceTier{ServiceTier: "flex", Input: one, Output: one}
 	for i, c := range []struct {
 		field string
 		err   error
@@ -78,6 +86,18 @@ func TestInvalidRequestsNameTheirField(t *testing.T) {
 		{"limit", list(&pb.ListSessionSummariesRequest{Limit: 1001})},
 		{"active_before", list(&pb.ListSessionSummariesRequest{ActiveAfter: now, ActiveBefore: now})},
 		{"session_key", list(&pb.ListSessionSummariesRequest{SessionKey: "a", Metadata: map[string]string{"session_key": "b"}})},
+		{"group_by", usage(&pb.UsageRequest{GroupBy: []string{"tag,tags"}})},
+		{"tags", usage(&pb.UsageRequest{Tags: make([]string, 17)})},
+		{"tags", list(&pb.ListSessionSummariesRequest{Tags: make([]string, 17)})},
+		{"defaults", settings(&pb.UpdatePricesRequest{Defaults: "yes"})},
+		{"currency", settings(&pb.UpdatePricesRequest{Currency: "€"})},
+		{"prices[0].input", tiers()},
+		{"prices[0].tiers", tiers(make([]*pb.PriceTier, 33)...)},
+		{"prices[0].tiers[0]", tiers(&pb.PriceTier{ServiceTier: "Default", Input: one, Output: one})},
+		{"prices[0].tiers[1]", tiers(flex, flex)},
+		{"prices[0].tiers[0].from_date", tiers(&pb.PriceTier{FromDate: "1/3/2026"})},
+		{"prices[0].tiers[0].above_input_tokens", tiers(&pb.PriceTier{AboveInputTokens: 5})},
+		{"prices[0].tiers[0].output", tiers(&pb.PriceTier{ServiceTier: "flex", Input: one})},
 		{"prices", prices()},
 		{"prices[0].model", prices(&pb.ModelPrice{Model: strings.Repeat("m", 257), Input: one, Output: one})},
 		{"prices[0].output", prices(&pb.ModelPrice{Model: "m", Input: one})},

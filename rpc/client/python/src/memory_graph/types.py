@@ -61,7 +61,17 @@ class UsageRow(TypedDict):
     unpriced_calls: int
     tool_calls: int
     tool_failures: int
+    embedding_calls: int
+    embedding_failures: int
+    embedding_tokens: int
+    rerank_calls: int
+    rerank_failures: int
+    rerank_tokens: int
+    currency: str
     cost: NotRequired[float]
+    embedding_cost: NotRequired[float]
+    rerank_cost: NotRequired[float]
+    time_to_first_token: NotRequired[Latency]
     latency: NotRequired[Latency]
     tool_latency: NotRequired[Latency]
 
@@ -71,6 +81,8 @@ class Usage(TypedDict):
     total: UsageRow
     truncated: bool
     unpriced_models: list[str]
+    currency: str
+    default_prices_date: str
     warnings: NotRequired[list[str]]
 
 
@@ -84,6 +96,9 @@ class SessionSummary(Session):
     models: list[str]
     agents: list[str]
     tools: list[str]
+    environments: list[str]
+    releases: list[str]
+    tags: list[str]
 
 
 class SessionPage(TypedDict):

@@ -1,0 +1,98 @@
+package usage
+
+import (
+	_ "embed"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+//go:embed list_prices.txt
+var listPricesText string
+
+// A priceList is the built-in list prices. It is shared and must not be modified.
+type priceList struct {
+	date   string
+	prices []*pb.ModelPrice
+	table  priceTable
+}
+
+var listPrices = sync.OnceValue(func() *priceList {
+	list, err := parsePriceList(listPricesText)
+	if err != nil {
+		panic(fmt.Sprintf("list_prices.txt: %v", err))
+	}
+	return list
+})
+
+// parsePriceList reads the format that the head of list_prices.txt describes, and validates it like a tenant's prices.
+func parsePriceList(text string) (*priceList, error) {
+	list := &priceList{}
+	var prices []*pb.ModelPrice
+	for row := range strings.Lines(text) {
+		if date, ok := strings.CutPrefix(row, "date "); ok {
+			list.date = strings.TrimSpace(date)
+			continue
+		}
+		head, amounts, ok := strings.Cut(row, "=")
+		if !ok || row[0] == '#' {
+			continue
+		}
+		t, err := parseAmounts(strings.Fields(amounts))
+		if err == nil && row[0] == ' ' {
+			err = parseConditions(t, strings.Fields(head))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%q: %w", row, err)
+		}
+		if row[0] == ' ' && len(prices) > 0 {
+			last := prices[len(prices)-1]
+			last.Tiers = append(last.Tiers, t)
+			continue
+		}
+		prices = append(prices, &pb.ModelPrice{
+			Model: head, Input: t.Input, Output: t.Output, CachedInput: t.CachedInput, CacheCreation: t.CacheCreation, PerCall: t.PerCall,
+		})
+	}
+	update, err := PriceUpdate(&pb.UpdatePricesRequest{Prices: prices})
+	list.prices = update.GetPrices()
+	slices.SortFunc(list.prices, func(a, b *pb.ModelPrice) int { return strings.Compare(a.Model, b.Model) })
+	list.table = newPriceTable(list.prices)
+	return list, err
+}
+
+func parseAmounts(words []string) (*pb.PriceTier, error) {
+	t := &pb.PriceTier{}
+	for i, field := range []**float64{&t.Input, &t.Output, &t.CachedInput, &t.CacheCreation, &t.PerCall} {
+		if i < len(words) && words[i] != "-" {
+			amount, err := strconv.ParseFloat(words[i], 64)
+			if err != nil {
+				return nil, err
+			}
+			*field = &amount
+		}
+	}
+	return t, nil
+}
+
+func parseConditions(t *pb.PriceTier, words []string) error {
+	for _, word := range words {
+		switch {
+		case word[0] == '>':
+			size, err := strconv.ParseInt(word[1:], 10, 32)
+			if err != nil {
+				return err
+			}
+			t.AboveInputTokens = int32(size)
+		case word[0] == '2':
+			t.FromDate = word
+		default:
+			t.ServiceTier = word
+		}
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+package usage
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func TestHostedNamesFindTheirListPrice(t *testing.T) {
+	for model, want := range map[string]string{
+		"us.anthropic.claude-sonnet-4-5-20250929-v1:0":                                            "claude-sonnet-4-5",
+		"bedrock/converse/global.anthropic.claude-opus-4-6-v1":                                    "claude-opus-4-6",
+		"us-gov.anthropic.claude-3-haiku-20240307-v1:0:200k":                                      "claude-3-haiku",
+		"arn:aws:bedrock:eu-west-1:123456789012:inference-profile/eu.anthropic.claude-sonnet-4-6": "claude-sonnet-4-6",
+		"eu.amazon.nova-pro-v1:0":                                                                 "amazon.nova-pro-v1:0",
+		"amazon.titan-embed-text-v2:0":                                                            "amazon.titan-embed-text-v2:0",
+		"openai.gpt-5.4":                                                                          "gpt-5.4",
+		"vertex_ai/claude-sonnet-4-6@default":                                                     "claude-sonnet-4-6",
+		"claude-3-5-sonnet-v2@20241022":                                                           "claude-3-5-sonnet",
+		"projects/p/locations/global/publishers/google/models/gemini-2.5-pro":                     "gemini-2.5-pro",
+		"azure/gpt-35-turbo-1106":                                                                 "gpt-3.5-turbo-1106",
+		"azure/gpt-4o-2024-05-13":                                                                 "gpt-4o-2024-05-13",
+		"openrouter/anthropic/claude-sonnet-4.5":                                                  "claude-sonnet-4-5",
+		"claude-opus-4-6[1m]":                                                                     "claude-opus-4-6",
+		"claude-sonnet-4-20250514":                                                                "claude-sonnet-4",
+
+		"claude-sonnet-4-99": "", "amazon.titan-embed-text-v9:0": "", "deepseek-v99": "", "my.gpt-4o": "", "gpt-4o-audio-preview": "",
+	} {
+		if got := listPrices().table.find(model).GetModel(); got != want {
+			t.Errorf("%q is priced as %q, want %q", model, got, want)
+		}
+	}
+}
+
+func TestTheListPricesAreDatedAndHaveTiers(t *testing.T) {
+	if _, err := time.Parse(time.DateOnly, listPrices().date); err != nil {
+		t.Error(err)
+	}
+	prices := newPricer(nil)
+	for _, c := range []struct {
+		model, date, serviceTier string
+		input                    int64
+		want                     float64
+	}{
+		{"o3", "2025-06-09", "", 1000, 0.01}, {"o3", "2025-06-10", "default", 1000, 0.002}, {"o3", "2026-01-01", "Flex", 1000, 0.001},
+		{"claude-sonnet-4-6", "2026-03-12", "", 200_000, 0.6}, {"claude-sonnet-4-6", "2026-03-12", "", 200_001, 1.200006},
+		{"claude-sonnet-4-6", "2026-03-13", "", 300_000, 0.9}, {"rerank-v3.5", "2026-01-01", "", 0, 0.002},
+	} {
+		f, sum := fact{cell: cell{model: c.model}}, tally{}
+		f.setChatCall(&pb.Node{
+			NodeData:  &pb.Node_Response{Response: &pb.ResponseNode{TokenUsage: &pb.TokenUsage{PromptTokens: c.input}}},
+			Recording: &pb.Recording{Call: &pb.ModelCall{ServiceTier: c.serviceTier}},
+		})
+		at, err := time.Parse(time.DateOnly, c.date)
+		succeed(t, err)
+		sum.of(prices.line(f.cell, bucketOf(at.UnixNano(), day))).add(&f.totals, 1)
+		if got := sum.row(usd).GetCost(); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestOwnPricesWinOverStatedCostsAndThoseOverListPrices(t *testing.T) {
+	own := func(model string) []*pb.ModelPrice {
+		return []*pb.ModelPrice{{Model: model, Input: new(1.0), Output: new(1.0)}}
+	}
+	later := []*pb.ModelPrice{{Model: "gpt-4o", Tiers: []*pb.PriceTier{{FromDate: "2100-01-01", Input: new(1.0), Output: new(1.0)}}}}
+	for _, c := range []struct {
+		row  *logpb.Prices
+		want [3]string // the currency, and what prices a call without and with a stated cost
+	}{
+		{nil, [3]string{usd, "list", "stated"}},
+		{&logpb.Prices{Defaults: defaultsOff}, [3]string{usd, "", "stated"}},
+		{&logpb.Prices{Currency: "EUR"}, [3]string{"EUR", "", ""}},
+		{&logpb.Prices{Prices: own("other"), Currency: usd}, [3]string{usd, "", "stated"}},
+		{&logpb.Prices{Prices: own("other")}, [3]string{"", "", ""}},
+		{&logpb.Prices{Prices: own("other"), Defaults: defaultsOn}, [3]string{usd, "list", "stated"}},
+		{&logpb.Prices{Prices: own("gpt-4o"), Defaults: defaultsOn}, [3]string{usd, "own", "own"}},
+		{&logpb.Prices{Prices: later, Defaults: defaultsOn}, [3]string{usd, "list", "stated"}},
+	} {
+		p := newPricer(c.row)
+		source := func(statesCost bool) string {
+			switch l := p.line(cell{model: "gpt-4o-2024-05-13", billing: billing{statesCost: statesCost}}, 20_000); {
+			case l.stated:
+				return "stated"
+			case l.rate == nil:
+				return ""
+			case l.rate.listed:
+				return "list"
+			}
+			return "own"
+		}
+		if got := [3]string{p.currency, source(false), source(true)}; got != c.want {
+			t.Errorf("%v: got %q, want %q", c.row, got, c.want)
+		}
+	}
+}
+
+// atLevel2 is a Graph that can only refuse feature level 3.
+type atLevel2 struct{ Graph }
+
+func (atLevel2) RequireLevel(_ context.Context, level uint32, _ string) error {
+	if level > 2 {
+		return &graph.Error{Kind: graph.Precondition, Reason: "FEATURE_LEVEL"}
+	}
+	return nil
+}
+
+func TestLevel2ProposesNoNewPriceField(t *testing.T) {
+	one := new(1.0)
+	plain := []*pb.ModelPrice{{Model: "m", Input: one, Output: one}}
+	accepted := []*pb.UpdatePricesRequest{{Prices: plain}, {Prices: plain, Defaults: "auto", Currency: "USD", DefaultsApply: true}}
+	for _, req := range append(slices.Clone(accepted),
+		&pb.UpdatePricesRequest{Defaults: "on"}, &pb.UpdatePricesRequest{Currency: "USD"}, &pb.UpdatePricesRequest{Prices: plain, Currency: "EUR"},
+		&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{{Model: "m", Input: one, Output: one, PerCall: one}}},
+		&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{{Model: "m", Tiers: []*pb.PriceTier{{ServiceTier: "flex", Input: one, Output: one}}}}},
+	) {
+		update, err := PriceUpdate(req)
+		succeed(t, err)
+		err = (&Service{Graph: atLevel2{}}).requireLevel(t.Context(), update)
+		if (err == nil) != slices.Contains(accepted, req) || err == nil && !proto.Equal(update, &logpb.UpdatePrices{Prices: plain}) {
+			t.Errorf("%v: got %v, %v", req, update, err)
+		}
+	}
+}

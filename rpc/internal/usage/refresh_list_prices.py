@@ -1,0 +1,147 @@
+"""Prints list_prices.txt from the installed packages litellm and genai-prices, and their disagreements on stderr.
+
+genai-prices knows when a price changed and keeps retired models. LiteLLM has more exact names, and wins a disagreement.
+"""
+
+import datetime
+import json
+import re
+import sys
+from importlib import metadata
+from pathlib import Path
+from typing import Any
+
+from genai_prices.data import providers
+
+# The makers, as genai-prices and LiteLLM name them. Hosts of other makers' models are left out.
+MAKERS = {
+    "anthropic": (["anthropic"], r"claude-"),
+    "aws": (["bedrock", "bedrock_converse"], r"amazon\.(nova|titan)|meta\.llama"),
+    "cohere": (["cohere", "cohere_chat"], r"command-.*\d{4}|embed-|rerank-"),
+    "deepseek": (["deepseek"], r"deepseek-"),
+    "google": (["gemini", "vertex_ai-language-models", "vertex_ai-embedding-models"], r"gemini-\d|gemini-emb|text-"),
+    "mistral": (["mistral"], r"(code|dev|magi|mini|mi|pix)stral.*-(\d{4}|latest|\d|embed)$"),
+    "openai": (["openai"], r"gpt-\d|o\d|text-embedding|codex-|chatgpt-4o"),
+    "voyageai": (["voyage"], r"voyage-|rerank-"),
+    "x-ai": (["xai"], r"grok-"),
+}
+# Audio and image tokens have prices of their own, which usage does not count apart.
+OTHER_MEDIA = r"audio|realtime|tts|transcribe|image|live|voice|sonic|omni|multimodal|beta|experimental|:free|\.ft-"
+# LiteLLM 1.115.1 has 1000 times the price of its siblings, and genai-prices has none.
+IMPLAUSIBLE = {"embed-multilingual-light-v3.0"}
+LITELLM_KEYS = (
+    "input_cost_per_token",
+    "output_cost_per_token",
+    "cache_read_input_token_cost",
+    "cache_creation_input_token_cost",
+)
+GENAI_KEYS = ("input_mtok", "output_mtok", "cache_read_mtok", "cache_write_mtok")
+SERVICES = {"": "", "batch": "_batches", "flex": "_flex", "priority": "_priority"}
+RELEASE = r"-(20\d\d-\d\d-\d\d|20\d{6})$"
+
+Amounts = tuple[float | None, ...]
+# The prices from one date on, by service tier and input size.
+Sheet = dict[tuple[str, int], Amounts]
+
+
+def litellm_sheet(entry: dict[str, Any]) -> Sheet:
+    sizes = {int(m[1]) for key in entry if (m := re.fullmatch(r"input_cost_per_token_above_(\d+)k_tokens", key))}
+    sheet: Sheet = {}
+    for service, suffix in SERVICES.items():
+        for size in [0, *sorted(sizes)]:
+            above = f"_above_{size}k_tokens" if size else ""
+            if LITELLM_KEYS[0] + above + suffix in entry:
+                amounts = [entry.get(key + above + suffix) for key in LITELLM_KEYS]
+                per_million = [None if a is None else round(a * 1e6, 9) for a in amounts]
+                per_million[1] = per_million[1] or 0
+                sheet[service, size * 1000] = (*per_million, entry.get("input_cost_per_query"))
+    return sheet
+
+
+def genai_rows(price: Any, service: str) -> Sheet:
+    values = [getattr(price, key, None) for key in GENAI_KEYS]
+
+    def at(value: Any, size: int) -> float | None:
+        if hasattr(value, "tiers"):
+            return float([value.base, *(t.price for t in value.tiers if t.start <= size)][-1])
+        return None if value is None else float(value)
+
+    sheet: Sheet = {}
+    for size in {0, *(t.start for value in values for t in getattr(value, "tiers", []))}:
+        first, second, *rest = (at(value, size) for value in values)
+        sheet[service, round(size, -3)] = (first, second or 0, *rest, None)
+    return sheet
+
+
+def genai_sheets(model: Any) -> dict[str, Sheet]:
+    constraints = [p.constraint for p in model.prices if p.constraint] if isinstance(model.prices, list) else []
+    if not all(hasattr(c, "start_date") for c in constraints):
+        return {}  # it depends on the time of day
+    dates = ["", *sorted(c.start_date.isoformat() for c in constraints)]
+    sheets = {}
+    for date, following in zip(dates, [*dates[1:], "2200-01-01"], strict=True):
+        last_day = datetime.datetime.fromisoformat(following) - datetime.timedelta(days=1)
+        standard = sheets[date] = genai_rows(model.get_prices(last_day), "")
+        base = standard["", 0]
+        for variant in model.price_variants or []:
+            service = next(iter(variant.when.values()))
+            rows = genai_rows(model.get_prices(last_day, variant.when), service)
+            if service in SERVICES and rows[service, 0] != base:
+                standard.update(rows)
+    return sheets
+
+
+def reconcile(name: str, sheet: Sheet, sheets: dict[str, Sheet], today: str) -> dict[str, Sheet]:
+    if ("", 0) not in sheet:
+        return sheets
+    current = sheets[max(date for date in sheets if date <= today)] if sheets else {}
+    if current and current["", 0][:2] != sheet["", 0][:2]:
+        print(f"{name}: LiteLLM {sheet['', 0][:2]}, genai-prices {current['', 0][:2]}", file=sys.stderr)
+    elif current:
+        services = {service for service, _ in current}
+        current.update({key: amounts for key, amounts in sheet.items() if key[0] not in services})
+        return sheets
+    return {"": sheet}
+
+
+def rows(name: str, sheets: dict[str, Sheet]) -> str:
+    text = ""
+    for date, sheet in sorted(sheets.items()):
+        for (service, size), amounts in sorted(sheet.items()):
+            conditions = " ".join(filter(None, [date, service, f">{size}" if size else ""]))
+            numbers = " ".join("-" if a is None else f"{a:g}" for a in amounts).rstrip(" -")
+            text += f"{'  ' + conditions if conditions else name} = {numbers}\n"
+    return text
+
+
+def main() -> None:
+    path = metadata.distribution("litellm").locate_file("litellm/model_prices_and_context_window_backup.json")
+    litellm, today = json.loads(Path(str(path)).read_text()), datetime.datetime.now(datetime.UTC).date().isoformat()
+    print(f"""# List prices in USD, written by refresh_list_prices.py from the price data of LiteLLM \
+{metadata.version("litellm")} (BerriAI) and
+# genai-prices {metadata.version("genai-prices")} (Pydantic), both under the MIT license.
+#
+# model = input output cached_input cache_creation per_call; the first four per million tokens, - if absent.
+# An indented row is a tier of the model above it, with its first day, service tier and >input size.
+date {today}""")
+    for maker, (litellm_providers, pattern) in MAKERS.items():
+        provider = next(p for p in providers if p.id == maker)
+        entries = {re.sub(r"-(0|latest)$", "", m.id) if maker == "anthropic" else m.id: {} for m in provider.models}
+        for source in reversed(litellm_providers):
+            for key, entry in litellm.items():
+                if entry.get("litellm_provider") == source and not (maker == "aws" and "/" in key):
+                    entries[key.split("/")[-1]] = entry
+        table: dict[str, dict[str, Sheet]] = {}
+        print(f"\n# {provider.name}")
+        for name, entry in sorted(entries.items()):
+            if not re.match(pattern, name) or re.search(OTHER_MEDIA, name) or name in IMPLAUSIBLE:
+                continue
+            model = provider.find_model(name)
+            sheets = reconcile(name, litellm_sheet(entry), genai_sheets(model) if model else {}, today)
+            if sheets and any(sheets[""]["", 0]) and sheets != table.get(re.sub(RELEASE, "", name)):
+                table[name] = sheets
+                print(rows(name, sheets), end="")
+
+
+if __name__ == "__main__":
+    main()
