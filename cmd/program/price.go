@@ -2,19 +2,28 @@ package program
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/pricefile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
+// maxPriceFileBytes is about ten times the size of LiteLLM's file.
+const maxPriceFileBytes = 64 << 20
+
 func (p *program) newPriceCommand() *cobra.Command {
 	return p.group("price", "Edit the prices from which cost is computed", `  memory-graph price set my-model 2 8 --cached-input 0.5
+  memory-graph price defaults on
   memory-graph price list`,
-		p.newPriceListCommand(), p.newPriceSetCommand(), p.newPriceLoadCommand(), p.newPriceRemoveCommand())
+		p.newPriceListCommand(), p.newPriceSetCommand(), p.newPriceLoadCommand(), p.newPriceRemoveCommand(),
+		p.newPriceDefaultsCommand(), p.newPriceCurrencyCommand())
 }
 
 func (c *call) showPrices(table *pb.PriceTable, err error) error {
@@ -24,35 +33,50 @@ func (c *call) showPrices(table *pb.PriceTable, err error) error {
 	if c.out.Format == render.FormatCSV {
 		return c.out.CSV(render.PriceRows(table))
 	}
-	return c.out.Show(table, func() string {
-		if len(table.GetPrices()) == 0 {
-			return "no prices; set one with: memory-graph price set MODEL INPUT_PRICE OUTPUT_PRICE"
-		}
-		return render.Table(render.PriceRows(table)) + "\nPrices are per million tokens."
-	})
+	return c.out.Show(table, func() string { return render.PriceTable(table) })
+}
+
+// updatePrices shows the table after an update. As text, a long one is cut to the models of the update.
+func (c *call) updatePrices(ctx context.Context, req *pb.UpdatePricesRequest) error {
+	table, err := c.usage().UpdatePrices(ctx, req)
+	if err != nil {
+		return err
+	}
+	return c.out.Show(table, func() string { return render.UpdatedPrices(table, req.Prices) })
 }
 
 func (p *program) newPriceListCommand() *cobra.Command {
+	req := &pb.ListPricesRequest{}
 	return p.client(verb{
 		use: "list", short: "List the prices per million tokens", args: cobra.NoArgs, formats: []render.Format{render.FormatCSV},
-		example: "  memory-graph price list -o json > prices.json",
+		example: "  memory-graph price list -o json > prices.json\n  memory-graph price list --defaults",
+		flags: func(cmd *cobra.Command) {
+			cmd.Flags().BoolVar(&req.IncludeDefaults, "defaults", false, "also list the built-in list prices")
+		},
 		run: func(ctx context.Context, c *call, _ []string) error {
-			return c.showPrices(c.usage().ListPrices(ctx, &pb.ListPricesRequest{}))
+			return c.showPrices(c.usage().ListPrices(ctx, req))
 		},
 	})
 }
 
 func (p *program) newPriceSetCommand() *cobra.Command {
-	var cached, creation *string
+	var cached, creation, perCall *string
+	tier := &pb.PriceTier{}
 	return p.client(verb{
 		use: "set MODEL INPUT_PRICE OUTPUT_PRICE", short: "Set what a million tokens of a model cost", args: cobra.ExactArgs(3), kind: plain,
-		long: `set replaces the prices of a model. They are per million tokens, in one currency of your choice, and apply to past
-calls too. MODEL also covers its dated releases and provider prefixes: gpt-4o covers openai/gpt-4o-2024-08-06, but
-not gpt-4o-mini.`,
-		example: "  memory-graph price set my-model 2 8 --cached-input 0.5",
+		long: `set replaces the prices of a model, with its tiers. They are per million tokens, and apply to past calls too. With
+--from, --above or --service-tier it sets one tier and keeps the others. MODEL also covers its dated releases and its
+names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`,
+		example: `  memory-graph price set my-model 2 8 --cached-input 0.5
+  memory-graph price set my-model 4 12 --above 200000`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().Var(optionalText{&cached}, "cached-input", "price of input that was read from the provider's cache (default: INPUT_PRICE)")
-			cmd.Flags().Var(optionalText{&creation}, "cache-creation", "price of input that was written to that cache (default: INPUT_PRICE)")
+			f := cmd.Flags()
+			f.Var(optionalText{&cached}, "cached-input", "price of input that was read from the provider's cache (default: INPUT_PRICE)")
+			f.Var(optionalText{&creation}, "cache-creation", "price of input that was written to that cache (default: INPUT_PRICE)")
+			f.Var(optionalText{&perCall}, "per-call", "price of each call, in addition to its tokens")
+			f.StringVar(&tier.FromDate, "from", "", "only for calls from this date on, in UTC, such as 2026-03-01")
+			f.Int32Var(&tier.AboveInputTokens, "above", 0, "only for calls with more input tokens than this, such as 200000")
+			f.StringVar(&tier.ServiceTier, "service-tier", "", "only for calls in this service tier, such as flex")
 		},
 		run: func(ctx context.Context, c *call, args []string) (err error) {
 			parse := func(name string, text *string) *float64 {
@@ -65,29 +89,97 @@ not gpt-4o-mini.`,
 				}
 				return &price
 			}
-			price := &pb.ModelPrice{
-				Model: args[0], Input: parse("INPUT_PRICE", &args[1]), Output: parse("OUTPUT_PRICE", &args[2]),
-				CachedInput: parse("--cached-input", cached), CacheCreation: parse("--cache-creation", creation),
-			}
+			tier.Input, tier.Output, tier.PerCall = parse("INPUT_PRICE", &args[1]), parse("OUTPUT_PRICE", &args[2]), parse("--per-call", perCall)
+			tier.CachedInput, tier.CacheCreation = parse("--cached-input", cached), parse("--cache-creation", creation)
 			if err != nil {
 				return err
 			}
-			return c.showPrices(c.usage().UpdatePrices(ctx, &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}}))
+			price, err := c.priceWith(ctx, strings.ToLower(strings.TrimSpace(args[0])), tier)
+			if err != nil {
+				return err
+			}
+			return c.updatePrices(ctx, &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}})
 		},
 	})
+}
+
+// priceWith returns the current price of a model with one tier replaced. A tier without conditions replaces all of it.
+func (c *call) priceWith(ctx context.Context, model string, tier *pb.PriceTier) (*pb.ModelPrice, error) {
+	hasSameConditions := func(t *pb.PriceTier) bool {
+		return t.FromDate == tier.FromDate && t.AboveInputTokens == tier.AboveInputTokens && strings.EqualFold(t.ServiceTier, tier.ServiceTier)
+	}
+	if hasSameConditions(&pb.PriceTier{}) {
+		return pricefile.Price(model, []*pb.PriceTier{tier}), nil
+	}
+	table, err := c.usage().ListPrices(ctx, &pb.ListPricesRequest{})
+	price := &pb.ModelPrice{Model: model}
+	if i := slices.IndexFunc(table.GetPrices(), func(p *pb.ModelPrice) bool { return p.Model == model }); i >= 0 {
+		price = table.Prices[i]
+	}
+	price.Tiers = append(slices.DeleteFunc(price.Tiers, hasSameConditions), tier)
+	return price, err
 }
 
 func (p *program) newPriceLoadCommand() *cobra.Command {
 	return p.client(verb{
 		use: "load FILE", short: "Set the prices in a JSON file, all or none", args: cobra.ExactArgs(1), kind: plain,
-		long:    "load reads what `price list -o json` prints; - is standard input. Models that the file does not name keep their prices.",
-		example: `  echo '{"prices": [{"model": "my-model", "input": 2, "output": 8}]}' | memory-graph price load -`,
+		long: "load reads what `price list -o json` prints, LiteLLM's model_prices_and_context_window.json, or the data.json of\n" +
+			"genai-prices; - is standard input. Models that the file does not name keep their prices.",
+		example: `  echo '{"prices": [{"model": "my-model", "input": 2, "output": 8}]}' | memory-graph price load -
+  memory-graph price load model_prices_and_context_window.json`,
 		run: func(ctx context.Context, c *call, args []string) error {
-			req, err := readOne(p, args[0], func() *pb.UpdatePricesRequest { return &pb.UpdatePricesRequest{} })
+			file, err := p.readPriceFile(args[0])
 			if err != nil {
 				return err
 			}
-			return c.showPrices(c.usage().UpdatePrices(ctx, req))
+			table, err := c.usage().ListPrices(ctx, &pb.ListPricesRequest{})
+			if err != nil {
+				return err
+			}
+			if err := file.CheckCurrency(table); err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
+			}
+			for _, warning := range file.Warnings() {
+				fmt.Fprintf(c.stderr, "warning: %s\n", render.Sanitize(warning))
+			}
+			return c.updatePrices(ctx, file.Request)
+		},
+	})
+}
+
+func (p *program) readPriceFile(name string) (*pricefile.File, error) {
+	raw, err := p.readAtMost(name, maxPriceFileBytes)
+	if err != nil {
+		return nil, err
+	}
+	if raw, err = textfile.Decode(raw); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	file, err := pricefile.Read(raw)
+	if err != nil {
+		return nil, usagef("%s: %w", name, err)
+	}
+	return file, nil
+}
+
+func (p *program) newPriceDefaultsCommand() *cobra.Command {
+	return p.client(verb{
+		use: "defaults on|off|auto", short: "Choose when the built-in list prices apply", args: cobra.ExactArgs(1), kind: plain,
+		long:    "With auto, the default, the list prices apply while you have no prices of your own. With on, they apply to the models\nthat you have not priced.",
+		example: "  memory-graph price defaults on",
+		run: func(ctx context.Context, c *call, args []string) error {
+			return c.updatePrices(ctx, &pb.UpdatePricesRequest{Defaults: args[0]})
+		},
+	})
+}
+
+func (p *program) newPriceCurrencyCommand() *cobra.Command {
+	return p.client(verb{
+		use: "currency CODE", short: "Name the currency of your prices", args: cobra.ExactArgs(1), kind: plain,
+		long:    "currency converts nothing. The list prices and the costs that applications state count only if it is USD, the default.",
+		example: "  memory-graph price currency EUR",
+		run: func(ctx context.Context, c *call, args []string) error {
+			return c.updatePrices(ctx, &pb.UpdatePricesRequest{Currency: args[0]})
 		},
 	})
 }
@@ -97,7 +189,7 @@ func (p *program) newPriceRemoveCommand() *cobra.Command {
 		use: "remove MODEL...", short: "Remove the prices of models", args: cobra.MinimumNArgs(1), kind: plain,
 		example: "  memory-graph price remove my-model",
 		run: func(ctx context.Context, c *call, args []string) error {
-			return c.showPrices(c.usage().UpdatePrices(ctx, &pb.UpdatePricesRequest{Remove: args}))
+			return c.updatePrices(ctx, &pb.UpdatePricesRequest{Remove: args})
 		},
 	})
 }

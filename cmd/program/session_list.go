@@ -34,6 +34,9 @@ func newSessionFilter() *sessionFilter {
 	f.Var(optionalText{&s.req.Agent}, "agent", "only sessions with a call of the agent with this name")
 	f.Var(optionalText{&s.req.Tool}, "tool", "only sessions that invoked this tool")
 	f.Var(optionalText{&s.req.Template}, "template", "only sessions with a call from the template with this name")
+	f.Var(optionalText{&s.req.Environment}, "environment", "only sessions with a call in this environment")
+	f.Var(optionalText{&s.req.Release}, "release", "only sessions with a call of this release")
+	f.StringArrayVar(&s.req.Tags, "tag", nil, "only sessions with a call that has this tag; may be repeated")
 	return s
 }
 

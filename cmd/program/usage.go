@@ -31,14 +31,16 @@ func (p *program) newUsageCommand() *cobra.Command {
 		use: "usage", short: "Show calls, tokens, cost, latency and failures by model, agent, tool or time", args: cobra.NoArgs,
 		formats: []render.Format{render.FormatCSV},
 		long: `usage sums the model calls and tool invocations in the graph, by their own timestamps. Deleted and archived
-sessions do not count. Cost comes from the price table (memory-graph price), which is empty until you fill it.`,
+sessions do not count. Cost comes from your prices (memory-graph price), else from what the application stated,
+else from the built-in list prices.`,
 		example: `  memory-graph usage --by model,day --after 30d
   memory-graph usage --by tool --sort tool_failures
   memory-graph usage --by metadata.team,month --time-zone Europe/Berlin -o csv`,
 		flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.StringSliceVar(&by, "by", []string{"model"},
-				"group by model, agent, tool, template, template_version, session, metadata.KEY, and one of hour, day, week and month")
+				"group by model, agent, tool, template, template_version, session, environment, release, tag, metadata.KEY, "+
+					"and one of hour, day, week and month")
 			f.StringVar(&after, "after", "", "from this time on: a date, RFC 3339, or a duration ago such as 7d")
 			f.StringVar(&before, "before", "", "up to this time, which is not included")
 			f.StringVar(&req.TimeZone, "time-zone", "", "IANA zone of the groups, and of dates in --after and --before (default UTC)")
@@ -46,6 +48,9 @@ sessions do not count. Cost comes from the price table (memory-graph price), whi
 			f.Var(optionalText{&req.Agent}, "agent", "only the agent with this name")
 			f.Var(optionalText{&req.Tool}, "tool", "only invocations of this tool")
 			f.Var(optionalText{&req.Template}, "template", "only the template with this name")
+			f.Var(optionalText{&req.Environment}, "environment", "only calls in this environment")
+			f.Var(optionalText{&req.Release}, "release", "only calls of this release")
+			f.StringArrayVar(&req.Tags, "tag", nil, "only calls with this tag; may be repeated")
 			f.StringVar(&session, "session", "", "only this session: its id or session_key")
 			f.StringArrayVar(&metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
 			f.StringVar(&req.OrderBy, "sort", "", "highest first by calls, total_tokens, cost, failed_calls, tool_calls or tool_failures")

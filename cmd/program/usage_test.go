@@ -59,6 +59,25 @@ func TestUsageAndPrices(t *testing.T) {
 	run(saved, exitOK, "m 2 10", "price", "load", "-")
 	run("", exitUsage, "decimal point", "price", "set", "m", "2,50", "10")
 	run("", exitFailed, "metadata.KEY", "usage", "--by", "user")
+
+	run(usageCall("d", "azure/gpt-4o-2024-08-06", "bob", "2026-03-02T00:00:00Z"), exitOK, "", "record")
+	listed := []string{"usage", "--model", "azure/gpt-4o-2024-08-06"}
+	run("", exitOK, "unpriced", listed...)
+	run("", exitOK, "apply to every model", "price", "defaults", "on")
+	run("", exitOK, "COST USD", listed...)
+	run("", exitOK, "0.0035 0 0 0 0 The cost uses the list prices of 20", listed...)
+	run("", exitOK, "gpt-4o 2.5 10 1.25 USD list", "price", "list", "--defaults")
+	run("", exitOK, "m 2 10 USD own m 4 20 2026-03-01 USD own", "price", "set", "m", "4", "20", "--from", "2026-03-01")
+	run("", exitOK, "cost 0.0060 USD", "session", "totals", "4711")
+	run("", exitFailed, "must be one of", "price", "set", "m", "4", "20", "--above", "5")
+	liteLLM := `{"m": {"input_cost_per_token": 1e-6, "output_cost_per_token": 5e-6}}`
+	run(liteLLM, exitOK, "m 1 5 USD own Prices", "price", "load", "-")
+	run("", exitFailed, "list prices are in USD", "price", "currency", "EUR")
+	run("", exitOK, "do not apply", "price", "defaults", "auto")
+	run("", exitOK, "m 1 5 EUR", "price", "currency", "eur")
+	run(liteLLM, exitFailed, "the price table is in EUR", "price", "load", "-")
+	run("", exitOK, "no sessions match", "session", "list", "--tag", "pilot")
+	run("", exitOK, "(none) (none) 4 1", "usage", "--by", "environment,tags", "--release", "")
 }
 
 func TestAnErasedSubjectLeavesNoUsageValueInAnyFile(t *testing.T) {

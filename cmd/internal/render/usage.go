@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"slices"
@@ -47,7 +48,9 @@ func decimal(f *float64) string {
 // usageHeading names the cells of usageCells.
 var usageHeading = strings.Fields(`calls failed_calls prompt_tokens completion_tokens total_tokens cached_tokens cache_creation_tokens
 	reasoning_tokens calls_without_tokens cost unpriced_calls latency_mean_ms latency_p50_ms latency_p90_ms latency_p95_ms latency_p99_ms
-	tool_calls tool_failures tool_mean_ms tool_p50_ms tool_p90_ms tool_p95_ms tool_p99_ms`)
+	tool_calls tool_failures tool_mean_ms tool_p50_ms tool_p90_ms tool_p95_ms tool_p99_ms currency
+	first_token_mean_ms first_token_p50_ms first_token_p90_ms first_token_p95_ms first_token_p99_ms
+	embedding_calls embedding_failures embedding_tokens embedding_cost rerank_calls rerank_failures rerank_tokens rerank_cost`)
 
 func usageCells(r *pb.UsageRow) []string {
 	latency := func(l *pb.Latency) []string {
@@ -60,7 +63,11 @@ func usageCells(r *pb.UsageRow) []string {
 		integer(r.GetCalls()), integer(r.GetFailedCalls()), integer(r.GetPromptTokens()), integer(r.GetCompletionTokens()),
 		integer(r.GetTotalTokens()), integer(r.GetCachedTokens()), integer(r.GetCacheCreationTokens()), integer(r.GetReasoningTokens()),
 		integer(r.GetCallsWithoutTokens()), decimal(r.Cost), integer(r.GetUnpricedCalls()),
-	}, latency(r.GetLatency()), []string{integer(r.GetToolCalls()), integer(r.GetToolFailures())}, latency(r.GetToolLatency()))
+	}, latency(r.GetLatency()), []string{integer(r.GetToolCalls()), integer(r.GetToolFailures())}, latency(r.GetToolLatency()),
+		[]string{r.GetCurrency()}, latency(r.GetTimeToFirstToken()), []string{
+			integer(r.GetEmbeddingCalls()), integer(r.GetEmbeddingFailures()), integer(r.GetEmbeddingTokens()), decimal(r.EmbeddingCost),
+			integer(r.GetRerankCalls()), integer(r.GetRerankFailures()), integer(r.GetRerankTokens()), decimal(r.RerankCost),
+		})
 }
 
 // UsageCSV returns the heading and the rows of a reply, with every figure and without the total.
@@ -75,10 +82,16 @@ func UsageCSV(groupBy []string, reply *pb.UsageResponse) (heading []string, rows
 	return slices.Concat(groupBy, usageHeading), rows
 }
 
+// allCalls counts chat, embedding and reranking calls.
+func allCalls(r *pb.UsageRow) int64 { return r.GetCalls() + r.GetEmbeddingCalls() + r.GetRerankCalls() }
+
+// withCurrency appends a currency, if there is one.
+func withCurrency(text, currency string) string { return strings.TrimSpace(text + " " + currency) }
+
 // costText never shows unpriced calls as free. A plus sign marks a cost that leaves some out.
 func costText(r *pb.UsageRow) string {
 	switch {
-	case r.GetCalls() == 0:
+	case allCalls(r) == 0:
 		return "-"
 	case r.Cost == nil:
 		return "unpriced"
@@ -101,6 +114,13 @@ func tokensText(r *pb.UsageRow, n int64) string {
 	return integer(n)
 }
 
+func embeddedTokensText(r *pb.UsageRow) string {
+	if r.GetEmbeddingTokens() == 0 && r.GetEmbeddingCalls() > 0 {
+		return "-"
+	}
+	return integer(r.GetEmbeddingTokens())
+}
+
 func percentileTexts(l *pb.Latency) []string {
 	if l == nil {
 		return []string{"-", "-"}
@@ -114,14 +134,25 @@ func UsageTable(groupBy []string, reply *pb.UsageResponse) string {
 	if len(reply.GetRows()) == 0 {
 		return "no calls or tool invocations match"
 	}
-	heading := []string{"calls", "failed", "input", "cached", "output", "reasoning", "cost", "p50 ms", "p95 ms", "tool calls", "tool failures"}
+	heading := []string{
+		"calls", "failed", "input", "cached", "output", "reasoning", withCurrency("cost", reply.GetCurrency()),
+		"p50 ms", "p95 ms", "tool calls", "tool failures",
+	}
+	hasOtherCalls := allCalls(total) > total.GetCalls()
 	figures := func(r *pb.UsageRow) []string {
-		return slices.Concat([]string{
+		cells := slices.Concat([]string{
 			integer(r.GetCalls()), integer(r.GetFailedCalls()), tokensText(r, r.GetPromptTokens()), tokensText(r, r.GetCachedTokens()),
 			tokensText(r, r.GetCompletionTokens()), tokensText(r, r.GetReasoningTokens()), costText(r),
 		}, percentileTexts(r.GetLatency()), []string{integer(r.GetToolCalls()), integer(r.GetToolFailures())})
+		if hasOtherCalls {
+			cells = append(cells, integer(r.GetEmbeddingCalls()), embeddedTokensText(r), integer(r.GetRerankCalls()))
+		}
+		return cells
 	}
-	if total.GetCalls() == 0 {
+	if hasOtherCalls {
+		heading = append(heading, "embeddings", "embedded tokens", "rerankings")
+	}
+	if allCalls(total) == 0 {
 		heading = []string{"tool calls", "tool failures", "p50 ms", "p95 ms"}
 		figures = func(r *pb.UsageRow) []string {
 			return append([]string{integer(r.GetToolCalls()), integer(r.GetToolFailures())}, percentileTexts(r.GetToolLatency())...)
@@ -141,7 +172,14 @@ func UsageTable(groupBy []string, reply *pb.UsageResponse) string {
 	if len(rows) > 1 || reply.GetTruncated() {
 		rows = append(rows, slices.Concat([]string{"total"}, make([]string, max(0, len(groupBy)-1)), figures(total)))
 	}
-	return Table(slices.Concat(groupBy, heading), rows) + "\n" + unpricedNote(reply)
+	return Table(slices.Concat(groupBy, heading), rows) + "\n" + listPricesNote(reply) + unpricedNote(reply)
+}
+
+func listPricesNote(reply *pb.UsageResponse) string {
+	if reply.GetDefaultPricesDate() == "" {
+		return ""
+	}
+	return "\nThe cost uses the list prices of " + Sanitize(reply.GetDefaultPricesDate()) + ".\n"
 }
 
 func unpricedNote(reply *pb.UsageResponse) string {
@@ -149,8 +187,7 @@ func unpricedNote(reply *pb.UsageResponse) string {
 	if total.GetUnpricedCalls() == 0 {
 		return ""
 	}
-	note := fmt.Sprintf("\nThe cost leaves out %d of %d calls: %d without token counts, %d without a price.\n", total.GetUnpricedCalls(),
-		total.GetCalls(), total.GetCallsWithoutTokens(), total.GetUnpricedCalls()-total.GetCallsWithoutTokens())
+	note := fmt.Sprintf("\nThe cost leaves out %d of %d calls, for lack of a price or of token counts.\n", total.GetUnpricedCalls(), allCalls(total))
 	if len(models) > 0 {
 		note += "No price for: " + Truncate(oneLine(strings.Join(models, ", ")), 300) + "\n" +
 			"Set one with: memory-graph price set MODEL INPUT_PRICE OUTPUT_PRICE\n"
@@ -158,26 +195,23 @@ func unpricedNote(reply *pb.UsageResponse) string {
 	return note
 }
 
-// PriceRows returns the heading and the rows of a price table.
-func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
-	for _, p := range table.GetPrices() {
-		rows = append(rows, []string{p.GetModel(), decimal(p.Input), decimal(p.Output), decimal(p.CachedInput), decimal(p.CacheCreation)})
-	}
-	return []string{"model", "input", "output", "cached_input", "cache_creation"}, rows
-}
-
 // SessionSummaryTable formats sessions with their totals, one row each.
 func SessionSummaryTable(sessions []*pb.SessionSummary) string {
 	var rows [][]string
+	currency := ""
 	for _, s := range sessions {
 		u := s.GetUsage()
+		currency = cmp.Or(currency, u.GetCurrency())
 		rows = append(rows, []string{
 			s.GetId(), s.GetState(), Timestamp(s.GetLastActivityAt()), integer(s.GetTurns()), integer(u.GetCalls()),
-			tokensText(u, u.GetTotalTokens()), costText(u), integer(u.GetFailedCalls() + u.GetToolFailures()), strings.Join(s.GetModels(), ","),
-			s.GetMetadata()["session_key"], s.GetFirstPrompt(),
+			tokensText(u, u.GetTotalTokens()), costText(u),
+			integer(u.GetFailedCalls() + u.GetToolFailures() + u.GetEmbeddingFailures() + u.GetRerankFailures()),
+			strings.Join(s.GetModels(), ","), s.GetMetadata()["session_key"], s.GetFirstPrompt(),
 		})
 	}
-	return TableWithCellWidth([]string{"id", "state", "last activity", "turns", "calls", "tokens", "cost", "failures", "models", "key", "first prompt"}, rows, 40)
+	return TableWithCellWidth([]string{
+		"id", "state", "last activity", "turns", "calls", "tokens", withCurrency("cost", currency), "failures", "models", "key", "first prompt",
+	}, rows, 40)
 }
 
 // SessionSummaryFields formats the totals of one session.
@@ -185,8 +219,11 @@ func SessionSummaryFields(s *pb.SessionSummary) string {
 	u := s.GetUsage()
 	return Fields("id", s.GetId(), "state", s.GetState(), "started", Timestamp(s.GetStartedAt()), "last activity", Timestamp(s.GetLastActivityAt()),
 		"turns", integer(s.GetTurns()), "calls", fmt.Sprintf("%d (%d failed, %d unpriced)", u.GetCalls(), u.GetFailedCalls(), u.GetUnpricedCalls()),
-		"input tokens", tokensText(u, u.GetPromptTokens()), "output tokens", tokensText(u, u.GetCompletionTokens()), "cost", costText(u),
+		"input tokens", tokensText(u, u.GetPromptTokens()), "output tokens", tokensText(u, u.GetCompletionTokens()),
+		"embeddings", fmt.Sprintf("%d (%s tokens)", u.GetEmbeddingCalls(), embeddedTokensText(u)), "rerankings", integer(u.GetRerankCalls()),
+		"cost", withCurrency(costText(u), u.GetCurrency()),
 		"tool calls", fmt.Sprintf("%d (%d failed)", u.GetToolCalls(), u.GetToolFailures()), "models", strings.Join(s.GetModels(), ", "),
 		"agents", strings.Join(s.GetAgents(), ", "), "tools", strings.Join(s.GetTools(), ", "), "metadata", KeyValues(s.GetMetadata()),
+		"environments", strings.Join(s.GetEnvironments(), ", "), "releases", strings.Join(s.GetReleases(), ", "), "tags", strings.Join(s.GetTags(), ", "),
 		"first prompt", oneLine(s.GetFirstPrompt()))
 }
