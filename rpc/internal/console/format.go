@@ -29,7 +29,9 @@ func templateFuncs() template.FuncMap {
 		"duration": func(d time.Duration) string { return millis(float64(d.Milliseconds())) },
 		"list":     func(values ...any) []any { return values },
 		"words":    func(name string) string { return strings.ReplaceAll(name, "_", " ") },
-		"failures": func(u *pb.UsageRow) int64 { return u.GetFailedCalls() + u.GetToolFailures() },
+		"failures": func(u *pb.UsageRow) int64 {
+			return u.GetFailedCalls() + u.GetToolFailures() + u.GetEmbeddingFailures() + u.GetRerankFailures()
+		},
 	}
 }
 
@@ -81,7 +83,7 @@ func share(fraction float64) string {
 	return fmt.Sprintf("%.0f%%", fraction*100)
 }
 
-// amount formats money. It has no symbol, because the price table names no currency.
+// amount formats money, without its currency.
 func amount(value float64) string {
 	switch {
 	case value >= 1 || value == 0:
@@ -94,13 +96,14 @@ func amount(value float64) string {
 
 // cost formats the cost of a group, as a lower bound if some of its calls have no price.
 func cost(u *pb.UsageRow) string {
-	switch {
-	case u == nil || u.Cost == nil:
+	if u == nil || u.Cost == nil {
 		return absent
-	case u.GetUnpricedCalls() > 0:
-		return "≥ " + amount(u.GetCost())
 	}
-	return amount(u.GetCost())
+	text := strings.TrimSpace(amount(u.GetCost()) + " " + u.GetCurrency())
+	if u.GetUnpricedCalls() > 0 {
+		return "≥ " + text
+	}
+	return text
 }
 
 // tokens formats the tokens of a group, unless none of its calls stated any.

@@ -12,15 +12,27 @@ import (
 
 const sessionsPerPage = 50
 
+// filter returns nil if a parameter is not set. `without` selects the calls that state no such value, which an empty form
+// field cannot express.
+func (v *visit) filter(name string) *string {
+	if value := v.Param(name); value != "" || v.Param("without") == name {
+		return &value
+	}
+	return nil
+}
+
+func (v *visit) labelFilters() (environment, release *string, tags []string) {
+	if tag := v.filter("tag"); tag != nil {
+		tags = []string{*tag}
+	}
+	return v.filter("environment"), v.filter("release"), tags
+}
+
 // sessionFilter returns the request that the query string describes.
 func sessionFilter(v *visit) (req *pb.ListSessionSummariesRequest, err error) {
 	req = &pb.ListSessionSummariesRequest{Limit: sessionsPerPage, PageToken: v.Param("page"), HasFailure: v.Param("failed") != ""}
-	for name, field := range map[string]**string{"model": &req.Model, "agent": &req.Agent, "tool": &req.Tool} {
-		// `without` selects the calls that state no such value, which an empty form field cannot express.
-		if value := v.Param(name); value != "" || v.Param("without") == name {
-			*field = &value
-		}
-	}
+	req.Model, req.Agent, req.Tool = v.filter("model"), v.filter("agent"), v.filter("tool")
+	req.Environment, req.Release, req.Tags = v.labelFilters()
 	if key, value, ok := strings.Cut(v.Param("metadata"), "="); ok {
 		req.Metadata = map[string]string{strings.TrimSpace(key): strings.TrimSpace(value)}
 	} else {

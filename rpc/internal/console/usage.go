@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"net/url"
 	"slices"
@@ -22,6 +23,8 @@ const (
 	maxLabels = 6
 )
 
+var labelDimensions = []string{"environment", "release", "tag"}
+
 // A metric is what the chart and the bars measure.
 type metric struct {
 	Name, orderBy string
@@ -40,7 +43,7 @@ func metricNamed(name string) metric {
 	return metric{"tokens", "total_tokens", func(u *pb.UsageRow) float64 { return float64(u.GetTotalTokens()) }, whole}
 }
 
-// A breakdown is usage by model, agent or tool.
+// A breakdown is usage by one dimension.
 type breakdown struct {
 	By        string
 	Rows      []breakdownRow
@@ -55,14 +58,18 @@ type breakdownRow struct {
 }
 
 type usageView struct {
-	Total      *pb.UsageRow
-	Unpriced   []string
-	Days       string
-	Metric     metric
-	Chart      chart
-	Breakdowns []breakdown
+	Total    *pb.UsageRow
+	Unpriced []string
+	Days     string
+	// PricesDate is that of the list prices, if they priced a call.
+	Currency, PricesDate string
+	Metric               metric
+	Chart                chart
+	Breakdowns           []breakdown
 	// first and last are the first and the last day of the range.
 	first, last time.Time
+	// labels are the filters by environment, release and tag, which links keep.
+	labels url.Values
 }
 
 // From returns the first day, as a date field has it.
@@ -71,9 +78,18 @@ func (u *usageView) From() string { return u.first.Format(time.DateOnly) }
 // To returns the last day, likewise.
 func (u *usageView) To() string { return u.last.Format(time.DateOnly) }
 
+// Calls counts the chat, embedding and reranking calls of a row.
+func (*usageView) Calls(r *pb.UsageRow) int64 {
+	return r.GetCalls() + r.GetEmbeddingCalls() + r.GetRerankCalls()
+}
+
+// FailuresLink returns the list of the page's sessions that have a failure.
+func (u *usageView) FailuresLink() string { return u.sessionsLink(u.first, u.last, "failed", "1") }
+
 // sessionsLink returns the list of the sessions that were active from one day to another.
-func sessionsLink(first, last time.Time, by, name string) string {
+func (u *usageView) sessionsLink(first, last time.Time, by, name string) string {
 	query := url.Values{"from": {first.Format(time.DateOnly)}, "to": {last.Format(time.DateOnly)}}
+	maps.Copy(query, u.labels)
 	if name != "" {
 		query.Set(by, name)
 	} else if by != "" {
@@ -118,13 +134,19 @@ func parsePeriod(name string, zone *time.Location) time.Time {
 
 func (c *console) usagePage(v *visit) error {
 	v.Section = "usage"
-	view := &usageView{Metric: metricNamed(v.Param("metric"))}
+	view := &usageView{Metric: metricNamed(v.Param("metric")), labels: url.Values{}}
+	for _, name := range labelDimensions {
+		if value := v.Param(name); value != "" {
+			view.labels.Set(name, value)
+		}
+	}
+	environment, release, tags := v.labelFilters()
 	if err := c.usageRange(v, view); err != nil {
 		return err
 	}
 	ask := func(orderBy string, limit int32, groupBy ...string) (*pb.UsageResponse, error) {
 		return c.usage.Usage(v.ctx, &pb.UsageRequest{
-			GroupBy: groupBy, OrderBy: orderBy, Limit: limit, TimeZone: v.Zone(),
+			GroupBy: groupBy, OrderBy: orderBy, Limit: limit, TimeZone: v.Zone(), Environment: environment, Release: release, Tags: tags,
 			After: timestamppb.New(view.first), Before: timestamppb.New(view.last.AddDate(0, 0, 1)),
 		})
 	}
@@ -135,10 +157,11 @@ func (c *console) usagePage(v *visit) error {
 	}
 	v.readLocally()
 	view.Total, view.Unpriced = overTime.GetTotal(), overTime.GetUnpricedModels()
+	view.Currency, view.PricesDate = overTime.GetCurrency(), overTime.GetDefaultPricesDate()
 	if v.Param("metric") == "" && view.Total.GetTotalTokens() == 0 {
 		view.Metric = metricNamed("calls")
 	}
-	for _, by := range []string{"model", "agent", "tool"} {
+	for _, by := range append([]string{"model", "agent", "tool"}, labelDimensions...) {
 		m := view.Metric
 		if by == "tool" {
 			m = metric{orderBy: "tool_calls", of: func(u *pb.UsageRow) float64 { return float64(u.GetToolCalls()) }}
@@ -149,11 +172,14 @@ func (c *console) usagePage(v *visit) error {
 		}
 		b := breakdown{By: by, Truncated: reply.GetTruncated()}
 		for _, row := range reply.GetRows() {
-			if by != "tool" && row.GetCalls() == 0 { // it has only tool invocations
+			if by != "tool" && view.Calls(row) == 0 { // it has only tool invocations
 				continue
 			}
 			name := row.GetGroup()[by]
-			b.Rows = append(b.Rows, breakdownRow{row, name, sessionsLink(view.first, view.last, by, name), ratio(m.of(row), m.of(reply.Rows[0]))})
+			b.Rows = append(b.Rows, breakdownRow{row, name, view.sessionsLink(view.first, view.last, by, name), ratio(m.of(row), m.of(reply.Rows[0]))})
+		}
+		if len(b.Rows) == 1 && b.Rows[0].Name == "" && slices.Contains(labelDimensions, by) {
+			continue // no call states it
 		}
 		view.Breakdowns = append(view.Breakdowns, b)
 	}
@@ -244,7 +270,7 @@ func (u *usageView) chart(period string, rows []*pb.UsageRow) chart {
 		col := column{
 			X: (float64(i) + 0.15) / float64(n), Width: 0.7 / float64(n), Middle: (float64(i) + 0.5) / float64(n),
 			Title: start.Format(labelLayout) + ": " + u.Metric.format(totals[name]) + " " + u.Metric.Name,
-			Link:  sessionsLink(start, starts[i+1].AddDate(0, 0, -1), "", ""),
+			Link:  u.sessionsLink(start, starts[i+1].AddDate(0, 0, -1), "", ""),
 		}
 		if i%every == every/2 {
 			col.Label = start.Format(labelLayout)

@@ -1,0 +1,54 @@
+package rpc
+
+import (
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+)
+
+func TestConsoleShowsLabelsEmbeddingsAndListPrices(t *testing.T) {
+	source, r := start(t), start(t)
+	call := source.record(obj{"model": "gpt-4o", "input": "q", "output": "a", "usage": obj{"prompt_tokens": 1000, "completion_tokens": 100}})
+	chunks, _ := source.exportAs(&pb.ExportRequest{})
+	labels := &pb.Labels{Environment: "staging", Release: "v7", Tags: []string{"<b>", "pilot"}}
+	for _, chunk := range chunks {
+		for _, n := range chunk.Nodes {
+			if c := n.GetRecording().GetCall(); c != nil {
+				c.Labels = labels
+			}
+		}
+	}
+	embedding := &pb.Node{Id: txn.NewID(), Type: pb.NodeType_NODE_TYPE_SPAN, SessionId: call.SessionId, Recording: &pb.Recording{Span: &pb.StoredSpan{
+		TraceId: "t", SpanId: "s", Kind: "embedding", Model: "text-embedding-3-small", TokenUsage: &pb.TokenUsage{PromptTokens: 50_000}, Labels: labels,
+	}}}
+	must[*pb.ImportResponse](t)(r.importChunks(append(chunks, &pb.ImportRequest{Nodes: []*pb.Node{embedding}})...))
+
+	w := r.browser()
+	w.page("usage?days=all&environment=staging", "0.0045 USD", "uses the list prices of", "By release", "&lt;b&gt;", "1 embedding", "environment=staging&amp;from=")
+	w.page("usage?days=all&tag=other", "No calls in this range")
+	w.page("sessions?environment=staging&release=v7&tag=pilot", call.SessionId, "0.0045 USD")
+	w.page("sessions?without=tag", "No session matches")
+
+	must[*emptypb.Empty](t)(r.DeleteSession(r.ctx("memory-graph-cascade", "true"), &pb.DeleteSessionRequest{SessionId: call.SessionId}))
+	w.page("usage?days=all", "No calls in this range")
+}
+
+func TestLevel2TakesAListedPriceTableBackButNoSetting(t *testing.T) {
+	r := startOtherCluster(t, 2)
+	table := must[*pb.PriceTable](t)(r.usage().ListPrices(r.ctx(), &pb.ListPricesRequest{}))
+	table.Prices = append(table.Prices, modelPrice)
+	req := &pb.UpdatePricesRequest{}
+	if err := protojson.Unmarshal(must[[]byte](t)(protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(table)), req); err != nil {
+		t.Fatal(err)
+	}
+	if got := must[*pb.PriceTable](t)(r.usage().UpdatePrices(r.ctx(), req)); len(got.Prices) != 1 || got.Currency != "" || got.DefaultsApply {
+		t.Errorf("got %v", got)
+	}
+	_, err := r.usage().UpdatePrices(r.ctx(), &pb.UpdatePricesRequest{Defaults: "on"})
+	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "level 3")
+}
