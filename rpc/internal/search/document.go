@@ -14,7 +14,8 @@ import (
 )
 
 // This file decides what of a node is searched and filtered. The texts come from the table of record kinds; a filter
-// needs labels in labelsOf and in newFilter. Any change here needs a new formatVersion.
+// needs labels in labelsOf and in newFilter. A change to the terms of a node that a release could store needs a new
+// formatVersion.
 
 const (
 	sessionType  = stored.SessionType
@@ -134,6 +135,10 @@ func labelsOf(n *pb.Node) (labels []term) {
 	add("status", n.GetToolInvocation().GetStatus())
 	if stored.Call(n).GetFailed() {
 		add("status", "failed")
+	}
+	of := stored.Call(n).GetLabels()
+	for _, l := range callLabels(of.GetEnvironment(), of.GetRelease(), of.GetTags()) {
+		add(l.name, l.text)
 	}
 	for _, a := range textAttachments(n) {
 		for _, id := range a.ChunkIds {

@@ -36,10 +36,15 @@ func Validate(req *pb.SearchRequest) error {
 		return graph.Invalidf("limit", "must be 0 to %d, got %d", MaxLimit, req.GetLimit())
 	case len(req.GetSessionMetadata()) > maxMetadataFilters:
 		return graph.Invalidf("session_metadata", "has %d entries, at most %d", len(req.GetSessionMetadata()), maxMetadataFilters)
+	case len(req.GetTags()) > maxTagFilters:
+		return graph.Invalidf("tags", "has %d tags, at most %d", len(req.GetTags()), maxTagFilters)
+	case slices.Contains(req.GetTags(), ""):
+		return graph.Invalidf("tags", "has an empty tag")
 	case !slices.Contains([]string{"", "pending", "running", "success", "failed"}, strings.ToLower(req.GetStatus())):
 		return graph.Invalidf("status", "must be pending, running, success or failed")
 	}
-	for _, f := range []field{{"session_id", req.GetSessionId()}, {"model", req.GetModel()}, {"agent", req.GetAgent()}} {
+	names := []field{{"session_id", req.GetSessionId()}, {"model", req.GetModel()}, {"agent", req.GetAgent()}}
+	for _, f := range append(names, callLabels(req.GetEnvironment(), req.GetRelease(), req.GetTags())...) {
 		if len(f.text) > graph.MaxNameBytes {
 			return graph.Invalidf(f.name, "is %d bytes, at most %d", len(f.text), graph.MaxNameBytes)
 		}
@@ -74,7 +79,7 @@ type filter struct {
 // only in the text.
 const maxConditions = 32
 
-func newFilter(x *index, view graph.View, req *pb.SearchRequest, q *query) (*filter, error) {
+func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*filter, error) {
 	f := &filter{index: x, masks: map[int][]uint8{}}
 	f.lookup.Digester = subject.Digester{Key: x.tx.Secret, Tenant: x.tx.Tenant}
 	for _, t := range searchable() {
@@ -118,6 +123,9 @@ func newFilter(x *index, view graph.View, req *pb.SearchRequest, q *query) (*fil
 		f.test(func(d document) bool { return d.session != 0 })
 	}
 	if err := f.restrictSessions(view, req.SessionMetadata); err != nil {
+		return nil, err
+	}
+	if err := f.restrictCalls(view, req); err != nil {
 		return nil, err
 	}
 	return f, f.restrictAgent(view, req.Agent)

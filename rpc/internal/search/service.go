@@ -71,10 +71,15 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 			return n.Type != stored.MemoryType || stored.Current(stored.Memory(n), now)
 		})
 	}
+	var warnings []string
+	if options.Signals, warnings, err = traceSignal(run.State.Graph, req.Q); err != nil {
+		return nil, err
+	}
 	reply, next, err := run.Search(req, options)
 	if err != nil {
 		return nil, err
 	}
+	reply.Warnings = append(reply.Warnings, warnings...)
 	if next > 0 {
 		reply.NextPageToken = pages.Sign(uint64(next), 0)
 	}

@@ -1,0 +1,167 @@
+package search
+
+// This file selects nodes by the model call that they belong to: by its labels, and by its trace.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+)
+
+const (
+	// maxTagFilters is the same as in usage.
+	maxTagFilters = 16
+	// traceWeight exceeds the sum of the other signals, so the responses of a trace come before any text that has its id.
+	traceWeight = 5
+	// maxTraceHits bounds the responses of a trace that a search returns.
+	maxTraceHits = 1000
+)
+
+// callLabels returns the labels of a call as fields.
+func callLabels(environment, release string, tags []string) []field {
+	fields := []field{{"environment", environment}, {"release", release}}
+	for _, tag := range tags {
+		fields = append(fields, field{"tags", tag})
+	}
+	return fields
+}
+
+// callFilter accepts what belongs to the calls with certain labels. Only responses have those in the index.
+type callFilter struct {
+	*index
+	view      stored.View
+	responses *postings
+	// decoded caches the lists of responses by segment, and retrieved the documents of those responses by session.
+	decoded   map[int][]posting
+	retrieved map[graph.Position]map[graph.Position]bool
+}
+
+func (f *filter) restrictCalls(view stored.View, req *pb.SearchRequest) error {
+	var labels []term
+	for _, l := range callLabels(req.Environment, req.Release, req.Tags) {
+		if l.text != "" {
+			labels = append(labels, label(l.name, l.text))
+		}
+	}
+	if len(labels) == 0 {
+		return nil
+	}
+	responses, err := f.postingsOf(labels...)
+	if responses.docs == 0 {
+		f.required = append(f.required, nil)
+	}
+	calls := &callFilter{f.index, view, responses, map[int][]posting{}, map[graph.Position]map[graph.Position]bool{}}
+	f.tests = append(f.tests, calls.admits)
+	return err
+}
+
+func (f *callFilter) admits(d document) (bool, error) {
+	switch d.nodeType {
+	case responseType:
+		return f.labelled(d.position)
+	case toolType:
+		return f.labelled(d.actor)
+	case promptType:
+		return f.answered(d.position)
+	case stored.DocumentType:
+		documents, err := f.documentsOf(d.session)
+		return documents[d.position], err
+	}
+	return false, nil
+}
+
+// labelled reports whether a response has the labels.
+func (f *callFilter) labelled(response graph.Position) (bool, error) {
+	r, found, err := f.find(response)
+	if err != nil || !found {
+		return false, err
+	}
+	if f.decoded[r.segment] == nil {
+		f.decoded[r.segment] = f.responses.lists[r.segment].decode(nil)
+	}
+	_, found = slices.BinarySearchFunc(f.decoded[r.segment], posting{doc: int32(r.doc)}, byDoc)
+	return found, nil
+}
+
+// answered reports whether a response to a prompt has the labels.
+func (f *callFilter) answered(prompt graph.Position) (found bool, err error) {
+	for e, err := range f.view.Edges(graph.EdgeWalk{Node: prompt, Type: pb.EdgeType_EDGE_TYPE_RESPONDS_TO, Incoming: true}) {
+		if err == nil {
+			found, err = f.labelled(e.From)
+		}
+		if err != nil || found {
+			return found, err
+		}
+	}
+	return false, nil
+}
+
+// documentsOf returns the documents that the calls of a session with the labels retrieved.
+func (f *callFilter) documentsOf(session graph.Position) (map[graph.Position]bool, error) {
+	documents := f.retrieved[session]
+	if documents != nil {
+		return documents, nil
+	}
+	documents = map[graph.Position]bool{}
+	f.retrieved[session] = documents
+	for e, err := range f.view.Walk(graph.Walk{Session: session, Type: responseType}) {
+		if err == nil {
+			err = f.addDocuments(documents, e.Position)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return documents, nil
+}
+
+func (f *callFilter) addDocuments(documents map[graph.Position]bool, response graph.Position) error {
+	if ok, err := f.labelled(response); err != nil || !ok {
+		return err
+	}
+	n, err := stored.Decode(f.view.NodeAt(response))
+	if err != nil || n.Node == nil {
+		return err
+	}
+	uses, err := record.Retrieved(f.view, n.Node)
+	for _, use := range uses {
+		rec, found, err := f.view.NodeByID(use.NodeId)
+		if err != nil {
+			return err
+		}
+		documents[rec.Position] = found
+	}
+	return err
+}
+
+// traceSignal returns the signal that makes hits of the responses of a trace, if the query is the id of one. The words of
+// the query still match, because an application may choose any text as an id.
+func traceSignal(view stored.View, query string) (signals []Signal, warnings []string, err error) {
+	id := strings.TrimSpace(query)
+	if id == "" || len(id) > graph.MaxNameBytes {
+		return nil, nil, nil
+	}
+	matches := map[graph.Position]float64{}
+	for _, spelling := range slices.Compact([]string{id, strings.ToLower(id)}) {
+		for n, err := range (record.Trace{View: view, ID: spelling}).Responses() {
+			if err != nil {
+				return nil, nil, err
+			}
+			if len(matches) == maxTraceHits {
+				warnings = append(warnings, fmt.Sprintf("only the newest %d responses of the trace were considered", maxTraceHits))
+				break
+			}
+			matches[n.Record.Position] = 1
+		}
+		if len(matches) > 0 {
+			scores := func(string, func(graph.Position) (bool, error)) (Scores, error) { return Scores{Matches: matches}, nil }
+			return []Signal{{Name: "trace", Weight: traceWeight, Scores: scores}}, warnings, nil
+		}
+	}
+	return nil, nil, nil
+}
