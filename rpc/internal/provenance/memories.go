@@ -49,11 +49,10 @@ func recalled(to, response, memory *node) link {
 // memoryDependents is the inverse of memorySources, newest first.
 func memoryDependents(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
-		index, ok := r.view.(graph.LookupView)
-		if !ok || !r.spend(rowSteps, nil) {
+		if !r.spend(rowSteps, nil) {
 			return
 		}
-		for at, err := range index.Lookup(0, graph.ReferenceKey(n.Id)) {
+		for at, err := range r.view.Lookup(0, graph.ReferenceKey(n.Id)) {
 			if !r.spend(rowSteps, err) {
 				return
 			}

@@ -39,6 +39,8 @@ type node struct {
 	parentID string
 	call     *pb.ModelCall
 	entry    *pb.ContextEntry
+	// digest is the lookup key that a document shares with its copies.
+	digest []byte
 	// created is the commit timestamp. The rest is of a memory.
 	created, updated int64
 	sourceIDs        []string
@@ -53,7 +55,7 @@ func compareNodes(a, b *node) int {
 
 // A reader reads and caches nodes. After its first error it finds nothing, and keeps that error.
 type reader struct {
-	view  graph.View
+	view  stored.View
 	steps int
 	err   error
 	// ids and positions hold nil for a node that is absent.
@@ -63,7 +65,7 @@ type reader struct {
 	contexts  map[graph.Position]*sessionContexts
 }
 
-func newReader(v graph.View) *reader {
+func newReader(v stored.View) *reader {
 	return &reader{
 		view: v, ids: map[string]*node{}, positions: map[graph.Position]*node{},
 		adjacency: map[graph.EdgeWalk][]*node{}, contexts: map[graph.Position]*sessionContexts{},
@@ -98,6 +100,9 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 	n.created = full.CreatedAt.AsTime().UnixNano()
 	if m := stored.Memory(full); m != nil {
 		n.updated, n.sourceIDs, n.supersedes = m.UpdatedAt.AsTime().UnixNano(), m.SourceIds, m.Supersedes
+	}
+	if keys := full.GetRecording().GetKeys(); full.Type == stored.DocumentType && len(keys) > 0 {
+		n.digest = keys[0]
 	}
 	r.ids[n.Id], r.positions[n.at] = n, n
 	return n

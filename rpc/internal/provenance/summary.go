@@ -52,6 +52,9 @@ func summarize(n *pb.Node) *pb.ProvenanceNode {
 	default:
 		s.Role, s.Name, s.Text = r.GetRole(), r.GetName(), r.GetText()
 	}
+	if d := r.GetDocument(); d != nil {
+		s.Name, s.Timestamp = cmp.Or(d.Source, d.Id), cmp.Or(d.RetrievedAt, s.Timestamp)
+	}
 	if m := r.GetMemory(); m != nil {
 		s.Text, s.Name = graph.MemoryValue(m), strings.Join(m.Namespace, "/")
 		if m.Key != m.Id {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // The directions of a walk.
@@ -51,6 +52,7 @@ var relations = []relation{
 	{edgeSources, edgeDependents},
 	{memorySources, memoryDependents},
 	{deletedSources, nil}, // no walk starts at a deleted node
+	{retrievedDocuments, retrievers},
 	{handoffsBefore, handoffSuccessors},
 	{recordedContext, recordedReaders},
 	{inferredContext, inferredReaders},
@@ -93,8 +95,8 @@ type walker struct {
 }
 
 // Walk returns the provenance of start, which is a node of v.
-func (q Query) Walk(v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
-	if graph.Hidden(start.Type) && start.Type != messageType && start.Type != memoryType {
+func (q Query) Walk(v stored.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
+	if graph.Hidden(start.Type) && start.Type != messageType && start.Type != memoryType && start.Type != stored.DocumentType {
 		return nil, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)
 	}
 	w := &walker{Query: q, reader: newReader(v), reply: &pb.ProvenanceResponse{Direction: q.direction}, reached: map[string]bool{}}
@@ -153,9 +155,10 @@ func (w *walker) expand(n *node) (complete bool) {
 	listed := map[[2]string]bool{}
 	complete = true
 	for l := range w.links(n) {
-		// Each call of a conversation saw all the messages before it: listing every such pair would be quadratic.
+		// Each call of a conversation saw all the messages before it, and each call of a trace has all the documents
+		// before it: listing every such pair would be quadratic.
 		key, known := [2]string{l.node.Id, l.relation}, w.reached[l.node.Id]
-		if known && l.relation == saw && n.Depth > 0 || listed[key] {
+		if known && (l.relation == saw || l.relation == retrieved) && n.Depth > 0 || listed[key] {
 			continue
 		}
 		if w.bytes > maxReplyBytes || !known && (int(n.Depth) == w.depth || len(w.queue) == w.limit) {
