@@ -1,5 +1,5 @@
-// Package console serves the web console: server-rendered pages of sessions, contexts, provenance, search, usage and the
-// cluster.
+// Package console serves the web console: server-rendered pages of sessions, contexts, traces, provenance, search, usage
+// and the cluster.
 //
 // It is a client of the public API. Every read is a call with the credential of the signed-in user, so a page can show
 // nothing that the API would refuse. It keeps no state between requests, and loads nothing from other hosts.
@@ -63,6 +63,7 @@ type console struct {
 	calls      graphgrpc.CallServiceClient
 	keys       graphgrpc.KeyServiceClient
 	provenance graphgrpc.ProvenanceServiceClient
+	traces     graphgrpc.TraceServiceClient
 }
 
 // New returns the handler of everything under [Path].
@@ -73,7 +74,7 @@ func newHandler(cfg Config, files fs.FS) (http.Handler, error) {
 		cfg: cfg, rendering: make(chan struct{}, maxRendering), issuer: issuer{OIDCConfig: cfg.OIDC},
 		graph: graphgrpc.NewMemoryGraphServiceClient(cfg.Conn), usage: graphgrpc.NewUsageServiceClient(cfg.Conn),
 		calls: graphgrpc.NewCallServiceClient(cfg.Conn), keys: graphgrpc.NewKeyServiceClient(cfg.Conn),
-		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn),
+		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn), traces: graphgrpc.NewTraceServiceClient(cfg.Conn),
 	}
 	if err := c.load(files); err != nil {
 		return nil, err
@@ -126,6 +127,7 @@ func (c *console) routes(files fs.FS) *http.ServeMux {
 		"GET nodes/{id}":             c.nodePage,
 		"GET context/{id}":           c.contextPage,
 		"GET why/{id}":               c.whyPage,
+		"GET traces/{id}":            c.tracePage,
 		"GET search":                 c.searchPage,
 		"GET memories":               c.memoriesPage,
 		"GET usage":                  c.usagePage,

@@ -23,6 +23,7 @@ const (
 	// maxEarlierResponses bounds the search for the call before.
 	maxEarlierResponses = 200
 	maxDroppedShown     = 20
+	maxDocumentsShown   = 100
 )
 
 // A contextPart is a message that a model saw, or its tool definitions.
@@ -261,6 +262,23 @@ type contextView struct {
 	Settings template.HTML
 	// Inferred is what came before a response whose input was not recorded.
 	Inferred []*pb.ProvenanceNode
+	// Retrieved are the first documents.
+	Retrieved []documentPart
+}
+
+// A documentPart is a retrieved document.
+type documentPart struct {
+	*contextPart
+	Document *pb.Document
+}
+
+func documentParts(documents []*pb.Document) (parts []documentPart) {
+	for _, d := range documents[:min(len(documents), maxDocumentsShown)] {
+		p := &contextPart{NodeID: d.GetNodeId(), Name: excerpt(cmp.Or(d.GetSource(), d.GetId(), "document"), 160)}
+		p.setText(d.GetText())
+		parts = append(parts, documentPart{p, d})
+	}
+	return parts
 }
 
 // inferredInput returns the nodes that a response probably saw, by the order of its session, oldest first.
@@ -314,6 +332,8 @@ func (c *console) contextPage(v *visit) error {
 	b := c.newBuilder(v, previewLimits)
 	view.At = timeOf(response)
 	view.Crumb, view.Response = c.crumb(v, now.GetSessionId(), response.GetId()), b.entry(response)
+	b.addSpan(view.Response, response)
+	view.Retrieved = documentParts(now.GetDocuments())
 	view.Parts, view.Output = now.parts[start:view.Pager.End()], newContextPart(now.GetOutput(), response.GetId())
 	if parameters := now.GetParameters().AsMap(); len(parameters) > 0 {
 		view.Settings = b.data(message.JSONText(parameters))

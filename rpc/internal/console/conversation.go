@@ -47,6 +47,7 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 			lastPrompt = n.GetId()
 		case *pb.Node_Response:
 			b.relate(e)
+			b.addSpan(e, n)
 			parent := stored.Call(n).GetParentEntryId()
 			if prompt := d.Response.GetPromptId(); lastPrompt != "" && prompt != "" && prompt != lastPrompt {
 				e.Branch, lastPrompt = b.branch("Branch: another answer to", prompt), prompt

@@ -53,6 +53,9 @@ type entry struct {
 	Notes                []string
 	// IsResponse says that the entry has a context.
 	IsResponse bool
+	// Trace is the URL of the entry's span, if that is kept. Warnings are those of the span.
+	Trace    string
+	Warnings []string
 
 	Tools    []*entry
 	Handoffs []reference
@@ -94,6 +97,12 @@ func textOf(n *pb.Node) string {
 	return cmp.Or(n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetToolInvocation().GetResult(),
 		n.GetTemplate().GetTemplateText(), n.GetRecording().GetText(), stored.Memory(n).GetText(),
 		stored.Memory(n).GetJson())
+}
+
+// documentName returns the source or else the id of a document, and "" for other nodes.
+func documentName(n *pb.Node) string {
+	d := n.GetRecording().GetDocument()
+	return excerpt(cmp.Or(d.GetSource(), d.GetId()), 160)
 }
 
 // shorten drops what a preview cannot show, so that a page does not hold megabytes for each node.
@@ -174,7 +183,7 @@ func (b *builder) entry(n *pb.Node) *entry {
 			e.Notes = append(e.Notes, "retried "+plural(t.GetRetryCount(), "time"))
 		}
 	default:
-		e.Kind, e.Name = kindSystem, cmp.Or(n.GetTemplate().GetName(), n.GetAgent().GetName(), recording.GetRole(), enumName(n.GetType()))
+		e.Kind, e.Name = kindSystem, cmp.Or(n.GetTemplate().GetName(), n.GetAgent().GetName(), recording.GetRole(), documentName(n), enumName(n.GetType()))
 	}
 	if e.Kind != kindTool {
 		text := b.text(e, n, "content", textOf(n))
@@ -212,6 +221,8 @@ func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
 	}
 	if recording.GetInferred() {
 		e.Notes = append(e.Notes, "seen only in history")
+	} else if call := recording.GetCall(); call != nil && (call.Partial || len(call.Context) == 0) {
+		e.Notes = append(e.Notes, "context incomplete")
 	}
 }
 

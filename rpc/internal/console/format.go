@@ -23,7 +23,7 @@ func templateFuncs() template.FuncMap {
 		"count": count, "compact": compact, "millis": millis, "cost": cost, "tokens": tokens, "plural": plural,
 		"bytes": humanize.IBytes, "title": sessionTitle, "link": link, "enum": enumName, "join": strings.Join,
 		"percent": func(share float64) string { return strconv.FormatFloat(share*100, 'f', 3, 64) + "%" },
-		"share":   share, "linkInSession": linkInSession,
+		"share":   share, "linkInSession": linkInSession, "linkToSpan": linkToSpan,
 		"excerpt": excerpt, "namespaceLink": namespaceLink, "last": func(s []string) string { return s[len(s)-1] },
 		"lower":    strings.ToLower,
 		"duration": func(d time.Duration) string { return millis(float64(d.Milliseconds())) },

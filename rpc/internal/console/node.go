@@ -25,6 +25,7 @@ func (c *console) nodePage(v *visit) error {
 	if n.GetPrompt() != nil || n.GetResponse() != nil {
 		b.relate(e)
 	}
+	b.addSpan(e, n)
 	return v.show("node", "Details", struct {
 		Crumb   crumb
 		Node    *pb.Node

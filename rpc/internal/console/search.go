@@ -29,7 +29,7 @@ type signal struct {
 var signalMeanings = map[string]string{
 	"words": "its own words match", "neighbors": "the turns next to it match", "session": "its session matches as a whole",
 	"speaker": "the query names its speaker", "date": "the query names its date", "length": "the length of its text",
-	"vector": "its meaning is close to the query",
+	"vector": "its meaning is close to the query", "trace": "the query is the id of its trace",
 }
 
 type hit struct {
@@ -52,7 +52,7 @@ func splitSnippet(snippet string, highlights []*pb.TextRange) (runs []run) {
 
 func newHit(v *visit, h *pb.SearchHit) hit {
 	n := h.GetNode()
-	e := &entry{Kind: kindSystem, Name: cmp.Or(n.GetTemplate().GetName(), n.GetRecording().GetRole(), enumName(n.GetType()))}
+	e := &entry{Kind: kindSystem, Name: cmp.Or(n.GetTemplate().GetName(), n.GetRecording().GetRole(), documentName(n), enumName(n.GetType()))}
 	switch {
 	case n.GetPrompt() != nil:
 		e.Kind, e.Name = kindUser, "User"
@@ -82,6 +82,10 @@ func searchRequest(v *visit) (req *pb.SearchRequest, err error) {
 	req = &pb.SearchRequest{
 		Q: v.Param("q"), Limit: hitsPerPage, PageToken: v.Param("page"), SessionId: v.Param("session"),
 		Model: v.Param("model"), Agent: v.Param("agent"), Status: v.Param("status"), MatchesOnly: true,
+		Environment: v.Param("environment"), Release: v.Param("release"),
+	}
+	if tag := v.Param("tag"); tag != "" {
+		req.Tags = []string{tag}
 	}
 	if name := v.Param("type"); name != "" {
 		number, ok := pb.NodeType_value["NODE_TYPE_"+strings.ToUpper(name)]
@@ -103,6 +107,8 @@ func (c *console) searchPage(v *visit) error {
 		Results []hit
 		Titles  map[string]string
 		Problem string
+		// Trace is the query if that is the id of a trace.
+		Trace string
 	}
 	req, err := searchRequest(v)
 	if err == nil && strings.TrimSpace(req.Q) != "" {
@@ -114,6 +120,7 @@ func (c *console) searchPage(v *visit) error {
 	for _, h := range view.GetHits() {
 		view.Results, sessions = append(view.Results, newHit(v, h)), append(sessions, h.GetNode().GetSessionId())
 	}
+	view.Trace = c.traceNamed(v, v.Param("q"), view.GetHits())
 	view.Titles = c.titles(v, sessions...)
 	return v.show("search", "Search", view)
 }

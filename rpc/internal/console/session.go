@@ -42,6 +42,8 @@ type sessionView struct {
 	Instructions []*entry
 	// Failures are the latest failed tool invocations.
 	Failures []reference
+	// Traces are those of a session without messages.
+	Traces []string
 	// Problem says why agents, branches or attachments are missing.
 	Problem string
 }
@@ -91,6 +93,9 @@ func (c *console) sessionPage(v *visit) error {
 	}
 	if summary.GetUsage().GetToolFailures() > 0 {
 		view.Failures = b.failures(summary.Id)
+	}
+	if total == 0 {
+		view.Traces = b.latestTraces(summary.Id)
 	}
 	view.Problem = problem(b.err)
 	return v.show("session", sessionTitle(summary), view)

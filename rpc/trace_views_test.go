@@ -1,0 +1,181 @@
+package rpc
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/grpc/codes"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+)
+
+// retrievals returns the `retrieved` edges of a walk, each as the texts of its ends and its properties.
+func (r *rig) retrievals(id, direction string) (lines []string) {
+	r.t.Helper()
+	reply, texts := r.provenance(&pb.ProvenanceRequest{NodeId: id, Direction: direction}), map[string]string{}
+	for _, n := range reply.Nodes {
+		texts[n.Id] = strings.TrimSpace(n.Name + " " + n.Text)
+	}
+	for _, e := range reply.Edges {
+		if p := e.Properties; e.Relation == "retrieved" {
+			lines = append(lines, fmt.Sprintf("%s > %s [%s|%s|%v]", texts[e.FromNodeId], texts[e.ToNodeId], p["score"], p["in_context"], p["copy"] != ""))
+		}
+	}
+	return lines
+}
+
+func TestProvenanceFollowsDocuments(t *testing.T) {
+	r := start(t)
+	refunds := obj{"source": "refunds.pdf", "text": "five days", "score": 0.5}
+	first := r.record(obj{"session_key": "a", "input": "Within five days?", "output": "one", "documents": []any{refunds, obj{"text": "unused"}, obj{"id": "kb-7"}}})
+	r.record(obj{"session_key": "a", "input": "other", "output": "without"})
+	r.record(obj{"session_key": "b", "input": "q", "output": "two", "documents": []any{refunds}})
+	r.record(obj{"session_key": "c", "input": "q", "output": "another text", "documents": []any{obj{"source": "refunds.pdf", "text": "six days"}}})
+	r.ingest(spans(chatSpan(0xab, 1, 0, "early", "a:before"), retrieverSpan(0xab, 2, 0, "a file"), chatSpan(0xab, 3, 0, "see a file", "a:after")))
+	got := [][]string{
+		r.retrievals(first.ResponseId, ""), r.retrievals(r.contextOf(first.ResponseId).Documents[0].NodeId, "downstream"),
+		r.retrievals(traceID(0xab), ""), r.retrievals(r.contextOf(traceID(0xab)).Documents[0].NodeId, "downstream"),
+	}
+	want := [][]string{
+		{"one > refunds.pdf five days [0.5|true|false]", "one > unused [|false|false]", "one > kb-7 [||false]"},
+		{"one > refunds.pdf five days [0.5||false]", "two > refunds.pdf five days [0.5||true]"},
+		{"after > a file [|true|false]"}, {"after > a file [||false]"},
+	}
+	if diff := gocmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+	document := r.contextOf(first.ResponseId).Documents[0].NodeId
+	r.wantProvenance(&pb.ProvenanceRequest{NodeId: document, Direction: "downstream", Limit: 2}, true, "retrieved one")
+}
+
+func TestSearchFindsDocumentsAndFiltersByLabels(t *testing.T) {
+	r := start(t)
+	call := func(name, environment string, tags ...string) {
+		tool := obj{"id": name, "type": "function", "function": obj{"name": "find", "arguments": "zebra tool " + name}}
+		r.record(obj{
+			"session_key": "k", "input": "zebra prompt " + name, "environment": environment, "release": "r" + name, "tags": tags,
+			"output":    obj{"role": "assistant", "content": "zebra response " + name, "tool_calls": []any{tool}},
+			"documents": []any{obj{"source": "stripes" + name, "text": "zebra document " + name}},
+		})
+	}
+	call("1", "staging", "a", "b")
+	call("2", "production", "a")
+	documents := []pb.NodeType{stored.DocumentType}
+	for _, c := range []struct {
+		req  *pb.SearchRequest
+		want string
+	}{
+		{&pb.SearchRequest{}, "prompt 1,prompt 2,response 1,response 2,tool 1,tool 2"},
+		{&pb.SearchRequest{Types: documents}, "document 1,document 2"},
+		{&pb.SearchRequest{Environment: "staging"}, "prompt 1,response 1,tool 1"},
+		{&pb.SearchRequest{Release: "r2", Tags: []string{"a"}}, "prompt 2,response 2,tool 2"},
+		{&pb.SearchRequest{Tags: []string{"a", "b"}, Types: documents}, "document 1"},
+		{&pb.SearchRequest{Environment: "production", Tags: []string{"b"}}, ""},
+	} {
+		var got []string
+		c.req.Q = "zebra"
+		for _, h := range r.searchAll(c.req) {
+			got = append(got, strings.TrimPrefix(h.Snippet, "zebra "))
+		}
+		slices.Sort(got)
+		if strings.Join(got, ",") != c.want {
+			t.Errorf("%v: got %q, want %s", c.req, got, c.want)
+		}
+	}
+	r.wantSnippets(&pb.SearchRequest{Q: "stripes2", Types: documents}, "[stripes2]")
+	_, err := r.trySearch(&pb.SearchRequest{Q: "zebra", Tags: slices.Repeat([]string{"a"}, 17)})
+	wantRefusal(t, err, codes.InvalidArgument, "", "at most 16")
+	r.checkState()
+}
+
+func TestSearchTakesATraceID(t *testing.T) {
+	r := start(t)
+	id := traceID(0xab)
+	r.ingest(spans(chatSpan(0xab, 1, 0, "q", "a:first")), spans(chatSpan(0xab, 2, 0, "p", "a:second"), chatSpan(2, 1, 0, "q", "a:elsewhere")))
+	r.wantSnippets(&pb.SearchRequest{Q: " " + strings.ToUpper(id), Limit: 1}, "second", "first")
+	r.wantSnippets(&pb.SearchRequest{Q: id, Model: "another"})
+	r.record(obj{"session_key": "k", "input": "a zebra", "output": "traced", "trace_id": "zebra"})
+	r.wantSnippets(&pb.SearchRequest{Q: "zebra"}, "traced", "a [zebra]")
+}
+
+func TestConsoleShowsATraceAndItsDocuments(t *testing.T) {
+	r := start(t)
+	const markup = "<script>alert(1)</script>"
+	root, call := chainSpan(1, 1, 0, "input "+markup), chatSpan(1, 5, 1, "read the manual", "a:done")
+	root.Name, root.Status = markup, &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: "broke " + markup}
+	call.Attributes = append(call.Attributes, testSpan(1, 5, 1, obj{"long": strings.Repeat("word ", 200_000)}).Attributes...)
+	r.ingest(spans(root, retrieverSpan(1, 2, 1, "the manual"), retrieverSpan(1, 3, 1, markup), chainSpan(1, 4, 2, "nested"), call,
+		chainSpan(1, 6, 7, "a cycle"), chainSpan(1, 7, 6, "a cycle")))
+	w, seen := r.browser(), r.contextOf(traceID(1))
+	page := w.page("traces/"+traceID(1), "input &lt;script&gt;", "broke &lt;script&gt;", "cut_by_server", "Shortened here",
+		`href="context/`+seen.ResponseId, `href="sessions/`+seen.SessionId+"?at="+seen.ResponseId, `href="nodes/`+seen.Documents[0].NodeId).without(markup, "style=")
+	if got := strings.Join(page.matches(`id="s-(\d\d)`), " "); got != "01 02 04 03 05 06 07" {
+		t.Errorf("the spans are in the order %s", got)
+	}
+	if got := w.page("traces/" + traceID(1) + "?only=problems").matches(`id="s-(\d\d)`); !slices.Equal(got, []string{"01", "05"}) {
+		t.Errorf("the spans with problems are %s", got)
+	}
+	toSpan := "traces/" + traceID(1) + "?span=" + seen.SpanId
+	w.page(toSpan, `id="s-`+seen.SpanId+`" open`).without("Shortened here")
+	w.page("sessions/"+seen.SessionId, toSpan, "1 warning<")
+	w.page("context/"+traceID(1), toSpan, "cut_by_server", ">in context<", ">not in context<").without(markup)
+	w.page("why/"+traceID(1), "retrieved", ">in context<", ">not in context<").without(markup)
+	w.page("why/"+seen.Documents[0].NodeId+"?direction=downstream", "done")
+	w.page("search?q="+traceID(1), `href="traces/`+traceID(1), "done")
+	w.page("search?q=manual&type=document", `href="nodes/`+seen.Documents[0].NodeId)
+	w.call("GET /ui/traces/"+traceID(9), "").want(404)
+
+	r.ingest(spans(chainSpan(2, 1, 0, "no call")))
+	w.page("sessions/"+r.trace(traceID(2)).SessionId, `href="traces/`+traceID(2))
+	w.page("search?q="+traceID(2), `href="traces/`+traceID(2)).without("Nothing matches")
+	whole := r.record(obj{"session_key": "whole", "input": "q", "output": "a", "trace_id": "t", "span_id": "s"})
+	w.page("sessions/"+whole.SessionId).without("context incomplete", "traces/")
+	partial := r.record(obj{"session_key": "partial", "input": "q", "output": "a", "previous_call_id": "unknown"})
+	w.page("sessions/"+partial.SessionId, "context incomplete")
+}
+
+func TestConsolePagesALongTrace(t *testing.T) {
+	r, count := start(t), 20_000
+	if testing.Short() {
+		count = 450
+	}
+	var list []*tracepb.Span
+	for i := range count {
+		s := chainSpan(1, 1, 0, fmt.Sprint("input-", i, "."))
+		s.SpanId, s.StartTimeUnixNano = fmt.Appendf(nil, "%08d", i), s.StartTimeUnixNano+uint64(i)
+		list = append(list, s)
+	}
+	for some := range slices.Chunk(list, 512) {
+		r.ingest(spans(some...))
+	}
+	w, last := r.browser(), fmt.Sprint("input-", count-1, ".")
+	if page := w.page("traces/"+traceID(1), "input-0.").without(last); len(page.matches(`id="s-(\w+)`)) != 200 || len(page.text) > 400<<10 {
+		t.Errorf("the first page has %d spans in %d bytes", len(page.matches(`id="s-(\w+)`)), len(page.text))
+	}
+	page := w.page(fmt.Sprintf("traces/%s?span=%x", traceID(1), list[count-1].SpanId), last, "Show its input")
+	if earlier := page.matches(`rel="prev" href="([^"]+)`); len(earlier) == 0 || strings.Contains(earlier[0], "span=") {
+		t.Errorf("the link to the page before is %q", earlier)
+	}
+}
+
+func TestConsoleShowsEveryCapturedTrace(t *testing.T) {
+	for _, capture := range must[[]os.DirEntry](t)(os.ReadDir(filepath.Join("testdata", "otlp-retrieval"))) {
+		if !capture.IsDir() {
+			continue
+		}
+		r := start(t)
+		r.ingest(readRequests(t, must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp-retrieval", capture.Name(), "[0-9]*"))))...)
+		id, w := stored.TraceID(r.nodesOf(stored.ResponseType)[0]), r.browser()
+		if got, want := len(w.page("traces/"+id, "In the conversation").matches(`id="s-(\w+)`)), len(r.trace(id).Spans); got != want {
+			t.Errorf("%s: the page has %d of %d spans", capture.Name(), got, want)
+		}
+		w.page("context/"+id, "Retrieved documents", "Open the trace")
+	}
+}
