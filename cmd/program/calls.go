@@ -2,6 +2,7 @@ package program
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,7 +23,8 @@ import (
 const maxCallFileBytes = 256 << 20
 
 func (p *program) newRecordCommand() *cobra.Command {
-	var file, sessionKey string
+	var file, sessionKey, environment, release string
+	var tags []string
 	return p.client(verb{
 		use: "record [FILE]", short: "Record model calls, given as JSON", args: cobra.MaximumNArgs(1), kind: write,
 		long: `Record model calls, given as JSON: one object, an array, or one object per line. Each holds the whole
@@ -33,6 +35,9 @@ changes nothing. Without FILE, the calls are read from standard input.`,
 		flags: func(cmd *cobra.Command) {
 			addFileFlag(cmd, &file, "the calls")
 			cmd.Flags().StringVar(&sessionKey, "session-key", "", "session key of the calls that name no session")
+			cmd.Flags().StringVar(&environment, "environment", "", "environment of the calls that name none")
+			cmd.Flags().StringVar(&release, "release", "", "release of the calls that name none")
+			cmd.Flags().StringArrayVar(&tags, "tag", nil, "tag to add to each call; may be repeated")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			if len(args) > 0 && file != standardInput {
@@ -51,6 +56,8 @@ changes nothing. Without FILE, the calls are read from standard input.`,
 				if req.SessionKey == "" && req.SessionId == "" {
 					req.SessionKey = sessionKey
 				}
+				req.Environment, req.Release = cmp.Or(req.Environment, environment), cmp.Or(req.Release, release)
+				req.Tags = append(req.Tags, tags...)
 				reply, err := c.calls.RecordCall(ctx, req)
 				if err != nil && len(calls) > 1 {
 					return fmt.Errorf("call %d of %d (the earlier ones are recorded): %w", i+1, len(calls), err)
@@ -106,8 +113,9 @@ func (p *program) newContextCommand() *cobra.Command {
 	return p.client(verb{
 		use: "context RESPONSE", short: "Show what the model saw when it gave a response", args: cobra.ExactArgs(1),
 		long: `Show what the model saw when it gave a response: the messages of that call, with marks on those that were
-deleted, changed or refused. RESPONSE is the id of the response or the call_id that it was recorded with. With -o json
-the messages are in OpenAI chat form.`,
+deleted, changed or refused, and the retrieved documents, marked by whether they were in those messages. RESPONSE is the
+id of the response, the call_id that it was recorded with, or a trace id for its last response. With -o json the
+messages are in OpenAI chat form.`,
 		example: `  memory-graph context 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e
   memory-graph context chatcmpl-9 -o json`,
 		run: func(ctx context.Context, c *call, args []string) error {

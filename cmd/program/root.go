@@ -58,6 +58,7 @@ func (p *program) commands() []*cobra.Command {
 		p.newRecordCommand(),
 		p.newContextCommand(),
 		p.newWhyCommand(),
+		p.newTraceCommand(),
 		p.newMemoryCommand(),
 		p.newRecallCommand(),
 		p.newMCPCommand(),

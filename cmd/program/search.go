@@ -26,12 +26,14 @@ func (p *program) newSearchCommand() *cobra.Command {
 		use: "search TEXT...", short: "Find prompts, responses, tool calls and templates by their words", args: cobra.ArbitraryArgs,
 		long: `Find prompts, responses, tool calls and templates by their words, best first. Case, accents and English word
 endings do not matter. A node matches if it has one of the words; "a phrase in double quotes" is required, and -word is
-excluded. Put the whole text in single quotes, so that the shell and the flag parser leave those alone.
+excluded. Put the whole text in single quotes, so that the shell and the flag parser leave those alone. A trace id
+finds the responses of that trace.
 
 --after and --before take the same times as in query.`,
 		example: `  memory-graph search refund policy
   memory-graph search '"connection reset" -staging' --type tool --status failed --after 7d
   memory-graph search invoice --sessions --metadata user=ada
+  memory-graph search refund --type document --environment production
   memory-graph search --index`,
 		flags: f.add,
 		run: func(ctx context.Context, c *call, args []string) error {
@@ -68,10 +70,13 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 	f, r := cmd.Flags(), s.request
 	f.StringVar(&r.SessionId, "session", "", "only nodes of this session")
 	f.StringArrayVar(&s.metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
-	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, memory, or message for system prompts; may be repeated")
+	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, memory, document, or message for system prompts; may be repeated")
 	f.StringVar(&r.Model, "model", "", "only prompts and responses of this model")
 	f.StringVar(&r.Agent, "agent", "", "only what the agent with this name or id handled")
 	f.StringVar(&r.Status, "status", "", "only tool calls that are pending, running, success or failed; failed includes model calls")
+	f.StringVar(&r.Environment, "environment", "", "only what belongs to a call in this environment")
+	f.StringVar(&r.Release, "release", "", "only what belongs to a call of this release")
+	f.StringArrayVar(&r.Tags, "tag", nil, "only what belongs to a call with this tag; may be repeated")
 	f.StringVar(&s.after, "after", "", "only nodes at or after this time")
 	f.StringVar(&s.before, "before", "", "only nodes at or before this time")
 	f.BoolVar(&r.GroupBySession, "sessions", false, "group the hits by session")
@@ -81,7 +86,7 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 	f.StringVar(&r.PageToken, "page-token", "", "continue from the token that the previous page returned")
 	f.BoolVar(&s.explain, "explain", false, "show each signal's share of the score")
 	f.BoolVar(&s.index, "index", false, "show the state of the node's index instead of searching")
-	config.SetChoices(cmd, "type", "prompt", "response", "tool", "template", "memory", "message")
+	config.SetChoices(cmd, "type", "prompt", "response", "tool", "template", "memory", "document", "message")
 }
 
 // complete fills in the fields of the request that need conversion.

@@ -15,10 +15,11 @@ func (p *program) newWhyCommand() *cobra.Command {
 	var tree render.TreeOptions
 	return p.client(verb{
 		use: "why NODE", short: "Show what is behind a node, or what came of it", args: cobra.ExactArgs(1),
-		long: `Show what is behind a node: the messages that the model saw, tool results, templates, agents, hand-offs and
-references, across sessions. With --downstream, show what later saw the node or was made from it. NODE is the id of a
-node or a session, or the call_id of a recorded response. A relation that was not recorded, but inferred from the order
-of events, has a question mark in the tree and a dashed line in a diagram.`,
+		long: `Show what is behind a node: the messages that the model saw, tool results, retrieved documents, templates,
+agents, hand-offs and references, across sessions. With --downstream, show what later saw the node or was made from it.
+NODE is the id of a node or a session, the call_id of a recorded response, or a trace id for its last response. A relation
+that was not recorded, but inferred from the order of events, has a question mark in the tree and a dashed line in a
+diagram.`,
 		example: `  memory-graph why chatcmpl-9
   memory-graph why 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e --downstream --ids
   memory-graph why chatcmpl-9 -o dot | dot -Tsvg > why.svg`,

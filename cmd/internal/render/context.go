@@ -34,12 +34,13 @@ func RecordedCallLine(r *pb.RecordCallResponse) string {
 	return Sanitize(line)
 }
 
-// Context draws the messages that a call saw, and its output. Message text is indented, so it cannot pass for a heading.
+// Context draws the messages that a call saw, its documents and its output. Their text is indented, so it cannot pass for a heading.
 func Context(c *pb.GetContextResponse) string {
 	pairs := []string{"session", c.GetSessionId(), "response", c.GetResponseId()}
 	if c.GetModel() != "" {
 		pairs = append(pairs, "model", c.GetModel())
 	}
+	pairs = append(pairs, "trace", oneLine(c.GetTraceId()), "span", oneLine(c.GetSpanId()))
 	if c.GetError() != "" {
 		pairs = append(pairs, "failed", oneLine(c.GetError()))
 	}
@@ -52,11 +53,37 @@ func Context(c *pb.GetContextResponse) string {
 	if !c.GetComplete() {
 		pairs = append(pairs, "incomplete", "the whole input of this call was not recorded")
 	}
+	for _, w := range c.GetWarnings() {
+		pairs = append(pairs, "warning", oneLine(w.GetReason()+": "+w.GetMessage()))
+	}
 	lines := []string{strings.TrimRight(Fields(pairs...), "\n")}
 	for i, m := range c.GetMessages() {
 		lines = append(lines, messageLines(fmt.Sprintf("[%d]", i+1), m)...)
 	}
+	for i, d := range c.GetDocuments() {
+		lines = append(lines, documentLines(i+1, d)...)
+	}
 	return strings.Join(append(lines, messageLines("[output]", c.GetOutput())...), "\n")
+}
+
+// documentLines draws a document. The server's marks come first, so that a source cannot pass for them.
+func documentLines(number int, d *pb.Document) []string {
+	marks := "not known if in context"
+	if d.GetInContext() {
+		marks = "in context"
+	} else if d.InContext != nil {
+		marks = "not in context"
+	}
+	if d.Score != nil {
+		marks += fmt.Sprintf(", score %.3g", d.GetScore())
+	}
+	lines := []string{"", oneLine(fmt.Sprintf("[document %d] (%s) %s %s", number, marks, d.GetSource(), d.GetId()))}
+	if d.GetText() != "" {
+		for _, line := range sanitizeLines(d.GetText()) {
+			lines = append(lines, "    "+line)
+		}
+	}
+	return lines
 }
 
 func member(o *structpb.Struct, name string) string { return o.GetFields()[name].GetStringValue() }

@@ -77,7 +77,11 @@ func summary(n *pb.Node) string {
 		if m := n.GetRecording().GetMemory(); m != nil {
 			return MemoryPath(m.GetNamespace(), m.GetKey()) + "  " + m.GetText() + m.GetJson()
 		}
-		return strings.TrimSpace(n.GetRecording().GetRole() + n.GetRecording().GetEntry().GetRole() + "  " + n.GetRecording().GetText())
+		if s := n.GetRecording().GetSpan(); s != nil {
+			return strings.TrimSpace(s.GetKind() + " " + s.GetName())
+		}
+		return strings.TrimSpace(n.GetRecording().GetDocument().GetSource() + n.GetRecording().GetRole() + n.GetRecording().GetEntry().GetRole() +
+			"  " + n.GetRecording().GetText())
 	}
 }
 
@@ -153,6 +157,12 @@ func NodeFields(n *pb.Node) string {
 	}
 	if m := n.GetRecording().GetMemory(); m != nil {
 		return Memory(m)
+	}
+	if d := n.GetRecording().GetDocument(); d != nil {
+		pairs = append(pairs, "document id", d.GetId(), "source", d.GetSource(), "text", n.GetRecording().GetText())
+	}
+	if s := n.GetRecording().GetSpan(); s != nil {
+		pairs = append(pairs, "trace", s.GetTraceId(), "span", s.GetSpanId(), "name", s.GetName())
 	}
 	return Fields(pairs...)
 }

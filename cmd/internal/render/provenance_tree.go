@@ -21,6 +21,7 @@ var relationPhrases = map[string][2]string{
 	"received_handoff":  {"hand-off from", "handed off to"},
 	"continues_handoff": {"took over from", "taken over by"},
 	"recalled":          {"recalled", "recalled by"},
+	"retrieved":         {"retrieved", "retrieved by"},
 	"derived_from":      {"derived from", "source of"},
 	"supersedes":        {"supersedes", "superseded by"},
 	"member":            {"contains", "contains"},

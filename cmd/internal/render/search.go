@@ -47,6 +47,7 @@ func (o SearchOptions) hit(hit *pb.SearchHit, indent string) string {
 	n := hit.GetNode()
 	what := NodeTypeName(n.GetType())
 	if name := cmp.Or(n.GetToolInvocation().GetToolName(), n.GetTemplate().GetName(), n.GetRecording().GetRole(),
+		n.GetRecording().GetDocument().GetSource(), n.GetRecording().GetDocument().GetId(),
 		MemoryPath(n.GetRecording().GetMemory().GetNamespace(), ""),
 		n.GetPrompt().GetMetadata().GetCustom()["name"], n.GetResponse().GetMetadata().GetCustom()["name"]); name != "" {
 		what += " (" + Truncate(oneLine(name), 40) + ")"
