@@ -46,6 +46,22 @@ test("a call is recorded, read back and counted", async () => {
   assert.deepEqual(usage.rows.map((row) => [row.group, row.calls]), [[{ model: "m", agent: "" }, "1"]]);
 });
 
+test("documents, labels and traces are recorded and read", async () => {
+  const labels = { environment: "staging", release: "7", tags: ["pilot"] };
+  const body = { call_id: "rag", input: "In five days?", output: "zebra", documents: [{ text: "five days", score: 0.5 }], ...labels };
+  await graph.post("/v1/calls", { body });
+  const { documents } = await graph.get("/v1/responses/{response_id}/context", { path: { response_id: "rag" } });
+  assert.deepEqual(documents.map((d) => [d.text, d.score, d.in_context]), [["five days", 0.5, true]]);
+  assert.equal((await graph.get("/v1/search", { query: { q: "zebra", ...labels } })).hits.length, 1);
+
+  const trace_id = "ab".repeat(16);
+  const attributes = [{ key: "openinference.span.kind", value: { stringValue: "CHAIN" } }];
+  const span = { traceId: trace_id, spanId: "cd".repeat(8), name: "answer", attributes };
+  await graph.post("/v1/traces", { body: { resourceSpans: [{ scopeSpans: [{ spans: [span] }] }] } });
+  const { spans } = await graph.get("/v1/traces/{trace_id}", { path: { trace_id } });
+  assert.deepEqual(spans.map((s) => [s.name, s.kind]), [["answer", "chain"]]);
+});
+
 test("errors have the status and the field", async () => {
   const invalid = graph.post("/v1/calls", { body: { input: "x", model: "m".repeat(300) } });
   await assert.rejects(invalid, { name: "MemoryGraphError", status: "INVALID_ARGUMENT", field: "model" });

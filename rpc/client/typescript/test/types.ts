@@ -7,6 +7,10 @@ export const id: string | undefined = (await graph.post("/v1/calls", { body })).
 await graph.get("/v1/usage", { query: { group_by: ["model"], metadata: { user: "ada" } } });
 await graph.get("/v1/responses/{response_id}/context", { path: { response_id: "r" } });
 await graph.post("/v1/sessions");
+await graph.post("/v1/calls", { body: { documents: [{ text: "t", score: 1 }], environment: "e", release: "r", tags: ["t"] } });
+const context = await graph.get("/v1/responses/{response_id}/context", { path: { response_id: "r" } });
+export const seen: boolean | null | undefined = context.documents?.[0]?.in_context;
+export const trace: Schemas["Trace"] = await graph.get("/v1/traces/{trace_id}", { path: { trace_id: "t" } });
 for await (const event of graph.events({ event_types: ["EVENT_TYPE_NODE_CREATED"] })) event.id?.trim();
 
 // @ts-expect-error: no such route

@@ -2,13 +2,14 @@
 
 import functools
 import json
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Concatenate, Literal, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import types
 from ._json import encode, segment
 from ._retry import Request
+from ._scope import Documents, copy_documents, labels
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -88,17 +89,27 @@ class Calls:
         call_id: str | None = None,
         model: str | None = None,
         memory_ids: Sequence[str] | None = None,
+        documents: Documents | None = None,
+        environment: str | None = None,
+        release: str | None = None,
+        tags: str | Iterable[str] | None = None,
         **fields: Any,
     ) -> Request:
         """Record one model call. `input` and `output` are messages, a string, or the provider's request and reply."""
         fields |= {"session_key": session_key, "call_id": call_id, "model": model, "memory_ids": memory_ids}
+        fields |= labels(environment, release, tags) | {"documents": copy_documents(documents)}
         return _post("/v1/calls", input=input, output=output, **fields)
 
     @returns(types.Context)
     def get_context(self, response_id: str, *, page_size: int | None = None, page_token: str | None = None) -> Request:
-        """Return the messages that a call saw, by the id of its response or the provider's id of the call."""
+        """Return the messages and documents of a call, by its response's id, the provider's id or a trace id."""
         params = {"page_size": page_size, "page_token": page_token}
         return Request("GET", f"/v1/responses/{segment('response_id', response_id)}/context", params=params)
+
+    @returns(types.Trace)
+    def get_trace(self, /, trace_id: str, *, span_id: str | None = None, **fields: Any) -> Request:
+        """Return the spans of a trace that arrived through OTLP, by start time; or raise NotFound."""
+        return Request("GET", f"/v1/traces/{segment('trace_id', trace_id)}", params={"span_id": span_id, **fields})
 
     @returns(types.Session)
     def create_session(self, metadata: Metadata | None = None, *, idempotency_key: str | None = None) -> Request:

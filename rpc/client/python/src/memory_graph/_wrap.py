@@ -1,6 +1,6 @@
 """memory_graph.wrap. It recognizes an SDK by the modules of a client's classes, and so imports none of them."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeVar
 
 from . import _scope, _wrap_google, _wrap_http
@@ -27,6 +27,9 @@ def wrap(
     metadata: Mapping[str, object] | None = None,
     agent: str | None = None,
     service: str | None = None,
+    environment: str | None = None,
+    release: str | None = None,
+    tags: str | Iterable[str] | None = None,
 ) -> T:
     """Record the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and return the client.
 
@@ -36,7 +39,8 @@ def wrap(
     attach = next((_ATTACH[kind.__module__] for kind in type(client).__mro__ if kind.__module__ in _ATTACH), None)
     if attach is None:
         raise TypeError(f"wrap takes a client of openai, anthropic or google.genai, not {type(client).__qualname__}")
-    target = Target(_recorder(to), _scope.fields(session_key, metadata, agent=agent, service=service))
+    labels = _scope.labels(environment, release, tags)
+    target = Target(_recorder(to), _scope.fields(session_key, metadata, agent=agent, service=service, **labels))
     if attach is _wrap_http.attach and type(client).__name__.endswith("AnthropicBedrock"):
         log.warning("memory_graph: the calls of %s are not recorded", type(client).__name__)
     try:

@@ -16,6 +16,24 @@ class RecordedCall(TypedDict):
     refused: list[dict[str, str]]
 
 
+class Document(TypedDict, total=False):
+    """A retrieved document to record. It needs an id, a source or a text."""
+
+    id: str
+    source: str
+    text: str
+    score: float
+
+
+class ContextDocument(TypedDict):
+    node_id: str
+    id: str
+    source: str
+    text: str
+    score: NotRequired[float]
+    in_context: NotRequired[bool]
+
+
 class Context(TypedDict):
     messages: list[Json]
     node_ids: list[str]
@@ -28,6 +46,38 @@ class Context(TypedDict):
     tools: NotRequired[list[Any]]
     parameters: NotRequired[Json]
     output: NotRequired[Json]
+    # An older server does not return the rest.
+    documents: NotRequired[list[ContextDocument]]
+    trace_id: NotRequired[str]
+    span_id: NotRequired[str]
+    warnings: NotRequired[list[dict[str, str]]]
+
+
+class Span(TypedDict):
+    span_id: str
+    parent_span_id: str
+    name: str
+    kind: str
+    error: str
+    input: str
+    output: str
+    node_ids: list[str]
+    warnings: list[str]
+    session_id: str
+    response_id: str
+    start_time: NotRequired[str]
+    end_time: NotRequired[str]
+    attributes: NotRequired[Json]
+
+
+class Trace(TypedDict):
+    trace_id: str
+    session_id: str
+    tags: list[str]
+    environment: str
+    release: str
+    spans: list[Span]
+    next_page_token: str
 
 
 class Session(TypedDict):
