@@ -91,7 +91,7 @@ func TestSearchFindsDocumentsAndFiltersByLabels(t *testing.T) {
 	}
 	r.wantSnippets(&pb.SearchRequest{Q: "stripes2", Types: documents}, "[stripes2]")
 	_, err := r.trySearch(&pb.SearchRequest{Q: "zebra", Tags: slices.Repeat([]string{"a"}, 17)})
-	wantRefusal(t, err, codes.InvalidArgument, "", "at most 16")
+	wantRefusal(t, err, codes.InvalidArgument, "INVALID_ARGUMENT", "at most 16")
 	r.checkState()
 }
 
@@ -111,8 +111,11 @@ func TestConsoleShowsATraceAndItsDocuments(t *testing.T) {
 	root, call := chainSpan(1, 1, 0, "input "+markup), chatSpan(1, 5, 1, "read the manual", "a:done")
 	root.Name, root.Status = markup, &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: "broke " + markup}
 	call.Attributes = append(call.Attributes, testSpan(1, 5, 1, obj{"long": strings.Repeat("word ", 200_000)}).Attributes...)
-	r.ingest(spans(root, retrieverSpan(1, 2, 1, "the manual"), retrieverSpan(1, 3, 1, markup), chainSpan(1, 4, 2, "nested"), call,
+	r.ingest(spans(root, retrieverSpan(1, 2, 1, "the manual"), retrieverSpan(1, 3, 1, markup), chainSpan(1, 4, 2, "nested"),
 		chainSpan(1, 6, 7, "a cycle"), chainSpan(1, 7, 6, "a cycle")))
+	if rejected, message, err := r.tryExport(spans(call)); err != nil || rejected > 0 {
+		t.Fatalf("export: %q, %v", message, err)
+	}
 	w, seen := r.browser(), r.contextOf(traceID(1))
 	page := w.page("traces/"+traceID(1), "input &lt;script&gt;", "broke &lt;script&gt;", "cut_by_server", "Shortened here",
 		`href="context/`+seen.ResponseId, `href="sessions/`+seen.SessionId+"?at="+seen.ResponseId, `href="nodes/`+seen.Documents[0].NodeId).without(markup, "style=")
@@ -170,7 +173,7 @@ func TestConsoleShowsEveryCapturedTrace(t *testing.T) {
 		if !capture.IsDir() {
 			continue
 		}
-		r := start(t)
+		r := startNodes(t, 1)[0]
 		r.ingest(readRequests(t, must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp-retrieval", capture.Name(), "[0-9]*"))))...)
 		id, w := stored.TraceID(r.nodesOf(stored.ResponseType)[0]), r.browser()
 		if got, want := len(w.page("traces/"+id, "In the conversation").matches(`id="s-(\w+)`)), len(r.trace(id).Spans); got != want {
