@@ -131,3 +131,14 @@ func TestMetadataThatAPluginAddsDoesNotDefeatDeduplication(t *testing.T) {
 		t.Errorf("only the same user's put returns %v", first)
 	}
 }
+
+func TestAConversationThatASuccessorCopiedIsErased(t *testing.T) {
+	f := startForgetful(t)
+	first := f.record(obj{"session_key": "k", "call_id": "c1", "input": "zebra", "output": "a", "session_metadata": obj{"user": dave}})
+	must[*pb.Session](t)(f.CloseSession(f.ctx(), &pb.CloseSessionRequest{SessionId: first.SessionId}))
+	f.record(obj{"session_key": "k", "previous_call_id": "c1", "input": "q", "output": "b", "session_metadata": obj{"user": "erin"}})
+	f.eraseNow(eraseUser(dave))
+	if found := f.remains("zebra"); len(found) > 0 {
+		t.Errorf("left: %v", found)
+	}
+}

@@ -225,6 +225,7 @@ func (p *planner) copyConversation(c *call, previous *pb.Node) (*thread, []*pb.C
 	}
 	history, t, copied := p.prepare(&resent), &thread{}, &pb.ModelCall{}
 	p.storeMessages(history, t)
+	p.addSubjectsOf(p.session(previous.SessionId))
 	for i, in := range history.input {
 		e, id := stored.Entry(in.entry), stored.Entry(entries[i]).NodeId
 		if p.pending[in.entry.Id] != nil && e.NodeId == "" && p.node(id) == nil {

@@ -291,6 +291,19 @@ func (p *planner) annotate(c *call, keyIsFree bool) error {
 	return nil
 }
 
+// addSubjectsOf gives the current session the subjects of a session whose texts it copies.
+func (p *planner) addSubjectsOf(from *session) {
+	s, n := p.current, p.edit(p.node(p.current.ID))
+	if n == nil || from == nil {
+		return
+	}
+	subjects := p.withOtherSubjects(subject.Join(s.subjects, from.subjects), p.copiedMetadata(from), n.GetSession().GetMetadata())
+	if subjects != s.subjects {
+		s.subjects = subjects
+		p.put(n, "").SubjectDigests = []byte(subjects)
+	}
+}
+
 // withOtherSubjects adds to a session's subject digests those of the sent entries that its metadata does not have. A key
 // keeps its first value, but the erasure of a second user of the session must find it too.
 func (p *planner) withOtherSubjects(subjects string, sent, stored map[string]string) string {
