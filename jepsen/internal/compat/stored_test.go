@@ -265,11 +265,18 @@ func field(value any, path ...string) any {
 }
 
 // differences compares decoded JSON. The only difference that it allows is a field that a later release has added.
+// Subject digests must be absent: release 6c8e0beb returned them, against its documentation.
 func differences(path string, want, got any) (found []string) {
 	switch want := want.(type) {
 	case map[string]any:
 		if got, ok := got.(map[string]any); ok {
 			for key, value := range want {
+				if key == "subject_digests" {
+					if digests, _ := got[key].([]any); len(digests) > 0 {
+						found = append(found, path+" has subject digests")
+					}
+					continue
+				}
 				found = append(found, differences(path+"."+key, value, got[key])...)
 			}
 			return found
