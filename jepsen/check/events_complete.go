@@ -76,12 +76,7 @@ func (s *feedState) covered() func(revision uint64) bool {
 		spans = append(spans, span{from, to})
 	}
 	return func(revision uint64) bool {
-		for _, s := range spans {
-			if s.from < revision && revision <= s.to {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(spans, func(s span) bool { return s.from < revision && revision <= s.to })
 	}
 }
 

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"slices"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
@@ -229,12 +230,7 @@ func (s *graphState) lost(f *findings) {
 
 // deleting says whether a deletion that may have taken effect began before a read ended.
 func (s *graphState) deleting(id string, r graphRead) bool {
-	for _, d := range s.deletes[id] {
-		if d.Type() != history.Fail && !r.Before(d) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.deletes[id], func(d history.Call) bool { return d.Type() != history.Fail && !r.Before(d) })
 }
 
 // resurrected: what was deleted stays away.

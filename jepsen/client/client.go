@@ -13,12 +13,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // ErrGaveUp is returned for a call that was not decided before its deadline.
@@ -187,11 +189,7 @@ func again(err error) bool {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		return true
 	case codes.ResourceExhausted: // with advice when to come again it is about now, without about the request
-		for _, d := range status.Convert(err).Details() {
-			if _, ok := d.(*errdetails.RetryInfo); ok {
-				return true
-			}
-		}
+		return receive.Detail[errdetails.RetryInfo](status.Convert(err)) != nil
 	}
 	return false
 }

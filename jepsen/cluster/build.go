@@ -28,6 +28,18 @@ func Binary(ctx context.Context, dir string) (string, error) {
 		}
 		return filepath.Abs(path)
 	}
+	path := filepath.Join(dir, "memory-graph")
+	if runtime.GOOS == "windows" {
+		path += ".exe"
+	}
+	if os.Getenv(coverVariable) != "" {
+		return buildServer(ctx, path, "-cover", "-coverpkg="+modulePath+"/...")
+	}
+	return buildServer(ctx, path)
+}
+
+// buildServer builds the program with more flags of go build, and returns its path.
+func buildServer(ctx context.Context, path string, flags ...string) (string, error) {
 	root, err := moduleRoot()
 	if err != nil {
 		return "", err
@@ -35,18 +47,11 @@ func Binary(ctx context.Context, dir string) (string, error) {
 	if err := touchSources(root); err != nil {
 		return "", err
 	}
-	path := filepath.Join(dir, "memory-graph")
-	if runtime.GOOS == "windows" {
-		path += ".exe"
-	}
-	arguments := []string{"build", "-buildvcs=false", "-o", path}
-	if os.Getenv(coverVariable) != "" {
-		arguments = append(arguments, "-cover", "-coverpkg="+modulePath+"/...")
-	}
+	arguments := append([]string{"build", "-buildvcs=false", "-o", path}, flags...)
 	build := exec.CommandContext(ctx, "go", append(arguments, "./cmd/memory-graph")...)
 	build.Dir = root
 	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build the server: %w\n%s", err, out)
+		return "", fmt.Errorf("build %s: %w\n%s", path, err, out)
 	}
 	return path, nil
 }

@@ -3,8 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -51,11 +49,7 @@ func NewCluster(config Config) (*Cluster, error) {
 	if config.Network == nil {
 		config.Network = Loopback{}
 	}
-	secret := make([]byte, 32)
-	if _, err := rand.Read(secret); err != nil {
-		return nil, fmt.Errorf("secret: %w", err)
-	}
-	c := &Cluster{config: config, secret: hex.EncodeToString(secret)}
+	c := &Cluster{config: config, secret: randomKey()}
 	for i := range config.Size {
 		at, err := config.Network.Place(i)
 		if err != nil {
@@ -161,7 +155,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 
 // Found starts all nodes for the first time and returns when they are one cluster.
 func (c *Cluster) Found(ctx context.Context) error {
-	if err := c.startSomewhere(ctx, c.wipe); err != nil {
+	if err := c.startSomewhere(ctx, func() error { return c.each((*Node).Wipe) }); err != nil {
 		return err
 	}
 	return c.AwaitWhole(ctx)
@@ -169,7 +163,7 @@ func (c *Cluster) Found(ctx context.Context) error {
 
 // StartElsewhere starts all nodes, of which none runs, at other addresses, and returns when all of them are ready.
 func (c *Cluster) StartElsewhere(ctx context.Context) error {
-	if err := c.move(); err != nil {
+	if err := c.each((*Node).Move); err != nil {
 		return err
 	}
 	return c.startSomewhere(ctx, func() error { return nil })
@@ -187,39 +181,25 @@ func (c *Cluster) startSomewhere(ctx context.Context, prepare func() error) erro
 		if last == nil || !strings.Contains(last.Error(), "address already in use") {
 			return last
 		}
-		if err := errors.Join(c.Kill(), c.move(), prepare()); err != nil {
+		if err := errors.Join(c.Kill(), c.each((*Node).Move), prepare()); err != nil {
 			return errors.Join(last, err)
 		}
 	}
 	return last
 }
 
-func (c *Cluster) move() error {
+// each calls do for every node, and joins the errors.
+func (c *Cluster) each(do func(*Node) error) error {
 	var errs []error
 	for _, node := range c.Nodes {
-		errs = append(errs, node.Move())
-	}
-	return errors.Join(errs...)
-}
-
-func (c *Cluster) wipe() error {
-	var errs []error
-	for _, node := range c.Nodes {
-		errs = append(errs, node.Wipe())
+		errs = append(errs, do(node))
 	}
 	return errors.Join(errs...)
 }
 
 // Kill ends all nodes at once.
 func (c *Cluster) Kill() error {
-	var errs []error
-	for _, node := range c.Nodes {
-		errs = append(errs, node.signalKill())
-	}
-	for _, node := range c.Nodes {
-		errs = append(errs, node.Kill())
-	}
-	return errors.Join(errs...)
+	return errors.Join(c.each((*Node).signalKill), c.each((*Node).Kill))
 }
 
 // Stop ends all nodes gracefully, at once.

@@ -119,21 +119,27 @@ func (n *Node) Launch() error {
 	if n.run != nil {
 		return fmt.Errorf("start: %w", ErrRunning)
 	}
-	out := newOutput()
-	cmd := exec.Command(n.options.Binary, n.arguments()...)
-	cmd.Stdout = stream{to: out, announces: true}
-	cmd.Stderr = stream{to: out}
-	bind(cmd)
-	if err := n.startLocked(cmd); err != nil {
+	run, err := startProcess(exec.Command(n.options.Binary, n.arguments()...), n.startLocked)
+	if err != nil {
 		return fmt.Errorf("start %s: %w", n.options.Binary, err)
 	}
-	run := &process{cmd: cmd, out: out, done: make(chan struct{})}
+	n.run = run
+	return nil
+}
+
+// startProcess starts cmd with start, ties it to the life of the test and keeps its output.
+func startProcess(cmd *exec.Cmd, start func(*exec.Cmd) error) (*process, error) {
+	run := &process{cmd: cmd, out: newOutput(), done: make(chan struct{})}
+	cmd.Stdout, cmd.Stderr = stream{to: run.out, announces: true}, stream{to: run.out}
+	bind(cmd)
+	if err := start(cmd); err != nil {
+		return nil, err
+	}
 	go func() {
 		run.err = cmd.Wait()
 		close(run.done)
 	}()
-	n.run = run
-	return nil
+	return run, nil
 }
 
 // startLocked starts the process in the place of the node.
@@ -157,7 +163,11 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 	if run == nil {
 		return fmt.Errorf("wait for the server: %w", ErrNotRunning)
 	}
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+	return run.awaitReady(ctx, readyWithin)
+}
+
+func (run *process) awaitReady(ctx context.Context, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	select {
 	case <-run.out.ready:

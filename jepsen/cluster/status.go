@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"google.golang.org/grpc"
 )
 
 const (
@@ -137,33 +139,19 @@ func (c *Cluster) agreed(ctx context.Context, nodes []*Node) (*Node, error) {
 		seen = s.GetLeader()
 	}
 	leader := c.NodeOf(seen)
-	for _, node := range nodes {
-		if node == leader {
-			return leader, nil
-		}
+	if slices.Contains(nodes, leader) {
+		return leader, nil
 	}
 	return nil, fmt.Errorf("%w: %q leads, which is none of those asked", errNoLeader, seen)
 }
 
 func (c *Cluster) running() []*Node {
-	var all []*Node
-	for _, node := range c.Nodes {
-		if node.Running() {
-			all = append(all, node)
-		}
-	}
-	return all
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(node *Node) bool { return !node.Running() })
 }
 
 // Others are all nodes but one.
 func (c *Cluster) Others(node *Node) []*Node {
-	var all []*Node
-	for _, other := range c.Nodes {
-		if other != node {
-			all = append(all, other)
-		}
-	}
-	return all
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(other *Node) bool { return other == node })
 }
 
 // AwaitWhole waits until every node sees every node as a voter, no other member, and the same leader. It does not wait for the dead.

@@ -1,10 +1,7 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -41,11 +38,7 @@ func NewVault(binary, dir string, network Network) (*Vault, error) {
 		return nil, fmt.Errorf("vault: %w", err)
 	}
 	for _, name := range []string{vaultKey, archivesKey} {
-		secret := make([]byte, 32)
-		if _, err := rand.Read(secret); err != nil {
-			return nil, fmt.Errorf("vault: %w", err)
-		}
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(hex.EncodeToString(secret)), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(randomKey()), 0o600); err != nil {
 			return nil, fmt.Errorf("vault: %w", err)
 		}
 	}
@@ -65,31 +58,18 @@ func (v *Vault) Restart(ctx context.Context, args ...string) error {
 	if err := v.Kill(); err != nil {
 		return err
 	}
-	out := newOutput()
 	cmd := exec.Command(v.binary, append([]string{
 		"vault-server", "--addr", v.at, "--data-dir", v.DataDir(), "--api-key-file", filepath.Join(v.dir, vaultKey), "--log-level", "warn",
 	}, args...)...)
-	cmd.Stdout, cmd.Stderr = stream{to: out, announces: true}, stream{to: out}
-	bind(cmd)
-	if err := v.network.Start(cmd, Client); err != nil {
+	run, err := startProcess(cmd, func(cmd *exec.Cmd) error { return v.network.Start(cmd, Client) })
+	if err == nil {
+		v.run = run
+		err = run.awaitReady(ctx, vaultReadyWithin)
+	}
+	if err != nil {
 		return fmt.Errorf("start the vault: %w", err)
 	}
-	run := &process{cmd: cmd, out: out, done: make(chan struct{})}
-	go func() {
-		run.err = cmd.Wait()
-		close(run.done)
-	}()
-	v.run = run
-	ctx, cancel := context.WithTimeout(ctx, vaultReadyWithin)
-	defer cancel()
-	select {
-	case <-out.ready:
-		return nil
-	case <-run.done:
-		return fmt.Errorf("vault: %w (%w):\n%s", ErrExited, cmp.Or(run.err, errExitedWithoutError), out)
-	case <-ctx.Done():
-		return fmt.Errorf("vault is not ready: %w:\n%s", ctx.Err(), out)
-	}
+	return nil
 }
 
 // Kill ends the process at once and waits until it is gone. Killing what does not run is no error.

@@ -5,8 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -26,14 +24,7 @@ type Vitals struct {
 func (c *Cluster) Vitals(ctx context.Context, node *Node) (v Vitals, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
-	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-		return c.config.Network.Dial(ctx, address)
-	}}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+node.place().Metrics+"/metrics", nil)
-	if err != nil {
-		return v, fmt.Errorf("vitals of %s: %w", node.Name(), err)
-	}
-	answer, err := transport.RoundTrip(request)
+	answer, err := c.get(ctx, node, "/metrics")
 	if err != nil {
 		return v, fmt.Errorf("vitals of %s: %w", node.Name(), err)
 	}

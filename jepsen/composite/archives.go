@@ -126,10 +126,7 @@ func (s *archives) put(ctx context.Context, c *client, f string, k *kept, refusa
 	_, err := c.write(ctx, call{
 		What:     history.What{F: f, Value: record, RPC: "CreateNode"},
 		refusals: refusals,
-		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: node}, o...)
-			return nil, err
-		},
+		do:       send(graph.CreateNode, &pb.CreateNodeRequest{Node: node}),
 	})
 	return err
 }
@@ -150,32 +147,21 @@ func (s *archives) move(ctx context.Context, c *client, f string, k *kept, withi
 		refusals: []codes.Code{codes.NotFound, codes.FailedPrecondition, codes.Aborted}, // it was never away, or somebody is at it still
 		within:   within,
 	}
-	var send func(context.Context, grpc.ClientConnInterface, ...grpc.CallOption) error
 	switch f {
 	case check.ArchiveAway:
-		w.RPC, send = "Archive", func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) error {
-			_, err := graphgrpc.NewArchiveServiceClient(to).Archive(ctx, &pb.ArchiveSessionRequest{SessionId: k.id}, o...)
-			return err
+		w.RPC, w.over = "Archive", func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
+			return graphgrpc.NewArchiveServiceClient(to).Archive(ctx, &pb.ArchiveSessionRequest{SessionId: k.id}, o...)
 		}
 	case check.ArchiveBack:
-		w.RPC, send = "Restore", func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) error {
-			_, err := graphgrpc.NewArchiveServiceClient(to).Restore(ctx, &pb.RestoreSessionRequest{SessionId: k.id}, o...)
-			return err
+		w.RPC, w.over = "Restore", func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
+			return graphgrpc.NewArchiveServiceClient(to).Restore(ctx, &pb.RestoreSessionRequest{SessionId: k.id}, o...)
 		}
 	case check.ArchiveErase:
-		w.RPC, send = "Erase", func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) error {
-			_, err := graphgrpc.NewErasureServiceClient(to).Erase(ctx, &pb.EraseRequest{SessionId: k.id}, o...)
-			return err
+		w.RPC, w.over = "Erase", func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
+			return graphgrpc.NewErasureServiceClient(to).Erase(ctx, &pb.EraseRequest{SessionId: k.id}, o...)
 		}
 	default:
 		panic("composite: nobody moves a session by " + f)
-	}
-	w.do = func(ctx context.Context, _ graph, o ...grpc.CallOption) (any, error) {
-		to, err := c.load.connect(w.Node)
-		if err != nil {
-			return nil, err
-		}
-		return nil, send(ctx, to, o...)
 	}
 	pending := c.worker.Call(w.What)
 	_, a := c.call(ctx, w.Node, nil, w)
@@ -305,10 +291,7 @@ func (s *archives) written(ctx context.Context, c *client) (*kept, error) {
 		return nil, err
 	}
 	k := &kept{id: id, texts: []string{c.text()}}
-	err = c.must(ctx, "AddPrompt", func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: id, Content: k.texts[0]}, o...)
-		return nil, err
-	})
+	err = c.must(ctx, "AddPrompt", send(graph.AddPrompt, &pb.AddPromptRequest{SessionId: id, Content: k.texts[0]}))
 	for _, address := range c.load.config.Addresses() {
 		if err == nil {
 			err = c.shown(ctx, s.question(k, address, false))
@@ -341,12 +324,7 @@ func (c *client) shown(ctx context.Context, q call) error {
 
 // erasures says what an erasure waits for that is not done.
 func (c *client) erasures(ctx context.Context) error {
-	address := c.node()
-	_, a := c.call(ctx, address, nil, call{do: func(ctx context.Context, _ graph, o ...grpc.CallOption) (any, error) {
-		to, err := c.load.connect(address)
-		if err != nil {
-			return nil, err
-		}
+	list := func(ctx context.Context, to grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 		all, err := graphgrpc.NewErasureServiceClient(to).List(ctx, &pb.ListErasuresRequest{}, o...)
 		for _, e := range all.GetErasures() {
 			if e.GetState() != "done" {
@@ -354,7 +332,8 @@ func (c *client) erasures(ctx context.Context) error {
 			}
 		}
 		return nil, err
-	}})
+	}
+	_, a := c.call(ctx, c.node(), nil, call{over: list})
 	return a.err
 }
 

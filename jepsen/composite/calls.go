@@ -3,7 +3,6 @@ package composite
 import (
 	"context"
 	"errors"
-	"io"
 	"strings"
 	"sync"
 	"time"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -180,14 +180,12 @@ func getContext(id, address string) call {
 func (m *modelCalls) scan(ctx context.Context, conn grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 	store := check.CallStore{Sessions: map[string][]string{}, Nodes: map[string]int{}}
 	stream, err := graphgrpc.NewGraphTransferServiceClient(conn).Export(ctx, &pb.ExportRequest{}, o...)
-	for err == nil {
-		var part *pb.ExportResponse
-		part, err = stream.Recv()
+	err = receive.Each(stream, err, func(part *pb.ExportResponse) {
 		for _, n := range part.GetNodes() {
 			m.count(n, store)
 		}
-	}
-	if !errors.Is(err, io.EOF) {
+	})
+	if err != nil {
 		return nil, err
 	}
 	return store, nil

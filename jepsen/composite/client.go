@@ -91,6 +91,14 @@ type over func(context.Context, grpc.ClientConnInterface, ...grpc.CallOption) (a
 // do makes a call and returns the value of the answer; nil for that of the call.
 type do func(context.Context, graph, ...grpc.CallOption) (any, error)
 
+// send returns a do that sends one request with a method of the graph, and ignores the reply.
+func send[Q, A any](method func(graph, context.Context, Q, ...grpc.CallOption) (A, error), request Q) do {
+	return func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
+		_, err := method(g, ctx, request, o...)
+		return nil, err
+	}
+}
+
 // answer is how a call ended.
 type answer struct {
 	history.Type

@@ -45,12 +45,9 @@ func (k *counters) renew(ctx context.Context, c *client) error {
 // template makes one that renders to the value of v.
 func (c *client) template(ctx context.Context) (id string, err error) {
 	id = c.unique()
-	return id, c.must(ctx, "CreateTemplate", func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.CreateTemplate(ctx, &pb.CreateTemplateRequest{Template: &pb.TemplateNode{
-			Id: id, Name: id, TemplateText: "{{v}}", Variables: []*pb.VariableSpec{{Name: "v", Required: true}},
-		}}, o...)
-		return nil, err
-	})
+	return id, c.must(ctx, "CreateTemplate", send(graph.CreateTemplate, &pb.CreateTemplateRequest{Template: &pb.TemplateNode{
+		Id: id, Name: id, TemplateText: "{{v}}", Variables: []*pb.VariableSpec{{Name: "v", Required: true}},
+	}}))
 }
 
 func (k *counters) take() (template string, full bool) {
@@ -70,12 +67,9 @@ func (k *counters) step(ctx context.Context, c *client) error {
 		return err
 	}
 	w := call{What: history.What{F: check.CountAdd, Value: template, RPC: "InstantiateTemplate", Request: c.unique()}}
-	w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.InstantiateTemplate(ctx, &pb.InstantiateTemplateRequest{
-			TemplateId: template, SessionId: k.session, VariableValues: map[string]string{"v": w.Request},
-		}, o...)
-		return nil, err
-	}
+	w.do = send(graph.InstantiateTemplate, &pb.InstantiateTemplateRequest{
+		TemplateId: template, SessionId: k.session, VariableValues: map[string]string{"v": w.Request},
+	})
 	for range mostAttempts {
 		a, err := c.write(ctx, w)
 		if err != nil || a.Type == history.OK && c.random.IntN(100) < 70 {

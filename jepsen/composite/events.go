@@ -3,7 +3,6 @@ package composite
 import (
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -93,18 +93,12 @@ func (e *events) step(ctx context.Context, c *client) error {
 	switch n := c.random.IntN(100); {
 	case n < 20 && prompt != "":
 		w.RPC, w.Value = "UpdateNode", told("NODE_UPDATED", prompt)
-		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			node := &pb.Node{Id: prompt, NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: id}}}
-			_, err := g.UpdateNode(ctx, &pb.UpdateNodeRequest{Node: node}, o...)
-			return nil, err
-		}
+		node := &pb.Node{Id: prompt, NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{Content: id}}}
+		w.do = send(graph.UpdateNode, &pb.UpdateNodeRequest{Node: node})
 		made = nil
 	case n < 35 && prompt != "":
 		w.RPC, w.Value = "DeleteNode", told("NODE_DELETED", prompt)
-		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.DeleteNode(ctx, &pb.DeleteNodeRequest{NodeId: prompt}, o...)
-			return nil, err
-		}
+		w.do = send(graph.DeleteNode, &pb.DeleteNodeRequest{NodeId: prompt})
 		e.forget(prompt)
 		made = nil
 	case n < 50:
@@ -175,10 +169,7 @@ func (e *events) close(ctx context.Context, c *client, session string) error {
 	}
 	_, err = c.write(ctx, call{
 		What: history.What{F: check.FeedWrite, Value: told("SESSION_CLOSED", session), RPC: "CloseSession"},
-		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.CloseSession(ctx, &pb.CloseSessionRequest{SessionId: session}, o...)
-			return nil, err
-		},
+		do:   send(graph.CloseSession, &pb.CloseSessionRequest{SessionId: session}),
 	})
 	return err
 }
@@ -189,10 +180,7 @@ func (e *events) last(ctx context.Context, c *client, address string) error {
 	session := e.session
 	e.mu.Unlock()
 	end := c.unique()
-	err := c.must(ctx, "CreateNode", func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: promptNode(end, session)}, o...)
-		return nil, err
-	})
+	err := c.must(ctx, "CreateNode", send(graph.CreateNode, &pb.CreateNodeRequest{Node: promptNode(end, session)}))
 	if err != nil {
 		return err
 	}
@@ -346,20 +334,13 @@ func subscribe(ctx context.Context, g graph, rpc string, asked check.FeedRequest
 const eventPrefix = "EVENT_TYPE_"
 
 func parseEvent(e *pb.Event) (check.FeedEvent, error) {
-	var payload struct {
-		Node    string `json:"node_id"`
-		Edge    string `json:"edge_id"`
-		Session string `json:"session_id"`
-	}
-	if err := json.Unmarshal([]byte(e.GetPayload()), &payload); err != nil {
-		return check.FeedEvent{}, fmt.Errorf("payload of %s: %w", e.GetId(), err)
-	}
-	about := payload.Node + payload.Edge
-	if about == "" {
-		about = payload.Session
+	payload, err := receive.PayloadOf(e)
+	if err != nil {
+		return check.FeedEvent{}, err
 	}
 	return check.FeedEvent{
-		ID: e.GetId(), Type: strings.TrimPrefix(e.GetType().String(), eventPrefix), Session: payload.Session, About: about,
+		ID: e.GetId(), Type: strings.TrimPrefix(e.GetType().String(), eventPrefix), Session: payload.SessionID,
+		About: payload.About(),
 		Chain: hex.EncodeToString(e.GetChain()[:min(chainBytes, len(e.GetChain()))]),
 	}, nil
 }

@@ -2,9 +2,7 @@ package composite
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -72,16 +71,10 @@ func (s *graphs) step(ctx context.Context, c *client) error {
 	n := c.random.IntN(100)
 	switch {
 	case full:
-		return s.delete(ctx, c, "DeleteSession", d.id, func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.DeleteSession(ctx, &pb.DeleteSessionRequest{SessionId: d.id}, o...)
-			return nil, err
-		})
+		return s.delete(ctx, c, "DeleteSession", d.id, send(graph.DeleteSession, &pb.DeleteSessionRequest{SessionId: d.id}))
 	case len(prompts) > 0 && n < 10:
 		id := prompts[c.random.IntN(len(prompts))]
-		return s.delete(ctx, c, "DeleteNode", id, func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.DeleteNode(ctx, &pb.DeleteNodeRequest{NodeId: id}, o...)
-			return nil, err
-		})
+		return s.delete(ctx, c, "DeleteNode", id, send(graph.DeleteNode, &pb.DeleteNodeRequest{NodeId: id}))
 	case len(responses) > 0 && n < 30:
 		id := c.unique()
 		node := &pb.Node{Id: id, NodeData: &pb.Node_ToolInvocation{ToolInvocation: &pb.ToolInvocationNode{ResponseId: one(c, responses), ToolName: id, Parameters: id}}}
@@ -127,10 +120,7 @@ func (s *graphs) add(ctx context.Context, c *client, d *dialogue, what check.Gra
 	a, err := c.write(ctx, call{
 		What:     history.What{F: check.GraphAdd, Value: what, RPC: "CreateNode"},
 		refusals: []codes.Code{codes.NotFound}, // what it belongs to may have been deleted
-		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: node}, o...)
-			return nil, err
-		},
+		do:       send(graph.CreateNode, &pb.CreateNodeRequest{Node: node}),
 	})
 	if a.Type == history.OK {
 		s.mu.Lock()
@@ -167,22 +157,10 @@ func (s *graphs) question(c *client, address string) call {
 	return call{
 		What:   history.What{F: check.GraphRead, Node: address, RPC: "Export"},
 		within: exportWithin,
-		do: func(ctx context.Context, _ graph, o ...grpc.CallOption) (any, error) {
-			connection, err := c.load.connect(address)
-			if err != nil {
-				return nil, err
-			}
+		over: func(ctx context.Context, connection grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 			stream, err := graphgrpc.NewGraphTransferServiceClient(connection).Export(ctx, &pb.ExportRequest{}, o...)
 			ours := exported{mark: c.load.mark(), sessions: map[string]bool{}, others: map[string]bool{}}
-			for err == nil {
-				var part *pb.ExportResponse
-				if part, err = stream.Recv(); err == nil {
-					ours.take(part)
-				}
-			}
-			if errors.Is(err, io.EOF) {
-				err = nil
-			}
+			err = receive.Each(stream, err, ours.take)
 			return ours.answer, err
 		},
 	}

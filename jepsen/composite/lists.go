@@ -55,10 +55,7 @@ func (l *lists) renew(ctx context.Context, c *client) (err error) {
 // agent makes one for a workload.
 func (c *client) agent(ctx context.Context) (id string, err error) {
 	id = c.unique()
-	return id, c.must(ctx, "CreateNode", func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.CreateNode(ctx, &pb.CreateNodeRequest{Node: agentNode(id, id)}, o...)
-		return nil, err
-	})
+	return id, c.must(ctx, "CreateNode", send(graph.CreateNode, &pb.CreateNodeRequest{Node: agentNode(id, id)}))
 }
 
 func agentNode(id, name string) *pb.Node {
@@ -106,10 +103,7 @@ func (l *lists) step(ctx context.Context, c *client) error {
 func (l *lists) prompt(c *client, session string, w *call) {
 	element := c.unique()
 	w.RPC, w.Value = "AddPrompt", [][]any{{"append", session, element}}
-	w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: session, Content: element}, o...)
-		return nil, err
-	}
+	w.do = send(graph.AddPrompt, &pb.AddPromptRequest{SessionId: session, Content: element})
 }
 
 // batch appends to both sessions, and twice to one.
@@ -122,10 +116,7 @@ func (l *lists) batch(c *client, sessions [2]string, w *call) {
 		request.Nodes = append(request.Nodes, promptNode(element, session))
 	}
 	w.RPC, w.Value = "BatchCreateNodes", steps
-	w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.BatchCreateNodes(ctx, request, o...)
-		return nil, err
-	}
+	w.do = send(graph.BatchCreateNodes, request)
 }
 
 // promptNode is a prompt whose content is its id.
@@ -136,10 +127,7 @@ func promptNode(id, session string) *pb.Node {
 func (l *lists) edge(c *client, from, to string, w *call) {
 	id := c.unique()
 	w.RPC, w.Value = "CreateEdge", [][]any{{"append", leaving(from), id}, {"append", coming(to), id}}
-	w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.CreateEdge(ctx, &pb.CreateEdgeRequest{Edge: referenceEdge(id, from, to)}, o...)
-		return nil, err
-	}
+	w.do = send(graph.CreateEdge, &pb.CreateEdgeRequest{Edge: referenceEdge(id, from, to)})
 }
 
 func referenceEdge(id, from, to string) *pb.Edge {

@@ -1,9 +1,11 @@
 package composite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -89,12 +91,7 @@ func plans() map[string]plan {
 
 // Names are those of all workloads.
 func Names() []string {
-	var names []string
-	for name := range plans() {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(plans()))
 }
 
 // Load is all workloads on one cluster.
@@ -124,9 +121,7 @@ const (
 
 // Open makes what the workloads need, and starts nothing.
 func Open(ctx context.Context, config Config) (*Load, error) {
-	if config.Clients == 0 {
-		config.Clients = defaultClients
-	}
+	config.Clients = cmp.Or(config.Clients, defaultClients)
 	l, all := &Load{config: config}, plans()
 	for _, name := range Names() {
 		if config.Workloads == nil && (config.Connect != nil || !all[name].connects) {

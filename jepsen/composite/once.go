@@ -2,8 +2,6 @@ package composite
 
 import (
 	"context"
-	"errors"
-	"io"
 	"slices"
 	"sync"
 
@@ -11,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -38,13 +37,10 @@ func (r *requests) renew(ctx context.Context, c *client) (err error) {
 	if p.template, err = c.template(ctx); err != nil {
 		return err
 	}
-	err = c.must(ctx, "BatchCreateNodes", func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.BatchCreateNodes(ctx, &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{
-			promptNode(p.prompt, p.session),
-			{Id: p.response, NodeData: &pb.Node_Response{Response: &pb.ResponseNode{PromptId: p.prompt, Content: p.response, TokenUsage: &pb.TokenUsage{}}}},
-		}}, o...)
-		return nil, err
-	})
+	err = c.must(ctx, "BatchCreateNodes", send(graph.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{
+		promptNode(p.prompt, p.session),
+		{Id: p.response, NodeData: &pb.Node_Response{Response: &pb.ResponseNode{PromptId: p.prompt, Content: p.response, TokenUsage: &pb.TokenUsage{}}}},
+	}}))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.places = append(r.places, p)
@@ -136,18 +132,14 @@ func (r *requests) last(ctx context.Context, c *client, address string) error {
 
 func (p place) count(ctx context.Context, g graph, effects map[string]int) error {
 	stream, err := g.StreamQuery(ctx, &pb.QueryRequest{SessionId: &p.session})
-	for err == nil {
-		var n *pb.Node
-		if n, err = stream.Recv(); err != nil {
-			break
-		}
+	err = receive.Each(stream, err, func(n *pb.Node) {
 		for _, text := range []string{n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetToolInvocation().GetParameters()} {
 			if text != "" && n.GetId() != p.prompt && n.GetId() != p.response {
 				effects[text]++
 			}
 		}
-	}
-	if !errors.Is(err, io.EOF) {
+	})
+	if err != nil {
 		return err
 	}
 	kind := pb.EdgeType_EDGE_TYPE_REFERENCES

@@ -67,7 +67,7 @@ func (r *registers) pick(c *client) (key *register, known register) {
 func (r *registers) step(ctx context.Context, c *client) error {
 	key, known := r.pick(c)
 	value := c.unique()
-	node := &pb.Node{Id: known.id, Type: pb.NodeType_NODE_TYPE_AGENT, NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: value}}}
+	node := agentNode(known.id, value)
 	var told *pb.Node
 	w := call{What: history.What{Value: check.Register{Key: known.id, Value: &value}}}
 	switch n := c.random.IntN(100); {
@@ -82,10 +82,7 @@ func (r *registers) step(ctx context.Context, c *client) error {
 	case n < 70:
 		w.F, w.RPC, w.refusals = check.RegisterDelete, "DeleteNode", []codes.Code{codes.NotFound}
 		w.Value = check.Register{Key: known.id}
-		w.do = func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.DeleteNode(ctx, &pb.DeleteNodeRequest{NodeId: known.id}, o...)
-			return nil, err
-		}
+		w.do = send(graph.DeleteNode, &pb.DeleteNodeRequest{NodeId: known.id})
 	default:
 		request := &pb.UpdateNodeRequest{Node: node}
 		w.F, w.RPC, w.refusals = check.RegisterUpdate, "UpdateNode", []codes.Code{codes.NotFound}

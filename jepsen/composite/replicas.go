@@ -43,7 +43,7 @@ func (r *replicas) step(ctx context.Context, c *client) error {
 	if c.random.IntN(digestShare) == 0 {
 		return r.compare(ctx, c)
 	}
-	_, err := c.read(ctx, r.look(c, c.node()))
+	_, err := c.read(ctx, r.look(c.node()))
 	return err
 }
 
@@ -60,15 +60,11 @@ func (r *replicas) compare(ctx context.Context, c *client) error {
 }
 
 // look asks a node twice: who says both times that it leads, in the same term, did so in between.
-func (r *replicas) look(c *client, address string) call {
+func (r *replicas) look(address string) call {
 	return call{
 		What:   history.What{F: check.ReplicaState, Node: address, RPC: "Status"},
 		within: lookWithin,
-		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			connection, err := c.load.connect(address)
-			if err != nil {
-				return nil, err
-			}
+		over: func(ctx context.Context, connection grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 			service, began := graphgrpc.NewClusterServiceClient(connection), time.Now()
 			before, err := service.Status(ctx, &pb.ClusterStatusRequest{})
 			if err != nil {
@@ -78,7 +74,7 @@ func (r *replicas) look(c *client, address string) call {
 			if err != nil {
 				return nil, err
 			}
-			health, err := g.Health(ctx, &emptypb.Empty{})
+			health, err := graphgrpc.NewMemoryGraphServiceClient(connection).Health(ctx, &emptypb.Empty{})
 			if err != nil {
 				return nil, err
 			}
@@ -130,11 +126,7 @@ func (r *replicas) digest(ctx context.Context, c *client, address string, reques
 	_, err = c.read(ctx, call{
 		What:   history.What{F: check.ReplicaState, Node: address, RPC: "Digest"},
 		within: lookWithin,
-		do: func(ctx context.Context, _ graph, o ...grpc.CallOption) (any, error) {
-			connection, err := c.load.connect(address)
-			if err != nil {
-				return nil, err
-			}
+		over: func(ctx context.Context, connection grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 			d, err := graphgrpc.NewClusterServiceClient(connection).Digest(ctx, request, o...)
 			if status.Code(err) == codes.FailedPrecondition { // it has come to that revision by a snapshot, and does not know its digest
 				err = status.Error(codes.Unavailable, err.Error())

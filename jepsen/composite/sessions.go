@@ -54,10 +54,7 @@ func (s *sessions) open(ctx context.Context, c *client) (err error) {
 	for range queryAmong {
 		others.Nodes = append(others.Nodes, promptNode(c.unique(), s.place))
 	}
-	err = c.must(ctx, "BatchCreateNodes", func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-		_, err := g.BatchCreateNodes(ctx, others, o...)
-		return nil, err
-	})
+	err = c.must(ctx, "BatchCreateNodes", send(graph.BatchCreateNodes, others))
 	if err != nil {
 		return err
 	}

@@ -2,8 +2,6 @@ package composite
 
 import (
 	"context"
-	"errors"
-	"io"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -58,10 +57,7 @@ func (s *set) step(ctx context.Context, c *client) error {
 	}
 	_, err := c.write(ctx, call{
 		What: history.What{F: check.SetAdd, Value: element, RPC: "AddPrompt"},
-		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: s.session, Content: element}, o...)
-			return nil, err
-		},
+		do:   send(graph.AddPrompt, &pb.AddPromptRequest{SessionId: s.session, Content: element}),
 	})
 	return err
 }
@@ -85,10 +81,7 @@ func (s *set) half(ctx context.Context, c *client, element string) error {
 	_, err := c.write(ctx, call{
 		What:     history.What{F: check.SetAdd, Value: element, RPC: "BatchCreateNodes"},
 		refusals: []codes.Code{codes.NotFound},
-		do: func(ctx context.Context, g graph, o ...grpc.CallOption) (any, error) {
-			_, err := g.BatchCreateNodes(ctx, request, o...)
-			return nil, err
-		},
+		do:       send(graph.BatchCreateNodes, request),
 	})
 	return err
 }
@@ -118,15 +111,7 @@ func prompts(ctx context.Context, g graph, session string, o ...grpc.CallOption)
 		return contents, &counted, nil
 	}
 	stream, err := g.StreamQuery(ctx, &pb.QueryRequest{SessionId: &session, NodeType: &kind}, o...)
-	for err == nil {
-		var n *pb.Node
-		if n, err = stream.Recv(); err == nil {
-			contents = append(contents, n.GetPrompt().GetContent())
-		}
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
+	err = receive.Each(stream, err, func(n *pb.Node) { contents = append(contents, n.GetPrompt().GetContent()) })
 	return contents, nil, err
 }
 

@@ -1,13 +1,11 @@
 package conformance
 
 import (
-	"errors"
-	"io"
 	"testing"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -25,25 +23,10 @@ func backupCases() []Case {
 	}
 }
 
-// received is all that a stream has.
-func received[M any](t *testing.T, stream grpc.ServerStreamingClient[M]) (all []*M) {
-	t.Helper()
-	for {
-		m, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return all
-		}
-		if err != nil {
-			t.Fatalf("stream ended after %d messages: %v", len(all), err)
-		}
-		all = append(all, m)
-	}
-}
-
 // backedUp takes a backup and returns what it begins with.
 func backedUp(t *testing.T, client graphgrpc.BackupServiceClient) *graphpb.BackupHeader {
 	t.Helper()
-	chunks := received(t, must(client.Create(t.Context(), &graphpb.CreateBackupRequest{}))(t))
+	chunks := must(receive.All(client.Create(t.Context(), &graphpb.CreateBackupRequest{})))(t)
 	size := 0
 	for _, c := range chunks {
 		size += len(c.GetChunk())
@@ -62,9 +45,9 @@ func backupIsFollowed(t *testing.T, e *Env) {
 	_ = e.session(t)
 	after := header.GetRevision()
 	var commands int
-	for _, m := range received(t, must(client.Follow(t.Context(), &graphpb.FollowBackupRequest{
+	for _, m := range must(receive.All(client.Follow(t.Context(), &graphpb.FollowBackupRequest{
 		ClusterId: header.GetClusterId(), Lineage: header.GetLineage(), AfterRevision: after, UntilNow: true,
-	}))(t)) {
+	})))(t) {
 		for _, entry := range m.GetEntries() {
 			if entry.GetRevision() <= after {
 				t.Errorf("entry %d comes after %d", entry.GetRevision(), after)

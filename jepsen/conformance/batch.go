@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func batchCases() []Case {
@@ -74,15 +75,11 @@ func batchNone(t *testing.T, e *Env) {
 		codes.AlreadyExists:   promptNode(made.prompts[0].GetId(), id, "x"),
 	}
 	for code, node := range bad {
-		refusal(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-			agentNode(first, "a"), promptNode("", id, "fine"), node, agentNode("", "b"),
-		}}))(t, code)
+		refusal(e.tryBatch(t.Context(), agentNode(first, "a"), promptNode("", id, "fine"), node, agentNode("", "b")))(t, code)
 		refusal(e.Graph.GetNode(t.Context(), &graphpb.GetNodeRequest{NodeId: first}))(t, codes.NotFound)
 	}
 	twice := unique("twice")
-	refusal(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-		agentNode(twice, "a"), agentNode(twice, "b"),
-	}}))(t, codes.AlreadyExists, twice)
+	refusal(e.tryBatch(t.Context(), agentNode(twice, "a"), agentNode(twice, "b")))(t, codes.AlreadyExists, twice)
 	wantEqual(t, "nodes of the session", int64(4), e.query(t, &graphpb.QueryRequest{SessionId: &id}).GetTotalCount())
 	wantEqual(t, "session", before, e.getSession(t, id))
 	next := e.prompt(t, id, "next")
@@ -103,7 +100,7 @@ func batchLimits(t *testing.T, e *Env) {
 	all := e.query(t, &graphpb.QueryRequest{SessionId: &session, Limit: 10_000})
 	wantEqual(t, "total", int64(1001), all.GetTotalCount())
 	wantEqual(t, "newest first", reversed(recordIDs(made)), recordIDs(all.GetNodes())[:1000])
-	invalid(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{nil}}))(t, "nodes")
+	invalid(e.tryBatch(t.Context(), nil))(t, "nodes")
 }
 
 func batchSessions(t *testing.T, e *Env) {

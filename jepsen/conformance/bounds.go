@@ -6,8 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 const (
@@ -49,7 +50,7 @@ func (e *Env) refusedPrompt(t *testing.T, made talk, metadata *graphpb.PromptMet
 func (e *Env) refusedTool(t *testing.T, made talk, tool *graphpb.ToolInvocationNode, field string) {
 	t.Helper()
 	tool.ResponseId = made.responses[0].GetId()
-	invalid(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{ToolInvocation: tool}))(t, field)
+	invalid(e.tryTool(t.Context(), tool))(t, field)
 }
 
 func longTexts(t *testing.T, e *Env) {
@@ -63,9 +64,7 @@ func longTexts(t *testing.T, e *Env) {
 	e.refusedTool(t, made, &graphpb.ToolInvocationNode{ToolName: "x", Parameters: over}, "parameters")
 	e.refusedTool(t, made, &graphpb.ToolInvocationNode{ToolName: "x", Result: &over}, "result")
 	e.refusedTool(t, made, &graphpb.ToolInvocationNode{ToolName: "x", Error: &over}, "error")
-	invalid(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{
-		Template: &graphpb.TemplateNode{Name: "n", TemplateText: over},
-	}))(t, "template_text")
+	invalid(e.tryTemplate(ctx, &graphpb.TemplateNode{Name: "n", TemplateText: over}))(t, "template_text")
 
 	name := strings.Repeat("n", maxName+1)
 	e.refusedTool(t, made, &graphpb.ToolInvocationNode{ToolName: name}, "tool_name")
@@ -82,9 +81,7 @@ func longTexts(t *testing.T, e *Env) {
 		invalid(e.Graph.CreateSession(ctx, &graphpb.CreateSessionRequest{Metadata: bad}))(t, "metadata")
 		e.refusedPrompt(t, made, &graphpb.PromptMetadata{Custom: bad}, "custom")
 		e.refusedTool(t, made, &graphpb.ToolInvocationNode{ToolName: "x", Metadata: bad}, "metadata")
-		invalid(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{
-			Template: &graphpb.TemplateNode{Name: "n", TemplateText: "t", Metadata: bad},
-		}))(t, "metadata")
+		invalid(e.tryTemplate(ctx, &graphpb.TemplateNode{Name: "n", TemplateText: "t", Metadata: bad}))(t, "metadata")
 	}
 	most64 := make(map[string]string, maxEntries)
 	for i := range maxEntries {
@@ -114,9 +111,7 @@ func unknownEnums(t *testing.T, e *Env) {
 		node := agentNode("", "a")
 		node.Type = graphpb.NodeType(number)
 		invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: node}))(t, "type")
-		invalid(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-			Type: graphpb.EdgeType(number), FromNodeId: agent, ToNodeId: agent,
-		}}))(t, "type")
+		invalid(e.tryEdge(ctx, graphpb.EdgeType(number), agent, agent))(t, "type")
 		invalid(e.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{
 			NodeId: agent, Direction: graphpb.EdgeDirection(number).Enum(),
 		}))(t, "direction")

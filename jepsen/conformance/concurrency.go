@@ -5,8 +5,10 @@ import (
 	"sync"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func concurrencyCases() []Case {
@@ -79,7 +81,7 @@ func writesAndDeletions(t *testing.T, e *Env) {
 		sessions = append(sessions, own.talk(t, 2))
 	}
 	tolerate := func(err error) error {
-		if code := codeOf(err); code == codes.OK || code == codes.NotFound {
+		if code := status.Code(err); code == codes.OK || code == codes.NotFound {
 			return nil
 		}
 		return err
@@ -96,13 +98,9 @@ func writesAndDeletions(t *testing.T, e *Env) {
 		case i%5 == 1:
 			_, err = own.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{PromptId: made.prompts[1].GetId(), TokenUsage: usage()})
 		case i%5 == 2:
-			_, err = own.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-				Type: references, FromNodeId: made.prompts[0].GetId(), ToNodeId: other.prompts[1].GetId(),
-			}})
+			_, err = own.tryEdge(ctx, references, made.prompts[0].GetId(), other.prompts[1].GetId())
 		case i%5 == 3:
-			_, err = own.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-				Type: handledBy, FromNodeId: made.prompts[0].GetId(), ToNodeId: agent,
-			}})
+			_, err = own.tryEdge(ctx, handledBy, made.prompts[0].GetId(), agent)
 		case i > 120:
 			_, err = own.Graph.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: made.prompts[0].GetId()})
 		}
@@ -170,7 +168,7 @@ func stopUnderLoad(t *testing.T, e *Env) {
 
 func wantCodeOf(t *testing.T, err error, want codes.Code) {
 	t.Helper()
-	if got := codeOf(err); got != want {
+	if got := status.Code(err); got != want {
 		t.Errorf("answer is %v, want %v", err, want)
 	}
 }
@@ -204,7 +202,7 @@ func oddMetadata(t *testing.T, e *Env) {
 		_, wrote := e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session, Content: "q"})
 		_, deleted := e.Graph.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: unique("nobody")})
 		for _, err := range []error{read, wrote, deleted} {
-			if code := codeOf(err); code != codes.OK && code != codes.InvalidArgument && code != codes.NotFound {
+			if code := status.Code(err); code != codes.OK && code != codes.InvalidArgument && code != codes.NotFound {
 				t.Errorf("with %q: %v", pairs, err)
 			}
 		}

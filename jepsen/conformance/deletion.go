@@ -1,13 +1,12 @@
 package conformance
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func deletionCases() []Case {
@@ -96,14 +95,7 @@ func wantDeletions(t *testing.T, feed *subscription, nodes, edges int) {
 	deleted := make(map[graphpb.EventType]int)
 	seen := make(map[string]bool)
 	var last *graphpb.Event
-	for {
-		event, err := feed.recv()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			t.Fatalf("subscription ended with %v, want a clean end", err)
-		}
+	for _, event := range feed.rest() {
 		payload := payloadOf(t, event)
 		switch event.GetType() {
 		case graphpb.EventType_EVENT_TYPE_NODE_DELETED:
@@ -245,7 +237,7 @@ func hub(t *testing.T, e *Env) {
 		chunk := &graphpb.ImportRequest{}
 		for range 1000 {
 			chunk.Edges = append(chunk.Edges, &graphpb.Edge{
-				Id: unique("spoke"), Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: centre, ToNodeId: rim,
+				Id: unique("spoke"), Type: references, FromNodeId: centre, ToNodeId: rim,
 			})
 		}
 		chunks = append(chunks, chunk)

@@ -7,8 +7,10 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 const (
@@ -64,12 +66,12 @@ func edgeTable(t *testing.T, e *Env) {
 	}))(t)
 	plain := e.response(t, first.GetId(), "a")
 	pending := e.tool(t, response.GetId(), "pending")
-	failed := must(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
+	failed := must(e.tryTool(ctx, &graphpb.ToolInvocationNode{
 		ResponseId: response.GetId(), ToolName: "x", Status: "FAILED",
-	}}))(t)
-	done := must(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
+	}))(t)
+	done := must(e.tryTool(ctx, &graphpb.ToolInvocationNode{
 		ResponseId: response.GetId(), ToolName: "x", Status: "success",
-	}}))(t)
+	}))(t)
 	delta := second.GetTimestamp().AsTime().Sub(first.GetTimestamp().AsTime()).Milliseconds()
 
 	e.wantEdges(t, first.GetId(), "BELONGS_TO session map[]")
@@ -158,9 +160,9 @@ func inheritsEdge(t *testing.T, e *Env) {
 		e.onlyEdge(t, grandchild.GetId(), outgoing, inherits).GetProperties()["inheritance_depth"])
 	wantEqual(t, "metadata", map[string]string{"parent_id": root.GetId(), "kept": "yes"}, child.GetMetadata())
 	agent := e.agent(t, "no template").GetId()
-	_, err := e.Graph.CreateTemplate(t.Context(), &graphpb.CreateTemplateRequest{Template: &graphpb.TemplateNode{
+	_, err := e.tryTemplate(t.Context(), &graphpb.TemplateNode{
 		Name: "n", TemplateText: "t", Metadata: map[string]string{"parent_id": agent},
-	}})
+	})
 	if err == nil {
 		t.Error("a template inherits from an agent")
 	}
@@ -212,14 +214,12 @@ func edgeMatrix(t *testing.T, e *Env) {
 		kind := graphpb.EdgeType(kind)
 		for from, fromID := range ids {
 			for to, toID := range ids {
-				_, err := e.Graph.CreateEdge(t.Context(), &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-					Type: kind, FromNodeId: fromID, ToNodeId: toID,
-				}})
+				_, err := e.tryEdge(t.Context(), kind, fromID, toID)
 				want := codes.InvalidArgument
 				if kind == references || strings.Contains(" "+fits[kind]+" ", " "+from+">"+to+" ") {
 					want = codes.OK
 				}
-				if got := codeOf(err); got != want {
+				if got := status.Code(err); got != want {
 					t.Errorf("%v from %s to %s: %v, want %v", kind, from, to, got, want)
 				}
 			}

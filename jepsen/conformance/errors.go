@@ -4,9 +4,10 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func errorCases() []Case {
@@ -46,7 +47,7 @@ func missingUsage(t *testing.T, e *Env) {
 	node := responseNode("", prompt, "x")
 	node.GetResponse().TokenUsage = nil
 	invalid(e.Graph.CreateNode(t.Context(), &graphpb.CreateNodeRequest{Node: node}))(t, "token_usage", "Missing token_usage")
-	invalid(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{node}}))(
+	invalid(e.tryBatch(t.Context(), node))(
 		t, "token_usage", "Missing token_usage")
 }
 
@@ -58,17 +59,11 @@ func emptyFields(t *testing.T, e *Env) {
 	invalid(e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session}))(t, "content")
 	invalid(e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{Content: "x", TokenUsage: usage()}))(t, "prompt_id")
 	invalid(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{}))(t, "tool_invocation")
-	invalid(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
-		ToolInvocation: &graphpb.ToolInvocationNode{ToolName: "x"},
-	}))(t, "response_id")
-	invalid(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
-		ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: response},
-	}))(t, "tool_name")
+	invalid(e.tryTool(ctx, &graphpb.ToolInvocationNode{ToolName: "x"}))(t, "response_id")
+	invalid(e.tryTool(ctx, &graphpb.ToolInvocationNode{ResponseId: response}))(t, "tool_name")
 	invalid(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{}))(t, "template")
-	invalid(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{
-		Template: &graphpb.TemplateNode{TemplateText: "t"},
-	}))(t, "name")
-	invalid(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{Template: &graphpb.TemplateNode{Name: "n"}}))(
+	invalid(e.tryTemplate(ctx, &graphpb.TemplateNode{TemplateText: "t"}))(t, "name")
+	invalid(e.tryTemplate(ctx, &graphpb.TemplateNode{Name: "n"}))(
 		t, "template_text")
 	invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{}))(t, "node")
 	invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: agentNode("", "")}))(t, "name")
@@ -84,7 +79,7 @@ func emptyFields(t *testing.T, e *Env) {
 		Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, ToNodeId: prompt,
 	}}))(t, "from_node_id")
 	invalid(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: prompt,
+		Type: references, FromNodeId: prompt,
 	}}))(t, "to_node_id")
 	invalid(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{SessionId: session}))(t, "template_id")
 	invalid(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{}))(t, "nodes")
@@ -106,9 +101,7 @@ func nodeWithoutData(t *testing.T, e *Env) {
 	contradicting := agentNode(unique("node"), "a")
 	contradicting.Type = graphpb.NodeType_NODE_TYPE_PROMPT
 	invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: contradicting}))(t, "type")
-	invalid(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{
-		Nodes: []*graphpb.Node{agentNode("", "fine"), contradicting},
-	}))(t, "type")
+	invalid(e.tryBatch(ctx, agentNode("", "fine"), contradicting))(t, "type")
 	agreeing := agentNode("", "a")
 	agreeing.Type = graphpb.NodeType_NODE_TYPE_AGENT
 	made := e.create(t, agreeing)
@@ -127,7 +120,7 @@ func sessionNodesRefused(t *testing.T, e *Env) {
 	session := e.session(t)
 	node := &graphpb.Node{NodeData: &graphpb.Node_Session{Session: &graphpb.Session{}}}
 	invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: node}))(t, "session")
-	invalid(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{node}}))(t, "session")
+	invalid(e.tryBatch(ctx, node))(t, "session")
 	invalid(e.Graph.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: session.GetId()}))(t, "node_id", "DeleteSession")
 	wantEqual(t, "session after refusals", session, e.getSession(t, session.GetId()))
 }
@@ -142,20 +135,16 @@ func dangling(t *testing.T, e *Env) {
 	refusal(e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{
 		PromptId: nobody, Content: "x", TokenUsage: usage(),
 	}))(t, codes.NotFound, nobody)
-	refusal(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
-		ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: nobody, ToolName: "x"},
-	}))(t, codes.NotFound, nobody)
-	refusal(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: made.prompts[0].GetId(), ToNodeId: nobody,
-	}}))(t, codes.NotFound, nobody)
+	refusal(e.tryTool(ctx, &graphpb.ToolInvocationNode{ResponseId: nobody, ToolName: "x"}))(t, codes.NotFound, nobody)
+	refusal(e.tryEdge(ctx, references, made.prompts[0].GetId(), nobody))(t, codes.NotFound, nobody)
 	refusal(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: responseNode("", nobody, "x")}))(t, codes.NotFound, nobody)
 	refusal(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: toolNode("", nobody, "x")}))(t, codes.NotFound, nobody)
 	refusal(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
 		promptNode("", made.session.GetId(), "fine"), responseNode("", nobody, "x"),
 	}}))(t, codes.NotFound, nobody)
-	refusal(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{Template: &graphpb.TemplateNode{
+	refusal(e.tryTemplate(ctx, &graphpb.TemplateNode{
 		Name: "child", TemplateText: "t", Metadata: map[string]string{"parent_id": nobody},
-	}}))(t, codes.NotFound, nobody)
+	}))(t, codes.NotFound, nobody)
 
 	wantEqual(t, "nodes of the session", before, e.query(t, request))
 	wantEqual(t, "session", session, e.getSession(t, made.session.GetId()))
@@ -170,10 +159,8 @@ func zeroTimestamps(t *testing.T, e *Env) {
 	wantRecent(t, "timestamp", made.GetPrompt().GetTimestamp())
 	wantRecent(t, "created_at", made.GetCreatedAt())
 	response := e.response(t, made.GetId(), "a")
-	tool := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-		ToolInvocation: &graphpb.ToolInvocationNode{
-			ResponseId: response.GetId(), ToolName: "x", Timestamp: &timestamppb.Timestamp{},
-		},
+	tool := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{
+		ResponseId: response.GetId(), ToolName: "x", Timestamp: &timestamppb.Timestamp{},
 	}))(t)
 	wantRecent(t, "timestamp of the tool call", tool.GetTimestamp())
 	unbounded := &graphpb.QueryRequest{

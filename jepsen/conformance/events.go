@@ -7,9 +7,10 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 const (
@@ -109,9 +110,9 @@ func payloads(t *testing.T, e *Env) {
 	response := must(e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{
 		PromptId: prompt, Content: "123", TokenUsage: usage(), Metadata: &graphpb.ResponseMetadata{LatencyMs: 77},
 	}))(t).GetId()
-	tool := must(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
+	tool := must(e.tryTool(ctx, &graphpb.ToolInvocationNode{
 		ResponseId: response, ToolName: "search", Status: "success", DurationMs: 450,
-	}}))(t).GetId()
+	}))(t).GetId()
 	agent := e.agent(t, "a").GetId()
 	edge := e.edge(t, handledBy, prompt, agent).GetId()
 	e.update(t, promptNode(prompt, "", "1234567"))
@@ -192,9 +193,7 @@ func eventsPerWrite(t *testing.T, e *Env) {
 		{"CreateTemplate", func() { own.template(t, &graphpb.TemplateNode{Name: "n", TemplateText: "t"}) },
 			"NODE_CREATED NODE_TYPE_TEMPLATE"},
 		{"InstantiateTemplate", func() {
-			must(own.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-				TemplateId: template, SessionId: session,
-			}))(t)
+			must(own.tryInstantiate(t.Context(), template, session, nil))(t)
 		}, "NODE_CREATED NODE_TYPE_PROMPT, EDGE_CREATED EDGE_TYPE_BELONGS_TO, EDGE_CREATED EDGE_TYPE_FOLLOWS, " +
 			"EDGE_CREATED EDGE_TYPE_INSTANTIATES"},
 		{"CreateNode", func() { own.agent(t, "b") }, "NODE_CREATED NODE_TYPE_AGENT"},

@@ -5,8 +5,9 @@ import (
 	"sync"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // exampleCases are everyday scenarios that no other case covers.
@@ -161,9 +162,7 @@ func exampleTemplate(t *testing.T, e *Env) {
 		"Hey Alice, welcome to Paris!": {"name": "Alice"},
 		"Hey Bob, welcome to Rome!":    {"name": "Bob", "place": "Rome"},
 	} {
-		prompt := must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-			TemplateId: template.GetId(), SessionId: session, VariableValues: values,
-		}))(t)
+		prompt := must(e.tryInstantiate(t.Context(), template.GetId(), session, values))(t)
 		wantEqual(t, "content", want, e.node(t, prompt.GetId()).GetPrompt().GetContent())
 		wantEqual(t, "session", session, prompt.GetSessionId())
 	}
@@ -174,11 +173,9 @@ func exampleTools(t *testing.T, e *Env) {
 	response := e.response(t, e.prompt(t, e.session(t).GetId(), "q").GetId(), "")
 	var ids []string
 	for i := range 4 {
-		tool := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{
-				ResponseId: response.GetId(), ToolName: fmt.Sprint("tool", i), Parameters: fmt.Sprintf(`{"n":%d}`, i),
-				RetryCount: int32(i), Status: "running", DurationMs: int64(i) * 100,
-			},
+		tool := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{
+			ResponseId: response.GetId(), ToolName: fmt.Sprint("tool", i), Parameters: fmt.Sprintf(`{"n":%d}`, i),
+			RetryCount: int32(i), Status: "running", DurationMs: int64(i) * 100,
 		}))(t)
 		wantEqual(t, "retry_count", int32(i), e.node(t, tool.GetId()).GetToolInvocation().GetRetryCount())
 		ids = append(ids, tool.GetId())

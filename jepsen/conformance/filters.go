@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func filterCases() []Case {
@@ -42,11 +43,9 @@ func (e *Env) filtered(t *testing.T) (session string, ids map[string]string) {
 	response("r2", "p2", "claude", "length", 250, 40)
 	response("r3", "p2", "claude", "stop", 251, 0)
 	tool := func(name, parent, toolName, status string, duration int64, region string) {
-		ids[name] = must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{
-				ResponseId: ids[parent], ToolName: toolName, Status: status, DurationMs: duration,
-				Metadata: map[string]string{"region": region, "team": "tools"}, Result: proto.String("capital"),
-			},
+		ids[name] = must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{
+			ResponseId: ids[parent], ToolName: toolName, Status: status, DurationMs: duration,
+			Metadata: map[string]string{"region": region, "team": "tools"}, Result: proto.String("capital"),
 		}))(t).GetId()
 	}
 	tool("t1", "r1", "search", "success", 450, "eu")

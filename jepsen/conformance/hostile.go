@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // allCalls are those of the two services of the contract.
@@ -34,8 +35,6 @@ func hostileCases() []Case {
 		{Name: "unknown_fields_are_dropped", Section: "encoding", Run: unknownFields, Calls: []string{addPrompt, getNode}},
 	}
 }
-
-func codeOf(err error) codes.Code { return status.Code(err) }
 
 // basis is a small graph with the requests that work on it.
 type basis struct {
@@ -185,7 +184,7 @@ func hostileFields(t *testing.T, e *Env) {
 				sent++
 				err := m.send(t.Context(), own.Conn, mutant.request)
 				what := fmt.Sprintf("%s of base %d with %s", m.name, i, mutant.name)
-				if !rawcall.Precise(codeOf(err)) {
+				if !rawcall.Precise(status.Code(err)) {
 					t.Errorf("%s: %v", what, err)
 				}
 				after := own.footprint(t)
@@ -194,7 +193,7 @@ func hostileFields(t *testing.T, e *Env) {
 				}
 				before = after
 			}
-			if err := m.send(t.Context(), own.Conn, base); !rawcall.Precise(codeOf(err)) {
+			if err := m.send(t.Context(), own.Conn, base); !rawcall.Precise(status.Code(err)) {
 				t.Errorf("%s of base %d after all that: %v", m.name, i, err)
 			}
 			before = own.footprint(t)
@@ -213,7 +212,7 @@ func hostileText(t *testing.T, e *Env) {
 		}
 		for _, text := range texts {
 			err := m.sendRaw(t.Context(), own.Raw, text.bytes)
-			if codeOf(err) != codes.InvalidArgument {
+			if status.Code(err) != codes.InvalidArgument {
 				t.Errorf("%s with no UTF-8 in %s: %v, want INVALID_ARGUMENT", m.name, text.name, err)
 			}
 		}
@@ -227,7 +226,7 @@ func hostileBytes(t *testing.T, e *Env) {
 	for _, m := range methods(t) {
 		for _, bytes := range garbage() {
 			err := m.sendRaw(t.Context(), own.Raw, bytes.bytes)
-			if codeOf(err) != codes.InvalidArgument {
+			if status.Code(err) != codes.InvalidArgument {
 				t.Errorf("%s with %s: %v, want INVALID_ARGUMENT", m.name, bytes.name, err)
 			}
 		}
@@ -248,7 +247,7 @@ func randomBytes(t *testing.T, e *Env) {
 					bytes[i] = byte(1+random.IntN(8))<<3 | byte(random.IntN(3))
 				}
 			}
-			if err := m.sendRaw(t.Context(), own.Raw, bytes); !rawcall.Precise(codeOf(err)) {
+			if err := m.sendRaw(t.Context(), own.Raw, bytes); !rawcall.Precise(status.Code(err)) {
 				t.Errorf("seed %d: %s with %x: %v", seed, m.name, bytes, err)
 			}
 		}
@@ -260,7 +259,7 @@ func hostileSizes(t *testing.T, e *Env) {
 	own := e.own(t)
 	big := []byte(strings.Repeat("\x00", 5<<20))
 	for _, m := range methods(t) {
-		code := codeOf(m.sendRaw(t.Context(), own.Raw, big))
+		code := status.Code(m.sendRaw(t.Context(), own.Raw, big))
 		if code != codes.ResourceExhausted && code != codes.InvalidArgument {
 			t.Errorf("%s with 5 MiB: %v", m.name, code)
 		}
@@ -278,7 +277,7 @@ func hostileSizes(t *testing.T, e *Env) {
 
 func emptyRequests(t *testing.T, e *Env) {
 	for _, m := range methods(t) {
-		if err := m.sendRaw(t.Context(), e.Raw, nil); !rawcall.Precise(codeOf(err)) {
+		if err := m.sendRaw(t.Context(), e.Raw, nil); !rawcall.Precise(status.Code(err)) {
 			t.Errorf("%s with an empty request: %v", m.name, err)
 		}
 	}

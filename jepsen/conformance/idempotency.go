@@ -2,14 +2,17 @@ package conformance
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/google/uuid"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 func idempotencyCases() []Case {
@@ -38,8 +41,14 @@ type write struct {
 	send func(context.Context, graphgrpc.MemoryGraphServiceClient) (proto.Message, error)
 }
 
-func asMessage[M proto.Message](m M, err error) (proto.Message, error) {
-	return m, err
+type graphClient = graphgrpc.MemoryGraphServiceClient
+
+// writeOf returns the write that sends request with a method of the client.
+func writeOf[Q any, A proto.Message](
+	name string, method func(graphClient, context.Context, Q, ...grpc.CallOption) (A, error), request Q,
+) write {
+	send := func(ctx context.Context, g graphClient) (proto.Message, error) { return method(g, ctx, request) }
+	return write{name, send}
 }
 
 // writes are one call of each kind that writes, all on things of their own.
@@ -51,62 +60,36 @@ func (e *Env) writes(t *testing.T) []write {
 	edge := e.edge(t, graphpb.EdgeType_EDGE_TYPE_REFERENCES, agent, session).GetId()
 	template := e.template(t, &graphpb.TemplateNode{Name: "n", TemplateText: "hi"}).GetId()
 	return append(creations(made, template, agent), []write{
-		{"UpdateNode", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.UpdateNode(ctx, &graphpb.UpdateNodeRequest{Node: agentNode(agent, "renamed")}))
-		}},
-		{"DeleteEdge", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.DeleteEdge(ctx, &graphpb.DeleteEdgeRequest{EdgeId: edge}))
-		}},
-		{"DeleteNode", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: victim}))
-		}},
-		{"CloseSession", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.CloseSession(ctx, &graphpb.CloseSessionRequest{SessionId: closing}))
-		}},
-		{"DeleteSession", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.DeleteSession(ctx, &graphpb.DeleteSessionRequest{SessionId: doomed}))
-		}},
+		writeOf("UpdateNode", graphClient.UpdateNode, &graphpb.UpdateNodeRequest{Node: agentNode(agent, "renamed")}),
+		writeOf("DeleteEdge", graphClient.DeleteEdge, &graphpb.DeleteEdgeRequest{EdgeId: edge}),
+		writeOf("DeleteNode", graphClient.DeleteNode, &graphpb.DeleteNodeRequest{NodeId: victim}),
+		writeOf("CloseSession", graphClient.CloseSession, &graphpb.CloseSessionRequest{SessionId: closing}),
+		writeOf("DeleteSession", graphClient.DeleteSession, &graphpb.DeleteSessionRequest{SessionId: doomed}),
 	}...)
 }
 
 func creations(made talk, template, agent string) []write {
 	session, prompt, response := made.session.GetId(), made.prompts[0].GetId(), made.responses[0].GetId()
 	return []write{
-		{"CreateSession", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.CreateSession(ctx, &graphpb.CreateSessionRequest{Metadata: map[string]string{"a": "b", "c": "d"}}))
-		}},
-		{"CreateNode", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: promptNode("", session, "made by CreateNode")}))
-		}},
-		{"BatchCreateNodes", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-				agentNode("", "x"), promptNode("", session, "made in a batch"),
-			}}))
-		}},
-		{"AddPrompt", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session, Content: "again"}))
-		}},
-		{"AddResponse", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.AddResponse(ctx, &graphpb.AddResponseRequest{PromptId: prompt, TokenUsage: usage()}))
-		}},
-		{"AddToolInvocation", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
-				ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "x"},
-			}))
-		}},
-		{"CreateTemplate", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{
-				Template: &graphpb.TemplateNode{Name: "n", TemplateText: "t"},
-			}))
-		}},
-		{"InstantiateTemplate", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: session}))
-		}},
-		{"CreateEdge", func(ctx context.Context, g graphgrpc.MemoryGraphServiceClient) (proto.Message, error) {
-			return asMessage(g.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-				Type: graphpb.EdgeType_EDGE_TYPE_HANDLED_BY, FromNodeId: prompt, ToNodeId: agent,
-			}}))
-		}},
+		writeOf("CreateSession", graphClient.CreateSession,
+			&graphpb.CreateSessionRequest{Metadata: map[string]string{"a": "b", "c": "d"}}),
+		writeOf("CreateNode", graphClient.CreateNode, &graphpb.CreateNodeRequest{Node: promptNode("", session, "made by CreateNode")}),
+		writeOf("BatchCreateNodes", graphClient.BatchCreateNodes, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
+			agentNode("", "x"), promptNode("", session, "made in a batch"),
+		}}),
+		writeOf("AddPrompt", graphClient.AddPrompt, &graphpb.AddPromptRequest{SessionId: session, Content: "again"}),
+		writeOf("AddResponse", graphClient.AddResponse, &graphpb.AddResponseRequest{PromptId: prompt, TokenUsage: usage()}),
+		writeOf("AddToolInvocation", graphClient.AddToolInvocation, &graphpb.AddToolInvocationRequest{
+			ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "x"},
+		}),
+		writeOf("CreateTemplate", graphClient.CreateTemplate, &graphpb.CreateTemplateRequest{
+			Template: &graphpb.TemplateNode{Name: "n", TemplateText: "t"},
+		}),
+		writeOf("InstantiateTemplate", graphClient.InstantiateTemplate,
+			&graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: session}),
+		writeOf("CreateEdge", graphClient.CreateEdge, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
+			Type: handledBy, FromNodeId: prompt, ToNodeId: agent,
+		}}),
 	}
 }
 
@@ -137,67 +120,33 @@ func retriesOnce(t *testing.T, e *Env) {
 }
 
 func keyReused(t *testing.T, e *Env) {
-	g := e.Graph
 	made := e.talk(t, 1)
 	session, prompt := made.session.GetId(), made.prompts[0].GetId()
 	one, two := e.agent(t, "1").GetId(), e.agent(t, "2").GetId()
-	pairs := map[string][2]func(context.Context) error{
-		"CreateSession": {
-			func(ctx context.Context) error {
-				_, err := g.CreateSession(ctx, &graphpb.CreateSessionRequest{})
-				return err
-			},
-			func(ctx context.Context) error {
-				_, err := g.CreateSession(ctx, &graphpb.CreateSessionRequest{Metadata: map[string]string{"a": "b"}})
-				return err
-			},
-		},
-		"AddPrompt":   {e.sendPrompt(session, "one"), e.sendPrompt(session, "two")},
-		"AddResponse": {e.sendResponse(prompt, "one"), e.sendResponse(prompt, "two")},
-		"BatchCreateNodes": {
-			e.sendBatch(agentNode("", "1")), e.sendBatch(agentNode("", "1"), agentNode("", "2")),
-		},
-		"DeleteNode": {e.sendDelete(one), e.sendDelete(two)},
+	// Each pair is one call with two different requests.
+	var pairs [5][2]write
+	for i, victim := range []string{one, two} {
+		text := fmt.Sprint("text ", i)
+		agents := []*graphpb.Node{agentNode("", "1"), agentNode("", "2")}[:i+1]
+		metadata := []map[string]string{nil, {"a": "b"}}[i]
+		response := &graphpb.AddResponseRequest{PromptId: prompt, Content: text, TokenUsage: usage()}
+		pairs[0][i] = writeOf("CreateSession", graphClient.CreateSession, &graphpb.CreateSessionRequest{Metadata: metadata})
+		pairs[1][i] = writeOf("AddPrompt", graphClient.AddPrompt, &graphpb.AddPromptRequest{SessionId: session, Content: text})
+		pairs[2][i] = writeOf("AddResponse", graphClient.AddResponse, response)
+		pairs[3][i] = writeOf("BatchCreateNodes", graphClient.BatchCreateNodes, &graphpb.BatchCreateNodesRequest{Nodes: agents})
+		pairs[4][i] = writeOf("DeleteNode", graphClient.DeleteNode, &graphpb.DeleteNodeRequest{NodeId: victim})
 	}
-	for name, pair := range pairs {
+	for _, pair := range pairs {
+		name := pair[0].name
 		ctx := keyed(t.Context(), unique("key"))
-		if err := pair[0](ctx); err != nil {
+		if _, err := pair[0].send(ctx, e.Graph); err != nil {
 			t.Fatalf("%s with a key: %v", name, err)
 		}
 		nodes := e.query(t, &graphpb.QueryRequest{SessionId: &session}).GetTotalCount()
-		got := wantStatus(t, pair[1](ctx), codes.InvalidArgument)
-		wantReason(t, got, "IDEMPOTENCY_KEY_REUSED")
+		wantReason(t, refusal(pair[1].send(ctx, e.Graph))(t, codes.InvalidArgument), "IDEMPOTENCY_KEY_REUSED")
 		wantEqual(t, name+": nodes after the refusal", nodes, e.query(t, &graphpb.QueryRequest{SessionId: &session}).GetTotalCount())
 	}
 	e.node(t, two)
-}
-
-func (e *Env) sendPrompt(session, content string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session, Content: content})
-		return err
-	}
-}
-
-func (e *Env) sendResponse(prompt, content string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{PromptId: prompt, Content: content, TokenUsage: usage()})
-		return err
-	}
-}
-
-func (e *Env) sendBatch(nodes ...*graphpb.Node) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: nodes})
-		return err
-	}
-}
-
-func (e *Env) sendDelete(id string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := e.Graph.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: id})
-		return err
-	}
 }
 
 func retryAfterChange(t *testing.T, e *Env) {
@@ -230,7 +179,7 @@ func retryAfterDeletion(t *testing.T, e *Env) {
 
 	agent := e.agent(t, "a").GetId()
 	link := &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: agent, ToNodeId: session,
+		Type: references, FromNodeId: agent, ToNodeId: session,
 	}}
 	edge := must(e.Graph.CreateEdge(ctx, link))(t)
 	must(e.Graph.DeleteEdge(t.Context(), &graphpb.DeleteEdgeRequest{EdgeId: edge.GetId()}))(t)
@@ -258,7 +207,7 @@ func concurrentDuplicates(t *testing.T, e *Env) {
 	})
 	wantEqual(t, "prompts with one key", 1, len(prompts))
 	rendered := duplicates(t, 16, func(ctx context.Context) (string, error) {
-		m, err := e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: session})
+		m, err := e.tryInstantiate(ctx, template, session, nil)
 		return m.GetId(), err
 	})
 	wantEqual(t, "instances with one key", 1, len(rendered))

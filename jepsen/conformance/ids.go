@@ -4,10 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/google/uuid"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func idCases() []Case {
@@ -55,9 +56,7 @@ func sessionIDNoUUID(t *testing.T, e *Env) {
 		invalid(e.Graph.DeleteSession(ctx, &graphpb.DeleteSessionRequest{SessionId: id}))(t, "session_id")
 		invalid(e.Graph.CloseSession(ctx, &graphpb.CloseSessionRequest{SessionId: id}))(t, "session_id")
 		invalid(e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: id, Content: "x"}))(t, "session_id")
-		invalid(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{
-			TemplateId: template.GetId(), SessionId: id,
-		}))(t, "session_id")
+		invalid(e.tryInstantiate(ctx, template.GetId(), id, nil))(t, "session_id")
 		invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: promptNode("", id, "x")}))(t, "session_id")
 		invalid(e.Graph.Query(ctx, &graphpb.QueryRequest{SessionId: &id}))(t, "session_id")
 		invalid(refusedStream(e.Graph.StreamQuery(open(t), &graphpb.QueryRequest{SessionId: &id})))(t, "session_id")
@@ -76,16 +75,14 @@ func suppliedIDs(t *testing.T, e *Env) {
 	wantEqual(t, "agent id", agent, e.create(t, agentNode(agent, "a")).GetId())
 	wantEqual(t, "prompt id", prompt, e.create(t, promptNode(prompt, session, "q")).GetPrompt().GetId())
 	wantEqual(t, "response id", response, e.create(t, responseNode(response, prompt, "a")).GetResponse().GetId())
-	made := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-		ToolInvocation: &graphpb.ToolInvocationNode{Id: tool, ResponseId: response, ToolName: "search"},
-	}))(t)
+	made := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{Id: tool, ResponseId: response, ToolName: "search"}))(t)
 	wantEqual(t, "tool id", tool, made.GetId())
 	template := unique("template")
 	wantEqual(t, "template id", template,
 		e.template(t, &graphpb.TemplateNode{Id: template, Name: "n", TemplateText: "t"}).GetId())
 	edge := unique("edge")
 	linked := must(e.Graph.CreateEdge(t.Context(), &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Id: edge, Type: graphpb.EdgeType_EDGE_TYPE_HANDLED_BY, FromNodeId: prompt, ToNodeId: agent,
+		Id: edge, Type: handledBy, FromNodeId: prompt, ToNodeId: agent,
 	}}))(t)
 	wantEqual(t, "edge id", edge, linked.GetId())
 	inBatch := unique("batch")
@@ -109,13 +106,11 @@ func idsInUse(t *testing.T, e *Env) {
 		refusal(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
 			ToolInvocation: &graphpb.ToolInvocationNode{Id: taken, ResponseId: made.responses[0].GetId(), ToolName: "x"},
 		}))(t, codes.AlreadyExists, taken)
-		refusal(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{
-			Nodes: []*graphpb.Node{agentNode("", "new"), agentNode(taken, "old")},
-		}))(t, codes.AlreadyExists, taken)
+		refusal(e.tryBatch(ctx, agentNode("", "new"), agentNode(taken, "old")))(t, codes.AlreadyExists, taken)
 	}
 	edge := e.edge(t, graphpb.EdgeType_EDGE_TYPE_REFERENCES, agent, template)
 	refusal(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Id: edge.GetId(), Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: agent, ToNodeId: agent,
+		Id: edge.GetId(), Type: references, FromNodeId: agent, ToNodeId: agent,
 	}}))(t, codes.AlreadyExists, edge.GetId())
 	wantEqual(t, "nodes of the session", before, e.query(t, &graphpb.QueryRequest{SessionId: &made.session.Id}).GetTotalCount())
 	e.deleteNode(t, agent)
@@ -131,9 +126,7 @@ func idShapes(t *testing.T, e *Env) {
 		unique(fill + "x"), unique("nul\x00"), unique("line\n"), unique("esc\x1b[31m"), unique("bell\a"), unique("del\x7f"),
 	} {
 		invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: agentNode(bad, "a")}))(t, "id")
-		invalid(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{
-			Template: &graphpb.TemplateNode{Id: bad, Name: "n", TemplateText: "t"},
-		}))(t, "id")
+		invalid(e.tryTemplate(ctx, &graphpb.TemplateNode{Id: bad, Name: "n", TemplateText: "t"}))(t, "id")
 		invalid(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
 			ToolInvocation: &graphpb.ToolInvocationNode{Id: bad, ResponseId: made.responses[0].GetId(), ToolName: "x"},
 		}))(t, "id")
@@ -141,9 +134,7 @@ func idShapes(t *testing.T, e *Env) {
 			Id: bad, Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES,
 			FromNodeId: made.prompts[0].GetId(), ToNodeId: made.responses[0].GetId(),
 		}}))(t, "id")
-		invalid(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{
-			Nodes: []*graphpb.Node{agentNode("", "a"), agentNode(bad, "b")},
-		}))(t, "id")
+		invalid(e.tryBatch(ctx, agentNode("", "a"), agentNode(bad, "b")))(t, "id")
 	}
 }
 
@@ -185,9 +176,7 @@ func innerAndOuterID(t *testing.T, e *Env) {
 	same := unique("same")
 	e.create(t, both(same, same))
 	invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: both(unique("a"), unique("b"))}))(t, "id")
-	invalid(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{
-		Nodes: []*graphpb.Node{both(unique("a"), unique("b"))},
-	}))(t, "id")
+	invalid(e.tryBatch(ctx, both(unique("a"), unique("b"))))(t, "id")
 	invalid(e.Graph.UpdateNode(ctx, &graphpb.UpdateNodeRequest{Node: both(same, outer)}))(t, "id")
 	wantEqual(t, "node updated by its inner id alone", same, e.update(t, both("", same)).GetId())
 }
@@ -207,12 +196,8 @@ func unknownIDs(t *testing.T, e *Env) {
 	refusal(e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session, Content: "x"}))(t, codes.NotFound, noSession)
 	refusal(refusedStream(e.Graph.StreamEvents(open(t), &graphpb.StreamEventsRequest{SessionId: &session})))(t, codes.NotFound, session)
 	refusal(refusedStream(e.Graph.SubscribeToSession(open(t), &graphpb.SubscribeRequest{SessionId: session})))(t, codes.NotFound, session)
-	refusal(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{
-		TemplateId: template, SessionId: session,
-	}))(t, codes.NotFound, session)
-	refusal(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{
-		TemplateId: node, SessionId: here,
-	}))(t, codes.NotFound, node)
+	refusal(e.tryInstantiate(ctx, template, session, nil))(t, codes.NotFound, session)
+	refusal(e.tryInstantiate(ctx, node, here, nil))(t, codes.NotFound, node)
 
 	got = refusal(e.Graph.GetNode(ctx, &graphpb.GetNodeRequest{NodeId: node}))(t, codes.NotFound, noNode)
 	wantResource(t, got.Details(), node)
@@ -221,13 +206,9 @@ func unknownIDs(t *testing.T, e *Env) {
 	refusal(e.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{NodeId: node}))(t, codes.NotFound, node)
 	refusal(e.Graph.DeleteEdge(ctx, &graphpb.DeleteEdgeRequest{EdgeId: node}))(t, codes.NotFound, node)
 	refusal(e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{PromptId: node, TokenUsage: usage()}))(t, codes.NotFound, node)
-	refusal(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
-		ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: node, ToolName: "x"},
-	}))(t, codes.NotFound, node)
+	refusal(e.tryTool(ctx, &graphpb.ToolInvocationNode{ResponseId: node, ToolName: "x"}))(t, codes.NotFound, node)
 	for _, ends := range [][2]string{{node, agent}, {agent, node}} {
-		refusal(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-			Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: ends[0], ToNodeId: ends[1],
-		}}))(t, codes.NotFound, node)
+		refusal(e.tryEdge(ctx, references, ends[0], ends[1]))(t, codes.NotFound, node)
 	}
 }
 

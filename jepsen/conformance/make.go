@@ -1,18 +1,19 @@
 package conformance
 
 import (
-	"errors"
+	"context"
 	"fmt"
-	"io"
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // unique makes an id that no other case uses.
@@ -68,7 +69,7 @@ func (e *Env) agent(t *testing.T, name string) *graphpb.Node {
 
 func (e *Env) template(t *testing.T, template *graphpb.TemplateNode) *graphpb.TemplateNode {
 	t.Helper()
-	return must(e.Graph.CreateTemplate(t.Context(), &graphpb.CreateTemplateRequest{Template: template}))(t)
+	return must(e.tryTemplate(t.Context(), template))(t)
 }
 
 func (e *Env) edge(t *testing.T, kind graphpb.EdgeType, from, to string, properties ...string) *graphpb.Edge {
@@ -118,6 +119,29 @@ func (e *Env) batch(t *testing.T, nodes ...*graphpb.Node) []*graphpb.Node {
 	return must(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: nodes}))(t).GetNodes()
 }
 
+// The try methods make one call that may be refused.
+
+func (e *Env) tryEdge(ctx context.Context, kind graphpb.EdgeType, from, to string) (*graphpb.Edge, error) {
+	return e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{Type: kind, FromNodeId: from, ToNodeId: to}})
+}
+
+func (e *Env) tryTool(ctx context.Context, tool *graphpb.ToolInvocationNode) (*graphpb.ToolInvocationNode, error) {
+	return e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: tool})
+}
+
+func (e *Env) tryTemplate(ctx context.Context, template *graphpb.TemplateNode) (*graphpb.TemplateNode, error) {
+	return e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{Template: template})
+}
+
+func (e *Env) tryInstantiate(ctx context.Context, id, session string, values map[string]string) (*graphpb.PromptNode, error) {
+	request := &graphpb.InstantiateTemplateRequest{TemplateId: id, SessionId: session, VariableValues: values}
+	return e.Graph.InstantiateTemplate(ctx, request)
+}
+
+func (e *Env) tryBatch(ctx context.Context, nodes ...*graphpb.Node) (*graphpb.BatchCreateNodesResponse, error) {
+	return e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: nodes})
+}
+
 // edges asks for the edges of a node; kind UNSPECIFIED means all.
 func (e *Env) edges(t *testing.T, id string, direction graphpb.EdgeDirection, kind graphpb.EdgeType) []*graphpb.Edge {
 	t.Helper()
@@ -144,23 +168,7 @@ func (e *Env) query(t *testing.T, request *graphpb.QueryRequest) *graphpb.QueryR
 // streamQuery reads the whole stream.
 func (e *Env) streamQuery(t *testing.T, request *graphpb.QueryRequest) []*graphpb.Node {
 	t.Helper()
-	stream := must(e.Graph.StreamQuery(open(t), request))(t)
-	return must(drain(stream))(t)
-}
-
-// drain reads a stream to its end.
-func drain[T any](stream grpc.ServerStreamingClient[T]) ([]*T, error) {
-	var all []*T
-	for {
-		m, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return all, nil
-		}
-		if err != nil {
-			return all, err
-		}
-		all = append(all, m)
-	}
+	return must(receive.All(e.Graph.StreamQuery(open(t), request)))(t)
 }
 
 // refusedStream starts a stream that has to be refused and returns the refusal.

@@ -7,12 +7,13 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 func meterCases() []Case {
@@ -178,7 +179,7 @@ func meterLoad(t *testing.T, e *Env) {
 	wantEqual(t, "AddPrompt OK", 3.0, afterWrites.change(before, "grpc_requests_total", "method", "AddPrompt", "status", "OK"))
 	wantEqual(t, "AddPrompt durations", 3.0, afterWrites.change(before, "grpc_request_duration_seconds", "method", "AddPrompt"))
 
-	must(own.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: session}))(t)
+	must(own.tryInstantiate(t.Context(), template, session, nil))(t)
 	var nodes []*graphpb.Node
 	for range 7 {
 		nodes = append(nodes, agentNode("", "b"))

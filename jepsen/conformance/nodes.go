@@ -6,10 +6,11 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func nodeCases() []Case {
@@ -123,7 +124,7 @@ func serverFields(t *testing.T, e *Env) {
 	wantEqual(t, "usage_count", int64(0), template.GetUsageCount())
 	wantRecent(t, "created_at of the template", template.GetCreatedAt())
 	edge := must(e.Graph.CreateEdge(t.Context(), &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: made.GetId(), ToNodeId: template.GetId(),
+		Type: references, FromNodeId: made.GetId(), ToNodeId: template.GetId(),
 		CreatedAt: past, Revision: 1 << 60,
 	}}))(t)
 	wantRecent(t, "created_at of the edge", edge.GetCreatedAt())
@@ -278,15 +279,11 @@ func deleteSessionless(t *testing.T, e *Env) {
 	child := e.template(t, &graphpb.TemplateNode{
 		Name: "c", TemplateText: "t", Metadata: map[string]string{"parent_id": parent.GetId()},
 	})
-	prompt := must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-		TemplateId: parent.GetId(), SessionId: session,
-	}))(t)
+	prompt := must(e.tryInstantiate(t.Context(), parent.GetId(), session, nil))(t)
 	e.deleteNode(t, parent.GetId())
 	wantEqual(t, "edges of the child", 0, len(e.edges(t, child.GetId(), graphpb.EdgeDirection_EDGE_DIRECTION_BOTH, 0)))
 	wantEqual(t, "INSTANTIATES of the prompt", 0,
 		len(e.edges(t, prompt.GetId(), graphpb.EdgeDirection_EDGE_DIRECTION_OUTGOING, graphpb.EdgeType_EDGE_TYPE_INSTANTIATES)))
 	wantEqual(t, "content of the prompt", "t", e.node(t, prompt.GetId()).GetPrompt().GetContent())
-	refusal(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-		TemplateId: parent.GetId(), SessionId: session,
-	}))(t, codes.NotFound)
+	refusal(e.tryInstantiate(t.Context(), parent.GetId(), session, nil))(t, codes.NotFound)
 }

@@ -4,9 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // publishedClientCases send what the published npm client sends once its field names are repaired: no metadata, a Date as
@@ -38,16 +39,16 @@ func emptyTimestamps(t *testing.T, e *Env) {
 	}
 	updated := e.update(t, prompt(node.GetId(), "second"))
 	wantEqual(t, "time after an update", node.GetPrompt().GetTimestamp(), updated.GetPrompt().GetTimestamp())
-	must(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{prompt(unique("node"), "third")}}))(t)
+	must(e.tryBatch(ctx, prompt(unique("node"), "third")))(t)
 	edge := must(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
 		FromNodeId: node.GetId(), ToNodeId: session, Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, CreatedAt: none,
 	}}))(t)
-	tool := must(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
+	tool := must(e.tryTool(ctx, &graphpb.ToolInvocationNode{
 		ResponseId: made.responses[0].GetId(), ToolName: "search", Timestamp: none,
-	}}))(t)
-	template := must(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{Template: &graphpb.TemplateNode{
+	}))(t)
+	template := must(e.tryTemplate(ctx, &graphpb.TemplateNode{
 		Name: "greeting", TemplateText: "Hello", CreatedAt: none,
-	}}))(t)
+	}))(t)
 	for what, at := range map[string]*timestamppb.Timestamp{
 		"edge": edge.GetCreatedAt(), "tool invocation": tool.GetTimestamp(), "template": template.GetCreatedAt(),
 	} {

@@ -5,8 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func recordCases() []Case {
@@ -106,10 +107,8 @@ func resultAndError(t *testing.T, e *Env) {
 	response := e.talk(t, 1).responses[0].GetId()
 	record := func(status string, result, failure *string) *graphpb.ToolInvocationNode {
 		t.Helper()
-		tool := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{
-				ResponseId: response, ToolName: "x", Status: status, Result: result, Error: failure,
-			},
+		tool := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{
+			ResponseId: response, ToolName: "x", Status: status, Result: result, Error: failure,
 		}))(t)
 		wantEqual(t, "tool call as read", tool, e.node(t, tool.GetId()).GetToolInvocation())
 		return tool
@@ -161,11 +160,9 @@ func textsSurvive(t *testing.T, e *Env) {
 	for _, text := range oddTexts() {
 		prompt := e.prompt(t, session, text)
 		response := e.response(t, prompt.GetId(), text)
-		tool := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{
-				ResponseId: response.GetId(), ToolName: text, Parameters: text, Result: &text,
-				Metadata: map[string]string{text: text},
-			},
+		tool := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{
+			ResponseId: response.GetId(), ToolName: text, Parameters: text, Result: &text,
+			Metadata: map[string]string{text: text},
 		}))(t)
 		agent := agentNode("", text)
 		agent.GetAgent().Role, agent.GetAgent().Capabilities = text, []string{text}
@@ -197,10 +194,8 @@ func parametersAnyText(t *testing.T, e *Env) {
 		"", "not json", `{"a":1,"a":2}`, `{"b":1, "a" : 1e400}`, `{`, `[[[[[[`, `{'single': True}`,
 		strings.Repeat("[", 10_000), "\x00", `{"n":12345678901234567890.123456789}`,
 	} {
-		tool := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{
-				ResponseId: response, ToolName: "x", Parameters: text, Status: "success", Result: &text,
-			},
+		tool := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{
+			ResponseId: response, ToolName: "x", Parameters: text, Status: "success", Result: &text,
 		}))(t)
 		read := e.node(t, tool.GetId()).GetToolInvocation()
 		wantEqual(t, "parameters", text, read.GetParameters())
@@ -225,10 +220,8 @@ func extremes(t *testing.T, e *Env) {
 	invalid(e.Graph.AddResponse(t.Context(), &graphpb.AddResponseRequest{
 		PromptId: prompt.GetId(), TokenUsage: &graphpb.TokenUsage{PromptTokens: math.MaxInt64, CompletionTokens: 1},
 	}))(t, "token")
-	tool := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-		ToolInvocation: &graphpb.ToolInvocationNode{
-			ResponseId: response.GetId(), ToolName: "x", DurationMs: math.MaxInt64, RetryCount: math.MaxInt32,
-		},
+	tool := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{
+		ResponseId: response.GetId(), ToolName: "x", DurationMs: math.MaxInt64, RetryCount: math.MaxInt32,
 	}))(t)
 	wantEqual(t, "tool call", tool, e.node(t, tool.GetId()).GetToolInvocation())
 	wantEqual(t, "retry_count", int32(math.MaxInt32), tool.GetRetryCount())

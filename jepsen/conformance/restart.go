@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"google.golang.org/protobuf/proto"
 )
 
 func restartCases() []Case {
@@ -137,9 +138,7 @@ func writingGoesOn(t *testing.T, e *Env) {
 		tool := own.tool(t, made.responses[0].GetId(), "again").GetId()
 		wantEqual(t, "invocation_order", fmt.Sprint(round+1),
 			own.onlyEdge(t, tool, incoming, invokes).GetProperties()["invocation_order"])
-		last = must(own.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-			TemplateId: template, SessionId: session,
-		}))(t).GetId()
+		last = must(own.tryInstantiate(t.Context(), template, session, nil))(t).GetId()
 		wantEqual(t, "usage_count", int64(round+1), own.node(t, template).GetTemplate().GetUsageCount())
 	}
 }

@@ -5,9 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func sessionCases() []Case {
@@ -86,7 +87,7 @@ func updatedAtMoves(t *testing.T, e *Env) {
 		{"AddResponse", func() { response = e.response(t, prompt, "a").GetId() }},
 		{"AddToolInvocation", func() { e.tool(t, response, "x") }},
 		{"InstantiateTemplate", func() {
-			must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: id}))(t)
+			must(e.tryInstantiate(t.Context(), template, id, nil))(t)
 		}},
 		{"CreateNode", func() { doomed = e.create(t, promptNode("", id, "q")).GetId() }},
 		{"BatchCreateNodes", func() { e.batch(t, agentNode("", "a"), responseNode("", prompt, "a")) }},
@@ -209,12 +210,8 @@ func closedSession(t *testing.T, e *Env) {
 	}
 	refusal(e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: id, Content: "x"}))(t, codes.FailedPrecondition, id)
 	refusal(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: promptNode("", id, "x")}))(t, codes.FailedPrecondition)
-	refusal(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-		agentNode("", "a"), promptNode("", id, "x"),
-	}}))(t, codes.FailedPrecondition)
-	refusal(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{
-		TemplateId: template, SessionId: id,
-	}))(t, codes.FailedPrecondition)
+	refusal(e.tryBatch(ctx, agentNode("", "a"), promptNode("", id, "x")))(t, codes.FailedPrecondition)
+	refusal(e.tryInstantiate(ctx, template, id, nil))(t, codes.FailedPrecondition)
 	wantEqual(t, "usage_count after the refusal", int64(0), e.node(t, template).GetTemplate().GetUsageCount())
 	wantEqual(t, "session after refusals", closed, e.getSession(t, id))
 

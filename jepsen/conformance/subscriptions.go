@@ -7,9 +7,10 @@ import (
 	"regexp"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func subscriptionCases() []Case {
@@ -237,20 +238,14 @@ func refusedEmitsNothing(t *testing.T, e *Env) {
 	last, metrics := own.lastEvent(t), own.metrics(t)
 	refusal(own.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session}))(t, codes.InvalidArgument)
 	refusal(own.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{PromptId: "nobody", TokenUsage: usage()}))(t, codes.NotFound)
-	refusal(own.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-		promptNode("", session, "fine"), promptNode(prompt, session, "taken"),
-	}}))(t, codes.AlreadyExists)
-	refusal(own.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Type: handledBy, FromNodeId: prompt, ToNodeId: session,
-	}}))(t, codes.InvalidArgument)
+	refusal(own.tryBatch(ctx, promptNode("", session, "fine"), promptNode(prompt, session, "taken")))(t, codes.AlreadyExists)
+	refusal(own.tryEdge(ctx, handledBy, prompt, session))(t, codes.InvalidArgument)
 	stale := uint64(0)
 	refusal(own.Graph.UpdateNode(ctx, &graphpb.UpdateNodeRequest{
 		Node: promptNode(prompt, "", "x"), ExpectedRevision: &stale,
 	}))(t, codes.Aborted)
 	refusal(own.Graph.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: session}))(t, codes.InvalidArgument)
-	if _, err := own.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{
-		TemplateId: prompt, SessionId: session,
-	}); err == nil {
+	if _, err := own.tryInstantiate(ctx, prompt, session, nil); err == nil {
 		t.Error("a prompt was instantiated")
 	}
 	wantEqual(t, "newest event", last, own.lastEvent(t))

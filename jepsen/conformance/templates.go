@@ -4,9 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func templateCases() []Case {
@@ -33,9 +34,7 @@ func (e *Env) render(
 ) (*graphpb.PromptNode, error) {
 	t.Helper()
 	template := e.template(t, &graphpb.TemplateNode{Name: "n", TemplateText: text, Variables: variables})
-	return e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-		TemplateId: template.GetId(), SessionId: e.session(t).GetId(), VariableValues: values,
-	})
+	return e.tryInstantiate(t.Context(), template.GetId(), e.session(t).GetId(), values)
 }
 
 func declare(names ...string) []*graphpb.VariableSpec {
@@ -160,9 +159,7 @@ func versions(t *testing.T, e *Env) {
 		wantEqual(t, "version", version, made.GetVersion())
 	}
 	for _, bad := range []string{"1", "1.0", "v1.0.0", "1.0.0.0", "1.0.x", "latest", "1.0.0-beta", "-1.0.0", "1..0", " 1.0.0"} {
-		invalid(e.Graph.CreateTemplate(t.Context(), &graphpb.CreateTemplateRequest{
-			Template: &graphpb.TemplateNode{Name: "n", TemplateText: "t", Version: bad},
-		}))(t, "version")
+		invalid(e.tryTemplate(t.Context(), &graphpb.TemplateNode{Name: "n", TemplateText: "t", Version: bad}))(t, "version")
 	}
 	node := templateNode("", "n", "t")
 	wantEqual(t, "version by default through CreateNode", "1.0.0", e.create(t, node).GetTemplate().GetVersion())
@@ -182,7 +179,7 @@ func malformedTemplates(t *testing.T, e *Env) {
 		"description":        {{Name: "x", Description: strings.Repeat("d", 4097)}},
 	} {
 		template := &graphpb.TemplateNode{Name: "n", TemplateText: "t", Variables: variables}
-		invalid(e.Graph.CreateTemplate(t.Context(), &graphpb.CreateTemplateRequest{Template: template}))(t, field)
+		invalid(e.tryTemplate(t.Context(), template))(t, field)
 		invalid(e.Graph.CreateNode(t.Context(), &graphpb.CreateNodeRequest{
 			Node: &graphpb.Node{NodeData: &graphpb.Node_Template{Template: template}},
 		}))(t, field)
@@ -220,14 +217,10 @@ func usageCount(t *testing.T, e *Env) {
 	})
 	wantEqual(t, "at first", int64(0), template.GetUsageCount())
 	inParallel(t, 20, func(int) error {
-		_, err := e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-			TemplateId: template.GetId(), SessionId: session, VariableValues: map[string]string{"name": "Alice"},
-		})
+		_, err := e.tryInstantiate(t.Context(), template.GetId(), session, map[string]string{"name": "Alice"})
 		return err
 	})
-	invalid(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-		TemplateId: template.GetId(), SessionId: session,
-	}))(t, "name")
+	invalid(e.tryInstantiate(t.Context(), template.GetId(), session, nil))(t, "name")
 	wantEqual(t, "after 20 and a refusal", int64(20), e.node(t, template.GetId()).GetTemplate().GetUsageCount())
 	wantEqual(t, "INSTANTIATES edges", 20, len(e.edges(t, template.GetId(), incoming, instantiates)))
 }

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/google/uuid"
 	collectorlogs "go.opentelemetry.io/proto/otlp/collector/logs/v1"
 	collectortrace "go.opentelemetry.io/proto/otlp/collector/trace/v1"
@@ -15,8 +13,13 @@ import (
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 const (
@@ -89,7 +92,7 @@ func keyLifecycle(t *testing.T, e *Env) {
 	wantEqual(t, "keys of the tenant", []*graphpb.ApiKey{revoked}, must(keys.List(t.Context(), &graphpb.ListKeysRequest{Tenant: name}))(t).GetKeys())
 	eventually(t, "the revoked key is refused", func() bool { // a follower may apply the revocation later
 		_, err := graphgrpc.NewKeyServiceClient(e.Raw).WhoAmI(holder, &graphpb.WhoAmIRequest{})
-		return codeOf(err) == codes.Unauthenticated
+		return status.Code(err) == codes.Unauthenticated
 	})
 }
 
@@ -220,7 +223,7 @@ func wholeSession(t *testing.T, e *Env) {
 	stream := must(sessions.Read(open(t), &graphpb.ReadSessionRequest{SessionId: made.session.GetId()}))(t)
 	var ids []string
 	edges := 0
-	for _, part := range must(drain(stream))(t) {
+	for _, part := range must(receive.All(stream, nil))(t) {
 		ids = append(ids, recordIDs(part.GetNodes())...)
 		edges += len(part.GetEdges())
 	}

@@ -7,13 +7,15 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/google/uuid"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func transferCases() []Case {
@@ -57,7 +59,7 @@ type exported struct {
 
 func (e *Env) exportAll(t *testing.T, sessions ...string) exported {
 	t.Helper()
-	messages := must(drain(must(e.Transfer.Export(open(t), &graphpb.ExportRequest{SessionIds: sessions}))(t)))(t)
+	messages := must(receive.All(e.Transfer.Export(open(t), &graphpb.ExportRequest{SessionIds: sessions})))(t)
 	var all exported
 	known := make(map[string]bool)
 	for i, m := range messages {
@@ -139,9 +141,7 @@ func (e *Env) fill(t *testing.T) {
 	e.template(t, &graphpb.TemplateNode{
 		Name: "child", TemplateText: "t", Metadata: map[string]string{"parent_id": parent.GetId()},
 	})
-	must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-		TemplateId: parent.GetId(), SessionId: first.session.GetId(), VariableValues: map[string]string{"name": "Al"},
-	}))(t)
+	must(e.tryInstantiate(t.Context(), parent.GetId(), first.session.GetId(), map[string]string{"name": "Al"}))(t)
 	e.edge(t, handledBy, first.prompts[0].GetId(), agent.GetId())
 	e.edge(t, transfersTo, first.responses[0].GetId(), agent.GetId(), "priority", "high")
 	e.edge(t, references, first.prompts[0].GetId(), second.responses[0].GetId(), "relevance_score", "0.5")
@@ -288,12 +288,7 @@ func importDifferent(t *testing.T, e *Env) {
 }
 
 func resumeToken(got *status.Status) string {
-	for _, detail := range got.Details() {
-		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetMetadata()["resume_token"] != "" {
-			return info.GetMetadata()["resume_token"]
-		}
-	}
-	return ""
+	return receive.Detail[errdetails.ErrorInfo](got).GetMetadata()["resume_token"]
 }
 
 func importResumes(t *testing.T, e *Env) {

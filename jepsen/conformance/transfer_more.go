@@ -5,10 +5,12 @@ import (
 	"slices"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func importGoesOn(t *testing.T, e *Env) {
@@ -71,9 +73,7 @@ func exportSessions(t *testing.T, e *Env) {
 	one, two := e.talk(t, 2), e.talk(t, 1)
 	agent, stranger := e.agent(t, "reached").GetId(), e.agent(t, "stranger").GetId()
 	template := e.template(t, &graphpb.TemplateNode{Name: "n", TemplateText: "t"}).GetId()
-	rendered := must(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{
-		TemplateId: template, SessionId: one.session.GetId(),
-	}))(t).GetId()
+	rendered := must(e.tryInstantiate(ctx, template, one.session.GetId(), nil))(t).GetId()
 	e.edge(t, handledBy, one.prompts[0].GetId(), agent)
 	e.edge(t, handledBy, two.prompts[0].GetId(), stranger)
 	got := e.exportAll(t, one.session.GetId())
@@ -102,7 +102,7 @@ func exportOneRevision(t *testing.T, e *Env) {
 	late := own.prompt(t, session, "while it streams").GetId()
 	own.deleteNode(t, ids[len(ids)-1])
 	count := len(first.GetNodes())
-	for _, m := range must(drain(stream))(t) {
+	for _, m := range must(receive.All(stream, nil))(t) {
 		wantEqual(t, "revision", first.GetRevision(), m.GetRevision())
 		count += len(m.GetNodes())
 		if slices.Contains(recordIDs(m.GetNodes()), late) {

@@ -5,11 +5,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func updateCases() []Case {
@@ -201,9 +202,7 @@ func updateTemplate(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
 	template := e.create(t, templateNode("", "n", "one"))
 	render := func() string {
-		return must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-			TemplateId: template.GetId(), SessionId: session,
-		}))(t).GetContent()
+		return must(e.tryInstantiate(t.Context(), template.GetId(), session, nil))(t).GetContent()
 	}
 	wantEqual(t, "content", "one", render())
 	node := templateNode(template.GetId(), "n", "two")

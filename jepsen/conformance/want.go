@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 )
 
 // must is for calls that have to succeed: must(client.Call(ctx, request))(t).
@@ -67,12 +69,9 @@ func wantField(t *testing.T, got *status.Status, field string) {
 
 func wantReason(t *testing.T, got *status.Status, reason string) {
 	t.Helper()
-	for _, detail := range got.Details() {
-		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetReason() == reason {
-			return
-		}
+	if receive.Detail[errdetails.ErrorInfo](got).GetReason() != reason {
+		t.Errorf("details %v of %v %q do not give the reason %s", got.Details(), got.Code(), got.Message(), reason)
 	}
-	t.Errorf("details %v of %v %q do not give the reason %s", got.Details(), got.Code(), got.Message(), reason)
 }
 
 // wantEqual compares values that may hold messages.

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"slices"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // records are nodes and edges as text, by kind and id.
@@ -47,7 +49,7 @@ func forget(m protoreflect.Message) {
 
 // export reads everything.
 func (v verifier) export(ctx context.Context) (nodes []*graphpb.Node, edges []*graphpb.Edge, err error) {
-	parts, err := drain(v.transfer.Export(ctx, &graphpb.ExportRequest{}))
+	parts, err := receive.All(v.transfer.Export(ctx, &graphpb.ExportRequest{}))
 	if err != nil {
 		return nil, nil, fmt.Errorf("export everything: %w", err)
 	}
@@ -85,13 +87,8 @@ func (l *life) verify(ctx context.Context, r *importRun) (records, error) {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
-	for _, w := range l.writers {
-		if err := w.settle(ctx, v.graph); err != nil {
-			return nil, err
-		}
-		if err := w.repeat(ctx, v.graph); err != nil {
-			return nil, err
-		}
+	if err := v.settle(ctx); err != nil {
+		return nil, err
 	}
 	nodes, edges, err := v.export(ctx)
 	if err != nil {
@@ -175,14 +172,11 @@ func (v verifier) indexed(ctx context.Context, nodes []*graphpb.Node) error {
 		}
 	}
 	for session, want := range members {
-		found, err := drain(v.graph.StreamQuery(ctx, &graphpb.QueryRequest{SessionId: &session}))
+		found, err := receive.All(v.graph.StreamQuery(ctx, &graphpb.QueryRequest{SessionId: &session}))
 		if err != nil {
 			return fmt.Errorf("read session %s: %w", session, err)
 		}
-		var got []string
-		for _, n := range found {
-			got = append(got, n.GetId())
-		}
+		got := recordIDs(found)
 		slices.Sort(want)
 		slices.Sort(got)
 		if !slices.Equal(want, got) {
@@ -215,10 +209,7 @@ func (v verifier) joined(ctx context.Context, nodes []*graphpb.Node, edges []*gr
 		if err != nil {
 			return fmt.Errorf("edges of %s: %w", n.GetId(), err)
 		}
-		var got []string
-		for _, e := range reply.GetEdges() {
-			got = append(got, e.GetId())
-		}
+		got := recordIDs(reply.GetEdges())
 		slices.Sort(want)
 		slices.Sort(got)
 		if !slices.Equal(want, got) {
@@ -262,12 +253,7 @@ func (l *life) theirs(event *graphpb.Event, id string) bool {
 		// The server makes the ids of most edges of writers; imports bring theirs, in the first version of names.
 		return !named(id)
 	}
-	for _, w := range l.writers {
-		if w.model.created[id] || w.model.opened[id] {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.writers, func(w *writer) bool { return w.model.created[id] || w.model.opened[id] })
 }
 
 // named reports a UUID that was made from a name, as importers do.

@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
@@ -15,8 +13,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"google.golang.org/grpc"
 )
 
 // ImportConfig says how to kill a server that imports.
@@ -175,35 +171,18 @@ func (r *importRun) crash(ctx context.Context, l *life) error {
 		return err
 	}
 	address := l.node.Address()
-	conn, err := l.node.Dial()
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }()
-	load, stop := context.WithCancel(ctx)
-	defer stop()
-	graph := graphgrpc.NewMemoryGraphServiceClient(conn)
-	for _, w := range l.writers {
-		if err := w.settle(ctx, graph); err != nil {
-			return err
-		}
-	}
-	var busy sync.WaitGroup
-	failures := make([]error, len(l.writers)+1)
-	for i, w := range l.writers {
-		busy.Go(func() { failures[i] = w.write(load, graph) })
-	}
-	busy.Go(func() { failures[len(l.writers)] = l.watcher.follow(load, graph) })
-	imported := make(chan struct{})
-	busy.Go(func() {
-		defer close(imported)
-		_ = r.imports(load, address) // it fails when the server is killed
+	var importing sync.WaitGroup
+	err := l.killUnderLoad(ctx, func() {
+		imported := make(chan struct{})
+		importing.Go(func() {
+			defer close(imported)
+			_ = r.imports(ctx, address) // it fails when the server is killed
+		})
+		r.moment(ctx, l, imported)
+		r.report.Crashes++
 	})
-	r.moment(ctx, l, imported)
-	err = l.node.Kill()
-	r.report.Crashes++
-	busy.Wait()
-	if err := errors.Join(append(failures, err)...); err != nil {
+	importing.Wait()
+	if err != nil {
 		return err
 	}
 	if err := r.check(ctx, l.node.DataDir()); err != nil {
@@ -291,44 +270,9 @@ func (r *importRun) logf(format string, args ...any) {
 	}
 }
 
-// life is one data folder with those who use it.
-type life struct {
-	node    *cluster.Node
-	writers []*writer
-	watcher watcher
-	// had is what the import had made at the last look.
-	had records
-}
-
 func (r *importRun) newLife(name string, writers []*writer) *life {
 	return &life{
 		node:    cluster.New(cluster.Options{Binary: r.config.Binary, DataDir: r.folder(name), Args: snapshotting()}),
 		writers: writers, had: records{},
 	}
-}
-
-// end stops and removes everything.
-func (l *life) end() error {
-	return errors.Join(l.node.Kill(), os.RemoveAll(l.node.DataDir()))
-}
-
-func (l *life) dial() (*grpc.ClientConn, verifier, error) {
-	conn, err := l.node.Dial(grpc.WithDefaultCallOptions(grpc.WaitForReady(true)))
-	if err != nil {
-		return nil, verifier{}, err
-	}
-	return conn, verifier{
-		graph: graphgrpc.NewMemoryGraphServiceClient(conn), transfer: graphgrpc.NewGraphTransferServiceClient(conn), writers: l.writers,
-	}, nil
-}
-
-// kept wants what was there at the last look to be there as it was.
-func (l *life) kept(got records) error {
-	for key, text := range l.had {
-		if got[key] != text {
-			return fmt.Errorf("%w: %s was\n%s\nand is\n%s", errLost, key, text, got[key])
-		}
-	}
-	l.had = maps.Clone(got)
-	return nil
 }

@@ -6,10 +6,13 @@ import (
 	"maps"
 	"slices"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 type client = graphgrpc.MemoryGraphServiceClient
@@ -77,27 +80,25 @@ func (w *writer) text() string {
 	return fmt.Sprintf("%s-%d-%x", w.name, w.count, make([]byte, w.random.IntN(400)))
 }
 
-// call is an operation around one client call.
-func call[M proto.Message](
-	name string, send func(context.Context, client) (M, error), done func(op *operation, reply M),
-) *operation {
+// call is an operation that sends one request. done updates the model with the reply.
+func call[Q any, M proto.Message](name string, send method[Q, M], request Q, done func(reply M)) *operation {
 	op := &operation{name: name}
-	op.send = func(ctx context.Context, c client) (proto.Message, error) {
-		return send(ctx, c)
+	op.send = func(ctx context.Context, c client) (proto.Message, error) { return send(c, ctx, request) }
+	op.acknowledged = func(reply proto.Message) {
+		done(reply.(M))
+		op.made = idsOf(reply)
 	}
-	op.acknowledged = func(reply proto.Message) { done(op, reply.(M)) }
 	return op
 }
+
+// A method is a unary method of the client.
+type method[Q, M any] func(client, context.Context, Q, ...grpc.CallOption) (M, error)
 
 // idsOf are the ids of the records in a reply.
 func idsOf(reply proto.Message) []string {
 	switch m := reply.(type) {
 	case *graphpb.BatchCreateNodesResponse:
-		var ids []string
-		for _, node := range m.GetNodes() {
-			ids = append(ids, node.GetId())
-		}
-		return ids
+		return recordIDs(m.GetNodes())
 	case interface{ GetId() string }:
 		return []string{m.GetId()}
 	}
@@ -106,36 +107,25 @@ func idsOf(reply proto.Message) []string {
 
 func (w *writer) createSession() *operation {
 	request := &graphpb.CreateSessionRequest{Metadata: map[string]string{"writer": w.name, "text": w.text()}}
-	return call("CreateSession", func(ctx context.Context, c client) (*graphpb.Session, error) {
-		return c.CreateSession(ctx, request)
-	}, func(op *operation, s *graphpb.Session) {
-		w.model.opens(s)
-		op.made = idsOf(s)
-	})
+	return call("CreateSession", client.CreateSession, request, w.model.opens)
 }
 
 func (w *writer) closeSession(id string) *operation {
-	return call("CloseSession", func(ctx context.Context, c client) (*graphpb.Session, error) {
-		return c.CloseSession(ctx, &graphpb.CloseSessionRequest{SessionId: id})
-	}, func(op *operation, s *graphpb.Session) {
+	request := &graphpb.CloseSessionRequest{SessionId: id}
+	return call("CloseSession", client.CloseSession, request, func(s *graphpb.Session) {
 		w.model.closes(id)
-		op.made = idsOf(s)
 	})
 }
 
 func (w *writer) deleteSession(id string) *operation {
-	return call("DeleteSession", func(ctx context.Context, c client) (proto.Message, error) {
-		return c.DeleteSession(ctx, &graphpb.DeleteSessionRequest{SessionId: id})
-	}, func(*operation, proto.Message) { w.model.drops(id) })
+	request := &graphpb.DeleteSessionRequest{SessionId: id}
+	return call("DeleteSession", client.DeleteSession, request, func(*emptypb.Empty) { w.model.drops(id) })
 }
 
 func (w *writer) addPrompt(session string) *operation {
 	request := &graphpb.AddPromptRequest{SessionId: session, Content: w.text()}
-	return call("AddPrompt", func(ctx context.Context, c client) (*graphpb.PromptNode, error) {
-		return c.AddPrompt(ctx, request)
-	}, func(op *operation, p *graphpb.PromptNode) {
+	return call("AddPrompt", client.AddPrompt, request, func(p *graphpb.PromptNode) {
 		w.model.addsPrompt(p, "")
-		op.made = idsOf(p)
 	})
 }
 
@@ -143,24 +133,14 @@ func (w *writer) addResponse(prompt string) *operation {
 	request := &graphpb.AddResponseRequest{
 		PromptId: prompt, Content: w.text(), TokenUsage: &graphpb.TokenUsage{PromptTokens: 1, CompletionTokens: 2},
 	}
-	return call("AddResponse", func(ctx context.Context, c client) (*graphpb.ResponseNode, error) {
-		return c.AddResponse(ctx, request)
-	}, func(op *operation, r *graphpb.ResponseNode) {
-		w.model.addsResponse(r)
-		op.made = idsOf(r)
-	})
+	return call("AddResponse", client.AddResponse, request, w.model.addsResponse)
 }
 
 func (w *writer) addTool(response string) *operation {
 	request := &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
 		ResponseId: response, ToolName: "tool", Parameters: w.text(),
 	}}
-	return call("AddToolInvocation", func(ctx context.Context, c client) (*graphpb.ToolInvocationNode, error) {
-		return c.AddToolInvocation(ctx, request)
-	}, func(op *operation, t *graphpb.ToolInvocationNode) {
-		w.model.addsTool(t)
-		op.made = idsOf(t)
-	})
+	return call("AddToolInvocation", client.AddToolInvocation, request, w.model.addsTool)
 }
 
 // batch makes a prompt, its response and two tool calls at once, and an agent.
@@ -175,13 +155,10 @@ func (w *writer) batch(session string) *operation {
 		{NodeData: &graphpb.Node_Agent{Agent: &graphpb.AgentNode{Name: id("a")}}},
 		{NodeData: &graphpb.Node_ToolInvocation{ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: id("r"), ToolName: "y"}}},
 	}}
-	return call("BatchCreateNodes", func(ctx context.Context, c client) (*graphpb.BatchCreateNodesResponse, error) {
-		return c.BatchCreateNodes(ctx, request)
-	}, func(op *operation, reply *graphpb.BatchCreateNodesResponse) {
+	return call("BatchCreateNodes", client.BatchCreateNodes, request, func(reply *graphpb.BatchCreateNodesResponse) {
 		for _, node := range reply.GetNodes() {
 			w.model.addsNode(node)
 		}
-		op.made = idsOf(reply)
 	})
 }
 
@@ -189,12 +166,7 @@ func (w *writer) update(prompt string) *operation {
 	request := &graphpb.UpdateNodeRequest{Node: &graphpb.Node{
 		Id: prompt, NodeData: &graphpb.Node_Prompt{Prompt: &graphpb.PromptNode{Content: w.text()}},
 	}}
-	return call("UpdateNode", func(ctx context.Context, c client) (*graphpb.Node, error) {
-		return c.UpdateNode(ctx, request)
-	}, func(op *operation, n *graphpb.Node) {
-		w.model.changes(n)
-		op.made = idsOf(n)
-	})
+	return call("UpdateNode", client.UpdateNode, request, w.model.changes)
 }
 
 func (w *writer) deleteNode(id string) *operation {
@@ -203,33 +175,28 @@ func (w *writer) deleteNode(id string) *operation {
 	if cascade {
 		doomed = w.model.below(id)
 	}
-	return call("DeleteNode", func(ctx context.Context, c client) (proto.Message, error) {
+	send := func(c client, ctx context.Context, r *graphpb.DeleteNodeRequest, _ ...grpc.CallOption) (*emptypb.Empty, error) {
 		if cascade {
 			ctx = metadata.AppendToOutgoingContext(ctx, "memory-graph-cascade", "true")
 		}
-		return c.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: id})
-	}, func(*operation, proto.Message) { w.model.removes(doomed...) })
+		return c.DeleteNode(ctx, r)
+	}
+	request := &graphpb.DeleteNodeRequest{NodeId: id}
+	return call("DeleteNode", send, request, func(*emptypb.Empty) { w.model.removes(doomed...) })
 }
 
 func (w *writer) createTemplate() *operation {
 	request := &graphpb.CreateNodeRequest{Node: &graphpb.Node{
 		NodeData: &graphpb.Node_Template{Template: &graphpb.TemplateNode{Name: "n", TemplateText: w.text()}},
 	}}
-	return call("CreateNode", func(ctx context.Context, c client) (*graphpb.Node, error) {
-		return c.CreateNode(ctx, request)
-	}, func(op *operation, n *graphpb.Node) {
-		w.model.addsNode(n)
-		op.made = idsOf(n)
-	})
+	return call("CreateNode", client.CreateNode, request, w.model.addsNode)
 }
 
 func (w *writer) instantiate(session, template string) *operation {
-	return call("InstantiateTemplate", func(ctx context.Context, c client) (*graphpb.PromptNode, error) {
-		return c.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: session})
-	}, func(op *operation, p *graphpb.PromptNode) {
+	request := &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: session}
+	return call("InstantiateTemplate", client.InstantiateTemplate, request, func(p *graphpb.PromptNode) {
 		w.model.addsPrompt(p, template)
 		w.model.uses[template]++
-		op.made = idsOf(p)
 	})
 }
 
@@ -237,16 +204,20 @@ func (w *writer) createEdge(from, to string) *operation {
 	request := &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
 		Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: from, ToNodeId: to,
 	}}
-	return call("CreateEdge", func(ctx context.Context, c client) (*graphpb.Edge, error) {
-		return c.CreateEdge(ctx, request)
-	}, func(op *operation, edge *graphpb.Edge) {
+	return call("CreateEdge", client.CreateEdge, request, func(edge *graphpb.Edge) {
 		w.model.links[edge.GetId()] = edge
-		op.made = idsOf(edge)
 	})
 }
 
 func (w *writer) deleteEdge(id string) *operation {
-	return call("DeleteEdge", func(ctx context.Context, c client) (proto.Message, error) {
-		return c.DeleteEdge(ctx, &graphpb.DeleteEdgeRequest{EdgeId: id})
-	}, func(*operation, proto.Message) { delete(w.model.links, id) })
+	request := &graphpb.DeleteEdgeRequest{EdgeId: id}
+	return call("DeleteEdge", client.DeleteEdge, request, func(*emptypb.Empty) { delete(w.model.links, id) })
+}
+
+// recordIDs returns the ids of nodes or edges, in their order.
+func recordIDs[R interface{ GetId() string }](records []R) (ids []string) {
+	for _, r := range records {
+		ids = append(ids, r.GetId())
+	}
+	return ids
 }

@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
 	"regexp"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"google.golang.org/grpc"
 )
 
 // Config says how to run.
@@ -54,12 +51,10 @@ const (
 
 // run is a run under way.
 type run struct {
-	config  Config
-	random  *rand.Rand
-	node    *cluster.Node
-	writers []*writer
-	watcher watcher
-	report  Report
+	config Config
+	random *rand.Rand
+	life
+	report Report
 }
 
 // Run crashes a server until the rounds are over. Its error names the seed, the round and what was lost.
@@ -67,7 +62,7 @@ func Run(ctx context.Context, config Config) (Report, error) {
 	r := &run{
 		config: config,
 		random: rand.New(rand.NewPCG(config.Seed, 0)),
-		node:   cluster.New(cluster.Options{Binary: config.Binary, DataDir: config.DataDir, Args: config.Args}),
+		life:   life{node: cluster.New(cluster.Options{Binary: config.Binary, DataDir: config.DataDir, Args: config.Args})},
 	}
 	for i := range config.Writers {
 		r.writers = append(r.writers, newWriter(config.Seed, i))
@@ -136,52 +131,31 @@ func (r *run) round(ctx context.Context) error {
 	if err := r.inspect(ctx); err != nil {
 		return err
 	}
-	conn, err := r.node.Dial()
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }()
-	load, stop := context.WithCancel(ctx)
-	defer stop()
-	var busy sync.WaitGroup
-	failures := make([]error, len(r.writers)+1)
-	for i, w := range r.writers {
-		busy.Go(func() { failures[i] = w.write(load, graphgrpc.NewMemoryGraphServiceClient(conn)) })
-	}
-	busy.Go(func() { failures[len(r.writers)] = r.watcher.follow(load, graphgrpc.NewMemoryGraphServiceClient(conn)) })
-	_ = workload.Pause(ctx, shortestRound+time.Duration(r.random.Int64N(int64(longestRound-shortestRound))))
-	compactions, scrapeErr := r.compactions(ctx)
+	var compactions int
+	var scrapeErr error
+	err := r.killUnderLoad(ctx, func() {
+		_ = workload.Pause(ctx, shortestRound+time.Duration(r.random.Int64N(int64(longestRound-shortestRound))))
+		compactions, scrapeErr = r.compactions(ctx)
+	})
 	r.report.Compactions += compactions
-	err = r.node.Kill()
 	r.report.Crashes++
-	// Writers end when their next call fails; the watcher when its stream breaks.
-	busy.Wait()
 	r.logf("crash %d", r.report.Crashes)
-	return errors.Join(append(failures, scrapeErr, err)...)
+	return errors.Join(err, scrapeErr)
 }
 
 var compactLogs = regexp.MustCompile(`(?m)^memory_graph_raft_compactLogs_count ([0-9]+)$`)
 
 // compactions asks the server how often it has looked whether to cut its log. It proves that the run is about what it says.
 func (r *run) compactions(ctx context.Context) (int, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.node.MetricsAddress()+"/metrics", nil)
+	_, text, err := receive.Page(ctx, r.node.MetricsAddress(), "/metrics")
 	if err != nil {
 		return 0, fmt.Errorf("metrics: %w", err)
 	}
-	reply, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return 0, fmt.Errorf("metrics: %w", err)
-	}
-	defer func() { _ = reply.Body.Close() }()
-	text, err := io.ReadAll(reply.Body)
-	if err != nil {
-		return 0, fmt.Errorf("metrics: %w", err)
-	}
-	found := compactLogs.FindSubmatch(text)
+	found := compactLogs.FindStringSubmatch(text)
 	if found == nil {
 		return 0, nil
 	}
-	return strconv.Atoi(string(found[1]))
+	return strconv.Atoi(found[1])
 }
 
 // crashEarly kills the server while it starts.
@@ -203,21 +177,14 @@ func (r *run) inspect(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*callWithin)
 	defer cancel()
-	conn, err := r.node.Dial(grpc.WithDefaultCallOptions(grpc.WaitForReady(true)))
+	conn, v, err := r.dial()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	graph := graphgrpc.NewMemoryGraphServiceClient(conn)
-	for _, w := range r.writers {
-		if err := w.settle(ctx, graph); err != nil {
-			return err
-		}
-		if err := w.repeat(ctx, graph); err != nil {
-			return err
-		}
+	if err := v.settle(ctx); err != nil {
+		return err
 	}
-	v := verifier{graph: graph, transfer: graphgrpc.NewGraphTransferServiceClient(conn), writers: r.writers}
 	if err := v.all(ctx); err != nil {
 		return err
 	}

@@ -5,18 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/google/go-cmp/cmp"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 var (
@@ -63,18 +63,14 @@ func (v verifier) session(ctx context.Context, m *model, s *session) error {
 	if got.GetIsActive() == s.closed {
 		return fmt.Errorf("%w: active is %v", errLost, got.GetIsActive())
 	}
-	nodes, err := drain(v.graph.StreamQuery(ctx, &graphpb.QueryRequest{SessionId: &s.id}))
+	nodes, err := receive.All(v.graph.StreamQuery(ctx, &graphpb.QueryRequest{SessionId: &s.id}))
 	if err != nil {
 		return fmt.Errorf("read the session: %w", err)
-	}
-	var ids []string
-	for _, node := range nodes {
-		ids = append(ids, node.GetId())
 	}
 	want := slices.Clone(s.order)
 	slices.Reverse(want)
 	want = append(want, s.id)
-	if diff := cmp.Diff(want, ids); diff != "" {
+	if diff := cmp.Diff(want, recordIDs(nodes)); diff != "" {
 		return fmt.Errorf("%w: ids, newest first (-want +got):\n%s", errLost, diff)
 	}
 	for _, node := range nodes[:len(nodes)-1] {
@@ -158,7 +154,7 @@ func (v verifier) counts(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("counters: %w", err)
 	}
-	read, err := drain(v.graph.StreamQuery(ctx, &graphpb.QueryRequest{}))
+	read, err := receive.All(v.graph.StreamQuery(ctx, &graphpb.QueryRequest{}))
 	if err != nil {
 		return fmt.Errorf("read everything: %w", err)
 	}
@@ -178,36 +174,13 @@ func (v verifier) counts(ctx context.Context) error {
 
 // edgeIDs are all edges that an export shows.
 func (v verifier) edgeIDs(ctx context.Context) (map[string]bool, error) {
-	parts, err := drain(v.transfer.Export(ctx, &graphpb.ExportRequest{}))
-	if err != nil {
-		return nil, fmt.Errorf("export everything: %w", err)
-	}
+	_, all, err := v.export(ctx)
 	edges := make(map[string]bool)
-	for _, part := range parts {
-		for _, edge := range part.GetEdges() {
-			if edges[edge.GetId()] {
-				return nil, fmt.Errorf("%w: edge %s comes twice", errSurplus, edge.GetId())
-			}
-			edges[edge.GetId()] = true
+	for _, edge := range all {
+		if edges[edge.GetId()] {
+			return nil, fmt.Errorf("%w: edge %s comes twice", errSurplus, edge.GetId())
 		}
+		edges[edge.GetId()] = true
 	}
-	return edges, nil
-}
-
-// drain reads a stream to its end.
-func drain[T any](stream grpc.ServerStreamingClient[T], err error) ([]*T, error) {
-	if err != nil {
-		return nil, err
-	}
-	var all []*T
-	for {
-		m, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return all, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, m)
-	}
+	return edges, err
 }

@@ -2,11 +2,12 @@ package crash
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // lastEventHeader says the newest event at the call.
@@ -111,19 +112,9 @@ func (v verifier) expected() map[string]int {
 
 // about is what an event is about: the type of node, if it is one, and the id.
 func about(event *graphpb.Event) (kind, id string, err error) {
-	var payload struct {
-		NodeID    string `json:"node_id"`
-		NodeType  string `json:"node_type"`
-		EdgeID    string `json:"edge_id"`
-		SessionID string `json:"session_id"`
+	payload, err := receive.PayloadOf(event)
+	if err == nil && payload.About() == "" {
+		err = fmt.Errorf("%w: event %s is about nothing", errEvents, event.GetId())
 	}
-	if err := json.Unmarshal([]byte(event.GetPayload()), &payload); err != nil {
-		return "", "", fmt.Errorf("payload of event %s: %w", event.GetId(), err)
-	}
-	for _, id := range []string{payload.NodeID, payload.EdgeID, payload.SessionID} {
-		if id != "" {
-			return payload.NodeType, id, nil
-		}
-	}
-	return "", "", fmt.Errorf("%w: event %s is about nothing", errEvents, event.GetId())
+	return payload.NodeType, payload.About(), err
 }

@@ -6,13 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // errUnknown says that nobody can tell whether a write took effect.
@@ -119,7 +122,8 @@ func (w *writer) sameOutcome(op *operation, reply proto.Message, err error) erro
 		if err == nil && lost < len(op.made) {
 			return nil // what a batch answers of which a part is left is not promised
 		}
-		if status.Code(err) != codes.NotFound || !hasReason(err, "RESULT_SINCE_DELETED") {
+		reason := receive.Detail[errdetails.ErrorInfo](status.Convert(err)).GetReason()
+		if status.Code(err) != codes.NotFound || reason != "RESULT_SINCE_DELETED" {
 			return fmt.Errorf("answer is %v, %w; want NOT_FOUND, RESULT_SINCE_DELETED", reply, cmp.Or(err, errNone))
 		}
 		return nil
@@ -128,10 +132,8 @@ func (w *writer) sameOutcome(op *operation, reply proto.Message, err error) erro
 		return err
 	}
 	ids := idsOf(reply)
-	for i, id := range op.made {
-		if i >= len(ids) || ids[i] != id {
-			return fmt.Errorf("%w: about %v, was about %v", errOtherOutcome, ids, op.made)
-		}
+	if !slices.Equal(op.made, ids[:min(len(ids), len(op.made))]) {
+		return fmt.Errorf("%w: about %v, was about %v", errOtherOutcome, ids, op.made)
 	}
 	return nil
 }
@@ -145,13 +147,4 @@ func (w *writer) isGone(id string) bool {
 	_, isNode := w.model.nodes[id]
 	_, isLink := w.model.links[id]
 	return !isNode && !isLink && w.model.session(id) == nil
-}
-
-func hasReason(err error, reason string) bool {
-	for _, detail := range status.Convert(err).Details() {
-		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetReason() == reason {
-			return true
-		}
-	}
-	return false
 }

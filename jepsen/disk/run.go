@@ -14,9 +14,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/grpc"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // Config says how to run.
@@ -207,12 +210,12 @@ func (r *run) hasEnded(ctx context.Context) (bool, error) {
 
 // goingDown: a server that cannot go on says so at once, before it has ended.
 func (r *run) goingDown(ctx context.Context) bool {
-	code, _, err := r.get(ctx, "/health")
+	code, _, err := receive.Page(ctx, r.node.MetricsAddress(), "/health")
 	return err != nil || code != http.StatusOK
 }
 
-// writeUntilRefused lets all writers write until each was refused, or the server is gone.
-func (r *run) writeUntilRefused(ctx context.Context) error {
+// writeUntilError runs each writer until a write of its own fails, calls meanwhile, and returns the writers' errors.
+func (r *run) writeUntilError(ctx context.Context, meanwhile func()) []error {
 	errs := make([]error, len(r.writers))
 	var writing sync.WaitGroup
 	for i, w := range r.writers {
@@ -222,8 +225,14 @@ func (r *run) writeUntilRefused(ctx context.Context) error {
 			}
 		})
 	}
+	meanwhile()
 	writing.Wait()
-	for i, err := range errs {
+	return errs
+}
+
+// writeUntilRefused lets all writers write until each was refused, or the server is gone.
+func (r *run) writeUntilRefused(ctx context.Context) error {
+	for i, err := range r.writeUntilError(ctx, func() {}) {
 		if !errors.Is(err, errRefused) && (r.config.Reserve > 0 || !r.writers[i].pending) {
 			return fmt.Errorf("writer %d: %w", i, err)
 		}
@@ -258,18 +267,11 @@ func (r *run) perhapsKill(ctx context.Context) error {
 	}
 	r.report.Killed++
 	moment := time.After(time.Duration(50+r.random.IntN(400)) * time.Millisecond)
-	errs := make([]error, len(r.writers))
-	var writing sync.WaitGroup
-	for i, w := range r.writers {
-		writing.Go(func() {
-			for errs[i] == nil {
-				errs[i] = w.write(ctx, r.client, r.node.DataDir())
-			}
-		})
-	}
-	<-moment
-	killed := r.node.Kill()
-	writing.Wait()
+	var killed error
+	errs := r.writeUntilError(ctx, func() {
+		<-moment
+		killed = r.node.Kill()
+	})
 	for i, w := range r.writers {
 		if !w.pending && !errors.Is(errs[i], errRefused) {
 			return fmt.Errorf("writer %d when the server was killed: %w", i, errs[i])
@@ -297,11 +299,11 @@ func (r *run) verify(ctx context.Context) error {
 func (r *run) shows(ctx context.Context, refusing bool) error {
 	deadline := time.Now().Add(showsWithin)
 	for {
-		code, health, err := r.get(ctx, "/health")
+		code, health, err := receive.Page(ctx, r.node.MetricsAddress(), "/health")
 		if err != nil {
 			return err
 		}
-		_, metrics, err := r.get(ctx, "/metrics")
+		_, metrics, err := receive.Page(ctx, r.node.MetricsAddress(), "/metrics")
 		if err != nil {
 			return err
 		}
@@ -315,26 +317,10 @@ func (r *run) shows(ctx context.Context, refusing bool) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("want refusing %t to show, health is %d %s", refusing, code, health)
 		}
-		select {
-		case <-time.After(askAgain):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := workload.Pause(ctx, askAgain); err != nil {
+			return err
 		}
 	}
-}
-
-func (r *run) get(ctx context.Context, path string) (code int, body string, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.node.MetricsAddress()+path, nil)
-	if err != nil {
-		return 0, "", err
-	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return 0, "", err
-	}
-	defer func() { _ = res.Body.Close() }()
-	text, err := io.ReadAll(res.Body)
-	return res.StatusCode, string(text), err
 }
 
 func (r *run) start(ctx context.Context) (err error) {

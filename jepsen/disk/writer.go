@@ -7,12 +7,14 @@ import (
 	"math/rand/v2"
 	"strings"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // What a prompt has, characters.
@@ -96,16 +98,8 @@ func (w *writer) write(ctx context.Context, client graphgrpc.MemoryGraphServiceC
 // refusedWell checks what a program and a person need: the reason, whether the write surely did not happen, when to come
 // again, the folder.
 func refusedWell(err error, dataDir string) (surely bool, bad error) {
-	var info *errdetails.ErrorInfo
-	var retry *errdetails.RetryInfo
-	for _, d := range status.Convert(err).Details() {
-		switch d := d.(type) {
-		case *errdetails.ErrorInfo:
-			info = d
-		case *errdetails.RetryInfo:
-			retry = d
-		}
-	}
+	s := status.Convert(err)
+	info, retry := receive.Detail[errdetails.ErrorInfo](s), receive.Detail[errdetails.RetryInfo](s)
 	if info.GetReason() != "DISK_RESERVE" || retry == nil || !strings.Contains(err.Error(), dataDir) {
 		return false, fmt.Errorf("refused in a way that does not help: %w, %v, %v", err, info, retry)
 	}

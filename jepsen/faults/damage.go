@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -73,13 +73,7 @@ func (r *Rig) readAll(ctx context.Context, node *cluster.Node) error {
 		return err
 	}
 	stream, err := graphgrpc.NewGraphTransferServiceClient(conn).Export(ctx, &pb.ExportRequest{})
-	for err == nil {
-		_, err = stream.Recv()
-	}
-	if errors.Is(err, io.EOF) {
-		return nil
-	}
-	return err
+	return receive.Each(stream, err, func(*pb.ExportResponse) {})
 }
 
 // spoilLargest spoils the largest file of those that match.

@@ -2,6 +2,7 @@ package history
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -147,9 +148,7 @@ func (p *Pending) end(t Type, reply Reply, err error) Type {
 	o := Op{
 		Type: t, Process: w.process, F: p.what.F, Node: reply.Node, Error: Describe(err), Revision: reply.Revision, RPC: p.what.RPC, Request: p.what.Request,
 	}
-	if o.Node == "" {
-		o.Node = p.what.Node
-	}
+	o.Node = cmp.Or(o.Node, p.what.Node)
 	value := reply.Value
 	if value == nil {
 		value = p.what.Value

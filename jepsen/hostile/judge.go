@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 )
 
 const (
@@ -47,20 +49,10 @@ func judge(m method, bodies [][]byte, hurried bool, a answer) error {
 }
 
 func judgeDetails(m method, s *status.Status) error {
-	var info *errdetails.ErrorInfo
+	info, retry := receive.Detail[errdetails.ErrorInfo](s), receive.Detail[errdetails.RetryInfo](s) != nil
 	var fields []string
-	retry := false
-	for _, d := range s.Details() {
-		switch d := d.(type) {
-		case *errdetails.ErrorInfo:
-			info = d
-		case *errdetails.BadRequest:
-			for _, v := range d.GetFieldViolations() {
-				fields = append(fields, v.GetField())
-			}
-		case *errdetails.RetryInfo:
-			retry = true
-		}
+	for _, v := range receive.Detail[errdetails.BadRequest](s).GetFieldViolations() {
+		fields = append(fields, v.GetField())
 	}
 	switch {
 	case info.GetDomain() != "memory-graph" || info.GetReason() == "":

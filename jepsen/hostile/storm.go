@@ -18,23 +18,16 @@ import (
 // with a code that blames the server; report hears of what is.
 func Storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint64, callers, each int, report func(error)) error {
 	var wg sync.WaitGroup
-	problems := make(chan error, callers)
+	problems := make([]error, callers)
 	for caller := range callers {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			if err := storm(ctx, dial, seed+uint64(caller), each, report); err != nil {
-				problems <- fmt.Errorf("caller of seed %d: %w", seed+uint64(caller), err)
+				problems[caller] = fmt.Errorf("caller of seed %d: %w", seed+uint64(caller), err)
 			}
-		}()
+		})
 	}
 	wg.Wait()
-	close(problems)
-	var all []error
-	for err := range problems {
-		all = append(all, err)
-	}
-	return errors.Join(all...)
+	return errors.Join(problems...)
 }
 
 func storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint64, each int, report func(error)) error {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
+	"strings"
 	"time"
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 )
 
 // Vitals are how a server fares, of its own metrics.
@@ -21,17 +23,12 @@ type Vitals struct {
 
 // ReadVitals asks the metrics port.
 func ReadVitals(ctx context.Context, address string) (v Vitals, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
+	_, text, err := receive.Page(ctx, address, "/metrics")
 	if err != nil {
 		return v, fmt.Errorf("metrics of %s: %w", address, err)
 	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return v, fmt.Errorf("metrics of %s: %w", address, err)
-	}
-	defer res.Body.Close()
 	parser := expfmt.NewTextParser(model.LegacyValidation)
-	families, err := parser.TextToMetricFamilies(res.Body)
+	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
 	if err != nil {
 		return v, fmt.Errorf("metrics of %s: %w", address, err)
 	}

@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -54,12 +56,8 @@ type content struct {
 
 func (c content) clone() content {
 	out := content{entries: make(map[uint64]*raft.Log, len(c.entries)), first: c.first, last: c.last, vote: make(map[string][]byte, len(c.vote))}
-	for i, e := range c.entries {
-		out.entries[i] = e
-	}
-	for k, v := range c.vote {
-		out.vote[k] = v
-	}
+	maps.Copy(out.entries, c.entries)
+	maps.Copy(out.vote, c.vote)
 	return out
 }
 
@@ -186,9 +184,7 @@ func (f logFile) StoreLogs(logs []*raft.Log) error {
 	f.disk.write(f.disk.logTurn, func(c *content) {
 		for _, log := range copies {
 			c.entries[log.Index] = log
-			if c.first == 0 {
-				c.first = log.Index
-			}
+			c.first = cmp.Or(c.first, log.Index)
 			c.last = max(c.last, log.Index)
 		}
 	})

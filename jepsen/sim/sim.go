@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -107,15 +108,9 @@ func choose(c *Config, random *rand.Rand) {
 	random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	faults = faults[:len(faults)/2+random.IntN(len(faults)/2+1)]
 	c.Stretch = max(1, c.Stretch)
-	if c.Nodes == 0 {
-		c.Nodes = nodes
-	}
-	if c.SnapshotEntries == 0 {
-		c.SnapshotEntries = entries
-	}
-	if c.SnapshotInterval == 0 {
-		c.SnapshotInterval = interval
-	}
+	c.Nodes = cmp.Or(c.Nodes, nodes)
+	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, entries)
+	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, interval)
 	if c.Timing == (cluster.Timing{}) {
 		c.Timing = timing
 	}

@@ -4,15 +4,16 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // feed is the one order of all events, as the watcher that was first to see each of them was told. Everybody else must be told the same.
@@ -94,21 +95,11 @@ func (f *feed) growth() <-chan struct{} {
 }
 
 func parseEvent(e *pb.Event) (told, error) {
-	var payload struct {
-		NodeID    string `json:"node_id"`
-		NodeType  string `json:"node_type"`
-		EdgeID    string `json:"edge_id"`
-		SessionID string `json:"session_id"`
+	payload, err := receive.PayloadOf(e)
+	if err != nil {
+		return told{}, fmt.Errorf("%w: %w", ErrEvents, err)
 	}
-	if err := json.Unmarshal([]byte(e.GetPayload()), &payload); err != nil {
-		return told{}, fmt.Errorf("%w: payload of %s: %w", ErrEvents, e.GetId(), err)
-	}
-	seen := told{id: e.GetId(), chain: e.GetChain(), kind: e.GetType(), nodeType: payload.NodeType}
-	for _, id := range []string{payload.NodeID, payload.EdgeID, payload.SessionID} {
-		if seen.about == "" {
-			seen.about = id
-		}
-	}
+	seen := told{id: e.GetId(), chain: e.GetChain(), kind: e.GetType(), nodeType: payload.NodeType, about: payload.About()}
 	if len(seen.chain) != 32 || seen.about == "" {
 		return told{}, fmt.Errorf("%w: %s is about %q and has a chain of %d bytes", ErrEvents, seen.id, seen.about, len(seen.chain))
 	}
@@ -157,12 +148,7 @@ func (w *watcher) watch(ctx context.Context) {
 			w.load.fail(fmt.Errorf("events of %s: %w", address, err))
 			return
 		}
-		pause := time.NewTimer(watchAgain)
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-			pause.Stop()
-		}
+		_ = Pause(ctx, watchAgain) // the loop checks ctx
 	}
 }
 

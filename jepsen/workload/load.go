@@ -85,7 +85,7 @@ const maxFailures = 10
 
 // Open makes the sessions and records that the workers need, and starts the watchers, which go on until Close.
 func Open(ctx context.Context, config Config) (*Load, error) {
-	l := &Load{config: config, feed: newFeed(), board: newBoard()}
+	l := &Load{config: config, feed: newFeed(), board: &board{}}
 	if err := l.makeTemplate(ctx); err != nil {
 		return nil, err
 	}

@@ -1,15 +1,17 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"sync"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // boardSize is how many of the last acknowledged records readers choose from.
@@ -22,8 +24,6 @@ type board struct {
 	next      int
 	registers []*register
 }
-
-func newBoard() *board { return &board{} }
 
 func (b *board) post(r *record) {
 	b.mu.Lock()
@@ -135,13 +135,5 @@ func (r *reader) get(ctx context.Context, id string) (node *pb.Node, at string, 
 
 // contentOf is the part of a node that its writer made unique.
 func contentOf(n *pb.Node) string {
-	switch data := n.GetNodeData().(type) {
-	case *pb.Node_Prompt:
-		return data.Prompt.GetContent()
-	case *pb.Node_Response:
-		return data.Response.GetContent()
-	case *pb.Node_ToolInvocation:
-		return data.ToolInvocation.GetParameters()
-	}
-	return ""
+	return cmp.Or(n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetToolInvocation().GetParameters())
 }

@@ -1,16 +1,18 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // Name of the reply header with the newest event at the call.
@@ -100,19 +102,16 @@ func (l *Load) verifyNode(ctx context.Context, address, last, revision string) e
 
 // verifyRecords compares all nodes of the graph and the counters.
 func (l *Load) verifyRecords(ctx context.Context, g graph) error {
-	there := make(map[string]*pb.Node)
-	stream, err := g.StreamQuery(ctx, &pb.QueryRequest{})
-	for err == nil {
-		var node *pb.Node
-		if node, err = stream.Recv(); err == nil {
-			if there[node.GetId()] != nil {
-				return fmt.Errorf("%w: %s comes twice", ErrSurplus, node.GetId())
-			}
-			there[node.GetId()] = node
-		}
-	}
-	if !errors.Is(err, io.EOF) {
+	nodes, err := receive.All(g.StreamQuery(ctx, &pb.QueryRequest{}))
+	if err != nil {
 		return fmt.Errorf("read everything: %w", err)
+	}
+	there := make(map[string]*pb.Node)
+	for _, node := range nodes {
+		if there[node.GetId()] != nil {
+			return fmt.Errorf("%w: %s comes twice", ErrSurplus, node.GetId())
+		}
+		there[node.GetId()] = node
 	}
 	counted, err := g.GetMetrics(ctx, &emptypb.Empty{})
 	if err != nil {
@@ -173,13 +172,7 @@ func (w *writer) verify(there map[string]*pb.Node) error {
 }
 
 func parentOf(n *pb.Node) string {
-	switch data := n.GetNodeData().(type) {
-	case *pb.Node_Response:
-		return data.Response.GetPromptId()
-	case *pb.Node_ToolInvocation:
-		return data.ToolInvocation.GetResponseId()
-	}
-	return ""
+	return cmp.Or(n.GetResponse().GetPromptId(), n.GetToolInvocation().GetResponseId())
 }
 
 // change is what one kind of event says of one record.

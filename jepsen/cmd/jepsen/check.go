@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -94,9 +95,7 @@ func printable(text string) string {
 
 // draw writes the pictures of a verdict, by default beside the history.
 func draw(pictures []check.Picture, name, dir string) error {
-	if dir == "" {
-		dir = filepath.Dir(name)
-	}
+	dir = cmp.Or(dir, filepath.Dir(name))
 	for _, p := range pictures {
 		file := filepath.Join(dir, filepath.Base(name)+"."+p.Name+".html")
 		if err := os.WriteFile(file, p.HTML, 0o600); err != nil {
