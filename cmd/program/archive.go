@@ -32,11 +32,7 @@ is the session evicted from the graph, leaving a stub that points to the archive
 in the meantime is not evicted.`,
 		example: "  memory-graph archive now 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --timeout 5m",
 		run: eachSession(func(ctx context.Context, c *call, id string) error {
-			a, err := c.archives.Archive(ctx, &pb.ArchiveSessionRequest{SessionId: id})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(a, func() string { return archiveText(a) })
+			return showReply(ctx, c, c.archives.Archive, &pb.ArchiveSessionRequest{SessionId: id}, archiveText)
 		}),
 	})
 }
@@ -125,11 +121,8 @@ func (p *program) newArchiveVerifyCommand() *cobra.Command {
 		use: "verify SESSION...", short: "Verify that archives are intact and match what was archived", args: cobra.MinimumNArgs(1), kind: plain,
 		example: "  memory-graph archive verify 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run: eachSession(func(ctx context.Context, c *call, id string) error {
-			a, err := c.archives.Verify(ctx, &pb.VerifyArchiveRequest{SessionId: id})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(a, func() string {
+			req := &pb.VerifyArchiveRequest{SessionId: id}
+			return showReply(ctx, c, c.archives.Verify, req, func(a *pb.SessionArchive) string {
 				return render.Fields("archive", a.GetArchiveId(), "status", "intact", "sha256", a.GetSha256())
 			})
 		}),
@@ -147,20 +140,14 @@ func (p *program) newArchiveListCommand() *cobra.Command {
 			cmd.Flags().BoolVar(&held, "held", false, "only sessions under a legal hold, archived or not")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.archives.List(ctx, &pb.ListArchivesRequest{Limit: limit, PageToken: token, Held: held})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.ListArchivesRequest{Limit: limit, PageToken: token, Held: held}
+			return showReply(ctx, c, c.archives.List, req, func(r *pb.ListArchivesResponse) string {
 				var rows [][]string
 				for _, a := range r.GetArchives() {
 					rows = append(rows, []string{a.GetSessionId(), a.GetState(), instantText(a.GetChangedAt()), whole(uint64(a.GetNodes())), a.GetHold(), a.GetProblem()})
 				}
-				text := render.Table([]string{"session", "state", "since", "nodes", "legal hold", "problem"}, rows)
-				if r.GetNextPageToken() != "" {
-					text += "\nmore: --page-token " + r.GetNextPageToken() + "\n"
-				}
-				return text
+				heading := []string{"session", "state", "since", "nodes", "legal hold", "problem"}
+				return render.Table(heading, rows) + nextPageText(r.GetNextPageToken())
 			})
 		},
 	})
@@ -171,11 +158,7 @@ func (p *program) newArchiveShowCommand() *cobra.Command {
 		use: "show SESSION", short: "Show the archive state of a session", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph archive show 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run: func(ctx context.Context, c *call, args []string) error {
-			a, err := c.archives.Show(ctx, &pb.ShowArchiveRequest{SessionId: args[0]})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(a, func() string { return archiveText(a) })
+			return showReply(ctx, c, c.archives.Show, &pb.ShowArchiveRequest{SessionId: args[0]}, archiveText)
 		},
 	})
 }
@@ -192,11 +175,8 @@ func (p *program) newArchiveRestoreCommand() *cobra.Command {
 visible only when it is completely restored. The archive is kept.`,
 		example: "  memory-graph archive restore 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --timeout 5m",
 		run: eachSession(func(ctx context.Context, c *call, id string) error {
-			r, err := c.archives.Restore(ctx, &pb.RestoreSessionRequest{SessionId: id})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.RestoreSessionRequest{SessionId: id}
+			return showReply(ctx, c, c.archives.Restore, req, func(r *pb.RestoreSessionResponse) string {
 				text := archiveText(r.GetArchive())
 				if n := r.GetEdgesLeftOut(); n > 0 {
 					text += fmt.Sprintf("omitted: %d edges to deleted or archived nodes; restore this session again after restoring those\n", n)
@@ -212,11 +192,18 @@ func (p *program) newArchiveDeleteCommand() *cobra.Command {
 		use: "delete SESSION...", short: "Delete archives; a session that exists only in its archive is lost permanently", args: cobra.MinimumNArgs(1), kind: plain,
 		example: "  memory-graph archive delete 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run: eachSession(func(ctx context.Context, c *call, id string) error {
-			r, err := c.archives.Delete(ctx, &pb.DeleteArchiveRequest{SessionId: id})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string { return render.Fields("deleted", id) })
+			req := &pb.DeleteArchiveRequest{SessionId: id}
+			return showReply(ctx, c, c.archives.Delete, req, func(r *pb.DeleteArchiveResponse) string {
+				return render.Fields("deleted", id)
+			})
 		}),
 	})
+}
+
+// nextPageText ends a table with the flag for its next page, if there is one.
+func nextPageText(token string) string {
+	if token == "" {
+		return ""
+	}
+	return "\nmore: --page-token " + render.Sanitize(token) + "\n"
 }

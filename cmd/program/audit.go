@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -58,9 +57,7 @@ has two records: STARTED, and its outcome. -o json shows every field.`,
 				return err
 			}
 			// --tenant is a filter here. As a header it would be refused for a tenant that has been deleted.
-			md, _ := metadata.FromOutgoingContext(ctx)
-			delete(md, keyTenant)
-			ctx, req.Tenant = metadata.NewOutgoingContext(ctx, md), c.tenant
+			ctx, req.Tenant = withoutTenant(ctx), c.tenant
 			all := &pb.ListAuditRecordsResponse{}
 			for more := true; more; more = req.PageToken != "" && len(all.Records) < limit {
 				req.Limit = int32(min(limit-len(all.Records), auditPage))
@@ -89,10 +86,7 @@ func auditRows(list *pb.ListAuditRecordsResponse) string {
 		})
 	}
 	text := render.TableWithCellWidth([]string{"record", "time", "credential", "role", "tenant", "method", "outcome", "detail"}, rows, auditCellWidth)
-	if token := list.GetNextPageToken(); token != "" {
-		text += "\nmore: --page-token " + render.Sanitize(token)
-	}
-	return text
+	return text + nextPageText(list.GetNextPageToken())
 }
 
 func (p *program) newAuditVerifyCommand() *cobra.Command {
@@ -155,11 +149,10 @@ then need a leader and disk space, like writes. The retention level hipaa requir
 			if !on && state != "off" {
 				return usagef("%q: want on or off", args[0])
 			}
-			r, err := c.audit.SetReadAuditing(ctx, &pb.SetReadAuditingRequest{Enabled: &on})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string { return render.Fields("tenant", r.GetTenant(), "read auditing", state) })
+			req := &pb.SetReadAuditingRequest{Enabled: &on}
+			return showReply(ctx, c, c.audit.SetReadAuditing, req, func(r *pb.ReadAuditing) string {
+				return render.Fields("tenant", r.GetTenant(), "read auditing", state)
+			})
 		},
 	})
 }

@@ -149,31 +149,23 @@ type backupList struct {
 }
 
 func (p *program) newBackupListCommand() *cobra.Command {
-	var format string
 	cmd := &cobra.Command{
 		Use: "list DIR|URL", Short: "List the backups in a directory or a bucket", Args: cobra.ExactArgs(1),
 		Long: `List the backup files in a directory, whatever their names. Only their headers and trailers are read; verify
 reads everything. A gap between the last full backup and its increments is reported. For scheduled backups
 (--backup-to), the list shows whether they were verified. Backups in a bucket are listed from their names alone.`,
 		Example: "  memory-graph backup list ./backups\n  memory-graph backup list s3://bucket/prefix -o json",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			f, err := parseOutput(format)
-			if err != nil {
-				return err
-			}
-			p.started = true
-			list, err := listBackups(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			out := &render.Printer{W: p.stdout, Format: f, Width: p.terminalWidth()}
-			return out.ShowValue(list, func() string { return listText(list) })
-		},
 	}
-	cmd.Flags().StringVarP(&format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	// Listing needs no key. The flag exists so that one set of flags works for every backup command.
 	new(keyFlag).add(cmd, "which list does not need")
-	return cmd
+	return p.printing(cmd, func(args []string, out *render.Printer) error {
+		p.started = true
+		list, err := listBackups(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		return out.ShowValue(list, func() string { return listText(list) })
+	})
 }
 
 func listBackups(ctx context.Context, where string) (backupList, error) {

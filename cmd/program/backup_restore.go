@@ -1,6 +1,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -27,7 +28,7 @@ import (
 
 // restoreFlags are what the command's flags are read into.
 type restoreFlags struct {
-	follow, until, dataDir, node, format string
+	follow, until, dataDir, node string
 	// from is the place that a leader took the backup to, empty for others.
 	from     string
 	keys     *keyring.Keyring
@@ -64,37 +65,11 @@ interrupted, no server starts on the directory, and running the command again st
   memory-graph backup restore --follow ./backups --until 2026-03-01T09:00:00Z --data-dir ./restored
   memory-graph backup restore full.mgb --follow ./backups --until 1234 --data-dir ./restored`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			format, err := parseOutput(f.format)
-			if err != nil {
-				return err
-			}
-			until, err := parseUntil(f.until, p.now())
-			if err != nil {
-				return err
-			}
-			r := backups.Restore{Folder: backups.Folder(f.follow), Until: until}
-			if len(args) == 0 && r.Folder == "" {
-				return usagef("name the FILE of a full backup, or a backup directory")
-			}
-			if f.keys, err = keys.read(p.getenv); err != nil {
-				return err
-			}
-			p.started = true
-			process.RestrictUmask()
-			if len(args) > 0 {
-				if f.from, err = locateSource(cmd.Context(), args[0], &r); err != nil {
-					return err
-				}
-			}
-			return p.restore(cmd.Context(), r, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
-		},
 	}
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory to create; must be empty or missing; required")
 	cmd.Flags().StringVar(&f.follow, "follow", "", "backup directory written by backup follow")
 	cmd.Flags().StringVar(&f.until, "until", "", "stop at a revision or a time: RFC 3339, a date, or a duration ago such as 90m or 7d")
 	cmd.Flags().StringVar(&f.node, "node-id", "", "prefix of the node id: 1 to 63 of a-z, 0-9 and hyphens (default node)")
-	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	keys.add(cmd, "to decrypt the backups and encrypt the new directory")
 	cmd.Flags().StringArrayVar(&f.receipts, "receipts", nil, "erasure receipts to apply: a file, a directory, or the URL of scheduled backups; may be repeated")
 	_ = cmd.MarkFlagFilename("receipts")
@@ -107,7 +82,27 @@ interrupted, no server starts on the directory, and running the command again st
 	_ = cmd.MarkFlagRequired("data-dir")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("follow")
-	return cmd
+	return p.printing(cmd, func(args []string, out *render.Printer) error {
+		until, err := parseUntil(f.until, p.now())
+		if err != nil {
+			return err
+		}
+		r := backups.Restore{Folder: backups.Folder(f.follow), Until: until}
+		if len(args) == 0 && r.Folder == "" {
+			return usagef("name the FILE of a full backup, or a backup directory")
+		}
+		if f.keys, err = keys.read(p.getenv); err != nil {
+			return err
+		}
+		p.started = true
+		process.RestrictUmask()
+		if len(args) > 0 {
+			if f.from, err = locateSource(cmd.Context(), args[0], &r); err != nil {
+				return err
+			}
+		}
+		return p.restore(cmd.Context(), r, f, out)
+	})
 }
 
 // locateSource points r at the backup that an argument names. It returns the destination of scheduled backups that the
@@ -176,10 +171,7 @@ type restoreResult struct {
 }
 
 func (p *program) restore(ctx context.Context, r backups.Restore, f restoreFlags, out *render.Printer) error {
-	name := f.node
-	if name == "" {
-		name = "node"
-	}
+	name := cmp.Or(f.node, "node")
 	r.Into = cluster.Restore{Folder: f.dataDir, Name: name, Version: version, Random: rand.Reader, Clock: p.now, Store: store.Options{CacheBytes: 64 << 20, Keys: f.keys}}
 	receipts, err := p.findReceipts(ctx, r, f.receipts)
 	if err != nil {

@@ -21,9 +21,9 @@ import (
 
 // verifyFlags are what the command's flags are read into.
 type verifyFlags struct {
-	scratch, format string
-	most            int
-	keys            *keyring.Keyring
+	scratch string
+	most    int
+	keys    *keyring.Keyring
 }
 
 func (p *program) newBackupVerifyCommand() *cobra.Command {
@@ -47,28 +47,22 @@ Exit codes: 0 all backups are valid, 1 otherwise.`,
   memory-graph backup verify monday.mgb --scratch /mnt/large
   ssh vault cat monday.mgb | memory-graph backup verify -`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			format, err := parseOutput(f.format)
-			if err != nil {
-				return err
-			}
-			if f.most < 0 {
-				return usagef("--max-findings is %d, must be at least 0", f.most)
-			}
-			if f.keys, err = keys.read(p.getenv); err != nil {
-				return err
-			}
-			p.started = true
-			process.RestrictUmask()
-			return p.verify(cmd.Context(), args, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
-		},
 	}
 	cmd.Flags().StringVar(&f.scratch, "scratch", "", "directory for the temporary store (default: the system's temporary directory)")
 	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "maximum number of findings to print per file; all are counted")
-	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	keys.add(cmd, "to decrypt the backups")
 	_ = cmd.MarkFlagDirname("scratch")
-	return cmd
+	return p.printing(cmd, func(args []string, out *render.Printer) (err error) {
+		if f.most < 0 {
+			return usagef("--max-findings is %d, must be at least 0", f.most)
+		}
+		if f.keys, err = keys.read(p.getenv); err != nil {
+			return err
+		}
+		p.started = true
+		process.RestrictUmask()
+		return p.verify(cmd.Context(), args, f, out)
+	})
 }
 
 func (p *program) verify(ctx context.Context, paths []string, f verifyFlags, out *render.Printer) error {

@@ -1,7 +1,6 @@
 package program
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -17,7 +16,6 @@ import (
 
 func (p *program) newBenchCommand() *cobra.Command {
 	var f bench.WorkloadOptions
-	var output string
 	var names []string
 	var table strings.Builder
 	for _, w := range load.Workloads() {
@@ -53,10 +51,10 @@ Workloads for a running etcd, for comparison with the same client:
   memory-graph bench read --data-dir /var/tmp -- --snapshot-threshold 100000`,
 		Args:      cobra.MinimumNArgs(1),
 		ValidArgs: names,
-		RunE:      func(cmd *cobra.Command, args []string) error { return p.bench(cmd.Context(), f, output, args) },
 	}
+	p.printing(cmd, func(args []string, out *render.Printer) error { return p.bench(cmd.Context(), f, out, args) })
 	p.secureBench(cmd, &f.Options)
-	addBenchFlags(cmd, &f, &output)
+	addBenchFlags(cmd, &f)
 	cmd.AddCommand(p.newBenchGrowCommand(), p.newBenchTransferCommand())
 	return cmd
 }
@@ -80,7 +78,7 @@ func (p *program) secureBench(cmd *cobra.Command, o *load.Options) {
 	}
 }
 
-func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions, output *string) {
+func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Address, "address", "", "host:port of a running server, or of several nodes separated by commas (default: start a server)")
 	flags.IntSliceVar(&f.PIDs, "pid", nil, "process ids of that server on this machine, to report their CPU and memory use")
@@ -96,7 +94,6 @@ func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions, output *string)
 	flags.IntVar(&f.Batch, "batch", 0, "nodes per call, for batch workloads (default: set by the workload)")
 	flags.IntVar(&f.Sessions, "sessions", 0, "number of sessions to use (default: set by the workload)")
 	flags.IntVar(&f.Preload, "preload", load.DefaultPreload, "prompts to load before measuring, for read workloads")
-	flags.StringVarP(output, "output", "o", string(render.FormatTable), "table, json or yaml")
 	flags.StringVar(&f.CPUProfile, "cpu-profile", "", "write a CPU profile of this client to this file")
 	_ = cmd.MarkFlagFilename("cpu-profile")
 	_ = cmd.MarkFlagDirname("data-dir")
@@ -105,7 +102,6 @@ func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions, output *string)
 
 func (p *program) newBenchGrowCommand() *cobra.Command {
 	var f bench.GrowOptions
-	var output string
 	cmd := &cobra.Command{
 		Use: "grow [-- SERVER FLAGS]", Short: "Compare the cost of calls on a small and a large graph",
 		Long: `grow starts a server, loads a small number of prompts and measures the latency of each call with one client.
@@ -114,8 +110,8 @@ stop, reads everything back, and compacts the store to report the disk use of ea
 directory is removed at the end.`,
 		Example: `  memory-graph bench grow --nodes 200000
   memory-graph bench grow --nodes 10000000 --data-dir /var/tmp -o json`,
-		RunE: func(cmd *cobra.Command, args []string) error { return p.benchGrow(cmd.Context(), f, output, args) },
 	}
+	p.printing(cmd, func(args []string, out *render.Printer) error { return p.benchGrow(cmd.Context(), f, out, args) })
 	p.secureBench(cmd, &f.Options)
 	flags := cmd.Flags()
 	flags.Int64Var(&f.Small, "small", 10_000, "prompts in the small graph, in complete sessions of 1000")
@@ -125,13 +121,11 @@ directory is removed at the end.`,
 	flags.DurationVar(&f.WarmUp, "warm-up", load.DefaultWarmUp, "how long to run each call before measuring it")
 	flags.DurationVar(&f.Duration, "duration", load.DefaultDuration, "how long to measure each call")
 	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
-	flags.StringVarP(&output, "output", "o", string(render.FormatTable), "table, json or yaml")
 	return cmd
 }
 
 func (p *program) newBenchTransferCommand() *cobra.Command {
 	var f bench.TransferOptions
-	var output string
 	cmd := &cobra.Command{
 		Use: "transfer [-- SERVER FLAGS]", Short: "Benchmark export to a file and import from it",
 		Long: `transfer starts and fills a server, then times memory-graph export from it and memory-graph import of that
@@ -139,23 +133,18 @@ file into a second server, each as a separate process. Finally it reads everythi
 server.`,
 		Example: `  memory-graph bench transfer
   memory-graph bench transfer --nodes 1000000 -o json`,
-		RunE: func(cmd *cobra.Command, args []string) error { return p.benchTransfer(cmd.Context(), f, output, args) },
 	}
+	p.printing(cmd, func(args []string, out *render.Printer) error { return p.benchTransfer(cmd.Context(), f, out, args) })
 	p.secureBench(cmd, &f.Options)
 	flags := cmd.Flags()
 	flags.Int64Var(&f.Nodes, "nodes", 100_000, "prompts to export and import")
 	flags.StringVar(&f.DataDir, "data-dir", "", "parent directory for the servers' data and the file (default: the temporary directory)")
 	_ = cmd.MarkFlagDirname("data-dir")
 	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
-	flags.StringVarP(&output, "output", "o", string(render.FormatTable), "table, json or yaml")
 	return cmd
 }
 
-func (p *program) bench(ctx context.Context, f bench.WorkloadOptions, output string, args []string) error {
-	format, err := parseOutput(output)
-	if err != nil {
-		return err
-	}
+func (p *program) bench(ctx context.Context, f bench.WorkloadOptions, out *render.Printer, args []string) error {
 	f.Workload = args[0]
 	if err := f.Validate(); err != nil {
 		return usageError{err}
@@ -182,14 +171,10 @@ func (p *program) bench(ctx context.Context, f bench.WorkloadOptions, output str
 	if err != nil {
 		return err
 	}
-	return p.benchPrinter(format).ShowValue(report, report.Text)
+	return out.ShowValue(report, report.Text)
 }
 
-func (p *program) benchGrow(ctx context.Context, f bench.GrowOptions, output string, args []string) error {
-	format, err := parseOutput(output)
-	if err != nil {
-		return err
-	}
+func (p *program) benchGrow(ctx context.Context, f bench.GrowOptions, out *render.Printer, args []string) error {
 	if f.Small < 1 || f.Nodes <= f.Small || f.Duration <= 0 || f.Size < 1 || f.Size > load.MaxSize {
 		return usagef("--small must be at least 1, --nodes larger than --small, --size 1 to %d, and --duration positive", load.MaxSize)
 	}
@@ -198,14 +183,10 @@ func (p *program) benchGrow(ctx context.Context, f bench.GrowOptions, output str
 	if err != nil {
 		return err
 	}
-	return p.benchPrinter(format).ShowValue(report, report.Text)
+	return out.ShowValue(report, report.Text)
 }
 
-func (p *program) benchTransfer(ctx context.Context, f bench.TransferOptions, output string, args []string) error {
-	format, err := parseOutput(output)
-	if err != nil {
-		return err
-	}
+func (p *program) benchTransfer(ctx context.Context, f bench.TransferOptions, out *render.Printer, args []string) error {
 	if f.Nodes < 1 || f.Size < 1 || f.Size > load.MaxSize {
 		return usagef("--nodes must be at least 1, and --size 1 to %d", load.MaxSize)
 	}
@@ -214,14 +195,10 @@ func (p *program) benchTransfer(ctx context.Context, f bench.TransferOptions, ou
 	if err != nil {
 		return err
 	}
-	return p.benchPrinter(format).ShowValue(report, report.Text)
+	return out.ShowValue(report, report.Text)
 }
 
 func (p *program) benchRunner() *bench.Runner {
 	dial := func(address string) (*client.Client, error) { return p.dial(address, false) }
 	return &bench.Runner{Version: version, Stderr: p.stderr, Dial: dial, ClientFlags: append(p.tls.args(), p.apiKey.args()...)}
-}
-
-func (p *program) benchPrinter(format render.Format) *render.Printer {
-	return &render.Printer{W: p.stdout, Format: format, Width: cmp.Or(p.terminalWidth(), render.DefaultWidth)}
 }

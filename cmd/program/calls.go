@@ -71,12 +71,9 @@ changes nothing. Without FILE, the calls are read from standard input.`,
 
 // readCalls reads a sequence of JSON values, each a call or an array of calls.
 func (p *program) readCalls(file string) ([]*pb.RecordCallRequest, error) {
-	raw, err := p.readAtMost(file, maxCallFileBytes)
+	raw, err := p.readTextAtMost(file, maxCallFileBytes)
 	if err != nil {
 		return nil, err
-	}
-	if raw, err = textfile.Decode(raw); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	var calls []*pb.RecordCallRequest
 	for values := json.NewDecoder(bytes.NewReader(raw)); ; {

@@ -17,10 +17,10 @@ import (
 
 // checkFlags are what the command's flags are read into.
 type checkFlags struct {
-	dataDir, scratch, format string
-	keys                     *keyring.Keyring
-	replay                   bool
-	most                     int
+	dataDir, scratch string
+	keys             *keyring.Keyring
+	replay           bool
+	most             int
 }
 
 // defaultFindings is how many findings are printed; all are counted.
@@ -50,35 +50,37 @@ directory, or needs an encryption key that was not given).`,
 			}
 			return fmt.Errorf("check takes no arguments; to check a data directory, run: memory-graph check --data-dir %s", render.QuoteValue(args[0]))
 		},
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if v := p.getenv("DB_PATH"); v != "" && !cmd.Flags().Changed("data-dir") {
-				if err := cmd.Flags().Set("data-dir", v); err != nil {
-					return fmt.Errorf("DB_PATH: %w", err)
-				}
-			}
-			format, err := parseOutput(f.format)
-			if err != nil {
-				return err
-			}
-			if f.most < 0 {
-				return usagef("--max-findings is %d, must be at least 0", f.most)
-			}
-			if f.keys, err = keys.read(p.getenv); err != nil {
-				return err
-			}
-			p.started = true
-			return p.check(cmd, f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
-		},
 	}
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", config.DefaultDataDir, "data directory to check (DB_PATH)")
 	cmd.Flags().BoolVar(&f.replay, "replay", false, "also apply the log to an empty store, and compare the result")
 	cmd.Flags().StringVar(&f.scratch, "scratch", "", "directory for the --replay store, which is about as large as the data (default: the temporary directory)")
 	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "maximum number of findings to print; all are counted")
-	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	keys.add(cmd, "to decrypt the data directory")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("scratch")
-	return cmd
+	return p.printing(cmd, func(_ []string, out *render.Printer) (err error) {
+		if err := p.dataDirFromEnvironment(cmd); err != nil {
+			return err
+		}
+		if f.most < 0 {
+			return usagef("--max-findings is %d, must be at least 0", f.most)
+		}
+		if f.keys, err = keys.read(p.getenv); err != nil {
+			return err
+		}
+		p.started = true
+		return p.check(cmd, f, out)
+	})
+}
+
+// dataDirFromEnvironment sets --data-dir from DB_PATH, unless the flag was given.
+func (p *program) dataDirFromEnvironment(cmd *cobra.Command) error {
+	if v := p.getenv("DB_PATH"); v != "" && !cmd.Flags().Changed("data-dir") {
+		if err := cmd.Flags().Set("data-dir", v); err != nil {
+			return fmt.Errorf("DB_PATH: %w", err)
+		}
+	}
+	return nil
 }
 
 // checkResult is what the command prints.

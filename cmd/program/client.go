@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -159,6 +160,24 @@ func (p *program) client(v verb) *cobra.Command {
 		}, args)
 	}
 	return cmd
+}
+
+// topLevelClient is client for a command that the root lists directly.
+func (p *program) topLevelClient(v verb) *cobra.Command {
+	cmd := p.client(v)
+	cmd.GroupID = groupClient
+	return cmd
+}
+
+// showReply makes one call and prints its reply. text formats the reply for a table.
+func showReply[Q any, A proto.Message](
+	ctx context.Context, c *call, method func(context.Context, Q, ...grpc.CallOption) (A, error), req Q, text func(A) string,
+) error {
+	reply, err := method(ctx, req)
+	if err != nil {
+		return err
+	}
+	return c.out.Show(reply, func() string { return text(reply) })
 }
 
 // addSecurityFlags adds the flags that secure a connection. Every command that connects to a server has them.
@@ -308,6 +327,19 @@ func parseOutput(s string, extra ...render.Format) (render.Format, error) {
 		return "", usagef("--output %q is unknown; use %s", s, choice)
 	}
 	return render.Format(s), nil
+}
+
+// printing adds --output to a command that has no verb, and makes it call run with a printer for that format.
+func (p *program) printing(cmd *cobra.Command, run func(args []string, out *render.Printer) error) *cobra.Command {
+	output := cmd.Flags().StringP("output", "o", string(render.FormatTable), "table, json or yaml")
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		format, err := parseOutput(*output)
+		if err != nil {
+			return err
+		}
+		return run(args, &render.Printer{W: p.stdout, Format: format})
+	}
+	return cmd
 }
 
 // outputFormats returns the values of --output, as a list and as a phrase.

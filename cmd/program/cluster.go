@@ -1,6 +1,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,10 +94,7 @@ func (p *program) newClusterStatusCommand() *cobra.Command {
 }
 
 func statusText(s *pb.ClusterStatusResponse) string {
-	leader := s.GetLeader()
-	if leader == "" {
-		leader = "none known to " + s.GetAnsweredBy()
-	}
+	leader := cmp.Or(s.GetLeader(), "none known to "+s.GetAnsweredBy())
 	text := render.Fields("cluster", s.GetClusterId(), "leader", leader, "term", whole(s.GetTerm()), "revision", whole(s.GetRevision()),
 		"lineage", s.GetLineage(), "feature level", whole(uint64(s.GetFeatureLevel())), "answered by", s.GetAnsweredBy())
 	rows := make([][]string, 0, len(s.GetMembers()))
@@ -115,11 +113,8 @@ func (p *program) newClusterMembersCommand() *cobra.Command {
 		use: "members", short: "Show the details of each member", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph cluster members -o json",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.cluster.Members(ctx, &pb.ClusterMembersRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.ClusterMembersRequest{}
+			return showReply(ctx, c, c.cluster.Members, req, func(r *pb.ClusterMembersResponse) string {
 				var rows [][]string
 				for _, m := range r.GetMembers() {
 					role := roleWord(m.GetRole())
@@ -162,9 +157,7 @@ func (p *program) newClusterHealthCommand() *cobra.Command {
 
 func healthText(h *pb.ClusterHealthResponse) string {
 	tolerance := fmt.Sprintf("failure tolerance %d", h.GetFailureTolerance())
-	if h.GetFailureTolerance() == 0 {
-		tolerance = "failure tolerance 0"
-	} else if h.GetFailureTolerance() < 0 {
+	if h.GetFailureTolerance() < 0 {
 		tolerance = fmt.Sprintf("no quorum: %d must return before writes resume; if they are permanently lost, see: memory-graph cluster recover --help", -h.GetFailureTolerance())
 	}
 	health := "healthy"
@@ -247,11 +240,10 @@ func (p *program) newTransferLeaderCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r, err := c.cluster.TransferLeader(ctx, &pb.ClusterTransferLeaderRequest{NodeId: id})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string { return render.Fields("leader", r.GetLeader(), "term", whole(r.GetTerm())) })
+			req := &pb.ClusterTransferLeaderRequest{NodeId: id}
+			return showReply(ctx, c, c.cluster.TransferLeader, req, func(r *pb.ClusterTransferLeaderResponse) string {
+				return render.Fields("leader", r.GetLeader(), "term", whole(r.GetTerm()))
+			})
 		},
 	})
 }
@@ -265,11 +257,8 @@ func (p *program) newClusterSnapshotCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r, err := c.cluster.Snapshot(ctx, &pb.ClusterSnapshotRequest{NodeId: id})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.ClusterSnapshotRequest{NodeId: id}
+			return showReply(ctx, c, c.cluster.Snapshot, req, func(r *pb.ClusterSnapshotResponse) string {
 				return render.Fields("member", r.GetNodeId(), "snapshot index", whole(r.GetIndex()), "first log index", whole(r.GetFirstLogIndex()))
 			})
 		},
@@ -283,11 +272,8 @@ func (p *program) newClusterFinalizeCommand() *cobra.Command {
 be rolled back to their previous release. Afterwards they cannot, and an older release cannot join.`,
 		example: "  memory-graph cluster finalize",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.cluster.Finalize(ctx, &pb.ClusterFinalizeRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.ClusterFinalizeRequest{}
+			return showReply(ctx, c, c.cluster.Finalize, req, func(r *pb.ClusterFinalizeResponse) string {
 				return render.Fields("feature level", whole(uint64(r.GetFeatureLevel())), "before", whole(uint64(r.GetFeatureLevelBefore())))
 			})
 		},
@@ -302,11 +288,7 @@ cursor is replicated, so a new leader resumes from it, and the event feed retain
 processed. The other jobs can be paused too, except for garbage collection (chores).`,
 		example: "  memory-graph cluster jobs -o yaml",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.cluster.Jobs(ctx, &pb.ClusterJobsRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			return showReply(ctx, c, c.cluster.Jobs, &pb.ClusterJobsRequest{}, func(r *pb.ClusterJobsResponse) string {
 				var rows [][]string
 				for _, j := range r.GetJobs() {
 					rows = append(rows, []string{j.GetName(), j.GetNodeId(), stateOfJob(j), whole(j.GetBehind()), j.GetDetail()})
@@ -342,11 +324,8 @@ func (p *program) newSetJobCommand(use string, mode pb.ClusterJob_Mode, short st
 		use: use + " JOB", short: short, args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph cluster jobs " + use + " registry",
 		run: func(ctx context.Context, c *call, args []string) error {
-			r, err := c.cluster.SetJob(ctx, &pb.ClusterSetJobRequest{Name: args[0], Mode: mode, FromOldestEvent: again})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.ClusterSetJobRequest{Name: args[0], Mode: mode, FromOldestEvent: again}
+			return showReply(ctx, c, c.cluster.SetJob, req, func(r *pb.ClusterSetJobResponse) string {
 				return render.Fields("job", args[0], "state", strings.ToLower(strings.TrimPrefix(mode.String(), "MODE_")))
 			})
 		},
@@ -363,14 +342,17 @@ func (p *program) newClusterSecretCommand() *cobra.Command {
 		Long: `secret prints a new random secret for the --cluster-secret-file of every node. Anyone who has the secret can
 read and write all data and join the cluster.`,
 		Example: "  (umask 077; memory-graph cluster secret > cluster.secret)",
-		RunE: func(*cobra.Command, []string) error {
-			p.started = true
-			secret, err := config.NewSecret()
-			if err != nil {
-				return err
-			}
-			_, err = fmt.Fprintln(p.stdout, secret)
-			return err
-		},
+		RunE:    p.printSecret,
 	}
+}
+
+// printSecret is a command that prints a new random secret.
+func (p *program) printSecret(*cobra.Command, []string) error {
+	p.started = true
+	secret, err := config.NewSecret()
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(p.stdout, secret)
+	return err
 }

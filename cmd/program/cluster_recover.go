@@ -20,9 +20,9 @@ import (
 
 // recoverFlags are what the command's flags are read into.
 type recoverFlags struct {
-	dataDir, format string
-	yes, dryRun     bool
-	keys            *keyring.Keyring
+	dataDir     string
+	yes, dryRun bool
+	keys        *keyring.Keyring
 }
 
 func (p *program) newClusterRecoverCommand() *cobra.Command {
@@ -44,30 +44,22 @@ old event ids and page tokens. The recovery is recorded in the data directory, a
 the new one. If recover is interrupted, run it again to resume.`,
 		Example: `  memory-graph cluster recover --data-dir /var/lib/memory-graph --dry-run
   memory-graph cluster recover --data-dir /var/lib/memory-graph --yes`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if v := p.getenv("DB_PATH"); v != "" && !cmd.Flags().Changed("data-dir") {
-				if err := cmd.Flags().Set("data-dir", v); err != nil {
-					return fmt.Errorf("DB_PATH: %w", err)
-				}
-			}
-			format, err := parseOutput(f.format)
-			if err != nil {
-				return err
-			}
-			if f.keys, err = keys.read(p.getenv); err != nil {
-				return err
-			}
-			p.started = true
-			return p.recoverCluster(f, &render.Printer{W: p.stdout, Format: format, Width: p.terminalWidth()})
-		},
 	}
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", config.DefaultDataDir, "data directory of the stopped node (DB_PATH)")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print what would be done")
-	cmd.Flags().StringVarP(&f.format, "output", "o", string(render.FormatTable), "table, json or yaml")
 	keys.add(cmd, "to decrypt the data directory")
 	_ = cmd.MarkFlagDirname("data-dir")
-	return cmd
+	return p.printing(cmd, func(_ []string, out *render.Printer) (err error) {
+		if err := p.dataDirFromEnvironment(cmd); err != nil {
+			return err
+		}
+		if f.keys, err = keys.read(p.getenv); err != nil {
+			return err
+		}
+		p.started = true
+		return p.recoverCluster(f, out)
+	})
 }
 
 func (p *program) recoverCluster(f recoverFlags, out *render.Printer) error {

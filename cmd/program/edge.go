@@ -67,11 +67,7 @@ func (p *program) newEdgeCreateCommand() *cobra.Command {
 			if err := c.resolveNodeIDs(ctx, &e.FromNodeId, &e.ToNodeId); err != nil {
 				return err
 			}
-			made, err := c.graph.CreateEdge(ctx, &pb.CreateEdgeRequest{Edge: e})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(made, func() string { return edgeFacts(made) })
+			return showReply(ctx, c, c.graph.CreateEdge, &pb.CreateEdgeRequest{Edge: e}, edgeFacts)
 		},
 	})
 }

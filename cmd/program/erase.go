@@ -60,7 +60,8 @@ func subjectRequest(what string) (*pb.EraseRequest, error) {
 const erasurePause = 500 * time.Millisecond
 
 func (p *program) newEraseOneCommand(use, short, example string, request func(string) (*pb.EraseRequest, error)) *cobra.Command {
-	receipt, wait, deleted := "", true, false
+	var f erasureFlags
+	var deleted bool
 	return p.client(verb{
 		use: use, short: short, args: cobra.ExactArgs(1), kind: streaming, example: example,
 		long: short + `.
@@ -69,9 +70,7 @@ The data is removed from the graph, its indexes, the event feed, the idempotency
 disks of all members. This cannot be undone. The command waits until every member has purged the data,
 including members that are down now. If you interrupt it, the erasure continues in the cluster.`,
 		flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&receipt, "receipt", "", "write the signed receipt to this file")
-			_ = cmd.MarkFlagFilename("receipt")
-			cmd.Flags().BoolVar(&wait, "wait", true, "wait until the erasure is complete")
+			f.add(cmd)
 			cmd.Flags().BoolVar(&deleted, "deleted", false, "also purge previously deleted data from the disks, even if no session matches")
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
@@ -79,7 +78,7 @@ including members that are down now. If you interrupt it, the erasure continues 
 			if err != nil {
 				return err
 			}
-			if err := checkReceiptFile(receipt, wait); err != nil {
+			if err := checkReceiptFile(f.receipt, f.wait); err != nil {
 				return err
 			}
 			req.DeletedBefore = deleted
@@ -91,18 +90,36 @@ including members that are down now. If you interrupt it, the erasure continues 
 				return err
 			}
 			c.warnUnmatched(e.GetUnmatchedKey(), e.GetSessionsUnmatched())
-			if wait {
-				fmt.Fprintf(c.stderr, "erasure %s of %d sessions has started; it continues even if this command is interrupted\n", e.GetErasureId(), e.GetSessions())
-				if e, err = c.awaitErasure(ctx, e.GetErasureId()); err != nil {
-					return err
-				}
-			}
-			if err := c.writeReceipt(receipt, e); err != nil {
-				return err
-			}
-			return c.out.Show(e, func() string { return erasureText(e) })
+			return c.finishErasure(ctx, f, e, fmt.Sprintf("%d sessions", e.GetSessions()))
 		},
 	})
+}
+
+// erasureFlags are the flags of a command that starts an erasure.
+type erasureFlags struct {
+	receipt string
+	wait    bool
+}
+
+func (f *erasureFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.receipt, "receipt", "", "write the signed receipt to this file")
+	_ = cmd.MarkFlagFilename("receipt")
+	cmd.Flags().BoolVar(&f.wait, "wait", true, "wait until the erasure is complete")
+}
+
+// finishErasure waits for an erasure and saves its receipt, as far as the flags ask for that, and prints it.
+func (c *call) finishErasure(ctx context.Context, f erasureFlags, e *pb.Erasure, what string) (err error) {
+	if f.wait {
+		fmt.Fprintf(c.stderr, "erasure %s of %s has started; it continues even if this command is interrupted\n",
+			e.GetErasureId(), what)
+		if e, err = c.awaitErasure(ctx, e.GetErasureId()); err != nil {
+			return err
+		}
+	}
+	if err := c.writeReceipt(f.receipt, e); err != nil {
+		return err
+	}
+	return c.out.Show(e, func() string { return erasureText(e) })
 }
 
 // awaitErasure waits until an erasure is done, and tells what it waits for.
@@ -146,11 +163,7 @@ func (p *program) newEraseListCommand() *cobra.Command {
 	return p.client(verb{
 		use: "list", short: "List erasures", args: cobra.NoArgs, kind: plain, example: "  memory-graph erase list",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.erasures.List(ctx, &pb.ListErasuresRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			return showReply(ctx, c, c.erasures.List, &pb.ListErasuresRequest{}, func(r *pb.ListErasuresResponse) string {
 				var rows [][]string
 				for _, e := range r.GetErasures() {
 					rows = append(rows, []string{e.GetErasureId(), e.GetState(), whole(uint64(e.GetSessions())), instantText(e.GetStartedAt()), instantText(e.GetFinishedAt()), e.GetProblem()})

@@ -1,6 +1,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -179,10 +180,7 @@ func advice(s *status.Status) string {
 	}
 	switch s.Code() {
 	case codes.Unavailable:
-		if next := tlsAdvice(s.Message()); next != "" {
-			return next
-		}
-		return "is the server running? start one with: memory-graph dev, or name another with --address"
+		return cmp.Or(tlsAdvice(s.Message()), "is the server running? start one with: memory-graph dev, or name another with --address")
 	case codes.DeadlineExceeded:
 		if strings.Contains(s.Message(), "no leader") { // the reason is DEADLINE_EXCEEDED either way
 			return reasonAdvice("NO_LEADER")

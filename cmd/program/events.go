@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -28,7 +27,7 @@ type eventFlags struct {
 
 func (p *program) newEventsCommand() *cobra.Command {
 	var f eventFlags
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "events", short: "Print past events, or follow new ones", args: cobra.NoArgs, kind: streaming,
 		long: `Print all retained events in order, up to now. With --follow, print new events until interrupted; if the
 server becomes unavailable, the command reconnects without missing or repeating an event. --after starts after
@@ -55,8 +54,6 @@ as 7d.`,
 			return c.pastEvents(ctx, req)
 		},
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }
 
 // An eventQuery is a request, and the time before which the client drops events; the API has no such filter.
@@ -89,16 +86,6 @@ func (f *eventFlags) request(now time.Time) (*eventQuery, error) {
 	return req, nil
 }
 
-// lastEvent reads from a stream's header which event was the newest when it began; "" when there was none. ok is false
-// when the server does not say.
-func lastEvent(header metadata.MD) (id string, ok bool) {
-	values := header.Get(keyLastEvent)
-	if len(values) == 0 {
-		return "", false
-	}
-	return values[0], true
-}
-
 // pastEvents prints events up to the one that was the newest at the call. The stream itself never ends, and a filter could
 // hide that event, so everything is asked for and filtered here.
 func (c *call) pastEvents(ctx context.Context, req *eventQuery) error {
@@ -112,8 +99,8 @@ func (c *call) pastEvents(ctx context.Context, req *eventQuery) error {
 	if err := c.tellRevision(header, err); err != nil {
 		return err
 	}
-	last, ok := lastEvent(header)
-	if !ok {
+	last := header.Get(keyLastEvent) // the newest event when the stream began; "" if there was none
+	if len(last) == 0 {
 		// A refused stream has no header; its reason comes with the first read.
 		if _, err := stream.Recv(); err != nil && !errors.Is(err, io.EOF) {
 			return err
@@ -123,7 +110,7 @@ func (c *call) pastEvents(ctx context.Context, req *eventQuery) error {
 	// A deleted session still has events, so a session is unknown only if it has no event and does not exist.
 	known := req.SessionId == nil || req.GetAfterEventId() != ""
 	// Ids of one history sort as text.
-	for at := req.GetAfterEventId(); at < last; {
+	for at := req.GetAfterEventId(); at < last[0]; {
 		e, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -132,7 +119,7 @@ func (c *call) pastEvents(ctx context.Context, req *eventQuery) error {
 			return err
 		}
 		at = e.GetId()
-		if at > last {
+		if at > last[0] {
 			break
 		}
 		known = known || payloadOf(e).SessionID == req.GetSessionId()

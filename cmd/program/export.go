@@ -27,7 +27,7 @@ type exportFlags struct {
 
 func (p *program) newExportCommand() *cobra.Command {
 	var f exportFlags
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "export", short: "Export the graph as JSON Lines", args: cobra.NoArgs, kind: download,
 		long: `Export sessions, nodes and edges with their ids, timestamps and counters, one JSON value per line: a header,
 agents and templates, each session, and a trailer with totals. memory-graph import recreates the same graph
@@ -49,8 +49,6 @@ whole export.`,
 		},
 		run: func(ctx context.Context, c *call, _ []string) error { return c.export(ctx, f) },
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }
 
 func (c *call) export(ctx context.Context, f exportFlags) error {

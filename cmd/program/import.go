@@ -38,7 +38,7 @@ func (p *program) newImportCommand() *cobra.Command {
 	for _, n := range importer.Formats() {
 		names = append(names, string(n))
 	}
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "import PATH…", short: "Import an export, or logs written by other programs", args: cobra.MinimumNArgs(1), kind: upload,
 		long: `Import files written by memory-graph export, chat files, session logs, trajectories, traces and prompt
 collections. The format of each file and item is detected from its content. A directory is searched
@@ -67,8 +67,6 @@ reports every problem instead of only the first few.`,
 		},
 		run: func(ctx context.Context, c *call, args []string) error { return c.importPaths(ctx, f, args) },
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }
 
 func (c *call) importPaths(ctx context.Context, f importFlags, paths []string) error {

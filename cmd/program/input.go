@@ -46,8 +46,10 @@ func (p *program) readAtMost(name string, most int) (raw []byte, err error) {
 }
 
 // readText is readInput for JSON and PEM, which it converts to UTF-8 without a byte order mark.
-func (p *program) readText(name string) ([]byte, error) {
-	raw, err := p.readInput(name)
+func (p *program) readText(name string) ([]byte, error) { return p.readTextAtMost(name, maxInputBytes) }
+
+func (p *program) readTextAtMost(name string, most int) ([]byte, error) {
+	raw, err := p.readAtMost(name, most)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -96,11 +97,10 @@ func (p *program) newKeyListCommand() *cobra.Command {
 		long:    `list shows an operator the keys of all tenants, and an admin those of its own. It does not show static keys.`,
 		example: "  memory-graph key list",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.keys.List(ctx, &pb.ListKeysRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string { return keyTable(r.GetKeys()...) })
+			req := &pb.ListKeysRequest{}
+			return showReply(ctx, c, c.keys.List, req, func(r *pb.ListKeysResponse) string {
+				return keyTable(r.GetKeys()...)
+			})
 		},
 	})
 }
@@ -110,11 +110,8 @@ func (p *program) newKeyRevokeCommand() *cobra.Command {
 		use: "revoke ID", short: "Revoke an API key, and end its open streams", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph key revoke key-3f9c2a7be01d44c8",
 		run: func(ctx context.Context, c *call, args []string) error {
-			key, err := c.keys.Revoke(ctx, &pb.RevokeKeyRequest{Id: args[0]})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(key, func() string { return keyTable(key) })
+			req := &pb.RevokeKeyRequest{Id: args[0]}
+			return showReply(ctx, c, c.keys.Revoke, req, func(key *pb.ApiKey) string { return keyTable(key) })
 		},
 	})
 }
@@ -124,15 +121,8 @@ func (p *program) newKeyWhoAmICommand() *cobra.Command {
 		use: "whoami", short: "Show the credential, role and tenant that the server sees", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph key whoami --api-key-file app.key",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			who, err := c.keys.WhoAmI(ctx, &pb.WhoAmIRequest{})
-			if err != nil {
-				return err
-			}
-			credential := who.GetCredentialId()
-			if credential == "" {
-				credential = "none; the server does not require one"
-			}
-			return c.out.Show(who, func() string {
+			return showReply(ctx, c, c.keys.WhoAmI, &pb.WhoAmIRequest{}, func(who *pb.WhoAmIResponse) string {
+				credential := cmp.Or(who.GetCredentialId(), "none; the server does not require one")
 				return render.Fields("credential", credential, "role", who.GetRole(), "tenant", who.GetTenant())
 			})
 		},
@@ -144,13 +134,6 @@ func (p *program) newKeyGenerateCommand() *cobra.Command {
 		Use: "generate", Short: "Print a random static key for API_KEYS; needs no server", Args: cobra.NoArgs,
 		Example: `  (umask 077; memory-graph key generate > operator.key)
   memory-graph server --api-keys-file operator.key`,
-		RunE: func(*cobra.Command, []string) error {
-			p.started = true
-			key, err := config.NewSecret()
-			if err == nil {
-				_, err = fmt.Fprintln(p.stdout, key)
-			}
-			return err
-		},
+		RunE: p.printSecret,
 	}
 }

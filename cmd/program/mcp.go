@@ -15,7 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/localserver"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
@@ -58,14 +57,11 @@ func (p *program) newMCPImportCommand() *cobra.Command {
 observations that they lack. Nothing is written unless the whole file is valid. FILE - reads standard input.`,
 		Example: "  memory-graph mcp import memory.jsonl",
 	}, func(ctx context.Context, b *rpc.MCPBridge, args []string) error {
-		data, err := p.readAtMost(args[0], maxMemoryFileBytes)
+		data, err := p.readTextAtMost(args[0], maxMemoryFileBytes)
 		if err != nil {
 			return err
 		}
-		var summary string
-		if data, err = textfile.Decode(data); err == nil {
-			summary, err = b.Import(ctx, data)
-		}
+		summary, err := b.Import(ctx, data)
 		if err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
 		}

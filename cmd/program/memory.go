@@ -109,11 +109,7 @@ a value that the namespace has already is not stored again.`,
 			if req.Metadata, err = parsePairs("metadata", metadata); err != nil {
 				return err
 			}
-			m, err := c.memories().Put(ctx, req)
-			if err != nil {
-				return err
-			}
-			return c.out.Show(m, func() string { return render.Memory(m) })
+			return showReply(ctx, c, c.memories().Put, req, render.Memory)
 		},
 	})
 }
@@ -134,11 +130,7 @@ func (p *program) newMemoryGetCommand() *cobra.Command {
 		example: "  memory-graph memory get drink -n users/ada",
 		flags:   func(cmd *cobra.Command) { addNamespaceFlag(cmd, &namespace, "namespace of the key") },
 		run: func(ctx context.Context, c *call, args []string) error {
-			m, err := c.memories().Get(ctx, memoryRef(namespace, args[0]))
-			if err != nil {
-				return err
-			}
-			return c.out.Show(m, func() string { return render.Memory(m) })
+			return showReply(ctx, c, c.memories().Get, memoryRef(namespace, args[0]), render.Memory)
 		},
 	})
 }
@@ -225,11 +217,7 @@ func (p *program) newMemoryNamespacesCommand() *cobra.Command {
 			f.Int32Var(&req.Offset, "offset", 0, "namespaces to skip")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
-			reply, err := c.memories().ListNamespaces(ctx, req)
-			if err != nil {
-				return err
-			}
-			return c.out.Show(reply, func() string { return render.Namespaces(reply) })
+			return showReply(ctx, c, c.memories().ListNamespaces, req, render.Namespaces)
 		},
 	})
 }
@@ -238,7 +226,7 @@ func (p *program) newRecallCommand() *cobra.Command {
 	req := &pb.RecallRequest{MinRelevance: new(float64)}
 	var metadata []string
 	var sources bool
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "recall TEXT...", short: "Print the memories and past turns that matter for a question", args: cobra.MinimumNArgs(1),
 		long: `Print the best memories and past turns for a question, as one block for a prompt. If nothing is relevant, the
 output is empty. TEXT - reads standard input.`,
@@ -270,6 +258,4 @@ output is empty. TEXT - reads standard input.`,
 			return c.out.Show(reply, func() string { return render.Recalled(reply, sources) })
 		},
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }

@@ -35,17 +35,12 @@ func (p *program) newNodeCreateCommand() *cobra.Command {
 				return err
 			}
 			if list {
-				made, err := c.graph.BatchCreateNodes(ctx, &pb.BatchCreateNodesRequest{Nodes: nodes})
-				if err != nil {
-					return err
-				}
-				return c.out.Show(made, func() string { return render.NodeTable(made.GetNodes()) })
+				req := &pb.BatchCreateNodesRequest{Nodes: nodes}
+				return showReply(ctx, c, c.graph.BatchCreateNodes, req, func(made *pb.BatchCreateNodesResponse) string {
+					return render.NodeTable(made.GetNodes())
+				})
 			}
-			n, err := c.graph.CreateNode(ctx, &pb.CreateNodeRequest{Node: nodes[0]})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(n, func() string { return render.NodeFields(n) })
+			return showReply(ctx, c, c.graph.CreateNode, &pb.CreateNodeRequest{Node: nodes[0]}, render.NodeFields)
 		},
 	})
 }
@@ -66,11 +61,7 @@ list the nodes that exist.`,
 				return err
 			}
 			if len(args) == 1 {
-				n, err := c.graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: args[0]})
-				if err != nil {
-					return err
-				}
-				return c.out.Show(n, func() string { return render.NodeFields(n) })
+				return showReply(ctx, c, c.graph.GetNode, &pb.GetNodeRequest{NodeId: args[0]}, render.NodeFields)
 			}
 			found := &pb.BatchGetNodesResponse{}
 			for some := range slices.Chunk(args, render.PageSize) {
@@ -177,11 +168,7 @@ func (p *program) newAddPromptCommand() *cobra.Command {
 				return err
 			}
 			meta.ToolsAvailable, req.Metadata = tools, meta
-			made, err := c.graph.AddPrompt(ctx, req)
-			if err != nil {
-				return err
-			}
-			return c.out.Show(made, func() string {
+			return showReply(ctx, c, c.graph.AddPrompt, req, func(made *pb.PromptNode) string {
 				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: made.SessionId, NodeData: &pb.Node_Prompt{Prompt: made}})
 			})
 		},
@@ -220,11 +207,7 @@ func (p *program) newAddResponseCommand() *cobra.Command {
 				return err
 			}
 			req.Metadata = meta
-			made, err := c.graph.AddResponse(ctx, req)
-			if err != nil {
-				return err
-			}
-			return c.out.Show(made, func() string {
+			return showReply(ctx, c, c.graph.AddResponse, req, func(made *pb.ResponseNode) string {
 				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: made}})
 			})
 		},
@@ -268,11 +251,8 @@ func (p *program) newAddToolCommand() *cobra.Command {
 			if err := c.resolveNodeIDs(ctx, &tool.ResponseId); err != nil {
 				return err
 			}
-			made, err := c.graph.AddToolInvocation(ctx, &pb.AddToolInvocationRequest{ToolInvocation: tool})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(made, func() string {
+			req := &pb.AddToolInvocationRequest{ToolInvocation: tool}
+			return showReply(ctx, c, c.graph.AddToolInvocation, req, func(made *pb.ToolInvocationNode) string {
 				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: made}})
 			})
 		},

@@ -38,11 +38,7 @@ func (p *program) newPluginListCommand() *cobra.Command {
 		use: "list", short: "List the plugins, in the order in which they run", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph plugin list\n  memory-graph plugin list -o json",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.plugins.List(ctx, &pb.ListPluginsRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			return showReply(ctx, c, c.plugins.List, &pb.ListPluginsRequest{}, func(r *pb.ListPluginsResponse) string {
 				var rows [][]string
 				for _, one := range r.GetPlugins() {
 					rows = append(rows, []string{one.GetName(), one.GetVersion(), enabledWord(one), strconv.Itoa(int(one.GetPriority())), one.GetOnError(), membersText(one), one.GetDescription()})
@@ -218,11 +214,10 @@ func (p *program) newPluginRemoveCommand() *cobra.Command {
 also delete its module. Compiled-in plugins and files in plugin directories are not touched.`,
 		example: "  memory-graph plugin disable my_guard && memory-graph plugin remove my_guard",
 		run: func(ctx context.Context, c *call, args []string) error {
-			r, err := c.plugins.Remove(ctx, &pb.RemovePluginRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string { return render.Fields("plugin", args[0], "now", "removed") })
+			req := &pb.RemovePluginRequest{Name: args[0]}
+			return showReply(ctx, c, c.plugins.Remove, req, func(r *pb.RemovePluginResponse) string {
+				return render.Fields("plugin", args[0], "now", "removed")
+			})
 		},
 	})
 }

@@ -44,20 +44,14 @@ func (p *program) readPlugin(path string) (*module.Module, error) {
 // local makes a command that works on the file or folder of a plugin, without a server.
 func (p *program) local(cmd *cobra.Command, run func(context.Context, *module.Module, *render.Printer, string) error) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
-	format := cmd.Flags().StringP("output", "o", string(render.FormatTable), "table, json or yaml")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		f, err := parseOutput(*format)
-		if err != nil {
-			return err
-		}
+	return p.printing(cmd, func(args []string, out *render.Printer) error {
 		p.started = true
 		m, err := p.readPlugin(args[0])
 		if err != nil {
 			return err
 		}
-		return run(cmd.Context(), m, &render.Printer{W: p.stdout, Format: f, Width: render.DefaultWidth}, args[0])
-	}
-	return cmd
+		return run(cmd.Context(), m, out, args[0])
+	})
 }
 
 // trying runs what is done with a plugin in a sandbox that grants all that the plugin asks for.

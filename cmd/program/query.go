@@ -24,7 +24,7 @@ type queryFlags struct {
 
 func (p *program) newQueryCommand() *cobra.Command {
 	var q queryFlags
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "query", short: "Find nodes, newest first", args: cobra.NoArgs, kind: streaming,
 		long: `Find nodes, newest first. A node must match all conditions.
 
@@ -59,8 +59,6 @@ the whole day. Conditions that no node could match are a usage error.`,
 			}
 		},
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }
 
 func (q *queryFlags) add(cmd *cobra.Command) {

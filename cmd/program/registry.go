@@ -22,11 +22,8 @@ func (p *program) newRegistryStatusCommand() *cobra.Command {
 		use: "status", short: "Show the registry's health and the backlog of events to send to it", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph registry status",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.registry.Status(ctx, &pb.RegistryStatusRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.RegistryStatusRequest{}
+			return showReply(ctx, c, c.registry.Status, req, func(r *pb.RegistryStatusResponse) string {
 				well := "healthy"
 				if !r.GetHealthy() {
 					well = r.GetProblem()
@@ -42,11 +39,8 @@ func (p *program) newRegistryModelCommand() *cobra.Command {
 		use: "model MODEL", short: "Show a model's registry entry", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph registry model gpt-4 -o json",
 		run: func(ctx context.Context, c *call, args []string) error {
-			m, err := c.registry.Model(ctx, &pb.RegistryModelRequest{ModelId: args[0]})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(m, func() string {
+			req := &pb.RegistryModelRequest{ModelId: args[0]}
+			return showReply(ctx, c, c.registry.Model, req, func(m *pb.RegistryModel) string {
 				asked := instantText(m.GetAskedAt())
 				if m.GetStale() {
 					asked += " (cached; the registry is not responding)"
@@ -64,11 +58,8 @@ func (p *program) newRegistryUsageCommand() *cobra.Command {
 		use: "usage SESSION", short: "Show a session's token usage as recorded by the registry", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph registry usage 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		run: func(ctx context.Context, c *call, args []string) error {
-			u, err := c.registry.Usage(ctx, &pb.RegistryUsageRequest{SessionId: args[0]})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(u, func() string {
+			req := &pb.RegistryUsageRequest{SessionId: args[0]}
+			return showReply(ctx, c, c.registry.Usage, req, func(u *pb.RegistryUsage) string {
 				return render.Fields("session", u.GetSessionId(), "prompt tokens", integer(&u.PromptTokens), "completion tokens", integer(&u.CompletionTokens),
 					"total tokens", integer(&u.TotalTokens))
 			})

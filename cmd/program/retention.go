@@ -23,7 +23,9 @@ deleted either, unless they have thousands of edges.`,
 			cmd.Flags().StringVar(&reason, "reason", "", "reason for the hold, as free text (required)")
 			_ = cmd.MarkFlagRequired("reason")
 		},
-		run: func(ctx context.Context, c *call, args []string) error { return setHold(ctx, c, args[0], reason) },
+		run: func(ctx context.Context, c *call, args []string) error {
+			return showReply(ctx, c, c.archives.Hold, &pb.HoldSessionRequest{SessionId: args[0], Reason: reason}, archiveText)
+		},
 	})
 }
 
@@ -31,16 +33,10 @@ func (p *program) newReleaseCommand() *cobra.Command {
 	return p.client(verb{
 		use: "release SESSION", short: "Release the legal hold on a session", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph archive release 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
-		run:     func(ctx context.Context, c *call, args []string) error { return setHold(ctx, c, args[0], "") },
+		run: func(ctx context.Context, c *call, args []string) error {
+			return showReply(ctx, c, c.archives.Hold, &pb.HoldSessionRequest{SessionId: args[0]}, archiveText)
+		},
 	})
-}
-
-func setHold(ctx context.Context, c *call, id, reason string) error {
-	a, err := c.archives.Hold(ctx, &pb.HoldSessionRequest{SessionId: id, Reason: reason})
-	if err != nil {
-		return err
-	}
-	return c.out.Show(a, func() string { return archiveText(a) })
 }
 
 func (p *program) newDueCommand() *cobra.Command {
@@ -54,20 +50,13 @@ func (p *program) newDueCommand() *cobra.Command {
 			cmd.Flags().StringVar(&token, "page-token", "", "continue from the token that the previous page returned")
 		},
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.archives.ListDue(ctx, &pb.ListDueSessionsRequest{DaysAhead: days, PageToken: token})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.ListDueSessionsRequest{DaysAhead: days, PageToken: token}
+			return showReply(ctx, c, c.archives.ListDue, req, func(r *pb.ListDueSessionsResponse) string {
 				var rows [][]string
 				for _, d := range r.GetSessions() {
 					rows = append(rows, []string{d.GetSessionId(), d.GetPolicy(), instantText(d.GetDueAt()), fate(d)})
 				}
-				text := render.Table([]string{"session", "policy", "due", "action"}, rows)
-				if r.GetNextPageToken() != "" {
-					text += "\nmore: --page-token " + r.GetNextPageToken() + "\n"
-				}
-				return text
+				return render.Table([]string{"session", "policy", "due", "action"}, rows) + nextPageText(r.GetNextPageToken())
 			})
 		},
 	})
@@ -100,11 +89,8 @@ func (p *program) newPolicyListCommand() *cobra.Command {
 		use: "list", short: "List retention policies", args: cobra.NoArgs, kind: plain,
 		example: "  memory-graph archive policy list",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.archives.ListPolicies(ctx, &pb.ListRetentionPoliciesRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			req := &pb.ListRetentionPoliciesRequest{}
+			return showReply(ctx, c, c.archives.ListPolicies, req, func(r *pb.ListRetentionPoliciesResponse) string {
 				var rows [][]string
 				for _, p := range r.GetPolicies() {
 					rows = append(rows, []string{
@@ -141,11 +127,7 @@ creation.`,
 		},
 		run: func(ctx context.Context, c *call, args []string) error {
 			policy.Name = args[0]
-			set, err := c.archives.SetPolicy(ctx, policy)
-			if err != nil {
-				return err
-			}
-			return c.out.Show(set, func() string {
+			return showReply(ctx, c, c.archives.SetPolicy, policy, func(set *pb.RetentionPolicy) string {
 				return render.Fields("policy", set.GetName(), "level", set.GetLevel(), "days", strconv.Itoa(int(set.GetDays())), "deletes", yes(set.GetAutoDelete()), "default", yes(set.GetIsDefault()))
 			})
 		},
@@ -157,11 +139,10 @@ func (p *program) newPolicyRemoveCommand() *cobra.Command {
 		use: "remove NAME", short: "Remove a retention policy; its sessions fall back to the default policy", args: cobra.ExactArgs(1), kind: plain,
 		example: "  memory-graph archive policy remove support",
 		run: func(ctx context.Context, c *call, args []string) error {
-			r, err := c.archives.RemovePolicy(ctx, &pb.RemoveRetentionPolicyRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string { return render.Fields("removed", args[0]) })
+			req := &pb.RemoveRetentionPolicyRequest{Name: args[0]}
+			return showReply(ctx, c, c.archives.RemovePolicy, req, func(r *pb.RemoveRetentionPolicyResponse) string {
+				return render.Fields("removed", args[0])
+			})
 		},
 	})
 }

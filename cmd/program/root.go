@@ -119,9 +119,7 @@ Exit codes: 0 success, 1 failure, 2 usage error.`,
 	root.SetOut(p.stdout)
 	root.SetErr(p.stderr)
 	root.AddGroup(&cobra.Group{ID: groupServer, Title: "Server:"}, &cobra.Group{ID: groupClient, Title: "Client:"})
-	for _, c := range p.commands() {
-		root.AddCommand(c)
-	}
+	root.AddCommand(p.commands()...)
 	p.normalizeInput(root)
 	return root
 }
@@ -159,8 +157,7 @@ func (p *program) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return exitOK
 	}
-	var wrong usageError
-	if !p.started || errors.As(err, &wrong) {
+	if _, wrong := errors.AsType[usageError](err); wrong || !p.started {
 		fmt.Fprintf(p.stderr, "memory-graph: %v\nsee: %s --help\n", err, cmd.CommandPath())
 		return exitUsage
 	}

@@ -22,7 +22,7 @@ type searchFlags struct {
 
 func (p *program) newSearchCommand() *cobra.Command {
 	f := searchFlags{request: &pb.SearchRequest{}}
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "search TEXT...", short: "Find prompts, responses, tool calls and templates by their words", args: cobra.ArbitraryArgs,
 		long: `Find prompts, responses, tool calls and templates by their words, best first. Case, accents and English word
 endings do not matter. A node matches if it has one of the words; "a phrase in double quotes" is required, and -word is
@@ -40,11 +40,7 @@ excluded. Put the whole text in single quotes, so that the shell and the flag pa
 				return usagef("give either the text to search for, or --index")
 			}
 			if f.index {
-				status, err := service.Status(ctx, &pb.SearchStatusRequest{})
-				if err != nil {
-					return err
-				}
-				return c.out.Show(status, func() string { return render.SearchStatus(status) })
+				return showReply(ctx, c, service.Status, &pb.SearchStatusRequest{}, render.SearchStatus)
 			}
 			if err := f.complete(ctx, c, strings.Join(args, " ")); err != nil {
 				return err
@@ -60,8 +56,6 @@ excluded. Put the whole text in single quotes, so that the shell and the flag pa
 			})
 		},
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }
 
 func (s *searchFlags) add(cmd *cobra.Command) {

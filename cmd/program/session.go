@@ -35,11 +35,7 @@ func (p *program) newSessionCreateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s, err := c.graph.CreateSession(ctx, &pb.CreateSessionRequest{Metadata: m})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(s, func() string { return sessionFacts(s) })
+			return showReply(ctx, c, c.graph.CreateSession, &pb.CreateSessionRequest{Metadata: m}, sessionFacts)
 		},
 	})
 }
@@ -87,11 +83,7 @@ func (p *program) newSessionCloseCommand() *cobra.Command {
 		use: "close ID", short: "Close a session, so that it accepts no more prompts", args: cobra.ExactArgs(1), kind: write,
 		example: "  memory-graph session close 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11",
 		run: func(ctx context.Context, c *call, args []string) error {
-			s, err := c.graph.CloseSession(ctx, &pb.CloseSessionRequest{SessionId: args[0]})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(s, func() string { return sessionFacts(s) })
+			return showReply(ctx, c, c.graph.CloseSession, &pb.CloseSessionRequest{SessionId: args[0]}, sessionFacts)
 		},
 	})
 }

@@ -58,11 +58,7 @@ func (p *program) newSessionListCommand() *cobra.Command {
 			if filter.isSet() {
 				return c.listSummaries(ctx, filter, req)
 			}
-			list, err := c.graph.ListSessions(ctx, req)
-			if err != nil {
-				return err
-			}
-			return c.out.Show(list, func() string { return sessionRows(list) })
+			return showReply(ctx, c, c.graph.ListSessions, req, sessionRows)
 		},
 	})
 }

@@ -15,15 +15,11 @@ import (
 )
 
 func (p *program) newStatsCommand() *cobra.Command {
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "stats", short: "Show graph size and request statistics", args: cobra.NoArgs,
 		example: "  memory-graph stats -o json",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			m, err := c.graph.GetMetrics(ctx, &emptypb.Empty{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(m, func() string {
+			return showReply(ctx, c, c.graph.GetMetrics, &emptypb.Empty{}, func(m *pb.MetricsResponse) string {
 				whole := func(n int64) string { return strconv.FormatInt(n, 10) }
 				return render.Fields("nodes", whole(m.GetTotalNodes()), "edges", whole(m.GetTotalEdges()),
 					"sessions", fmt.Sprintf("%d (%d active)", m.GetTotalSessions(), m.GetActiveSessions()),
@@ -32,8 +28,6 @@ func (p *program) newStatsCommand() *cobra.Command {
 			})
 		},
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }
 
 func (p *program) newHealthCommand() *cobra.Command {

@@ -59,11 +59,7 @@ func (p *program) newTemplateCreateCommand() *cobra.Command {
 			if parent != "" {
 				t.Metadata = map[string]string{"parent_id": parent}
 			}
-			made, err := c.graph.CreateTemplate(ctx, &pb.CreateTemplateRequest{Template: t})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(made, func() string { return templateFacts(made) })
+			return showReply(ctx, c, c.graph.CreateTemplate, &pb.CreateTemplateRequest{Template: t}, templateFacts)
 		},
 	})
 }
@@ -127,11 +123,7 @@ func (p *program) newTemplateInstantiateCommand() *cobra.Command {
 				return err
 			}
 			req.TemplateId = args[0]
-			made, err := c.graph.InstantiateTemplate(ctx, req)
-			if err != nil {
-				return err
-			}
-			return c.out.Show(made, func() string {
+			return showReply(ctx, c, c.graph.InstantiateTemplate, req, func(made *pb.PromptNode) string {
 				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: made.SessionId, NodeData: &pb.Node_Prompt{Prompt: made}})
 			})
 		},

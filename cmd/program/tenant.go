@@ -137,11 +137,7 @@ func (p *program) newTenantListCommand() *cobra.Command {
 	return p.client(verb{
 		use: "list", short: "List tenants", args: cobra.NoArgs, kind: read, example: "  memory-graph tenant list",
 		run: func(ctx context.Context, c *call, _ []string) error {
-			r, err := c.tenants.List(ctx, &pb.ListTenantsRequest{})
-			if err != nil {
-				return err
-			}
-			return c.out.Show(r, func() string {
+			return showReply(ctx, c, c.tenants.List, &pb.ListTenantsRequest{}, func(r *pb.ListTenantsResponse) string {
 				var rows [][]string
 				for _, t := range r.GetTenants() {
 					q := t.GetQuotas()
@@ -182,35 +178,24 @@ the credential, or that of --tenant.`,
 }
 
 func (p *program) newTenantDeleteCommand() *cobra.Command {
-	receipt, wait := "", true
+	var f erasureFlags
 	return p.client(verb{
 		use: "delete NAME", short: "Permanently erase a tenant and all its data", args: cobra.ExactArgs(1), kind: streaming,
 		long: `delete erases a tenant: its records, archives, events, idempotency records, retention policies and keys are
 removed from the graph, the vault and the disks of all members. This cannot be undone. A legal hold on one of
 its sessions prevents it. If you interrupt the command, the erasure continues in the cluster.`,
 		example: "  memory-graph tenant delete acme --receipt acme-receipt.json",
-		flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&receipt, "receipt", "", "write the signed receipt to this file")
-			_ = cmd.MarkFlagFilename("receipt")
-			cmd.Flags().BoolVar(&wait, "wait", true, "wait until the erasure is complete")
-		},
+		flags:   f.add,
 		run: func(ctx context.Context, c *call, args []string) error {
-			if err := checkReceiptFile(receipt, wait); err != nil {
+			if err := checkReceiptFile(f.receipt, f.wait); err != nil {
 				return err
 			}
 			ctx = withoutTenant(ctx) // --tenant may name the tenant that is about to be deleted
 			e, err := c.tenants.Delete(ctx, &pb.DeleteTenantRequest{Name: args[0]})
-			if err == nil && wait {
-				fmt.Fprintf(c.stderr, "erasure %s of tenant %s has started; it continues even if this command is interrupted\n", e.GetErasureId(), args[0])
-				e, err = c.awaitErasure(ctx, e.GetErasureId())
-			}
 			if err != nil {
 				return err
 			}
-			if err := c.writeReceipt(receipt, e); err != nil {
-				return err
-			}
-			return c.out.Show(e, func() string { return erasureText(e) })
+			return c.finishErasure(ctx, f, e, "tenant "+args[0])
 		},
 	})
 }

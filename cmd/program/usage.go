@@ -27,7 +27,7 @@ func (p *program) newUsageCommand() *cobra.Command {
 	req := &pb.UsageRequest{}
 	var by, metadata []string
 	var after, before, session string
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "usage", short: "Show calls, tokens, cost, latency and failures by model, agent, tool or time", args: cobra.NoArgs,
 		formats: []render.Format{render.FormatCSV},
 		long: `usage sums the model calls and tool invocations in the graph, by their own timestamps. Deleted and archived
@@ -67,8 +67,6 @@ sessions do not count. Cost comes from the price table (memory-graph price), whi
 			return c.showUsage(ctx, req)
 		},
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }
 
 // dimensions returns the values of --by as the server spells them in its groups.

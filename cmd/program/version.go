@@ -50,22 +50,14 @@ func commitOf(info *debug.BuildInfo) string {
 }
 
 func (p *program) newVersionCommand() *cobra.Command {
-	var format string
 	cmd := &cobra.Command{
 		Use: "version", Short: "Print the program's version", Args: cobra.NoArgs, Example: "  memory-graph version -o json",
-		RunE: func(*cobra.Command, []string) error {
-			f, err := parseOutput(format)
-			if err != nil {
-				return err
-			}
-			p.started = true
-			v := currentVersion()
-			out := &render.Printer{W: p.stdout, Format: f}
-			return out.ShowValue(v, func() string {
-				return render.Fields("memory-graph", v.Version, "commit", v.Commit, "go", v.Go, "platform", v.OS+"/"+v.Arch)
-			})
-		},
 	}
-	cmd.Flags().StringVarP(&format, "output", "o", string(render.FormatTable), "table, json or yaml")
-	return cmd
+	return p.printing(cmd, func(_ []string, out *render.Printer) error {
+		p.started = true
+		v := currentVersion()
+		return out.ShowValue(v, func() string {
+			return render.Fields("memory-graph", v.Version, "commit", v.Commit, "go", v.Go, "platform", v.OS+"/"+v.Arch)
+		})
+	})
 }

@@ -51,11 +51,7 @@ func (b *Runner) Transfer(ctx context.Context, opts TransferOptions, serverFlags
 		return report, err
 	}
 	defer closing(&err, func() error { return os.RemoveAll(dir) })
-	report, err = b.transferThrough(ctx, opts, filepath.Join(dir, "graph.jsonl"), serverFlags)
-	if err != nil {
-		return report, err
-	}
-	return report, nil
+	return b.transferThrough(ctx, opts, filepath.Join(dir, "graph.jsonl"), serverFlags)
 }
 
 // transferThrough fills one server, exports it to the file, and imports that into another.

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -63,10 +64,7 @@ func summary(n *pb.Node) string {
 	case *pb.Node_Prompt:
 		return d.Prompt.GetContent()
 	case *pb.Node_Response:
-		if d.Response.GetContent() == "" {
-			return noText
-		}
-		return d.Response.GetContent()
+		return cmp.Or(d.Response.GetContent(), noText)
 	case *pb.Node_ToolInvocation:
 		return d.ToolInvocation.GetToolName() + " " + d.ToolInvocation.GetStatus() + "  " + d.ToolInvocation.GetParameters()
 	case *pb.Node_Agent:

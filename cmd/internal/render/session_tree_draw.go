@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -140,9 +141,7 @@ func (d *treeDrawer) message(n *pb.Node, branch, trunk string) {
 	if n.GetType() == pb.NodeType_NODE_TYPE_RESPONSE {
 		text, name = n.GetResponse().GetContent(), "response"
 	}
-	if text == "" {
-		text = noText
-	}
+	text = cmp.Or(text, noText)
 	notes := d.notes(n)
 	head := branch + name + timeOfDay(n) + "  "
 	if !d.Full {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 
@@ -35,9 +36,7 @@ type descriptorBudget struct {
 
 // newDescriptorBudget divides limit, where 0 means no limit. It fails if too little remains for clients.
 func newDescriptorBudget(limit int, hasPeers bool) (descriptorBudget, error) {
-	if limit == 0 {
-		limit = math.MaxInt32
-	}
+	limit = cmp.Or(limit, math.MaxInt32)
 	b := descriptorBudget{
 		limit:   limit,
 		tables:  min(max(limit/8, minTableFiles), maxTableFiles),
