@@ -1,12 +1,14 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -73,12 +75,8 @@ const maxInVain = 3
 // Run follows until ctx is done, which is a clean end: what has come by then is in the folder. It waits for servers that cannot be
 // reached, once it has reached one.
 func (f *Follower) Run(ctx context.Context) (err error) {
-	if f.Every == 0 {
-		f.Every = DefaultEvery
-	}
-	if f.Bytes == 0 {
-		f.Bytes = DefaultBytes
-	}
+	f.Every = cmp.Or(f.Every, DefaultEvery)
+	f.Bytes = cmp.Or(f.Bytes, DefaultBytes)
 	if err := os.MkdirAll(string(f.Folder), 0o700); err != nil {
 		return fmt.Errorf("backup directory: %w", err)
 	}
@@ -187,12 +185,7 @@ func (f *Follower) end(c backup.Choice, files []backup.File) place {
 
 // several reports files of more than one history.
 func several(files []backup.File) bool {
-	for _, g := range files[1:] {
-		if !sameHistory(files[0], g) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(files[1:], func(g backup.File) bool { return !sameHistory(files[0], g) })
 }
 
 func sameHistory(a, b backup.File) bool {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -76,9 +77,7 @@ func parsePlace(a string) (place, error) {
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return place{}, fmt.Errorf("address %q: the port must be 1 to 65535", a)
 	}
-	if host == "" {
-		host = "127.0.0.1"
-	}
+	host = cmp.Or(host, "127.0.0.1")
 	if _, err := netip.ParseAddr(host); err == nil {
 		return place{endpoint: endpoint{dial: net.JoinHostPort(host, port), host: host}}, nil
 	}

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 
@@ -21,13 +22,7 @@ func (adkSession) read(it *item, out *scribe) error {
 	name := fmt.Sprintf("conversation %d", out.index+1)
 	s := out.session(sessionSpec{where: name, id: out.fresh(f.firstText("id")), metadata: flatten(f.without("events"))})
 	t := &adkTalk{googleTalk: googleTalk{session: s}}
-	for i, raw := range elements(f["events"]) {
-		where := fmt.Sprintf("%s, event %d", name, i+1)
-		e, err := parseFields(raw)
-		if err != nil {
-			s.problem(where, "%v", err)
-			continue
-		}
+	for where, e := range s.objects(name+", event", elements(f["events"])) {
 		t.event(where, e)
 	}
 	s.metadata(t.notes...)
@@ -94,23 +89,11 @@ func (adkEvalSet) claims(h head) claim {
 }
 
 func (adkEvalSet) read(it *item, out *scribe) error {
-	for i, raw := range elements(it.fields.either("evalCases")) {
-		where := fmt.Sprintf("case %d", i+1)
-		f, err := parseFields(raw)
-		if err != nil {
-			out.problem(where, "%v", err)
-			continue
-		}
+	for where, f := range out.objects("case", elements(it.fields.either("evalCases"))) {
 		meta := append(flatten(f.without("conversation")), flatten(it.fields.without("eval_cases", "evalCases"))...)
 		s := out.session(sessionSpec{where: where, created: out.time(f, "creation_timestamp", "creationTimestamp"), metadata: meta})
 		t := &googleTalk{session: s}
-		for j, raw := range elements(f["conversation"]) {
-			at := fmt.Sprintf("%s, turn %d", where, j+1)
-			turn, err := parseFields(raw)
-			if err != nil {
-				s.problem(at, "%v", err)
-				continue
-			}
+		for at, turn := range s.objects(where+", turn", elements(f["conversation"])) {
 			t.evalTurn(at, turn)
 		}
 	}
@@ -154,16 +137,9 @@ func (t *googleTalk) intermediate(where string, raw json.RawMessage, a answerSpe
 // toolUses reads calls whose results the file does not have.
 func (t *googleTalk) toolUses(where string, list []json.RawMessage) []callBlock {
 	var calls []callBlock
-	for i, raw := range list {
-		f, err := parseFields(raw)
-		if err != nil {
-			t.problem(fmt.Sprintf("%s, tool use %d", where, i+1), "%v", err)
-			continue
-		}
+	for _, f := range t.objects(where+", tool use", list) {
 		c := callBlock{id: f.firstText("id"), name: f.firstText("name", "tool_name"), parameters: f.value("args")}
-		if c.parameters == "" {
-			c.parameters = f.value("tool_input")
-		}
+		c.parameters = cmp.Or(c.parameters, f.value("tool_input"))
 		calls = append(calls, c)
 	}
 	return calls
@@ -199,13 +175,7 @@ func (adkEvalList) claims(h head) claim {
 func (adkEvalList) read(it *item, out *scribe) error {
 	name := fmt.Sprintf("conversation %d", out.index+1)
 	t := &googleTalk{session: out.session(sessionSpec{where: name})}
-	for i, raw := range it.list {
-		where := fmt.Sprintf("%s, turn %d", name, i+1)
-		f, err := parseFields(raw)
-		if err != nil {
-			t.problem(where, "%v", err)
-			continue
-		}
+	for where, f := range t.objects(name+", turn", it.list) {
 		t.prompt(promptSpec{where: where, text: f.value("query"), custom: flatten(f.without("query", "reference", "expected_tool_use"))})
 		calls := t.toolUses(where, elements(f["expected_tool_use"]))
 		if !f.present("reference") && len(calls) == 0 {

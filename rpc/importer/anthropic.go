@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
 	"strings"
 )
@@ -66,10 +67,7 @@ func anthropicKeys() []string {
 func anthropicResponse(where string, f fields, b *blocks, spec responseSpec) responseSpec {
 	spec.where, spec.text, spec.model, spec.finishReason = where, b.text(), f.firstText("model"), f.firstText("stop_reason")
 	spec.usage = readUsage(f.object("usage"))
-	spec.latencyMs = f.whole("latency_ms")
-	if spec.latencyMs == 0 {
-		spec.latencyMs = f.whole("duration_ms")
-	}
+	spec.latencyMs = cmp.Or(f.whole("latency_ms"), f.whole("duration_ms"))
 	spec.custom = append(spec.custom, b.custom()...)
 	spec.custom = append(spec.custom, flatten(f.without(anthropicKeys()...))...)
 	return spec

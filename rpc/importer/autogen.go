@@ -52,13 +52,7 @@ const (
 func (autogen) read(it *item, out *scribe) error {
 	name := fmt.Sprintf("conversation %d", out.index+1)
 	t := &autogenTalk{session: out.session(sessionSpec{where: name}), prompts: make(map[string]*promptRef), answered: make(map[[2]string]bool)}
-	for i, raw := range it.list {
-		where := fmt.Sprintf("%s, record %d", name, i+1)
-		f, err := parseFields(raw)
-		if err != nil {
-			t.problem(where, "%v", err)
-			continue
-		}
+	for where, f := range t.objects(name+", record", it.list) {
 		t.record(where, f)
 	}
 	return nil

@@ -9,7 +9,7 @@ import (
 // messages}, in which an assistant's content is an object {answer}.
 type arenaHard struct{}
 
-func (a arenaHard) claims(h head) claim { return claimsBenchmark(a, h) }
+func (a arenaHard) claims(h head) claim { return claimsKind(h, a.kind) }
 
 func (a arenaHard) read(it *item, out *scribe) error { return readBenchmark(a, it, out) }
 
@@ -53,7 +53,7 @@ func (arenaHard) answer(f fields) answer {
 // turn, and templates for judges.
 type mtBench struct{}
 
-func (m mtBench) claims(h head) claim { return claimsBenchmark(m, h) }
+func (m mtBench) claims(h head) claim { return claimsKind(h, m.kind) }
 
 func (m mtBench) read(it *item, out *scribe) error { return readBenchmark(m, it, out) }
 
@@ -98,7 +98,7 @@ func singleTurn(name string) (string, bool) { return strings.CutSuffix(name, "-m
 // model_id, text}, descriptions of models, and templates for judges.
 type vicunaEval struct{}
 
-func (v vicunaEval) claims(h head) claim { return claimsBenchmark(v, h) }
+func (v vicunaEval) claims(h head) claim { return claimsKind(h, v.kind) }
 
 func (v vicunaEval) read(it *item, out *scribe) error { return readBenchmark(v, it, out) }
 

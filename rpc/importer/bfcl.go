@@ -21,12 +21,7 @@ import (
 type bfcl struct{}
 
 func (b bfcl) claims(h head) claim {
-	for _, it := range h.values {
-		if it.fields != nil {
-			return claimIf(b.kind(it.fields) != lineOther)
-		}
-	}
-	return claimNone
+	return claimsKind(h, b.kind)
 }
 
 func (bfcl) kind(f fields) lineKind {

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -306,9 +307,7 @@ func (s *claudeSession) transfer(line *claudeLine) *agentRef {
 	for _, t := range slices.Backward(s.tasks) {
 		if t.prompt == line.content.text() {
 			task = t
-			if task.agent == "" {
-				task.agent = line.agent()
-			}
+			task.agent = cmp.Or(task.agent, line.agent())
 			break
 		}
 	}
@@ -391,8 +390,5 @@ func (s *claudeSession) tellTools(l *claudeLog, line *claudeLine, r *responseRef
 
 // agent is what the agent of a side chain is called that has no other name.
 func (c *claudeLine) agent() string {
-	if name := c.fields.firstText("agentId"); name != "" {
-		return name
-	}
-	return "sidechain"
+	return cmp.Or(c.fields.firstText("agentId"), "sidechain")
 }

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -20,13 +21,7 @@ func (inspectAI) claims(h head) claim {
 
 func (inspectAI) read(it *item, out *scribe) error {
 	eval := it.fields.object("eval")
-	for i, raw := range elements(it.fields["samples"]) {
-		where := fmt.Sprintf("sample %d", i+1)
-		sample, err := parseFields(raw)
-		if err != nil {
-			out.problem(where, "%v", err)
-			continue
-		}
+	for where, sample := range out.objects("sample", elements(it.fields["samples"])) {
 		tellSample(out, where, eval, sample)
 	}
 	return nil
@@ -54,13 +49,7 @@ func tellSample(out *scribe, where string, eval, sample fields) {
 	t := &sampleTalk{attachments: sample.object("attachments"), prompts: make(map[string]*promptRef), others: make(map[string]bool), spans: make(map[string]fields)}
 	t.session = out.session(sessionSpec{where: where, created: out.time(eval, "created"), model: eval.firstText("model"), temperature: config.number("temperature"), metadata: meta})
 	called := false
-	for i, raw := range elements(sample["events"]) {
-		at := fmt.Sprintf("%s, event %d", where, i+1)
-		e, err := parseFields(raw)
-		if err != nil {
-			t.problem(at, "%v", err)
-			continue
-		}
+	for at, e := range t.objects(where+", event", elements(sample["events"])) {
 		t.event(at, e)
 		called = called || e.firstText("event") == "model"
 	}
@@ -221,10 +210,7 @@ func (t *sampleTalk) message(where, id string, m fields, last *promptRef, final 
 	default:
 		if call := t.find(m.firstText("tool_call_id"), m.value("function")); call != nil {
 			failure := m.object("error")
-			text := t.content(where, m).text()
-			if text == "" {
-				text = failure.firstText("message")
-			}
+			text := cmp.Or(t.content(where, m).text(), failure.firstText("message"))
 			t.result(call, resultSpec{where: where, text: text, failed: failure != nil})
 		} else if !t.settledBefore(m.firstText("tool_call_id")) {
 			t.problem(where, "tool call %q: %v", cutLong(m.firstText("tool_call_id")), errNoCall)
@@ -303,10 +289,7 @@ func (t *sampleTalk) tool(where string, e fields) {
 		return
 	}
 	failure := e.object("error")
-	text := t.resolve(where, e.value("result"))
-	if text == "" {
-		text = failure.firstText("message")
-	}
+	text := cmp.Or(t.resolve(where, e.value("result")), failure.firstText("message"))
 	t.others["call "+id] = true
 	t.result(call, resultSpec{where: where, text: text, failed: failure != nil || string(e["failed"]) == "true", time: t.time(e, "completed"),
 		durationMs: e.seconds("working_time"), metadata: flatten(e.pick("span_id", "agent", "truncated"))})

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 )
@@ -119,10 +120,7 @@ func (t *interCodeTask) action(i int) {
 		t.problem(where, "is null")
 		return
 	}
-	name := t.environment
-	if name == "" {
-		name = unknown
-	}
+	name := cmp.Or(t.environment, unknown)
 	thought, _ := said.textOrRaw("thoughts")
 	r := t.response(t.query, responseSpec{where: where, text: thought, finishReason: "tool_calls"})
 	c := t.call(r, callSpec{where: where, name: name, parameters: action, retry: i, metadata: flatten(said.without("actions", "observations", "thoughts"))})

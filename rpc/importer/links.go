@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
 	"strconv"
 
@@ -39,9 +40,7 @@ type templateRef struct {
 // now on: the record says 0.
 func (s *scribe) template(spec templateSpec) *templateRef {
 	t := &pb.TemplateNode{Name: spec.name, TemplateText: spec.text, Variables: spec.variables, Version: spec.version, Metadata: make(map[string]string)}
-	if t.Version == "" {
-		t.Version = templateVersion
-	}
+	t.Version = cmp.Or(t.Version, templateVersion)
 	addMetadata(t.Metadata, spec.metadata)
 	if spec.parent != nil && spec.parent.ok {
 		t.Metadata[graph.ParentKey] = spec.parent.id

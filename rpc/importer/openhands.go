@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -66,13 +67,7 @@ func (openHands) read(it *item, out *scribe) error {
 			r.latencies[f.firstText("response_id")] = f.seconds("latency")
 		}
 	}
-	for i, raw := range list {
-		where := fmt.Sprintf("%s, event %d", r.name, i+1)
-		f, err := parseFields(raw)
-		if err != nil {
-			r.problem(where, "%v", err)
-			continue
-		}
+	for where, f := range r.objects(r.name+", event", list) {
 		r.event(where, f)
 	}
 	for _, a := range r.early {
@@ -183,9 +178,7 @@ func (r *run) act(where string, of *responseRef, f fields) *callRef {
 	id := meta.firstText("tool_call_id")
 	spec := callSpec{where: where, callID: id, name: meta.firstText("function_name"), time: r.time(f, "timestamp"),
 		parameters: f.value("args"), metadata: []pair{entry("action", f.firstText("action"))}}
-	if spec.name == "" {
-		spec.name = f.firstText("action")
-	}
+	spec.name = cmp.Or(spec.name, f.firstText("action"))
 	if made, ok := r.made(f); ok {
 		for _, raw := range elements(firstFields(made["choices"]).object("message")["tool_calls"]) {
 			if c, _ := parseFields(raw); c.firstText("id") == id && c.object("function") != nil {

@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strconv"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // A lineKind is what a line of a benchmark says.
@@ -69,11 +71,11 @@ type replyTo struct {
 	rest   fields
 }
 
-// claimsBenchmark looks at the first value that is an object.
-func claimsBenchmark(b benchmark, h head) claim {
+// claimsKind looks at the first value that is an object.
+func claimsKind(h head, kind func(fields) lineKind) claim {
 	for _, it := range h.values {
 		if it.fields != nil {
-			return claimIf(b.kind(it.fields) != lineOther)
+			return claimIf(kind(it.fields) != lineOther)
 		}
 	}
 	return claimNone
@@ -227,15 +229,7 @@ func (b *benchmarkFile) reply(line *item) error {
 }
 
 func equalTurns(asked, turns []string) bool {
-	if len(asked) > len(turns) {
-		return false
-	}
-	for i, text := range asked {
-		if text != turns[i] {
-			return false
-		}
-	}
-	return true
+	return len(asked) <= len(turns) && slices.Equal(asked, turns[:len(asked)])
 }
 
 // questionOf finds the question of an answer in the file beside this one; nil when there is none.

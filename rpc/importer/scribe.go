@@ -2,7 +2,9 @@ package importer
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
+	"iter"
 	"strconv"
 	"unicode/utf8"
 
@@ -110,6 +112,20 @@ func (s *scribe) finish() error {
 func (s *scribe) problem(where, format string, args ...any) {
 	if s.tooLong == nil && s.err == nil {
 		s.report(where, format, args...)
+	}
+}
+
+// objects yields each object of a list with its position, which is label and its number. It reports the other elements.
+func (s *scribe) objects(label string, list []json.RawMessage) iter.Seq2[string, fields] {
+	return func(yield func(string, fields) bool) {
+		for i, raw := range list {
+			where := fmt.Sprintf("%s %d", label, i+1)
+			if f, err := parseFields(raw); err != nil {
+				s.problem(where, "%v", err)
+			} else if !yield(where, f) {
+				return
+			}
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -246,10 +247,9 @@ func (b *bench) etcdGets(ctx context.Context) error {
 // etcdReadBack reads everything that was acknowledged and compares it. What is counted are calls.
 func (b *bench) etcdReadBack(ctx context.Context, writers []*etcdWriter) error {
 	const atOnce = 8
-	for len(writers) > 0 {
-		n := min(atOnce, len(writers))
+	for some := range slices.Chunk(writers, atOnce) {
 		var scripts []script
-		for _, w := range writers[:n] {
+		for _, w := range some {
 			if len(w.written) > 0 {
 				scripts = append(scripts, &etcdReader{of: w})
 			}
@@ -263,7 +263,6 @@ func (b *bench) etcdReadBack(ctx context.Context, writers []*etcdWriter) error {
 		for _, s := range scripts {
 			b.result.ReadBack += int64(s.(*etcdReader).call)
 		}
-		writers = writers[n:]
 	}
 	return nil
 }

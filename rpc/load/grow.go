@@ -133,15 +133,7 @@ func (g *Growth) fillSessions(ctx context.Context, c *conn, next *atomic.Int64, 
 			return err
 		}
 	}
-	if err := s.closeSend(); err != nil {
-		return err
-	}
-	select {
-	case err := <-im.ended:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return s.finish(ctx, im.ended)
 }
 
 // growing is one stream of a Growth.
@@ -249,7 +241,7 @@ func (g *Growth) ReadBack(ctx context.Context) (int64, error) {
 	var scripts []script
 	const parts = 8
 	for i := range int64(parts) {
-		scripts = append(scripts, &numberReader{ledger: all, growth: g, at: g.filled * i / parts, end: g.filled * (i + 1) / parts})
+		scripts = append(scripts, &reader{ledger: all, prompt: g.prompt, at: g.filled * i / parts, end: g.filled * (i + 1) / parts})
 	}
 	if err := g.bench.target.exhaust(ctx, scripts); err != nil {
 		return 0, err
@@ -257,36 +249,6 @@ func (g *Growth) ReadBack(ctx context.Context) (int64, error) {
 	count, err := g.bench.target.readBack(ctx, g.bench.ledgers)
 	return g.filled + count, err
 }
-
-// A numberReader reads back prompts that are known by their number.
-type numberReader struct {
-	ledger  *ledger
-	growth  *Growth
-	at, end int64
-	part    []acknowledged
-}
-
-func (r *numberReader) operations() int64 { return int64(len(r.part)) }
-
-func (r *numberReader) next(b []byte) (method, []byte) {
-	n := min(maxReadBack, max(1, readBackBytes/int64(r.ledger.size+readBackOverhead)), r.end-r.at)
-	r.part = r.part[:0]
-	for i := range n {
-		r.part = append(r.part, r.growth.prompt(r.at+i))
-		b = appendIDField(b, 1, r.part[i].id)
-	}
-	return methodBatchGet, b
-}
-
-func (r *numberReader) took(reply []byte) error {
-	if err := r.ledger.check(r.part, reply); err != nil {
-		return err
-	}
-	r.at += int64(len(r.part))
-	return nil
-}
-
-func (r *numberReader) more() bool { return r.at < r.end }
 
 // Acknowledged is how many prompts the server has acknowledged.
 func (g *Growth) Acknowledged() int64 { return g.filled + acknowledgedBy(g.bench.ledgers) }

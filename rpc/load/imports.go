@@ -66,14 +66,7 @@ func (im *importing) run(ctx context.Context, c *conn, enough func(written int) 
 			return err
 		}
 	}
-	if err := s.closeSend(); err != nil {
-		return err
-	}
-	select {
-	case err = <-im.ended:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	err = s.finish(ctx, im.ended)
 	if n := int64(len(im.ledger.written) - before); err == nil && im.reply.NodesCreated != n {
 		err = fmt.Errorf("%d nodes were imported, %d were sent", im.reply.NodesCreated, n)
 	}

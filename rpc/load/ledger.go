@@ -2,8 +2,8 @@ package load
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -57,19 +57,19 @@ func (l *ledger) check(want []acknowledged, reply []byte) error {
 	return nil
 }
 
-// A reader reads a ledger back, part by part.
+// A reader reads the prompts from number at up to end back, part by part.
 type reader struct {
-	ledger *ledger
-	at     int
-	part   []acknowledged
-	count  int64
+	ledger  *ledger
+	prompt  func(n int64) acknowledged
+	at, end int64
+	part    []acknowledged
 }
 
 func (r *reader) next(b []byte) (method, []byte) {
-	n := min(maxReadBack, max(1, readBackBytes/(r.ledger.size+readBackOverhead)), len(r.ledger.written)-r.at)
-	r.part = r.ledger.written[r.at : r.at+n]
-	for _, w := range r.part {
-		b = appendIDField(b, 1, w.id)
+	r.part = r.part[:0]
+	for i := range min(maxReadBack, max(1, readBackBytes/int64(r.ledger.size+readBackOverhead)), r.end-r.at) {
+		r.part = append(r.part, r.prompt(r.at+i))
+		b = appendIDField(b, 1, r.part[i].id)
 	}
 	return methodBatchGet, b
 }
@@ -78,36 +78,30 @@ func (r *reader) took(reply []byte) error {
 	if err := r.ledger.check(r.part, reply); err != nil {
 		return err
 	}
-	r.at += len(r.part)
-	r.count += int64(len(r.part))
+	r.at += int64(len(r.part))
 	return nil
 }
 
 func (r *reader) operations() int64 { return int64(len(r.part)) }
 
-func (r *reader) more() bool { return r.at < len(r.ledger.written) }
+func (r *reader) more() bool { return r.at < r.end }
 
 // readBack reads everything that was acknowledged and compares it. It returns how much that was.
 func (t *target) readBack(ctx context.Context, ledgers []*ledger) (count int64, err error) {
 	var scripts []script
-	var readers []*reader
 	for _, l := range ledgers {
-		if len(l.written) > 0 {
-			r := &reader{ledger: l}
-			readers, scripts = append(readers, r), append(scripts, r)
+		if n := int64(len(l.written)); n > 0 {
+			scripts = append(scripts, &reader{ledger: l, prompt: func(n int64) acknowledged { return l.written[n] }, end: n})
 		}
 	}
 	const atOnce = 8
-	for len(scripts) > 0 {
-		n := min(atOnce, len(scripts))
-		err = errors.Join(err, t.exhaust(ctx, scripts[:n]))
-		if err != nil {
+	for part := range slices.Chunk(scripts, atOnce) {
+		if err := t.exhaust(ctx, part); err != nil {
 			return 0, err
 		}
-		scripts = scripts[n:]
 	}
-	for _, r := range readers {
-		count += r.count
+	for _, s := range scripts {
+		count += s.(*reader).at
 	}
 	return count, nil
 }

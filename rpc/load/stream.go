@@ -1,6 +1,7 @@
 package load
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -143,13 +144,21 @@ func (s *stream) write(p []byte, ahead int) error {
 	return c.broken
 }
 
-// closeSend says that the request is complete.
-func (s *stream) closeSend() error {
+// finish says that the request is complete, and waits for the result of the call on ended.
+func (s *stream) finish(ctx context.Context, ended <-chan error) error {
 	s.conn.mu.Lock()
 	s.ending = true
 	s.conn.sendLocked(s, nil)
 	s.conn.mu.Unlock()
-	return s.conn.flush()
+	if err := s.conn.flush(); err != nil {
+		return err
+	}
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // sendLocked sends of a request what the server takes now, and keeps the rest for later.

@@ -16,6 +16,7 @@
 package jsonl
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -140,14 +141,10 @@ func complete(n *pb.Node) {
 		if d.Session.CreatedAt == nil {
 			d.Session.CreatedAt = n.CreatedAt
 		}
-		if d.Session.WrittenBy == "" {
-			d.Session.WrittenBy = n.WrittenBy
-		}
+		d.Session.WrittenBy = cmp.Or(d.Session.WrittenBy, n.WrittenBy)
 	case *pb.Node_Prompt:
 		n.Type, d.Prompt.Id = pb.NodeType_NODE_TYPE_PROMPT, n.Id
-		if d.Prompt.SessionId == "" {
-			d.Prompt.SessionId = n.SessionId
-		}
+		d.Prompt.SessionId = cmp.Or(d.Prompt.SessionId, n.SessionId)
 	case *pb.Node_Response:
 		n.Type, d.Response.Id = pb.NodeType_NODE_TYPE_RESPONSE, n.Id
 	case *pb.Node_ToolInvocation:

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -25,12 +26,7 @@ type Beginning struct {
 }
 
 // model is that of the session, empty when it is not known yet.
-func (b *Beginning) model() string {
-	if id := b.Metadata[modelKey]; id != "" {
-		return id
-	}
-	return b.FirstModel
-}
+func (b *Beginning) model() string { return cmp.Or(b.Metadata[modelKey], b.FirstModel) }
 
 // ReadBeginning reads how a session has begun, nil when it is gone.
 func ReadBeginning(v graph.View, sessionID string) (*Beginning, error) {

@@ -1,6 +1,7 @@
 package registryserver
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"unicode"
@@ -202,9 +203,7 @@ func (s *Server) addUsage(r *http.Request) (int, any, error) {
 			return 0, nil, refuse(count.field, "is %d, want 0 to %d", count.n, int64(maxTokens))
 		}
 	}
-	if u.TotalTokens == 0 {
-		u.TotalTokens = u.PromptTokens + u.CompletionTokens
-	}
+	u.TotalTokens = cmp.Or(u.TotalTokens, u.PromptTokens+u.CompletionTokens)
 	key := r.Header.Get("Idempotency-Key")
 	if len(key) > maxIDBytes {
 		return 0, nil, refuse("Idempotency-Key", "has %d bytes, at most %d", len(key), maxIDBytes)

@@ -60,9 +60,8 @@ func (p *pair) Stat(ctx context.Context, id string) (m archive.Manifest, err err
 	return m, err
 }
 
-// both asks both vaults about an archive that may be in either or in both; it must be in one.
-func (p *pair) both(ask func(Vault) error) error {
-	first, second := ask(p.first), ask(p.second)
+// inEither combines the errors of both vaults about an archive that may be in either or in both; it must be in one.
+func inEither(first, second error) error {
 	if errors.Is(first, ErrNotFound) {
 		return second
 	}
@@ -73,11 +72,11 @@ func (p *pair) both(ask func(Vault) error) error {
 }
 
 func (p *pair) SetManifest(ctx context.Context, id string, m archive.Manifest) error {
-	return p.both(func(v Vault) error { return v.SetManifest(ctx, id, m) })
+	return inEither(p.first.SetManifest(ctx, id, m), p.second.SetManifest(ctx, id, m))
 }
 
 func (p *pair) Delete(ctx context.Context, id string) error {
-	return p.both(func(v Vault) error { return v.Delete(ctx, id) })
+	return inEither(p.first.Delete(ctx, id), p.second.Delete(ctx, id))
 }
 
 func (p *pair) List(ctx context.Context) iter.Seq2[string, error] {
@@ -107,17 +106,8 @@ func (p *pair) CreatePolicy(ctx context.Context, policy Policy) (string, error) 
 }
 
 func (p *pair) ApplyPolicy(ctx context.Context, id, policyID string) error {
-	var first, second error
-	err := p.both(func(v Vault) error {
-		err := v.ApplyPolicy(ctx, id, policyID)
-		if v == p.first {
-			first = err
-		} else {
-			second = err
-		}
-		return err
-	})
-	if err == nil {
+	first, second := p.first.ApplyPolicy(ctx, id, policyID), p.second.ApplyPolicy(ctx, id, policyID)
+	if inEither(first, second) == nil {
 		return nil
 	}
 	return working(first, second)

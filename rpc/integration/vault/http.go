@@ -2,6 +2,7 @@ package vault
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -142,15 +143,7 @@ type named struct {
 }
 
 // id is what the vault says, or else the id that it was told.
-func (n named) id(told string) string {
-	switch {
-	case n.ArchiveID != "":
-		return n.ArchiveID
-	case n.ID != "":
-		return n.ID
-	}
-	return told
-}
+func (n named) id(told string) string { return cmp.Or(n.ArchiveID, n.ID, told) }
 
 func pathOf(id string) string { return routeArchive + "/" + url.PathEscape(id) }
 
@@ -320,10 +313,7 @@ func (v *remote) CreatePolicy(ctx context.Context, p Policy) (string, error) {
 		PolicyID string `json:"policy_id"`
 	}
 	err := v.small(ctx, outbound.Request{Operation: "create_policy", Method: http.MethodPost, Path: routePolicies, IdempotencyKey: keyOf(p)}, p, &reply)
-	if reply.PolicyID == "" {
-		reply.PolicyID = p.PolicyID
-	}
-	return reply.PolicyID, err
+	return cmp.Or(reply.PolicyID, p.PolicyID), err
 }
 
 func (v *remote) ApplyPolicy(ctx context.Context, id, policyID string) error {

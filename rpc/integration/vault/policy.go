@@ -1,6 +1,7 @@
 package vault
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,10 +44,7 @@ func (p *Policy) Check() error {
 // Due says whether an archive under the policy may be deleted by now. Its days count from the moment of archival; without any, the
 // archive's own count, and without those it is kept.
 func (p *Policy) Due(archivedAt time.Time, ownDays int, now time.Time) bool {
-	days := p.RetentionDays
-	if days == 0 {
-		days = ownDays
-	}
+	days := cmp.Or(p.RetentionDays, ownDays)
 	return p.AutoDelete && !p.LegalHold && days > 0 && now.After(archivedAt.AddDate(0, 0, days))
 }
 

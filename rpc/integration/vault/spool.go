@@ -1,6 +1,7 @@
 package vault
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -56,14 +57,7 @@ func (s *spool) ReadAt(p []byte, at int64) (int, error) {
 	if s.file != nil {
 		return s.file.ReadAt(p, at)
 	}
-	if at >= int64(len(s.text)) {
-		return 0, io.EOF
-	}
-	n := copy(p, s.text[at:])
-	if n < len(p) {
-		return n, io.EOF
-	}
-	return n, nil
+	return bytes.NewReader(s.text).ReadAt(p, at)
 }
 
 // Size is how many bytes it has.

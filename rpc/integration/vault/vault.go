@@ -6,6 +6,7 @@
 package vault
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -116,12 +117,8 @@ type Options struct {
 }
 
 func (o Options) normal() Options {
-	if o.Timeout == 0 {
-		o.Timeout = DefaultTimeout
-	}
-	if o.MaxArchiveBytes == 0 {
-		o.MaxArchiveBytes = DefaultMaxArchiveBytes
-	}
+	o.Timeout = cmp.Or(o.Timeout, DefaultTimeout)
+	o.MaxArchiveBytes = cmp.Or(o.MaxArchiveBytes, DefaultMaxArchiveBytes)
 	if o.Now == nil {
 		o.Now = time.Now
 	}

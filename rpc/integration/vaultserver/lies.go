@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -59,9 +60,7 @@ func (l Lies) wrap(next http.Handler) http.Handler {
 		if l.Repeat {
 			text = append(text, text...)
 		}
-		for name, values := range held.header {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), held.header)
 		w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 		w.WriteHeader(held.status)
 		_, _ = w.Write(text)

@@ -7,6 +7,7 @@
 package vaultserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,9 +60,7 @@ type Server struct {
 
 // New opens the folder, or makes it. No other process may use it: what is left there of uploads that were cut off is removed, for nobody could ask for its deletion.
 func New(c Config) (*Server, error) {
-	if c.MaxBodyBytes == 0 {
-		c.MaxBodyBytes = DefaultMaxBodyBytes
-	}
+	c.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, DefaultMaxBodyBytes)
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
 	}

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -88,9 +89,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	c.budget.release(reserved)
 	field, problem := findBadField(buf.ReadOnlyData(), m.ProtoReflect().Descriptor(), "")
-	if problem == "" {
-		problem = "is malformed"
-	}
+	problem = cmp.Or(problem, "is malformed")
 	protobuf.Reset(m)
 	b := protowire.AppendTag(nil, decodeErrorField, protowire.BytesType)
 	m.ProtoReflect().SetUnknown(protowire.AppendString(b, field+"\x00"+problem))
