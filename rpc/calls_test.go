@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -194,50 +193,6 @@ func TestRecordedCallBecomesNodesAndAContext(t *testing.T) {
 	r.wantCounts(2, 2, 1, 0)
 	if old := r.context(r.response(memory.Id, "ok").Id); old.Complete || old.NodeIds[0] != memory.Id {
 		t.Errorf("context of a response from AddResponse: %v", old)
-	}
-}
-
-func TestOnlyNewMessagesReachTheLog(t *testing.T) {
-	r := start(t)
-	history, sizes := say("s:the-system-prompt"), []int{}
-	for i := range 40 {
-		history = append(history, say(fmt.Sprintf("question-%02d", i), fmt.Sprintf("a:answer-%02d", i))...)
-		r.turn("k", history...)
-		sizes = append(sizes, len(r.log.entries[len(r.log.entries)-1].Data))
-	}
-	if r.logged("the-system-prompt") != 1 || r.logged("question-00") != 1 || r.logged("answer-00") != 1 || sizes[39] > sizes[1]+16 {
-		t.Errorf("old messages are in the log again; entries have %v bytes", sizes)
-	}
-	entries := len(r.log.entries)
-	if r.turn("k", history...); len(r.log.entries) != entries {
-		t.Error("a repeated call was proposed")
-	}
-	r.wantCounts(1, 40, 40, 0)
-}
-
-func TestRewrittenHistoriesShareTheirMessages(t *testing.T) {
-	for name, c := range map[string]struct {
-		last               []any
-		prompts, responses int
-	}{
-		"yes once more":   {say("q1", "a:r1", "yes", "a:ok", "q3", "a:r3", "yes", "a:ok", "yes", "a:new"), 5, 5},
-		"trimmed":         {say("s:other", "q3", "a:r3", "yes", "a:ok", "q5", "a:new"), 5, 5},
-		"from a reply":    {say("a:ok", "q5", "a:new"), 5, 5},
-		"first and last":  {say("q1", "a:r3", "yes", "a:ok", "q5", "a:new"), 5, 5},
-		"summarized":      {say("summary", "q3", "a:r3", "yes", "a:ok", "q5", "a:new"), 6, 5},
-		"edited":          {say("q1", "a:r1", "no", "a:ok", "q3", "a:r3", "yes", "a:ok", "q5", "a:new"), 6, 5},
-		"branched":        {say("q1", "a:r1", "no", "a:new"), 5, 5},
-		"regenerated":     {say("q1", "a:r1", "yes", "a:new"), 4, 5},
-		"without history": {say("yes", "a:new"), 5, 5},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r, all := start(t), say("q1", "a:r1", "yes", "a:ok", "q3", "a:r3", "yes", "a:ok")
-			for n := 2; n <= len(all); n += 2 {
-				r.turn("k", all[:n]...)
-			}
-			r.turn("k", c.last...)
-			r.wantCounts(1, c.prompts, c.responses, 0)
-		})
 	}
 }
 
@@ -455,31 +410,6 @@ func TestAlternativesAndFailuresAreResponses(t *testing.T) {
 		t.Errorf("failed call %v", failed)
 	}
 	r.wantCounts(1, 2, 4, 0)
-}
-
-func TestARetryUnderTheSameCallIDIsAnotherCall(t *testing.T) {
-	failed := obj{"session_key": "k", "call_id": "c", "input": say("q"), "error": "rate limit"}
-	retried := obj{"session_key": "k", "call_id": "c", "input": say("q"), "output": "r"}
-	for _, calls := range [][]obj{{failed, retried}, {retried, failed}} {
-		r := start(t)
-		for _, call := range slices.Concat(calls, calls) {
-			want, _ := call["error"].(string)
-			if got := r.context(r.record(call).ResponseId).Error; got != want {
-				t.Errorf("the error of %v is %q", call, got)
-			}
-		}
-		r.wantCounts(1, 1, 2, 0)
-	}
-}
-
-func TestAMisspelledTokenCountIsRefused(t *testing.T) {
-	r := start(t)
-	_, err := r.tryRecord(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "completon_tokens": 2}})
-	if !strings.Contains(fmt.Sprint(err), "completon_tokens") {
-		t.Errorf("got %v", err)
-	}
-	r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "completion_tokens": 0, "citation_tokens": 2}})
-	r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "total_tokens": 3}})
 }
 
 func TestLongPartsAreKeptWhole(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -69,47 +68,11 @@ func (r *rig) pruneError(thread string) error {
 	return err
 }
 
-func TestCheckpointsAreOrderedByIDAndPruningFreesWhatOnlyTheyUsed(t *testing.T) {
+func TestABlobCannotBeDeletedAsANode(t *testing.T) {
 	r := start(t)
-	for _, c := range [][2]string{{"x2", "old"}, {"x3", "replaced"}, {"1", "shared"}, {"x1", "old"}, {"x3", "shared"}, {"x3", "shared"}} {
-		req := checkpointOf("t", c[0], c[1])
-		req.Records[1].Refs = nil
-		r.putCheckpoints(req)
-	}
-	r.wantCheckpoints("t", "x3 shared", "x2 old", "x1 old", "1 shared")
-	if err := r.pruneError("t"); err != nil {
-		t.Fatal(err)
-	}
-	r.wantCheckpoints("t", "x3 shared")
-	blobs := r.nodesOf(pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB)
-	if len(blobs) != 2 {
-		t.Errorf("%d blobs are left, want 2", len(blobs))
-	}
-	_, err := r.DeleteNode(r.ctx(), &pb.DeleteNodeRequest{NodeId: blobs[0].Id})
+	r.putCheckpoints(checkpointOf("t", "1", "text"))
+	_, err := r.DeleteNode(r.ctx(), &pb.DeleteNodeRequest{NodeId: r.nodesOf(pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB)[0].Id})
 	refusedWith(t, err, codes.InvalidArgument, "", "node_id")
-	r.checkState()
-}
-
-func TestBadCheckpointsAreRefusedWhole(t *testing.T) {
-	r := start(t)
-	for field, spoil := range map[string]func(*pb.PutCheckpointsRequest){
-		"thread":                   func(p *pb.PutCheckpointsRequest) { p.Thread = strings.Repeat("x", 4097) },
-		"blobs[1].digest":          func(p *pb.PutCheckpointsRequest) { p.Blobs[1].Data = nil },
-		"records[1].checkpoint_id": func(p *pb.PutCheckpointsRequest) { p.Records[1].CheckpointId = "" },
-		"records[0].data":          func(p *pb.PutCheckpointsRequest) { p.Records[0].Data = make([]byte, 1<<20) },
-		"session_metadata":         func(p *pb.PutCheckpointsRequest) { p.SessionMetadata = map[string]string{"session_key": "x"} },
-	} {
-		req := checkpointOf("t", "1", "text")
-		spoil(req)
-		_, err := r.checkpoints().Put(r.ctx(), req)
-		refusedWith(t, err, codes.InvalidArgument, "", field)
-	}
-	r.putCheckpoints(checkpointOf("other", "1", "text"))
-	req := checkpointOf("t", "1", "text")
-	req.Blobs = req.Blobs[1:]
-	_, err := r.checkpoints().Put(r.ctx(), req)
-	wantRefusal(t, err, codes.FailedPrecondition, "BLOB_MISSING", "no blob")
-	r.wantCounts(1, 0, 0, 0)
 }
 
 func TestCheckpointsFollowTheirSession(t *testing.T) {

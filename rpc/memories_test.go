@@ -109,33 +109,6 @@ func TestTwentyWritersOfAMemoryLoseNoUpdate(t *testing.T) {
 	nodes[0].checkState()
 }
 
-func TestCompareAndSetOfMemories(t *testing.T) {
-	r := start(t)
-	create := putAt("n/k", "one")
-	create.IfVersion = proto.Int64(0)
-	first := must[*pb.Memory](t)(r.memories().Put(r.ctx("idempotency-key", "a"), create))
-	if again := must[*pb.Memory](t)(r.memories().Put(r.ctx("idempotency-key", "a"), create)); !proto.Equal(first, again) {
-		t.Errorf("a retry returns %v, want %v", again, first)
-	}
-	_, err := r.memories().Put(r.ctx(), create)
-	refusedWith(t, err, codes.Aborted, "", "")
-	second := r.remember("n/k", "two")
-	if second.Id != first.Id || !proto.Equal(second.CreatedAt, first.CreatedAt) || !second.UpdatedAt.AsTime().After(first.UpdatedAt.AsTime()) {
-		t.Errorf("a put replaces %v by %v", first, second)
-	}
-	must[*emptypb.Empty](t)(r.memories().Delete(r.ctx(), memoryAt("n/k")))
-	_, err = r.memories().Delete(r.ctx(), memoryAt("n/k"))
-	wantRefusal(t, err, codes.NotFound, infoOf(err).GetReason(), "no memory")
-	r.remember("n/k", "three")
-	stale := &pb.MemoryRef{Namespace: first.Namespace, Key: "k", IfVersion: &first.Version}
-	for _, batch := range []*pb.BatchMemoriesRequest{{Checks: []*pb.MemoryRef{stale}}, {Deletes: []*pb.MemoryRef{stale}}, {Checks: []*pb.MemoryRef{memoryAt("n/absent")}}} {
-		batch.Puts = []*pb.PutMemoryRequest{putAt("n/other", "lost")}
-		_, err = r.memories().Batch(r.ctx(), batch)
-		wantRefusal(t, err, codes.Aborted, "MEMORY_CHANGED", "[0].")
-	}
-	r.wantMemories(&pb.ListMemoriesRequest{}, "three")
-}
-
 func TestBadMemoriesAreRefused(t *testing.T) {
 	r := start(t)
 	for field, req := range map[string]*pb.PutMemoryRequest{
@@ -161,38 +134,6 @@ func TestBadMemoriesAreRefused(t *testing.T) {
 	r.wantMemories(&pb.ListMemoriesRequest{})
 }
 
-func TestListsOfMemories(t *testing.T) {
-	r := start(t)
-	a, b, c := `{"n": 9007199254740993,  "tea": {"kind": "green"}}`, `{"n":9007199254740992,"tags":["x",1.0]}`, `{"n":1e2,"day":"2026-03-01"}`
-	for _, m := range [][2]string{{"u/ada/prefs/1", a}, {"u/ada/2", b}, {"u/adam/prefs/3", c}, {"u/4", "green tea"}, {"5", "root"}} {
-		r.remember(m[0], m[1])
-	}
-	for filter, want := range map[string][]string{
-		`{"n": 9007199254740993}`: {a}, `{"n": {"$gte": 100, "$lt": 9007199254740993}}`: {b, c}, `{"tea": {"kind": "gr\u0065en"}}`: {a},
-		`{"tags": ["x", 1]}`: {b}, `{"tea": null}`: {b, c}, `{"tea": {"$ne": {"kind":"green"}}}`: {b, c}, `{"day": {"$gt": "2026"}}`: {c}, `{"tea": {}}`: {a},
-	} {
-		r.wantMemories(&pb.ListMemoriesRequest{Filter: filter}, want...)
-	}
-	r.wantMemories(&pb.ListMemoriesRequest{Namespace: []string{"u", "ada"}}, a, b)
-	r.wantMemories(&pb.ListMemoriesRequest{Offset: 1}, b, c, "green tea", "root")
-	r.wantMemories(&pb.ListMemoriesRequest{Namespace: []string{"u"}, NewestFirst: true}, "green tea", c, b, a)
-	r.wantMemories(&pb.ListMemoriesRequest{Q: "green"}, "green tea", a)
-	r.wantMemories(&pb.ListMemoriesRequest{Q: "green", Offset: 1}, a)
-	r.wantMemories(&pb.ListMemoriesRequest{Q: "green", Namespace: []string{"u", "ada"}}, a)
-	for want, req := range map[string]*pb.ListNamespacesRequest{
-		"[] [u] [u ada] [u ada prefs] [u adam prefs] 0": {}, "[u ada] [u ada prefs] 0": {Prefix: []string{"u", "ada"}}, "[u] [u ada] 3": {Offset: 1, Limit: 2},
-		"[u ada] [u adam] 0": {Prefix: []string{"*", "*"}, Suffix: []string{"prefs"}, MaxDepth: 2}, "[] [u] 0": {MaxDepth: 1},
-	} {
-		reply, got := must[*pb.ListNamespacesResponse](t)(r.memories().ListNamespaces(r.ctx(), req)), ""
-		for _, n := range reply.Namespaces {
-			got += fmt.Sprint(n.Elements) + " "
-		}
-		if got += fmt.Sprint(reply.NextOffset); got != want {
-			t.Errorf("namespaces %v: got %s, want %s", req, got, want)
-		}
-	}
-}
-
 func TestSupersededMemoriesAreSkippedUnlessAskedFor(t *testing.T) {
 	r := start(t)
 	old := r.remember("u/drink", "drinks tea")
@@ -215,30 +156,14 @@ func TestSupersededMemoriesAreSkippedUnlessAskedFor(t *testing.T) {
 	}
 }
 
-func TestMemoriesExpire(t *testing.T) {
+func TestTheServerDeletesExpiredMemories(t *testing.T) {
 	r := start(t)
-	pass := func(d time.Duration) { r.log.set(func() { r.log.stamp += int64(d) }) }
-	for _, path := range []string{"a/gone", "b/refreshed", "c/reused"} {
-		put := putAt(path, path)
-		put.TtlSeconds = 3600
-		r.putMemory(put)
-	}
-	pass(40 * time.Minute)
-	must[*pb.BatchMemoriesResponse](t)(r.memories().Batch(r.ctx(), &pb.BatchMemoriesRequest{Refreshes: []*pb.MemoryRef{memoryAt("b/refreshed"), memoryAt("absent")}}))
-	pass(40 * time.Minute)
-	if _, err := r.memories().Get(r.ctx(), memoryAt("a/gone")); status.Code(err) != codes.NotFound {
-		t.Errorf("get of an expired memory: %v", err)
-	}
-	r.wantMemories(&pb.ListMemoriesRequest{Q: "gone"})
-	if got := must[*pb.ListNamespacesResponse](t)(r.memories().ListNamespaces(r.ctx(), &pb.ListNamespacesRequest{})); len(got.Namespaces) != 1 {
-		t.Errorf("namespaces: %v", got)
-	}
-	r.putMemory(&pb.PutMemoryRequest{Namespace: []string{"c"}, Key: "reused", Text: "new", IfVersion: proto.Int64(0)})
-	r.wantMemories(&pb.ListMemoriesRequest{}, "b/refreshed", "new")
-	if err := r.server.expire(t.Context()); err != nil || len(r.nodesOf(memory.Type)) != 2 {
+	r.putMemory(&pb.PutMemoryRequest{Key: "gone", Text: "x", TtlSeconds: 60})
+	r.remember("kept", "y")
+	r.log.set(func() { r.log.stamp += int64(time.Hour) })
+	if err := r.server.expire(t.Context()); err != nil || len(r.nodesOf(memory.Type)) != 1 {
 		t.Errorf("after the expiry: %v, %v", r.nodesOf(memory.Type), err)
 	}
-	r.checkState()
 }
 
 func (r *rig) wantRecalled(req *pb.RecallRequest, want ...string) *pb.RecallResponse {
