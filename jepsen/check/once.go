@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"reflect"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
@@ -91,11 +92,8 @@ func (s *onceState) lost(f *findings) {
 func (s *onceState) aborted(f *findings) {
 	for _, r := range s.counts {
 		for _, id := range sorted(r.answer) {
-			failed := len(s.attempts[id]) > 0
-			for _, c := range s.attempts[id] {
-				failed = failed && c.Type() == history.Fail
-			}
-			if failed && r.answer[id] > 0 {
+			failed := func(c history.Call) bool { return c.Type() == history.Fail }
+			if len(s.attempts[id]) > 0 && all(s.attempts[id], failed) && r.answer[id] > 0 {
 				f.add("aborted", append(r.Proof(), proof(s.attempts[id]...)...), "request %s took effect, but failed each time", id)
 			}
 		}
@@ -128,9 +126,7 @@ func sameJSON(a, b json.RawMessage) bool {
 	if json.Unmarshal(a, &x) != nil || json.Unmarshal(b, &y) != nil {
 		return false
 	}
-	p, err := json.Marshal(x)
-	q, other := json.Marshal(y)
-	return err == nil && other == nil && bytes.Equal(p, q)
+	return reflect.DeepEqual(x, y)
 }
 
 // outcomes: what was acknowledged once is not refused another time, and refusals are alike.

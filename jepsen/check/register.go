@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
@@ -267,10 +268,7 @@ func (v registerValue) String() string {
 }
 
 func quoted(s string) string {
-	b, err := json.Marshal(s)
-	if err != nil {
-		return "?"
-	}
+	b, _ := json.Marshal(s) // a string always encodes
 	return string(b)
 }
 

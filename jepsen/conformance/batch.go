@@ -59,9 +59,7 @@ func batchReferences(t *testing.T, e *Env) {
 	wantEqual(t, "INHERITS", parent, e.onlyEdge(t, made[7].GetId(), out, graphpb.EdgeType_EDGE_TYPE_INHERITS).GetToNodeId())
 
 	late := unique("late")
-	refusal(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-		responseNode("", late, "refers to a later node"), promptNode(late, session, "x"),
-	}}))(t, codes.NotFound, late)
+	refusal(e.tryBatch(t.Context(), responseNode("", late, "refers to a later node"), promptNode(late, session, "x")))(t, codes.NotFound, late)
 }
 
 func batchNone(t *testing.T, e *Env) {
@@ -89,10 +87,7 @@ func batchNone(t *testing.T, e *Env) {
 
 func batchLimits(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	nodes := make([]*graphpb.Node, 1000)
-	for i := range nodes {
-		nodes[i] = promptNode("", session, fmt.Sprint("question ", i))
-	}
+	nodes := promptNodes(session, 1000)
 	over := append(append([]*graphpb.Node(nil), nodes...), agentNode("", "one too many"))
 	invalid(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: over}))(t, "nodes")
 	wantEqual(t, "nodes after the refusal", int64(1), e.query(t, &graphpb.QueryRequest{SessionId: &session}).GetTotalCount())

@@ -33,18 +33,14 @@ func badNumbers(t *testing.T, e *Env) {
 			PromptId: made.prompts[0].GetId(), TokenUsage: bad,
 		}))(t, field)
 	}
-	invalid(e.Graph.AddResponse(t.Context(), &graphpb.AddResponseRequest{
-		PromptId: made.prompts[0].GetId(), TokenUsage: usage(), Metadata: &graphpb.ResponseMetadata{LatencyMs: -1},
-	}))(t, "latency_ms")
+	invalid(e.tryResponse(t.Context(), made.prompts[0].GetId(), "", &graphpb.ResponseMetadata{LatencyMs: -1}))(t, "latency_ms")
 	e.refusedTool(t, made, &graphpb.ToolInvocationNode{ToolName: "x", DurationMs: -1}, "duration_ms")
 	e.refusedTool(t, made, &graphpb.ToolInvocationNode{ToolName: "x", RetryCount: -1}, "retry_count")
 }
 
 func (e *Env) refusedPrompt(t *testing.T, made talk, metadata *graphpb.PromptMetadata, field string) {
 	t.Helper()
-	invalid(e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-		SessionId: made.session.GetId(), Content: "x", Metadata: metadata,
-	}))(t, field)
+	invalid(e.tryPrompt(t.Context(), made.session.GetId(), "x", metadata))(t, field)
 }
 
 func (e *Env) refusedTool(t *testing.T, made talk, tool *graphpb.ToolInvocationNode, field string) {
@@ -83,21 +79,22 @@ func longTexts(t *testing.T, e *Env) {
 		e.refusedTool(t, made, &graphpb.ToolInvocationNode{ToolName: "x", Metadata: bad}, "metadata")
 		invalid(e.tryTemplate(ctx, &graphpb.TemplateNode{Name: "n", TemplateText: "t", Metadata: bad}))(t, "metadata")
 	}
-	most64 := make(map[string]string, maxEntries)
-	for i := range maxEntries {
-		most64[fmt.Sprintf("key-%02d", i)] = "v"
-	}
+	most64 := numberedEntries(maxEntries)
 	full := must(e.Graph.CreateSession(ctx, &graphpb.CreateSessionRequest{Metadata: most64}))(t)
 	wantEqual(t, "metadata of 64 entries", most64, full.GetMetadata())
 }
 
-func badMetadata() map[string]map[string]string {
-	crowded := make(map[string]string, maxEntries+1)
-	for i := range maxEntries + 1 {
-		crowded[fmt.Sprintf("key-%02d", i)] = "v"
+func numberedEntries(n int) map[string]string {
+	entries := make(map[string]string, n)
+	for i := range n {
+		entries[fmt.Sprintf("key-%02d", i)] = "v"
 	}
+	return entries
+}
+
+func badMetadata() map[string]map[string]string {
 	return map[string]map[string]string{
-		"65 entries":       crowded,
+		"65 entries":       numberedEntries(maxEntries + 1),
 		"over 16 KiB":      {"key": strings.Repeat("v", maxMetadata+1)},
 		"empty key":        {"": "v"},
 		"key of 257 bytes": {strings.Repeat("k", maxName+1): "v"},

@@ -4,9 +4,10 @@ import (
 	"crypto/sha256"
 	"testing"
 
+	"google.golang.org/grpc/codes"
+
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"google.golang.org/grpc/codes"
 )
 
 func checkpoints(t *testing.T, e *Env) {

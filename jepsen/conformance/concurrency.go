@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 
@@ -36,9 +37,7 @@ func joinUnderLoad(t *testing.T, e *Env) {
 		feeds[i] = own.events(t, &graphpb.StreamEventsRequest{FromBeginning: true})
 		load.Go(func() {
 			inParallel(t, prompts/joiners, func(n int) error {
-				_, err := own.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-					SessionId: session, Content: fmt.Sprint(i, " ", n),
-				})
+				_, err := own.tryPrompt(t.Context(), session, fmt.Sprint(i, " ", n), nil)
 				return err
 			})
 		})
@@ -60,26 +59,20 @@ func slowSubscriber(t *testing.T, e *Env) {
 	f := own.events(t, &graphpb.StreamEventsRequest{})
 	s := own.subscribe(t, &graphpb.SubscribeRequest{SessionId: session})
 	for range 4 {
-		var nodes []*graphpb.Node
-		for i := range 1000 {
-			nodes = append(nodes, promptNode("", session, fmt.Sprint("q", i)))
-		}
+		nodes := promptNodes(session, 1000)
 		own.batch(t, nodes...)
 	}
 	own.closeSession(t, session)
 	// Far more than the windows of the transport hold has been said; only now somebody listens.
 	wantEqual(t, "events of the stream", 3*4000, len(f.until(t, isClosed(session))))
-	all := s.take(3 * 4000)
+	all := s.take(t, 3*4000)
 	wantEqual(t, "last event of the subscription", sessionClosed, all[len(all)-1].GetType())
 }
 
 func writesAndDeletions(t *testing.T, e *Env) {
 	own := e.own(t)
 	agent := own.agent(t, "hub").GetId()
-	var sessions []talk
-	for range 6 {
-		sessions = append(sessions, own.talk(t, 2))
-	}
+	sessions := repeat(6, func(int) talk { return own.talk(t, 2) })
 	tolerate := func(err error) error {
 		if code := status.Code(err); code == codes.OK || code == codes.NotFound {
 			return nil
@@ -141,7 +134,7 @@ func stopUnderLoad(t *testing.T, e *Env) {
 				}
 				mu.Unlock()
 				if err != nil {
-					wantCodeOf(t, err, codes.Unavailable)
+					wantEqual(t, "code of "+err.Error(), codes.Unavailable, status.Code(err))
 					return
 				}
 			}
@@ -151,12 +144,9 @@ func stopUnderLoad(t *testing.T, e *Env) {
 	own.restart(t)
 	writers.Wait()
 	found := own.streamQuery(t, &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
-	there := make(map[string]bool)
-	for _, node := range found {
-		there[node.GetId()] = true
-	}
+	there := recordIDs(found)
 	for id := range acknowledged {
-		if !there[id] {
+		if !slices.Contains(there, id) {
 			t.Errorf("prompt %s was acknowledged and is gone", id)
 		}
 	}
@@ -164,13 +154,6 @@ func stopUnderLoad(t *testing.T, e *Env) {
 		t.Errorf("%d prompts are there, %d were acknowledged and %d unknown", len(found), len(acknowledged), unknown)
 	}
 	wantEqual(t, "total", int64(len(found)+1), own.query(t, &graphpb.QueryRequest{SessionId: &session}).GetTotalCount())
-}
-
-func wantCodeOf(t *testing.T, err error, want codes.Code) {
-	t.Helper()
-	if got := status.Code(err); got != want {
-		t.Errorf("answer is %v, want %v", err, want)
-	}
 }
 
 func oddMetadata(t *testing.T, e *Env) {

@@ -90,12 +90,12 @@ func sessionLeavesNothing(t *testing.T, e *Env) {
 }
 
 // wantDeletions reads a subscription to its end: one deletion for each node and edge, SESSION_CLOSED last.
-func wantDeletions(t *testing.T, feed *subscription, nodes, edges int) {
+func wantDeletions(t *testing.T, f *feed, nodes, edges int) {
 	t.Helper()
 	deleted := make(map[graphpb.EventType]int)
 	seen := make(map[string]bool)
 	var last *graphpb.Event
-	for _, event := range feed.rest() {
+	for _, event := range f.rest(t) {
 		payload := payloadOf(t, event)
 		switch event.GetType() {
 		case graphpb.EventType_EVENT_TYPE_NODE_DELETED:
@@ -179,7 +179,7 @@ func largeSession(t *testing.T, e *Env) {
 	wantEqual(t, "nodes at once", before.GetTotalNodes(), after.GetTotalNodes())
 	wantEqual(t, "edges at once", before.GetTotalEdges(), after.GetTotalEdges())
 	wantEqual(t, "sessions at once", before.GetTotalSessions(), after.GetTotalSessions())
-	for _, node := range own.export(t) {
+	for _, node := range own.exportAll(t).nodes {
 		if node.GetSessionId() == session || node.GetId() == session {
 			t.Fatalf("an export shows %v", node)
 		}
@@ -232,17 +232,10 @@ func hub(t *testing.T, e *Env) {
 	own := e.own(t)
 	const spokes = 3000
 	centre, rim := own.agent(t, "hub").GetId(), own.agent(t, "rim").GetId()
-	var chunks []*graphpb.ImportRequest
-	for first := 0; first < spokes; first += 1000 {
-		chunk := &graphpb.ImportRequest{}
-		for range 1000 {
-			chunk.Edges = append(chunk.Edges, &graphpb.Edge{
-				Id: unique("spoke"), Type: references, FromNodeId: centre, ToNodeId: rim,
-			})
-		}
-		chunks = append(chunks, chunk)
-	}
-	must(own.sendImport(t, chunks...))(t)
+	edges := repeat(spokes, func(int) *graphpb.Edge {
+		return &graphpb.Edge{Id: unique("spoke"), Type: references, FromNodeId: centre, ToNodeId: rim}
+	})
+	must(own.sendImport(t, exported{edges: edges}.chunks(1000)...))(t)
 	wantEqual(t, "edges", int64(spokes), own.metrics(t).GetTotalEdges())
 	own.deleteNode(t, centre)
 	refusal(own.Graph.GetNode(t.Context(), &graphpb.GetNodeRequest{NodeId: centre}))(t, codes.NotFound)

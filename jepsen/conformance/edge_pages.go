@@ -4,8 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func edgeDirections(t *testing.T, e *Env) {
@@ -87,19 +88,10 @@ func automaticEdges(t *testing.T, e *Env) {
 // edgePagesOf walks all pages.
 func (e *Env) edgePagesOf(t *testing.T, request *graphpb.GetEdgesRequest) []*graphpb.Edge {
 	t.Helper()
-	var all []*graphpb.Edge
-	for {
-		page := must(e.Graph.GetEdges(t.Context(), request))(t)
-		if len(page.GetEdges()) > int(request.GetPageSize()) {
-			t.Errorf("page of %d edges, want at most %d", len(page.GetEdges()), request.GetPageSize())
-		}
-		all = append(all, page.GetEdges()...)
-		if page.GetNextPageToken() == "" {
-			return all
-		}
-		request = clone(request)
-		request.PageToken = page.GetNextPageToken()
-	}
+	return walk(t, request.PageToken, request.PageSize, (*graphpb.GetEdgesResponse).GetEdges, func(token string) (*graphpb.GetEdgesResponse, error) {
+		request.PageToken = token
+		return e.Graph.GetEdges(t.Context(), request)
+	})
 }
 
 func edgePages(t *testing.T, e *Env) {
@@ -128,17 +120,11 @@ func edgePages(t *testing.T, e *Env) {
 func edgesLarge(t *testing.T, e *Env) {
 	centre := e.agent(t, "centre").GetId()
 	text := strings.Repeat("y", 16_000)
-	var chunks []*graphpb.ImportRequest
-	for range 3 {
-		chunk := &graphpb.ImportRequest{}
-		for range 100 {
-			chunk.Edges = append(chunk.Edges, &graphpb.Edge{
-				Id: unique("edge"), Type: references, FromNodeId: centre, ToNodeId: centre,
-				Properties: map[string]string{"text": text},
-			})
+	chunks := exported{edges: repeat(300, func(int) *graphpb.Edge {
+		return &graphpb.Edge{
+			Id: unique("edge"), Type: references, FromNodeId: centre, ToNodeId: centre, Properties: map[string]string{"text": text},
 		}
-		chunks = append(chunks, chunk)
-	}
+	})}.chunks(100)
 	must(e.sendImport(t, chunks...))(t)
 	refusal(e.Graph.GetEdges(t.Context(), &graphpb.GetEdgesRequest{NodeId: centre}))(t, codes.ResourceExhausted, "page_size")
 	all := e.edgePagesOf(t, &graphpb.GetEdgesRequest{NodeId: centre, PageSize: 1000})

@@ -60,10 +60,7 @@ func edgeTable(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
 	first := e.prompt(t, session, "q1")
 	second := e.prompt(t, session, "q2")
-	response := must(e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{
-		PromptId: second.GetId(), Content: "a", TokenUsage: usage(),
-		Metadata: &graphpb.ResponseMetadata{Model: "gpt-4", LatencyMs: 1234},
-	}))(t)
+	response := must(e.tryResponse(ctx, second.GetId(), "a", &graphpb.ResponseMetadata{Model: "gpt-4", LatencyMs: 1234}))(t)
 	plain := e.response(t, first.GetId(), "a")
 	pending := e.tool(t, response.GetId(), "pending")
 	failed := must(e.tryTool(ctx, &graphpb.ToolInvocationNode{
@@ -105,7 +102,7 @@ func (e *Env) wantEdges(t *testing.T, from string, want ...string) {
 		words := strings.SplitN(w, " ", 3)
 		shapes = append(shapes, words[0]+" "+words[2])
 	}
-	wantUnordered(t, "edges of "+from, shapes, got, func(s string) string { return s })
+	wantUnordered(t, "edges of "+from, shapes, got)
 }
 
 func followsDelta(t *testing.T, e *Env) {
@@ -124,9 +121,7 @@ func instantiateEdges(t *testing.T, e *Env) {
 		Name: "greeting", TemplateText: "Hey {{name}}, {{mood}}", Version: "2.1.0",
 		Variables: []*graphpb.VariableSpec{{Name: "name", Required: true}, {Name: "mood"}},
 	})
-	prompt := must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-		TemplateId: template.GetId(), SessionId: session, VariableValues: map[string]string{"name": "Al \"x\"\n", "mood": "fine"},
-	}))(t)
+	prompt := must(e.tryInstantiate(t.Context(), template.GetId(), session, map[string]string{"name": "Al \"x\"\n", "mood": "fine"}))(t)
 	wantEqual(t, "session", session, e.onlyEdge(t, prompt.GetId(), outgoing, belongsTo).GetToNodeId())
 	wantEqual(t, "prompt before", before.GetId(), e.onlyEdge(t, prompt.GetId(), outgoing, follows).GetToNodeId())
 	edge := e.onlyEdge(t, prompt.GetId(), outgoing, instantiates)

@@ -8,11 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/httpclient"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 )
 
 // streamWithin ends every stream that a case forgot, so that a silent server fails a case and not the whole run.
@@ -144,14 +145,22 @@ func (e *Env) own(t *testing.T, args ...string) *Server {
 	if e.target.Brief {
 		t.Skip("the case has a server of its own: left out of the brief table")
 	}
+	s := &Server{process: newProcess(t, e.target, args)}
+	s.start(t, e)
+	return s
+}
+
+// newProcess prepares a server of the kind of target, and stops it when the test ends.
+func newProcess(t *testing.T, target Target, args []string) process {
+	t.Helper()
 	var p process
-	if e.target.Size > 1 {
-		p = newSeveral(t, e.target, args)
+	if target.Size > 1 {
+		p = newSeveral(t, target, args)
 	} else {
 		p = lone{cluster.New(cluster.Options{
-			Binary:   e.target.Binary,
+			Binary:   target.Binary,
 			DataDir:  filepath.Join(t.TempDir(), "data"),
-			InMemory: e.target.InMemory,
+			InMemory: target.InMemory,
 			Args:     args,
 		})}
 	}
@@ -164,9 +173,7 @@ func (e *Env) own(t *testing.T, args ...string) *Server {
 			t.Logf("server printed:\n%s", p.Logs())
 		}
 	})
-	s := &Server{process: p}
-	s.start(t, e)
-	return s
+	return p
 }
 
 func (s *Server) start(t *testing.T, from *Env) {

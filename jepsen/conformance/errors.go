@@ -75,12 +75,8 @@ func emptyFields(t *testing.T, e *Env) {
 	invalid(e.Graph.UpdateNode(ctx, &graphpb.UpdateNodeRequest{}))(t, "node")
 	invalid(e.Graph.UpdateNode(ctx, &graphpb.UpdateNodeRequest{Node: agentNode("", "a")}))(t, "id")
 	invalid(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{}))(t, "edge")
-	invalid(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, ToNodeId: prompt,
-	}}))(t, "from_node_id")
-	invalid(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-		Type: references, FromNodeId: prompt,
-	}}))(t, "to_node_id")
+	invalid(e.tryEdge(ctx, references, "", prompt))(t, "from_node_id")
+	invalid(e.tryEdge(ctx, references, prompt, ""))(t, "to_node_id")
 	invalid(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{SessionId: session}))(t, "template_id")
 	invalid(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{}))(t, "nodes")
 }
@@ -132,16 +128,12 @@ func dangling(t *testing.T, e *Env) {
 	request := &graphpb.QueryRequest{SessionId: &made.session.Id}
 	before, session := e.query(t, request), e.getSession(t, made.session.GetId())
 
-	refusal(e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{
-		PromptId: nobody, Content: "x", TokenUsage: usage(),
-	}))(t, codes.NotFound, nobody)
+	refusal(e.tryResponse(ctx, nobody, "x", nil))(t, codes.NotFound, nobody)
 	refusal(e.tryTool(ctx, &graphpb.ToolInvocationNode{ResponseId: nobody, ToolName: "x"}))(t, codes.NotFound, nobody)
 	refusal(e.tryEdge(ctx, references, made.prompts[0].GetId(), nobody))(t, codes.NotFound, nobody)
 	refusal(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: responseNode("", nobody, "x")}))(t, codes.NotFound, nobody)
 	refusal(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: toolNode("", nobody, "x")}))(t, codes.NotFound, nobody)
-	refusal(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-		promptNode("", made.session.GetId(), "fine"), responseNode("", nobody, "x"),
-	}}))(t, codes.NotFound, nobody)
+	refusal(e.tryBatch(ctx, promptNode("", made.session.GetId(), "fine"), responseNode("", nobody, "x")))(t, codes.NotFound, nobody)
 	refusal(e.tryTemplate(ctx, &graphpb.TemplateNode{
 		Name: "child", TemplateText: "t", Metadata: map[string]string{"parent_id": nobody},
 	}))(t, codes.NotFound, nobody)
@@ -190,9 +182,7 @@ func badTimestamps(t *testing.T, e *Env) {
 		node := promptNode("", session, "q")
 		node.GetPrompt().Timestamp = bad
 		invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: node}))(t, "timestamp")
-		invalid(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "x", Timestamp: bad},
-		}))(t, "timestamp")
+		invalid(e.tryTool(ctx, &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "x", Timestamp: bad}))(t, "timestamp")
 	}
 	for _, bad := range []*timestamppb.Timestamp{{Seconds: 9e18}, {Seconds: 1, Nanos: -1}, {Seconds: 1, Nanos: 2e9}} {
 		invalid(e.Graph.Query(ctx, &graphpb.QueryRequest{After: bad}))(t, "after")

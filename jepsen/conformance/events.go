@@ -104,12 +104,8 @@ func payloads(t *testing.T, e *Env) {
 	f := e.events(t, &graphpb.StreamEventsRequest{})
 	ctx := t.Context()
 	session := e.session(t, "team", "search").GetId()
-	prompt := must(e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{
-		SessionId: session, Content: "12345", Metadata: &graphpb.PromptMetadata{Model: "gpt-4"},
-	}))(t).GetId()
-	response := must(e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{
-		PromptId: prompt, Content: "123", TokenUsage: usage(), Metadata: &graphpb.ResponseMetadata{LatencyMs: 77},
-	}))(t).GetId()
+	prompt := must(e.tryPrompt(ctx, session, "12345", &graphpb.PromptMetadata{Model: "gpt-4"}))(t).GetId()
+	response := must(e.tryResponse(ctx, prompt, "123", &graphpb.ResponseMetadata{LatencyMs: 77}))(t).GetId()
 	tool := must(e.tryTool(ctx, &graphpb.ToolInvocationNode{
 		ResponseId: response, ToolName: "search", Status: "success", DurationMs: 450,
 	}))(t).GetId()
@@ -235,7 +231,7 @@ func (e *Env) wantEvents(t *testing.T, what, after string, want []string) {
 			}
 		}
 	}
-	wantUnordered(t, "events of "+what, want, got, func(s string) string { return s })
+	wantUnordered(t, "events of "+what, want, got)
 }
 
 func startsAfter(t *testing.T, e *Env) {
@@ -313,9 +309,7 @@ func eventsOfSession(t *testing.T, e *Env) {
 
 func resume(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	for i := range 3 {
-		e.prompt(t, session, fmt.Sprint("q", i))
-	}
+	e.prompts(t, session, 3)
 	e.closeSession(t, session)
 	whole := e.events(t, &graphpb.StreamEventsRequest{SessionId: &session, FromBeginning: true}).until(t, isClosed(session))
 	for i, event := range whole[:len(whole)-1] {
@@ -337,10 +331,7 @@ func resume(t *testing.T, e *Env) {
 
 func oneOrder(t *testing.T, e *Env) {
 	const sessions, prompts = 8, 5
-	var ids []string
-	for range sessions {
-		ids = append(ids, e.session(t).GetId())
-	}
+	ids := e.sessions(t, sessions)
 	from := &graphpb.StreamEventsRequest{AfterEventId: e.lastEvent(t)} // others write meanwhile
 	feeds := []*feed{e.events(t, from), e.events(t, from)}
 	inParallel(t, sessions*prompts, func(i int) error {
@@ -377,9 +368,7 @@ func malformedEventID(t *testing.T, e *Env) {
 		e.lineage(t) + "-1-0", e.lastEvent(t) + "0", strings.ToUpper(e.lineage(t)) + "/0000000000000001/00000000", "\x00",
 	} {
 		invalid(refusedStream(e.Graph.StreamEvents(open(t), &graphpb.StreamEventsRequest{AfterEventId: bad})))(t, "after_event_id")
-		invalid(refusedStream(e.Graph.SubscribeToSession(open(t), &graphpb.SubscribeRequest{
-			SessionId: session, AfterEventId: bad,
-		})))(t, "after_event_id")
+		invalid(e.tryResume(t, session, bad))(t, "after_event_id")
 	}
 }
 
@@ -391,11 +380,8 @@ func foreignEventID(t *testing.T, e *Env) {
 	if foreign[0] == 'g' || foreign[0] == ':' {
 		foreign[0] = '0'
 	}
-	got := refusal(refusedStream(e.Graph.StreamEvents(open(t), &graphpb.StreamEventsRequest{AfterEventId: string(foreign)})))(
-		t, codes.FailedPrecondition, lineage)
+	got := refusal(refusedStream(e.Graph.StreamEvents(open(t), &graphpb.StreamEventsRequest{AfterEventId: string(foreign)})))(t, codes.FailedPrecondition, lineage)
 	wantReason(t, got, "LINEAGE_CHANGED")
-	got = refusal(refusedStream(e.Graph.SubscribeToSession(open(t), &graphpb.SubscribeRequest{
-		SessionId: session, AfterEventId: string(foreign),
-	})))(t, codes.FailedPrecondition, lineage)
+	got = refusal(e.tryResume(t, session, string(foreign)))(t, codes.FailedPrecondition, lineage)
 	wantReason(t, got, "LINEAGE_CHANGED")
 }

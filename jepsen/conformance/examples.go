@@ -76,9 +76,7 @@ func exampleConcurrent(t *testing.T, e *Env) {
 		if err != nil {
 			return err
 		}
-		prompt, err := e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-			SessionId: session.GetId(), Content: fmt.Sprint("question ", i),
-		})
+		prompt, err := e.tryPrompt(t.Context(), session.GetId(), fmt.Sprint("question ", i), nil)
 		mu.Lock()
 		defer mu.Unlock()
 		seen[session.GetId()], seen[prompt.GetId()] = true, true
@@ -104,14 +102,11 @@ func exampleReads(t *testing.T, e *Env) {
 
 func exampleFifty(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	var ids []string
-	for i := range 50 {
-		ids = append(ids, e.prompt(t, session, fmt.Sprint("question ", i)).GetId())
-	}
+	ids := e.prompts(t, session, 50)
 	got := must(e.Graph.BatchGetNodes(t.Context(), &graphpb.BatchGetNodesRequest{NodeIds: ids}))(t)
 	wantEqual(t, "ids", ids, recordIDs(got.GetNodes()))
 	for i, node := range got.GetNodes() {
-		wantEqual(t, "content", fmt.Sprint("question ", i), node.GetPrompt().GetContent())
+		wantEqual(t, "content", fmt.Sprint("q", i), node.GetPrompt().GetContent())
 	}
 }
 
@@ -134,10 +129,7 @@ func (e *Env) thread(t *testing.T, newest string) []string {
 
 func exampleThread(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	var ids []string
-	for i := range 6 {
-		ids = append(ids, e.prompt(t, session, fmt.Sprint("q", i)).GetId())
-	}
+	ids := e.prompts(t, session, 6)
 	wantEqual(t, "chain", reversed(ids), e.thread(t, ids[5]))
 	prompts := e.query(t, &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
 	wantEqual(t, "query", reversed(ids), recordIDs(prompts.GetNodes()))

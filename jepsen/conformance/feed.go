@@ -7,12 +7,14 @@ import (
 	"io"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 
 	"google.golang.org/grpc"
 )
@@ -22,36 +24,46 @@ var eventIDShape = regexp.MustCompile(`^([0-9a-f]{8})-([0-9a-f]{16})-[0-9a-f]{8}
 // feed is an open stream of events whose headers have arrived: what happens from now on will be on it.
 type feed struct {
 	// end closes the stream; the end of the test does too.
-	end    context.CancelFunc
-	stream grpc.ServerStreamingClient[graphpb.Event]
+	end context.CancelFunc
+	// recv reads one event and holds it against the rules of all events; io.EOF is the clean end.
+	recv   func() (*graphpb.Event, error)
 	header metadata.MD
 	last   *graphpb.Event
 }
 
 func (e *Env) events(t *testing.T, request *graphpb.StreamEventsRequest) *feed {
 	t.Helper()
-	ctx, cancel := context.WithCancel(open(t))
-	stream, err := e.Graph.StreamEvents(ctx, request)
-	if err != nil {
-		cancel()
-		t.Fatalf("stream of events was refused: %v", err)
-	}
-	header, err := stream.Header()
-	if err != nil || len(header) == 0 {
-		_, err = stream.Recv()
-		cancel()
-		t.Fatalf("stream of events was refused: %v", err)
-	}
-	return &feed{end: cancel, stream: stream, header: header}
+	return openFeed(t, e.Graph.StreamEvents, request, func(event *graphpb.Event) *graphpb.Event { return event })
 }
 
-// next reads one event and holds it against the rules of all events.
+func openFeed[Q, M any](t *testing.T, call func(context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[M], error),
+	request Q, eventOf func(*M) *graphpb.Event) *feed {
+	t.Helper()
+	ctx, cancel := context.WithCancel(open(t))
+	t.Cleanup(cancel)
+	stream := must(call(ctx, request))(t)
+	f := &feed{end: cancel, header: must(stream.Header())(t)}
+	if len(f.header) == 0 {
+		_, err := stream.Recv()
+		t.Fatalf("stream of events was refused: %v", err)
+	}
+	f.recv = func() (*graphpb.Event, error) {
+		m, err := stream.Recv()
+		if err != nil {
+			return nil, err
+		}
+		event := eventOf(m)
+		checkEvent(t, event, f.last)
+		f.last = event
+		return event, nil
+	}
+	return f
+}
+
+// next reads one event.
 func (f *feed) next(t *testing.T) *graphpb.Event {
 	t.Helper()
-	event := must(f.stream.Recv())(t)
-	checkEvent(t, event, f.last)
-	f.last = event
-	return event
+	return must(f.recv())(t)
 }
 
 // until reads up to and with the first event for which the last one holds.
@@ -70,11 +82,7 @@ func (f *feed) until(t *testing.T, last func(*graphpb.Event) bool) []*graphpb.Ev
 // take reads n events.
 func (f *feed) take(t *testing.T, n int) []*graphpb.Event {
 	t.Helper()
-	var all []*graphpb.Event
-	for range n {
-		all = append(all, f.next(t))
-	}
-	return all
+	return repeat(n, func(int) *graphpb.Event { return f.next(t) })
 }
 
 // checkEvent holds for every event: its id, revision, time, chain and payload are well formed and it comes after the last.
@@ -114,18 +122,13 @@ func payloadOf(t *testing.T, event *graphpb.Event) map[string]any {
 // lastEvent is the id of the newest event, empty when there is none.
 func (e *Env) lastEvent(t *testing.T) string {
 	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	stream := must(e.Graph.StreamEvents(ctx, &graphpb.StreamEventsRequest{}))(t)
-	header := must(stream.Header())(t)
-	values := header.Get(lastEventHeader)
-	if len(values) > 1 || len(header) == 0 {
+	f := e.events(t, &graphpb.StreamEventsRequest{})
+	defer f.end()
+	values := f.header.Get(lastEventHeader)
+	if len(values) > 1 {
 		t.Fatalf("header %s is %q", lastEventHeader, values)
 	}
-	if len(values) == 0 {
-		return ""
-	}
-	return values[0]
+	return strings.Join(values, "")
 }
 
 // history reads all retained events of the server up to now.
@@ -148,62 +151,23 @@ func (e *Env) lineage(t *testing.T) string {
 	}, lineageHeader)
 }
 
-// subscription is an open subscription to one session whose headers have arrived.
-type subscription struct {
-	t       *testing.T
-	stream  grpc.ServerStreamingClient[graphpb.SessionEvent]
-	header  metadata.MD
-	session string
-	last    *graphpb.Event
-}
-
-func (e *Env) subscribe(t *testing.T, request *graphpb.SubscribeRequest) *subscription {
+// subscribe returns the events of a subscription as a feed, once its headers have arrived.
+func (e *Env) subscribe(t *testing.T, request *graphpb.SubscribeRequest) *feed {
 	t.Helper()
-	stream := must(e.Graph.SubscribeToSession(open(t), request))(t)
-	header := must(stream.Header())(t)
-	if len(header) == 0 {
-		_, err := stream.Recv()
-		t.Fatalf("subscription was refused: %v", err)
-	}
-	return &subscription{t: t, stream: stream, header: header, session: request.GetSessionId()}
-}
-
-// recv reads one event; io.EOF is the clean end.
-func (s *subscription) recv() (*graphpb.Event, error) {
-	s.t.Helper()
-	m, err := s.stream.Recv()
-	if err != nil {
-		return nil, err
-	}
-	wantEqual(s.t, "session of the event", s.session, m.GetSessionId())
-	checkEvent(s.t, m.GetEvent(), s.last)
-	s.last = m.GetEvent()
-	return m.GetEvent(), nil
-}
-
-func (s *subscription) next() *graphpb.Event {
-	s.t.Helper()
-	return must(s.recv())(s.t)
-}
-
-func (s *subscription) take(n int) []*graphpb.Event {
-	s.t.Helper()
-	var all []*graphpb.Event
-	for range n {
-		all = append(all, s.next())
-	}
-	return all
+	return openFeed(t, e.Graph.SubscribeToSession, request, func(m *graphpb.SessionEvent) *graphpb.Event {
+		wantEqual(t, "session of the event", request.GetSessionId(), m.GetSessionId())
+		return m.GetEvent()
+	})
 }
 
 // rest reads to the clean end.
-func (s *subscription) rest() []*graphpb.Event {
-	s.t.Helper()
-	var all []*graphpb.Event
+func (f *feed) rest(t *testing.T) (all []*graphpb.Event) {
+	t.Helper()
 	for {
-		event, err := s.recv()
+		event, err := f.recv()
 		if errors.Is(err, io.EOF) {
 			return all
 		}
-		all = append(all, must(event, err)(s.t))
+		all = append(all, must(event, err)(t))
 	}
 }

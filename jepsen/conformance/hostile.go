@@ -203,31 +203,26 @@ func hostileFields(t *testing.T, e *Env) {
 }
 
 func hostileText(t *testing.T, e *Env) {
-	own := e.own(t)
-	before := own.footprint(t)
-	for _, m := range methods(t) {
-		texts := badTexts(m.input)
-		if len(texts) == 0 {
-			texts = []wire{{name: "open group", bytes: []byte{0x0b}}}
+	wantUndecodable(t, e, func(m method) []wire {
+		if texts := badTexts(m.input); len(texts) > 0 {
+			return texts
 		}
-		for _, text := range texts {
-			err := m.sendRaw(t.Context(), own.Raw, text.bytes)
-			if status.Code(err) != codes.InvalidArgument {
-				t.Errorf("%s with no UTF-8 in %s: %v, want INVALID_ARGUMENT", m.name, text.name, err)
-			}
-		}
-	}
-	wantEqual(t, "what was refused has changed nothing", fmt.Sprint(before), fmt.Sprint(own.footprint(t)))
+		return []wire{{name: "open group", bytes: []byte{0x0b}}}
+	})
 }
 
 func hostileBytes(t *testing.T, e *Env) {
+	wantUndecodable(t, e, func(method) []wire { return garbage() })
+}
+
+// wantUndecodable checks that each method refuses its requests as invalid, and that they change nothing.
+func wantUndecodable(t *testing.T, e *Env, requests func(method) []wire) {
 	own := e.own(t)
 	before := own.footprint(t)
 	for _, m := range methods(t) {
-		for _, bytes := range garbage() {
-			err := m.sendRaw(t.Context(), own.Raw, bytes.bytes)
-			if status.Code(err) != codes.InvalidArgument {
-				t.Errorf("%s with %s: %v, want INVALID_ARGUMENT", m.name, bytes.name, err)
+		for _, request := range requests(m) {
+			if err := m.sendRaw(t.Context(), own.Raw, request.bytes); status.Code(err) != codes.InvalidArgument {
+				t.Errorf("%s with undecodable %s: %v, want INVALID_ARGUMENT", m.name, request.name, err)
 			}
 		}
 	}
@@ -265,10 +260,7 @@ func hostileSizes(t *testing.T, e *Env) {
 		}
 	}
 	session := own.session(t).GetId()
-	var nodes []*graphpb.Node
-	for range 6 {
-		nodes = append(nodes, promptNode("", session, strings.Repeat("y", 900_000)))
-	}
+	nodes := repeat(6, func(int) *graphpb.Node { return promptNode("", session, strings.Repeat("y", 900_000)) })
 	_, err := own.unchecked().BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: nodes})
 	wantStatus(t, err, codes.ResourceExhausted)
 	wantEqual(t, "nodes after the refusal", int64(1), own.metrics(t).GetTotalNodes())

@@ -6,15 +6,13 @@ import (
 	"io"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
-)
 
-// headerAccepted is a header that only an accepted stream of events has, at once.
-const headerAccepted = "memory-graph-last-event"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
+)
 
 // method is one call of the contract, ready to be sent anything.
 type method struct {
@@ -64,7 +62,7 @@ func (m method) call(ctx context.Context, conn *grpc.ClientConn, request any, re
 
 func (m method) listen(stream grpc.ClientStream, reply func() any) error {
 	if m.name == streamEvents || m.name == subscribe {
-		if header, err := stream.Header(); err == nil && len(header.Get(headerAccepted)) > 0 {
+		if header, err := stream.Header(); err == nil && len(header.Get(lastEventHeader)) > 0 {
 			return nil
 		}
 	}

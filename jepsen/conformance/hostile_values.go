@@ -147,31 +147,29 @@ func hostileValues(fd protoreflect.FieldDescriptor) map[string]protoreflect.Valu
 	case protoreflect.BoolKind:
 		values["true"], values["false"] = protoreflect.ValueOfBool(true), protoreflect.ValueOfBool(false)
 	case protoreflect.EnumKind:
-		for _, n := range []protoreflect.EnumNumber{99, -1, math.MaxInt32, 0} {
-			values[fmt.Sprint(n)] = protoreflect.ValueOfEnum(n)
-		}
+		return named(protoreflect.ValueOfEnum, 99, -1, math.MaxInt32, 0)
 	case protoreflect.Int32Kind:
-		for _, n := range []int32{-1, math.MinInt32, math.MaxInt32} {
-			values[fmt.Sprint(n)] = protoreflect.ValueOfInt32(n)
-		}
+		return named(protoreflect.ValueOfInt32, -1, math.MinInt32, math.MaxInt32)
 	case protoreflect.Int64Kind:
-		for _, n := range []int64{-1, math.MinInt64, math.MaxInt64} {
-			values[fmt.Sprint(n)] = protoreflect.ValueOfInt64(n)
-		}
+		return named(protoreflect.ValueOfInt64, -1, math.MinInt64, math.MaxInt64)
 	case protoreflect.Uint32Kind:
-		for _, n := range []uint32{1, 1 << 31, math.MaxUint32} {
-			values[fmt.Sprint(n)] = protoreflect.ValueOfUint32(n)
-		}
+		return named(protoreflect.ValueOfUint32, 1, 1<<31, math.MaxUint32)
 	case protoreflect.Uint64Kind:
-		for _, n := range []uint64{1, 1 << 63, math.MaxUint64} {
-			values[fmt.Sprint(n)] = protoreflect.ValueOfUint64(n)
-		}
+		return named(protoreflect.ValueOfUint64, 1, 1<<63, math.MaxUint64)
 	case protoreflect.DoubleKind:
-		for _, n := range []float64{math.NaN(), math.Inf(1), math.Inf(-1), math.Copysign(0, -1), math.MaxFloat64, math.SmallestNonzeroFloat64} {
-			values[fmt.Sprint(n)] = protoreflect.ValueOfFloat64(n)
-		}
+		return named(protoreflect.ValueOfFloat64,
+			math.NaN(), math.Inf(1), math.Inf(-1), math.Copysign(0, -1), math.MaxFloat64, math.SmallestNonzeroFloat64)
 	default:
 		panic("no hostile values for a field of kind " + fd.Kind().String())
+	}
+	return values
+}
+
+// named converts numbers to values, each under its decimal text.
+func named[N any](valueOf func(N) protoreflect.Value, numbers ...N) map[string]protoreflect.Value {
+	values := make(map[string]protoreflect.Value)
+	for _, n := range numbers {
+		values[fmt.Sprint(n)] = valueOf(n)
 	}
 	return values
 }

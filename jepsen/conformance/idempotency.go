@@ -261,9 +261,7 @@ func keysSurvive(t *testing.T, e *Env) {
 		}
 		replies[w.name] = reply
 	}
-	refusal(own.Graph.AddResponse(keyed(t.Context(), "refused"), &graphpb.AddResponseRequest{
-		PromptId: "later", TokenUsage: usage(),
-	}))(t, codes.NotFound)
+	refusal(own.tryResponse(keyed(t.Context(), "refused"), "later", "", nil))(t, codes.NotFound)
 	session := own.session(t).GetId()
 	own.create(t, promptNode("later", session, "now it is there"))
 	for _, again := range []func(*testing.T){own.restart, own.crash, own.compact} {
@@ -277,9 +275,7 @@ func keysSurvive(t *testing.T, e *Env) {
 			}
 			wantEqual(t, w.name+" sent again", replies[w.name], reply)
 		}
-		refusal(own.Graph.AddResponse(keyed(t.Context(), "refused"), &graphpb.AddResponseRequest{
-			PromptId: "later", TokenUsage: usage(),
-		}))(t, codes.NotFound)
+		refusal(own.tryResponse(keyed(t.Context(), "refused"), "later", "", nil))(t, codes.NotFound)
 		wantEqual(t, "nodes after retries", before.GetTotalNodes(), own.metrics(t).GetTotalNodes())
 	}
 }

@@ -8,6 +8,9 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 
+	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -100,12 +103,9 @@ func idsInUse(t *testing.T, e *Env) {
 	before := e.query(t, &graphpb.QueryRequest{SessionId: &made.session.Id}).GetTotalCount()
 	for _, taken := range append(made.nodeIDs(), agent, template) {
 		refusal(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: agentNode(taken, "b")}))(t, codes.AlreadyExists, taken)
-		refusal(e.Graph.CreateTemplate(ctx, &graphpb.CreateTemplateRequest{
-			Template: &graphpb.TemplateNode{Id: taken, Name: "n", TemplateText: "t"},
-		}))(t, codes.AlreadyExists, taken)
-		refusal(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{Id: taken, ResponseId: made.responses[0].GetId(), ToolName: "x"},
-		}))(t, codes.AlreadyExists, taken)
+		refusal(e.tryTemplate(ctx, &graphpb.TemplateNode{Id: taken, Name: "n", TemplateText: "t"}))(t, codes.AlreadyExists, taken)
+		tool := &graphpb.ToolInvocationNode{Id: taken, ResponseId: made.responses[0].GetId(), ToolName: "x"}
+		refusal(e.tryTool(ctx, tool))(t, codes.AlreadyExists, taken)
 		refusal(e.tryBatch(ctx, agentNode("", "new"), agentNode(taken, "old")))(t, codes.AlreadyExists, taken)
 	}
 	edge := e.edge(t, graphpb.EdgeType_EDGE_TYPE_REFERENCES, agent, template)
@@ -127,9 +127,7 @@ func idShapes(t *testing.T, e *Env) {
 	} {
 		invalid(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: agentNode(bad, "a")}))(t, "id")
 		invalid(e.tryTemplate(ctx, &graphpb.TemplateNode{Id: bad, Name: "n", TemplateText: "t"}))(t, "id")
-		invalid(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{Id: bad, ResponseId: made.responses[0].GetId(), ToolName: "x"},
-		}))(t, "id")
+		invalid(e.tryTool(ctx, &graphpb.ToolInvocationNode{Id: bad, ResponseId: made.responses[0].GetId(), ToolName: "x"}))(t, "id")
 		invalid(e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
 			Id: bad, Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES,
 			FromNodeId: made.prompts[0].GetId(), ToNodeId: made.responses[0].GetId(),
@@ -190,7 +188,7 @@ func unknownIDs(t *testing.T, e *Env) {
 	noSession, noNode := "Session not found: "+session, "Node not found: "+node
 
 	got := refusal(e.Graph.GetSession(ctx, &graphpb.GetSessionRequest{SessionId: session}))(t, codes.NotFound, noSession)
-	wantResource(t, got.Details(), session)
+	wantResource(t, got, session)
 	refusal(e.Graph.DeleteSession(ctx, &graphpb.DeleteSessionRequest{SessionId: session}))(t, codes.NotFound, noSession)
 	refusal(e.Graph.CloseSession(ctx, &graphpb.CloseSessionRequest{SessionId: session}))(t, codes.NotFound, noSession)
 	refusal(e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session, Content: "x"}))(t, codes.NotFound, noSession)
@@ -200,7 +198,7 @@ func unknownIDs(t *testing.T, e *Env) {
 	refusal(e.tryInstantiate(ctx, node, here, nil))(t, codes.NotFound, node)
 
 	got = refusal(e.Graph.GetNode(ctx, &graphpb.GetNodeRequest{NodeId: node}))(t, codes.NotFound, noNode)
-	wantResource(t, got.Details(), node)
+	wantResource(t, got, node)
 	refusal(e.Graph.UpdateNode(ctx, &graphpb.UpdateNodeRequest{Node: agentNode(node, "a")}))(t, codes.NotFound, noNode)
 	refusal(e.Graph.DeleteNode(ctx, &graphpb.DeleteNodeRequest{NodeId: node}))(t, codes.NotFound, noNode)
 	refusal(e.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{NodeId: node}))(t, codes.NotFound, node)
@@ -213,12 +211,7 @@ func unknownIDs(t *testing.T, e *Env) {
 }
 
 // wantResource wants a ResourceInfo that names what was not there.
-func wantResource(t *testing.T, details []any, name string) {
+func wantResource(t *testing.T, got *status.Status, name string) {
 	t.Helper()
-	for _, detail := range details {
-		if info, ok := detail.(*errdetails.ResourceInfo); ok && info.GetResourceName() == name {
-			return
-		}
-	}
-	t.Errorf("details %v have no ResourceInfo of %s", details, name)
+	wantEqual(t, "missing resource", name, receive.Detail[errdetails.ResourceInfo](got).GetResourceName())
 }

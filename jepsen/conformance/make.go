@@ -48,18 +48,32 @@ func (e *Env) prompt(t *testing.T, session, content string) *graphpb.PromptNode 
 	return must(e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{SessionId: session, Content: content}))(t)
 }
 
+// repeat returns the results of n calls, which it numbers from 0.
+func repeat[T any](n int, one func(i int) T) (all []T) {
+	for i := range n {
+		all = append(all, one(i))
+	}
+	return all
+}
+
+// sessions makes n sessions and returns their ids.
+func (e *Env) sessions(t *testing.T, n int) []string {
+	return repeat(n, func(int) string { return e.session(t).GetId() })
+}
+
+// prompts adds n prompts to a session and returns their ids.
+func (e *Env) prompts(t *testing.T, session string, n int) []string {
+	return repeat(n, func(i int) string { return e.prompt(t, session, fmt.Sprint("q", i)).GetId() })
+}
+
 func (e *Env) response(t *testing.T, prompt, content string) *graphpb.ResponseNode {
 	t.Helper()
-	return must(e.Graph.AddResponse(t.Context(), &graphpb.AddResponseRequest{
-		PromptId: prompt, Content: content, TokenUsage: usage(),
-	}))(t)
+	return must(e.tryResponse(t.Context(), prompt, content, nil))(t)
 }
 
 func (e *Env) tool(t *testing.T, response, name string) *graphpb.ToolInvocationNode {
 	t.Helper()
-	return must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-		ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: response, ToolName: name, Parameters: `{}`},
-	}))(t)
+	return must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{ResponseId: response, ToolName: name, Parameters: `{}`}))(t)
 }
 
 func (e *Env) agent(t *testing.T, name string) *graphpb.Node {
@@ -123,6 +137,18 @@ func (e *Env) batch(t *testing.T, nodes ...*graphpb.Node) []*graphpb.Node {
 
 func (e *Env) tryEdge(ctx context.Context, kind graphpb.EdgeType, from, to string) (*graphpb.Edge, error) {
 	return e.Graph.CreateEdge(ctx, &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{Type: kind, FromNodeId: from, ToNodeId: to}})
+}
+
+func (e *Env) tryPrompt(ctx context.Context, session, content string, m *graphpb.PromptMetadata) (*graphpb.PromptNode, error) {
+	return e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session, Content: content, Metadata: m})
+}
+
+func (e *Env) tryResponse(ctx context.Context, prompt, content string, m *graphpb.ResponseMetadata) (*graphpb.ResponseNode, error) {
+	return e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{PromptId: prompt, Content: content, TokenUsage: usage(), Metadata: m})
+}
+
+func (e *Env) tryResume(t *testing.T, session, after string) (*graphpb.SessionEvent, error) {
+	return refusedStream(e.Graph.SubscribeToSession(open(t), &graphpb.SubscribeRequest{SessionId: session, AfterEventId: after}))
 }
 
 func (e *Env) tryTool(ctx context.Context, tool *graphpb.ToolInvocationNode) (*graphpb.ToolInvocationNode, error) {
@@ -190,6 +216,10 @@ func promptNode(id, session, content string) *graphpb.Node {
 	return &graphpb.Node{Id: id, NodeData: &graphpb.Node_Prompt{Prompt: &graphpb.PromptNode{
 		SessionId: session, Content: content,
 	}}}
+}
+
+func promptNodes(session string, n int) []*graphpb.Node {
+	return repeat(n, func(i int) *graphpb.Node { return promptNode("", session, fmt.Sprint("q", i)) })
 }
 
 func promptAt(session, content string, at time.Time) *graphpb.Node {

@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/emptypb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func metadataCases() []Case {
@@ -44,11 +44,7 @@ func replyHeaders(t *testing.T, e *Env) {
 		_, err := e.Graph.GetSession(ctx, &graphpb.GetSessionRequest{SessionId: session}, opts...)
 		return err
 	}, lineageHeader)
-	fromHealth := e.headerOf(t, func(opts ...grpc.CallOption) error {
-		_, err := e.Graph.Health(ctx, &emptypb.Empty{}, opts...)
-		return err
-	}, lineageHeader)
-	wantEqual(t, "lineage of Health", lineage, fromHealth)
+	wantEqual(t, "lineage of Health", lineage, e.lineage(t))
 
 	// The rules of all replies look at the headers of these refusals and streams.
 	refusal(e.Graph.GetNode(ctx, &graphpb.GetNodeRequest{NodeId: unique("nobody")}))(t, codes.NotFound)
@@ -204,9 +200,7 @@ func keyShape(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
 	for _, bad := range []string{"", unique(longest + "k")} {
 		invalid(e.Graph.CreateSession(keyed(t.Context(), bad), &graphpb.CreateSessionRequest{}))(t, "idempotency-key")
-		invalid(e.Graph.AddPrompt(keyed(t.Context(), bad), &graphpb.AddPromptRequest{
-			SessionId: session, Content: "x",
-		}))(t, "idempotency-key")
+		invalid(e.tryPrompt(keyed(t.Context(), bad), session, "x", nil))(t, "idempotency-key")
 	}
 	wantEqual(t, "nodes after refusals", int64(1), e.query(t, &graphpb.QueryRequest{SessionId: &session}).GetTotalCount())
 }

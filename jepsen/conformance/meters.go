@@ -1,8 +1,6 @@
 package conformance
 
 import (
-	"context"
-	"fmt"
 	"math"
 	"strings"
 	"testing"
@@ -157,13 +155,8 @@ func meterLoad(t *testing.T, e *Env) {
 	agent := own.agent(t, "a").GetId()
 	before := own.scrape(t)
 
-	var prompts, responses []string
-	for i := range 3 {
-		prompts = append(prompts, own.prompt(t, session, fmt.Sprint("q", i)).GetId())
-	}
-	for _, prompt := range prompts[:2] {
-		responses = append(responses, own.response(t, prompt, "a").GetId())
-	}
+	prompts := own.prompts(t, session, 3)
+	responses := repeat(2, func(i int) string { return own.response(t, prompts[i], "a").GetId() })
 	own.tool(t, responses[0], "x")
 	own.edge(t, transfersTo, responses[0], agent)
 	own.edge(t, handledBy, responses[0], agent)
@@ -180,11 +173,7 @@ func meterLoad(t *testing.T, e *Env) {
 	wantEqual(t, "AddPrompt durations", 3.0, afterWrites.change(before, "grpc_request_duration_seconds", "method", "AddPrompt"))
 
 	must(own.tryInstantiate(t.Context(), template, session, nil))(t)
-	var nodes []*graphpb.Node
-	for range 7 {
-		nodes = append(nodes, agentNode("", "b"))
-	}
-	own.batch(t, nodes...)
+	own.batch(t, repeat(7, func(int) *graphpb.Node { return agentNode("", "b") })...)
 	for range 4 {
 		own.query(t, &graphpb.QueryRequest{SessionId: &session})
 	}
@@ -240,11 +229,8 @@ func meterGauges(t *testing.T, e *Env) {
 		t.Errorf("grpc_active_connections is %v", n)
 	}
 	eventually(t, "no stream is active", func() bool { return own.scrape(t).value("grpc_active_streams") == 0 })
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	stream := must(own.Graph.StreamEvents(ctx, &graphpb.StreamEventsRequest{}))(t)
-	must(stream.Header())(t)
+	f := own.events(t, &graphpb.StreamEventsRequest{})
 	wantEqual(t, "streams while one is open", 1.0, own.scrape(t).value("grpc_active_streams"))
-	cancel()
+	f.end()
 	eventually(t, "the stream is gone", func() bool { return own.scrape(t).value("grpc_active_streams") == 0 })
 }

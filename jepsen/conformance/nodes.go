@@ -146,45 +146,27 @@ func batchGet(t *testing.T, e *Env) {
 	wantEqual(t, "nodes of unknown ids", 0, len(none.GetNodes()))
 }
 
+// batchPages returns the ids of the nodes in all pages of BatchGetNodes.
+func (e *Env) batchPages(t *testing.T, ids []string, size int32) []string {
+	t.Helper()
+	return recordIDs(walk(t, "", size, (*graphpb.BatchGetNodesResponse).GetNodes, func(token string) (*graphpb.BatchGetNodesResponse, error) {
+		return e.Graph.BatchGetNodes(t.Context(), &graphpb.BatchGetNodesRequest{NodeIds: ids, PageSize: size, PageToken: token})
+	}))
+}
+
 func batchGetPages(t *testing.T, e *Env) {
 	ids := e.talk(t, 4).nodeIDs()
 	asked := append([]string{unique("nobody")}, ids...)
-	var seen []string
-	request := &graphpb.BatchGetNodesRequest{NodeIds: asked, PageSize: 5}
-	for {
-		page := must(e.Graph.BatchGetNodes(t.Context(), request))(t)
-		if len(page.GetNodes()) > 5 {
-			t.Errorf("page of %d nodes", len(page.GetNodes()))
-		}
-		seen = append(seen, recordIDs(page.GetNodes())...)
-		if page.GetNextPageToken() == "" {
-			break
-		}
-		request.PageToken = page.GetNextPageToken()
-	}
-	wantEqual(t, "nodes of all pages", ids, seen)
+	wantEqual(t, "nodes of all pages", ids, e.batchPages(t, asked, 5))
 }
 
 func batchGetLarge(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
 	text := strings.Repeat("z", 900_000)
-	var ids []string
-	for range 6 {
-		ids = append(ids, e.prompt(t, session, text).GetId())
-	}
+	ids := repeat(6, func(int) string { return e.prompt(t, session, text).GetId() })
 	refusal(e.Graph.BatchGetNodes(t.Context(), &graphpb.BatchGetNodesRequest{NodeIds: ids}))(
 		t, codes.ResourceExhausted, "page_size")
-	var seen []string
-	request := &graphpb.BatchGetNodesRequest{NodeIds: ids, PageSize: 3}
-	for pages := 0; pages < 10; pages++ {
-		page := must(e.Graph.BatchGetNodes(t.Context(), request))(t)
-		seen = append(seen, recordIDs(page.GetNodes())...)
-		if page.GetNextPageToken() == "" {
-			break
-		}
-		request.PageToken = page.GetNextPageToken()
-	}
-	wantEqual(t, "nodes of all pages", ids, seen)
+	wantEqual(t, "nodes of all pages", ids, e.batchPages(t, ids, 3))
 
 	found := e.query(t, &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
 	if n := len(found.GetNodes()); n == 0 || n >= 6 || found.GetNextPageToken() == "" {
@@ -205,31 +187,26 @@ func chainCloses(t *testing.T, e *Env) {
 		at := start.Add(time.Duration(i*i) * time.Second)
 		ids = append(ids, e.create(t, promptAt(session, fmt.Sprint("q", i), at)).GetId())
 	}
-	follows := func(id string) *graphpb.Edge {
-		return e.onlyEdge(t, id, graphpb.EdgeDirection_EDGE_DIRECTION_OUTGOING, graphpb.EdgeType_EDGE_TYPE_FOLLOWS)
-	}
-	wantEqual(t, "delta before", "7000", follows(ids[4]).GetProperties()["time_delta_ms"])
+	before := func(id string) *graphpb.Edge { return e.onlyEdge(t, id, outgoing, follows) }
+	wantEqual(t, "delta before", "7000", before(ids[4]).GetProperties()["time_delta_ms"])
 	e.deleteNode(t, ids[2])
-	closed := follows(ids[3])
+	closed := before(ids[3])
 	wantEqual(t, "prompt before the gap", ids[1], closed.GetToNodeId())
 	wantEqual(t, "delta over the gap", "8000", closed.GetProperties()["time_delta_ms"])
 	back := e.onlyEdge(t, ids[1], graphpb.EdgeDirection_EDGE_DIRECTION_INCOMING, graphpb.EdgeType_EDGE_TYPE_FOLLOWS)
 	wantEqual(t, "the same edge from the other side", closed, back)
 
 	e.deleteNode(t, ids[0])
-	wantEqual(t, "edges of the new first prompt", 0,
-		len(e.edges(t, ids[1], graphpb.EdgeDirection_EDGE_DIRECTION_OUTGOING, graphpb.EdgeType_EDGE_TYPE_FOLLOWS)))
+	wantEqual(t, "edges of the new first prompt", 0, len(e.edges(t, ids[1], outgoing, follows)))
 	e.deleteNode(t, ids[4])
-	wantEqual(t, "edges to the new last prompt", 0,
-		len(e.edges(t, ids[3], graphpb.EdgeDirection_EDGE_DIRECTION_INCOMING, graphpb.EdgeType_EDGE_TYPE_FOLLOWS)))
+	wantEqual(t, "edges to the new last prompt", 0, len(e.edges(t, ids[3], incoming, follows)))
 	next := e.prompt(t, session, "next")
-	wantEqual(t, "prompt before the next", ids[3], follows(next.GetId()).GetToNodeId())
+	wantEqual(t, "prompt before the next", ids[3], before(next.GetId()).GetToNodeId())
 	for _, id := range []string{ids[1], ids[3], next.GetId()} {
 		e.deleteNode(t, id)
 	}
 	alone := e.prompt(t, session, "the only one")
-	wantEqual(t, "edges of the only prompt", 0,
-		len(e.edges(t, alone.GetId(), graphpb.EdgeDirection_EDGE_DIRECTION_OUTGOING, graphpb.EdgeType_EDGE_TYPE_FOLLOWS)))
+	wantEqual(t, "edges of the only prompt", 0, len(e.edges(t, alone.GetId(), outgoing, follows)))
 }
 
 func deleteLeavesChildren(t *testing.T, e *Env) {
@@ -244,8 +221,7 @@ func deleteLeavesChildren(t *testing.T, e *Env) {
 	wantEqual(t, "response that stays", prompt, e.node(t, response).GetResponse().GetPromptId())
 	e.node(t, tool)
 	wantEqual(t, "edges of the agent", 0, len(e.edges(t, agent, graphpb.EdgeDirection_EDGE_DIRECTION_BOTH, 0)))
-	wantEqual(t, "RESPONDS_TO of the response", 0,
-		len(e.edges(t, response, graphpb.EdgeDirection_EDGE_DIRECTION_OUTGOING, graphpb.EdgeType_EDGE_TYPE_RESPONDS_TO)))
+	wantEqual(t, "RESPONDS_TO of the response", 0, len(e.edges(t, response, outgoing, respondsTo)))
 	wantEqual(t, "nodes of the session", int64(6), e.query(t, &graphpb.QueryRequest{SessionId: &made.session.Id}).GetTotalCount())
 	for _, edge := range e.edges(t, made.session.GetId(), graphpb.EdgeDirection_EDGE_DIRECTION_INCOMING, 0) {
 		if edge.GetFromNodeId() == prompt {
@@ -282,8 +258,7 @@ func deleteSessionless(t *testing.T, e *Env) {
 	prompt := must(e.tryInstantiate(t.Context(), parent.GetId(), session, nil))(t)
 	e.deleteNode(t, parent.GetId())
 	wantEqual(t, "edges of the child", 0, len(e.edges(t, child.GetId(), graphpb.EdgeDirection_EDGE_DIRECTION_BOTH, 0)))
-	wantEqual(t, "INSTANTIATES of the prompt", 0,
-		len(e.edges(t, prompt.GetId(), graphpb.EdgeDirection_EDGE_DIRECTION_OUTGOING, graphpb.EdgeType_EDGE_TYPE_INSTANTIATES)))
+	wantEqual(t, "INSTANTIATES of the prompt", 0, len(e.edges(t, prompt.GetId(), outgoing, instantiates)))
 	wantEqual(t, "content of the prompt", "t", e.node(t, prompt.GetId()).GetPrompt().GetContent())
 	refusal(e.tryInstantiate(t.Context(), parent.GetId(), session, nil))(t, codes.NotFound)
 }

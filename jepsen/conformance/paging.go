@@ -1,11 +1,13 @@
 package conformance
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func pagingCases() []Case {
@@ -23,30 +25,34 @@ func pagingCases() []Case {
 	}
 }
 
+// walk returns the records of all pages from a token on. A page has at most limit records, unless that is 0.
+func walk[P paged, R any](t *testing.T, token string, limit int32, records func(P) []R, get func(token string) (P, error)) (all []R) {
+	t.Helper()
+	for {
+		page := must(get(token))(t)
+		if n := len(records(page)); limit > 0 && n > int(limit) {
+			t.Errorf("page of %d records, want at most %d", n, limit)
+		}
+		all, token = append(all, records(page)...), page.GetNextPageToken()
+		if token == "" {
+			return all
+		}
+	}
+}
+
 // pages walks all pages of a query.
 func (e *Env) pages(t *testing.T, request *graphpb.QueryRequest) []*graphpb.Node {
 	t.Helper()
-	var all []*graphpb.Node
-	for {
-		page := e.query(t, request)
-		if limit := int(request.GetLimit()); limit > 0 && len(page.GetNodes()) > limit {
-			t.Errorf("page of %d nodes, want at most %d", len(page.GetNodes()), limit)
-		}
-		all = append(all, page.GetNodes()...)
-		if page.GetNextPageToken() == "" {
-			return all
-		}
-		request = clone(request)
-		request.PageToken = page.GetNextPageToken()
-	}
+	request = clone(request)
+	return walk(t, request.PageToken, request.Limit, (*graphpb.QueryResponse).GetNodes, func(token string) (*graphpb.QueryResponse, error) {
+		request.PageToken = token
+		return e.Graph.Query(t.Context(), request)
+	})
 }
 
 func offsetPages(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	var made []string
-	for i := range 20 {
-		made = append(made, e.prompt(t, session, fmt.Sprint("q", i)).GetId())
-	}
+	made := e.prompts(t, session, 20)
 	kind := graphpb.NodeType_NODE_TYPE_PROMPT.Enum()
 	var seen []string
 	for offset := int32(0); offset < 20; offset += 10 {
@@ -64,31 +70,21 @@ func offsetPages(t *testing.T, e *Env) {
 
 func tokenPages(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	var made []string
-	for i := range 12 {
-		made = append(made, e.prompt(t, session, fmt.Sprint("q", i)).GetId())
-	}
+	made := e.prompts(t, session, 12)
 	request := &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum(), Limit: 5}
-	var seen []string
-	for {
-		page := e.query(t, request)
-		seen = append(seen, recordIDs(page.GetNodes())...)
-		if page.GetNextPageToken() == "" {
-			break
+	seen := walk(t, "", 5, (*graphpb.QueryResponse).GetNodes, func(token string) (*graphpb.QueryResponse, error) {
+		if token != "" {
+			e.prompt(t, session, "newer than the page")
+			request.PageToken, request.Offset = token, 3
 		}
-		e.prompt(t, session, "newer than the page")
-		request = clone(request)
-		request.PageToken, request.Offset = page.GetNextPageToken(), 3
-	}
-	wantEqual(t, "nodes of the walk", reversed(made), seen)
+		return e.Graph.Query(t.Context(), request)
+	})
+	wantEqual(t, "nodes of the walk", reversed(made), recordIDs(seen))
 }
 
 func tokenOfDeleted(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	var made []string
-	for i := range 6 {
-		made = append(made, e.prompt(t, session, fmt.Sprint("q", i)).GetId())
-	}
+	made := e.prompts(t, session, 6)
 	request := &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum(), Limit: 2}
 	page := e.query(t, request)
 	for _, node := range page.GetNodes() {
@@ -144,55 +140,45 @@ func badTokens(t *testing.T, e *Env) {
 	token := e.query(t, &graphpb.QueryRequest{SessionId: &id, Limit: 2}).GetNextPageToken()
 	flipped := []byte(token)
 	flipped[len(flipped)/2] ^= 1
-	ctx := t.Context()
 	for _, bad := range []string{"garbage", "AAAA", string(flipped), token + "A", token[:len(token)-2], "0", "\x00"} {
-		invalid(e.Graph.Query(ctx, &graphpb.QueryRequest{SessionId: &id, Limit: 2, PageToken: bad}))(t, "page_token")
 		invalid(refusedStream(e.Graph.StreamQuery(open(t), &graphpb.QueryRequest{SessionId: &id, PageToken: bad})))(t, "page_token")
-		invalid(e.Graph.ListSessions(ctx, &graphpb.ListSessionsRequest{PageToken: bad}))(t, "page_token")
-		invalid(e.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{NodeId: id, PageSize: 1, PageToken: bad}))(t, "page_token")
-		invalid(e.Graph.BatchGetNodes(ctx, &graphpb.BatchGetNodesRequest{
-			NodeIds: made.nodeIDs(), PageSize: 1, PageToken: bad,
-		}))(t, "page_token")
+		for _, call := range e.pagedCalls(t.Context(), made) {
+			invalid(call(bad))(t, "page_token")
+		}
 	}
 }
 
 // tokensOf are one page token of each call that has them, with the call that takes it.
-func (e *Env) tokensOf(t *testing.T, made talk) map[string]string {
-	t.Helper()
-	ctx, id := t.Context(), made.session.GetId()
-	e.session(t)
-	return map[string]string{
-		"Query":        e.query(t, &graphpb.QueryRequest{SessionId: &id, Limit: 2}).GetNextPageToken(),
-		"ListSessions": must(e.Graph.ListSessions(ctx, &graphpb.ListSessionsRequest{Limit: 1}))(t).GetNextPageToken(),
-		"GetEdges": must(e.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{
-			NodeId: id, Direction: incoming.Enum(), PageSize: 1,
-		}))(t).GetNextPageToken(),
-		"BatchGetNodes": must(e.Graph.BatchGetNodes(ctx, &graphpb.BatchGetNodesRequest{
-			NodeIds: made.nodeIDs(), PageSize: 1,
-		}))(t).GetNextPageToken(),
+type paged interface{ GetNextPageToken() string }
+
+// pagedCalls returns the calls that have pages, by name. Each reads a small page of a conversation after a token.
+func (e *Env) pagedCalls(ctx context.Context, made talk) map[string]func(token string) (paged, error) {
+	id := made.session.GetId()
+	return map[string]func(string) (paged, error){
+		"Query": func(token string) (paged, error) {
+			return e.Graph.Query(ctx, &graphpb.QueryRequest{SessionId: &id, Limit: 2, PageToken: token})
+		},
+		"ListSessions": func(token string) (paged, error) {
+			return e.Graph.ListSessions(ctx, &graphpb.ListSessionsRequest{Limit: 1, PageToken: token})
+		},
+		"GetEdges": func(token string) (paged, error) {
+			return e.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{NodeId: id, Direction: incoming.Enum(), PageSize: 1, PageToken: token})
+		},
+		"BatchGetNodes": func(token string) (paged, error) {
+			return e.Graph.BatchGetNodes(ctx, &graphpb.BatchGetNodesRequest{NodeIds: made.nodeIDs(), PageSize: 1, PageToken: token})
+		},
 	}
 }
 
 func foreignTokens(t *testing.T, e *Env) {
 	other := e.own(t)
-	tokens := other.tokensOf(t, other.talk(t, 2))
-	made := e.talk(t, 2)
-	ctx, id := t.Context(), made.session.GetId()
+	theirs := other.pagedCalls(t.Context(), other.talk(t, 2))
+	other.session(t)
 	lineage := e.lineage(t)
-	got := refusal(e.Graph.Query(ctx, &graphpb.QueryRequest{SessionId: &id, Limit: 2, PageToken: tokens["Query"]}))(
-		t, codes.FailedPrecondition, lineage)
-	wantReason(t, got, "LINEAGE_CHANGED")
-	got = refusal(e.Graph.ListSessions(ctx, &graphpb.ListSessionsRequest{Limit: 1, PageToken: tokens["ListSessions"]}))(
-		t, codes.FailedPrecondition, lineage)
-	wantReason(t, got, "LINEAGE_CHANGED")
-	got = refusal(e.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{
-		NodeId: id, Direction: incoming.Enum(), PageSize: 1, PageToken: tokens["GetEdges"],
-	}))(t, codes.FailedPrecondition, lineage)
-	wantReason(t, got, "LINEAGE_CHANGED")
-	got = refusal(e.Graph.BatchGetNodes(ctx, &graphpb.BatchGetNodesRequest{
-		NodeIds: made.nodeIDs(), PageSize: 1, PageToken: tokens["BatchGetNodes"],
-	}))(t, codes.FailedPrecondition, lineage)
-	wantReason(t, got, "LINEAGE_CHANGED")
+	for name, call := range e.pagedCalls(t.Context(), e.talk(t, 2)) {
+		token := must(theirs[name](""))(t).GetNextPageToken()
+		wantReason(t, refusal(call(token))(t, codes.FailedPrecondition, lineage), "LINEAGE_CHANGED")
+	}
 }
 
 func tokensSurvive(t *testing.T, e *Env) {

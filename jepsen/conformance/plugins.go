@@ -47,12 +47,12 @@ func pluginsKeepSettings(t *testing.T, e *Env) {
 func noPlugin(t *testing.T, e *Env) {
 	client := graphgrpc.NewPluginServiceClient(e.Conn)
 	_, err := client.Enable(t.Context(), &graphpb.EnablePluginRequest{Name: "nobody"})
-	wantCodeOf(t, err, codes.NotFound)
+	wantStatus(t, err, codes.NotFound)
 	stream, err := client.Install(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = stream.Send(&graphpb.InstallPluginRequest{Part: []byte("no module")}) // the answer says what is wrong
 	_, err = stream.CloseAndRecv()
-	wantCodeOf(t, err, codes.InvalidArgument)
+	wantStatus(t, err, codes.InvalidArgument)
 }

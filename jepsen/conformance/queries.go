@@ -6,8 +6,9 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func queryCases() []Case {
@@ -141,9 +142,7 @@ func globalQuery(t *testing.T, e *Env) {
 	model := unique("model")
 	var want []string
 	for range 3 {
-		prompt := must(e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-			SessionId: e.session(t).GetId(), Content: "q", Metadata: &graphpb.PromptMetadata{Model: model},
-		}))(t)
+		prompt := must(e.tryPrompt(t.Context(), e.session(t).GetId(), "q", &graphpb.PromptMetadata{Model: model}))(t)
 		want = append(want, prompt.GetId())
 	}
 	e.wantQuery(t, "all sessions", &graphpb.QueryRequest{Filters: map[string]string{"model": model}}, reversed(want))
@@ -160,10 +159,7 @@ func globalQuery(t *testing.T, e *Env) {
 
 func defaultLimits(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	var nodes []*graphpb.Node
-	for i := range 149 {
-		nodes = append(nodes, promptNode("", session, fmt.Sprint("q", i)))
-	}
+	nodes := promptNodes(session, 149)
 	made := append([]string{session}, recordIDs(e.batch(t, nodes...))...)
 	page := e.query(t, &graphpb.QueryRequest{SessionId: &session})
 	wantEqual(t, "first 100", reversed(made)[:100], recordIDs(page.GetNodes()))
@@ -199,9 +195,7 @@ func queriesFresh(t *testing.T, e *Env) {
 			SessionId: &session, Filters: map[string]string{"model": model},
 		}).GetNodes())
 	}
-	prompt := must(e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-		SessionId: session, Content: "q", Metadata: &graphpb.PromptMetadata{Model: "old"},
-	}))(t).GetId()
+	prompt := must(e.tryPrompt(t.Context(), session, "q", &graphpb.PromptMetadata{Model: "old"}))(t).GetId()
 	wantEqual(t, "old model", []string{prompt}, find("old"))
 	node := promptNode(prompt, "", "q")
 	node.GetPrompt().Metadata = &graphpb.PromptMetadata{Model: "new"}

@@ -38,13 +38,9 @@ func defaults(t *testing.T, e *Env) {
 	wantEqual(t, "prompt as read", prompt, e.node(t, prompt.GetId()).GetPrompt())
 	wantEqual(t, "response as read", response, e.node(t, response.GetId()).GetResponse())
 
-	empty := must(e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-		SessionId: session, Content: "q", Metadata: &graphpb.PromptMetadata{},
-	}))(t)
+	empty := must(e.tryPrompt(t.Context(), session, "q", &graphpb.PromptMetadata{}))(t)
 	wantEqual(t, "empty prompt metadata", &graphpb.PromptMetadata{Model: "unknown"}, empty.GetMetadata())
-	bare := must(e.Graph.AddResponse(t.Context(), &graphpb.AddResponseRequest{
-		PromptId: prompt.GetId(), TokenUsage: usage(), Metadata: &graphpb.ResponseMetadata{LatencyMs: 3},
-	}))(t)
+	bare := must(e.tryResponse(t.Context(), prompt.GetId(), "", &graphpb.ResponseMetadata{LatencyMs: 3}))(t)
 	wantEqual(t, "bare response metadata",
 		&graphpb.ResponseMetadata{Model: "unknown", FinishReason: "stop", LatencyMs: 3}, bare.GetMetadata())
 }
@@ -55,15 +51,11 @@ func metadataKept(t *testing.T, e *Env) {
 		Model: "gpt-4", Temperature: 0.7, MaxTokens: proto.Int32(0), ToolsAvailable: []string{"search", "search", "calc"},
 		Custom: oddTexts(),
 	}
-	prompt := must(e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-		SessionId: session, Content: "q", Metadata: metadata,
-	}))(t)
+	prompt := must(e.tryPrompt(t.Context(), session, "q", metadata))(t)
 	wantEqual(t, "prompt metadata", metadata, prompt.GetMetadata())
 	wantEqual(t, "prompt metadata as read", metadata, e.node(t, prompt.GetId()).GetPrompt().GetMetadata())
 	answered := &graphpb.ResponseMetadata{Model: "gpt-4-0613", FinishReason: "tool_calls", LatencyMs: 1234, Custom: oddTexts()}
-	response := must(e.Graph.AddResponse(t.Context(), &graphpb.AddResponseRequest{
-		PromptId: prompt.GetId(), Content: "a", TokenUsage: usage(), Metadata: answered,
-	}))(t)
+	response := must(e.tryResponse(t.Context(), prompt.GetId(), "a", answered))(t)
 	wantEqual(t, "response metadata", answered, response.GetMetadata())
 	wantEqual(t, "response metadata as read", answered, e.node(t, response.GetId()).GetResponse().GetMetadata())
 }
@@ -87,16 +79,12 @@ func toolStatuses(t *testing.T, e *Env) {
 	for given, want := range map[string]string{
 		"": "pending", "pending": "pending", "Running": "running", "SUCCESS": "success", "fAiLeD": "failed",
 	} {
-		tool := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "x", Status: given},
-		}))(t)
+		tool := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "x", Status: given}))(t)
 		wantEqual(t, "status of "+given, want, tool.GetStatus())
 		wantEqual(t, "status as read", want, e.node(t, tool.GetId()).GetToolInvocation().GetStatus())
 	}
 	for _, bad := range []string{"done", "ok", " success", "error", "\x00"} {
-		invalid(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "x", Status: bad},
-		}))(t, "status")
+		invalid(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{ResponseId: response, ToolName: "x", Status: bad}))(t, "status")
 		node := toolNode("", response, "x")
 		node.GetToolInvocation().Status = bad
 		invalid(e.Graph.CreateNode(t.Context(), &graphpb.CreateNodeRequest{Node: node}))(t, "status")

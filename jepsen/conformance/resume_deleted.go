@@ -1,12 +1,12 @@
 package conformance
 
 import (
-	"context"
-	"fmt"
+	"slices"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func resumeDeletedCases() []Case {
@@ -21,34 +21,27 @@ func resumeDeletedCases() []Case {
 func resumeDeleted(t *testing.T, e *Env) {
 	const size, read = 1500, 5
 	session, other := e.session(t).GetId(), e.session(t).GetId()
-	for first := 0; first < size; first += 500 {
-		nodes := make([]*graphpb.Node, 500)
-		for i := range nodes {
-			nodes[i] = promptNode("", session, fmt.Sprint("q", first+i))
-		}
+	for nodes := range slices.Chunk(promptNodes(session, size), 500) {
 		e.batch(t, nodes...)
 	}
 	foreign := e.events(t, &graphpb.StreamEventsRequest{SessionId: &other, FromBeginning: true})
 	elsewhere := foreign.next(t).GetId()
 	foreign.end()
 
-	ctx, cut := context.WithCancel(open(t))
-	defer cut()
-	stream := must(e.Graph.SubscribeToSession(ctx, &graphpb.SubscribeRequest{SessionId: session}))(t)
-	must(stream.Header())(t)
+	cut := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session})
 	e.deleteSession(t, session)
 	var events []*graphpb.Event
 	for seen := 0; seen < read; {
-		event := must(stream.Recv())(t).GetEvent()
+		event := cut.next(t)
 		events = append(events, event)
 		if event.GetType() == nodeDeleted {
 			seen++
 		}
 	}
-	cut()
+	cut.end()
 
 	last := events[len(events)-1].GetId()
-	rest := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, AfterEventId: last}).rest()
+	rest := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, AfterEventId: last}).rest(t)
 	deleted := make(map[string]bool)
 	for _, event := range append(events, rest...) {
 		if payload := payloadOf(t, event); event.GetType() == nodeDeleted && payload["node_id"] != session {
@@ -62,7 +55,7 @@ func resumeDeleted(t *testing.T, e *Env) {
 	f := e.events(t, &graphpb.StreamEventsRequest{SessionId: &session, AfterEventId: last})
 	wantEqual(t, "the same as a stream with the session", recordIDs(rest), recordIDs(f.take(t, len(rest))))
 	wantEqual(t, "events after the last", 0,
-		len(e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, AfterEventId: closed.GetId()}).rest()))
+		len(e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, AfterEventId: closed.GetId()}).rest(t)))
 	for _, request := range []*graphpb.SubscribeRequest{
 		{SessionId: session}, {SessionId: session, FromBeginning: true}, {SessionId: session, AfterEventId: elsewhere},
 	} {

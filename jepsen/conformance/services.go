@@ -5,13 +5,14 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 const graphService = "llm.memory.graph.v1.MemoryGraphService"
@@ -91,53 +92,18 @@ func wantServices(t *testing.T, got []string) {
 }
 
 func reflectionV1(t *testing.T, e *Env) {
-	stream := must(grpc_reflection_v1.NewServerReflectionClient(e.Conn).ServerReflectionInfo(open(t)))(t)
-	ask := func(request *grpc_reflection_v1.ServerReflectionRequest) *grpc_reflection_v1.ServerReflectionResponse {
-		t.Helper()
-		if err := stream.Send(request); err != nil {
-			t.Fatal(err)
-		}
-		return must(stream.Recv())(t)
-	}
-	var got []string
-	listed := ask(&grpc_reflection_v1.ServerReflectionRequest{
-		MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_ListServices{},
-	})
-	for _, service := range listed.GetListServicesResponse().GetService() {
-		got = append(got, service.GetName())
-	}
-	wantServices(t, got)
-	file := ask(&grpc_reflection_v1.ServerReflectionRequest{
-		MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: graphService},
-	})
-	if len(file.GetFileDescriptorResponse().GetFileDescriptorProto()) == 0 {
+	r := e.reflect(t, reflection)
+	wantServices(t, r.services())
+	if file := r.fileOf(graphService); len(file.GetFileDescriptorResponse().GetFileDescriptorProto()) == 0 {
 		t.Errorf("the file of %s is %v", graphService, file)
 	}
-	wrong := ask(&grpc_reflection_v1.ServerReflectionRequest{
-		MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: "no.such.Symbol"},
-	})
-	wantEqual(t, "code of an unknown symbol", int32(codes.NotFound), wrong.GetErrorResponse().GetErrorCode())
+	wantEqual(t, "code of an unknown symbol", int32(codes.NotFound), r.fileOf("no.such.Symbol").GetErrorResponse().GetErrorCode())
 }
 
 // reflectionV1Alpha sends the messages of v1, which are the same on the wire: the package of v1alpha is deprecated, its
 // clients are not.
 func reflectionV1Alpha(t *testing.T, e *Env) {
-	desc := &grpc.StreamDesc{StreamName: "ServerReflectionInfo", ServerStreams: true, ClientStreams: true}
-	stream := must(e.Conn.NewStream(open(t), desc, reflectionAlpha))(t)
-	if err := stream.SendMsg(&grpc_reflection_v1.ServerReflectionRequest{
-		MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_ListServices{},
-	}); err != nil {
-		t.Fatal(err)
-	}
-	var reply grpc_reflection_v1.ServerReflectionResponse
-	if err := stream.RecvMsg(&reply); err != nil {
-		t.Fatal(err)
-	}
-	var got []string
-	for _, service := range reply.GetListServicesResponse().GetService() {
-		got = append(got, service.GetName())
-	}
-	wantServices(t, got)
+	wantServices(t, e.reflect(t, reflectionAlpha).services())
 }
 
 func emptyMetrics(t *testing.T, e *Env) {
@@ -202,4 +168,40 @@ func unknownCalls(t *testing.T, e *Env) {
 		wantStatus(t, err, codes.Unimplemented)
 	}
 	must(e.Graph.Health(t.Context(), &emptypb.Empty{}))(t)
+}
+
+// A reflector asks server reflection.
+type reflector struct {
+	t      *testing.T
+	stream grpc.ClientStream
+}
+
+func (e *Env) reflect(t *testing.T, method string) reflector {
+	t.Helper()
+	desc := &grpc.StreamDesc{StreamName: "ServerReflectionInfo", ServerStreams: true, ClientStreams: true}
+	return reflector{t, must(e.Conn.NewStream(open(t), desc, method))(t)}
+}
+
+func (r reflector) ask(request *grpc_reflection_v1.ServerReflectionRequest) *grpc_reflection_v1.ServerReflectionResponse {
+	r.t.Helper()
+	reply := &grpc_reflection_v1.ServerReflectionResponse{}
+	if err := r.stream.SendMsg(request); err != nil {
+		r.t.Fatal(err)
+	}
+	return must(reply, r.stream.RecvMsg(reply))(r.t)
+}
+
+func (r reflector) services() (names []string) {
+	r.t.Helper()
+	list := &grpc_reflection_v1.ServerReflectionRequest_ListServices{}
+	for _, service := range r.ask(&grpc_reflection_v1.ServerReflectionRequest{MessageRequest: list}).GetListServicesResponse().GetService() {
+		names = append(names, service.GetName())
+	}
+	return names
+}
+
+func (r reflector) fileOf(symbol string) *grpc_reflection_v1.ServerReflectionResponse {
+	r.t.Helper()
+	file := &grpc_reflection_v1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: symbol}
+	return r.ask(&grpc_reflection_v1.ServerReflectionRequest{MessageRequest: file})
 }

@@ -111,10 +111,7 @@ func listOrder(t *testing.T, e *Env) {
 	own := e.own(t)
 	empty := must(own.Graph.ListSessions(t.Context(), &graphpb.ListSessionsRequest{}))(t)
 	wantEqual(t, "list of an empty store", &graphpb.ListSessionsResponse{}, empty)
-	var made []string
-	for range 7 {
-		made = append(made, own.session(t).GetId())
-	}
+	made := own.sessions(t, 7)
 	own.prompt(t, made[0], "a write does not move a session up")
 	newest := reversed(made)
 	list := func(limit, offset int32) *graphpb.ListSessionsResponse {
@@ -151,22 +148,16 @@ func listLimits(t *testing.T, e *Env) {
 
 func listTokens(t *testing.T, e *Env) {
 	own := e.own(t)
-	var made []string
-	for range 11 {
-		made = append(made, own.session(t).GetId())
-	}
-	var seen []string
+	made := own.sessions(t, 11)
 	request := &graphpb.ListSessionsRequest{Limit: 4}
-	for {
-		page := must(own.Graph.ListSessions(t.Context(), request))(t)
-		seen = append(seen, recordIDs(page.GetSessions())...)
-		if page.GetNextPageToken() == "" {
-			break
+	seen := walk(t, "", 4, (*graphpb.ListSessionsResponse).GetSessions, func(token string) (*graphpb.ListSessionsResponse, error) {
+		if token != "" {
+			own.session(t) // newer than the page: must not shift the walk
+			request.PageToken, request.Offset = token, 7
 		}
-		request = &graphpb.ListSessionsRequest{Limit: 4, Offset: 7, PageToken: page.GetNextPageToken()}
-		own.session(t) // newer than the page: must not shift the walk
-	}
-	wantEqual(t, "sessions of the walk", reversed(made), seen)
+		return own.Graph.ListSessions(t.Context(), request)
+	})
+	wantEqual(t, "sessions of the walk", reversed(made), recordIDs(seen))
 }
 
 func listCut(t *testing.T, e *Env) {

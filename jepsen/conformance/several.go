@@ -5,8 +5,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"google.golang.org/grpc"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
 // Through says which nodes of a cluster are called.
@@ -27,16 +28,7 @@ const clusterSize = 3
 func StartCluster(t *testing.T, binary string, through Through) Target {
 	t.Helper()
 	target := Target{Binary: binary, Size: clusterSize, Through: through}
-	nodes := newSeveral(t, target, nil)
-	t.Cleanup(func() {
-		if err := nodes.Stop(detached(t)); err != nil {
-			t.Errorf("end of the cluster: %v", err)
-		}
-		if t.Failed() {
-			t.Logf("nodes printed:\n%s", nodes.Logs())
-		}
-	})
-	target.Addresses, target.MetricsAddresses = nodes.Start(t, target)
+	target.Addresses, target.MetricsAddresses = newProcess(t, target, nil).Start(t, target)
 	return target
 }
 

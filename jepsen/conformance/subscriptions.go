@@ -35,12 +35,10 @@ func subscriptionTells(t *testing.T, e *Env) {
 	s := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session})
 	f := e.events(t, &graphpb.StreamEventsRequest{SessionId: &session})
 	e.prompt(t, other, "elsewhere")
-	for i := range 3 {
-		e.prompt(t, session, fmt.Sprint("q", i))
-	}
-	wantEqual(t, "the same events as a stream with the session", f.take(t, 9), s.take(9))
+	e.prompts(t, session, 3)
+	wantEqual(t, "the same events as a stream with the session", f.take(t, 9), s.take(t, 9))
 	fromStart := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, FromBeginning: true})
-	wantEqual(t, "first event", sessionOpened, fromStart.take(12)[0].GetType())
+	wantEqual(t, "first event", sessionOpened, fromStart.take(t, 12)[0].GetType())
 }
 
 func subscriptionEnds(t *testing.T, e *Env) {
@@ -48,7 +46,7 @@ func subscriptionEnds(t *testing.T, e *Env) {
 	session := made.session.GetId()
 	s := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session})
 	e.deleteSession(t, session)
-	all := s.rest()
+	all := s.rest(t)
 	last := all[len(all)-1]
 	wantEqual(t, "last event", sessionClosed, last.GetType())
 	payload := payloadOf(t, last)
@@ -61,27 +59,27 @@ func subscriptionGoesOn(t *testing.T, e *Env) {
 	made := e.talk(t, 1)
 	s := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: made.session.GetId()})
 	e.closeSession(t, made.session.GetId())
-	closed := s.next()
+	closed := s.next(t)
 	wantEqual(t, "type and reason", []any{sessionClosed, "closed"}, []any{closed.GetType(), payloadOf(t, closed)["reason"]})
 	late := e.response(t, made.prompts[0].GetId(), "late").GetId()
-	find(t, s.take(3), nodeCreated, late)
+	find(t, s.take(t, 3), nodeCreated, late)
 	e.deleteSession(t, made.session.GetId())
-	all := s.rest()
+	all := s.rest(t)
 	wantEqual(t, "last event", sessionClosed, all[len(all)-1].GetType())
 }
 
 func subscriptionResumes(t *testing.T, e *Env) {
 	made := e.talk(t, 2)
 	session := made.session.GetId()
-	whole := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, FromBeginning: true}).take(18)
+	whole := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, FromBeginning: true}).take(t, 18)
 	for i, event := range whole[:17] {
 		s := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, AfterEventId: event.GetId()})
-		wantEqual(t, fmt.Sprint("events after number ", i), whole[i+1:], s.take(17-i))
+		wantEqual(t, fmt.Sprint("events after number ", i), whole[i+1:], s.take(t, 17-i))
 	}
 	e.session(t)
 	newest := e.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, AfterEventId: e.lastEvent(t)})
 	e.closeSession(t, session)
-	wantEqual(t, "first event after the newest", sessionClosed, newest.next().GetType())
+	wantEqual(t, "first event after the newest", sessionClosed, newest.next(t).GetType())
 }
 
 func streamsEnd(t *testing.T, e *Env) {
@@ -91,13 +89,13 @@ func streamsEnd(t *testing.T, e *Env) {
 	s := own.subscribe(t, &graphpb.SubscribeRequest{SessionId: session})
 	own.prompt(t, session, "q")
 	f.take(t, 2)
-	s.take(2)
+	s.take(t, 2)
 	if err := own.process.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	_, err := f.stream.Recv()
+	_, err := f.recv()
 	wantStatus(t, err, codes.Unavailable)
-	_, err = s.stream.Recv()
+	_, err = s.recv()
 	if err == io.EOF || status.Code(err) != codes.Unavailable {
 		t.Errorf("subscription ended with %v, want UNAVAILABLE", err)
 	}
@@ -118,7 +116,7 @@ func resumeAfterRestart(t *testing.T, e *Env) {
 	wantEqual(t, "events after the fifth", before[5:], f.take(t, len(before)-5))
 	prompt := own.prompt(t, session, "after the crash").GetId()
 	s := own.subscribe(t, &graphpb.SubscribeRequest{SessionId: session, AfterEventId: before[len(before)-1].GetId()})
-	find(t, s.take(3), nodeCreated, prompt)
+	find(t, s.take(t, 3), nodeCreated, prompt)
 }
 
 func trimmedEventID(t *testing.T, e *Env) {
@@ -144,9 +142,7 @@ func trimmedEventID(t *testing.T, e *Env) {
 		next, err := stream.Recv() // trimming may have gone on meanwhile
 		return err == nil && next.GetId() > ids[len(ids)-1]
 	})
-	refusal(refusedStream(own.Graph.SubscribeToSession(open(t), &graphpb.SubscribeRequest{
-		SessionId: session, AfterEventId: first,
-	})))(t, codes.OutOfRange)
+	refusal(own.tryResume(t, session, first))(t, codes.OutOfRange)
 	wantEqual(t, "the session is still there", session, own.getSession(t, session).GetId())
 }
 
@@ -163,11 +159,7 @@ func retentionKeeps(t *testing.T, e *Env) {
 	own := e.own(t, "--event-retention-count", fmt.Sprint(keep))
 	own.session(t)
 	first := own.lastEvent(t)
-	var nodes []*graphpb.Node
-	for i := range 6 * keep {
-		nodes = append(nodes, agentNode("", fmt.Sprint("agent ", i)))
-	}
-	own.batch(t, nodes...)
+	own.batch(t, repeat(6*keep, func(i int) *graphpb.Node { return agentNode("", fmt.Sprint("agent ", i)) })...)
 	newest := own.lastEvent(t)
 	eventually(t, "the first event is trimmed", func() bool {
 		ctx, cancel := context.WithCancel(open(t))

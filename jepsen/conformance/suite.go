@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 )
@@ -44,21 +42,9 @@ func (target Target) of(c Case) Target {
 // Start runs a server for a whole table and stops it with the test.
 func Start(t *testing.T, binary string, inMemory bool) Target {
 	t.Helper()
-	node := cluster.New(cluster.Options{Binary: binary, DataDir: t.TempDir() + "/data", InMemory: inMemory})
-	if err := node.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Stop(detached(t)); err != nil {
-			t.Errorf("end of the server: %v", err)
-		}
-		if t.Failed() {
-			t.Logf("server printed:\n%s", node.Logs())
-		}
-	})
-	return Target{
-		Addresses: []string{node.Address()}, MetricsAddresses: []string{node.MetricsAddress()}, Binary: binary, InMemory: inMemory,
-	}
+	target := Target{Binary: binary, InMemory: inMemory}
+	target.Addresses, target.MetricsAddresses = newProcess(t, target, nil).Start(t, target)
+	return target
 }
 
 // Uncovered lists the calls that a running server offers and no case covers, by asking the server itself.
@@ -97,25 +83,10 @@ func Invented(t *testing.T, target Target) []string {
 // offered are the full names of all methods of all services that server reflection lists.
 func offered(t *testing.T, target Target) []string {
 	t.Helper()
-	e := newEnv(t, target, newCallLog())
-	stream := must(grpc_reflection_v1.NewServerReflectionClient(e.Conn).ServerReflectionInfo(open(t)))(t)
-	ask := func(request *grpc_reflection_v1.ServerReflectionRequest) *grpc_reflection_v1.ServerReflectionResponse {
-		t.Helper()
-		if err := stream.Send(request); err != nil {
-			t.Fatal(err)
-		}
-		return must(stream.Recv())(t)
-	}
-	listed := ask(&grpc_reflection_v1.ServerReflectionRequest{
-		MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_ListServices{},
-	})
+	r := newEnv(t, target, newCallLog()).reflect(t, reflection)
 	var calls []string
-	for _, service := range listed.GetListServicesResponse().GetService() {
-		name := service.GetName()
-		reply := ask(&grpc_reflection_v1.ServerReflectionRequest{
-			MessageRequest: &grpc_reflection_v1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: name},
-		})
-		found := methodsOf(t, name, reply.GetFileDescriptorResponse().GetFileDescriptorProto())
+	for _, name := range r.services() {
+		found := methodsOf(t, name, r.fileOf(name).GetFileDescriptorResponse().GetFileDescriptorProto())
 		if len(found) == 0 {
 			t.Errorf("reflection lists %s and shows no method of it", name)
 		}

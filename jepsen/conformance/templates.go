@@ -185,9 +185,7 @@ func malformedTemplates(t *testing.T, e *Env) {
 		}))(t, field)
 	}
 	for _, name := range []string{"", "a{b", "a}}", strings.Repeat("n", 257)} {
-		invalid(e.Graph.CreateTemplate(t.Context(), &graphpb.CreateTemplateRequest{
-			Template: &graphpb.TemplateNode{Name: "n", TemplateText: "t", Variables: declare(name)},
-		}))(t, "name")
+		invalid(e.tryTemplate(t.Context(), &graphpb.TemplateNode{Name: "n", TemplateText: "t", Variables: declare(name)}))(t, "name")
 	}
 	for _, pattern := range []string{"(?=lookahead)", `(a)\1`, strings.Repeat("a", 1025), "a{5,2}", "[[:nope:]]"} {
 		invalid(e.Graph.CreateTemplate(t.Context(), &graphpb.CreateTemplateRequest{Template: &graphpb.TemplateNode{

@@ -227,7 +227,7 @@ func wholeSession(t *testing.T, e *Env) {
 		ids = append(ids, recordIDs(part.GetNodes())...)
 		edges += len(part.GetEdges())
 	}
-	wantUnordered(t, "nodes", made.nodeIDs(), ids, func(id string) string { return id })
+	wantUnordered(t, "nodes", made.nodeIDs(), ids)
 	wantEqual(t, "edges: 6 BELONGS_TO, 1 FOLLOWS, 2 RESPONDS_TO, 2 INVOKES", 11, edges)
 	refusal(refusedStream(sessions.Read(open(t), &graphpb.ReadSessionRequest{SessionId: uuid.NewString()})))(t, codes.NotFound)
 }

@@ -90,11 +90,6 @@ func (e *Env) exportAll(t *testing.T, sessions ...string) exported {
 	return all
 }
 
-func (e *Env) export(t *testing.T) []*graphpb.Node {
-	t.Helper()
-	return e.exportAll(t).nodes
-}
-
 // chunks cuts an export into requests of an import.
 func (x exported) chunks(size int) []*graphpb.ImportRequest {
 	var all []*graphpb.ImportRequest
@@ -292,12 +287,7 @@ func resumeToken(got *status.Status) string {
 }
 
 func importResumes(t *testing.T, e *Env) {
-	var chunks []*graphpb.ImportRequest
-	for i := range 4 {
-		chunks = append(chunks, &graphpb.ImportRequest{Nodes: []*graphpb.Node{
-			agentNode(unique("a"), fmt.Sprint("first of ", i)), agentNode(unique("b"), fmt.Sprint("second of ", i)),
-		}})
-	}
+	chunks := exported{nodes: repeat(8, func(i int) *graphpb.Node { return agentNode(unique("a"), fmt.Sprint("agent ", i)) })}.chunks(2)
 	bad := clone(chunks[2])
 	bad.Nodes[1].GetAgent().Name = ""
 	_, err := e.sendImport(t, chunks[0], chunks[1], bad, chunks[3])

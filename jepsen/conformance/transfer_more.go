@@ -30,9 +30,7 @@ func importGoesOn(t *testing.T, e *Env) {
 	closed[0].GetSession().IsActive = false
 	must(e.sendImport(t, &graphpb.ImportRequest{Nodes: closed}))(t)
 	wantEqual(t, "active", false, e.getSession(t, closed[0].GetId()).GetIsActive())
-	refusal(e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-		SessionId: closed[0].GetId(), Content: "x",
-	}))(t, codes.FailedPrecondition)
+	refusal(e.tryPrompt(t.Context(), closed[0].GetId(), "x", nil))(t, codes.FailedPrecondition)
 }
 
 func importMalformed(t *testing.T, e *Env) {
@@ -59,11 +57,8 @@ func importMalformed(t *testing.T, e *Env) {
 	check(codes.InvalidArgument, of(late))
 	unfit := &graphpb.Edge{Id: unique("e"), Type: handledBy, FromNodeId: canary.GetId(), ToNodeId: canary.GetId()}
 	check(codes.InvalidArgument, &graphpb.ImportRequest{Edges: []*graphpb.Edge{unfit}})
-	crowd := &graphpb.ImportRequest{}
-	for i := range 1001 {
-		crowd.Nodes = append(crowd.Nodes, agentNode(unique("crowd"), fmt.Sprint(i)))
-	}
-	check(codes.InvalidArgument, crowd)
+	crowd := repeat(1001, func(i int) *graphpb.Node { return agentNode(unique("crowd"), fmt.Sprint(i)) })
+	check(codes.InvalidArgument, of(crowd...))
 	empty := must(e.sendImport(t))(t)
 	wantEqual(t, "created by no chunk", int64(0), empty.GetNodesCreated())
 }
@@ -78,7 +73,7 @@ func exportSessions(t *testing.T, e *Env) {
 	e.edge(t, handledBy, two.prompts[0].GetId(), stranger)
 	got := e.exportAll(t, one.session.GetId())
 	want := append(one.nodeIDs(), rendered, agent, template)
-	wantUnordered(t, "nodes", want, recordIDs(got.nodes), func(s string) string { return s })
+	wantUnordered(t, "nodes", want, recordIDs(got.nodes))
 	// 7 BELONGS_TO, 2 FOLLOWS, 2 RESPONDS_TO, 2 INVOKES, HANDLED_BY, INSTANTIATES.
 	wantEqual(t, "edges", 15, len(got.edges))
 	whole := e.exportAll(t, one.session.GetId(), two.session.GetId())
@@ -86,7 +81,7 @@ func exportSessions(t *testing.T, e *Env) {
 
 	nobody := uuid.NewString()
 	refusal(refusedStream(e.Transfer.Export(ctx, &graphpb.ExportRequest{SessionIds: []string{nobody}})))(t, codes.NotFound, nobody)
-	everything := recordIDs(e.export(t))
+	everything := recordIDs(e.exportAll(t).nodes)
 	for _, id := range append(want, stranger) {
 		if !slices.Contains(everything, id) {
 			t.Errorf("an export of everything lacks %s", id)

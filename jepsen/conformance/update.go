@@ -106,20 +106,16 @@ func updateImmutable(t *testing.T, e *Env) {
 	made, other := e.talk(t, 1), e.talk(t, 1)
 	prompt, response, tool := made.prompts[0].GetId(), made.responses[0].GetId(), made.tools[0].GetId()
 	before := []*graphpb.Node{e.node(t, prompt), e.node(t, response), e.node(t, tool)}
-	refuse := func(node *graphpb.Node, field string) {
-		t.Helper()
-		invalid(e.Graph.UpdateNode(t.Context(), &graphpb.UpdateNodeRequest{Node: node}))(t, field)
-	}
-	refuse(agentNode(prompt, "a prompt is no agent"), "node")
-	refuse(promptNode(prompt, other.session.GetId(), "x"), "session_id")
-	refuse(responseNode(response, other.prompts[0].GetId(), "x"), "prompt_id")
-	refuse(toolNode(tool, other.responses[0].GetId(), "x"), "response_id")
+	e.refuseUpdate(t, agentNode(prompt, "a prompt is no agent"), "node")
+	e.refuseUpdate(t, promptNode(prompt, other.session.GetId(), "x"), "session_id")
+	e.refuseUpdate(t, responseNode(response, other.prompts[0].GetId(), "x"), "prompt_id")
+	e.refuseUpdate(t, toolNode(tool, other.responses[0].GetId(), "x"), "response_id")
 	moved := promptNode(prompt, "", "x")
 	moved.GetPrompt().Timestamp = timestamppb.New(moment())
-	refuse(moved, "timestamp")
+	e.refuseUpdate(t, moved, "timestamp")
 	later := responseNode(response, "", "x")
 	later.GetResponse().Timestamp = timestamppb.New(moment())
-	refuse(later, "timestamp")
+	e.refuseUpdate(t, later, "timestamp")
 	for i, id := range []string{prompt, response, tool} {
 		wantEqual(t, "node after refusals", before[i], e.node(t, id))
 	}
@@ -133,27 +129,23 @@ func updateImmutable(t *testing.T, e *Env) {
 func updateChecked(t *testing.T, e *Env) {
 	made := e.talk(t, 1)
 	agent := e.agent(t, "a")
-	refuse := func(node *graphpb.Node, field string) {
-		t.Helper()
-		invalid(e.Graph.UpdateNode(t.Context(), &graphpb.UpdateNodeRequest{Node: node}))(t, field)
-	}
 	tool := toolNode(made.tools[0].GetId(), "", "x")
 	tool.GetToolInvocation().Status = "done"
-	refuse(tool, "status")
-	refuse(promptNode(made.prompts[0].GetId(), "", ""), "content")
+	e.refuseUpdate(t, tool, "status")
+	e.refuseUpdate(t, promptNode(made.prompts[0].GetId(), "", ""), "content")
 	response := responseNode(made.responses[0].GetId(), "", "x")
 	response.GetResponse().TokenUsage = nil
-	refuse(response, "token_usage")
+	e.refuseUpdate(t, response, "token_usage")
 	busy := agentNode(agent.GetId(), "a")
 	busy.GetAgent().Status = "asleep"
-	refuse(busy, "status")
+	e.refuseUpdate(t, busy, "status")
 	template := e.create(t, templateNode("", "n", "t"))
 	bad := templateNode(template.GetId(), "n", "t")
 	bad.GetTemplate().Version = "2"
-	refuse(bad, "version")
+	e.refuseUpdate(t, bad, "version")
 	bad = templateNode(template.GetId(), "n", "t")
 	bad.GetTemplate().Variables = []*graphpb.VariableSpec{{Name: "x", ValidationPattern: proto.String("(")}}
-	refuse(bad, "validation_pattern")
+	e.refuseUpdate(t, bad, "validation_pattern")
 	wantEqual(t, "agent after refusals", agent, e.node(t, agent.GetId()))
 	wantEqual(t, "template after refusals", template, e.node(t, template.GetId()))
 }
@@ -216,10 +208,10 @@ func updateTemplate(t *testing.T, e *Env) {
 
 func updateSession(t *testing.T, e *Env) {
 	session := e.session(t, "a", "b")
-	invalid(e.Graph.UpdateNode(t.Context(), &graphpb.UpdateNodeRequest{Node: &graphpb.Node{
+	e.refuseUpdate(t, &graphpb.Node{
 		Id:       session.GetId(),
 		NodeData: &graphpb.Node_Session{Session: &graphpb.Session{Metadata: map[string]string{"a": "c"}}},
-	}}))(t, "node")
+	}, "node")
 	wantEqual(t, "session", session, e.getSession(t, session.GetId()))
 }
 
@@ -244,4 +236,9 @@ func toolLife(t *testing.T, e *Env) {
 	}
 	wantEqual(t, "pending calls", int64(0), find("pending"))
 	wantEqual(t, "successful calls", int64(1), find("success"))
+}
+
+func (e *Env) refuseUpdate(t *testing.T, node *graphpb.Node, field string) {
+	t.Helper()
+	invalid(e.Graph.UpdateNode(t.Context(), &graphpb.UpdateNodeRequest{Node: node}))(t, field)
 }

@@ -82,14 +82,10 @@ func wantEqual(t *testing.T, what string, want, got any) {
 	}
 }
 
-// wantUnordered compares messages whose order is not promised.
-func wantUnordered[T any](t *testing.T, what string, want, got []T, key func(T) string) {
+// wantUnordered compares texts whose order is not promised.
+func wantUnordered(t *testing.T, what string, want, got []string) {
 	t.Helper()
-	order := func(a, b T) int { return strings.Compare(key(a), key(b)) }
-	want, got = slices.Clone(want), slices.Clone(got)
-	slices.SortFunc(want, order)
-	slices.SortFunc(got, order)
-	wantEqual(t, what, want, got)
+	wantEqual(t, what, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(got)))
 }
 
 func recordIDs[T interface{ GetId() string }](records []T) []string {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"time"
@@ -79,12 +80,14 @@ func tryFilter() error {
 }
 
 // tryFUSE opens a disk that forgets, and closes it again.
-func tryFUSE() error {
+func tryFUSE() error { return tryDisk(faultfs.Open, faultfs.ErrNoFUSE) }
+
+func tryDisk[D io.Closer](open func(folder string) (D, error), missing error) error {
 	folder, err := os.MkdirTemp("", "memory-graph-disk")
 	if err != nil {
-		return fmt.Errorf("%w: %w", faultfs.ErrNoFUSE, err)
+		return fmt.Errorf("%w: %w", missing, err)
 	}
-	disk, err := faultfs.Open(folder)
+	disk, err := open(folder)
 	if err == nil {
 		err = disk.Close()
 	}
@@ -92,17 +95,7 @@ func tryFUSE() error {
 }
 
 // tryMount makes a small disk, and takes it away again.
-func tryMount() error {
-	folder, err := os.MkdirTemp("", "memory-graph-mount")
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrNoMount, err)
-	}
-	disk, err := smallDisk(folder)
-	if err == nil {
-		err = disk.Close()
-	}
-	return errors.Join(err, os.Remove(folder))
-}
+func tryMount() error { return tryDisk(smallDisk, ErrNoMount) }
 
 // network is one whose ways can be cut, and at whose places commands can run.
 type network interface {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -113,12 +114,7 @@ func (d *disk) write(turn chan struct{}, change func(*content)) {
 	}
 	change(&d.content)
 	d.syncs++
-	for i, other := range d.underWay {
-		if other == t {
-			d.underWay = append(d.underWay[:i], d.underWay[i+1:]...)
-			break
-		}
-	}
+	d.underWay = slices.DeleteFunc(d.underWay, func(other *transaction) bool { return other == t })
 }
 
 // Identity is who the node is.

@@ -210,10 +210,8 @@ var errNone = errors.New("nothing wrong was seen")
 
 // Pause waits for a while, or until the context ends, and returns its error then.
 func Pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
