@@ -50,8 +50,8 @@ type trio struct {
 	gossip []string
 }
 
-// newTrio makes the folder.
-func newTrio(b *bench) (*trio, error) {
+// startTrio makes the folder and calls start. If that fails, it stops the nodes that have started.
+func (b *bench) startTrio(start func(*trio) error) (*trio, error) {
 	folder, err := os.MkdirTemp(b.dataDir, "trio-")
 	if err != nil {
 		return nil, err
@@ -59,7 +59,11 @@ func newTrio(b *bench) (*trio, error) {
 	if folder, err = filepath.Abs(folder); err != nil {
 		return nil, err
 	}
-	return &trio{bench: b, folder: folder, secret: rand.Text() + rand.Text()}, nil
+	t := &trio{bench: b, folder: folder, secret: rand.Text() + rand.Text()}
+	if err := start(t); err != nil {
+		return nil, errors.Join(err, t.stop())
+	}
+	return t, nil
 }
 
 // ports are addresses that were free a moment ago.
@@ -120,34 +124,27 @@ func (b *bench) ours(ctx context.Context) (*trio, error) { return b.cluster(ctx,
 // lone starts one node, which others may join.
 func (b *bench) lone(ctx context.Context) (*trio, error) { return b.cluster(ctx, 1) }
 
-func (b *bench) cluster(ctx context.Context, nodes int) (_ *trio, err error) {
-	t, err := newTrio(b)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, t.stop())
+func (b *bench) cluster(ctx context.Context, nodes int) (*trio, error) {
+	return b.startTrio(func(t *trio) (err error) {
+		if t.gossip, err = ports(nodes); err != nil {
+			return err
 		}
-	}()
-	if t.gossip, err = ports(nodes); err != nil {
-		return nil, err
-	}
-	var ready []<-chan string
-	for i := range nodes {
-		n := &node{name: "n" + strconv.Itoa(i+1)}
-		r, err := t.join(n, t.gossip[i], "--bootstrap-expect", strconv.Itoa(nodes))
-		if err != nil {
-			return nil, err
+		var ready []<-chan string
+		for i := range nodes {
+			n := &node{name: "n" + strconv.Itoa(i+1)}
+			r, err := t.join(n, t.gossip[i], "--bootstrap-expect", strconv.Itoa(nodes))
+			if err != nil {
+				return err
+			}
+			ready = append(ready, r)
 		}
-		ready = append(ready, r)
-	}
-	for i, n := range t.nodes {
-		if n.address, err = await(ctx, ready[i], n.name); err != nil {
-			return nil, err
+		for i, n := range t.nodes {
+			if n.address, err = await(ctx, ready[i], n.name, time.After(clusterWait)); err != nil {
+				return err
+			}
 		}
-	}
-	return t, t.settle(ctx, func(s status) bool { return s.voters() == nodes && s.Leader != "" })
+		return t.settle(ctx, func(s status) bool { return s.voters() == nodes && s.Leader != "" })
+	})
 }
 
 // join starts a node of memory-graph that joins the others.
@@ -185,7 +182,7 @@ func (n *node) watch(out io.Reader) <-chan string {
 	return ready
 }
 
-func await(ctx context.Context, ready <-chan string, name string) (string, error) {
+func await(ctx context.Context, ready <-chan string, name string, timeout <-chan time.Time) (string, error) {
 	select {
 	case address, ok := <-ready:
 		if ok {
@@ -194,7 +191,7 @@ func await(ctx context.Context, ready <-chan string, name string) (string, error
 		return "", fmt.Errorf("%s ended before it was ready", name)
 	case <-ctx.Done():
 		return "", ctx.Err()
-	case <-time.After(clusterWait):
+	case <-timeout:
 		return "", fmt.Errorf("%s was not ready within %v", name, clusterWait)
 	}
 }
@@ -273,38 +270,31 @@ func pause(ctx context.Context, d time.Duration) {
 }
 
 // etcd starts three nodes of etcd and waits until they have a leader.
-func (b *bench) etcds(ctx context.Context) (_ *trio, err error) {
-	t, err := newTrio(b)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
+func (b *bench) etcds(ctx context.Context) (*trio, error) {
+	return b.startTrio(func(t *trio) (err error) {
+		addresses, err := ports(2 * nodes)
 		if err != nil {
-			err = errors.Join(err, t.stop())
+			return err
 		}
-	}()
-	addresses, err := ports(2 * nodes)
-	if err != nil {
-		return nil, err
-	}
-	var all []string
-	for i := range nodes {
-		all = append(all, fmt.Sprintf("e%d=http://%s", i+1, addresses[nodes+i]))
-	}
-	for i := range nodes {
-		n := &node{name: "e" + strconv.Itoa(i+1), address: addresses[i]}
-		client, peer := "http://"+addresses[i], "http://"+addresses[nodes+i]
-		out, err := t.start(n, b.etcd, []string{
-			"--name", n.name, "--data-dir", filepath.Join(t.folder, n.name), "--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(all, ","),
-		})
-		if err != nil {
-			return nil, err
+		var all []string
+		for i := range nodes {
+			all = append(all, fmt.Sprintf("e%d=http://%s", i+1, addresses[nodes+i]))
 		}
-		t.nodes = append(t.nodes, n)
-		n.watch(out)
-	}
-	return t, t.elect(ctx)
+		for i := range nodes {
+			n := &node{name: "e" + strconv.Itoa(i+1), address: addresses[i]}
+			client, peer := "http://"+addresses[i], "http://"+addresses[nodes+i]
+			out, err := t.start(n, b.etcd, []string{
+				"--name", n.name, "--data-dir", filepath.Join(t.folder, n.name), "--listen-client-urls", client, "--advertise-client-urls", client,
+				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(all, ","),
+			})
+			if err != nil {
+				return err
+			}
+			t.nodes = append(t.nodes, n)
+			n.watch(out)
+		}
+		return t.elect(ctx)
+	})
 }
 
 // elect waits until all nodes of etcd name the same leader.

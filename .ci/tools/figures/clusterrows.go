@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -175,19 +174,15 @@ func (s *session) held(start func(context.Context) (*trio, error), args []string
 }
 
 // alone starts a server of one node.
-func (b *bench) alone(ctx context.Context) (_ *trio, err error) {
-	t, err := newTrio(b)
-	if err != nil {
-		return nil, err
-	}
-	n := &node{name: "n1", folder: filepath.Join(t.folder, "n1")}
-	out, err := t.start(n, b.binary, []string{"server", "--data-dir", n.folder, "--grpc-port", "0", "--metrics-port", "0", "--log-level", "warn"})
-	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(t.folder))
-	}
-	t.nodes, t.leader = []*node{n}, n
-	if n.address, err = await(ctx, n.watch(out), n.name); err != nil {
-		return nil, errors.Join(err, t.stop())
-	}
-	return t, nil
+func (b *bench) alone(ctx context.Context) (*trio, error) {
+	return b.startTrio(func(t *trio) (err error) {
+		n := &node{name: "n1", folder: filepath.Join(t.folder, "n1")}
+		out, err := t.start(n, b.binary, []string{"server", "--data-dir", n.folder, "--grpc-port", "0", "--metrics-port", "0", "--log-level", "warn"})
+		if err != nil {
+			return err
+		}
+		t.nodes, t.leader = []*node{n}, n
+		n.address, err = await(ctx, n.watch(out), n.name, time.After(clusterWait))
+		return err
+	})
 }

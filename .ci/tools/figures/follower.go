@@ -80,7 +80,8 @@ func (t *trio) joinLate(ctx context.Context) (<-chan joining, error) {
 	done := make(chan joining, 1)
 	go func() {
 		var j joining
-		if n.address, j.err = awaitLong(ctx, ready); j.err == nil {
+		// No timeout: it may have much to fetch before it serves.
+		if n.address, j.err = await(ctx, ready, "the new node", nil); j.err == nil {
 			j.err = t.promoted(ctx, n.name)
 		}
 		j.took = time.Since(start)
@@ -102,19 +103,6 @@ func (t *trio) promoted(ctx context.Context, name string) error {
 		}
 	}
 	return errors.Join(ctx.Err(), fmt.Errorf("%s is no voter after %v", name, most))
-}
-
-// awaitLong waits for a node that may have much to fetch before it serves.
-func awaitLong(ctx context.Context, ready <-chan string) (string, error) {
-	select {
-	case address, ok := <-ready:
-		if ok {
-			return address, nil
-		}
-		return "", errors.New("the new node ended before it was ready")
-	case <-ctx.Done():
-		return "", ctx.Err()
-	}
 }
 
 func median(v []float64) float64 {

@@ -95,8 +95,7 @@ func (s *session) check(r result, err error) (result, error) {
 // postgres runs pgbench.
 func (s *session) postgres(args ...string) (result, error) {
 	r, err := s.run(s.bench.pgbench, append(args, "-duration", s.bench.duration.String()), "-data-dir")
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.ExitCode() == exitAbsent {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitAbsent {
 		return r, fmt.Errorf("PostgreSQL is not installed (apt-get install postgresql): %w", errSkipped)
 	}
 	return r, err

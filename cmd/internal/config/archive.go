@@ -72,15 +72,12 @@ func (c *Archive) OpenVault(spool string, onAttempt func(outbound.Attempt)) (vau
 		}
 		return nil, nil, nil
 	}
-	text, err := readKey("vault-api-key-file", c.keyFile, c.keyFromEnv)
+	key, err := readAPIKey("vault", "vault-api-key-file", c.keyFile, c.keyFromEnv)
 	if err != nil {
 		return nil, nil, err
 	}
-	key, err := outbound.NewKey(text)
+	text, err := readKey("archive-key-file", c.archiveKeyFile, c.archiveKeyFromEnv)
 	if err != nil {
-		return nil, nil, fmt.Errorf("vault API key: %w", err)
-	}
-	if text, err = readKey("archive-key-file", c.archiveKeyFile, c.archiveKeyFromEnv); err != nil {
 		return nil, nil, err
 	}
 	if strings.TrimSpace(text) == "" {
@@ -115,16 +112,12 @@ func (c *Archive) NeverExpires() bool {
 func S3Access() s3.Access { return awsenv.Access() }
 
 func (c *Archive) validate() error {
-	var problems []error
-	if c.After < 0 || c.Interval < time.Second {
-		problems = append(problems, fmt.Errorf(
-			"--archive-after is %v, must be at least 0; --archive-interval is %v, must be at least 1s",
-			c.After, c.Interval))
-	}
-	if c.RetentionDays < 0 || c.RetentionDays > vault.MaxRetentionDays {
-		problems = append(problems,
-			fmt.Errorf("--archive-retention-days is %d, must be 0 to %d", c.RetentionDays, vault.MaxRetentionDays))
-	}
+	var problems problemList
+	problems.addIf(c.After < 0 || c.Interval < time.Second,
+		"--archive-after is %v, must be at least 0; --archive-interval is %v, must be at least 1s",
+		c.After, c.Interval)
+	problems.addIf(c.RetentionDays < 0 || c.RetentionDays > vault.MaxRetentionDays,
+		"--archive-retention-days is %d, must be 0 to %d", c.RetentionDays, vault.MaxRetentionDays)
 	if c.URL != "" || c.keyFromEnv+c.archiveKeyFromEnv+c.keyFile+c.archiveKeyFile != "" {
 		v, _, err := c.OpenVault("", nil)
 		if err == nil && v != nil {

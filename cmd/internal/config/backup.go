@@ -46,14 +46,11 @@ func (c *Backups) validate() error {
 		}
 		return nil
 	}
-	var problems []error
-	if c.Interval < time.Second {
-		problems = append(problems, fmt.Errorf("--backup-interval is %v, must be at least 1s", c.Interval))
-	}
-	if c.Keep < 0 || c.KeepAge < 0 {
-		problems = append(problems,
-			fmt.Errorf("--backup-keep is %d and --backup-keep-age %v, both must be at least 0", c.Keep, c.KeepAge))
-	}
+	var problems problemList
+	problems.addIf(c.Interval < time.Second,
+		"--backup-interval is %v, must be at least 1s", c.Interval)
+	problems.addIf(c.Keep < 0 || c.KeepAge < 0,
+		"--backup-keep is %d and --backup-keep-age %v, both must be at least 0", c.Keep, c.KeepAge)
 	d, err := depot.Open(c.To, S3Access())
 	if err != nil {
 		return errors.Join(append(problems, fmt.Errorf("--backup-to: %w", err))...)

@@ -150,29 +150,24 @@ func (c *Config) readKeys(getenv func(string) string) {
 
 // Validate checks what parsing the flags cannot, and reports every problem at once.
 func (c *Config) Validate() error {
-	var problems []error
-	add := func(bad bool, format string, args ...any) {
-		if bad {
-			problems = append(problems, fmt.Errorf(format, args...))
-		}
-	}
+	var problems problemList
 	_, err := parseLevel(c.logLevel)
-	add(err != nil, "--log-level: %w", err)
+	problems.addIf(err != nil, "--log-level: %w", err)
 	for _, l := range []struct {
 		what, host string
 		port       int
 	}{{"grpc", c.GRPCHost, c.GRPCPort}, {"metrics", c.MetricsHost, c.MetricsPort}} {
-		add(l.port < 0 || l.port > math.MaxUint16, "--%s-port: %d is not a valid port: use 0 to 65535", l.what, l.port)
-		add(l.host == "", "--%s-host is empty: use 0.0.0.0 to listen on every address", l.what)
+		problems.addIf(l.port < 0 || l.port > math.MaxUint16, "--%s-port: %d is not a valid port: use 0 to 65535", l.what, l.port)
+		problems.addIf(l.host == "", "--%s-host is empty: use 0.0.0.0 to listen on every address", l.what)
 	}
 	same := c.GRPCPort == c.MetricsPort &&
 		(c.GRPCHost == c.MetricsHost || IsUnspecified(c.GRPCHost) || IsUnspecified(c.MetricsHost))
-	add(c.GRPCPort != 0 && same, "--grpc-port and --metrics-port are both %d", c.GRPCPort)
+	problems.addIf(c.GRPCPort != 0 && same, "--grpc-port and --metrics-port are both %d", c.GRPCPort)
 	// Package cluster reads 0 as "use the default", which would silently ignore the setting.
-	add(c.snapshotThreshold == 0, "--snapshot-threshold is 0, must be at least 1")
-	add(c.snapshotInterval == 0, "--snapshot-interval is 0, must be at least 1ms")
-	add(c.limits.maxLogBytes == 0, "--max-log-bytes is 0, must be at least 1MiB")
-	add(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
+	problems.addIf(c.snapshotThreshold == 0, "--snapshot-threshold is 0, must be at least 1")
+	problems.addIf(c.snapshotInterval == 0, "--snapshot-interval is 0, must be at least 1ms")
+	problems.addIf(c.limits.maxLogBytes == 0, "--max-log-bytes is 0, must be at least 1MiB")
+	problems.addIf(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
 	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(),
 		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
 		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate())...)
@@ -242,4 +237,13 @@ func parseLevel(name string) (hclog.Level, error) {
 func (c *Config) NewLogger(w io.Writer) hclog.Logger {
 	level, _ := parseLevel(c.logLevel) // Validate has checked it
 	return hclog.New(&hclog.LoggerOptions{Name: "memory-graph", Level: level, Output: w, JSONFormat: c.logJSON})
+}
+
+// A problemList collects what is wrong with the settings.
+type problemList []error
+
+func (p *problemList) addIf(bad bool, format string, args ...any) {
+	if bad {
+		*p = append(*p, fmt.Errorf(format, args...))
+	}
 }

@@ -2,12 +2,10 @@ package config
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
 // embeddingKeyVariable is the environment variable that holds the embedding endpoint's API key.
@@ -41,13 +39,11 @@ func (c *Embedding) Endpoint() (rpc.EmbeddingConfig, error) {
 		}
 		return endpoint, nil
 	}
-	text, err := readKey("embedding-api-key-file", c.keyFile, c.keyFromEnv)
+	key, err := readAPIKey("embedding", "embedding-api-key-file", c.keyFile, c.keyFromEnv)
 	if err != nil {
 		return endpoint, err
 	}
-	if endpoint.Key, err = outbound.NewKey(text); err != nil {
-		return endpoint, fmt.Errorf("embedding API key: %w", err)
-	}
+	endpoint.Key = key
 	return endpoint, endpoint.Validate()
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/observatory"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
 // ObservatoryKeyVariable is the environment variable that holds the observatory's API key.
@@ -54,12 +53,9 @@ func (c *Observatory) NewSender(cfg observatory.Config) (*observatory.Sender, er
 	if err != nil {
 		return nil, fmt.Errorf("--observatory-format: %w", err)
 	}
-	text, err := readKey("observatory-api-key-file", c.keyFile, c.keyFromEnv)
+	cfg.Host.Key, err = readAPIKey("observatory", "observatory-api-key-file", c.keyFile, c.keyFromEnv)
 	if err != nil {
 		return nil, err
-	}
-	if cfg.Host.Key, err = outbound.NewKey(text); err != nil {
-		return nil, fmt.Errorf("observatory API key: %w", err)
 	}
 	if c.url == "" {
 		if !cfg.Host.Key.IsZero() {

@@ -199,22 +199,17 @@ func (c *Peers) readSecrets(getenv func(string) string) {
 
 // validate reports every problem at once. Without peers it checks only the node name.
 func (c *Peers) validate(server *Config) error {
-	var problems []error
-	add := func(bad bool, format string, args ...any) {
-		if bad {
-			problems = append(problems, fmt.Errorf(format, args...))
-		}
-	}
-	add(!nodeNamePattern.MatchString(c.NodeID),
+	var problems problemList
+	problems.addIf(!nodeNamePattern.MatchString(c.NodeID),
 		"--node-id %q is not a valid name: use 1 to 63 characters from a-z, 0-9 and inner hyphens", c.NodeID)
 	if !c.Enabled() {
 		return errors.Join(problems...)
 	}
-	add(c.PeerAddr == "", "--peer-addr (PEER_ADDR) is missing: set the address at which other nodes reach this node, "+
+	problems.addIf(c.PeerAddr == "", "--peer-addr (PEER_ADDR) is missing: set the address at which other nodes reach this node, "+
 		"such as --peer-addr 10.0.0.1:%s", DefaultPeerPort)
-	add(c.BootstrapExpect < 0 || c.BootstrapExpect > maxBootstrapExpect,
+	problems.addIf(c.BootstrapExpect < 0 || c.BootstrapExpect > maxBootstrapExpect,
 		"--bootstrap-expect is %d, use 0 to %d", c.BootstrapExpect, maxBootstrapExpect)
-	add(c.BootstrapExpect > 0 && c.ReadReplica,
+	problems.addIf(c.BootstrapExpect > 0 && c.ReadReplica,
 		"--bootstrap-expect and --read-replica are mutually exclusive: a read replica cannot bootstrap a cluster")
 	for _, a := range []struct {
 		flag, value, port string

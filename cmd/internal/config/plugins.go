@@ -59,33 +59,27 @@ func (c *Plugins) addFlags(cmd *cobra.Command) {
 
 // Validate reports every problem at once.
 func (c *Plugins) Validate() error {
-	var problems []error
+	var problems problemList
 	for _, dir := range c.Dirs {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			problems = append(problems, fmt.Errorf("--plugin-dirs: %s is not a readable directory", dir))
 		}
 	}
 	for _, pin := range c.Pins {
-		if !pinPattern.MatchString(pin) {
-			problems = append(problems, fmt.Errorf(
-				"--plugin-sha256 %q: want NAME=SHA256, 64 hex digits; see: memory-graph plugin validate FILE", pin))
-		}
+		problems.addIf(!pinPattern.MatchString(pin),
+			"--plugin-sha256 %q: want NAME=SHA256, 64 hex digits; see: memory-graph plugin validate FILE", pin)
 	}
 	if _, err := c.signers(); err != nil {
 		problems = append(problems, err)
 	}
 	for _, grant := range c.grants {
-		if !grantPattern.MatchString(grant) {
-			problems = append(problems, fmt.Errorf("--plugin-allow %q: want NAME=clock or NAME=random", grant))
-		}
+		problems.addIf(!grantPattern.MatchString(grant),
+			"--plugin-allow %q: want NAME=clock or NAME=random", grant)
 	}
-	if c.Timeout < time.Millisecond {
-		problems = append(problems, fmt.Errorf("--plugin-timeout is %v, must be at least 1ms", c.Timeout))
-	}
-	if c.Memory < mebibyte || c.Memory > module.MaxMemoryMiB*mebibyte {
-		problems = append(problems,
-			fmt.Errorf("--plugin-memory is %v, must be 1MiB to %dMiB", &c.Memory, module.MaxMemoryMiB))
-	}
+	problems.addIf(c.Timeout < time.Millisecond,
+		"--plugin-timeout is %v, must be at least 1ms", c.Timeout)
+	problems.addIf(c.Memory < mebibyte || c.Memory > module.MaxMemoryMiB*mebibyte,
+		"--plugin-memory is %v, must be 1MiB to %dMiB", &c.Memory, module.MaxMemoryMiB)
 	return errors.Join(problems...)
 }
 

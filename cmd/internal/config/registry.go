@@ -33,13 +33,9 @@ func (c *Registry) addFlags(cmd *cobra.Command) {
 // NewClient returns a client of the registry, or nil if none is configured. It sends no request. The client reports
 // each attempt to onAttempt.
 func (c *Registry) NewClient(onAttempt func(outbound.Attempt)) (*registry.Client, error) {
-	text, err := readKey("registry-api-key-file", c.keyFile, c.keyFromEnv)
+	key, err := readAPIKey("registry", "registry-api-key-file", c.keyFile, c.keyFromEnv)
 	if err != nil {
 		return nil, err
-	}
-	key, err := outbound.NewKey(text)
-	if err != nil {
-		return nil, fmt.Errorf("registry API key: %w", err)
 	}
 	if c.url == "" {
 		if !key.IsZero() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
 // newSecretBytes is the number of random bytes in a new secret.
@@ -92,4 +93,17 @@ func readKey(flag, file, fromEnv string) (string, error) {
 		return "", fmt.Errorf("--%s: %w", flag, err)
 	}
 	return text, nil
+}
+
+// readAPIKey is readKey for the API key of an outside service, which errors call what.
+func readAPIKey(what, flag, file, fromEnv string) (outbound.Key, error) {
+	text, err := readKey(flag, file, fromEnv)
+	if err != nil {
+		return outbound.Key{}, err
+	}
+	key, err := outbound.NewKey(text)
+	if err != nil {
+		return key, fmt.Errorf("%s API key: %w", what, err)
+	}
+	return key, nil
 }

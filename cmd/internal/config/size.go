@@ -15,15 +15,14 @@ type reserveSize int64
 
 const autoSize = "auto"
 
-// sizeUnits returns the suffixes of a size, the largest first. Bytes have no suffix.
-func sizeUnits() []struct {
+type sizeUnit struct {
 	name  string
 	bytes int64
-} {
-	return []struct {
-		name  string
-		bytes int64
-	}{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
+}
+
+// sizeUnits returns the suffixes of a size, the largest first. Bytes have no suffix.
+func sizeUnits() []sizeUnit {
+	return []sizeUnit{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
 }
 
 func (s *reserveSize) Type() string { return "size" }

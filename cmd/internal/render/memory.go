@@ -19,12 +19,9 @@ func MemoryPath(namespace []string, key string) string {
 
 // Memory draws all the fields of a memory.
 func Memory(m *pb.Memory) string {
-	expires := ""
-	if m.GetExpiresAt() != nil {
-		expires = Timestamp(m.GetExpiresAt())
-	}
 	return Fields("id", m.GetId(), "namespace", MemoryPath(m.GetNamespace(), ""), "key", m.GetKey(), "version", strconv.FormatInt(m.GetVersion(), 10),
-		"created", Timestamp(m.GetCreatedAt()), "updated", Timestamp(m.GetUpdatedAt()), "expires", expires, "metadata", KeyValues(m.GetMetadata()),
+		"created", Timestamp(m.GetCreatedAt()), "updated", Timestamp(m.GetUpdatedAt()), "expires", Timestamp(m.GetExpiresAt()),
+		"metadata", KeyValues(m.GetMetadata()),
 		"sources", strings.Join(m.GetSourceIds(), "\n"), "supersedes", m.GetSupersedes(), "superseded by", m.GetSupersededBy(),
 		"text", m.GetText(), "json", m.GetJson())
 }

@@ -45,15 +45,8 @@ func KeyValues(m map[string]string) string {
 
 // nodeTime returns the timestamp in a node's record, or else the node's creation time.
 func nodeTime(n *pb.Node) *timestamppb.Timestamp {
-	own := n.GetCreatedAt()
-	for _, t := range []*timestamppb.Timestamp{
-		n.GetPrompt().GetTimestamp(), n.GetResponse().GetTimestamp(), n.GetToolInvocation().GetTimestamp(),
-	} {
-		if t != nil {
-			own = t
-		}
-	}
-	return own
+	return cmp.Or(n.GetPrompt().GetTimestamp(), n.GetResponse().GetTimestamp(), n.GetToolInvocation().GetTimestamp(),
+		n.GetCreatedAt())
 }
 
 // summary returns the main content of a node as one string.

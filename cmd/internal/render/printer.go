@@ -187,9 +187,7 @@ func yamlNode(in *json.Decoder) (*yaml.Node, error) {
 			n.Style = yaml.DoubleQuotedStyle
 		}
 		return n, nil
-	case json.Number:
-		return &yaml.Node{Kind: yaml.ScalarNode, Value: v.String()}, nil
-	case bool:
+	case json.Number, bool:
 		return &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(v)}, nil
 	default:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null"}, nil

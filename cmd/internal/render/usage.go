@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"slices"
@@ -131,10 +132,7 @@ func UsageTable(groupBy []string, reply *pb.UsageResponse) string {
 	for _, r := range reply.GetRows() {
 		labels := make([]string, len(groupBy))
 		for i, dimension := range groupBy {
-			labels[i] = r.GetGroup()[dimension]
-			if labels[i] == "" {
-				labels[i] = "(none)"
-			}
+			labels[i] = cmp.Or(r.GetGroup()[dimension], "(none)")
 		}
 		rows = append(rows, append(labels, figures(r)...))
 	}
