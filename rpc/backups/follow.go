@@ -122,10 +122,8 @@ func (f *Follower) again(err error) bool {
 var errFull = errors.New("a full backup is needed")
 
 func wait(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 	}
 }

@@ -76,10 +76,8 @@ func jitter(d time.Duration) time.Duration {
 
 // pause waits for d, or returns why ctx ended before.
 func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -218,18 +218,9 @@ type tries struct {
 	rests        map[*node]time.Time
 }
 
-func (t *tries) index(n *node) int {
-	for i, o := range t.nodes {
-		if o == n {
-			return i
-		}
-	}
-	return -1
-}
-
 // times is how often the call has tried a node.
 func (t *tries) times(n *node) int {
-	if i := t.index(n); i >= 0 {
+	if i := slices.Index(t.nodes, n); i >= 0 {
 		return t.all[i].Times
 	}
 	return 0
@@ -254,7 +245,7 @@ func (t *tries) unreachable(n *node, err error) {
 }
 
 func (t *tries) note(n *node, err error, times int) {
-	i := t.index(n)
+	i := slices.Index(t.nodes, n)
 	if i < 0 {
 		if len(t.all) == maxTried {
 			t.all, t.nodes = t.all[1:], t.nodes[1:]

@@ -33,14 +33,7 @@ func (r *resolver) run(ctx context.Context) {
 		if pause(ctx, jitter(lookupPause)) != nil {
 			return
 		}
-		timer := time.NewTimer(jitter(r.cfg.Resolve))
-		select {
-		case <-timer.C:
-		case <-r.pool.lost:
-		case <-ctx.Done():
-		}
-		timer.Stop()
-		if ctx.Err() != nil {
+		if await(ctx, r.pool.lost, jitter(r.cfg.Resolve)) != nil || ctx.Err() != nil {
 			return
 		}
 	}

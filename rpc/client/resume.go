@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -98,13 +97,10 @@ func (a *attempt) open(s *stream) error {
 // hold makes the context of an attempt. What it holds is let go of when the attempt or the caller's context ends.
 func (a *attempt) hold(ctx context.Context, k kind) {
 	held, release := a.node.hold(ctx, k)
-	var once sync.Once
-	done := func() {
-		once.Do(func() {
-			release()
-			a.node.pool.release(a.node)
-		})
-	}
+	done := sync.OnceFunc(func() {
+		release()
+		a.node.pool.release(a.node)
+	})
 	detach := context.AfterFunc(ctx, done)
 	a.held, a.release = held, func() {
 		detach()
@@ -122,7 +118,7 @@ func (s *stream) brokenLocked(err error) {
 	a := s.current
 	s.current = nil
 	moved := errors.Is(context.Cause(a.held), errAside)
-	err = a.why(s.ctx, err)
+	err = cutOff(s.ctx, a.held, err)
 	a.release()
 	v := s.judge(a, err)
 	s.call.tries.failed(a.node, err, v.after)
@@ -161,12 +157,12 @@ func (s *stream) brokenLocked(err error) {
 	}
 }
 
-// why is the error of an attempt: when it was cut off here, for what reason.
-func (a *attempt) why(ctx context.Context, err error) error {
-	if ctx.Err() != nil || a.held.Err() == nil {
+// cutOff returns the error of an attempt: err, or the reason for which this client ended held, the attempt's context.
+func cutOff(ctx, held context.Context, err error) error {
+	if ctx.Err() != nil || held.Err() == nil {
 		return err
 	}
-	cut := context.Cause(a.held)
+	cut := context.Cause(held)
 	if errors.Is(cut, ErrClosed) {
 		return status.Error(codes.Canceled, cut.Error())
 	}
@@ -279,6 +275,3 @@ func (p *passage) RecvMsg(m any) error {
 	e.Delivered = p.received
 	return e
 }
-
-// Header is that of the stream of the node.
-func (p *passage) Header() (metadata.MD, error) { return p.ClientStream.Header() }

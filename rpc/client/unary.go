@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -100,14 +99,7 @@ func (a answer) Unwrap() error { return a.error }
 
 // failed reads what came instead of an answer, and draws the conclusions about the node.
 func (a *call) failed(ctx, held context.Context, n *node, sent bool, err error) error {
-	if ctx.Err() == nil && held.Err() != nil {
-		cut := context.Cause(held)
-		code := codes.Unavailable
-		if errors.Is(cut, ErrClosed) {
-			code = codes.Canceled
-		}
-		err = status.Error(code, cut.Error())
-	}
+	err = cutOff(ctx, held, err)
 	v := judge(a.kind, a.key != "", sent, err)
 	a.tries.failed(n, err, v.after)
 	a.lost = a.lost && unknown(status.Code(err)) || v.lost

@@ -71,9 +71,7 @@ func (t *autogenTalk) record(where string, f fields) {
 			continue
 		}
 		b := readBlocks(m["content"], readAutogenBlock)
-		for _, fault := range b.faults {
-			t.problem(here, "%s", fault)
-		}
+		t.faults(here, b)
 		switch m.firstText("type") {
 		case "SystemMessage":
 			system = b.text()

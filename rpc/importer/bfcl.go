@@ -3,14 +3,14 @@ package importer
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
 // bfcl reads multi-turn tasks of the Berkeley Function-Calling Leaderboard. They stand in files that need each other:
@@ -38,11 +38,7 @@ func (bfcl) kind(f fields) lineKind {
 
 func (b bfcl) read(it *item, out *scribe) error {
 	file := &bfclFile{scribe: out, source: it.source, docs: make(map[string][]functionDoc)}
-	for {
-		line, err := it.next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
+	for line, err := range it.values() {
 		if err != nil {
 			return err
 		}
@@ -62,6 +58,7 @@ func (b bfcl) read(it *item, out *scribe) error {
 			return err
 		}
 	}
+	return nil
 }
 
 // A bfclFile is a file that is being read.
@@ -155,11 +152,9 @@ func (b *bfclFile) functions(question fields) ([]functionDoc, error) {
 // parametersOf are the names of a function's parameters, in their order.
 func parametersOf(f fields) []string {
 	var names []string
-	properties := f.object("parameters")["properties"]
-	if len(properties) == 0 || properties[0] != '{' {
-		return nil
+	for name := range rawjson.Members(f.object("parameters")["properties"]) {
+		names = append(names, name)
 	}
-	_ = members(properties, func(name string, _ json.RawMessage) { names = append(names, name) }) // it is valid
 	return names
 }
 

@@ -3,9 +3,7 @@ package importer
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 
@@ -103,7 +101,7 @@ type claudeTask struct {
 func (claudeCode) read(it *item, out *scribe) error {
 	log := &claudeLog{scribe: out, parts: make(map[[2]string][]*claudeLine), results: make(map[[2]string][]*claudeLine),
 		summaries: make(map[string]string), told: make(map[string]bool), seen: make(map[string]bool), sessions: make(map[string]*claudeSession)}
-	if err := log.load(it.next); err != nil {
+	if err := log.load(it); err != nil {
 		return err
 	}
 	for _, line := range log.lines {
@@ -126,13 +124,9 @@ func bookkeeping() []string {
 
 // load takes the lines in. Those that are no messages are counted by their type, and told together; those of a type
 // that is not known are a problem.
-func (l *claudeLog) load(next func() (*item, error)) error {
+func (l *claudeLog) load(file *item) error {
 	others, kinds := make(map[string]int), []string(nil)
-	for {
-		it, err := next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
+	for it, err := range file.values() {
 		if err != nil {
 			return err
 		}

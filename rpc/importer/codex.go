@@ -2,8 +2,6 @@ package importer
 
 import (
 	"cmp"
-	"errors"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,11 +38,7 @@ type codexLog struct {
 
 func (codex) read(it *item, out *scribe) error {
 	log := &codexLog{scribe: out}
-	for {
-		line, err := it.next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
+	for line, err := range it.values() {
 		if err != nil {
 			return err
 		}

@@ -128,10 +128,7 @@ func (f fields) firstText(keys ...string) string {
 }
 
 func (f fields) object(key string) fields {
-	o, err := parseFields(f[key])
-	if err != nil {
-		return nil
-	}
+	o, _ := parseFields(f[key])
 	return o
 }
 

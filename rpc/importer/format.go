@@ -2,8 +2,10 @@ package importer
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 	"strings"
 )
@@ -100,6 +102,18 @@ type item struct {
 	found    *conversation
 	format   Format
 	claim    claim
+}
+
+// values yields the remaining values of a unitFile. An error is the last pair.
+func (it *item) values() iter.Seq2[*item, error] {
+	return func(yield func(*item, error) bool) {
+		for {
+			value, err := it.next()
+			if errors.Is(err, io.EOF) || !yield(value, err) || err != nil {
+				return
+			}
+		}
+	}
 }
 
 // newItem takes a JSON value apart as far as formats need it to recognise it.

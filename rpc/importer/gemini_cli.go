@@ -3,9 +3,7 @@ package importer
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -63,11 +61,7 @@ func (geminiCLILog) read(it *item, out *scribe) error {
 		}
 		maps.Copy(messages[id], m)
 	}
-	for {
-		line, err := it.next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
+	for line, err := range it.values() {
 		if err != nil {
 			return err
 		}

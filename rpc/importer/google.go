@@ -119,12 +119,6 @@ type answerSpec struct {
 	answer fields
 }
 
-func (t *googleTalk) faults(where string, b *blocks) {
-	for _, fault := range b.faults {
-		t.problem(where, "%s", fault)
-	}
-}
-
 // content tells one content: what was asked, or what a model answered, with its calls; and results of calls in both.
 func (t *googleTalk) content(where string, f fields, answers bool, a answerSpec) *responseRef {
 	b := readContent(f)

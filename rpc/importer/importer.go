@@ -147,8 +147,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	}
 	done := run.sender.abort()
 	run.summary.Created, run.summary.Unchanged, run.summary.Updated = done.created, done.unchanged+run.merger.unchanged, run.merger.updated
-	var stopped *Stopped
-	if errors.As(context.Cause(ctx), &stopped) {
+	if stopped, ok := errors.AsType[*Stopped](context.Cause(ctx)); ok {
 		err = stopped
 	}
 	if err != nil {

@@ -244,9 +244,7 @@ func (t *sampleTalk) content(where string, m fields) *blocks {
 		}
 		return false
 	})
-	for _, fault := range b.faults {
-		t.problem(where, "%s", fault)
-	}
+	t.faults(where, b)
 	for i, text := range b.texts {
 		b.texts[i] = t.resolve(where, text)
 	}

@@ -1,10 +1,11 @@
 package importer
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
 // interCode reads results of InterCode: one object whose members, under their numbers, are tasks with a query and what
@@ -35,33 +36,14 @@ func (interCode) read(it *item, out *scribe) error {
 		readInterCode(it.where, "", it.fields, out)
 		return nil
 	}
-	return members(it.raw, func(key string, raw json.RawMessage) {
+	for key, raw := range rawjson.Members(it.raw) {
 		where := fmt.Sprintf("%s, task %q", it.where, cutLong(key))
 		f, err := parseFields(raw)
 		if err != nil {
 			out.problem(where, "%v", err)
-			return
+			continue
 		}
 		readInterCode(where, key, f, out)
-	})
-}
-
-// members tells the members of an object in the order of the file.
-func members(object json.RawMessage, tell func(key string, raw json.RawMessage)) error {
-	in := json.NewDecoder(bytes.NewReader(object))
-	if _, err := in.Token(); err != nil {
-		return err
-	}
-	for in.More() {
-		key, err := in.Token()
-		if err != nil {
-			return err
-		}
-		var raw json.RawMessage
-		if err := in.Decode(&raw); err != nil {
-			return err
-		}
-		tell(key.(string), raw)
 	}
 	return nil
 }

@@ -225,9 +225,6 @@ func firstFields(raw json.RawMessage) fields {
 	if len(list) == 0 {
 		return nil
 	}
-	f, err := parseFields(list[0])
-	if err != nil {
-		return nil
-	}
+	f, _ := parseFields(list[0])
 	return f
 }

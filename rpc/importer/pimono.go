@@ -2,9 +2,7 @@ package importer
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -42,11 +40,7 @@ type piLine struct {
 
 func (piMono) read(it *item, out *scribe) error {
 	var lines []piLine
-	for {
-		line, err := it.next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
+	for line, err := range it.values() {
 		if err != nil {
 			return err
 		}
@@ -168,9 +162,7 @@ func (l *piLog) message(it *item, m fields) {
 		time = l.time(m, "timestamp")
 	}
 	b := readBlocks(m["content"], readPiBlock)
-	for _, fault := range b.faults {
-		l.problem(it.where, "%s", fault)
-	}
+	l.faults(it.where, b)
 	before := l.before(f)
 	switch m.firstText("role") {
 	case "user":

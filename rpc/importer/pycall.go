@@ -83,15 +83,11 @@ func (c pyCall) arguments(parameters []string) (string, bool) {
 }
 
 func listOf(values []json.RawMessage) json.RawMessage {
-	return append(append([]byte{'['}, bytes.Join(asBytes(values), []byte{','})...), ']')
-}
-
-func asBytes(values []json.RawMessage) [][]byte {
-	all := make([][]byte, len(values))
-	for i, v := range values {
-		all[i] = v
+	list := []byte{'['}
+	for _, v := range values {
+		list = append(append(list, v...), ',')
 	}
-	return all
+	return append(bytes.TrimSuffix(list, []byte{','}), ']')
 }
 
 // textJSON is a text as JSON, with no character escaped that need not be.

@@ -84,11 +84,7 @@ func claimsKind(h head, kind func(fields) lineKind) claim {
 // readBenchmark reads a file of a benchmark.
 func readBenchmark(b benchmark, it *item, out *scribe) error {
 	f := &benchmarkFile{benchmark: b, scribe: out, source: it.source, parents: make(map[string]*templateRef)}
-	for {
-		line, err := it.next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
+	for line, err := range it.values() {
 		if err == nil {
 			err = f.line(line)
 		}
@@ -99,6 +95,7 @@ func readBenchmark(b benchmark, it *item, out *scribe) error {
 			return err
 		}
 	}
+	return nil
 }
 
 // A benchmarkFile is a file that is being read.
@@ -257,11 +254,7 @@ func (b *benchmarkFile) modelOf(model string) (json.RawMessage, error) {
 			return nil, err
 		}
 	}
-	name, err := json.Marshal(model)
-	if err != nil {
-		return nil, err
-	}
-	return b.models[string(name)], nil
+	return b.models[string(quote(model))], nil
 }
 
 // besideByID reads the first of the files that is there and returns its lines by the value of a member, as it stands in the

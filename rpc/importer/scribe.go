@@ -129,6 +129,13 @@ func (s *scribe) objects(label string, list []json.RawMessage) iter.Seq2[string,
 	}
 }
 
+// faults reports what could not be read in the blocks of a message.
+func (s *scribe) faults(where string, b *blocks) {
+	for _, fault := range b.faults {
+		s.problem(where, "%s", fault)
+	}
+}
+
 // note tells of lines that are no records by what they are, and so are left out of every file.
 func (s *scribe) note(where, format string, args ...any) {
 	if s.noted != nil {

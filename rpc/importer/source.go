@@ -249,8 +249,7 @@ var (
 
 // withoutPath is the error of a file operation without the path, which whoever reports it names.
 func withoutPath(err error) error {
-	var failed *fs.PathError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		return failed.Err
 	}
 	return err

@@ -72,9 +72,7 @@ func (whoAndWhen) read(it *item, out *scribe) error {
 
 func (t *groupTalk) message(where string, p *promptRef, m fields, custom []pair) {
 	b := readBlocks(m["content"], readAnthropicBlock)
-	for _, fault := range b.faults {
-		t.problem(where, "%s", fault)
-	}
+	t.faults(where, b)
 	if len(b.faults) > 0 && !b.says() {
 		return
 	}

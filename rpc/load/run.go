@@ -373,10 +373,8 @@ func (w *window) end(count int64) { w.took, w.count = time.Since(w.start), w.cou
 
 // await waits for a moment.
 func await(ctx context.Context, at time.Time) {
-	timer := time.NewTimer(time.Until(at))
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(time.Until(at)):
 	case <-ctx.Done():
 	}
 }

@@ -153,8 +153,7 @@ const leaderRetryInterval = 50 * time.Millisecond
 
 // isNotLeader reports whether a request was refused, without effect, because its receiver is not the leader.
 func isNotLeader(err error) bool {
-	var log *rpc.LogError
-	if errors.As(err, &log) {
+	if log, ok := errors.AsType[*rpc.LogError](err); ok {
 		return log.Kind == rpc.NoLeader && log.NotProposed
 	}
 	s, ok := status.FromError(err)
@@ -164,8 +163,7 @@ func isNotLeader(err error) bool {
 // unknownLeaderAsNotLeader makes "unknown member" retryable. A joining node learns the leader's id before the cluster
 // configuration. That is transient, and the caller did not name that member.
 func unknownLeaderAsNotLeader(err error) error {
-	var member *rpc.MemberError
-	if errors.As(err, &member) && member.Reason == rpc.ReasonUnknownMember {
+	if member, ok := errors.AsType[*rpc.MemberError](err); ok && member.Reason == rpc.ReasonUnknownMember {
 		return notLeader()
 	}
 	return err

@@ -86,8 +86,7 @@ func (a *localAdmin) TransferLeader(ctx context.Context, nodeID string) (*pb.Clu
 // memberStateError reports an operation that the member's current state does not allow. A *cluster.Error stays a log
 // error.
 func memberStateError(nodeID string, err error) error {
-	var known *cluster.Error
-	if errors.As(err, &known) {
+	if _, ok := errors.AsType[*cluster.Error](err); ok {
 		return LogError(err)
 	}
 	return &rpc.MemberError{Reason: rpc.ReasonMemberState, NodeID: nodeID, Err: err}
@@ -131,8 +130,7 @@ func (a *localAdmin) Digest(ctx context.Context, req *pb.ClusterDigestRequest) (
 	default:
 		return a.currentDigest(ctx, req.GetMinRevision())
 	}
-	var none *cluster.ErrNoMark
-	if errors.As(err, &none) {
+	if _, ok := errors.AsType[*cluster.ErrNoMark](err); ok {
 		id := a.node.Identity().NodeID
 		return nil, memberStateError(id, fmt.Errorf("%s has no digest for revision %d", id, req.GetRevision()))
 	}

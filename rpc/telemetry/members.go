@@ -36,76 +36,52 @@ type Member struct {
 	Silence time.Duration
 }
 
-// memberMetrics ask the node when they are scraped.
-type memberMetrics struct {
-	read                                            func() (Members, error)
-	leads, known, term, committed, applied, contact *prometheus.Desc
-	members, forwarded, readIndexes, quarantined    *prometheus.Desc
-	lag, silence, expires                           *prometheus.Desc
-}
-
-func newMemberMetrics(read func() (Members, error)) *memberMetrics {
-	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc(namespace+"_cluster_"+name, help+" As seen by this node.", labels, nil)
+// newMemberMetrics asks the node at each scrape. A failure spoils these metrics, not the scrape.
+func newMemberMetrics(read func() (Members, error)) *collector {
+	c := &collector{prefix: "cluster_", note: " As seen by this node."}
+	leads := c.desc("leads", "1 while this node is the leader.")
+	known := c.desc("leader_known", "1 while there is a leader.")
+	term := c.desc("term", "Current Raft term.")
+	committed := c.desc("committed_index", "Index of the last committed log entry.")
+	applied := c.desc("applied_index", "Index of the last applied log entry.")
+	contact := c.desc("leader_contact_seconds", "Time since the last contact with the leader; 0 on the leader, absent before the first contact.")
+	members := c.desc("members", "Members of the configuration, by role.", "role")
+	forwarded := c.desc("commands_forwarded_total", "Commands that this node forwarded to the leader, including retries.")
+	readIndexes := c.desc("read_indexes_answered_total", "Read index requests from followers that this node answered as the leader.")
+	quarantined := c.desc("quarantined", "1 while this node is quarantined because its state differs from the majority's; it serves no requests.")
+	lag := c.desc("member_lag", "Log entries that a member has not acknowledged. Reported by the leader.", "member")
+	silence := c.desc("member_silence_seconds", "Time since the leader sent the last request that a member answered, or since it became leader. Reported by the leader.", "member")
+	expires := prometheus.NewDesc(namespace+"_peer_certificate_expiry_timestamp_seconds",
+		"Expiry time of this node's peer certificate, in Unix seconds; absent if it is derived from the cluster secret and never expires.", nil, nil)
+	c.descs = append(c.descs, expires)
+	c.collect = func(to sink) {
+		now, err := read()
+		if err != nil {
+			to <- prometheus.NewInvalidMetric(leads, err)
+			return
+		}
+		to.gauge(leads, truth(now.Leads))
+		to.gauge(known, truth(now.HasLeader))
+		to.gauge(term, float64(now.Term))
+		to.gauge(committed, float64(now.Committed))
+		to.gauge(applied, float64(now.Applied))
+		if now.Contact >= 0 {
+			to.gauge(contact, now.Contact.Seconds())
+		}
+		to.gauge(members, float64(now.Voters), "voter")
+		to.gauge(members, float64(now.NonVoters), "non-voter")
+		to.counter(forwarded, float64(now.Forwarded))
+		to.counter(readIndexes, float64(now.ReadIndexes))
+		to.gauge(quarantined, truth(now.Quarantined))
+		for _, other := range now.Others {
+			to.gauge(lag, float64(other.Lag), other.ID)
+			to.gauge(silence, other.Silence.Seconds(), other.ID)
+		}
+		if !now.CertificateExpires.IsZero() {
+			to.gauge(expires, float64(now.CertificateExpires.Unix()))
+		}
 	}
-	return &memberMetrics{
-		read:      read,
-		leads:     desc("leads", "1 while this node is the leader."),
-		known:     desc("leader_known", "1 while there is a leader."),
-		term:      desc("term", "Current Raft term."),
-		committed: desc("committed_index", "Index of the last committed log entry."),
-		applied:   desc("applied_index", "Index of the last applied log entry."),
-		contact:   desc("leader_contact_seconds", "Time since the last contact with the leader; 0 on the leader, absent before the first contact."),
-		members:   desc("members", "Members of the configuration, by role.", "role"),
-
-		forwarded:   desc("commands_forwarded_total", "Commands that this node forwarded to the leader, including retries."),
-		readIndexes: desc("read_indexes_answered_total", "Read index requests from followers that this node answered as the leader."),
-		quarantined: desc("quarantined", "1 while this node is quarantined because its state differs from the majority's; it serves no requests."),
-		lag:         desc("member_lag", "Log entries that a member has not acknowledged. Reported by the leader.", "member"),
-		silence:     desc("member_silence_seconds", "Time since the leader sent the last request that a member answered, or since it became leader. Reported by the leader.", "member"),
-		expires: prometheus.NewDesc(namespace+"_peer_certificate_expiry_timestamp_seconds",
-			"Expiry time of this node's peer certificate, in Unix seconds; absent if it is derived from the cluster secret and never expires.", nil, nil),
-	}
-}
-
-// Describe tells Prometheus what comes.
-func (m *memberMetrics) Describe(to chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{m.leads, m.known, m.term, m.committed, m.applied, m.contact, m.members,
-		m.forwarded, m.readIndexes, m.quarantined, m.lag, m.silence, m.expires} {
-		to <- desc
-	}
-}
-
-// Collect asks the node. One that cannot tell spoils these figures, not the scrape.
-func (m *memberMetrics) Collect(to chan<- prometheus.Metric) {
-	now, err := m.read()
-	if err != nil {
-		to <- prometheus.NewInvalidMetric(m.leads, err)
-		return
-	}
-	gauge := func(desc *prometheus.Desc, value float64, labels ...string) {
-		to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
-	}
-	gauge(m.leads, truth(now.Leads))
-	gauge(m.known, truth(now.HasLeader))
-	gauge(m.term, float64(now.Term))
-	gauge(m.committed, float64(now.Committed))
-	gauge(m.applied, float64(now.Applied))
-	if now.Contact >= 0 {
-		gauge(m.contact, now.Contact.Seconds())
-	}
-	gauge(m.members, float64(now.Voters), "voter")
-	gauge(m.members, float64(now.NonVoters), "non-voter")
-	to <- prometheus.MustNewConstMetric(m.forwarded, prometheus.CounterValue, float64(now.Forwarded))
-	to <- prometheus.MustNewConstMetric(m.readIndexes, prometheus.CounterValue, float64(now.ReadIndexes))
-	gauge(m.quarantined, truth(now.Quarantined))
-	for _, other := range now.Others {
-		gauge(m.lag, float64(other.Lag), other.ID)
-		gauge(m.silence, other.Silence.Seconds(), other.ID)
-	}
-	if !now.CertificateExpires.IsZero() {
-		gauge(m.expires, float64(now.CertificateExpires.Unix()))
-	}
+	return c
 }
 
 // truth is 1 or 0.

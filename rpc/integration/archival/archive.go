@@ -75,8 +75,9 @@ type Config struct {
 // An Archiver archives and restores sessions. Its methods may be called concurrently and on any member. If two callers
 // work on the same session, one of them gets a conflict error.
 type Archiver struct {
-	config   Config
-	policies policies
+	config Config
+	// policies caches a [named] for each policy id.
+	policies sync.Map
 	// vaultChecked is set once checkVault has found one of the graph's archives in the vault.
 	vaultChecked atomic.Bool
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -24,53 +23,27 @@ func policyOf(ctx context.Context, p *logpb.RetentionPolicy) vault.Policy {
 	return vault.Policy{PolicyID: tenantctx.Prefix(ctx) + p.Name, RetentionDays: int(p.Days), ComplianceLevel: p.Level}
 }
 
-// policies caches the policies created in the vault and their ids there.
-type policies struct {
-	mu    sync.Mutex
-	known map[string]named
-}
-
+// A named is a policy that was created in the vault, with its id there.
 type named struct {
 	policy vault.Policy
 	id     string
 }
 
-func (p *policies) of(name string) (named, bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	n, ok := p.known[name]
-	return n, ok
-}
-
-func (p *policies) set(name string, n named) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.known == nil {
-		p.known = map[string]named{}
-	}
-	p.known[name] = n
-}
-
-func (p *policies) forget(name string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.known, name)
-}
-
 // applyPolicy applies a policy to an archive, first creating or updating the policy in the vault if needed.
 func (a *Archiver) applyPolicy(ctx context.Context, vaultID string, p vault.Policy) (err error) {
 	defer func() { a.config.Done("policy", err) }()
-	n, ok := a.policies.of(p.PolicyID)
+	cached, _ := a.policies.Load(p.PolicyID)
+	n, ok := cached.(named)
 	if !ok || n.policy != p {
 		id, err := a.config.Vault.CreatePolicy(ctx, p)
 		if err != nil {
 			return fmt.Errorf("retention policy %s: %w", p.PolicyID, err)
 		}
 		n = named{p, id}
-		a.policies.set(p.PolicyID, n)
+		a.policies.Store(p.PolicyID, n)
 	}
 	if err := a.config.Vault.ApplyPolicy(ctx, vaultID, n.id); err != nil {
-		a.policies.forget(p.PolicyID) // the vault may have lost it
+		a.policies.Delete(p.PolicyID) // the vault may have lost it
 		return fmt.Errorf("retention policy %s: %w", p.PolicyID, err)
 	}
 	return nil

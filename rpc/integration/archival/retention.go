@@ -55,14 +55,7 @@ var (
 // Run deletes the expired sessions of all tenants, shortly after it starts and then once per interval, until ctx is
 // done.
 func (r *Retention) Run(ctx context.Context) {
-	timer := time.NewTimer(min(firstSweepDelay, r.Interval))
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return
-		}
+	for pause := min(firstSweepDelay, r.Interval); sleep(ctx, pause); {
 		began := time.Now()
 		deleted, failed := 0, 0
 		err := eachTenant(ctx, r.Sessions, func(ctx context.Context) error {
@@ -76,11 +69,10 @@ func (r *Retention) Run(ctx context.Context) {
 		if deleted+failed > 0 || err != nil && ctx.Err() == nil {
 			r.Logger.Info("deleted sessions past their retention period", "deleted", deleted, "failed", failed, "error", err)
 		}
-		pause := r.Interval
+		pause = r.Interval
 		if err != nil {
 			pause = min(retryDelay, pause)
 		}
-		timer.Reset(pause)
 	}
 }
 

@@ -23,15 +23,8 @@ const (
 // Run garbage-collects the vault and archives the idle sessions of all tenants, shortly after it starts and then once
 // per interval, until ctx is done.
 func (a *Archiver) Run(ctx context.Context) {
-	timer := time.NewTimer(min(firstSweepDelay, a.config.Interval))
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return
-		}
-		pause := a.config.Interval
+	for pause := min(firstSweepDelay, a.config.Interval); sleep(ctx, pause); {
+		pause = a.config.Interval
 		if err := eachTenant(ctx, a.config.Graph, a.Tidy); err != nil && ctx.Err() == nil {
 			a.config.Logger.Warn("vault garbage collection failed", "error", err)
 		}
@@ -47,7 +40,6 @@ func (a *Archiver) Run(ctx context.Context) {
 			pause = min(retryDelay, pause)
 			a.config.Logger.Warn("archival of idle sessions stopped early", "retry_in", pause, "error", err)
 		}
-		timer.Reset(pause)
 	}
 }
 
@@ -164,4 +156,14 @@ func isSessionError(err error) bool {
 	var refusal *graph.Error
 	return errors.As(err, &refusal) && refusal.Reason != graph.ReasonAwaited || errors.Is(err, errConcurrentArchival) || outbound.Refused(err) || errors.Is(err, archive.ErrDamaged) ||
 		errors.Is(err, vault.ErrConflict) || errors.Is(err, vault.ErrNotFound) || errors.Is(err, vault.ErrHeld)
+}
+
+// sleep waits for d, and reports false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

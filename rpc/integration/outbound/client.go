@@ -174,8 +174,7 @@ func (r *Request) repeatable() bool {
 // come back together; a host that asks for longer gets it, or is left alone.
 func pause(repeated int, err error) (time.Duration, bool) {
 	length := rand.N(min(maxPause, firstPause<<min(repeated, 16)))
-	var s *StatusError
-	if errors.As(err, &s) {
+	if s, ok := errors.AsType[*StatusError](err); ok {
 		length = max(length, s.RetryAfter)
 	}
 	return length, passing(err) && length <= maxPause
@@ -282,8 +281,7 @@ func (c *Client) unanswered(caller context.Context, err error) error {
 
 // withoutURL drops the URL from an error of net/http: it has ids of people's sessions in it.
 func withoutURL(err error) error {
-	var with *url.Error
-	if errors.As(err, &with) {
+	if with, ok := errors.AsType[*url.Error](err); ok {
 		return with.Err
 	}
 	return err

@@ -46,15 +46,9 @@ func (e *StatusError) Error() string {
 // Refused says whether the host has refused for good: the same request will not do better later. A missing right or a wrong key is
 // none of it: the operator sets it right.
 func Refused(err error) bool {
-	var s *StatusError
-	if !errors.As(err, &s) || s.Status/100 != 4 {
-		return false
-	}
-	switch s.Status {
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests:
-		return false
-	}
-	return true
+	s, ok := errors.AsType[*StatusError](err)
+	return ok && s.Status/100 == 4 && !retryableStatus(s.Status) &&
+		s.Status != http.StatusUnauthorized && s.Status != http.StatusForbidden
 }
 
 // refusal reads a reply that is no success.
@@ -111,10 +105,8 @@ func (c Config) final(err error) bool {
 
 // wait ends after the pause or with the context.
 func wait(ctx context.Context, pause time.Duration) error {
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(pause):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
@@ -88,8 +89,7 @@ func (c *Client) RegisterSession(ctx context.Context, s Session) error {
 // ForgetSession has the registry delete what it knows of a session, and says whether it can: the route is ours, and others may lack it.
 func (c *Client) ForgetSession(ctx context.Context, id string) (can bool, err error) {
 	err = c.host.Do(ctx, outbound.Request{Operation: "forget_session", Method: http.MethodDelete, Path: "/api/v1/sessions/" + url.PathEscape(tenantctx.Prefix(ctx)+id)})
-	var said *outbound.StatusError
-	if errors.As(err, &said) && (said.Status == http.StatusNotFound || said.Status == http.StatusMethodNotAllowed || said.Status == http.StatusNotImplemented) {
+	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented) {
 		if err = c.confirm(ctx, err); err == nil {
 			return false, nil
 		}
@@ -112,8 +112,7 @@ func (c *Client) confirm(ctx context.Context, response error) error {
 
 // confirmNotFound returns err, but replaces a 404 that may not have come from the registry.
 func (c *Client) confirmNotFound(ctx context.Context, err error) error {
-	var status *outbound.StatusError
-	if errors.As(err, &status) && status.Status == http.StatusNotFound {
+	if hasStatus(err, http.StatusNotFound) {
 		return cmp.Or(c.confirm(ctx, err), err)
 	}
 	return err
@@ -132,4 +131,9 @@ func (c *Client) Usage(ctx context.Context, sessionID string) (Usage, error) {
 	r := outbound.Request{Operation: "get_usage", Method: http.MethodGet, Path: "/api/v1/usage/" + url.PathEscape(tenantctx.Prefix(ctx)+sessionID)}
 	err := c.confirmNotFound(ctx, c.host.JSON(ctx, r, nil, &u))
 	return u, err
+}
+
+func hasStatus(err error, statuses ...int) bool {
+	s, ok := errors.AsType[*outbound.StatusError](err)
+	return ok && slices.Contains(statuses, s.Status)
 }

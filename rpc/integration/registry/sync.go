@@ -133,8 +133,7 @@ func (b *batch) pass(err error) error {
 	if !outbound.Refused(err) {
 		return err
 	}
-	var s *outbound.StatusError
-	if errors.As(err, &s) && (s.Status == http.StatusNotFound || s.Status == http.StatusMethodNotAllowed) {
+	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) {
 		b.missing.Store(true)
 	}
 	b.refused.Add(1)

@@ -92,8 +92,7 @@ func (t *together) send(ctx context.Context, own *handed, batch []*handed) {
 		items[i] = h.item
 	}
 	for i, r := range t.storeBatch(ctx, items) {
-		var said *outbound.StatusError
-		if errors.As(r.Err, &said) && said.Status != http.StatusTooManyRequests {
+		if said, ok := errors.AsType[*outbound.StatusError](r.Err); ok && said.Status != http.StatusTooManyRequests {
 			t.alone.Store(true)
 		}
 		if r.Err != nil {

@@ -23,8 +23,7 @@ func invalidField(path, format string, args ...any) error {
 // explainJSON returns the refusal of a body that protojson could not decode into m, which is at path in the request.
 // protojson reports a line and a column, so this function decodes the fields one by one to name the wrong one.
 func explainJSON(data []byte, m protoreflect.Message, path string, cause error) error {
-	var syntax *json.SyntaxError
-	if errors.As(json.Unmarshal(data, new(json.RawMessage)), &syntax) {
+	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(data, new(json.RawMessage))); ok {
 		return invalidBody("JSON", fmt.Errorf("%w, at byte %d", syntax, syntax.Offset))
 	}
 	if data[0] != '{' {
