@@ -27,7 +27,7 @@ func (p *program) newUsageCommand() *cobra.Command {
 	req := &pb.UsageRequest{}
 	var by, metadata []string
 	var after, before, session string
-	cmd := p.client(verb{
+	return p.topLevelClient(verb{
 		use: "usage", short: "Show calls, tokens, cost, latency and failures by model, agent, tool or time", args: cobra.NoArgs,
 		formats: []render.Format{render.FormatCSV},
 		long: `usage sums the model calls and tool invocations in the graph, by their own timestamps. Deleted and archived
@@ -72,8 +72,6 @@ else from the built-in list prices.`,
 			return c.showUsage(ctx, req)
 		},
 	})
-	cmd.GroupID = groupClient
-	return cmd
 }
 
 // dimensions returns the values of --by as the server spells them in its groups.

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func batchCases() []Case {
@@ -58,9 +59,7 @@ func batchReferences(t *testing.T, e *Env) {
 	wantEqual(t, "INHERITS", parent, e.onlyEdge(t, made[7].GetId(), out, graphpb.EdgeType_EDGE_TYPE_INHERITS).GetToNodeId())
 
 	late := unique("late")
-	refusal(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-		responseNode("", late, "refers to a later node"), promptNode(late, session, "x"),
-	}}))(t, codes.NotFound, late)
+	refusal(e.tryBatch(t.Context(), responseNode("", late, "refers to a later node"), promptNode(late, session, "x")))(t, codes.NotFound, late)
 }
 
 func batchNone(t *testing.T, e *Env) {
@@ -74,15 +73,11 @@ func batchNone(t *testing.T, e *Env) {
 		codes.AlreadyExists:   promptNode(made.prompts[0].GetId(), id, "x"),
 	}
 	for code, node := range bad {
-		refusal(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-			agentNode(first, "a"), promptNode("", id, "fine"), node, agentNode("", "b"),
-		}}))(t, code)
+		refusal(e.tryBatch(t.Context(), agentNode(first, "a"), promptNode("", id, "fine"), node, agentNode("", "b")))(t, code)
 		refusal(e.Graph.GetNode(t.Context(), &graphpb.GetNodeRequest{NodeId: first}))(t, codes.NotFound)
 	}
 	twice := unique("twice")
-	refusal(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-		agentNode(twice, "a"), agentNode(twice, "b"),
-	}}))(t, codes.AlreadyExists, twice)
+	refusal(e.tryBatch(t.Context(), agentNode(twice, "a"), agentNode(twice, "b")))(t, codes.AlreadyExists, twice)
 	wantEqual(t, "nodes of the session", int64(4), e.query(t, &graphpb.QueryRequest{SessionId: &id}).GetTotalCount())
 	wantEqual(t, "session", before, e.getSession(t, id))
 	next := e.prompt(t, id, "next")
@@ -92,10 +87,7 @@ func batchNone(t *testing.T, e *Env) {
 
 func batchLimits(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	nodes := make([]*graphpb.Node, 1000)
-	for i := range nodes {
-		nodes[i] = promptNode("", session, fmt.Sprint("question ", i))
-	}
+	nodes := promptNodes(session, 1000)
 	over := append(append([]*graphpb.Node(nil), nodes...), agentNode("", "one too many"))
 	invalid(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: over}))(t, "nodes")
 	wantEqual(t, "nodes after the refusal", int64(1), e.query(t, &graphpb.QueryRequest{SessionId: &session}).GetTotalCount())
@@ -103,7 +95,7 @@ func batchLimits(t *testing.T, e *Env) {
 	all := e.query(t, &graphpb.QueryRequest{SessionId: &session, Limit: 10_000})
 	wantEqual(t, "total", int64(1001), all.GetTotalCount())
 	wantEqual(t, "newest first", reversed(recordIDs(made)), recordIDs(all.GetNodes())[:1000])
-	invalid(e.Graph.BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{nil}}))(t, "nodes")
+	invalid(e.tryBatch(t.Context(), nil))(t, "nodes")
 }
 
 func batchSessions(t *testing.T, e *Env) {

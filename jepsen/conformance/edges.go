@@ -7,8 +7,10 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 const (
@@ -58,18 +60,15 @@ func edgeTable(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
 	first := e.prompt(t, session, "q1")
 	second := e.prompt(t, session, "q2")
-	response := must(e.Graph.AddResponse(ctx, &graphpb.AddResponseRequest{
-		PromptId: second.GetId(), Content: "a", TokenUsage: usage(),
-		Metadata: &graphpb.ResponseMetadata{Model: "gpt-4", LatencyMs: 1234},
-	}))(t)
+	response := must(e.tryResponse(ctx, second.GetId(), "a", &graphpb.ResponseMetadata{Model: "gpt-4", LatencyMs: 1234}))(t)
 	plain := e.response(t, first.GetId(), "a")
 	pending := e.tool(t, response.GetId(), "pending")
-	failed := must(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
+	failed := must(e.tryTool(ctx, &graphpb.ToolInvocationNode{
 		ResponseId: response.GetId(), ToolName: "x", Status: "FAILED",
-	}}))(t)
-	done := must(e.Graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
+	}))(t)
+	done := must(e.tryTool(ctx, &graphpb.ToolInvocationNode{
 		ResponseId: response.GetId(), ToolName: "x", Status: "success",
-	}}))(t)
+	}))(t)
 	delta := second.GetTimestamp().AsTime().Sub(first.GetTimestamp().AsTime()).Milliseconds()
 
 	e.wantEdges(t, first.GetId(), "BELONGS_TO session map[]")
@@ -103,7 +102,7 @@ func (e *Env) wantEdges(t *testing.T, from string, want ...string) {
 		words := strings.SplitN(w, " ", 3)
 		shapes = append(shapes, words[0]+" "+words[2])
 	}
-	wantUnordered(t, "edges of "+from, shapes, got, func(s string) string { return s })
+	wantUnordered(t, "edges of "+from, shapes, got)
 }
 
 func followsDelta(t *testing.T, e *Env) {
@@ -122,9 +121,7 @@ func instantiateEdges(t *testing.T, e *Env) {
 		Name: "greeting", TemplateText: "Hey {{name}}, {{mood}}", Version: "2.1.0",
 		Variables: []*graphpb.VariableSpec{{Name: "name", Required: true}, {Name: "mood"}},
 	})
-	prompt := must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-		TemplateId: template.GetId(), SessionId: session, VariableValues: map[string]string{"name": "Al \"x\"\n", "mood": "fine"},
-	}))(t)
+	prompt := must(e.tryInstantiate(t.Context(), template.GetId(), session, map[string]string{"name": "Al \"x\"\n", "mood": "fine"}))(t)
 	wantEqual(t, "session", session, e.onlyEdge(t, prompt.GetId(), outgoing, belongsTo).GetToNodeId())
 	wantEqual(t, "prompt before", before.GetId(), e.onlyEdge(t, prompt.GetId(), outgoing, follows).GetToNodeId())
 	edge := e.onlyEdge(t, prompt.GetId(), outgoing, instantiates)
@@ -158,9 +155,9 @@ func inheritsEdge(t *testing.T, e *Env) {
 		e.onlyEdge(t, grandchild.GetId(), outgoing, inherits).GetProperties()["inheritance_depth"])
 	wantEqual(t, "metadata", map[string]string{"parent_id": root.GetId(), "kept": "yes"}, child.GetMetadata())
 	agent := e.agent(t, "no template").GetId()
-	_, err := e.Graph.CreateTemplate(t.Context(), &graphpb.CreateTemplateRequest{Template: &graphpb.TemplateNode{
+	_, err := e.tryTemplate(t.Context(), &graphpb.TemplateNode{
 		Name: "n", TemplateText: "t", Metadata: map[string]string{"parent_id": agent},
-	}})
+	})
 	if err == nil {
 		t.Error("a template inherits from an agent")
 	}
@@ -212,14 +209,12 @@ func edgeMatrix(t *testing.T, e *Env) {
 		kind := graphpb.EdgeType(kind)
 		for from, fromID := range ids {
 			for to, toID := range ids {
-				_, err := e.Graph.CreateEdge(t.Context(), &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
-					Type: kind, FromNodeId: fromID, ToNodeId: toID,
-				}})
+				_, err := e.tryEdge(t.Context(), kind, fromID, toID)
 				want := codes.InvalidArgument
 				if kind == references || strings.Contains(" "+fits[kind]+" ", " "+from+">"+to+" ") {
 					want = codes.OK
 				}
-				if got := codeOf(err); got != want {
+				if got := status.Code(err); got != want {
 					t.Errorf("%v from %s to %s: %v, want %v", kind, from, to, got, want)
 				}
 			}

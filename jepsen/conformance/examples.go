@@ -5,8 +5,9 @@ import (
 	"sync"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // exampleCases are everyday scenarios that no other case covers.
@@ -75,9 +76,7 @@ func exampleConcurrent(t *testing.T, e *Env) {
 		if err != nil {
 			return err
 		}
-		prompt, err := e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-			SessionId: session.GetId(), Content: fmt.Sprint("question ", i),
-		})
+		prompt, err := e.tryPrompt(t.Context(), session.GetId(), fmt.Sprint("question ", i), nil)
 		mu.Lock()
 		defer mu.Unlock()
 		seen[session.GetId()], seen[prompt.GetId()] = true, true
@@ -103,14 +102,11 @@ func exampleReads(t *testing.T, e *Env) {
 
 func exampleFifty(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	var ids []string
-	for i := range 50 {
-		ids = append(ids, e.prompt(t, session, fmt.Sprint("question ", i)).GetId())
-	}
+	ids := e.prompts(t, session, 50)
 	got := must(e.Graph.BatchGetNodes(t.Context(), &graphpb.BatchGetNodesRequest{NodeIds: ids}))(t)
 	wantEqual(t, "ids", ids, recordIDs(got.GetNodes()))
 	for i, node := range got.GetNodes() {
-		wantEqual(t, "content", fmt.Sprint("question ", i), node.GetPrompt().GetContent())
+		wantEqual(t, "content", fmt.Sprint("q", i), node.GetPrompt().GetContent())
 	}
 }
 
@@ -133,10 +129,7 @@ func (e *Env) thread(t *testing.T, newest string) []string {
 
 func exampleThread(t *testing.T, e *Env) {
 	session := e.session(t).GetId()
-	var ids []string
-	for i := range 6 {
-		ids = append(ids, e.prompt(t, session, fmt.Sprint("q", i)).GetId())
-	}
+	ids := e.prompts(t, session, 6)
 	wantEqual(t, "chain", reversed(ids), e.thread(t, ids[5]))
 	prompts := e.query(t, &graphpb.QueryRequest{SessionId: &session, NodeType: graphpb.NodeType_NODE_TYPE_PROMPT.Enum()})
 	wantEqual(t, "query", reversed(ids), recordIDs(prompts.GetNodes()))
@@ -161,9 +154,7 @@ func exampleTemplate(t *testing.T, e *Env) {
 		"Hey Alice, welcome to Paris!": {"name": "Alice"},
 		"Hey Bob, welcome to Rome!":    {"name": "Bob", "place": "Rome"},
 	} {
-		prompt := must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{
-			TemplateId: template.GetId(), SessionId: session, VariableValues: values,
-		}))(t)
+		prompt := must(e.tryInstantiate(t.Context(), template.GetId(), session, values))(t)
 		wantEqual(t, "content", want, e.node(t, prompt.GetId()).GetPrompt().GetContent())
 		wantEqual(t, "session", session, prompt.GetSessionId())
 	}
@@ -174,11 +165,9 @@ func exampleTools(t *testing.T, e *Env) {
 	response := e.response(t, e.prompt(t, e.session(t).GetId(), "q").GetId(), "")
 	var ids []string
 	for i := range 4 {
-		tool := must(e.Graph.AddToolInvocation(t.Context(), &graphpb.AddToolInvocationRequest{
-			ToolInvocation: &graphpb.ToolInvocationNode{
-				ResponseId: response.GetId(), ToolName: fmt.Sprint("tool", i), Parameters: fmt.Sprintf(`{"n":%d}`, i),
-				RetryCount: int32(i), Status: "running", DurationMs: int64(i) * 100,
-			},
+		tool := must(e.tryTool(t.Context(), &graphpb.ToolInvocationNode{
+			ResponseId: response.GetId(), ToolName: fmt.Sprint("tool", i), Parameters: fmt.Sprintf(`{"n":%d}`, i),
+			RetryCount: int32(i), Status: "running", DurationMs: int64(i) * 100,
 		}))(t)
 		wantEqual(t, "retry_count", int32(i), e.node(t, tool.GetId()).GetToolInvocation().GetRetryCount())
 		ids = append(ids, tool.GetId())

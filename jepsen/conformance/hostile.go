@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // allCalls are those of the two services of the contract.
@@ -34,8 +35,6 @@ func hostileCases() []Case {
 		{Name: "unknown_fields_are_dropped", Section: "encoding", Run: unknownFields, Calls: []string{addPrompt, getNode}},
 	}
 }
-
-func codeOf(err error) codes.Code { return status.Code(err) }
 
 // basis is a small graph with the requests that work on it.
 type basis struct {
@@ -185,7 +184,7 @@ func hostileFields(t *testing.T, e *Env) {
 				sent++
 				err := m.send(t.Context(), own.Conn, mutant.request)
 				what := fmt.Sprintf("%s of base %d with %s", m.name, i, mutant.name)
-				if !rawcall.Precise(codeOf(err)) {
+				if !rawcall.Precise(status.Code(err)) {
 					t.Errorf("%s: %v", what, err)
 				}
 				after := own.footprint(t)
@@ -194,7 +193,7 @@ func hostileFields(t *testing.T, e *Env) {
 				}
 				before = after
 			}
-			if err := m.send(t.Context(), own.Conn, base); !rawcall.Precise(codeOf(err)) {
+			if err := m.send(t.Context(), own.Conn, base); !rawcall.Precise(status.Code(err)) {
 				t.Errorf("%s of base %d after all that: %v", m.name, i, err)
 			}
 			before = own.footprint(t)
@@ -204,31 +203,26 @@ func hostileFields(t *testing.T, e *Env) {
 }
 
 func hostileText(t *testing.T, e *Env) {
-	own := e.own(t)
-	before := own.footprint(t)
-	for _, m := range methods(t) {
-		texts := badTexts(m.input)
-		if len(texts) == 0 {
-			texts = []wire{{name: "open group", bytes: []byte{0x0b}}}
+	wantUndecodable(t, e, func(m method) []wire {
+		if texts := badTexts(m.input); len(texts) > 0 {
+			return texts
 		}
-		for _, text := range texts {
-			err := m.sendRaw(t.Context(), own.Raw, text.bytes)
-			if codeOf(err) != codes.InvalidArgument {
-				t.Errorf("%s with no UTF-8 in %s: %v, want INVALID_ARGUMENT", m.name, text.name, err)
-			}
-		}
-	}
-	wantEqual(t, "what was refused has changed nothing", fmt.Sprint(before), fmt.Sprint(own.footprint(t)))
+		return []wire{{name: "open group", bytes: []byte{0x0b}}}
+	})
 }
 
 func hostileBytes(t *testing.T, e *Env) {
+	wantUndecodable(t, e, func(method) []wire { return garbage() })
+}
+
+// wantUndecodable checks that each method refuses its requests as invalid, and that they change nothing.
+func wantUndecodable(t *testing.T, e *Env, requests func(method) []wire) {
 	own := e.own(t)
 	before := own.footprint(t)
 	for _, m := range methods(t) {
-		for _, bytes := range garbage() {
-			err := m.sendRaw(t.Context(), own.Raw, bytes.bytes)
-			if codeOf(err) != codes.InvalidArgument {
-				t.Errorf("%s with %s: %v, want INVALID_ARGUMENT", m.name, bytes.name, err)
+		for _, request := range requests(m) {
+			if err := m.sendRaw(t.Context(), own.Raw, request.bytes); status.Code(err) != codes.InvalidArgument {
+				t.Errorf("%s with undecodable %s: %v, want INVALID_ARGUMENT", m.name, request.name, err)
 			}
 		}
 	}
@@ -248,7 +242,7 @@ func randomBytes(t *testing.T, e *Env) {
 					bytes[i] = byte(1+random.IntN(8))<<3 | byte(random.IntN(3))
 				}
 			}
-			if err := m.sendRaw(t.Context(), own.Raw, bytes); !rawcall.Precise(codeOf(err)) {
+			if err := m.sendRaw(t.Context(), own.Raw, bytes); !rawcall.Precise(status.Code(err)) {
 				t.Errorf("seed %d: %s with %x: %v", seed, m.name, bytes, err)
 			}
 		}
@@ -260,16 +254,13 @@ func hostileSizes(t *testing.T, e *Env) {
 	own := e.own(t)
 	big := []byte(strings.Repeat("\x00", 5<<20))
 	for _, m := range methods(t) {
-		code := codeOf(m.sendRaw(t.Context(), own.Raw, big))
+		code := status.Code(m.sendRaw(t.Context(), own.Raw, big))
 		if code != codes.ResourceExhausted && code != codes.InvalidArgument {
 			t.Errorf("%s with 5 MiB: %v", m.name, code)
 		}
 	}
 	session := own.session(t).GetId()
-	var nodes []*graphpb.Node
-	for range 6 {
-		nodes = append(nodes, promptNode("", session, strings.Repeat("y", 900_000)))
-	}
+	nodes := repeat(6, func(int) *graphpb.Node { return promptNode("", session, strings.Repeat("y", 900_000)) })
 	_, err := own.unchecked().BatchCreateNodes(t.Context(), &graphpb.BatchCreateNodesRequest{Nodes: nodes})
 	wantStatus(t, err, codes.ResourceExhausted)
 	wantEqual(t, "nodes after the refusal", int64(1), own.metrics(t).GetTotalNodes())
@@ -278,7 +269,7 @@ func hostileSizes(t *testing.T, e *Env) {
 
 func emptyRequests(t *testing.T, e *Env) {
 	for _, m := range methods(t) {
-		if err := m.sendRaw(t.Context(), e.Raw, nil); !rawcall.Precise(codeOf(err)) {
+		if err := m.sendRaw(t.Context(), e.Raw, nil); !rawcall.Precise(status.Code(err)) {
 			t.Errorf("%s with an empty request: %v", m.name, err)
 		}
 	}

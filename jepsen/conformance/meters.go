@@ -1,18 +1,17 @@
 package conformance
 
 import (
-	"context"
-	"fmt"
 	"math"
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 	"google.golang.org/grpc/codes"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 func meterCases() []Case {
@@ -156,13 +155,8 @@ func meterLoad(t *testing.T, e *Env) {
 	agent := own.agent(t, "a").GetId()
 	before := own.scrape(t)
 
-	var prompts, responses []string
-	for i := range 3 {
-		prompts = append(prompts, own.prompt(t, session, fmt.Sprint("q", i)).GetId())
-	}
-	for _, prompt := range prompts[:2] {
-		responses = append(responses, own.response(t, prompt, "a").GetId())
-	}
+	prompts := own.prompts(t, session, 3)
+	responses := repeat(2, func(i int) string { return own.response(t, prompts[i], "a").GetId() })
 	own.tool(t, responses[0], "x")
 	own.edge(t, transfersTo, responses[0], agent)
 	own.edge(t, handledBy, responses[0], agent)
@@ -178,12 +172,8 @@ func meterLoad(t *testing.T, e *Env) {
 	wantEqual(t, "AddPrompt OK", 3.0, afterWrites.change(before, "grpc_requests_total", "method", "AddPrompt", "status", "OK"))
 	wantEqual(t, "AddPrompt durations", 3.0, afterWrites.change(before, "grpc_request_duration_seconds", "method", "AddPrompt"))
 
-	must(own.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: session}))(t)
-	var nodes []*graphpb.Node
-	for range 7 {
-		nodes = append(nodes, agentNode("", "b"))
-	}
-	own.batch(t, nodes...)
+	must(own.tryInstantiate(t.Context(), template, session, nil))(t)
+	own.batch(t, repeat(7, func(int) *graphpb.Node { return agentNode("", "b") })...)
 	for range 4 {
 		own.query(t, &graphpb.QueryRequest{SessionId: &session})
 	}
@@ -239,11 +229,8 @@ func meterGauges(t *testing.T, e *Env) {
 		t.Errorf("grpc_active_connections is %v", n)
 	}
 	eventually(t, "no stream is active", func() bool { return own.scrape(t).value("grpc_active_streams") == 0 })
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	stream := must(own.Graph.StreamEvents(ctx, &graphpb.StreamEventsRequest{}))(t)
-	must(stream.Header())(t)
+	f := own.events(t, &graphpb.StreamEventsRequest{})
 	wantEqual(t, "streams while one is open", 1.0, own.scrape(t).value("grpc_active_streams"))
-	cancel()
+	f.end()
 	eventually(t, "the stream is gone", func() bool { return own.scrape(t).value("grpc_active_streams") == 0 })
 }

@@ -5,9 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func sessionCases() []Case {
@@ -86,7 +87,7 @@ func updatedAtMoves(t *testing.T, e *Env) {
 		{"AddResponse", func() { response = e.response(t, prompt, "a").GetId() }},
 		{"AddToolInvocation", func() { e.tool(t, response, "x") }},
 		{"InstantiateTemplate", func() {
-			must(e.Graph.InstantiateTemplate(t.Context(), &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: id}))(t)
+			must(e.tryInstantiate(t.Context(), template, id, nil))(t)
 		}},
 		{"CreateNode", func() { doomed = e.create(t, promptNode("", id, "q")).GetId() }},
 		{"BatchCreateNodes", func() { e.batch(t, agentNode("", "a"), responseNode("", prompt, "a")) }},
@@ -110,10 +111,7 @@ func listOrder(t *testing.T, e *Env) {
 	own := e.own(t)
 	empty := must(own.Graph.ListSessions(t.Context(), &graphpb.ListSessionsRequest{}))(t)
 	wantEqual(t, "list of an empty store", &graphpb.ListSessionsResponse{}, empty)
-	var made []string
-	for range 7 {
-		made = append(made, own.session(t).GetId())
-	}
+	made := own.sessions(t, 7)
 	own.prompt(t, made[0], "a write does not move a session up")
 	newest := reversed(made)
 	list := func(limit, offset int32) *graphpb.ListSessionsResponse {
@@ -150,22 +148,16 @@ func listLimits(t *testing.T, e *Env) {
 
 func listTokens(t *testing.T, e *Env) {
 	own := e.own(t)
-	var made []string
-	for range 11 {
-		made = append(made, own.session(t).GetId())
-	}
-	var seen []string
+	made := own.sessions(t, 11)
 	request := &graphpb.ListSessionsRequest{Limit: 4}
-	for {
-		page := must(own.Graph.ListSessions(t.Context(), request))(t)
-		seen = append(seen, recordIDs(page.GetSessions())...)
-		if page.GetNextPageToken() == "" {
-			break
+	seen := walk(t, "", 4, (*graphpb.ListSessionsResponse).GetSessions, func(token string) (*graphpb.ListSessionsResponse, error) {
+		if token != "" {
+			own.session(t) // newer than the page: must not shift the walk
+			request.PageToken, request.Offset = token, 7
 		}
-		request = &graphpb.ListSessionsRequest{Limit: 4, Offset: 7, PageToken: page.GetNextPageToken()}
-		own.session(t) // newer than the page: must not shift the walk
-	}
-	wantEqual(t, "sessions of the walk", reversed(made), seen)
+		return own.Graph.ListSessions(t.Context(), request)
+	})
+	wantEqual(t, "sessions of the walk", reversed(made), recordIDs(seen))
 }
 
 func listCut(t *testing.T, e *Env) {
@@ -209,12 +201,8 @@ func closedSession(t *testing.T, e *Env) {
 	}
 	refusal(e.Graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: id, Content: "x"}))(t, codes.FailedPrecondition, id)
 	refusal(e.Graph.CreateNode(ctx, &graphpb.CreateNodeRequest{Node: promptNode("", id, "x")}))(t, codes.FailedPrecondition)
-	refusal(e.Graph.BatchCreateNodes(ctx, &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
-		agentNode("", "a"), promptNode("", id, "x"),
-	}}))(t, codes.FailedPrecondition)
-	refusal(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{
-		TemplateId: template, SessionId: id,
-	}))(t, codes.FailedPrecondition)
+	refusal(e.tryBatch(ctx, agentNode("", "a"), promptNode("", id, "x")))(t, codes.FailedPrecondition)
+	refusal(e.tryInstantiate(ctx, template, id, nil))(t, codes.FailedPrecondition)
 	wantEqual(t, "usage_count after the refusal", int64(0), e.node(t, template).GetTemplate().GetUsageCount())
 	wantEqual(t, "session after refusals", closed, e.getSession(t, id))
 

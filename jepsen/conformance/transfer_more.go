@@ -5,10 +5,12 @@ import (
 	"slices"
 	"testing"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 func importGoesOn(t *testing.T, e *Env) {
@@ -28,9 +30,7 @@ func importGoesOn(t *testing.T, e *Env) {
 	closed[0].GetSession().IsActive = false
 	must(e.sendImport(t, &graphpb.ImportRequest{Nodes: closed}))(t)
 	wantEqual(t, "active", false, e.getSession(t, closed[0].GetId()).GetIsActive())
-	refusal(e.Graph.AddPrompt(t.Context(), &graphpb.AddPromptRequest{
-		SessionId: closed[0].GetId(), Content: "x",
-	}))(t, codes.FailedPrecondition)
+	refusal(e.tryPrompt(t.Context(), closed[0].GetId(), "x", nil))(t, codes.FailedPrecondition)
 }
 
 func importMalformed(t *testing.T, e *Env) {
@@ -57,11 +57,8 @@ func importMalformed(t *testing.T, e *Env) {
 	check(codes.InvalidArgument, of(late))
 	unfit := &graphpb.Edge{Id: unique("e"), Type: handledBy, FromNodeId: canary.GetId(), ToNodeId: canary.GetId()}
 	check(codes.InvalidArgument, &graphpb.ImportRequest{Edges: []*graphpb.Edge{unfit}})
-	crowd := &graphpb.ImportRequest{}
-	for i := range 1001 {
-		crowd.Nodes = append(crowd.Nodes, agentNode(unique("crowd"), fmt.Sprint(i)))
-	}
-	check(codes.InvalidArgument, crowd)
+	crowd := repeat(1001, func(i int) *graphpb.Node { return agentNode(unique("crowd"), fmt.Sprint(i)) })
+	check(codes.InvalidArgument, of(crowd...))
 	empty := must(e.sendImport(t))(t)
 	wantEqual(t, "created by no chunk", int64(0), empty.GetNodesCreated())
 }
@@ -71,14 +68,12 @@ func exportSessions(t *testing.T, e *Env) {
 	one, two := e.talk(t, 2), e.talk(t, 1)
 	agent, stranger := e.agent(t, "reached").GetId(), e.agent(t, "stranger").GetId()
 	template := e.template(t, &graphpb.TemplateNode{Name: "n", TemplateText: "t"}).GetId()
-	rendered := must(e.Graph.InstantiateTemplate(ctx, &graphpb.InstantiateTemplateRequest{
-		TemplateId: template, SessionId: one.session.GetId(),
-	}))(t).GetId()
+	rendered := must(e.tryInstantiate(ctx, template, one.session.GetId(), nil))(t).GetId()
 	e.edge(t, handledBy, one.prompts[0].GetId(), agent)
 	e.edge(t, handledBy, two.prompts[0].GetId(), stranger)
 	got := e.exportAll(t, one.session.GetId())
 	want := append(one.nodeIDs(), rendered, agent, template)
-	wantUnordered(t, "nodes", want, recordIDs(got.nodes), func(s string) string { return s })
+	wantUnordered(t, "nodes", want, recordIDs(got.nodes))
 	// 7 BELONGS_TO, 2 FOLLOWS, 2 RESPONDS_TO, 2 INVOKES, HANDLED_BY, INSTANTIATES.
 	wantEqual(t, "edges", 15, len(got.edges))
 	whole := e.exportAll(t, one.session.GetId(), two.session.GetId())
@@ -86,7 +81,7 @@ func exportSessions(t *testing.T, e *Env) {
 
 	nobody := uuid.NewString()
 	refusal(refusedStream(e.Transfer.Export(ctx, &graphpb.ExportRequest{SessionIds: []string{nobody}})))(t, codes.NotFound, nobody)
-	everything := recordIDs(e.export(t))
+	everything := recordIDs(e.exportAll(t).nodes)
 	for _, id := range append(want, stranger) {
 		if !slices.Contains(everything, id) {
 			t.Errorf("an export of everything lacks %s", id)
@@ -102,7 +97,7 @@ func exportOneRevision(t *testing.T, e *Env) {
 	late := own.prompt(t, session, "while it streams").GetId()
 	own.deleteNode(t, ids[len(ids)-1])
 	count := len(first.GetNodes())
-	for _, m := range must(drain(stream))(t) {
+	for _, m := range must(receive.All(stream, nil))(t) {
 		wantEqual(t, "revision", first.GetRevision(), m.GetRevision())
 		count += len(m.GetNodes())
 		if slices.Contains(recordIDs(m.GetNodes()), late) {

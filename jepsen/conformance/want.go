@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 )
 
 // must is for calls that have to succeed: must(client.Call(ctx, request))(t).
@@ -67,12 +69,9 @@ func wantField(t *testing.T, got *status.Status, field string) {
 
 func wantReason(t *testing.T, got *status.Status, reason string) {
 	t.Helper()
-	for _, detail := range got.Details() {
-		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetReason() == reason {
-			return
-		}
+	if receive.Detail[errdetails.ErrorInfo](got).GetReason() != reason {
+		t.Errorf("details %v of %v %q do not give the reason %s", got.Details(), got.Code(), got.Message(), reason)
 	}
-	t.Errorf("details %v of %v %q do not give the reason %s", got.Details(), got.Code(), got.Message(), reason)
 }
 
 // wantEqual compares values that may hold messages.
@@ -83,14 +82,10 @@ func wantEqual(t *testing.T, what string, want, got any) {
 	}
 }
 
-// wantUnordered compares messages whose order is not promised.
-func wantUnordered[T any](t *testing.T, what string, want, got []T, key func(T) string) {
+// wantUnordered compares texts whose order is not promised.
+func wantUnordered(t *testing.T, what string, want, got []string) {
 	t.Helper()
-	order := func(a, b T) int { return strings.Compare(key(a), key(b)) }
-	want, got = slices.Clone(want), slices.Clone(got)
-	slices.SortFunc(want, order)
-	slices.SortFunc(got, order)
-	wantEqual(t, what, want, got)
+	wantEqual(t, what, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(got)))
 }
 
 func recordIDs[T interface{ GetId() string }](records []T) []string {

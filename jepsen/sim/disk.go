@@ -1,8 +1,11 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -54,12 +57,8 @@ type content struct {
 
 func (c content) clone() content {
 	out := content{entries: make(map[uint64]*raft.Log, len(c.entries)), first: c.first, last: c.last, vote: make(map[string][]byte, len(c.vote))}
-	for i, e := range c.entries {
-		out.entries[i] = e
-	}
-	for k, v := range c.vote {
-		out.vote[k] = v
-	}
+	maps.Copy(out.entries, c.entries)
+	maps.Copy(out.vote, c.vote)
 	return out
 }
 
@@ -115,12 +114,7 @@ func (d *disk) write(turn chan struct{}, change func(*content)) {
 	}
 	change(&d.content)
 	d.syncs++
-	for i, other := range d.underWay {
-		if other == t {
-			d.underWay = append(d.underWay[:i], d.underWay[i+1:]...)
-			break
-		}
-	}
+	d.underWay = slices.DeleteFunc(d.underWay, func(other *transaction) bool { return other == t })
 }
 
 // Identity is who the node is.
@@ -186,9 +180,7 @@ func (f logFile) StoreLogs(logs []*raft.Log) error {
 	f.disk.write(f.disk.logTurn, func(c *content) {
 		for _, log := range copies {
 			c.entries[log.Index] = log
-			if c.first == 0 {
-				c.first = log.Index
-			}
+			c.first = cmp.Or(c.first, log.Index)
 			c.last = max(c.last, log.Index)
 		}
 	})

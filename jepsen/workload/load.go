@@ -85,7 +85,7 @@ const maxFailures = 10
 
 // Open makes the sessions and records that the workers need, and starts the watchers, which go on until Close.
 func Open(ctx context.Context, config Config) (*Load, error) {
-	l := &Load{config: config, feed: newFeed(), board: newBoard()}
+	l := &Load{config: config, feed: newFeed(), board: &board{}}
 	if err := l.makeTemplate(ctx); err != nil {
 		return nil, err
 	}
@@ -210,10 +210,8 @@ var errNone = errors.New("nothing wrong was seen")
 
 // Pause waits for a while, or until the context ends, and returns its error then.
 func Pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

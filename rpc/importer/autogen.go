@@ -52,13 +52,7 @@ const (
 func (autogen) read(it *item, out *scribe) error {
 	name := fmt.Sprintf("conversation %d", out.index+1)
 	t := &autogenTalk{session: out.session(sessionSpec{where: name}), prompts: make(map[string]*promptRef), answered: make(map[[2]string]bool)}
-	for i, raw := range it.list {
-		where := fmt.Sprintf("%s, record %d", name, i+1)
-		f, err := parseFields(raw)
-		if err != nil {
-			t.problem(where, "%v", err)
-			continue
-		}
+	for where, f := range t.objects(name+", record", it.list) {
 		t.record(where, f)
 	}
 	return nil
@@ -77,9 +71,7 @@ func (t *autogenTalk) record(where string, f fields) {
 			continue
 		}
 		b := readBlocks(m["content"], readAutogenBlock)
-		for _, fault := range b.faults {
-			t.problem(here, "%s", fault)
-		}
+		t.faults(here, b)
 		switch m.firstText("type") {
 		case "SystemMessage":
 			system = b.text()

@@ -1,10 +1,9 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 
@@ -102,7 +101,7 @@ type claudeTask struct {
 func (claudeCode) read(it *item, out *scribe) error {
 	log := &claudeLog{scribe: out, parts: make(map[[2]string][]*claudeLine), results: make(map[[2]string][]*claudeLine),
 		summaries: make(map[string]string), told: make(map[string]bool), seen: make(map[string]bool), sessions: make(map[string]*claudeSession)}
-	if err := log.load(it.next); err != nil {
+	if err := log.load(it); err != nil {
 		return err
 	}
 	for _, line := range log.lines {
@@ -125,13 +124,9 @@ func bookkeeping() []string {
 
 // load takes the lines in. Those that are no messages are counted by their type, and told together; those of a type
 // that is not known are a problem.
-func (l *claudeLog) load(next func() (*item, error)) error {
+func (l *claudeLog) load(file *item) error {
 	others, kinds := make(map[string]int), []string(nil)
-	for {
-		it, err := next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
+	for it, err := range file.values() {
 		if err != nil {
 			return err
 		}
@@ -306,9 +301,7 @@ func (s *claudeSession) transfer(line *claudeLine) *agentRef {
 	for _, t := range slices.Backward(s.tasks) {
 		if t.prompt == line.content.text() {
 			task = t
-			if task.agent == "" {
-				task.agent = line.agent()
-			}
+			task.agent = cmp.Or(task.agent, line.agent())
 			break
 		}
 	}
@@ -391,8 +384,5 @@ func (s *claudeSession) tellTools(l *claudeLog, line *claudeLine, r *responseRef
 
 // agent is what the agent of a side chain is called that has no other name.
 func (c *claudeLine) agent() string {
-	if name := c.fields.firstText("agentId"); name != "" {
-		return name
-	}
-	return "sidechain"
+	return cmp.Or(c.fields.firstText("agentId"), "sidechain")
 }

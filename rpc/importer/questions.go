@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strconv"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // A lineKind is what a line of a benchmark says.
@@ -69,11 +71,11 @@ type replyTo struct {
 	rest   fields
 }
 
-// claimsBenchmark looks at the first value that is an object.
-func claimsBenchmark(b benchmark, h head) claim {
+// claimsKind looks at the first value that is an object.
+func claimsKind(h head, kind func(fields) lineKind) claim {
 	for _, it := range h.values {
 		if it.fields != nil {
-			return claimIf(b.kind(it.fields) != lineOther)
+			return claimIf(kind(it.fields) != lineOther)
 		}
 	}
 	return claimNone
@@ -82,11 +84,7 @@ func claimsBenchmark(b benchmark, h head) claim {
 // readBenchmark reads a file of a benchmark.
 func readBenchmark(b benchmark, it *item, out *scribe) error {
 	f := &benchmarkFile{benchmark: b, scribe: out, source: it.source, parents: make(map[string]*templateRef)}
-	for {
-		line, err := it.next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
+	for line, err := range it.values() {
 		if err == nil {
 			err = f.line(line)
 		}
@@ -97,6 +95,7 @@ func readBenchmark(b benchmark, it *item, out *scribe) error {
 			return err
 		}
 	}
+	return nil
 }
 
 // A benchmarkFile is a file that is being read.
@@ -227,15 +226,7 @@ func (b *benchmarkFile) reply(line *item) error {
 }
 
 func equalTurns(asked, turns []string) bool {
-	if len(asked) > len(turns) {
-		return false
-	}
-	for i, text := range asked {
-		if text != turns[i] {
-			return false
-		}
-	}
-	return true
+	return len(asked) <= len(turns) && slices.Equal(asked, turns[:len(asked)])
 }
 
 // questionOf finds the question of an answer in the file beside this one; nil when there is none.
@@ -263,11 +254,7 @@ func (b *benchmarkFile) modelOf(model string) (json.RawMessage, error) {
 			return nil, err
 		}
 	}
-	name, err := json.Marshal(model)
-	if err != nil {
-		return nil, err
-	}
-	return b.models[string(name)], nil
+	return b.models[string(quote(model))], nil
 }
 
 // besideByID reads the first of the files that is there and returns its lines by the value of a member, as it stands in the

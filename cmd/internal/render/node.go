@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -44,15 +45,8 @@ func KeyValues(m map[string]string) string {
 
 // nodeTime returns the timestamp in a node's record, or else the node's creation time.
 func nodeTime(n *pb.Node) *timestamppb.Timestamp {
-	own := n.GetCreatedAt()
-	for _, t := range []*timestamppb.Timestamp{
-		n.GetPrompt().GetTimestamp(), n.GetResponse().GetTimestamp(), n.GetToolInvocation().GetTimestamp(),
-	} {
-		if t != nil {
-			own = t
-		}
-	}
-	return own
+	return cmp.Or(n.GetPrompt().GetTimestamp(), n.GetResponse().GetTimestamp(), n.GetToolInvocation().GetTimestamp(),
+		n.GetCreatedAt())
 }
 
 // summary returns the main content of a node as one string.
@@ -63,10 +57,7 @@ func summary(n *pb.Node) string {
 	case *pb.Node_Prompt:
 		return d.Prompt.GetContent()
 	case *pb.Node_Response:
-		if d.Response.GetContent() == "" {
-			return noText
-		}
-		return d.Response.GetContent()
+		return cmp.Or(d.Response.GetContent(), noText)
 	case *pb.Node_ToolInvocation:
 		return d.ToolInvocation.GetToolName() + " " + d.ToolInvocation.GetStatus() + "  " + d.ToolInvocation.GetParameters()
 	case *pb.Node_Agent:
