@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -175,7 +176,10 @@ func FindNode(v stored.View, id string) (*pb.Node, error) {
 		}
 	}
 	if n == nil && r.err == nil {
-		return Trace{v, id}.LastResponse()
+		n, r.err = Trace{v, id}.LastResponse()
+	}
+	if lower := strings.ToLower(id); n == nil && r.err == nil && lower != id {
+		n, r.err = Trace{v, lower}.LastResponse()
 	}
 	return n, r.err
 }

@@ -28,6 +28,8 @@ const (
 	MaxDocuments = 1000
 	// MaxDocumentNameBytes bounds an id and a source.
 	MaxDocumentNameBytes = 4096
+	// maxRetrievalsRead bounds the retrievals of a trace that are read for a call, newest first.
+	maxRetrievalsRead = 20 * MaxDocuments
 )
 
 func (v *validator) documents(all []*pb.Document) {
@@ -170,6 +172,7 @@ func (m *merger) mergeDocument(n *pb.Node) {
 func Retrieved(v stored.View, response *pb.Node) ([]*pb.DocumentUse, error) {
 	var retrievals []*pb.StoredSpan
 	if traceID := stored.TraceID(response); traceID != "" {
+		read := 0
 		for n, err := range stored.Lookup(v, retrievalsKey(traceID)) {
 			if err != nil {
 				return nil, err
@@ -177,7 +180,8 @@ func Retrieved(v stored.View, response *pb.Node) ([]*pb.DocumentUse, error) {
 			if s := stored.Span(n.Node); n.SessionId == response.SessionId && !timeOrZero(s.GetEndTime()).After(startOf(response)) {
 				retrievals = append(retrievals, s)
 			}
-			if len(retrievals) == MaxDocuments {
+			read++
+			if len(retrievals) == MaxDocuments || read == maxRetrievalsRead {
 				break
 			}
 		}
