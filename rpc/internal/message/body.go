@@ -21,7 +21,7 @@ type Request struct {
 var parameterMembers = []string{
 	"temperature", "top_p", "top_k", "max_tokens", "max_completion_tokens", "max_output_tokens", "stop", "stop_sequences", "seed", "n",
 	"frequency_penalty", "presence_penalty", "response_format", "text", "tool_choice", "parallel_tool_calls", "reasoning", "reasoning_effort",
-	"thinking", "generationConfig", "generation_config", "inferenceConfig",
+	"thinking", "generationConfig", "generation_config", "inferenceConfig", "conversation", "cachedContent", "cached_content",
 }
 
 // ParseRequest reads a provider's request body, or anything that [Parse] reads. The error is an [*Error].
@@ -32,14 +32,22 @@ func ParseRequest(v any) (Request, error) {
 		messages, err := Parse(v, User)
 		return Request{Messages: messages}, err
 	}
-	messages, problem := parseList(o[key], User)
+	list, isStored := o[key], Referenced(o) == "prompt"
+	if isStored && key == "prompt" {
+		list = nil
+	}
+	messages, problem := parseList(list, User)
 	if problem != nil {
 		return Request{}, problem.under(".%s", key)
 	}
 	system, err := ParseSystem(o.value("system", "instructions", "systemInstruction", "system_instruction"))
 	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
 	r.Tools, _ = asList(o.value("tools", "functions"))
-	for _, name := range parameterMembers {
+	names := parameterMembers
+	if isStored {
+		names = append(slices.Clip(names), "prompt")
+	}
+	for _, name := range names {
 		if o[name] != nil {
 			if r.Parameters == nil {
 				r.Parameters = map[string]any{}
@@ -57,6 +65,11 @@ type Response struct {
 	// The other fields are set only if the value was a whole response body.
 	ID, Model string
 	Usage     *Usage
+	// UsageProblem describes the counts that Usage does not account for.
+	UsageProblem string
+	ServiceTier  string
+	// Referenced is the member that names input which the provider keeps.
+	Referenced string
 	// Error is the text of an error body.
 	Error string
 }
@@ -72,9 +85,14 @@ func ParseResponse(v any) (Response, error) {
 			return r, nil
 		}
 	}
-	if key == "" || o.value("role", "type") != nil {
+	switch {
+	case key == "" || o.value("role", "type") != nil:
 		r.Messages, problem = parseList(v, Assistant)
-	} else if r.Messages, problem = parseList(o[key], Assistant); problem != nil {
+	case key == "output":
+		r.Messages, problem = parseList(o[key], Assistant)
+		r.Referenced, problem = Referenced(o), problem.under(".%s", key)
+	default:
+		r.Messages, problem = parseEach(o[key], Assistant)
 		problem = problem.under(".%s", key)
 	}
 	if problem != nil {
@@ -91,7 +109,8 @@ func ParseResponse(v any) (Response, error) {
 		r.Messages[0].FinishReason = NormalizeFinishReason(reason)
 	}
 	key = firstMember(o, "usage", "usageMetadata", "usage_metadata")
-	r.Usage, problem = parseUsage(o.object(key))
+	counts, problem := readUsage(o.object(key), false)
+	r.Usage, r.UsageProblem, r.ServiceTier = counts.Usage, counts.Problem(), ServiceTier(o.text("service_tier"), counts.Tier)
 	return r, problem.under(".%s", key).orNil()
 }
 

@@ -17,7 +17,7 @@ import (
 // Role is the author of a message.
 type Role string
 
-// The roles.
+// The roles that providers define. An application may use any other name of up to maxNameBytes.
 const (
 	System    Role = "system"
 	Developer Role = "developer"
@@ -28,6 +28,12 @@ const (
 
 // IsInstruction reports whether the role is System or Developer.
 func (r Role) IsInstruction() bool { return r == System || r == Developer }
+
+// IsPrompt reports whether the role is User or one of the application's own, such as "critic".
+func (r Role) IsPrompt() bool { return !r.IsInstruction() && r != Assistant && r != Tool }
+
+// maxNameBytes bounds the name of a role or a service tier.
+const maxNameBytes = 64
 
 // Kind is the kind of a part. Kinds are stored: never rename one.
 type Kind string

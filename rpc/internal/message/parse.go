@@ -14,7 +14,21 @@ func Parse(v any, fallback Role) ([]Message, error) {
 	return messages, err.orNil()
 }
 
+// ParseChoices reads a list in which each message is an alternative output, so that none continues another.
+func ParseChoices(v any) ([]Message, error) {
+	messages, err := parseEach(v, Assistant)
+	return messages, err.orNil()
+}
+
 func parseList(v any, fallback Role) ([]Message, *Error) {
+	messages, err := parseEach(v, fallback)
+	if len(messages) < 2 {
+		return messages, err
+	}
+	return Merge(messages), nil
+}
+
+func parseEach(v any, fallback Role) ([]Message, *Error) {
 	if v == nil {
 		return nil, nil
 	}
@@ -33,7 +47,7 @@ func parseList(v any, fallback Role) ([]Message, *Error) {
 			all = append(all, m)
 		}
 	}
-	return Merge(all), nil
+	return all, nil
 }
 
 // ParseSystem reads a system prompt that is given beside the messages: a string, a list of parts, or a Gemini content.
@@ -149,8 +163,10 @@ func parseObject(o object, fallback Role) ([]Message, *Error) {
 	role, known := ParseRole(cmp.Or(name, kind))
 	hasContent := o.value("content", "parts", "tool_calls", "function_call", "finish_reason", "finishReason") != nil
 	switch {
-	case name != "" && !known:
+	case name != "" && !known && (!hasContent || len(name) > maxNameBytes):
 		return nil, errorf(".role", "%.40q is not a role; use system, developer, user, assistant or tool", name)
+	case name != "" && !known:
+		return parseOwnRole(o, name, fallback)
 	case name == "" && !known && kind != "" && kind != "message":
 		return parseItem(o, kind, fallback)
 	case !known && (fallback == "" || !hasContent):
@@ -170,6 +186,21 @@ func parseObject(o object, fallback Role) ([]Message, *Error) {
 		}
 	}
 	return r.messages(), nil
+}
+
+// parseOwnRole reads a message whose role the application chose. In an output, or with tool calls, it is a reply.
+func parseOwnRole(o object, role string, fallback Role) ([]Message, *Error) {
+	o = maps.Clone(o)
+	o["role"] = string(Assistant)
+	messages, err := parseObject(o, fallback)
+	for i, m := range messages {
+		if m.Role == Assistant && fallback != Assistant && len(m.ToolCalls) == 0 {
+			messages[i].Role = Role(role)
+		} else if m.Role == Assistant {
+			messages[i].Name = cmp.Or(m.Name, role)
+		}
+	}
+	return messages, err
 }
 
 // unreadText returns the first member of an empty message that may hold its text under a wrong name, or "".

@@ -34,7 +34,7 @@ func Assemble(events []any) (r Response, ok bool) {
 	for _, index := range slices.Sorted(maps.Keys(s.choices)) {
 		s.Messages = append(s.Messages, s.choices[index].message())
 	}
-	s.Usage, _ = parseUsage(s.usage) // a count that is not a number is not stated
+	s.Usage, _ = ParseUsage(s.usage) // a count that is not a number is not stated
 	return s.Response, ok
 }
 
