@@ -44,7 +44,7 @@ func layoutOf(m message.Message) *layout {
 			l.Handoffs = append(l.Handoffs, handoff{c, i})
 		}
 	}
-	onlyText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text || len(m.Parts) == 0 && m.Role != message.User
+	onlyText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text || len(m.Parts) == 0 && !m.Role.IsPrompt()
 	if onlyText && len(l.Handoffs) == 0 && l.screened == nil {
 		return nil
 	}

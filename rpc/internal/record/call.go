@@ -36,6 +36,8 @@ type Call struct {
 	Service, TraceID, SpanID string
 	// ParentSpanID lets a model span and the model span directly above it count as one call, if they agree.
 	ParentSpanID string
+	// SharedSpan says that the span may be around several calls, such as a failed attempt and its retry.
+	SharedSpan bool
 	// Amendment marks a report that only completes a known call, and is otherwise ignored.
 	Amendment bool
 	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
@@ -60,6 +62,8 @@ type Call struct {
 	MemoryIDs []string
 	// Executions are runs of the tools that this call's input or output names.
 	Executions []*Execution
+	// usageProblem describes the token counts that Usage does not account for.
+	usageProblem string
 	// Incomplete marks an input that lacks something that the model saw.
 	Incomplete bool
 
@@ -93,6 +97,8 @@ type Execution struct {
 	Failed     bool
 	Error      string
 	Start, End time.Time
+	// Echo marks what a message says of a run, as opposed to a report of the run itself. It is never a retry.
+	Echo bool `json:",omitempty"`
 	// Create adds an invocation to the trace's latest response if no tool call matches, as when content is not captured.
 	Create bool
 }

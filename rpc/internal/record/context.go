@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
@@ -81,6 +82,12 @@ type Item struct {
 
 // Chat renders the item in OpenAI chat form, with its marks.
 func (it Item) Chat() map[string]any {
+	it.Parts = slices.Clone(it.Parts)
+	for i, p := range it.Parts {
+		if p.Kind == message.Other {
+			it.Parts[i].Text = string(exactJSON(p.Text))
+		}
+	}
 	o := it.Message.Chat()
 	for mark, set := range map[string]bool{"deleted": it.Deleted, "refused": it.Refused, "changed": it.Changed} {
 		if set {
@@ -88,6 +95,14 @@ func (it Item) Chat() map[string]any {
 		}
 	}
 	return o
+}
+
+// exactJSON turns the integers of valid JSON that a double would round into strings.
+func exactJSON(text string) []byte {
+	if data := []byte(text); json.Valid(data) {
+		return textfile.QuoteLargeIntegers(data)
+	}
+	return []byte(text)
 }
 
 // item reads the message of an entry. It does not cache the nodes, which may be large.
@@ -137,6 +152,9 @@ func (r *reader) toolCalls(it *Item, response *pb.Node, l *layout) {
 		tool := r.read(r.view.NodeByID(id))
 		if tool.GetToolInvocation() == nil {
 			it.Changed = true
+			continue
+		}
+		if isHosted(tool) {
 			continue
 		}
 		it.Changed = it.Changed || slices.Contains(tool.GetRecording().GetChanged(), parametersField)
@@ -236,7 +254,7 @@ func (c *Context) Settings() (tools []any, parameters map[string]any, err error)
 	call := c.Response.GetRecording().GetCall()
 	for id, into := range map[string]any{call.GetToolsEntryId(): &tools, call.GetParametersEntryId(): &parameters} {
 		if id != "" {
-			_ = json.Unmarshal([]byte(c.item(stored.Entry(c.node(id))).Text()), into)
+			_ = json.Unmarshal(exactJSON(c.item(stored.Entry(c.node(id))).Text()), into)
 		}
 	}
 	return tools, parameters, c.err

@@ -39,6 +39,9 @@ func (d *digester) message(m message.Message) []byte {
 		return m.Screened.Digest
 	}
 	fields := []string{"message", string(m.Role), m.ToolCallID}
+	if m.Role.IsPrompt() && m.Role != toolsRole && m.Role != parametersRole { // the second release stored these as the user's
+		fields[1] = string(message.User)
+	}
 	if m.Role == message.Assistant {
 		return d.sum(append(fields, replyFields(m)...)...)
 	}
@@ -74,6 +77,7 @@ func replyFields(m message.Message) []string {
 	return fields
 }
 
+// canonicalArguments rounds large integers, as a JavaScript client does when it resends them.
 func canonicalArguments(text string) string {
 	var v any
 	if text == "" {

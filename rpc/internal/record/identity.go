@@ -102,7 +102,8 @@ func (p *planner) findCall(c *call, own *session) *pb.Node {
 			continue
 		}
 		for n := range p.lookup(key, maxCandidates) {
-			if n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && (i == 0 && !hasOtherID(n, byID) || i == 1 && !p.contradicts(c, n)) {
+			if n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && !isOtherAttempt(c, n, i == 0) &&
+				(i == 0 && !hasOtherID(n, byID) || i == 1 && !p.contradicts(c, n)) {
 				return n
 			}
 		}
@@ -185,16 +186,27 @@ func (p *planner) mayShare(c *call, own *session, id string) bool {
 	return c.SessionKey == "" || !p.isKeyed(id) || slices.ContainsFunc(c.sessionKeys, func(key []byte) bool { return hasKey(p.node(id), key) })
 }
 
+// isOtherAttempt reports whether a call and a response with its id, or with its span (sameSpan), are a failed attempt and
+// a retry that succeeded. Those are two calls.
+func isOtherAttempt(c *call, response *pb.Node, sameSpan bool) bool {
+	stored := response.Recording.Call
+	failed := stored.Failed && stored.OutputDigest == nil && c.Error == "" && c.output != nil
+	fails := c.Error != "" && c.output == nil && !stored.Failed && stored.OutputDigest != nil
+	switch {
+	case sameSpan: // a report without an input only completes another
+		return (failed || fails) && c.SharedSpan && len(c.turns) > 0 && stored.InputCount > 0
+	case c.SpanID == "" || c.SharedSpan:
+		return failed || fails
+	}
+	// A span that failed but has output tokens reports a call that the model answered, as when its output did not parse.
+	return failed && response.GetResponse().GetTokenUsage().GetCompletionTokens() == 0 || fails && (c.Usage == nil || c.Usage.Completion == 0)
+}
+
 // contradicts reports whether a response with the call's id is of another call. Some local model servers and mocks
 // reuse ids. Two instrumentors may format one input differently, so for spans only its length is compared.
 func (p *planner) contradicts(c *call, response *pb.Node) bool {
 	stored := response.Recording.Call
 	if stored.InputCount > 0 && len(c.turns) > 0 && int(stored.InputCount) != len(c.turns) {
-		return true
-	}
-	// A failed attempt and its retry are two calls, even if the application gives them one id.
-	failedBare, failsBare := stored.Failed && stored.OutputDigest == nil, c.Error != "" && c.output == nil
-	if c.SpanID == "" && (failedBare && c.Error == "" && c.output != nil || failsBare && !stored.Failed && stored.OutputDigest != nil) {
 		return true
 	}
 	if s := p.session(response.SessionId); s == nil || s.foreign {

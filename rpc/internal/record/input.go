@@ -67,6 +67,7 @@ func (t *thread) answer(m message.Message) int {
 // last prompt.
 func (p *planner) storeInput(c *call, recorded *pb.ModelCall) (promptID string) {
 	t, inherited := p.continuation(c, recorded)
+	recorded.Partial = recorded.Partial || c.Incomplete
 	// Another report of the call is compared by the count before any split.
 	recorded.InputCount = uint32(len(c.turns))
 	c = p.splitReplies(c)
@@ -101,10 +102,10 @@ func (p *planner) storeMessages(c *call, t *thread) {
 			stored.Entry(in.entry).Provisional = c.Assembled
 		}
 		t.entryID, m.used[in.entry.Id] = in.entry.Id, true
-		switch in.Role {
-		case message.User:
+		switch {
+		case in.Role.IsPrompt():
 			t.promptID = stored.Entry(in.entry).NodeId
-		case message.Assistant:
+		case in.isReply():
 			t.replyID, t.calls = stored.Entry(in.entry).NodeId, slices.Clone(in.ToolCalls)
 		}
 	}
@@ -289,16 +290,20 @@ func (p *planner) storeMessage(m message.Message, field string) string {
 func (p *planner) storeTurn(c *call, i int, t *thread, answered int) string {
 	in := c.turns[i]
 	field := place("input", in.Message)
-	switch in.Role {
-	case message.User:
+	p.answerHosted(t.replyID, in.Message)
+	switch {
+	case in.Role.IsPrompt():
 		return p.storePrompt(c, i, t, field)
-	case message.Tool:
+	case in.Role == message.Tool:
 		if ids := p.node(t.replyID).GetRecording().GetToolInvocationIds(); answered >= 0 && answered < len(ids) {
 			if id, handled := p.storeResult(p.node(ids[answered]), in, field); handled {
 				return id
 			}
 		}
 		return p.storeMessage(in.Message, field)
+	}
+	if whole := p.replyWithCalls(c, i, t.entryID); whole != nil {
+		return whole.Id
 	}
 	n := p.newResponse(t.promptID)
 	n.Recording.Inferred, n.GetResponse().Timestamp = true, timestamp(c.Start, c.End)
@@ -311,6 +316,7 @@ func (p *planner) storeTurn(c *call, i int, t *thread, answered int) string {
 	}
 	p.put(n, l.encode())
 	p.storeToolCalls(n, in.Message, field)
+	p.storeHosted(n, in.Message, field)
 	return n.Id
 }
 
@@ -359,7 +365,7 @@ func describePrompt(n *pb.Node, c *call) {
 // revisit completes the node of a turn that is stored already with what this call knows about it.
 func (p *planner) revisit(c *call, i int) {
 	in := c.turns[i]
-	isLastPrompt := in.Role == message.User && i == len(c.turns)-1
+	isLastPrompt := in.Role.IsPrompt() && i == len(c.turns)-1
 	if !isLastPrompt && (!in.isReply() || in.Name == "" && !in.Has(message.Reasoning)) {
 		return
 	}

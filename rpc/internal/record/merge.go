@@ -265,6 +265,10 @@ func (p *planner) copyExecution(n, duplicate *pb.Node) bool {
 		addKey(n, key)
 	}
 	to.Timestamp, to.DurationMs, to.Metadata = from.Timestamp, from.DurationMs, from.Metadata
+	to.RetryCount = from.RetryCount
+	for _, key := range r.Keys {
+		addKey(n, key)
+	}
 	var text *string
 	if n.Recording.ResultDigest == nil && graph.TextField(duplicate, resultField) != nil {
 		text = new(p.text(duplicate, resultField))

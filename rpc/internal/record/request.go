@@ -32,8 +32,9 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	system, err := message.ParseSystem(v.decode("system", req.GetSystem(), 0))
 	v.parsed("system", err)
 	counts, _ := v.decode("usage", structpb.NewStructValue(req.GetUsage()), 0).(map[string]any)
-	usage, err := message.ParseUsage(counts)
+	stated, err := message.ReadUsage(counts, false)
 	v.parsed("usage", err)
+	usage := stated.Usage
 	if usage == nil && len(counts) > 0 {
 		v.fail("usage", "has no known count; use prompt_tokens and completion_tokens")
 	} else if key := misspelledCount(counts, usage); key != "" {
@@ -56,6 +57,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	parameters, _ := v.decode("parameters", structpb.NewStructValue(req.GetParameters()), 0).(map[string]any)
 	maps.Copy(c.Parameters, input.Parameters)
 	maps.Copy(c.Parameters, parameters)
+	c.describe(output, stated)
 	if t := req.GetTemplate(); t != nil {
 		c.Template = &Template{ID: t.Id, Name: t.Name, Version: t.Version, Text: t.Text, Variables: t.Variables}
 	}
@@ -67,6 +69,23 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		})
 	}
 	return c, v.err
+}
+
+// usageWarningMetadata is the custom metadata that describes the token counts that a response does not account for.
+const usageWarningMetadata = "usage_warning"
+
+// describe adds what the bodies of a request say about the call. stated is the request's own usage.
+func (c *Call) describe(output message.Response, stated message.Counts) {
+	c.SharedSpan = c.SpanID != ""
+	c.Incomplete = cmp.Or(message.Referenced(c.Parameters), output.Referenced) != "" ||
+		slices.ContainsFunc(c.Input, message.Message.HasPlaceholder)
+	name, version := message.StoredPrompt(c.Parameters)
+	c.PromptName, c.PromptVersion = clip(name, graph.MaxNameBytes), clip(version, graph.MaxNameBytes)
+	c.ServiceTier = message.ServiceTier(output.ServiceTier, stated.Tier)
+	c.usageProblem = output.UsageProblem
+	if stated.Usage != nil {
+		c.usageProblem = stated.Problem()
+	}
 }
 
 // misspelledCount returns an unknown member that counts tokens, if the input or the output count is missing. Providers

@@ -28,7 +28,7 @@ func (p *planner) call(reported *Call) error {
 		if m.Role == message.Assistant {
 			replies = append(replies, m)
 		} else { // the provider ran the tool
-			executions = append(executions, &Execution{ToolCallID: m.ToolCallID, Name: m.Name, Result: new(m.Text()), Failed: m.IsError})
+			executions = append(executions, &Execution{ToolCallID: m.ToolCallID, Name: m.Name, Result: new(m.Text()), Failed: m.IsError, Echo: true})
 		}
 	}
 	if len(replies) > 0 {
@@ -83,9 +83,15 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 	}
 	// The output gets its place in the tree once both it and the input are known.
 	needsEntry, implied := (addsInput || addsOutput) && len(recorded.Context) > 0 && recorded.OutputDigest != nil, false
+	lacksCalls := false
 	if needsEntry {
 		entry := p.child(recorded.ParentEntryId, recorded.OutputDigest)
-		if other := p.node(stored.Entry(entry).GetNodeId()); other.GetRecording().GetInferred() && other.GetResponse() != nil && p.edit(other) != nil {
+		other := p.node(stored.Entry(entry).GetNodeId())
+		if entry == nil && addsOutput {
+			other = p.replyWithoutCalls(c.output, recorded.ParentEntryId)
+			lacksCalls = other != nil
+		}
+		if other.GetRecording().GetInferred() && other.GetResponse() != nil && p.edit(other) != nil {
 			n, implied = p.takeOver(p.edit(other), n), true
 		}
 		needsEntry = entry == nil
@@ -98,8 +104,11 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 	n.GetResponse().PromptId = cmp.Or(n.GetResponse().PromptId, promptID)
 	p.identify(n, c)
 	p.putResponse(n, c, addsOutput && (!implied || refreshes(n, *c.output)))
-	if addsOutput && !implied && !n.Recording.Refused {
-		p.storeToolCalls(n, *c.output, place("output", *c.output))
+	if addsOutput && !n.Recording.Refused {
+		if !implied || lacksCalls {
+			p.storeToolCalls(n, *c.output, place("output", *c.output))
+		}
+		p.storeHosted(n, *c.output, place("output", *c.output))
 	}
 	if linksPrompt {
 		p.link(n.Id, promptID, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, nil)
@@ -171,6 +180,9 @@ func (p *planner) putResponse(n *pb.Node, c *call, withOutput bool) {
 	addCustom(n, c.Metadata)
 	if c.Error != "" {
 		addCustom(n, map[string]string{stored.ErrorMetadata: clip(c.Error, maxErrorBytes)})
+	}
+	if c.usageProblem != "" && c.choice == 0 {
+		addCustom(n, map[string]string{usageWarningMetadata: clip(c.usageProblem, maxErrorBytes/8)})
 	}
 	var l *layout
 	field := "output"

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
@@ -16,9 +17,6 @@ const (
 	statusPending = "pending"
 	statusSuccess = "success"
 	statusFailed  = "failed"
-
-	// executionErrorMetadata keeps the error of an execution, because the invocation's error becomes what the model saw.
-	executionErrorMetadata = "execution_error"
 
 	// An execution is looked for among so many responses of its trace, and so many of its session or its call's input.
 	maxTraceResponses  = 1000
@@ -215,7 +213,10 @@ func (p *planner) recentResponses(s *session) iter.Seq[*pb.Node] {
 // How well an invocation fits an execution, in ascending order.
 const (
 	fitsNot = iota
+	// fitsBareRetry: an execution without id and arguments is a retry only if no invocation of its name is left.
+	fitsBareRetry
 	fitsName
+	fitsRetry
 	fitsArguments
 	fitsID
 	fitsRepeated
@@ -223,7 +224,7 @@ const (
 
 // execute completes the invocation of these responses that fits an execution best, and returns it, or nil.
 func (p *planner) execute(e *Execution, responses iter.Seq[*pb.Node]) *pb.Node {
-	digest, arguments := p.executionDigest(e), canonicalArguments(e.Arguments)
+	digest, arguments := p.executionDigest(e), exactArguments(e.Arguments)
 	var best *pb.Node
 	bestFit := fitsNot
 	for response := range responses {
@@ -265,45 +266,27 @@ func (p *planner) executionDigest(e *Execution) []byte {
 func fitOf(tool *pb.Node, e *Execution, digest []byte, arguments string) int {
 	r, t := tool.GetRecording(), tool.GetToolInvocation()
 	switch {
-	case slices.Equal(r.GetExecutionDigest(), digest):
+	case hasExecution(tool, digest):
 		return fitsRepeated
 	case e.ToolCallID != "" && e.ToolCallID == r.GetToolCallId():
 		return fitsID
-	case e.ToolCallID != "" && r.GetToolCallId() != "", r.GetExecutionDigest() != nil, t.ToolName != e.Name:
+	case e.ToolCallID != "" && r.GetToolCallId() != "", t.ToolName != e.Name:
 		return fitsNot
-	case canonicalArguments(t.Parameters) == arguments:
-		return fitsArguments
 	}
-	return fitsName
+	switch same := exactArguments(t.Parameters) == arguments; {
+	case r.GetExecutionDigest() == nil && same:
+		return fitsArguments
+	case r.GetExecutionDigest() == nil:
+		return fitsName
+	case same && isRetry(tool, e):
+		return fitsRetry
+	case e.Arguments == "" && isRetry(tool, e):
+		return fitsBareRetry
+	}
+	return fitsNot
 }
 
-// complete plans an invocation with what an execution says of it, and returns it, or nil if a plugin refuses.
-func (p *planner) complete(n *pb.Node, e *Execution) *pb.Node {
-	t, r := n.GetToolInvocation(), n.Recording
-	text := e.Result
-	if e.Error != "" {
-		text = &e.Error
-		if t.Metadata == nil {
-			t.Metadata = map[string]string{}
-		}
-		addMissing(t.Metadata, map[string]string{executionErrorMetadata: clip(e.Error, maxErrorBytes)})
-	}
-	if text != nil && r.ResultDigest == nil {
-		setOutcome(n, new(*text), e.Failed || e.Error != "")
-	} else {
-		setOutcome(n, nil, e.Failed || e.Error != "")
-	}
-	if r.ExecutionDigest == nil {
-		r.ExecutionDigest, r.TraceId, r.SpanId = p.executionDigest(e), e.TraceID, e.SpanID
-		t.Timestamp = cmp.Or(timestamp(e.Start, e.End), t.Timestamp)
-		t.DurationMs, _ = milliseconds(e.Start, e.End)
-	}
-	if e.SpanID != "" {
-		addKey(n, executionKey(e.TraceID, e.SpanID))
-	}
-	if !p.screen(n, nil, "tool_executions") {
-		return nil
-	}
-	p.put(n, "")
-	return n
+// exactArguments is canonicalArguments with every digit of large integers, which RecordCall stores as strings.
+func exactArguments(text string) string {
+	return canonicalArguments(string(textfile.QuoteLargeIntegers([]byte(text))))
 }

@@ -92,9 +92,10 @@ func (v *validator) messages(field string, list []message.Message, most int) {
 }
 
 func (v *validator) message(m message.Message) {
-	if role, _ := message.ParseRole(string(m.Role)); role != m.Role || role == "" {
+	if role, known := message.ParseRole(string(m.Role)); known && role != m.Role || m.Role == "" {
 		v.fail(".role", "%.40q is not a role", m.Role)
 	}
+	v.name(".role", string(m.Role))
 	v.name(".name", m.Name)
 	v.name(".tool_call_id", m.ToolCallID)
 	v.name(".finish_reason", m.FinishReason)

@@ -1,0 +1,161 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// wantTools checks the status, text, retries and first error of every invocation.
+func (r *rig) wantTools(want ...string) {
+	r.t.Helper()
+	var got []string
+	for _, n := range r.nodesOf(pb.NodeType_NODE_TYPE_TOOL_INVOCATION) {
+		t := n.GetToolInvocation()
+		got = append(got, strings.TrimSpace(fmt.Sprintf("%s %s%s %d %s", t.Status, t.GetResult(), t.GetError(), t.RetryCount, t.Metadata["execution_error"])))
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		r.t.Errorf("the invocations are %q, want %q", got, want)
+	}
+}
+
+func failing(s *tracepb.Span) *tracepb.Span {
+	s.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: "timeout"}
+	return s
+}
+
+// inEachOrder sends spans one by one and twice, starting at each of them, forwards and backwards.
+func inEachOrder(t *testing.T, list []*tracepb.Span, check func(*rig)) {
+	for i := range 2 * len(list) {
+		order := slices.Concat(list[i/2:], list[:i/2])
+		if i%2 == 1 {
+			slices.Reverse(order)
+		}
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			r := start(t)
+			r.ingest(eachSpan(slices.Concat(order, order)...)...)
+			check(r)
+			r.checkState()
+		})
+	}
+}
+
+func TestAToolThatSucceedsOnARetryIsASuccess(t *testing.T) {
+	for _, id := range []string{"c1", ""} {
+		run := func(span byte, result string) *tracepb.Span {
+			return testSpan(1, span, 0, obj{"gen_ai.tool.name": "find", "gen_ai.tool.call.id": id, "gen_ai.tool.call.result": result})
+		}
+		inEachOrder(t, []*tracepb.Span{chatSpan(1, 1, 0, "q", callsTools("c1")), failing(run(2, "")), failing(run(3, "")), run(4, "found")},
+			func(r *rig) { r.wantTools("success found 2 timeout") })
+	}
+	r := start(t)
+	for range 2 {
+		r.record(obj{"input": "q", "output": callsTools("c1"), "tool_executions": []any{
+			obj{"tool_call_id": "c1", "error": "timeout"}, obj{"tool_call_id": "c1", "result": "found"},
+		}})
+	}
+	r.wantTools("success found 1 timeout")
+}
+
+func TestASpanAroundAFailedToolIsNoRetry(t *testing.T) {
+	a := obj{"gen_ai.tool.name": "find", "gen_ai.tool.call.id": "c1"}
+	outer := testSpan(1, 2, 0, a)
+	outer.EndTimeUnixNano = spanTime(900)
+	inEachOrder(t, []*tracepb.Span{chatSpan(1, 1, 0, "q", callsTools("c1")), outer, failing(testSpan(1, 3, 2, a))},
+		func(r *rig) { r.wantTools("failed timeout 0 timeout") })
+}
+
+func TestARetriedCallWithSpanIDsIsAnotherCall(t *testing.T) {
+	for _, span := range []string{"s1", "s2"} {
+		failed := obj{"trace_id": "t", "span_id": "s1", "call_id": "c", "input": "q", "error": "rate limit"}
+		retried := obj{"trace_id": "t", "span_id": span, "call_id": "c", "input": "q", "output": "r"}
+		for _, calls := range [][]obj{{failed, retried}, {retried, failed}} {
+			r := start(t)
+			for _, call := range slices.Concat(calls, calls) {
+				want, _ := call["error"].(string)
+				if got := r.context(r.record(call).ResponseId).Error; got != want {
+					t.Errorf("the error of %v is %q", call, got)
+				}
+			}
+			r.wantCounts(1, 1, 2, 0)
+		}
+	}
+}
+
+func TestAHistoryWithoutToolCallsMatchesItsReply(t *testing.T) {
+	reply := callsTools("c1")
+	reply["content"] = "Looking."
+	inEachOrder(t, []*tracepb.Span{
+		chatSpan(1, 1, 0, "q", reply), chatSpan(1, 2, 0, "q", "a:Looking.", toolResult("c1", "found"), "a:r"),
+		chatSpan(1, 3, 0, "q", "a:Looking.", toolResult("c1", "found"), "a:r", "q2", "a:r2"),
+	}, func(r *rig) {
+		r.wantCounts(1, 2, 3, 1)
+		r.wantTools("success found 0")
+	})
+}
+
+func TestHostedToolsAreInvocations(t *testing.T) {
+	search := obj{"type": "file_search_call", "id": "f", "status": "completed", "results": []any{"D"}}
+	click := obj{"type": "computer_call", "call_id": "c", "action": obj{"type": "wait"}}
+	first := obj{"session_key": "k", "input": "q", "output": say(search, click, "a:r")}
+	second := obj{"session_key": "k", "output": "r2",
+		"input": say("q", search, click, "a:r", obj{"type": "computer_call_output", "call_id": "c", "output": "seen"})}
+	for _, calls := range [][]obj{{first, second}, {second, first}} {
+		r := start(t)
+		for _, call := range slices.Concat(calls, calls) {
+			r.record(call)
+		}
+		r.wantTools(`success ["D"] 0`, "success seen 0")
+		r.wantContext(r.record(second).ResponseId, "q", obj{"role": "assistant", "content": []any{search, click, obj{"type": "text", "text": "r"}}},
+			obj{"role": "user", "content": []any{obj{"type": "computer_call_output", "call_id": "c", "output": "seen"}}})
+		r.wantCounts(1, 2, 2, 2)
+	}
+}
+
+func TestLargeIntegersSelectTheirInvocation(t *testing.T) {
+	call := func(id string) obj { return obj{"name": "find", "arguments": `{"id":123456789012345678` + id + `}`} }
+	r := start(t)
+	ids := r.record(obj{"input": "q", "output": obj{"role": "assistant", "tool_calls": []any{call("1"), call("2")}},
+		"tool_executions": []any{obj{"name": "find", "arguments": call("2")["arguments"], "result": "second"}}}).ToolInvocationIds
+	if got := r.nodeByID(ids[1]).GetToolInvocation().GetResult(); got != "second" {
+		t.Errorf("the second call has the result %q", got)
+	}
+}
+
+func TestAnyRoleIsAPrompt(t *testing.T) {
+	r := start(t)
+	critic := obj{"role": "critic", "content": "Too long."}
+	r.wantContext(r.turn("k", "q", "a:r", critic, "a:r2").ResponseId, "q", "a:r", critic)
+	r.wantCounts(1, 2, 2, 0)
+}
+
+func TestAContextThatTheProviderKeepsIsIncomplete(t *testing.T) {
+	r := start(t)
+	for name, call := range map[string]obj{
+		"conversation":   {"input": obj{"input": "q", "conversation": "conv_1"}},
+		"stored prompt":  {"input": obj{"prompt": obj{"id": "p"}, "input": "q"}},
+		"parameters":     {"input": "q", "parameters": obj{"prompt": obj{"id": "p"}}},
+		"cached content": {"input": obj{"contents": "q", "cachedContent": "c/1"}},
+		"item reference": {"input": say(obj{"type": "item_reference", "id": "m"}, "q")},
+		"whole":          {"input": obj{"input": "q", "conversation": nil}},
+	} {
+		call["output"] = name
+		if got := r.context(r.record(call).ResponseId).Complete; got != (name == "whole") {
+			t.Errorf("%s: complete is %v", name, got)
+		}
+	}
+}
+
+func TestTokensThatFitNowhereAreNoted(t *testing.T) {
+	r := start(t)
+	id := r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "completion_tokens": 1, "total_tokens": 90}}).ResponseId
+	if got := r.nodeByID(id).GetResponse().Metadata.Custom["usage_warning"]; !strings.Contains(got, "total of 90") {
+		t.Errorf("the warning is %q", got)
+	}
+}

@@ -1,0 +1,103 @@
+package record
+
+// This file completes a tool invocation with its executions. One tool call may have several: nested spans that report
+// one run, and retries. Their order of arrival does not matter.
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// executionErrorMetadata keeps the error of the first failed execution. The invocation's own error becomes what the
+// model saw, or is cleared by a retry.
+const executionErrorMetadata = "execution_error"
+
+// An attempt says how an execution relates to the one that has decided the outcome of an invocation.
+type attempt int
+
+const (
+	sameAttempt attempt = iota
+	// earlierAttempt ended before the deciding one began, and laterAttempt began after that had failed.
+	earlierAttempt
+	laterAttempt
+)
+
+func (e *Execution) failed() bool { return e.Failed || e.Error != "" }
+
+// attemptOf compares an execution with an invocation's. Without times, a success is taken to follow a failure.
+func attemptOf(tool *pb.Node, e *Execution) attempt {
+	t, r := tool.GetToolInvocation(), tool.GetRecording()
+	if r.GetExecutionDigest() == nil || e.Echo {
+		return sameAttempt
+	}
+	hasFailed := t.Status == statusFailed && t.Metadata[executionErrorMetadata] != ""
+	start, began := firstTime(e.Start, e.End), time.Unix(0, graph.Time(tool))
+	switch ended := began.Add(time.Duration(t.DurationMs) * time.Millisecond); {
+	case hasFailed && (start.IsZero() || start.After(began) && !start.Before(ended)):
+		return laterAttempt
+	case start.IsZero() && e.failed() && t.Status == statusSuccess && r.SpanId == e.SpanID:
+		return earlierAttempt
+	case !start.IsZero() && (r.SpanId != "" || t.DurationMs > 0) && start.Before(began) && !firstTime(e.End, start).After(began):
+		return earlierAttempt
+	}
+	return sameAttempt
+}
+
+// isRetry reports whether an execution and that of an invocation are a failure and the attempt after it.
+func isRetry(tool *pb.Node, e *Execution) bool {
+	a := attemptOf(tool, e)
+	return a == laterAttempt || a == earlierAttempt && e.failed()
+}
+
+// complete plans an invocation with what an execution says of it, and returns it, or nil if a plugin refuses.
+func (p *planner) complete(n *pb.Node, e *Execution) *pb.Node {
+	t, r, a := n.GetToolInvocation(), n.Recording, attemptOf(n, e)
+	decides := r.ExecutionDigest == nil || a == laterAttempt || a == sameAttempt && !e.Echo && e.failed() && t.Status != statusFailed
+	// An execution is counted only if a key will show it to be a repeat when it is sent again.
+	if isRetry(n, e) && len(r.Keys) < graph.MaxLookupKeys {
+		t.RetryCount++
+	}
+	text := e.Result
+	if e.Error != "" {
+		text = &e.Error
+	}
+	if e.failed() && !e.Echo {
+		if t.Metadata == nil {
+			t.Metadata = map[string]string{}
+		}
+		addMissing(t.Metadata, map[string]string{executionErrorMetadata: clip(cmp.Or(e.Error, statusFailed), maxErrorBytes)})
+	}
+	if a == laterAttempt {
+		t.Status, text = statusPending, cmp.Or(text, new(""))
+	}
+	if a != earlierAttempt {
+		if text != nil && r.ResultDigest == nil {
+			setOutcome(n, new(*text), e.failed())
+		} else {
+			setOutcome(n, nil, e.failed())
+		}
+	}
+	if decides {
+		addKey(n, r.ExecutionDigest)
+		r.ExecutionDigest, r.TraceId, r.SpanId = p.executionDigest(e), e.TraceID, e.SpanID
+		t.Timestamp = cmp.Or(timestamp(e.Start, e.End), t.Timestamp)
+		t.DurationMs, _ = milliseconds(e.Start, e.End)
+	}
+	if e.SpanID != "" || !decides && !e.Echo {
+		addKey(n, p.executionDigest(e))
+	}
+	if !p.screen(n, nil, "tool_executions") {
+		return nil
+	}
+	p.put(n, "")
+	return n
+}
+
+// hasExecution reports whether the execution with a digest has completed an invocation.
+func hasExecution(tool *pb.Node, digest []byte) bool {
+	return slices.Equal(tool.GetRecording().GetExecutionDigest(), digest) || hasKey(tool, digest)
+}
