@@ -488,6 +488,9 @@ func newMessage(where string, role message.Role, text string) *chatMessage {
 // fromParsed wraps messages that are parsed already.
 func fromParsed(where string, parsed []message.Message) (list []*chatMessage) {
 	for _, p := range parsed {
+		if p.Role != message.User && p.Role.IsPrompt() {
+			p.Role, p.Name = message.User, cmp.Or(p.Name, string(p.Role))
+		}
 		m := &chatMessage{where: where, role: p.Role, details: details{finish: p.FinishReason}}
 		var results []message.Message
 		if p.Role != message.Tool {

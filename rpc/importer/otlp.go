@@ -83,7 +83,7 @@ func groupCalls(calls []*record.Call) (groups []*spanGroup) {
 		}
 		history, continued := c.Service, []*spanGroup(nil)
 		for i, m := range slices.Concat(c.Input, c.Output) {
-			if m.Role == message.User || m.Role == message.Assistant {
+			if m.Role.IsPrompt() || m.Role == message.Assistant {
 				history = sum([]byte(history), []byte(digestOf(m)))
 				if i < len(c.Input) && byHistory[history] != nil {
 					continued = byHistory[history]

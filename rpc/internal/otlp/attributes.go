@@ -67,6 +67,12 @@ func valueOf(v *commonpb.AnyValue, depth int) any {
 	return nil
 }
 
+func isTooDeep(v *commonpb.AnyValue, depth int) bool {
+	return depth > maxDepth ||
+		slices.ContainsFunc(v.GetArrayValue().GetValues(), func(item *commonpb.AnyValue) bool { return isTooDeep(item, depth+1) }) ||
+		slices.ContainsFunc(v.GetKvlistValue().GetValues(), func(kv *commonpb.KeyValue) bool { return isTooDeep(kv.GetValue(), depth+1) })
+}
+
 func asObject(v any) object {
 	o, _ := v.(map[string]any)
 	return o
@@ -97,19 +103,10 @@ func (o object) decoded(keys ...string) any { return decoded(o.value(keys...)) }
 
 func (o object) object(keys ...string) object { return asObject(o.decoded(keys...)) }
 
-// count returns a token count, and false if there is none that is a whole number in range.
+// count returns a whole number that is not negative, and false if there is none.
 func (o object) count(keys ...string) (int64, bool) {
-	for _, key := range keys {
-		n, ok := o[key].(int64)
-		if !ok && o[key] != nil {
-			f, err := strconv.ParseFloat(o.text(key), 64)
-			n, ok = int64(f), err == nil && f == math.Trunc(f) && math.Abs(f) <= message.MaxTokens
-		}
-		if ok && n >= 0 && n <= message.MaxTokens {
-			return n, true
-		}
-	}
-	return 0, false
+	n, ok := o.amount(keys...)
+	return int64(n), ok && n == math.Trunc(n)
 }
 
 // below returns the attributes whose keys begin with a prefix, without it.
@@ -163,6 +160,11 @@ func looksLikeJSON(text string) bool {
 	return strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
 }
 
+var (
+	errCutOff  = errors.New("the JSON is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
+	errTooMuch = fmt.Errorf("the JSON has more than %d levels or %d values", maxDepth, maxValues)
+)
+
 // decodeJSON keeps numbers as they were written.
 func decodeJSON(text string) (v any, err error) {
 	if err := checkShape(text); err != nil {
@@ -171,7 +173,7 @@ func decodeJSON(text string) (v any, err error) {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
 	if err := d.Decode(&v); errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, errors.New("the JSON is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
+		return nil, errCutOff
 	} else if err != nil || strings.TrimSpace(text[d.InputOffset():]) != "" {
 		return nil, errors.New("the value is not valid JSON")
 	}
@@ -197,7 +199,7 @@ func checkShape(text string) error {
 		}
 	}
 	if depth > maxDepth || values > maxValues {
-		return fmt.Errorf("the JSON has more than %d levels or %d values", maxDepth, maxValues)
+		return errTooMuch
 	}
 	return nil
 }

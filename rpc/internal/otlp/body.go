@@ -6,13 +6,21 @@ import (
 	"cmp"
 	"maps"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 )
 
+// requestKeys are the attributes that hold a whole request, or any other input.
+var requestKeys = []string{"input.value", "langfuse.observation.input", "request_data", "gcp.vertex.agent.llm_request"}
+
 type requestBody struct {
+	// messages is nil if the body has none. isData then says that the body is the application's own JSON.
 	messages, system any
+	isData           bool
 	tools            []any
+	whole            object
 }
 
 // toolsOf returns the tool definitions of a request. Gemini has them in groups, within its configuration.
@@ -32,15 +40,45 @@ func readRequest(v any) requestBody {
 	if o == nil || o["role"] != nil {
 		return requestBody{messages: plainMessages(v)}
 	}
+	// A decorator reports the arguments of the function that calls the model.
+	if kwargs := asObject(o["kwargs"]); len(o) <= 2 && isMessageList(kwargs["messages"]) && len(asList(o["args"])) == 0 {
+		o = kwargs
+	} else if args := asList(o["args"]); len(o) <= 2 && len(args) == 1 && isMessageList(args[0]) && len(kwargs) == 0 {
+		return requestBody{messages: args[0]}
+	}
+	if isData(o) {
+		return requestBody{isData: true, whole: o}
+	}
 	if list := asList(o["messages"]); len(list) > 0 {
 		if text, _ := list[0].(string); pythonObject.MatchString(text) {
 			return requestBody{}
 		}
 	}
 	return requestBody{
-		messages: plainMessages(o.value("messages", "input", "contents", "prompt")), tools: toolsOf(o),
+		messages: plainMessages(o.value("messages", "input", "contents", "prompt")), tools: toolsOf(o), whole: o,
 		system: firstValue(o.value("system", "instructions", "system_instruction"), o.object("config").value("system_instruction")),
 	}
+}
+
+// requestMembers are the members of a request that may be text or a list without being a part of the input.
+var requestMembers = []string{"input", "prompt", "system", "instructions", "system_instruction", "tools", "functions", "stop", "tool_choice"}
+
+// isData reports whether an object is the application's own, such as the variables of a prompt, and not a request: it has
+// no messages, or more content beside a text.
+func isData(o object) bool {
+	input := o.value("messages", "input", "contents", "prompt")
+	if input == nil {
+		return len(o) > 0 && o.value(modelMembers...) == nil && o["config"] == nil && message.Referenced(o) == ""
+	}
+	if _, isText := input.(string); !isText || o.value(modelMembers...) != nil || o["previous_response_id"] != nil {
+		return false
+	}
+	for key, v := range o {
+		if text, _ := v.(string); text != input && (text != "" || len(asList(v)) > 0) && !slices.Contains(requestMembers, key) {
+			return true
+		}
+	}
+	return false
 }
 
 // plainMessages unwraps LangChain's serialized messages, and its batch of one conversation.
@@ -73,6 +111,8 @@ type reply struct {
 	id, previousID, model  string
 	messages, instructions any
 	usage                  object
+	// referenced is the member that names input which the provider keeps.
+	tier, referenced string
 }
 
 // readReply reads a reply body. a are the attributes of its span.
@@ -86,7 +126,7 @@ func readReply(v any, a object) reply {
 		r.id, r.model = cmp.Or(summary.name("id"), m.object("response_metadata").name("id")), summary.name("model_name")
 		r.usage, r.messages = m.object("usage_metadata"), generation.value("text")
 		if m != nil {
-			r.messages = plainMessages([]any{generation["message"]})
+			r.messages, r.tier = plainMessages([]any{generation["message"]}), m.object("response_metadata").text("service_tier")
 		}
 		return r
 	case asList(o["choices"]) != nil, asList(o["candidates"]) != nil, o["object"] == "response":
@@ -95,13 +135,14 @@ func readReply(v any, a object) reply {
 		r.messages = v
 	case o.object("output")["message"] != nil:
 		r.messages = o["output"]
-	case isMessageList(v), o["type"] == "function_call":
+	case isMessageList(v), isItem(o):
 		return reply{messages: v}
 	default: // the model's own text, which may be JSON
 		return reply{messages: a.value("output.value", "langfuse.observation.output")}
 	}
 	r.id, r.model = o.name("id", "response_id", "responseId"), o.name("model", "model_version", "modelVersion")
 	r.previousID, r.instructions = o.name("previous_response_id"), o.value("instructions")
+	r.tier, r.referenced = o.text("service_tier"), message.Referenced(o)
 	return r
 }
 
@@ -112,5 +153,12 @@ func isMessageList(v any) bool {
 	}
 	o := asObject(list[0])
 	_, hasRole := message.ParseRole(o.text("role"))
-	return hasRole || o["type"] == "function_call" || o["type"] == "reasoning"
+	return hasRole || isItem(o) || o["type"] == "reasoning"
+}
+
+// isItem reports whether an object is an item of the Responses API that calls a tool, or lists those of an MCP server.
+func isItem(o object) bool {
+	kind := o.text("type")
+	return kind == "function_call" || o["id"] != nil && (strings.HasPrefix(kind, "mcp_") ||
+		strings.HasSuffix(kind, "_call") && o.value("status", "call_id") != nil)
 }

@@ -139,7 +139,8 @@ var conventions = map[string]struct{ span, want string }{
 		llm.input_messages.8.message.role=user
 		llm.input_messages.8.message.content=Q
 		output.value=assistant: A
-		llm.output_messages.0.message.content=A`, "u:Q -> a:A"},
+		llm.output_messages.0.message.content=A`,
+		"u:Q -> a:A span 3031323334353637: the SDK dropped attributes; raise OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"},
 	"a result of text blocks": {`gen_ai.tool.name=f
 		gen_ai.tool.call.result=[{"text":"T"},{"type":"text","text":"U"}]`, `f "T\nU"`},
 	"a result with a member text": {`gen_ai.tool.name=f

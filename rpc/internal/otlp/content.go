@@ -5,7 +5,10 @@ package otlp
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
@@ -14,25 +17,69 @@ import (
 // redacted is what OpenInference sends in place of content that it is told to hide.
 const redacted = "__REDACTED__"
 
-// parse reads messages. If it cannot, the call is recorded without them.
+// parse reads messages. One that it cannot read is kept as JSON, with a warning.
 func (s *span) parse(what string, v any, fallback message.Role) []message.Message {
 	if v == redacted {
 		return nil
 	}
 	messages, err := message.Parse(v, fallback)
-	s.leaveOut(what, err)
-	return messages
+	if err == nil {
+		return messages
+	}
+	items, failures := asList(v), 0
+	for i, item := range items {
+		some, err := message.Parse([]any{item}, fallback)
+		if err != nil {
+			role, _ := message.ParseRole(asObject(item).text("role"))
+			some, failures = []message.Message{message.NewText(cmp.Or(role, fallback), message.JSONText(item))}, failures+1
+		}
+		for _, m := range some {
+			m.Index = i
+			messages = append(messages, m)
+		}
+	}
+	if failures == len(items) && !isMessageList(v) && asObject(v)["role"] == nil { // any JSON is valid content
+		return []message.Message{message.NewText(fallback, message.JSONText(v))}
+	}
+	path, _, _ := strings.Cut(err.Error(), ": ") // the rest may quote the message
+	s.warn(unreadable, "%s has a message that was not understood, and is kept as JSON: %.60s", what, path)
+	if items == nil {
+		return []message.Message{message.NewText(fallback, message.JSONText(v))}
+	}
+	return message.Merge(messages)
 }
 
-// parseAttribute reads an attribute that holds messages, structured or as JSON text.
-func (s *span) parseAttribute(key string, fallback message.Role) []message.Message {
+// decodeAttribute returns an attribute that is structured or JSON text, or nil if that is not valid.
+func (s *span) decodeAttribute(key string) any {
 	v := s.attributes.value(key)
 	if text, ok := v.(string); ok && looksLikeJSON(text) {
 		var err error
 		v, err = decodeJSON(text)
 		s.leaveOut(key, err)
 	}
-	return s.parse(key, v, fallback)
+	return v
+}
+
+// choices reads gen_ai.output.messages, in which each message is one choice. Some libraries send a message for each item
+// of one reply instead. Those come from the Responses API, which has no choices, or have fewer finish reasons.
+func (s *span) choices(callID string) []message.Message {
+	const key = "gen_ai.output.messages"
+	v, reasons := s.decodeAttribute(key), s.finishReasons()
+	if len(asList(v)) < 2 {
+		return s.parse(key, v, message.Assistant)
+	}
+	messages, err := message.ParseChoices(v)
+	isItem := func(m message.Message) bool {
+		return m.Role != message.Assistant || m.Has(message.Reasoning) && len(m.Parts) == 1 && m.ToolCalls == nil
+	}
+	if count, _ := s.attributes.count("gen_ai.request.choice.count"); err != nil ||
+		count < 2 && (count == 1 || len(reasons) == 1 || strings.HasPrefix(callID, "resp_") || slices.ContainsFunc(messages, isItem)) {
+		return s.parse(key, v, message.Assistant)
+	}
+	for i := range min(len(messages), len(reasons)) {
+		messages[i].FinishReason = cmp.Or(messages[i].FinishReason, message.NormalizeFinishReason(reasons[i]))
+	}
+	return messages
 }
 
 // parseText reads an attribute of the first GenAI conventions, which holds messages as JSON or else plain text.
@@ -40,7 +87,12 @@ func (s *span) parseText(key string, role message.Role) []message.Message {
 	if messages, err := message.Parse(s.attributes.decoded(key), ""); err == nil {
 		return messages
 	}
-	return []message.Message{message.NewText(role, s.attributes.text(key))}
+	text := s.attributes.text(key)
+	if isCutOff(text) {
+		s.warn(cutBySender, "%s is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT", key)
+		s.incomplete = s.incomplete || role == message.User
+	}
+	return []message.Message{message.NewText(role, text)}
 }
 
 // first returns the first list of messages that is not empty.
@@ -56,54 +108,143 @@ func first(sources ...func() []message.Message) []message.Message {
 func hasContent(m message.Message) bool { return len(m.Parts) > 0 && m.Text() != redacted }
 
 // input returns the whole input of a call, or nil. It sets the call's tools if only the request body has them.
-func (s *span) input(c *record.Call, r reply) []message.Message {
+func (s *span) input(c *record.Call, body requestBody, r reply) []message.Message {
 	a := s.attributes
 	system := a.decoded("gen_ai.system_instructions")
 	if asList(system) == nil {
 		system = a.value("gen_ai.system_instructions")
 	}
-	fromBody := func() []message.Message {
-		body := readRequest(a.decoded("input.value", "langfuse.observation.input", "request_data", "gcp.vertex.agent.llm_request"))
-		if body.messages == nil {
-			return nil
-		}
-		system = firstValue(system, body.system, r.instructions)
+	flattened := func() []message.Message { return s.flattened("llm.input_messages.", "gen_ai.prompt.", message.User) }
+	input := first(
+		func() []message.Message {
+			return s.parse("gen_ai.input.messages", s.decodeAttribute("gen_ai.input.messages"), message.User)
+		},
+		func() []message.Message {
+			return s.parse("ai.prompt.messages", s.decodeAttribute("ai.prompt.messages"), message.User)
+		},
+		func() []message.Message { return s.eventMessages(false) },
+	)
+	if len(input) == 0 && !s.truncated {
+		input = flattened()
+	}
+	isRaw := len(input) == 0 && body.messages != nil
+	if isRaw {
+		input, system = s.parse("the input", body.messages, message.User), firstValue(system, body.system, r.instructions)
 		if c.Tools == nil || s.truncated && body.tools != nil {
 			c.Tools = body.tools
 		}
-		return s.parse("the input", body.messages, message.User)
+	} else if len(input) > 0 {
+		var replaced bool
+		input, replaced = withRaw(input, body.messages, message.User)
+		if !replaced && s.skipsParts() {
+			s.lacks(incomplete, "the instrumentation left parts of a message out of llm.input_messages")
+		}
 	}
-	input := first(
-		func() []message.Message { return s.parseAttribute("gen_ai.input.messages", message.User) },
-		func() []message.Message { return s.parseAttribute("ai.prompt.messages", message.User) },
-		func() []message.Message { return s.eventMessages(false) },
-		func() []message.Message {
-			if s.truncated {
-				return nil
-			}
-			return s.flattened("llm.input_messages.", "gen_ai.prompt.", message.User)
-		},
-		fromBody,
-		func() []message.Message {
-			flat := s.flattened("llm.input_messages.", "gen_ai.prompt.", message.User)
-			if len(flat) > 0 && len(c.Output) == 0 { // the newest messages may be gone too
-				s.leaveOut("the input", errors.New("the SDK dropped attributes; raise OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"))
-				return nil
-			}
-			return flat
-		},
-		func() []message.Message { return s.parseText("gen_ai.prompt", message.User) },
-		func() []message.Message { return s.parse("llm.prompts", a["llm.prompts"], message.User) },
-	)
+	if s.truncated && !isRaw { // the raw request makes up for them
+		s.warn(cutBySender, "the SDK dropped attributes; raise OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT")
+		if len(input) == 0 && len(c.Output) > 0 { // without the output, the newest messages may be gone too
+			input, s.incomplete = flattened(), true
+		}
+	}
+	if len(input) == 0 {
+		input, isRaw = s.plainInput(body)
+	}
 	if !slices.ContainsFunc(input, hasContent) { // without content, the roles alone would match every other call
 		return nil
 	}
-	if !input[0].Role.IsInstruction() && system != nil {
-		instructions, err := message.ParseSystem(system)
-		s.leaveOut("the system prompt", err)
-		input = append(instructions, input...)
-	}
+	input = s.withSystem(input, system)
+	s.checkInput(c, input, isRaw)
 	return input
+}
+
+// plainInput returns the input of a span that has no messages. isRaw says that it is the request body.
+func (s *span) plainInput(body requestBody) (input []message.Message, isRaw bool) {
+	input = first(
+		func() []message.Message { return s.parseText("gen_ai.prompt", message.User) },
+		func() []message.Message { return s.parse("llm.prompts", s.attributes["llm.prompts"], message.User) },
+	)
+	if len(input) == 0 && body.isData {
+		return []message.Message{message.NewText(message.User, message.JSONText(map[string]any(body.whole)))}, true
+	}
+	return input, false
+}
+
+// withSystem puts a system prompt that was given separately before the input, unless that begins with it.
+func (s *span) withSystem(input []message.Message, system any) []message.Message {
+	if system == nil {
+		return input
+	}
+	instructions, err := message.ParseSystem(system)
+	if err != nil {
+		instructions = []message.Message{message.NewText(message.System, message.JSONText(system))}
+	}
+	var own string
+	for _, m := range input[:min(len(input)-len(withoutInstructions(input)), maxSystemMessages)] {
+		own += withoutSpace(m.Text())
+	}
+	if own != "" && len(instructions) > 0 && strings.Contains(own, withoutSpace(instructions[0].Text())) {
+		return input
+	}
+	return append(instructions, input...)
+}
+
+// maxSystemMessages bounds the messages in which a system prompt is looked for.
+const maxSystemMessages = 16
+
+// checkInput marks an input that shows that something is missing from it.
+func (s *span) checkInput(c *record.Call, input []message.Message, isRaw bool) {
+	if slices.ContainsFunc(input, message.Message.HasPlaceholder) {
+		s.lacks(incomplete, "the input has a placeholder for content that was hidden or is stored elsewhere")
+	}
+	// The SDK cuts all values to one length, and the raw request reaches it first.
+	if text, _ := s.attributes.value(requestKeys...).(string); isCutOff(text) && (isRaw || s.hasValueOfLength(text)) {
+		s.lacks(cutBySender, "the input is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
+	}
+	// OpenLIT leaves the tool calls out of every history, so this gets no warning.
+	hasCalls := c.PreviousCallID != ""
+	for _, m := range input {
+		hasCalls = hasCalls || len(m.ToolCalls) > 0
+		s.incomplete = s.incomplete || m.Role == message.Tool && !hasCalls
+	}
+}
+
+// isCutOff reports whether a text is the beginning of a JSON object, or of a list of them.
+func isCutOff(text string) bool {
+	if !strings.HasPrefix(text, `{"`) && !strings.HasPrefix(text, `[{`) || isClosed(text) {
+		return false
+	}
+	_, err := decodeJSON(text)
+	return errors.Is(err, errCutOff)
+}
+
+// isClosed is a cheap test that nearly all valid JSON passes, and little that is cut off.
+func isClosed(text string) bool {
+	return text[len(text)-1] == text[0]+2 && strings.Count(text, "{") == strings.Count(text, "}") // } is { + 2, and ] is [ + 2
+}
+
+// hasValueOfLength reports whether a flattened input message has a value with as many characters as a text.
+func (s *span) hasValueOfLength(text string) bool {
+	length := utf8.RuneCountInString(text)
+	for _, v := range s.attributes.below("llm.input_messages.") {
+		if value, _ := v.(string); utf8.RuneCountInString(value) == length {
+			return true
+		}
+	}
+	return false
+}
+
+// skipsParts reports whether OpenInference left out parts of a user's message: it has none, or their numbers have a gap.
+func (s *span) skipsParts() bool {
+	for _, o := range s.attributes.indexed("llm.input_messages.") {
+		if o["message.role"] != "user" || o["message.content"] != nil || o["message.tool_call_id"] != nil {
+			continue
+		}
+		count := len(o.indexed("message.contents."))
+		if count == 0 || o.below(fmt.Sprintf("message.contents.%d.", count-1)) == nil || o.below("message.contents.0.") == nil {
+			return true
+		}
+	}
+	return false
 }
 
 func firstValue(values ...any) any {
@@ -115,23 +256,28 @@ func firstValue(values ...any) any {
 	return nil
 }
 
-func (s *span) output(r reply) []message.Message {
+func (s *span) output(c *record.Call, r reply) []message.Message {
 	a := s.attributes
-	flattened := func() []message.Message {
-		return s.flattened("llm.output_messages.", "gen_ai.completion.", message.Assistant)
-	}
 	fromBody := func() []message.Message { return s.parse("the output", r.messages, message.Assistant) }
+	flattened := func() []message.Message {
+		messages := s.flattened("llm.output_messages.", "gen_ai.completion.", message.Assistant)
+		if len(messages) > 0 {
+			messages, _ = withRaw(messages, r.messages, message.Assistant)
+		}
+		return messages
+	}
 	if _, isText := r.messages.(string); s.truncated && !isText { // text has no tool calls, and may begin with the role
 		flattened, fromBody = fromBody, flattened
 	}
 	return asOutput(first(
-		func() []message.Message { return s.parseAttribute("gen_ai.output.messages", message.Assistant) },
+		func() []message.Message { return s.choices(c.CallID) },
 		func() []message.Message {
-			text, calls := a.value("ai.response.text", "ai.response.object"), a.decoded("ai.response.toolCalls")
+			text, calls := a.value("ai.response.text", "ai.response.object"), s.decodeAttribute("ai.response.toolCalls")
 			if text == nil && calls == nil {
 				return nil
 			}
-			return s.parse("ai.response", map[string]any{"role": "assistant", "content": text, "tool_calls": calls, "reasoning": a["ai.response.reasoning"]}, "")
+			m := map[string]any{"role": "assistant", "content": text, "tool_calls": calls, "reasoning": a["ai.response.reasoning"]}
+			return s.parse("ai.response", m, message.Assistant)
 		},
 		func() []message.Message { return s.eventMessages(true) },
 		flattened, fromBody,
@@ -148,91 +294,4 @@ func asOutput(messages []message.Message) []message.Message {
 		}
 	}
 	return messages
-}
-
-// flattened reads messages that are spread over one attribute for each field, by OpenInference or else by OpenLLMetry.
-func (s *span) flattened(openInference, openLLMetry string, fallback message.Role) []message.Message {
-	var list []any
-	for _, o := range s.attributes.indexed(openInference) {
-		if !s.truncated || o["message.role"] != nil || fallback != message.User { // a reply without its role would become a prompt
-			list = append(list, openInferenceMessage(o, fallback))
-		}
-	}
-	if list == nil {
-		for _, o := range s.attributes.indexed(openLLMetry) {
-			list = append(list, openLLMetryMessage(o, fallback))
-		}
-	}
-	return s.parse("the messages", list, fallback)
-}
-
-func roleOf(name string, fallback message.Role) string {
-	role, _ := message.ParseRole(name)
-	return string(cmp.Or(role, fallback))
-}
-
-func openInferenceMessage(o object, fallback message.Role) map[string]any {
-	var parts, calls []any
-	for _, p := range o.indexed("message.contents.") {
-		if url := p.text("message_content.image.image.url"); url != "" {
-			parts = append(parts, map[string]any{"type": "image_url", "image_url": map[string]any{"url": url}})
-		} else if text := p.text("message_content.text"); p["message_content.type"] == "reasoning" {
-			parts = append(parts, map[string]any{"type": "reasoning", "text": text})
-		} else if text != "" {
-			parts = append(parts, map[string]any{"type": "text", "text": text})
-		}
-	}
-	for _, c := range o.indexed("message.tool_calls.") {
-		calls = append(calls, map[string]any{"id": c["tool_call.id"], "name": c["tool_call.function.name"], "arguments": c["tool_call.function.arguments"]})
-	}
-	if name := o["message.function_call_name"]; name != nil {
-		calls = append(calls, map[string]any{"name": name, "arguments": o["message.function_call_arguments_json"]})
-	}
-	m := map[string]any{
-		"role": roleOf(o.text("message.role"), fallback), "name": o["message.name"], "tool_call_id": o["message.tool_call_id"],
-		"content": o.text("message.content"), "tool_calls": calls,
-	}
-	if parts != nil { // message.content then repeats their text
-		m["content"] = parts
-	}
-	if m["tool_call_id"] != nil && m["role"] == "user" {
-		m["role"] = "tool"
-	}
-	return m
-}
-
-func openLLMetryMessage(o object, fallback message.Role) map[string]any {
-	var calls []any
-	for _, c := range o.indexed("tool_calls.") {
-		calls = append(calls, map[string]any(c))
-	}
-	return map[string]any{
-		"role": roleOf(o.text("role"), fallback), "content": blocksOrText(o.value("content", "user")), "tool_calls": calls,
-		"tool_call_id": o["tool_call_id"], "finish_reason": o["finish_reason"],
-	}
-}
-
-var (
-	blockTypes   = []string{"text", "input_text", "output_text", "image", "image_url", "input_audio", "tool_use", "tool_result", "thinking", "document"}
-	blockMembers = []string{"text", "toolUse", "toolResult", "reasoningContent", "image", "document", "cachePoint"}
-)
-
-// blocksOrText decodes content that is a provider's list of blocks as JSON text. Any other JSON is what someone wrote.
-func blocksOrText(content any) any {
-	if _, ok := content.(string); !ok {
-		if asList(content) == nil && asObject(content) == nil {
-			return message.JSONText(content)
-		}
-		return content
-	}
-	list := asList(decoded(content))
-	for _, item := range list {
-		if o := asObject(item); !slices.Contains(blockTypes, o.text("type")) && (len(o) != 1 || o.value(blockMembers...) == nil) {
-			return content
-		}
-	}
-	if len(list) == 0 {
-		return content
-	}
-	return list
 }

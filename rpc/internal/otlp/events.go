@@ -66,7 +66,7 @@ func parseEvent(name string, body object) ([]message.Message, error) {
 
 // eventMessages returns the input or the output in the span's events, or in the attribute in which Logfire lists them.
 func (s *span) eventMessages(output bool) (all []message.Message) {
-	events := slices.Clone(s.events)
+	events, hasChoices := slices.Clone(s.events), false
 	for _, item := range asList(s.attributes.decoded("events")) {
 		events = append(events, event{asObject(item).text("event.name"), asObject(item)})
 	}
@@ -74,11 +74,17 @@ func (s *span) eventMessages(output bool) (all []message.Message) {
 		if output && e.name == choiceEvent || !output && eventRoles[e.name] != "" {
 			messages, err := parseEvent(e.name, e.body)
 			if err != nil {
-				s.leaveOut(e.name, err)
-				return nil
+				s.warn(unreadable, "%s was not understood, and is kept as JSON", e.name)
+				messages = []message.Message{message.NewText(cmp.Or(eventRoles[e.name], message.Assistant), message.JSONText(map[string]any(e.body)))}
 			}
 			all = append(all, messages...)
+			if index, _ := e.body.count("index"); index > 0 {
+				hasChoices = output
+			}
 		}
+	}
+	if hasChoices {
+		return all
 	}
 	return message.Merge(all)
 }

@@ -6,8 +6,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 
 	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
@@ -47,16 +45,27 @@ func DecodeJSON(body []byte, req proto.Message) error {
 	return nil
 }
 
-// checkEnvelope refuses a body that has only unknown members. A receiver ignores those, so the sender would otherwise
-// get a success for data that was dropped.
+// telemetryMembers hold spans, log records or metrics, in the wrong place if a request lacks its own member.
+var telemetryMembers = []string{
+	"resourceSpans", "resource_spans", "resourceLogs", "resource_logs", "resourceMetrics", "resource_metrics", "scopeSpans", "scopeLogs",
+	"spans", "logRecords", "batches", "traceId", "trace_id",
+}
+
+// checkEnvelope refuses a body that has telemetry only where it is not read, such as spans sent as logs. The sender would
+// otherwise get a success for data that was dropped. Any other unknown member is ignored, as OTLP requires.
 func checkEnvelope(body []byte, req proto.Message) error {
 	m := req.ProtoReflect()
 	field := m.Descriptor().Fields().ByNumber(1)
 	var members map[string]json.RawMessage
-	if m.Has(field) || json.Unmarshal(body, &members) != nil || len(members) == 0 || members[field.JSONName()] != nil || members[field.TextName()] != nil {
+	if m.Has(field) || json.Unmarshal(body, &members) != nil || members[field.JSONName()] != nil || members[field.TextName()] != nil {
 		return nil
 	}
-	return fmt.Errorf("it has the member %.60q but no %q", slices.Min(slices.Collect(maps.Keys(members))), field.JSONName())
+	for _, name := range telemetryMembers {
+		if members[name] != nil {
+			return fmt.Errorf("it has the member %q but no %q", name, field.JSONName())
+		}
+	}
+	return nil
 }
 
 // fromHex corrects an id whose hex digits were decoded as base64. That loses nothing, because every digit is in the

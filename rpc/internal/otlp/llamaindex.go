@@ -43,7 +43,7 @@ func (s *span) addLlamaIndexEvent(name string, e object) {
 	if prompt := e.text("prompt"); prompt != "" {
 		a["gen_ai.input.messages"] = []any{map[string]any{"role": "user", "content": prompt}}
 	} else if list := asList(e.decoded("messages")); list == nil {
-		a["gen_ai.input.messages"] = e["messages"] // cut off, which parseAttribute reports
+		a["gen_ai.input.messages"] = e["messages"] // cut off, which decodeAttribute reports
 	} else {
 		for i, m := range list {
 			list[i] = llamaIndexMessage(asObject(m))

@@ -22,6 +22,11 @@ type span struct {
 	status                      string
 	// truncated: the SDK dropped attributes, so a flattened list may lack any of its entries.
 	truncated bool
+	// incomplete: the input lacks something that the model saw.
+	incomplete bool
+	// firstChunk is the time of the first event of a stream, and tier the service tier that the token counts name.
+	firstChunk time.Time
+	tier       string
 	// warnings say what was not understood, or was cut.
 	warnings []*pb.Warning
 	// definitions has the tool definitions that the spans of the request have decoded, by their text. It may be nil.
@@ -52,6 +57,18 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 			s.events = append(s.events, event{name, attributesOf(e.GetAttributes(), 0)})
 		case slices.Contains(llamaIndexEvents, name):
 			llamaIndex = append(llamaIndex, event{name, attributesOf(e.GetAttributes(), 0)})
+		case s.firstChunk.IsZero() && slices.Contains(firstChunkEvents, name):
+			s.firstChunk = timeOf(e.GetTimeUnixNano())
+		}
+	}
+	if raw.GetDroppedEventsCount() > 0 && s.firstChunk.IsZero() && s.hasMessages() {
+		s.warn(cutBySender, "the SDK dropped events; raise OTEL_SPAN_EVENT_COUNT_LIMIT")
+		s.incomplete = s.attributes.value(inputKeys...) == nil
+	}
+	for _, kv := range raw.GetAttributes() {
+		if isTooDeep(kv.GetValue(), 0) {
+			s.warn(cutByServer, "%.100s was cut: it has more than %d levels", kv.GetKey(), maxDepth)
+			s.incomplete = s.incomplete || slices.Contains(inputKeys, kv.GetKey())
 		}
 	}
 	s.addLlamaIndex(llamaIndex)
@@ -68,59 +85,6 @@ func (s *span) addAttributes(more object) {
 			s.attributes[key] = v
 		}
 	}
-}
-
-type kind int
-
-const (
-	otherSpan kind = iota
-	modelSpan
-	toolSpan
-	agentSpan
-)
-
-// kinds has the attributes by which a convention says what a span is about. The first that a span has decides, and a
-// value that is not listed is neither a model, a tool nor an agent.
-var kinds = []struct {
-	key    string
-	values map[string]kind
-}{
-	{"openinference.span.kind", map[string]kind{"llm": modelSpan, "tool": toolSpan, "agent": agentSpan}},
-	{"gen_ai.operation.name", map[string]kind{
-		"chat": modelSpan, "text_completion": modelSpan, "generate_content": modelSpan, "call_llm": modelSpan, "responses": modelSpan,
-		"completion": modelSpan, "chat.completions": modelSpan, "execute_tool": toolSpan, "invoke_agent": agentSpan,
-	}},
-	{"langfuse.observation.type", map[string]kind{"generation": modelSpan, "tool": toolSpan, "agent": agentSpan}},
-	{"llm.request.type", map[string]kind{"chat": modelSpan, "completion": modelSpan}},
-	{"traceloop.span.kind", map[string]kind{"llm": modelSpan, "tool": toolSpan, "agent": agentSpan}},
-}
-
-func (s *span) kind() kind {
-	a := s.attributes
-	if s.isPreliminary() || s.isWrapper() {
-		return otherSpan
-	}
-	if operation := a.text("ai.operationId"); operation == "ai.toolCall" {
-		return toolSpan
-	} else if strings.HasSuffix(operation, ".doGenerate") || strings.HasSuffix(operation, ".doStream") {
-		return modelSpan
-	} else if operation != "" {
-		return otherSpan
-	}
-	for _, k := range kinds {
-		if value := a.text(k.key); value != "" {
-			return k.values[strings.ToLower(value)]
-		}
-	}
-	switch name := strings.ToLower(s.name); {
-	case a["gen_ai.tool.name"] != nil:
-		return toolSpan
-	case strings.Contains(name, "embed") || strings.Contains(name, "agent"):
-		return otherSpan
-	case a.value("gen_ai.request.model", "gen_ai.response.model", "request_data") != nil:
-		return modelSpan
-	}
-	return otherSpan
 }
 
 // isPreliminary reports whether a Logfire span only announces what another span will report whole. It is a placeholder

@@ -17,8 +17,8 @@ func (s *span) execution() *record.Execution {
 	a := s.attributes
 	e := &record.Execution{
 		TraceID: s.traceID, SpanID: s.id, Start: s.start, End: s.end, Failed: s.failed, Error: s.errorText(),
-		Name:       a.name("gen_ai.tool.name", "tool.name", "ai.toolCall.name", "traceloop.entity.name"),
-		ToolCallID: a.name("gen_ai.tool.call.id", "tool.id", "tool_call.id", "ai.toolCall.id"),
+		Name:       s.short("the tool's name", a.text("gen_ai.tool.name", "tool.name", "ai.toolCall.name", "traceloop.entity.name")),
+		ToolCallID: s.short("the tool call id", a.text("gen_ai.tool.call.id", "tool.id", "tool_call.id", "ai.toolCall.id")),
 	}
 	if e.Name == "" && strings.HasPrefix(s.name, "handoff to ") || e.Name == "(merged tools)" {
 		return nil
@@ -54,6 +54,12 @@ func (s *span) execution() *record.Execution {
 		result, e.Failed = o.value("blocks", "content", "raw_output"), e.Failed || o["is_error"] == true
 	}
 	e.Arguments = message.JSONText(arguments)
+	if text, _ := result.(string); isCutOff(e.Arguments) || isCutOff(text) {
+		s.warn(cutBySender, "the tool's arguments or result are cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
+	}
+	if s.truncated {
+		s.warn(cutBySender, "the SDK dropped attributes; raise OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT")
+	}
 	if result != nil {
 		e.Result = new(resultText(result))
 	}
@@ -95,7 +101,7 @@ func unpairedResults(c *record.Call) (executions []*record.Execution) {
 		} else if m.Role != message.Tool {
 			break
 		} else if m.ToolCallID != "" && len(m.ToolCallID) <= graph.MaxNameBytes && len(executions) < maxUnpairedResults {
-			executions = append(executions, &record.Execution{TraceID: c.TraceID, SessionKey: c.SessionKey, ToolCallID: m.ToolCallID, Result: new(m.Text()), Failed: m.IsError})
+			executions = append(executions, &record.Execution{TraceID: c.TraceID, SessionKey: c.SessionKey, ToolCallID: m.ToolCallID, Result: new(m.Text()), Failed: m.IsError, Echo: true})
 		}
 	}
 	return executions

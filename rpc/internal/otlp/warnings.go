@@ -1,9 +1,11 @@
 package otlp
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -41,7 +43,28 @@ func (s *span) warn(reason, format string, args ...any) {
 
 // leaveOut warns that a part could not be read, if err is not nil.
 func (s *span) leaveOut(what string, err error) {
-	if err != nil {
-		s.warn(unreadable, "%s was left out: %v", what, err)
+	if err == nil {
+		return
 	}
+	reason := unreadable
+	if errors.Is(err, errCutOff) {
+		reason = cutBySender
+	} else if errors.Is(err, errTooMuch) {
+		reason = cutByServer
+	}
+	s.warn(reason, "%s was left out: %v", what, err)
+}
+
+// lacks warns that the input lacks something that the model saw.
+func (s *span) lacks(reason, format string, args ...any) {
+	s.incomplete = true
+	s.warn(reason, format, args...)
+}
+
+// short cuts a text to the length of a name, with a warning.
+func (s *span) short(what, text string) string {
+	if len(text) > graph.MaxNameBytes {
+		s.warn(cutByServer, "%s was cut to %d bytes", what, graph.MaxNameBytes)
+	}
+	return clip(text, graph.MaxNameBytes)
 }
