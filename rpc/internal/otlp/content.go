@@ -140,7 +140,9 @@ func (s *span) input(c *record.Call, body requestBody, r reply) []message.Messag
 			s.lacks(incomplete, "the instrumentation left parts of a message out of llm.input_messages")
 		}
 	}
-	if s.truncated && !isRaw { // the raw request makes up for them
+	if s.truncated && isRaw {
+		s.note(cutBySender, "the SDK dropped attributes; the input was read from the raw request")
+	} else if s.truncated {
 		s.warn(cutBySender, "the SDK dropped attributes; raise OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT")
 		if len(input) == 0 && len(c.Output) > 0 { // without the output, the newest messages may be gone too
 			input, s.incomplete = flattened(), true
@@ -200,11 +202,14 @@ func (s *span) checkInput(c *record.Call, input []message.Message, isRaw bool) {
 	if text, _ := s.attributes.value(requestKeys...).(string); isCutOff(text) && (isRaw || s.hasValueOfLength(text)) {
 		s.lacks(cutBySender, "the input is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
 	}
-	// OpenLIT leaves the tool calls out of every history, so this gets no warning.
 	hasCalls := c.PreviousCallID != ""
 	for _, m := range input {
 		hasCalls = hasCalls || len(m.ToolCalls) > 0
-		s.incomplete = s.incomplete || m.Role == message.Tool && !hasCalls
+		if m.Role == message.Tool && !hasCalls { // as in every history of OpenLIT
+			s.incomplete = true
+			s.note(incomplete, "the input has tool results without their calls")
+			return
+		}
 	}
 }
 

@@ -40,12 +40,12 @@ var stepWords = []string{
 }
 
 var (
-	modelKeys = []string{"gen_ai.request.model", "gen_ai.response.model", "llm.model_name", "langfuse.observation.model.name"}
-	inputKeys = []string{
+	modelKeys        = []string{"gen_ai.request.model", "gen_ai.response.model", "llm.model_name", "langfuse.observation.model.name"}
+	inputMessageKeys = []string{
 		"gen_ai.input.messages", "gen_ai.prompt", "gen_ai.prompt.0.content", "gen_ai.prompt.0.role", "llm.input_messages.0.message.role",
 		"llm.prompts", "request_data",
 	}
-	outputKeys = []string{
+	outputMessageKeys = []string{
 		"gen_ai.output.messages", "gen_ai.completion", "gen_ai.completion.0.content", "gen_ai.completion.0.role",
 		"llm.output_messages.0.message.role",
 	}
@@ -121,11 +121,11 @@ func (s *span) showsCall(hasOperation bool) bool {
 func (s *span) hasMessages() bool { return s.hasInput() || s.hasOutput() }
 
 func (s *span) hasInput() bool {
-	return s.attributes.value(inputKeys...) != nil || slices.ContainsFunc(s.events, func(e event) bool { return eventRoles[e.name] != "" })
+	return s.attributes.value(inputMessageKeys...) != nil || slices.ContainsFunc(s.events, func(e event) bool { return eventRoles[e.name] != "" })
 }
 
 func (s *span) hasOutput() bool {
-	return s.attributes.value(outputKeys...) != nil || slices.ContainsFunc(s.events, func(e event) bool { return e.name == choiceEvent })
+	return s.attributes.value(outputMessageKeys...) != nil || slices.ContainsFunc(s.events, func(e event) bool { return e.name == choiceEvent })
 }
 
 // isEmbedding reports whether a span embeds or reranks. Some libraries give those the kind of a model call.

@@ -80,7 +80,7 @@ func (r *Request) warn(spanID string, w *pb.Warning, inReply bool) {
 
 func (r *Request) addWarnings(s *span) {
 	for _, w := range s.warnings {
-		r.warn(s.id, w, true)
+		r.warn(s.id, w, !slices.Contains(s.notes, w))
 	}
 }
 
@@ -161,7 +161,8 @@ func (r *Request) addSpan(s *span, raw *tracepb.Span) {
 	ofCall := len(s.warnings)
 	t.spans = append(t.spans, s.kept(l, c, raw, !r.options.WithoutContent))
 	for i, w := range s.warnings {
-		r.warn(s.id, w, i < ofCall || k != toolSpan) // the invocation has the whole of what a tool span cuts
+		// The invocation has the whole of what a tool span cuts.
+		r.warn(s.id, w, (i < ofCall || k != toolSpan) && !slices.Contains(s.notes, w))
 	}
 	t.arrived.Links, t.own[s.id] = append(t.arrived.Links, l), true
 	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope.equal(scope{}) && (l.Parent == "" || s.isLeaf())

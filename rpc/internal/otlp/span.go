@@ -29,6 +29,8 @@ type span struct {
 	tier       string
 	// warnings say what was not understood, or was cut.
 	warnings []*pb.Warning
+	// notes are the warnings that are not for the exporter.
+	notes []*pb.Warning
 	// definitions has the tool definitions that the spans of the request have decoded, by their text. It may be nil.
 	definitions map[string]any
 }
@@ -63,12 +65,12 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 	}
 	if raw.GetDroppedEventsCount() > 0 && s.firstChunk.IsZero() && s.hasMessages() {
 		s.warn(cutBySender, "the SDK dropped events; raise OTEL_SPAN_EVENT_COUNT_LIMIT")
-		s.incomplete = s.attributes.value(inputKeys...) == nil
+		s.incomplete = s.attributes.value(inputMessageKeys...) == nil
 	}
 	for _, kv := range raw.GetAttributes() {
 		if isTooDeep(kv.GetValue(), 0) {
 			s.warn(cutByServer, "%.100s was cut: it has more than %d levels", kv.GetKey(), maxDepth)
-			s.incomplete = s.incomplete || slices.Contains(inputKeys, kv.GetKey())
+			s.incomplete = s.incomplete || slices.Contains(inputMessageKeys, kv.GetKey())
 		}
 	}
 	s.addLlamaIndex(llamaIndex)

@@ -55,6 +55,13 @@ func (s *span) leaveOut(what string, err error) {
 	s.warn(reason, "%s was left out: %v", what, err)
 }
 
+// note adds a warning that the exporter does not get, because the call is whole or the application cannot change it.
+func (s *span) note(reason, message string) {
+	before := len(s.warnings)
+	s.warn(reason, "%s", message)
+	s.notes = append(s.notes, s.warnings[before:]...)
+}
+
 // lacks warns that the input lacks something that the model saw.
 func (s *span) lacks(reason, format string, args ...any) {
 	s.incomplete = true
