@@ -49,7 +49,10 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		searches.Embed = s.embedding.Embed
 	}
 	s.memories = &memory.Service{Graph: e, Search: searches, Clock: s.cfg.Clock}
-	s.erasures = &erase.Service{Engine: e, PendingTraces: otlp.TracesOfSubject, Archiver: func() (erase.Archiver, error) { return s.loadArchiver() }}
+	s.erasures = &erase.Service{
+		Engine: e, Machine: s.machine, Logger: s.logger, PendingTraces: otlp.TracesOfSubject,
+		Archiver: func() (erase.Archiver, error) { return s.loadArchiver() },
+	}
 	e.EraseLate = s.erasures.EraseLate
 	if r := s.cfg.Registry; r != nil {
 		s.erasures.ForgetSession = r.Client.ForgetSession

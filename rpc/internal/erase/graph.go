@@ -23,11 +23,11 @@ type Graph struct{ service *Service }
 func (a *Service) Graph() Graph { return Graph{a} }
 
 // Version changes whenever the erasures may have changed.
-func (e Graph) Version() uint64 { return e.service.Engine.Machine.Store().ErasuresVersion() }
+func (e Graph) Version() uint64 { return e.service.Machine.Store().ErasuresVersion() }
 
 // All returns the erasures that the graph remembers.
 func (e Graph) All() ([]*logpb.Erasure, error) {
-	return txn.ErasuresIn(e.service.Engine.Machine.Store())
+	return txn.ErasuresIn(e.service.Machine.Store())
 }
 
 func deleteErased(s *logpb.ErasedSession) *logpb.Command {
@@ -52,7 +52,7 @@ func (e Graph) Save(ctx context.Context, next *logpb.Erasure) (*logpb.Erasure, e
 func (e Graph) Delete(ctx context.Context, of *logpb.Erasure, s *logpb.ErasedSession) error {
 	tenant, at := graph.Tenant(of.OfTenant), graph.Position(s.Position)
 	ctx = txn.ForTenant(ctx, tenant)
-	snap := e.service.Engine.Machine.Store().Snapshot()
+	snap := e.service.Machine.Store().Snapshot()
 	defer snap.Close()
 	_, there, err := snap.View(tenant).NodeAt(at)
 	if err != nil {
@@ -88,7 +88,7 @@ func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 			return false, err
 		}
 	}
-	snap := e.service.Engine.Machine.Store().Snapshot()
+	snap := e.service.Machine.Store().Snapshot()
 	defer snap.Close()
 	if _, sweeping, err := snap.DoomedTenant(); err != nil || sweeping {
 		return false, err
@@ -157,7 +157,7 @@ func (e Graph) EraseTraces(ctx context.Context, of *logpb.Erasure) error {
 
 // Now returns the position and the identity of the current state.
 func (e Graph) Now() erasure.State {
-	sys := e.service.Engine.Machine.Store().System()
+	sys := e.service.Machine.Store().System()
 	now := erasure.State{
 		Index: sys.Applied, Digest: fsm.Digest(sys), Cluster: sys.ClusterID, Lineage: fmt.Sprintf("%08x", sys.Lineage), Revision: uint64(fsm.Revision(sys)), Secret: sys.Key[:],
 	}

@@ -67,7 +67,7 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 		return nil, nil
 	}
 	ctx = txn.ForTenant(ctx, tenant)
-	snap := engine.Machine.Store().Snapshot()
+	snap := e.service.Machine.Store().Snapshot()
 	defer snap.Close()
 	if err := e.addCalls(ctx, txn.NewSnapshot(ctx, snap, tenant), p); err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, 
 	err := engine.MarkErased(ctx, tenant, marksIn(p.draft.CallDigests))
 	var refusal *graph.Error
 	if errors.As(err, &refusal) { // a suspended tenant, or too many idempotency keys, must not block the erasure
-		engine.Logger.Warn("a retry of an erased call may be stored again", "erasure", of.Name, "error", err)
+		e.service.Logger.Warn("a retry of an erased call may be stored again", "erasure", of.Name, "error", err)
 	} else if err != nil {
 		return nil, err
 	}

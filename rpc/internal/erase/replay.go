@@ -32,7 +32,7 @@ type remover struct {
 }
 
 func (e Graph) remover() remover {
-	return remover{e.service.Engine.Machine, func(ctx context.Context, t graph.Tenant, c *logpb.Command) error {
+	return remover{e.service.Machine, func(ctx context.Context, t graph.Tenant, c *logpb.Command) error {
 		_, err := e.service.Engine.ProposeInternal(ctx, t, c)
 		return err
 	}}
@@ -49,10 +49,10 @@ func (e Graph) Again(ctx context.Context, all []erasure.Receipt) error {
 	}
 	done, err := e.remover().replay(ctx, all, e.Now().Before)
 	if done.Sessions > 0 {
-		engine.Logger.Info("erased sessions again that the restored backup contained", "erasures", done.Erasures, "sessions", done.Sessions)
+		e.service.Logger.Info("erased sessions again that the restored backup contained", "erasures", done.Erasures, "sessions", done.Sessions)
 	}
 	for _, id := range done.Held {
-		engine.Logger.Warn("a session of an unfinished erasure stays until its legal hold is released", "session", id)
+		e.service.Logger.Warn("a session of an unfinished erasure stays until its legal hold is released", "session", id)
 	}
 	return err
 }

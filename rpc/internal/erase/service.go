@@ -14,6 +14,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -24,10 +27,23 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
+// Engine is what the service needs of a [txn.Engine].
+type Engine interface {
+	AtLevel2() bool
+	AwaitBootstrap(context.Context) error
+	AwaitConsistency(context.Context) error
+	BeginRead(context.Context) (*txn.Snapshot, error)
+	OpenSnapshot(context.Context) (*txn.Snapshot, error)
+	MarkErased(ctx context.Context, t graph.Tenant, keys [][]byte) error
+	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
+}
+
 // Service implements ErasureService.
 type Service struct {
 	graphgrpc.UnimplementedErasureServiceServer
-	Engine *txn.Engine
+	Engine  Engine
+	Machine *fsm.Machine
+	Logger  hclog.Logger
 	// Archiver returns the archiver, or an error if no vault is configured.
 	Archiver func() (Archiver, error)
 	// ForgetSession, if not nil, deletes a session from the model registry.
@@ -163,7 +179,7 @@ func (a *Service) addDeletedSession(st *txn.Snapshot, p *erasurePlan, id string)
 	if err != nil {
 		return err
 	}
-	at, err := a.Engine.Machine.FormerPositions(graph.Tenant(p.OfTenant), map[string]bool{id: true})
+	at, err := a.Machine.FormerPositions(graph.Tenant(p.OfTenant), map[string]bool{id: true})
 	if err == nil && at[id] == 0 && !remembered {
 		err = &graph.Error{Kind: graph.NotFound, ResourceType: "session", ResourceName: id,
 			Message: fmt.Sprintf("no record or event refers to session %s; to purge all earlier deletions from disk, erase by subject", id)}
@@ -201,7 +217,7 @@ func (a *Service) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.Erasure
 	if err := a.Engine.AwaitBootstrap(ctx); err != nil {
 		return nil, err
 	}
-	key := a.Engine.Machine.Store().System().Key
+	key := a.Machine.Store().System().Key
 	return &pb.ErasureKey{Ed25519PublicKey: erasure.PublicKey(key[:])}, nil
 }
 

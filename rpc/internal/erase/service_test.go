@@ -24,7 +24,7 @@ type rig struct {
 
 func start(t *testing.T) *rig {
 	g := txntest.New(t, memory.Consumer())
-	return &rig{Graph: g, t: t, service: &erase.Service{Engine: g.Engine}}
+	return &rig{Graph: g, t: t, service: &erase.Service{Engine: g.Engine, Machine: g.Engine.Machine, Logger: g.Engine.Logger}}
 }
 
 // propose commits a command as the original calls do.
