@@ -20,7 +20,9 @@ SEQUENTIAL := \
 	TestOTLPOrderDoesNotChangeTheGraph TestAnyGraphExportsTheSameAfterAnImport TestNoInputIsOurFault \
 	TestAnotherTenantsIDsLookMissingInEveryField TestARestoreErasesSessionsInEveryState TestKeyLimitDropsDeadKeysFirst \
 	TestLongPartsAreKeptWhole TestImportKeepsLongTextsWholeAndShowsThemToPlugins TestOversizedHTTPRequestsAreRefused \
-	TestProvenanceIsBounded TestOTLPCapturesGiveTheirGraphOverHTTP TestARestoreAppliesMoreErasuresThanItCanRecord
+	TestProvenanceIsBounded TestOTLPCapturesGiveTheirGraphOverHTTP TestARestoreAppliesMoreErasuresThanItCanRecord \
+	TestAnErasureRemovesItsSubjectAndNothingElse TestSubjectsBeyondTheLimitsAreReported TestALongTraceKeepsItsKey \
+	TestEveryTextOfAnAISpanCanBeReadBack TestALongValueIsCutWithAWarning
 SEQUENTIAL_PATTERN := "^($$(echo $(SEQUENTIAL) | tr ' ' '|'))\$$"
 
 # Separate from cover: counting statements under the race detector is three times as slow.
