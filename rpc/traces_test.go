@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	gocmp "github.com/google/go-cmp/cmp"
+	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -352,5 +353,26 @@ func TestALongValueIsCutWithAWarning(t *testing.T) {
 	}
 	if count := r.metric("memory_graph_ingest_warnings_total", "reason", "cut_by_server"); count != 1 {
 		t.Errorf("the metric is %v", count)
+	}
+}
+
+func TestAnEventThatIsNotReadDrawsAWarning(t *testing.T) {
+	logs := messageLogs(1, 2, "q", "a:r")[0].(*logscollector.ExportLogsServiceRequest)
+	logs.ResourceLogs[0].ScopeLogs[0].LogRecords[0].EventName = "gen_ai.dream"
+	if _, message, err := start(t).tryExport(logs); err != nil || !strings.Contains(message, "gen_ai.dream was left out") {
+		t.Errorf("got %q, %v", message, err)
+	}
+}
+
+func TestEmbeddingSpansCountOnceAndApartFromChat(t *testing.T) {
+	r := start(t)
+	r.ingest(spans(
+		testSpan(1, 2, 1, obj{"gen_ai.operation.name": "embeddings", "gen_ai.request.model": "e", "gen_ai.usage.input_tokens": 7}),
+		testSpan(1, 1, 0, obj{"openinference.span.kind": "EMBEDDING", "embedding.model_name": "e", "llm.token_count.prompt": 7}),
+		testSpan(2, 1, 0, obj{"openinference.span.kind": "LLM", "llm.model_name": "text-embedding-3-small", "llm.token_count.prompt": 5}),
+	))
+	total := must[*pb.UsageResponse](t)(graphgrpc.NewUsageServiceClient(r.conn).Usage(r.ctx(), &pb.UsageRequest{})).Total
+	if total.Calls != 0 || total.EmbeddingCalls != 2 || total.EmbeddingTokens != 12 {
+		t.Errorf("got %v", total)
 	}
 }

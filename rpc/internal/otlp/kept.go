@@ -55,7 +55,12 @@ func (s *span) keptKind(k kind) string {
 		return "embedding"
 	case strings.HasSuffix(operation, ".doRerank"):
 		return "reranker"
-	case a.value("http.request.method", "http.method", "db.system", "db.system.name") != nil:
+	case s.isEmbedding() && (s.statedKind() == modelSpan || a["gen_ai.operation.name"] != nil && !s.isInfrastructure()):
+		if containsAny(a.text("gen_ai.operation.name")+a.text(modelKeys...), "rerank") {
+			return "reranker"
+		}
+		return "embedding"
+	case s.isInfrastructure():
 		return "" // baggage copies attributes of a convention onto such spans
 	}
 	for key := range a {

@@ -216,6 +216,8 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 			c := s.call()
 			c.Labels = s.labels(true)
 			t.calls = append(t.calls, c)
+		} else {
+			s.warn(unreadable, "a log record %s was left out: it is no model call", detailsEvent)
 		}
 		r.addWarnings(s)
 		return
@@ -225,6 +227,8 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 	case err != nil:
 		r.reject(1, s.id, err)
 	case f == nil:
+		s.warn(unreadable, "a log record %.100s was left out: this server does not read that event", s.name)
+		r.addWarnings(s)
 	case s.id == "":
 		r.reject(1, "", fmt.Errorf("%s needs a trace id and a span id to be joined with its call", s.name))
 	default:
