@@ -233,6 +233,10 @@ func TestFailedServerAnswersCallsInFlight(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+	// After a read the cluster is founded, so the next call waits for nothing but its revision.
+	if _, err := graphgrpc.NewMemoryGraphServiceClient(conn).ListSessions(t.Context(), &pb.ListSessionsRequest{}); err != nil {
+		t.Fatal(err)
+	}
 	late, err := conn.NewStream(metadata.AppendToOutgoingContext(t.Context(), "memory-graph-min-revision", "1000000000"), &grpc.StreamDesc{},
 		graphgrpc.MemoryGraphService_GetSession_FullMethodName)
 	if err != nil {

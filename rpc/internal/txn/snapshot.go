@@ -3,6 +3,7 @@ package txn
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -109,13 +110,21 @@ func (e *Engine) awaitMinRevision(ctx context.Context) error {
 	if r == 0 || seeded.IgnoreMinRevision {
 		return nil
 	}
-	return e.RetryUntilLeader(ctx, func(ctx context.Context) error {
+	// The revision may never come, and shutdown waits for the call.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(e.Stop, func() { time.AfterFunc(HandlerGrace, func() { cancel(ErrStopping) }) })()
+	err := e.RetryUntilLeader(ctx, func(ctx context.Context) error {
 		err := e.Machine.WaitRevision(ctx, r)
 		if err != nil && ctx.Err() != nil {
 			return &LogError{Kind: Interrupted, NotProposed: true, Err: err}
 		}
 		return err
 	})
+	if err != nil && errors.Is(context.Cause(ctx), ErrStopping) {
+		return ErrStopping
+	}
+	return err
 }
 
 // OpenCurrentSnapshot returns a snapshot with all recent writes, whatever consistency level the caller asked for.
