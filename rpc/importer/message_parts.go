@@ -1,0 +1,105 @@
+package importer
+
+// This file reads the parts of a message that only files have, such as attachments.
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+)
+
+// partLabels lists the parts that are neither text, reasoning nor tool use, as "2:image_url".
+func partLabels(lists ...json.RawMessage) string {
+	var labels []string
+	for i, raw := range slices.Concat(elements(lists[0]), elements(lists[1])) {
+		part, _ := parseFields(raw)
+		kind := part.firstText("type")
+		if keys := part.without("thought", "thoughtSignature").keys(); kind == "" && len(keys) > 0 {
+			kind = keys[0]
+		}
+		placed := func(word string) bool { return strings.Contains(strings.ToLower(kind), word) }
+		if kind != "" && !part.present("text") && !strings.HasPrefix(kind, "think") && kind != "step-start" &&
+			!slices.ContainsFunc([]string{"text", "tool", "function", "reasoning"}, placed) {
+			labels = append(labels, fmt.Sprintf("%d:%s", i, cutLong(kind)))
+		}
+	}
+	return strings.Join(labels, ",")
+}
+
+// readOtherParts reads the parts that the parser keeps as JSON: tools that the provider ran itself, and text under an
+// unknown type. It returns the results of those tools.
+func (m *chatMessage) readOtherParts(of *message.Message) (results []message.Message) {
+	for i, p := range of.Parts {
+		if p.Kind == message.Refusal {
+			of.Parts[i].Kind = message.Text
+		}
+		if p.Kind != message.Other {
+			continue
+		}
+		f := fieldsIn(p.Text)
+		call := message.ToolCall{ID: f.firstText("call_id", "tool_use_id", "id"), Name: f.firstText("name"), Arguments: f.firstValue("input", "arguments", "action", "code", "queries")}
+		result := message.NewText(message.Tool, f.firstValue("content", "output", "result", "results", "outputs"))
+		result.ToolCallID, result.IsError = call.ID, string(f["is_error"]) == "true"
+		code, outcome := f.eitherObject("executableCode"), f.eitherObject("codeExecutionResult")
+		switch kind := f.firstText("type"); {
+		case of.Role == message.Assistant && (strings.HasSuffix(kind, "_tool_use") || strings.HasSuffix(kind, "_call")):
+			call.Name = cmp.Or(call.Name, strings.TrimSuffix(kind, "_call"))
+			// A call with a call_id waits for the application, whatever its status. The provider ran any other.
+			status := f.firstText("status")
+			if failure := errorIn(f); failure != "" || status == "failed" {
+				result.Parts, result.IsError = message.NewText(message.Tool, cmp.Or(failure, result.Text(), status)).Parts, true
+			}
+			of.ToolCalls = append(of.ToolCalls, call)
+			if len(result.Parts) > 0 || status == "completed" && !f.present("call_id") {
+				results = append(results, result)
+			}
+		case strings.HasSuffix(kind, "_tool_result") || strings.HasSuffix(kind, "_call_output"):
+			results = append(results, result)
+		case code != nil && of.Role == message.Assistant:
+			of.ToolCalls = append(of.ToolCalls, message.ToolCall{Name: "code_execution", Arguments: code.value("code")})
+		case outcome != nil:
+			result = message.NewText(message.Tool, outcome.value("output"))
+			result.Name, result.IsError = "code_execution", outcome.present("outcome") && outcome.value("outcome") != "OUTCOME_OK"
+			results = append(results, result)
+		case kind == "error" && of.Role == message.Assistant: // LibreChat
+			m.failure = cmp.Or(errorIn(f), f.value("text"))
+		case f.firstText("text") != "":
+			of.Parts[i] = message.Part{Kind: message.Text, Text: f.firstText("text")}
+		default:
+			continue
+		}
+		if of.Parts[i].Kind == message.Other {
+			of.Parts[i] = message.Part{}
+		}
+	}
+	if m.isItem && len(results) > 0 && len(of.ToolCalls) == 0 {
+		of.Role = ""
+	}
+	return results
+}
+
+// addAttachments adds the text that Claude.ai extracted from attached files, which the model saw.
+func addAttachments(m *message.Message, f fields) {
+	for raw := range rawjson.Elements(f["attachments"]) {
+		if file, _ := parseFields(raw); file.firstText("extracted_content") != "" {
+			m.Parts = append(m.Parts, message.Part{Kind: message.Text, Text: file.firstText("extracted_content")})
+		}
+	}
+}
+
+// addTextCall adds the call that a ShareGPT message spells out as ToolBench's models were taught to.
+func addTextCall(m *message.Message, f fields) {
+	if m.Role != message.Assistant || !f.present("from") || len(m.ToolCalls) > 0 {
+		return
+	}
+	_, action, _ := strings.Cut(m.Text(), "\nAction: ")
+	if name, input, ok := strings.Cut(action, "\nAction Input: "); ok && strings.TrimSpace(name) != "" && len(name) <= graph.MaxNameBytes {
+		m.ToolCalls = []message.ToolCall{{Name: strings.TrimSpace(name), Arguments: input}}
+	}
+}
