@@ -65,7 +65,8 @@ func tenantAndCallCases() []Case {
 			graphgrpc.CheckpointService_GetBlobs_FullMethodName, graphgrpc.CheckpointService_Delete_FullMethodName,
 		}},
 		{Name: "a_session_is_read_whole", Section: "sessions", Run: wholeSession, Calls: []string{readSession}},
-		{Name: "a_span_and_its_log_records_become_a_call", Section: "otlp", Run: otlpCall, Calls: []string{exportTraces, exportLogs}},
+		{Name: "a_span_and_its_log_records_become_a_call", Section: "otlp", Run: otlpCall,
+			Calls: []string{exportTraces, exportLogs, graphgrpc.TraceService_GetTrace_FullMethodName}},
 	}
 }
 
@@ -263,4 +264,10 @@ func otlpCall(t *testing.T, e *Env) {
 	wantEqual(t, "reply to the traces", &collectortrace.ExportTraceServiceResponse{}, traces)
 	got := e.wantContext(t, callID, key, "answer")
 	wantEqual(t, "session key", key, e.getSession(t, got.GetSessionId()).GetMetadata()["session_key"])
+	kept := graphgrpc.NewTraceServiceClient(e.Conn)
+	spans := must(kept.GetTrace(t.Context(), &graphpb.GetTraceRequest{TraceId: got.GetTraceId()}))(t).GetSpans()
+	if len(spans) != 1 || spans[0].GetName() != "chat" || spans[0].GetResponseId() != got.GetResponseId() {
+		t.Errorf("spans of the trace: %v", spans)
+	}
+	refusal(kept.GetTrace(t.Context(), &graphpb.GetTraceRequest{TraceId: unique("trace")}))(t, codes.NotFound)
 }

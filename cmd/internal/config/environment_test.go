@@ -53,6 +53,7 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"HTTP_ALLOWED_HOSTS":               {"a,b", "[a,b]", "c", "[c]"},
 		"USAGE_METADATA":                   {"a,b", "[a,b]", "c", "[c]"},
 		"HTTP_CORS_ORIGINS":                {"http://a,http://b", "[http://a,http://b]", "*", "[*]"},
+		"SPAN_CONTENT":                     {"0", "false", "true", "true"},
 		"ENABLE_CONSOLE":                   {"0", "false", "true", "true"},
 		"OIDC_CLIENT_ID":                   {"a", "a", "b", "b"},
 		"OIDC_CLIENT_SECRET_FILE":          {"/a", "/a", "/b", "/b"},
