@@ -252,14 +252,14 @@ func (p *planner) putUnlessKnown(put *Put) string {
 
 // isCoveredBy reports whether a memory has all the metadata that the caller sent. Entries that plugins added do not count.
 // Masked entries look alike, so only their digests show that both are about the same subject.
-func (put *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
+func (p *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
 	metadata := lookup.ResolveMemory(n)
-	for key, value := range put.sent {
-		if kept, has := put.Metadata[key]; has && (kept == value || mask.In(kept)) && !lookup.Has(metadata, map[string]string{key: value}) {
+	for key, value := range p.sent {
+		if kept, has := p.Metadata[key]; has && (kept == value || mask.In(kept)) && !lookup.Has(metadata, map[string]string{key: value}) {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(put.SubjectDigests, func(digest []byte) bool {
+	return !slices.ContainsFunc(p.SubjectDigests, func(digest []byte) bool {
 		return !slices.ContainsFunc(n.Recording.SubjectDigests, func(other []byte) bool { return bytes.Equal(digest, other) })
 	})
 }
@@ -279,7 +279,7 @@ func (p *planner) addSources(n, old *pb.Node, path string) {
 		if !p.ok(err) {
 			return
 		}
-		if s.Node == nil || graph.Hidden(s.Type) && s.Type != Type && s.Type != pb.NodeType_NODE_TYPE_MESSAGE {
+		if s.Node == nil || graph.Hidden(s.Type) && !slices.Contains([]pb.NodeType{Type, stored.MessageType, stored.DocumentType}, s.Type) {
 			p.ok(&graph.Error{Kind: graph.NotFound, Field: path + "source_ids", ResourceType: "node", ResourceName: id, Message: path + "source_ids: Node not found: " + id})
 			return
 		}
