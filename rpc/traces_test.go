@@ -235,14 +235,17 @@ func TestDocumentsAreListedAgainOnlyWhileTheyAreInTheInput(t *testing.T) {
 	if diff := gocmp.Diff(want, got); diff != "" || len(r.nodesOf(stored.DocumentType)) != 3 {
 		t.Errorf("%d documents\n%s", len(r.nodesOf(stored.DocumentType)), diff)
 	}
+	if m := r.remember("n/k", "derived", r.nodesOf(stored.DocumentType)[0].Id); len(m.SessionIds) != 1 {
+		t.Errorf("a memory that is derived from a document: %v", m)
+	}
 	_, err := r.tryRecord(obj{"input": "q", "documents": []any{obj{"score": 1}}})
 	wantRefusal(t, err, codes.InvalidArgument, "INVALID_ARGUMENT", "documents[0].text")
 }
 
 func TestPluginsSeeSpansDocumentsAndLabels(t *testing.T) {
 	r := start(t, maskingHost(t))
-	labelled := testSpan(1, 1, 0, obj{"tag.tags": []any{dave}, "langfuse.environment": dave, "note": dave})
-	labelled.Name = dave
+	labelled := testSpan(1, 1, 0, obj{"tag.tags": []any{dave}, "langfuse.environment": dave, "note": dave, "llm." + dave: 1})
+	labelled.Name, labelled.Links = dave, []*tracepb.Span_Link{{Attributes: labelled.Attributes}}
 	waits := testSpan(2, 2, 1, nil)
 	waits.Name = dave
 	r.ingest(spans(chatSpan(1, 2, 1, "q", "a:r"), chainSpan(1, 3, 1, dave), retrieverSpan(1, 4, 1, dave), labelled, waits), spans(chainSpan(2, 3, 1, "x")))
@@ -313,6 +316,7 @@ func (g *spanGenerator) span(trace byte) *tracepb.Span {
 	s := testSpan(trace, 1, 0, attributes)
 	s.Name = "work"
 	s.Events = []*tracepb.Span_Event{{Name: "note", Attributes: testSpan(trace, 1, 0, obj{"text": g.text()}).Attributes}}
+	s.Links = []*tracepb.Span_Link{{Attributes: testSpan(trace, 1, 0, obj{"text": g.text()}).Attributes}}
 	return s
 }
 
@@ -370,9 +374,11 @@ func TestEmbeddingSpansCountOnceAndApartFromChat(t *testing.T) {
 		testSpan(1, 2, 1, obj{"gen_ai.operation.name": "embeddings", "gen_ai.request.model": "e", "gen_ai.usage.input_tokens": 7}),
 		testSpan(1, 1, 0, obj{"openinference.span.kind": "EMBEDDING", "embedding.model_name": "e", "llm.token_count.prompt": 7}),
 		testSpan(2, 1, 0, obj{"openinference.span.kind": "LLM", "llm.model_name": "text-embedding-3-small", "llm.token_count.prompt": 5}),
+		testSpan(2, 2, 1, obj{"openinference.span.kind": "EMBEDDING", "embedding.model_name": "other", "llm.token_count.prompt": 5}),
+		testSpan(3, 1, 0, obj{"openinference.span.kind": "RERANKER", "reranker.model_name": "r"}),
 	))
 	total := must[*pb.UsageResponse](t)(graphgrpc.NewUsageServiceClient(r.conn).Usage(r.ctx(), &pb.UsageRequest{})).Total
-	if total.Calls != 0 || total.EmbeddingCalls != 2 || total.EmbeddingTokens != 12 {
+	if total.Calls != 0 || total.EmbeddingCalls != 3 || total.EmbeddingTokens != 17 || total.RerankCalls != 1 {
 		t.Errorf("got %v", total)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
@@ -79,8 +78,9 @@ func (s *span) labels(ai bool) record.Labels {
 		sources = append(sources, s.resource)
 	}
 	for _, a := range sources {
-		l.Environment = cmp.Or(l.Environment, a.name("langfuse.environment", "deployment.environment.name", "deployment.environment", "gen_ai.environment"))
-		l.Release = cmp.Or(l.Release, a.name("langfuse.release", "service.version"))
+		l.Environment = cmp.Or(l.Environment, s.short("the environment",
+			a.text("langfuse.environment", "deployment.environment.name", "deployment.environment", "gen_ai.environment")))
+		l.Release = cmp.Or(l.Release, s.short("the release", a.text("langfuse.release", "service.version")))
 	}
 	for _, key := range []string{"tag.tags", "langfuse.trace.tags", "langfuse.tags", "ai.telemetry.metadata.tags"} {
 		v := s.attributes.decoded(key)
@@ -90,7 +90,7 @@ func (s *span) labels(ai bool) record.Labels {
 		}
 		for _, tag := range list {
 			if text := message.JSONText(tag); text != "" {
-				l.Tags = append(l.Tags, clip(text, graph.MaxNameBytes))
+				l.Tags = append(l.Tags, s.short("a tag", text))
 			}
 		}
 	}
@@ -144,8 +144,8 @@ func (s *span) countCall(kept *pb.StoredSpan) {
 		input, counted = u.Prompt, true
 	}
 	// OpenInference gives the kind to every method of an embedding model, and the results only to the outer one.
-	hasResults := len(a.indexed("embedding.embeddings."))+len(a.indexed("reranker.output_documents.")) > 0
-	if counted || hasResults || s.failed || a["openinference.span.kind"] == nil {
+	hasResults := len(a.indexed("embedding.embeddings.")) > 0
+	if counted || hasResults || kept.Kind == "reranker" || s.failed || a["openinference.span.kind"] == nil {
 		kept.TokenUsage = &pb.TokenUsage{PromptTokens: input, TotalTokens: input}
 	}
 }

@@ -4,6 +4,7 @@ package otlp
 // trusting the readers, so whatever a reader passed over stays in the span.
 
 import (
+	"encoding/hex"
 	"maps"
 	"regexp"
 	"slices"
@@ -15,9 +16,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 )
 
-// The attributes under which a span keeps its events, and a status message that is not its error.
+// The attributes under which a span keeps its events, its links, and a status message that is not its error.
 const (
 	eventsKey = "otel.events"
+	linksKey  = "otel.links"
 	statusKey = "otel.status_description"
 )
 
@@ -45,6 +47,16 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 	}
 	if events != nil {
 		a[eventsKey] = events
+	}
+	var links []any
+	for _, l := range raw.GetLinks() {
+		links = append(links, map[string]any{
+			"trace_id": hex.EncodeToString(l.GetTraceId()), "span_id": hex.EncodeToString(l.GetSpanId()),
+			"attributes": map[string]any(attributesOf(l.GetAttributes(), 0)),
+		})
+	}
+	if links != nil {
+		a[linksKey] = links
 	}
 	if s.status != "" && s.status != clip(s.errorText(), maxErrorBytes) {
 		a[statusKey] = s.status

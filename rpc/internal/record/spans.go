@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -177,7 +178,9 @@ func (p *planner) repeatsNested(s *pb.StoredSpan) bool {
 		return false
 	}
 	same := func(n *pb.Node) bool {
-		return stored.Span(n).GetKind() == s.Kind && proto.Equal(stored.Span(n).GetTokenUsage(), s.TokenUsage)
+		other := stored.Span(n)
+		sameModel := strings.Contains(other.GetModel(), s.Model) || strings.Contains(s.Model, other.GetModel()) // one may name the provider
+		return other.GetKind() == s.Kind && sameModel && proto.Equal(other.GetTokenUsage(), s.TokenUsage)
 	}
 	return same(p.newest(keptKey(s.TraceId, s.ParentSpanId))) ||
 		slices.ContainsFunc(slices.Collect(p.lookup(belowKey(s.TraceId, s.SpanId), maxCandidates)), same)

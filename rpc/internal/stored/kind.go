@@ -5,6 +5,9 @@
 package stored
 
 import (
+	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -120,7 +123,7 @@ func Value(n *pb.Node, path string) string {
 	}
 }
 
-// EditValues calls edit for each string at a path, also in lists and as the values of maps, and stores what it leaves.
+// EditValues calls edit for each string at a path, also in lists and as the keys and values of maps, and stores what it leaves.
 // It stops at the first error.
 func EditValues(n *pb.Node, path string, edit func(*string) error) error {
 	return editValues(n.ProtoReflect(), path, edit)
@@ -141,11 +144,7 @@ func editValues(m protoreflect.Message, path string, edit func(*string) error) (
 	switch {
 	case !m.Has(f):
 	case f.IsMap():
-		values := m.Mutable(f).Map()
-		values.Range(func(key protoreflect.MapKey, v protoreflect.Value) bool {
-			values.Set(key, edited(v))
-			return err == nil
-		})
+		return editMap(m.Mutable(f).Map(), edit)
 	case f.IsList():
 		values := m.Mutable(f).List()
 		for i := 0; i < values.Len() && err == nil; i++ {
@@ -155,4 +154,28 @@ func editValues(m protoreflect.Message, path string, edit func(*string) error) (
 		m.Set(f, edited(m.Get(f)))
 	}
 	return err
+}
+
+// editMap edits the keys and the values of a map of strings. Keys that become equal are numbered.
+func editMap(m protoreflect.Map, edit func(*string) error) error {
+	mapKey := func(key string) protoreflect.MapKey { return protoreflect.ValueOfString(key).MapKey() }
+	entries := map[string]string{}
+	m.Range(func(key protoreflect.MapKey, v protoreflect.Value) bool {
+		entries[key.String()] = v.String()
+		return true
+	})
+	repeats := map[string]int{}
+	for _, sent := range slices.Sorted(maps.Keys(entries)) {
+		key, value := sent, entries[sent]
+		if err := cmp.Or(edit(&key), edit(&value)); err != nil {
+			return err
+		}
+		m.Clear(mapKey(sent))
+		for base := key; m.Has(mapKey(key)); {
+			repeats[base]++
+			key = fmt.Sprintf("%s #%d", base, repeats[base]+1)
+		}
+		m.Set(mapKey(key), protoreflect.ValueOfString(value))
+	}
+	return nil
 }

@@ -99,9 +99,9 @@ var kinds = []*Kind{{
 	Opaque: paths("recording.keys recording.blob.{digest,data,refs}"),
 }, {
 	Type: SpanType, Owner: Session, Subjects: OfSession, Screening: EachText,
-	Text: paths("recording.span.{name,error,input,output,attributes,warnings.message,agent,model} " +
+	Text: paths("recording.span.{name,error,input,output,attributes,json_attributes,warnings.message,agent,model} " +
 		"recording.span.labels.{environment,release,tags}"),
-	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,kind,json_attributes,warnings.reason,documents.node_id}"),
+	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,kind,warnings.reason,documents.node_id}"),
 	Opaque:      paths("recording.keys"),
 }, {
 	Type: DocumentType, Owner: Session, Subjects: OfSession, Screening: EachText,

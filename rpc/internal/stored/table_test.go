@@ -78,7 +78,7 @@ func TestValuesAreReadAndSetByPath(t *testing.T) {
 			return nil
 		})
 	}
-	if got := span.Name + span.Attributes["k"] + span.Warnings[0].Message + span.Labels.Tags[0]; got != "ABCD" {
+	if got := span.Name + span.Attributes["K"] + span.Warnings[0].Message + span.Labels.Tags[0]; got != "ABCD" {
 		t.Errorf("got %q", got)
 	}
 	n := &pb.Node{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{Content: "hello"}}}
