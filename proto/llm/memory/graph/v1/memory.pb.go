@@ -47,7 +47,10 @@ type PutMemoryRequest struct {
 	TtlSeconds float64                `protobuf:"fixed64,8,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
 	ExpiresAt  *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// Write only if the memory with this key has this version. 0 means only if there is none.
-	IfVersion     *int64 `protobuf:"varint,10,opt,name=if_version,json=ifVersion,proto3,oneof" json:"if_version,omitempty"`
+	IfVersion *int64 `protobuf:"varint,10,opt,name=if_version,json=ifVersion,proto3,oneof" json:"if_version,omitempty"`
+	// Recall returns a pinned memory first for every query in its scope. If absent, the memory is pinned if the one that it
+	// replaces or supersedes was. True needs feature level 3.
+	Pinned        *bool `protobuf:"varint,11,opt,name=pinned,proto3,oneof" json:"pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,6 +155,13 @@ func (x *PutMemoryRequest) GetIfVersion() int64 {
 	return 0
 }
 
+func (x *PutMemoryRequest) GetPinned() bool {
+	if x != nil && x.Pinned != nil {
+		return *x.Pinned
+	}
+	return false
+}
+
 // MemoryRef names a memory by its id, or by its namespace and key.
 type MemoryRef struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -222,8 +232,8 @@ func (x *MemoryRef) GetIfVersion() int64 {
 	return 0
 }
 
-// The lists have up to 1000 entries together. No two of the puts, deletes and refreshes may be for the same memory. Every
-// condition is about the state before the batch.
+// The lists have up to 1000 entries together. No two of the changes may be for the same memory. Every condition is about the
+// state before the batch.
 type BatchMemoriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Puts  []*PutMemoryRequest    `protobuf:"bytes,1,rep,name=puts,proto3" json:"puts,omitempty"`
@@ -232,7 +242,11 @@ type BatchMemoriesRequest struct {
 	// Restart the ttl_seconds of these memories, without a change of version. One that does not exist or has no TTL is skipped.
 	Refreshes []*MemoryRef `protobuf:"bytes,3,rep,name=refreshes,proto3" json:"refreshes,omitempty"`
 	// Conditions on other memories. Without if_version, the memory must exist.
-	Checks        []*MemoryRef `protobuf:"bytes,4,rep,name=checks,proto3" json:"checks,omitempty"`
+	Checks []*MemoryRef `protobuf:"bytes,4,rep,name=checks,proto3" json:"checks,omitempty"`
+	// Pin these memories, without a change of version. Each must exist and be current. It needs feature level 3.
+	Pins []*MemoryRef `protobuf:"bytes,5,rep,name=pins,proto3" json:"pins,omitempty"`
+	// Unpin these memories, likewise.
+	Unpins        []*MemoryRef `protobuf:"bytes,6,rep,name=unpins,proto3" json:"unpins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -291,6 +305,20 @@ func (x *BatchMemoriesRequest) GetRefreshes() []*MemoryRef {
 func (x *BatchMemoriesRequest) GetChecks() []*MemoryRef {
 	if x != nil {
 		return x.Checks
+	}
+	return nil
+}
+
+func (x *BatchMemoriesRequest) GetPins() []*MemoryRef {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
+func (x *BatchMemoriesRequest) GetUnpins() []*MemoryRef {
+	if x != nil {
+		return x.Unpins
 	}
 	return nil
 }
@@ -405,6 +433,7 @@ type ListMemoriesRequest struct {
 	Offset int32 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
 	// next_page_token of the page before.
 	PageToken     string `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PinnedOnly    bool   `protobuf:"varint,10,opt,name=pinned_only,json=pinnedOnly,proto3" json:"pinned_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -500,6 +529,13 @@ func (x *ListMemoriesRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListMemoriesRequest) GetPinnedOnly() bool {
+	if x != nil {
+		return x.PinnedOnly
+	}
+	return false
 }
 
 type ListMemoriesResponse struct {
@@ -747,7 +783,8 @@ type RecallRequest struct {
 	Q string `protobuf:"bytes,1,opt,name=q,proto3" json:"q,omitempty"`
 	// Only memories under this prefix. Without `metadata`, it also leaves out all turns.
 	Namespace []string `protobuf:"bytes,2,rep,name=namespace,proto3" json:"namespace,omitempty"`
-	// Only turns of sessions whose metadata has all these entries. Without `namespace`, also only such memories.
+	// Only turns of sessions whose metadata has all these entries. Without `namespace`, also only such memories. With it, also
+	// the memories that lack a key, but none that has one of the keys with another value.
 	Metadata map[string]string `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The id or session_key of a session whose turns are left out, usually the current one.
 	ExcludeSession string `protobuf:"bytes,4,opt,name=exclude_session,json=excludeSession,proto3" json:"exclude_session,omitempty"`
@@ -757,7 +794,9 @@ type RecallRequest struct {
 	// The most items. 0 means 10; at most 100.
 	Limit int32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Leave out items below this relevance, from 0 to 1. The default is 0.15.
-	MinRelevance  *float64 `protobuf:"fixed64,8,opt,name=min_relevance,json=minRelevance,proto3,oneof" json:"min_relevance,omitempty"`
+	MinRelevance *float64 `protobuf:"fixed64,8,opt,name=min_relevance,json=minRelevance,proto3,oneof" json:"min_relevance,omitempty"`
+	// Use the rest of max_chars for the scope's other memories, newest first. The default of `limit` is then 100.
+	Fill          bool `protobuf:"varint,9,opt,name=fill,proto3" json:"fill,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -848,12 +887,19 @@ func (x *RecallRequest) GetMinRelevance() float64 {
 	return 0
 }
 
-// All fields are empty if nothing is relevant.
+func (x *RecallRequest) GetFill() bool {
+	if x != nil {
+		return x.Fill
+	}
+	return false
+}
+
+// All fields are empty if nothing is pinned or relevant, unless the request has `fill`.
 type RecallResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The items as one block for a prompt. Search does not index such a block, and Put without a key does not store it.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
-	// Memories, best first, and then turns, best first.
+	// Pinned memories, relevant ones (best first), those of `fill`, and then turns, best first.
 	Items []*RecalledItem `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
 	// The ids of the items, for RecordCallRequest.memory_ids.
 	MemoryIds []string `protobuf:"bytes,3,rep,name=memory_ids,json=memoryIds,proto3" json:"memory_ids,omitempty"`
@@ -941,6 +987,7 @@ type RecalledItem struct {
 	Namespace     []string `protobuf:"bytes,9,rep,name=namespace,proto3" json:"namespace,omitempty"`
 	Key           string   `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`
 	SourceIds     []string `protobuf:"bytes,11,rep,name=source_ids,json=sourceIds,proto3" json:"source_ids,omitempty"`
+	Pinned        bool     `protobuf:"varint,12,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1052,11 +1099,18 @@ func (x *RecalledItem) GetSourceIds() []string {
 	return nil
 }
 
+func (x *RecalledItem) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
 var File_llm_memory_graph_v1_memory_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\n" +
-	" llm/memory/graph/v1/memory.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xc6\x03\n" +
+	" llm/memory/graph/v1/memory.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xee\x03\n" +
 	"\x10PutMemoryRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x03(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
@@ -1074,27 +1128,31 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"expires_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\"\n" +
 	"\n" +
 	"if_version\x18\n" +
-	" \x01(\x03H\x00R\tifVersion\x88\x01\x01\x1a;\n" +
+	" \x01(\x03H\x00R\tifVersion\x88\x01\x01\x12\x1b\n" +
+	"\x06pinned\x18\v \x01(\bH\x01R\x06pinned\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
-	"\v_if_version\"~\n" +
+	"\v_if_versionB\t\n" +
+	"\a_pinned\"~\n" +
 	"\tMemoryRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\"\n" +
 	"\n" +
 	"if_version\x18\x04 \x01(\x03H\x00R\tifVersion\x88\x01\x01B\r\n" +
-	"\v_if_version\"\x81\x02\n" +
+	"\v_if_version\"\xed\x02\n" +
 	"\x14BatchMemoriesRequest\x129\n" +
 	"\x04puts\x18\x01 \x03(\v2%.llm.memory.graph.v1.PutMemoryRequestR\x04puts\x128\n" +
 	"\adeletes\x18\x02 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\adeletes\x12<\n" +
 	"\trefreshes\x18\x03 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\trefreshes\x126\n" +
-	"\x06checks\x18\x04 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x06checks\"P\n" +
+	"\x06checks\x18\x04 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x06checks\x122\n" +
+	"\x04pins\x18\x05 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x04pins\x126\n" +
+	"\x06unpins\x18\x06 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x06unpins\"P\n" +
 	"\x15BatchMemoriesResponse\x127\n" +
 	"\bmemories\x18\x01 \x03(\v2\x1b.llm.memory.graph.v1.MemoryR\bmemories\"M\n" +
 	"\x17BatchGetMemoriesRequest\x122\n" +
-	"\x04refs\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x04refs\"\x89\x03\n" +
+	"\x04refs\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x04refs\"\xaa\x03\n" +
 	"\x13ListMemoriesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x03(\tR\tnamespace\x12\f\n" +
 	"\x01q\x18\x02 \x01(\tR\x01q\x12\x16\n" +
@@ -1105,7 +1163,10 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x05limit\x18\a \x01(\x05R\x05limit\x12\x16\n" +
 	"\x06offset\x18\b \x01(\x05R\x06offset\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\t \x01(\tR\tpageToken\x1a;\n" +
+	"page_token\x18\t \x01(\tR\tpageToken\x12\x1f\n" +
+	"\vpinned_only\x18\n" +
+	" \x01(\bR\n" +
+	"pinnedOnly\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x01\n" +
@@ -1126,7 +1187,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\vnext_offset\x18\x02 \x01(\x05R\n" +
 	"nextOffset\"-\n" +
 	"\x0fMemoryNamespace\x12\x1a\n" +
-	"\belements\x18\x01 \x03(\tR\belements\"\x83\x03\n" +
+	"\belements\x18\x01 \x03(\tR\belements\"\x97\x03\n" +
 	"\rRecallRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12L\n" +
@@ -1135,7 +1196,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\rmemories_only\x18\x05 \x01(\bR\fmemoriesOnly\x12\x1b\n" +
 	"\tmax_chars\x18\x06 \x01(\x05R\bmaxChars\x12\x14\n" +
 	"\x05limit\x18\a \x01(\x05R\x05limit\x12(\n" +
-	"\rmin_relevance\x18\b \x01(\x01H\x00R\fminRelevance\x88\x01\x01\x1a;\n" +
+	"\rmin_relevance\x18\b \x01(\x01H\x00R\fminRelevance\x88\x01\x01\x12\x12\n" +
+	"\x04fill\x18\t \x01(\bR\x04fill\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x10\n" +
@@ -1145,7 +1207,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x05items\x18\x02 \x03(\v2!.llm.memory.graph.v1.RecalledItemR\x05items\x12\x1d\n" +
 	"\n" +
 	"memory_ids\x18\x03 \x03(\tR\tmemoryIds\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xc0\x02\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xd8\x02\n" +
 	"\fRecalledItem\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1160,7 +1222,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x03key\x18\n" +
 	" \x01(\tR\x03key\x12\x1d\n" +
 	"\n" +
-	"source_ids\x18\v \x03(\tR\tsourceIds2\xc1\x05\n" +
+	"source_ids\x18\v \x03(\tR\tsourceIds\x12\x16\n" +
+	"\x06pinned\x18\f \x01(\bR\x06pinned2\xc1\x05\n" +
 	"\rMemoryService\x12I\n" +
 	"\x03Put\x12%.llm.memory.graph.v1.PutMemoryRequest\x1a\x1b.llm.memory.graph.v1.Memory\x12B\n" +
 	"\x03Get\x12\x1e.llm.memory.graph.v1.MemoryRef\x1a\x1b.llm.memory.graph.v1.Memory\x12@\n" +
@@ -1212,35 +1275,37 @@ var file_llm_memory_graph_v1_memory_proto_depIdxs = []int32{
 	1,  // 3: llm.memory.graph.v1.BatchMemoriesRequest.deletes:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 4: llm.memory.graph.v1.BatchMemoriesRequest.refreshes:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 5: llm.memory.graph.v1.BatchMemoriesRequest.checks:type_name -> llm.memory.graph.v1.MemoryRef
-	17, // 6: llm.memory.graph.v1.BatchMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
-	1,  // 7: llm.memory.graph.v1.BatchGetMemoriesRequest.refs:type_name -> llm.memory.graph.v1.MemoryRef
-	14, // 8: llm.memory.graph.v1.ListMemoriesRequest.metadata:type_name -> llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
-	17, // 9: llm.memory.graph.v1.ListMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
-	9,  // 10: llm.memory.graph.v1.ListNamespacesResponse.namespaces:type_name -> llm.memory.graph.v1.MemoryNamespace
-	15, // 11: llm.memory.graph.v1.RecallRequest.metadata:type_name -> llm.memory.graph.v1.RecallRequest.MetadataEntry
-	12, // 12: llm.memory.graph.v1.RecallResponse.items:type_name -> llm.memory.graph.v1.RecalledItem
-	16, // 13: llm.memory.graph.v1.RecalledItem.timestamp:type_name -> google.protobuf.Timestamp
-	0,  // 14: llm.memory.graph.v1.MemoryService.Put:input_type -> llm.memory.graph.v1.PutMemoryRequest
-	1,  // 15: llm.memory.graph.v1.MemoryService.Get:input_type -> llm.memory.graph.v1.MemoryRef
-	1,  // 16: llm.memory.graph.v1.MemoryService.Delete:input_type -> llm.memory.graph.v1.MemoryRef
-	2,  // 17: llm.memory.graph.v1.MemoryService.Batch:input_type -> llm.memory.graph.v1.BatchMemoriesRequest
-	4,  // 18: llm.memory.graph.v1.MemoryService.BatchGet:input_type -> llm.memory.graph.v1.BatchGetMemoriesRequest
-	5,  // 19: llm.memory.graph.v1.MemoryService.List:input_type -> llm.memory.graph.v1.ListMemoriesRequest
-	7,  // 20: llm.memory.graph.v1.MemoryService.ListNamespaces:input_type -> llm.memory.graph.v1.ListNamespacesRequest
-	10, // 21: llm.memory.graph.v1.MemoryService.Recall:input_type -> llm.memory.graph.v1.RecallRequest
-	17, // 22: llm.memory.graph.v1.MemoryService.Put:output_type -> llm.memory.graph.v1.Memory
-	17, // 23: llm.memory.graph.v1.MemoryService.Get:output_type -> llm.memory.graph.v1.Memory
-	18, // 24: llm.memory.graph.v1.MemoryService.Delete:output_type -> google.protobuf.Empty
-	3,  // 25: llm.memory.graph.v1.MemoryService.Batch:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
-	3,  // 26: llm.memory.graph.v1.MemoryService.BatchGet:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
-	6,  // 27: llm.memory.graph.v1.MemoryService.List:output_type -> llm.memory.graph.v1.ListMemoriesResponse
-	8,  // 28: llm.memory.graph.v1.MemoryService.ListNamespaces:output_type -> llm.memory.graph.v1.ListNamespacesResponse
-	11, // 29: llm.memory.graph.v1.MemoryService.Recall:output_type -> llm.memory.graph.v1.RecallResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	1,  // 6: llm.memory.graph.v1.BatchMemoriesRequest.pins:type_name -> llm.memory.graph.v1.MemoryRef
+	1,  // 7: llm.memory.graph.v1.BatchMemoriesRequest.unpins:type_name -> llm.memory.graph.v1.MemoryRef
+	17, // 8: llm.memory.graph.v1.BatchMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
+	1,  // 9: llm.memory.graph.v1.BatchGetMemoriesRequest.refs:type_name -> llm.memory.graph.v1.MemoryRef
+	14, // 10: llm.memory.graph.v1.ListMemoriesRequest.metadata:type_name -> llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
+	17, // 11: llm.memory.graph.v1.ListMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
+	9,  // 12: llm.memory.graph.v1.ListNamespacesResponse.namespaces:type_name -> llm.memory.graph.v1.MemoryNamespace
+	15, // 13: llm.memory.graph.v1.RecallRequest.metadata:type_name -> llm.memory.graph.v1.RecallRequest.MetadataEntry
+	12, // 14: llm.memory.graph.v1.RecallResponse.items:type_name -> llm.memory.graph.v1.RecalledItem
+	16, // 15: llm.memory.graph.v1.RecalledItem.timestamp:type_name -> google.protobuf.Timestamp
+	0,  // 16: llm.memory.graph.v1.MemoryService.Put:input_type -> llm.memory.graph.v1.PutMemoryRequest
+	1,  // 17: llm.memory.graph.v1.MemoryService.Get:input_type -> llm.memory.graph.v1.MemoryRef
+	1,  // 18: llm.memory.graph.v1.MemoryService.Delete:input_type -> llm.memory.graph.v1.MemoryRef
+	2,  // 19: llm.memory.graph.v1.MemoryService.Batch:input_type -> llm.memory.graph.v1.BatchMemoriesRequest
+	4,  // 20: llm.memory.graph.v1.MemoryService.BatchGet:input_type -> llm.memory.graph.v1.BatchGetMemoriesRequest
+	5,  // 21: llm.memory.graph.v1.MemoryService.List:input_type -> llm.memory.graph.v1.ListMemoriesRequest
+	7,  // 22: llm.memory.graph.v1.MemoryService.ListNamespaces:input_type -> llm.memory.graph.v1.ListNamespacesRequest
+	10, // 23: llm.memory.graph.v1.MemoryService.Recall:input_type -> llm.memory.graph.v1.RecallRequest
+	17, // 24: llm.memory.graph.v1.MemoryService.Put:output_type -> llm.memory.graph.v1.Memory
+	17, // 25: llm.memory.graph.v1.MemoryService.Get:output_type -> llm.memory.graph.v1.Memory
+	18, // 26: llm.memory.graph.v1.MemoryService.Delete:output_type -> google.protobuf.Empty
+	3,  // 27: llm.memory.graph.v1.MemoryService.Batch:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
+	3,  // 28: llm.memory.graph.v1.MemoryService.BatchGet:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
+	6,  // 29: llm.memory.graph.v1.MemoryService.List:output_type -> llm.memory.graph.v1.ListMemoriesResponse
+	8,  // 30: llm.memory.graph.v1.MemoryService.ListNamespaces:output_type -> llm.memory.graph.v1.ListNamespacesResponse
+	11, // 31: llm.memory.graph.v1.MemoryService.Recall:output_type -> llm.memory.graph.v1.RecallResponse
+	24, // [24:32] is the sub-list for method output_type
+	16, // [16:24] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_proto_init() }

@@ -4455,7 +4455,9 @@ type Memory struct {
 	Supersedes   string `protobuf:"bytes,14,opt,name=supersedes,proto3" json:"supersedes,omitempty"`
 	SupersededBy string `protobuf:"bytes,15,opt,name=superseded_by,json=supersededBy,proto3" json:"superseded_by,omitempty"`
 	// Only in a list with `q`: as SearchHit.score.
-	Score         float64 `protobuf:"fixed64,16,opt,name=score,proto3" json:"score,omitempty"`
+	Score float64 `protobuf:"fixed64,16,opt,name=score,proto3" json:"score,omitempty"`
+	// Recall returns it first for every query in its scope.
+	Pinned        bool `protobuf:"varint,17,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4600,6 +4602,13 @@ func (x *Memory) GetScore() float64 {
 		return x.Score
 	}
 	return 0
+}
+
+func (x *Memory) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
 }
 
 // Attachment is text that is stored in chunks, which are deleted with the node.
@@ -5480,7 +5489,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x0eCheckpointBlob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04refs\x18\x03 \x03(\fR\x04refs\"\xfb\x04\n" +
+	"\x04refs\x18\x03 \x03(\fR\x04refs\"\x93\x05\n" +
 	"\x06Memory\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12\x10\n" +
@@ -5506,7 +5515,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"supersedes\x18\x0e \x01(\tR\n" +
 	"supersedes\x12#\n" +
 	"\rsuperseded_by\x18\x0f \x01(\tR\fsupersededBy\x12\x14\n" +
-	"\x05score\x18\x10 \x01(\x01R\x05score\x1a;\n" +
+	"\x05score\x18\x10 \x01(\x01R\x05score\x12\x16\n" +
+	"\x06pinned\x18\x11 \x01(\bR\x06pinned\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"?\n" +
