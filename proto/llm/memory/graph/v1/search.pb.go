@@ -27,8 +27,9 @@ const (
 // A node must match every filter that is set.
 type SearchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Any text of at most 65,536 bytes. A node matches if it has one of the words. "A phrase in quotes" is required, and
-	// -word or -"a phrase" is excluded. The id of a trace returns the responses of that trace, newest first.
+	// Any text of at most 65,536 bytes. A node matches if it has one of the words. "A phrase in quotes" is required,
+	// -word or -"a phrase" is excluded, and word* matches the words that begin so. The id of a trace or of a call returns its
+	// responses, newest first.
 	Q string `protobuf:"bytes,1,opt,name=q,proto3" json:"q,omitempty"`
 	// Hits, or sessions, per page. 0 means 10; at most 100.
 	Limit int32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -38,8 +39,9 @@ type SearchRequest struct {
 	SessionId string `protobuf:"bytes,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// Only members of sessions whose metadata has all these entries.
 	SessionMetadata map[string]string `protobuf:"bytes,5,rep,name=session_metadata,json=sessionMetadata,proto3" json:"session_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Only these types. Empty means prompts, responses, tool invocations, templates and current memories. NODE_TYPE_MESSAGE
-	// selects the system prompts and tool definitions of recorded calls, and NODE_TYPE_DOCUMENT retrieved documents.
+	// Only these types. Empty means prompts, responses, tool invocations, templates and current memories, and with
+	// group_by_session also sessions. NODE_TYPE_SESSION selects sessions by their title or key, NODE_TYPE_MESSAGE the system
+	// prompts and tool definitions of recorded calls, and NODE_TYPE_DOCUMENT retrieved documents.
 	Types []NodeType `protobuf:"varint,6,rep,packed,name=types,proto3,enum=llm.memory.graph.v1.NodeType" json:"types,omitempty"`
 	// Only prompts and responses of this model.
 	Model string `protobuf:"bytes,7,opt,name=model,proto3" json:"model,omitempty"`
@@ -59,9 +61,12 @@ type SearchRequest struct {
 	WordsOnly bool `protobuf:"varint,14,opt,name=words_only,json=wordsOnly,proto3" json:"words_only,omitempty"`
 	// Only what belongs to a call with this environment, this release and all of these tags: its response, its prompt, its tool
 	// invocations and its documents.
-	Environment   string   `protobuf:"bytes,15,opt,name=environment,proto3" json:"environment,omitempty"`
-	Release       string   `protobuf:"bytes,16,opt,name=release,proto3" json:"release,omitempty"`
-	Tags          []string `protobuf:"bytes,17,rep,name=tags,proto3" json:"tags,omitempty"`
+	Environment string   `protobuf:"bytes,15,opt,name=environment,proto3" json:"environment,omitempty"`
+	Release     string   `protobuf:"bytes,16,opt,name=release,proto3" json:"release,omitempty"`
+	Tags        []string `protobuf:"bytes,17,rep,name=tags,proto3" json:"tags,omitempty"`
+	// relevance (the default), time (newest first) or time_asc (oldest first). In order of time, a hit must have every word of
+	// the query, and neither neighbors nor embeddings count.
+	OrderBy       string `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,9 +220,16 @@ func (x *SearchRequest) GetTags() []string {
 	return nil
 }
 
+func (x *SearchRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
 type SearchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Best first. Empty if nothing matches.
+	// In the order of order_by. Empty if nothing matches.
 	Hits []*SearchHit `protobuf:"bytes,1,rep,name=hits,proto3" json:"hits,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
@@ -294,11 +306,12 @@ type SearchHit struct {
 	Score float64 `protobuf:"fixed64,2,opt,name=score,proto3" json:"score,omitempty"`
 	// The passage that matches best, as plain text of about 200 characters. `…` marks where it was cut.
 	Snippet string `protobuf:"bytes,3,opt,name=snippet,proto3" json:"snippet,omitempty"`
-	// Each signal's share of the score: words, neighbors, session, speaker, date, length, vector. A share of 0 is left out.
+	// Each signal's share of the score, such as words, neighbors, session, exact or vector. A share of 0 is left out.
 	Signals map[string]float64 `protobuf:"bytes,4,rep,name=signals,proto3" json:"signals,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	// The matches in the snippet, in order and disjoint.
 	Highlights []*TextRange `protobuf:"bytes,5,rep,name=highlights,proto3" json:"highlights,omitempty"`
-	// The text that the snippet is from: content, tool_name, parameters, result, error, name, template_text or key.
+	// The text that the snippet is from: content, tool_name, parameters, result, error, name, template_text, key, source,
+	// title or session_key.
 	Field         string `protobuf:"bytes,6,opt,name=field,proto3" json:"field,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -604,7 +617,7 @@ var File_llm_memory_graph_v1_search_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"\n" +
-	" llm/memory/graph/v1/search.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xb4\x05\n" +
+	" llm/memory/graph/v1/search.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xcf\x05\n" +
 	"\rSearchRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -626,7 +639,8 @@ const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"words_only\x18\x0e \x01(\bR\twordsOnly\x12 \n" +
 	"\venvironment\x18\x0f \x01(\tR\venvironment\x12\x18\n" +
 	"\arelease\x18\x10 \x01(\tR\arelease\x12\x12\n" +
-	"\x04tags\x18\x11 \x03(\tR\x04tags\x1aB\n" +
+	"\x04tags\x18\x11 \x03(\tR\x04tags\x12\x19\n" +
+	"\border_by\x18\x12 \x01(\tR\aorderBy\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x01\n" +
