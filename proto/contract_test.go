@@ -66,6 +66,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".Trace":                           "reply of TraceService.GetTrace",
 	apiPackage + ".Span":                            "a span of a trace",
 	apiPackage + ".StoredSpan":                      "a span as it is kept",
+	apiPackage + ".SharedText":                      "the text that a span shares with an earlier one",
 	apiPackage + ".Warning":                         "what was not understood of a span",
 	apiPackage + ".Labels":                          "where a call ran",
 	apiPackage + ".Document":                        "a retrieved document",

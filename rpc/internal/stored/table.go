@@ -101,7 +101,8 @@ var kinds = []*Kind{{
 	Type: SpanType, Owner: Session, Subjects: OfSession, Screening: EachText,
 	Text: paths("recording.span.{name,error,input,output,attributes,json_attributes,warnings.message,agent,model} " +
 		"recording.span.labels.{environment,release,tags}"),
-	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,kind,warnings.reason,documents.node_id}"),
+	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,kind,warnings.reason,documents.node_id} " +
+		"recording.span.shared.base_id"),
 	Opaque:      paths("recording.keys"),
 }, {
 	Type: DocumentType, Owner: Session, Subjects: OfSession, Screening: EachText,

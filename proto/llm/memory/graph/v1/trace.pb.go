@@ -108,9 +108,10 @@ func (x *GetTraceRequest) GetSpanId() string {
 type Trace struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TraceId string                 `protobuf:"bytes,1,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
-	// The session of its first span that has a call, or else of its first span.
+	// The session of its first span that has a call, or else of its first span. This and the labels are on the first page,
+	// and describe the first 1,000 spans, or those of that page if it has more.
 	SessionId string `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	// The tags of all its spans, sorted, and the first environment and release.
+	// The tags of the spans, sorted, and the first environment and release.
 	Tags        []string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
 	Environment string   `protobuf:"bytes,4,opt,name=environment,proto3" json:"environment,omitempty"`
 	Release     string   `protobuf:"bytes,5,opt,name=release,proto3" json:"release,omitempty"`
