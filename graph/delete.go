@@ -35,6 +35,9 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 	if n.Type == contextEntry || n.Type == chunk {
 		return invalid("node_id", "%s is %v, which is deleted with its owner", id, n.Type)
 	}
+	if n.Type == extractionBudget && c.Credential != "" { // or any writer could reset the budget
+		return invalid("node_id", "%s is %v, which is deleted with its tenant", id, n.Type)
+	}
 	if n.Type == checkpoint || n.Type == checkpointBlob {
 		return invalid("node_id", "%s is %v, which other checkpoints may need: use CheckpointService.Delete", id, n.Type)
 	}

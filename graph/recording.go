@@ -13,20 +13,24 @@ import (
 // The hidden node types. They have a recording and no node_data, emit no events, and are left out of queries and counts
 // that do not name their type.
 const (
-	storedMessage  = pb.NodeType_NODE_TYPE_MESSAGE
-	contextEntry   = pb.NodeType_NODE_TYPE_CONTEXT_ENTRY
-	chunk          = pb.NodeType_NODE_TYPE_CHUNK
-	pending        = pb.NodeType_NODE_TYPE_PENDING
-	memory         = pb.NodeType_NODE_TYPE_MEMORY
-	checkpoint     = pb.NodeType_NODE_TYPE_CHECKPOINT
-	checkpointBlob = pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB
-	span           = pb.NodeType_NODE_TYPE_SPAN
-	document       = pb.NodeType_NODE_TYPE_DOCUMENT
+	storedMessage    = pb.NodeType_NODE_TYPE_MESSAGE
+	contextEntry     = pb.NodeType_NODE_TYPE_CONTEXT_ENTRY
+	chunk            = pb.NodeType_NODE_TYPE_CHUNK
+	pending          = pb.NodeType_NODE_TYPE_PENDING
+	memory           = pb.NodeType_NODE_TYPE_MEMORY
+	checkpoint       = pb.NodeType_NODE_TYPE_CHECKPOINT
+	checkpointBlob   = pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB
+	span             = pb.NodeType_NODE_TYPE_SPAN
+	document         = pb.NodeType_NODE_TYPE_DOCUMENT
+	extraction       = pb.NodeType_NODE_TYPE_EXTRACTION
+	extractionBudget = pb.NodeType_NODE_TYPE_EXTRACTION_BUDGET
 )
 
-var hiddenTypes = [...]pb.NodeType{storedMessage, contextEntry, chunk, pending, memory, checkpoint, checkpointBlob, span, document}
+var hiddenTypes = [...]pb.NodeType{
+	storedMessage, contextEntry, chunk, pending, memory, checkpoint, checkpointBlob, span, document, extraction, extractionBudget,
+}
 
-// Hidden reports whether a node type is internal to recorded calls, or is that of memories, checkpoints, spans or documents.
+// Hidden reports whether a node type is internal to recorded calls or to extraction, or is that of memories, checkpoints, spans or documents.
 func Hidden(t pb.NodeType) bool { return slices.Contains(hiddenTypes[:], t) }
 
 // CountListed is [View.CountNodes] for all types that are not hidden.
@@ -161,6 +165,12 @@ func (c *checker) recording(n *pb.Node) {
 	}
 	if (n.Type == document) != (r.Document != nil) {
 		c.fail("document", "must be set in a document, and absent from any other node")
+	}
+	if (n.Type == extraction) != (r.GetExtraction() != nil) {
+		c.fail("extraction", "must be set in an extraction, and absent from any other node")
+	}
+	if n.Type == extractionBudget || r.GetExtractionBudget() != nil {
+		c.fail("extraction_budget", "cannot be imported")
 	}
 	if len(r.Call.GetMemoryIds()) > maxRecalled {
 		c.fail("call.memory_ids", "has %d entries, at most %d", len(r.Call.MemoryIds), maxRecalled)

@@ -159,7 +159,7 @@ func (r *recordWriter) create(n *pb.Node, followsID string) error {
 	case session:
 		n.GetSession().IsActive = true
 		return r.importSession(n)
-	case agent, template, pending, memory:
+	case agent, template, pending, memory, extractionBudget:
 		n.SessionId = ""
 		r.stamp(n)
 		r.putNode(n, 0)
@@ -235,7 +235,7 @@ func (r *recordWriter) replace(n *pb.Node) error {
 	if old.Type != n.Type || old.SessionId != n.SessionId {
 		return invalid("node", "cannot change its type or its session")
 	}
-	if n.Type != memory {
+	if n.Type != memory && n.Type != extractionBudget {
 		if _, err := r.enter(old.SessionId); err != nil {
 			return err
 		}

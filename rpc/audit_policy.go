@@ -51,6 +51,7 @@ var auditExceptions = map[string]auditMode{
 	graphgrpc.MemoryGraphService_CloseSession_FullMethodName:        auditReadingWrite,
 	graphgrpc.MemoryGraphService_InstantiateTemplate_FullMethodName: auditReadingWrite,
 	graphgrpc.MemoryService_Put_FullMethodName:                      auditReadingWrite,
+	graphgrpc.MemoryService_Extract_FullMethodName:                  auditReadingWrite,
 	graphgrpc.MemoryService_Batch_FullMethodName:                    auditReadingWrite,
 
 	graphgrpc.ClusterService_Remove_FullMethodName:         auditRepair,

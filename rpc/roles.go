@@ -62,6 +62,7 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.MemoryService_Put_FullMethodName:            auth.Writer,
 	graphgrpc.MemoryService_Delete_FullMethodName:         auth.Writer,
 	graphgrpc.MemoryService_Batch_FullMethodName:          auth.Writer,
+	graphgrpc.MemoryService_Extract_FullMethodName:        auth.Writer,
 	graphgrpc.MemoryService_Get_FullMethodName:            auth.Reader,
 	graphgrpc.MemoryService_BatchGet_FullMethodName:       auth.Reader,
 	graphgrpc.MemoryService_List_FullMethodName:           auth.Reader,

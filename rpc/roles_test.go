@@ -85,7 +85,7 @@ func specifiedRole(method string) auth.Role {
 		{auth.None, `grpc\.health\.v1\.Health/.*|MemoryGraphService/Health`},
 		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|SessionService/Read|KeyService/WhoAmI|CallService/GetContext|TraceService/GetTrace`},
 		{auth.Reader, `UsageService/(Usage|List.*|Get.*)`},
-		{auth.Writer, `MemoryService/(Put|Delete|Batch)|CheckpointService/(Put|Delete)`},
+		{auth.Writer, `MemoryService/(Put|Delete|Batch|Extract)|CheckpointService/(Put|Delete)`},
 		{auth.Reader, `MemoryService/(Get|BatchGet|List|ListNamespaces|Recall)|CheckpointService/(List|GetBlobs)`},
 		{auth.Reader, `ProvenanceService/Provenance`},
 		{auth.Reader, `SearchService/.*`},

@@ -237,6 +237,10 @@ func (r *rules) node(row store.NodeRow) {
 			if len(n.GetRecording().GetPending()) == 0 || len(n.Recording.Keys) == 0 || n.NodeData != nil || n.CreatedAt == nil {
 				r.fault(FaultRecord, key, "is a pending node, which must have parts, a key and created_at, and no node_data")
 			}
+		} else if n.Type == pb.NodeType_NODE_TYPE_EXTRACTION_BUDGET { // likewise
+			if n.GetRecording().GetExtractionBudget() == nil || n.NodeData != nil || n.CreatedAt == nil {
+				r.fault(FaultRecord, key, "is an extraction budget, which must have its record and created_at, and no node_data")
+			}
 		} else if err := graph.VerifyNode(n); err != nil {
 			r.fault(FaultRecord, key, "%v", err)
 		}
@@ -279,7 +283,8 @@ func (r *rules) belongs(key []byte, row store.NodeRow) {
 		if rec.Session != rec.Position {
 			r.fault(FaultMember, key, "is a session and belongs to position %d instead of itself", rec.Session)
 		}
-	case pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE, pb.NodeType_NODE_TYPE_PENDING, pb.NodeType_NODE_TYPE_MEMORY:
+	case pb.NodeType_NODE_TYPE_AGENT, pb.NodeType_NODE_TYPE_TEMPLATE, pb.NodeType_NODE_TYPE_PENDING, pb.NodeType_NODE_TYPE_MEMORY,
+		pb.NodeType_NODE_TYPE_EXTRACTION_BUDGET:
 		if rec.Session != 0 || n.SessionId != "" {
 			r.fault(FaultMember, key, "is %v, which cannot belong to a session, but belongs to %q at position %d", n.Type, n.SessionId, rec.Session)
 		}

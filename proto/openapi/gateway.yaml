@@ -111,6 +111,7 @@ http:
     - {selector: llm.memory.graph.v1.MemoryService.Delete, delete: "/v1/memories/{id}", additional_bindings: [{delete: "/v1/memory"}]}
     - {selector: llm.memory.graph.v1.MemoryService.Batch, post: "/v1/memories/batch", body: "*"}
     - {selector: llm.memory.graph.v1.MemoryService.BatchGet, post: "/v1/memories/batch-get", body: "*"}
+    - {selector: llm.memory.graph.v1.MemoryService.Extract, post: "/v1/memories/extract", body: "*"}
     - {selector: llm.memory.graph.v1.MemoryService.ListNamespaces, get: "/v1/namespaces"}
     - {selector: llm.memory.graph.v1.MemoryService.Recall, post: "/v1/recall", body: "*", additional_bindings: [{get: "/v1/recall"}]}
 

@@ -58,6 +58,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.MemoryService/Batch":                    writes,
 	"/llm.memory.graph.v1.MemoryService/BatchGet":                 reads,
 	"/llm.memory.graph.v1.MemoryService/Delete":                   writes,
+	"/llm.memory.graph.v1.MemoryService/Extract":                  writes,
 	"/llm.memory.graph.v1.MemoryService/Get":                      reads,
 	"/llm.memory.graph.v1.MemoryService/List":                     reads,
 	"/llm.memory.graph.v1.MemoryService/ListNamespaces":           reads,

@@ -143,7 +143,7 @@ func (a remover) emptyTenant(ctx context.Context, t graph.Tenant, each pageRunne
 	deleteNode := func(n *logpb.ErasedSession) error {
 		return a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_DeleteNode{DeleteNode: &logpb.DeleteNode{NodeId: n.Id}}})
 	}
-	for _, typ := range append([]pb.NodeType{stored.SessionType}, stored.TypesOf(stored.Shared, stored.Trace, stored.Standalone)...) {
+	for _, typ := range append([]pb.NodeType{stored.SessionType}, stored.TypesOf(stored.Shared, stored.Trace, stored.Standalone, stored.Server)...) {
 		remove := deleteNode
 		if typ == stored.SessionType {
 			remove = deleteSession

@@ -49,6 +49,8 @@ const (
 	Standalone
 	// Trace records wait for the rest of a trace. They expire, are deleted with a session of the trace, and are not exported.
 	Trace
+	// Server records are the server's own bookkeeping for a tenant. They are not exported.
+	Server
 )
 
 // Subjects says how an erasure finds the people that a record is about.

@@ -23,6 +23,8 @@ const (
 	BlobType       = pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB
 	SpanType       = pb.NodeType_NODE_TYPE_SPAN
 	DocumentType   = pb.NodeType_NODE_TYPE_DOCUMENT
+	ExtractionType = pb.NodeType_NODE_TYPE_EXTRACTION
+	BudgetType     = pb.NodeType_NODE_TYPE_EXTRACTION_BUDGET
 )
 
 // kinds is the table. The rows leave out the identifiers that every node has: its ids, its writer, and the lists of its
@@ -103,12 +105,18 @@ var kinds = []*Kind{{
 		"recording.span.labels.{environment,release,tags}"),
 	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,kind,warnings.reason,documents.node_id} " +
 		"recording.span.shared.base_id"),
-	Opaque:      paths("recording.keys"),
+	Opaque: paths("recording.keys"),
 }, {
 	Type: DocumentType, Owner: Session, Subjects: OfSession, Screening: EachText,
 	Text:     paths("recording.text recording.document.{id,source}"),
 	Opaque:   paths("recording.keys"),
 	Searched: []NamedText{{"content", "recording.text"}, {"source", "recording.document.source"}}, SearchedOnRequest: true,
+}, {
+	Type: ExtractionType, Owner: Session, Subjects: OfSession, Screening: EachText,
+	Identifiers: paths("recording.extraction.{messages.prompt_id,call_id}"),
+	Opaque:      paths("recording.extraction.input_digest"),
+}, {
+	Type: BudgetType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
 }}
 
 // paths expands a list such as "a.b c.{d,e}".

@@ -64,7 +64,7 @@ func levelOf(n *pb.Node) uint32 {
 	r, u := n.GetRecording(), n.GetResponse().GetTokenUsage()
 	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
 	switch {
-	case r.GetSpan() != nil, r.GetDocument() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,
+	case r.GetSpan() != nil, r.GetDocument() != nil, r.GetKind() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,
 		c.TimeToFirstTokenMs != nil, c.Cost != nil, c.PromptName+c.PromptVersion+c.ServiceTier != "":
 		return TraceLevel
 	case r != nil, u.GetCachedTokens()|u.GetCacheCreationTokens()|u.GetReasoningTokens() != 0:

@@ -29,6 +29,7 @@ export const writeRoutes = [
   "POST /v1/edges",
   "POST /v1/memories",
   "POST /v1/memories/batch",
+  "POST /v1/memories/extract",
   "POST /v1/nodes",
   "POST /v1/nodes:batchCreate",
   "POST /v1/prices",

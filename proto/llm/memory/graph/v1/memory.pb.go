@@ -777,6 +777,237 @@ func (x *MemoryNamespace) GetElements() []string {
 	return nil
 }
 
+type ExtractMemoriesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Exactly one of the two. A key names its latest session.
+	SessionId  string `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	SessionKey string `protobuf:"bytes,2,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
+	// Where the facts are stored. An element such as `{user}` stands for that entry of the session's metadata. Empty means
+	// the namespace of the first extraction rule that matches the session.
+	Namespace []string `protobuf:"bytes,3,rep,name=namespace,proto3" json:"namespace,omitempty"`
+	// Return the facts of the next batch of messages, but store none. The next extraction reuses the model's answer.
+	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtractMemoriesRequest) Reset() {
+	*x = ExtractMemoriesRequest{}
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtractMemoriesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtractMemoriesRequest) ProtoMessage() {}
+
+func (x *ExtractMemoriesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtractMemoriesRequest.ProtoReflect.Descriptor instead.
+func (*ExtractMemoriesRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ExtractMemoriesRequest) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *ExtractMemoriesRequest) GetSessionKey() string {
+	if x != nil {
+		return x.SessionKey
+	}
+	return ""
+}
+
+func (x *ExtractMemoriesRequest) GetNamespace() []string {
+	if x != nil {
+		return x.Namespace
+	}
+	return nil
+}
+
+func (x *ExtractMemoriesRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type ExtractMemoriesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new memories. In a dry run they have no id, key or version.
+	Memories  []*Memory       `protobuf:"bytes,1,rep,name=memories,proto3" json:"memories,omitempty"`
+	Rejected  []*RejectedFact `protobuf:"bytes,2,rep,name=rejected,proto3" json:"rejected,omitempty"`
+	SessionId string          `protobuf:"bytes,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// With its placeholders filled in.
+	Namespace []string `protobuf:"bytes,4,rep,name=namespace,proto3" json:"namespace,omitempty"`
+	// The session has further messages to read: call again.
+	More bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
+	// What was not read and why, in words for people.
+	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtractMemoriesResponse) Reset() {
+	*x = ExtractMemoriesResponse{}
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtractMemoriesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtractMemoriesResponse) ProtoMessage() {}
+
+func (x *ExtractMemoriesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtractMemoriesResponse.ProtoReflect.Descriptor instead.
+func (*ExtractMemoriesResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ExtractMemoriesResponse) GetMemories() []*Memory {
+	if x != nil {
+		return x.Memories
+	}
+	return nil
+}
+
+func (x *ExtractMemoriesResponse) GetRejected() []*RejectedFact {
+	if x != nil {
+		return x.Rejected
+	}
+	return nil
+}
+
+func (x *ExtractMemoriesResponse) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *ExtractMemoriesResponse) GetNamespace() []string {
+	if x != nil {
+		return x.Namespace
+	}
+	return nil
+}
+
+func (x *ExtractMemoriesResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ExtractMemoriesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// RejectedFact is a fact that the model proposed and the server did not store.
+type RejectedFact struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Text  string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	Quote string                 `protobuf:"bytes,2,opt,name=quote,proto3" json:"quote,omitempty"`
+	// invalid, quote_not_found, not_shown, outdated, known or refused.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The reason in words for people.
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RejectedFact) Reset() {
+	*x = RejectedFact{}
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RejectedFact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RejectedFact) ProtoMessage() {}
+
+func (x *RejectedFact) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RejectedFact.ProtoReflect.Descriptor instead.
+func (*RejectedFact) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RejectedFact) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *RejectedFact) GetQuote() string {
+	if x != nil {
+		return x.Quote
+	}
+	return ""
+}
+
+func (x *RejectedFact) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RejectedFact) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 type RecallRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The question or the user's message, at most 65,536 bytes. Quotes and minus signs are not operators here.
@@ -803,7 +1034,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +1046,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +1059,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RecallRequest) GetQ() string {
@@ -911,7 +1142,7 @@ type RecallResponse struct {
 
 func (x *RecallResponse) Reset() {
 	*x = RecallResponse{}
-	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1154,7 @@ func (x *RecallResponse) String() string {
 func (*RecallResponse) ProtoMessage() {}
 
 func (x *RecallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1167,7 @@ func (x *RecallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallResponse.ProtoReflect.Descriptor instead.
 func (*RecallResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{11}
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RecallResponse) GetText() string {
@@ -994,7 +1225,7 @@ type RecalledItem struct {
 
 func (x *RecalledItem) Reset() {
 	*x = RecalledItem{}
-	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1237,7 @@ func (x *RecalledItem) String() string {
 func (*RecalledItem) ProtoMessage() {}
 
 func (x *RecalledItem) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_memory_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1250,7 @@ func (x *RecalledItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecalledItem.ProtoReflect.Descriptor instead.
 func (*RecalledItem) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{12}
+	return file_llm_memory_graph_v1_memory_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RecalledItem) GetId() string {
@@ -1187,7 +1418,27 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\vnext_offset\x18\x02 \x01(\x05R\n" +
 	"nextOffset\"-\n" +
 	"\x0fMemoryNamespace\x12\x1a\n" +
-	"\belements\x18\x01 \x03(\tR\belements\"\x97\x03\n" +
+	"\belements\x18\x01 \x03(\tR\belements\"\x8f\x01\n" +
+	"\x16ExtractMemoriesRequest\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
+	"\vsession_key\x18\x02 \x01(\tR\n" +
+	"sessionKey\x12\x1c\n" +
+	"\tnamespace\x18\x03 \x03(\tR\tnamespace\x12\x17\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xfe\x01\n" +
+	"\x17ExtractMemoriesResponse\x127\n" +
+	"\bmemories\x18\x01 \x03(\v2\x1b.llm.memory.graph.v1.MemoryR\bmemories\x12=\n" +
+	"\brejected\x18\x02 \x03(\v2!.llm.memory.graph.v1.RejectedFactR\brejected\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x03 \x01(\tR\tsessionId\x12\x1c\n" +
+	"\tnamespace\x18\x04 \x03(\tR\tnamespace\x12\x12\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"j\n" +
+	"\fRejectedFact\x12\x12\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
+	"\x05quote\x18\x02 \x01(\tR\x05quote\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x97\x03\n" +
 	"\rRecallRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12L\n" +
@@ -1223,7 +1474,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	" \x01(\tR\x03key\x12\x1d\n" +
 	"\n" +
 	"source_ids\x18\v \x03(\tR\tsourceIds\x12\x16\n" +
-	"\x06pinned\x18\f \x01(\bR\x06pinned2\xc1\x05\n" +
+	"\x06pinned\x18\f \x01(\bR\x06pinned2\xa7\x06\n" +
 	"\rMemoryService\x12I\n" +
 	"\x03Put\x12%.llm.memory.graph.v1.PutMemoryRequest\x1a\x1b.llm.memory.graph.v1.Memory\x12B\n" +
 	"\x03Get\x12\x1e.llm.memory.graph.v1.MemoryRef\x1a\x1b.llm.memory.graph.v1.Memory\x12@\n" +
@@ -1232,7 +1483,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\bBatchGet\x12,.llm.memory.graph.v1.BatchGetMemoriesRequest\x1a*.llm.memory.graph.v1.BatchMemoriesResponse\x12[\n" +
 	"\x04List\x12(.llm.memory.graph.v1.ListMemoriesRequest\x1a).llm.memory.graph.v1.ListMemoriesResponse\x12i\n" +
 	"\x0eListNamespaces\x12*.llm.memory.graph.v1.ListNamespacesRequest\x1a+.llm.memory.graph.v1.ListNamespacesResponse\x12Q\n" +
-	"\x06Recall\x12\".llm.memory.graph.v1.RecallRequest\x1a#.llm.memory.graph.v1.RecallResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
+	"\x06Recall\x12\".llm.memory.graph.v1.RecallRequest\x1a#.llm.memory.graph.v1.RecallResponse\x12d\n" +
+	"\aExtract\x12+.llm.memory.graph.v1.ExtractMemoriesRequest\x1a,.llm.memory.graph.v1.ExtractMemoriesResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_v1_memory_proto_rawDescOnce sync.Once
@@ -1246,7 +1498,7 @@ func file_llm_memory_graph_v1_memory_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_memory_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_memory_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_llm_memory_graph_v1_memory_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_llm_memory_graph_v1_memory_proto_goTypes = []any{
 	(*PutMemoryRequest)(nil),        // 0: llm.memory.graph.v1.PutMemoryRequest
 	(*MemoryRef)(nil),               // 1: llm.memory.graph.v1.MemoryRef
@@ -1258,54 +1510,61 @@ var file_llm_memory_graph_v1_memory_proto_goTypes = []any{
 	(*ListNamespacesRequest)(nil),   // 7: llm.memory.graph.v1.ListNamespacesRequest
 	(*ListNamespacesResponse)(nil),  // 8: llm.memory.graph.v1.ListNamespacesResponse
 	(*MemoryNamespace)(nil),         // 9: llm.memory.graph.v1.MemoryNamespace
-	(*RecallRequest)(nil),           // 10: llm.memory.graph.v1.RecallRequest
-	(*RecallResponse)(nil),          // 11: llm.memory.graph.v1.RecallResponse
-	(*RecalledItem)(nil),            // 12: llm.memory.graph.v1.RecalledItem
-	nil,                             // 13: llm.memory.graph.v1.PutMemoryRequest.MetadataEntry
-	nil,                             // 14: llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
-	nil,                             // 15: llm.memory.graph.v1.RecallRequest.MetadataEntry
-	(*timestamppb.Timestamp)(nil),   // 16: google.protobuf.Timestamp
-	(*Memory)(nil),                  // 17: llm.memory.graph.v1.Memory
-	(*emptypb.Empty)(nil),           // 18: google.protobuf.Empty
+	(*ExtractMemoriesRequest)(nil),  // 10: llm.memory.graph.v1.ExtractMemoriesRequest
+	(*ExtractMemoriesResponse)(nil), // 11: llm.memory.graph.v1.ExtractMemoriesResponse
+	(*RejectedFact)(nil),            // 12: llm.memory.graph.v1.RejectedFact
+	(*RecallRequest)(nil),           // 13: llm.memory.graph.v1.RecallRequest
+	(*RecallResponse)(nil),          // 14: llm.memory.graph.v1.RecallResponse
+	(*RecalledItem)(nil),            // 15: llm.memory.graph.v1.RecalledItem
+	nil,                             // 16: llm.memory.graph.v1.PutMemoryRequest.MetadataEntry
+	nil,                             // 17: llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
+	nil,                             // 18: llm.memory.graph.v1.RecallRequest.MetadataEntry
+	(*timestamppb.Timestamp)(nil),   // 19: google.protobuf.Timestamp
+	(*Memory)(nil),                  // 20: llm.memory.graph.v1.Memory
+	(*emptypb.Empty)(nil),           // 21: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_proto_depIdxs = []int32{
-	13, // 0: llm.memory.graph.v1.PutMemoryRequest.metadata:type_name -> llm.memory.graph.v1.PutMemoryRequest.MetadataEntry
-	16, // 1: llm.memory.graph.v1.PutMemoryRequest.expires_at:type_name -> google.protobuf.Timestamp
+	16, // 0: llm.memory.graph.v1.PutMemoryRequest.metadata:type_name -> llm.memory.graph.v1.PutMemoryRequest.MetadataEntry
+	19, // 1: llm.memory.graph.v1.PutMemoryRequest.expires_at:type_name -> google.protobuf.Timestamp
 	0,  // 2: llm.memory.graph.v1.BatchMemoriesRequest.puts:type_name -> llm.memory.graph.v1.PutMemoryRequest
 	1,  // 3: llm.memory.graph.v1.BatchMemoriesRequest.deletes:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 4: llm.memory.graph.v1.BatchMemoriesRequest.refreshes:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 5: llm.memory.graph.v1.BatchMemoriesRequest.checks:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 6: llm.memory.graph.v1.BatchMemoriesRequest.pins:type_name -> llm.memory.graph.v1.MemoryRef
 	1,  // 7: llm.memory.graph.v1.BatchMemoriesRequest.unpins:type_name -> llm.memory.graph.v1.MemoryRef
-	17, // 8: llm.memory.graph.v1.BatchMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
+	20, // 8: llm.memory.graph.v1.BatchMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
 	1,  // 9: llm.memory.graph.v1.BatchGetMemoriesRequest.refs:type_name -> llm.memory.graph.v1.MemoryRef
-	14, // 10: llm.memory.graph.v1.ListMemoriesRequest.metadata:type_name -> llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
-	17, // 11: llm.memory.graph.v1.ListMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
+	17, // 10: llm.memory.graph.v1.ListMemoriesRequest.metadata:type_name -> llm.memory.graph.v1.ListMemoriesRequest.MetadataEntry
+	20, // 11: llm.memory.graph.v1.ListMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
 	9,  // 12: llm.memory.graph.v1.ListNamespacesResponse.namespaces:type_name -> llm.memory.graph.v1.MemoryNamespace
-	15, // 13: llm.memory.graph.v1.RecallRequest.metadata:type_name -> llm.memory.graph.v1.RecallRequest.MetadataEntry
-	12, // 14: llm.memory.graph.v1.RecallResponse.items:type_name -> llm.memory.graph.v1.RecalledItem
-	16, // 15: llm.memory.graph.v1.RecalledItem.timestamp:type_name -> google.protobuf.Timestamp
-	0,  // 16: llm.memory.graph.v1.MemoryService.Put:input_type -> llm.memory.graph.v1.PutMemoryRequest
-	1,  // 17: llm.memory.graph.v1.MemoryService.Get:input_type -> llm.memory.graph.v1.MemoryRef
-	1,  // 18: llm.memory.graph.v1.MemoryService.Delete:input_type -> llm.memory.graph.v1.MemoryRef
-	2,  // 19: llm.memory.graph.v1.MemoryService.Batch:input_type -> llm.memory.graph.v1.BatchMemoriesRequest
-	4,  // 20: llm.memory.graph.v1.MemoryService.BatchGet:input_type -> llm.memory.graph.v1.BatchGetMemoriesRequest
-	5,  // 21: llm.memory.graph.v1.MemoryService.List:input_type -> llm.memory.graph.v1.ListMemoriesRequest
-	7,  // 22: llm.memory.graph.v1.MemoryService.ListNamespaces:input_type -> llm.memory.graph.v1.ListNamespacesRequest
-	10, // 23: llm.memory.graph.v1.MemoryService.Recall:input_type -> llm.memory.graph.v1.RecallRequest
-	17, // 24: llm.memory.graph.v1.MemoryService.Put:output_type -> llm.memory.graph.v1.Memory
-	17, // 25: llm.memory.graph.v1.MemoryService.Get:output_type -> llm.memory.graph.v1.Memory
-	18, // 26: llm.memory.graph.v1.MemoryService.Delete:output_type -> google.protobuf.Empty
-	3,  // 27: llm.memory.graph.v1.MemoryService.Batch:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
-	3,  // 28: llm.memory.graph.v1.MemoryService.BatchGet:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
-	6,  // 29: llm.memory.graph.v1.MemoryService.List:output_type -> llm.memory.graph.v1.ListMemoriesResponse
-	8,  // 30: llm.memory.graph.v1.MemoryService.ListNamespaces:output_type -> llm.memory.graph.v1.ListNamespacesResponse
-	11, // 31: llm.memory.graph.v1.MemoryService.Recall:output_type -> llm.memory.graph.v1.RecallResponse
-	24, // [24:32] is the sub-list for method output_type
-	16, // [16:24] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	20, // 13: llm.memory.graph.v1.ExtractMemoriesResponse.memories:type_name -> llm.memory.graph.v1.Memory
+	12, // 14: llm.memory.graph.v1.ExtractMemoriesResponse.rejected:type_name -> llm.memory.graph.v1.RejectedFact
+	18, // 15: llm.memory.graph.v1.RecallRequest.metadata:type_name -> llm.memory.graph.v1.RecallRequest.MetadataEntry
+	15, // 16: llm.memory.graph.v1.RecallResponse.items:type_name -> llm.memory.graph.v1.RecalledItem
+	19, // 17: llm.memory.graph.v1.RecalledItem.timestamp:type_name -> google.protobuf.Timestamp
+	0,  // 18: llm.memory.graph.v1.MemoryService.Put:input_type -> llm.memory.graph.v1.PutMemoryRequest
+	1,  // 19: llm.memory.graph.v1.MemoryService.Get:input_type -> llm.memory.graph.v1.MemoryRef
+	1,  // 20: llm.memory.graph.v1.MemoryService.Delete:input_type -> llm.memory.graph.v1.MemoryRef
+	2,  // 21: llm.memory.graph.v1.MemoryService.Batch:input_type -> llm.memory.graph.v1.BatchMemoriesRequest
+	4,  // 22: llm.memory.graph.v1.MemoryService.BatchGet:input_type -> llm.memory.graph.v1.BatchGetMemoriesRequest
+	5,  // 23: llm.memory.graph.v1.MemoryService.List:input_type -> llm.memory.graph.v1.ListMemoriesRequest
+	7,  // 24: llm.memory.graph.v1.MemoryService.ListNamespaces:input_type -> llm.memory.graph.v1.ListNamespacesRequest
+	13, // 25: llm.memory.graph.v1.MemoryService.Recall:input_type -> llm.memory.graph.v1.RecallRequest
+	10, // 26: llm.memory.graph.v1.MemoryService.Extract:input_type -> llm.memory.graph.v1.ExtractMemoriesRequest
+	20, // 27: llm.memory.graph.v1.MemoryService.Put:output_type -> llm.memory.graph.v1.Memory
+	20, // 28: llm.memory.graph.v1.MemoryService.Get:output_type -> llm.memory.graph.v1.Memory
+	21, // 29: llm.memory.graph.v1.MemoryService.Delete:output_type -> google.protobuf.Empty
+	3,  // 30: llm.memory.graph.v1.MemoryService.Batch:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
+	3,  // 31: llm.memory.graph.v1.MemoryService.BatchGet:output_type -> llm.memory.graph.v1.BatchMemoriesResponse
+	6,  // 32: llm.memory.graph.v1.MemoryService.List:output_type -> llm.memory.graph.v1.ListMemoriesResponse
+	8,  // 33: llm.memory.graph.v1.MemoryService.ListNamespaces:output_type -> llm.memory.graph.v1.ListNamespacesResponse
+	14, // 34: llm.memory.graph.v1.MemoryService.Recall:output_type -> llm.memory.graph.v1.RecallResponse
+	11, // 35: llm.memory.graph.v1.MemoryService.Extract:output_type -> llm.memory.graph.v1.ExtractMemoriesResponse
+	27, // [27:36] is the sub-list for method output_type
+	18, // [18:27] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_proto_init() }
@@ -1316,14 +1575,14 @@ func file_llm_memory_graph_v1_memory_proto_init() {
 	file_llm_memory_graph_v1_memory_graph_proto_init()
 	file_llm_memory_graph_v1_memory_proto_msgTypes[0].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_proto_msgTypes[1].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_proto_msgTypes[10].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_proto_rawDesc), len(file_llm_memory_graph_v1_memory_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

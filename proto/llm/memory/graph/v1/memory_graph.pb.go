@@ -73,10 +73,14 @@ const (
 	NodeType_NODE_TYPE_CHECKPOINT NodeType = 105
 	// Content that the checkpoints of a session share, in recording.blob.
 	NodeType_NODE_TYPE_CHECKPOINT_BLOB NodeType = 106
-	// A span of a trace, in recording.span. This type and the next need feature level 3.
+	// A span of a trace, in recording.span. This type and those below need feature level 3.
 	NodeType_NODE_TYPE_SPAN NodeType = 107
 	// A retrieved document, in recording.document and recording.text. A session has each document once.
 	NodeType_NODE_TYPE_DOCUMENT NodeType = 108
+	// A batch of a session's messages for the extraction of memories, in recording.extraction.
+	NodeType_NODE_TYPE_EXTRACTION NodeType = 109
+	// What extraction has spent for a tenant, in recording.extraction_budget. It belongs to no session and is not exported.
+	NodeType_NODE_TYPE_EXTRACTION_BUDGET NodeType = 110
 )
 
 // Enum value maps for NodeType.
@@ -98,24 +102,28 @@ var (
 		106: "NODE_TYPE_CHECKPOINT_BLOB",
 		107: "NODE_TYPE_SPAN",
 		108: "NODE_TYPE_DOCUMENT",
+		109: "NODE_TYPE_EXTRACTION",
+		110: "NODE_TYPE_EXTRACTION_BUDGET",
 	}
 	NodeType_value = map[string]int32{
-		"NODE_TYPE_UNSPECIFIED":     0,
-		"NODE_TYPE_SESSION":         1,
-		"NODE_TYPE_PROMPT":          2,
-		"NODE_TYPE_RESPONSE":        3,
-		"NODE_TYPE_TOOL_INVOCATION": 4,
-		"NODE_TYPE_AGENT":           5,
-		"NODE_TYPE_TEMPLATE":        6,
-		"NODE_TYPE_MESSAGE":         100,
-		"NODE_TYPE_CONTEXT_ENTRY":   101,
-		"NODE_TYPE_CHUNK":           102,
-		"NODE_TYPE_PENDING":         103,
-		"NODE_TYPE_MEMORY":          104,
-		"NODE_TYPE_CHECKPOINT":      105,
-		"NODE_TYPE_CHECKPOINT_BLOB": 106,
-		"NODE_TYPE_SPAN":            107,
-		"NODE_TYPE_DOCUMENT":        108,
+		"NODE_TYPE_UNSPECIFIED":       0,
+		"NODE_TYPE_SESSION":           1,
+		"NODE_TYPE_PROMPT":            2,
+		"NODE_TYPE_RESPONSE":          3,
+		"NODE_TYPE_TOOL_INVOCATION":   4,
+		"NODE_TYPE_AGENT":             5,
+		"NODE_TYPE_TEMPLATE":          6,
+		"NODE_TYPE_MESSAGE":           100,
+		"NODE_TYPE_CONTEXT_ENTRY":     101,
+		"NODE_TYPE_CHUNK":             102,
+		"NODE_TYPE_PENDING":           103,
+		"NODE_TYPE_MEMORY":            104,
+		"NODE_TYPE_CHECKPOINT":        105,
+		"NODE_TYPE_CHECKPOINT_BLOB":   106,
+		"NODE_TYPE_SPAN":              107,
+		"NODE_TYPE_DOCUMENT":          108,
+		"NODE_TYPE_EXTRACTION":        109,
+		"NODE_TYPE_EXTRACTION_BUDGET": 110,
 	}
 )
 
@@ -3541,6 +3549,13 @@ type Recording struct {
 	Span *StoredSpan `protobuf:"bytes,92,opt,name=span,proto3" json:"span,omitempty"`
 	// Of a document.
 	Document *StoredDocument `protobuf:"bytes,93,opt,name=document,proto3" json:"document,omitempty"`
+	// The record of a hidden node whose type has a message of its own.
+	//
+	// Types that are valid to be assigned to Kind:
+	//
+	//	*Recording_Extraction
+	//	*Recording_ExtractionBudget
+	Kind isRecording_Kind `protobuf_oneof:"kind"`
 	// Only in an export, of a session or a memory: the metadata keys that had a value which the export lacks, because it was
 	// masked or came second. `*` stands for any key. After an import, an erasure by such a key reports the record as unmatched.
 	LostKeys []string `protobuf:"bytes,100,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
@@ -3769,6 +3784,31 @@ func (x *Recording) GetDocument() *StoredDocument {
 	return nil
 }
 
+func (x *Recording) GetKind() isRecording_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return nil
+}
+
+func (x *Recording) GetExtraction() *Extraction {
+	if x != nil {
+		if x, ok := x.Kind.(*Recording_Extraction); ok {
+			return x.Extraction
+		}
+	}
+	return nil
+}
+
+func (x *Recording) GetExtractionBudget() *ExtractionBudget {
+	if x != nil {
+		if x, ok := x.Kind.(*Recording_ExtractionBudget); ok {
+			return x.ExtractionBudget
+		}
+	}
+	return nil
+}
+
 func (x *Recording) GetLostKeys() []string {
 	if x != nil {
 		return x.LostKeys
@@ -3782,6 +3822,22 @@ func (x *Recording) GetThread() string {
 	}
 	return ""
 }
+
+type isRecording_Kind interface {
+	isRecording_Kind()
+}
+
+type Recording_Extraction struct {
+	Extraction *Extraction `protobuf:"bytes,94,opt,name=extraction,proto3,oneof"`
+}
+
+type Recording_ExtractionBudget struct {
+	ExtractionBudget *ExtractionBudget `protobuf:"bytes,95,opt,name=extraction_budget,json=extractionBudget,proto3,oneof"`
+}
+
+func (*Recording_Extraction) isRecording_Kind() {}
+
+func (*Recording_ExtractionBudget) isRecording_Kind() {}
 
 // StoredSpan is a span as it is kept. A span without an attribute of an AI convention has only ids, name, times and status.
 type StoredSpan struct {
@@ -4311,6 +4367,220 @@ func (x *DocumentUse) GetScore() float64 {
 	return 0
 }
 
+// Extraction is a batch of messages from which memories are extracted, and its progress. It holds no text.
+type Extraction struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Messages []*MessageRange        `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	// Set by the command that stores the batch's facts.
+	Done bool `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	// The model calls for the batch that failed, or whose outcome is unknown.
+	Failures uint32 `protobuf:"varint,3,opt,name=failures,proto3" json:"failures,omitempty"`
+	// The call_id of the latest model call, and a keyed digest of its model, namespace and messages.
+	CallId      string `protobuf:"bytes,4,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"`
+	InputDigest []byte `protobuf:"bytes,5,opt,name=input_digest,json=inputDigest,proto3" json:"input_digest,omitempty"`
+	// Until then that call may be running, and no request begins another.
+	LeasedUntil *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=leased_until,json=leasedUntil,proto3" json:"leased_until,omitempty"`
+	// The leader's job made the call. The next leader does not wait for its lease.
+	ByJob         bool `protobuf:"varint,7,opt,name=by_job,json=byJob,proto3" json:"by_job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Extraction) Reset() {
+	*x = Extraction{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Extraction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Extraction) ProtoMessage() {}
+
+func (x *Extraction) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Extraction.ProtoReflect.Descriptor instead.
+func (*Extraction) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Extraction) GetMessages() []*MessageRange {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+func (x *Extraction) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *Extraction) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *Extraction) GetCallId() string {
+	if x != nil {
+		return x.CallId
+	}
+	return ""
+}
+
+func (x *Extraction) GetInputDigest() []byte {
+	if x != nil {
+		return x.InputDigest
+	}
+	return nil
+}
+
+func (x *Extraction) GetLeasedUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LeasedUntil
+	}
+	return nil
+}
+
+func (x *Extraction) GetByJob() bool {
+	if x != nil {
+		return x.ByJob
+	}
+	return false
+}
+
+// MessageRange is a part of what a user wrote in a prompt.
+type MessageRange struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	PromptId string                 `protobuf:"bytes,1,opt,name=prompt_id,json=promptId,proto3" json:"prompt_id,omitempty"`
+	// Byte offsets. An end of 0 stands for the end of the text.
+	Start         uint32 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	End           uint32 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MessageRange) Reset() {
+	*x = MessageRange{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MessageRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MessageRange) ProtoMessage() {}
+
+func (x *MessageRange) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MessageRange.ProtoReflect.Descriptor instead.
+func (*MessageRange) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *MessageRange) GetPromptId() string {
+	if x != nil {
+		return x.PromptId
+	}
+	return ""
+}
+
+func (x *MessageRange) GetStart() uint32 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *MessageRange) GetEnd() uint32 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+// ExtractionBudget is the tokens that extraction has spent or reserved for a tenant on one day.
+type ExtractionBudget struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Days since 1970-01-01, in UTC.
+	Day           int64 `protobuf:"varint,1,opt,name=day,proto3" json:"day,omitempty"`
+	Tokens        int64 `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtractionBudget) Reset() {
+	*x = ExtractionBudget{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtractionBudget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtractionBudget) ProtoMessage() {}
+
+func (x *ExtractionBudget) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtractionBudget.ProtoReflect.Descriptor instead.
+func (*ExtractionBudget) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *ExtractionBudget) GetDay() int64 {
+	if x != nil {
+		return x.Day
+	}
+	return 0
+}
+
+func (x *ExtractionBudget) GetTokens() int64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
 // CheckpointRecord is a checkpoint of an agent's state or, with a task_id, what one task wrote after that checkpoint.
 type CheckpointRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4342,7 +4612,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4354,7 +4624,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4367,7 +4637,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{50}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CheckpointRecord) GetThread() string {
@@ -4462,7 +4732,7 @@ type CheckpointBlob struct {
 
 func (x *CheckpointBlob) Reset() {
 	*x = CheckpointBlob{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4474,7 +4744,7 @@ func (x *CheckpointBlob) String() string {
 func (*CheckpointBlob) ProtoMessage() {}
 
 func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4487,7 +4757,7 @@ func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointBlob.ProtoReflect.Descriptor instead.
 func (*CheckpointBlob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{51}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckpointBlob) GetDigest() []byte {
@@ -4546,7 +4816,7 @@ type Memory struct {
 
 func (x *Memory) Reset() {
 	*x = Memory{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4558,7 +4828,7 @@ func (x *Memory) String() string {
 func (*Memory) ProtoMessage() {}
 
 func (x *Memory) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4571,7 +4841,7 @@ func (x *Memory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Memory.ProtoReflect.Descriptor instead.
 func (*Memory) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{52}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Memory) GetId() string {
@@ -4705,7 +4975,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4987,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +5000,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{53}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Attachment) GetField() string {
@@ -4793,7 +5063,7 @@ type ModelCall struct {
 
 func (x *ModelCall) Reset() {
 	*x = ModelCall{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4805,7 +5075,7 @@ func (x *ModelCall) String() string {
 func (*ModelCall) ProtoMessage() {}
 
 func (x *ModelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4818,7 +5088,7 @@ func (x *ModelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelCall.ProtoReflect.Descriptor instead.
 func (*ModelCall) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{54}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ModelCall) GetCallId() string {
@@ -5007,7 +5277,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5019,7 +5289,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5032,7 +5302,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{55}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -5071,7 +5341,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[56]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +5353,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[56]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +5366,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{56}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -5473,7 +5743,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xcf\b\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xf0\t\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -5505,9 +5775,14 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"checkpoint\x127\n" +
 	"\x04blob\x18[ \x01(\v2#.llm.memory.graph.v1.CheckpointBlobR\x04blob\x123\n" +
 	"\x04span\x18\\ \x01(\v2\x1f.llm.memory.graph.v1.StoredSpanR\x04span\x12?\n" +
-	"\bdocument\x18] \x01(\v2#.llm.memory.graph.v1.StoredDocumentR\bdocument\x12\x1b\n" +
+	"\bdocument\x18] \x01(\v2#.llm.memory.graph.v1.StoredDocumentR\bdocument\x12A\n" +
+	"\n" +
+	"extraction\x18^ \x01(\v2\x1f.llm.memory.graph.v1.ExtractionH\x00R\n" +
+	"extraction\x12T\n" +
+	"\x11extraction_budget\x18_ \x01(\v2%.llm.memory.graph.v1.ExtractionBudgetH\x00R\x10extractionBudget\x12\x1b\n" +
 	"\tlost_keys\x18d \x03(\tR\blostKeys\x12\x16\n" +
-	"\x06thread\x18e \x01(\tR\x06thread\"\xae\a\n" +
+	"\x06thread\x18e \x01(\tR\x06threadB\x06\n" +
+	"\x04kind\"\xae\a\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
@@ -5561,7 +5836,23 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\vDocumentUse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\x05score\x18\x02 \x01(\x01H\x00R\x05score\x88\x01\x01B\b\n" +
-	"\x06_score\"\xb9\x02\n" +
+	"\x06_score\"\x8d\x02\n" +
+	"\n" +
+	"Extraction\x12=\n" +
+	"\bmessages\x18\x01 \x03(\v2!.llm.memory.graph.v1.MessageRangeR\bmessages\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\x12\x1a\n" +
+	"\bfailures\x18\x03 \x01(\rR\bfailures\x12\x17\n" +
+	"\acall_id\x18\x04 \x01(\tR\x06callId\x12!\n" +
+	"\finput_digest\x18\x05 \x01(\fR\vinputDigest\x12=\n" +
+	"\fleased_until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vleasedUntil\x12\x15\n" +
+	"\x06by_job\x18\a \x01(\bR\x05byJob\"S\n" +
+	"\fMessageRange\x12\x1b\n" +
+	"\tprompt_id\x18\x01 \x01(\tR\bpromptId\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\rR\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\rR\x03end\"<\n" +
+	"\x10ExtractionBudget\x12\x10\n" +
+	"\x03day\x18\x01 \x01(\x03R\x03day\x12\x16\n" +
+	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\"\xb9\x02\n" +
 	"\x10CheckpointRecord\x12\x16\n" +
 	"\x06thread\x18\x01 \x01(\tR\x06thread\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12#\n" +
@@ -5659,7 +5950,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"toolCallId\x12\x19\n" +
 	"\bis_error\x18\x06 \x01(\bR\aisError\x12\x14\n" +
 	"\x05named\x18\a \x01(\bR\x05named\x12 \n" +
-	"\vprovisional\x18\b \x01(\bR\vprovisional*\x91\x03\n" +
+	"\vprovisional\x18\b \x01(\bR\vprovisional*\xcc\x03\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -5676,7 +5967,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x14NODE_TYPE_CHECKPOINT\x10i\x12\x1d\n" +
 	"\x19NODE_TYPE_CHECKPOINT_BLOB\x10j\x12\x12\n" +
 	"\x0eNODE_TYPE_SPAN\x10k\x12\x16\n" +
-	"\x12NODE_TYPE_DOCUMENT\x10l*\x8c\x02\n" +
+	"\x12NODE_TYPE_DOCUMENT\x10l\x12\x18\n" +
+	"\x14NODE_TYPE_EXTRACTION\x10m\x12\x1f\n" +
+	"\x1bNODE_TYPE_EXTRACTION_BUDGET\x10n*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +
@@ -5751,7 +6044,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -5808,34 +6101,37 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*Labels)(nil),                     // 52: llm.memory.graph.v1.Labels
 	(*StoredDocument)(nil),             // 53: llm.memory.graph.v1.StoredDocument
 	(*DocumentUse)(nil),                // 54: llm.memory.graph.v1.DocumentUse
-	(*CheckpointRecord)(nil),           // 55: llm.memory.graph.v1.CheckpointRecord
-	(*CheckpointBlob)(nil),             // 56: llm.memory.graph.v1.CheckpointBlob
-	(*Memory)(nil),                     // 57: llm.memory.graph.v1.Memory
-	(*Attachment)(nil),                 // 58: llm.memory.graph.v1.Attachment
-	(*ModelCall)(nil),                  // 59: llm.memory.graph.v1.ModelCall
-	(*ContextRun)(nil),                 // 60: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 61: llm.memory.graph.v1.ContextEntry
-	nil,                                // 62: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 63: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 64: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 65: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 66: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 67: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 68: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 69: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 70: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 71: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 72: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 73: llm.memory.graph.v1.Memory.MetadataEntry
-	(*timestamppb.Timestamp)(nil),      // 74: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 75: google.protobuf.Empty
+	(*Extraction)(nil),                 // 55: llm.memory.graph.v1.Extraction
+	(*MessageRange)(nil),               // 56: llm.memory.graph.v1.MessageRange
+	(*ExtractionBudget)(nil),           // 57: llm.memory.graph.v1.ExtractionBudget
+	(*CheckpointRecord)(nil),           // 58: llm.memory.graph.v1.CheckpointRecord
+	(*CheckpointBlob)(nil),             // 59: llm.memory.graph.v1.CheckpointBlob
+	(*Memory)(nil),                     // 60: llm.memory.graph.v1.Memory
+	(*Attachment)(nil),                 // 61: llm.memory.graph.v1.Attachment
+	(*ModelCall)(nil),                  // 62: llm.memory.graph.v1.ModelCall
+	(*ContextRun)(nil),                 // 63: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 64: llm.memory.graph.v1.ContextEntry
+	nil,                                // 65: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 66: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 67: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 68: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 69: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 70: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 71: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 72: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 73: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 74: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 75: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 76: llm.memory.graph.v1.Memory.MetadataEntry
+	(*timestamppb.Timestamp)(nil),      // 77: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 78: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	74,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	74,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	62,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	77,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	77,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	65,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	74,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	77,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	7,   // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	8,   // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	9,   // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -5843,24 +6139,24 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	11,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	5,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	48,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	74,  // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	77,  // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	14,  // 13: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	74,  // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	77,  // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	13,  // 15: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	15,  // 16: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	74,  // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	63,  // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	74,  // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	64,  // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	77,  // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	66,  // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	77,  // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	67,  // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	16,  // 21: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	74,  // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	65,  // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	77,  // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	68,  // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 24: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	74,  // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	66,  // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	67,  // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	68,  // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	69,  // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	77,  // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	69,  // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	70,  // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	71,  // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	72,  // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	5,   // 30: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	6,   // 31: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	6,   // 32: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -5872,101 +6168,105 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 38: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	12,  // 39: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 40: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	74,  // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	74,  // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	70,  // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	77,  // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	77,  // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	73,  // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	6,   // 44: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	14,  // 45: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	13,  // 46: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	15,  // 47: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	9,   // 48: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	11,  // 49: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	71,  // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	74,  // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 51: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 52: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	74,  // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	77,  // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	42,  // 54: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	4,   // 55: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
-	58,  // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
-	59,  // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	61,  // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
-	57,  // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
-	55,  // 60: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
-	56,  // 61: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
+	61,  // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
+	62,  // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
+	64,  // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	60,  // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
+	58,  // 60: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
+	59,  // 61: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
 	49,  // 62: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
 	53,  // 63: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
-	74,  // 64: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	74,  // 65: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	72,  // 66: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
-	51,  // 67: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
-	54,  // 68: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	52,  // 69: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
-	13,  // 70: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	50,  // 71: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	74,  // 72: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
-	73,  // 73: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	74,  // 74: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	74,  // 75: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	74,  // 76: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	60,  // 77: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	52,  // 78: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
-	54,  // 79: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	74,  // 80: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	17,  // 81: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	18,  // 82: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	19,  // 83: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	20,  // 84: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	22,  // 85: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	23,  // 86: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	24,  // 87: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	25,  // 88: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	26,  // 89: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	28,  // 90: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	30,  // 91: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	31,  // 92: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	33,  // 93: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	34,  // 94: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	34,  // 95: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	36,  // 96: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	37,  // 97: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	38,  // 98: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	39,  // 99: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	40,  // 100: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	41,  // 101: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	43,  // 102: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	75,  // 103: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	75,  // 104: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	47,  // 105: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	5,   // 106: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	5,   // 107: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	75,  // 108: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	21,  // 109: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	6,   // 110: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	6,   // 111: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	6,   // 112: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	75,  // 113: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	27,  // 114: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	29,  // 115: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	12,  // 116: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	32,  // 117: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	75,  // 118: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	35,  // 119: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	6,   // 120: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	7,   // 121: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	8,   // 122: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	9,   // 123: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	11,  // 124: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	7,   // 125: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	42,  // 126: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	44,  // 127: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	45,  // 128: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	46,  // 129: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	5,   // 130: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	106, // [106:131] is the sub-list for method output_type
-	81,  // [81:106] is the sub-list for method input_type
-	81,  // [81:81] is the sub-list for extension type_name
-	81,  // [81:81] is the sub-list for extension extendee
-	0,   // [0:81] is the sub-list for field type_name
+	55,  // 64: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
+	57,  // 65: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
+	77,  // 66: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	77,  // 67: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	75,  // 68: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	51,  // 69: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
+	54,  // 70: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	52,  // 71: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
+	13,  // 72: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	50,  // 73: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
+	77,  // 74: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	56,  // 75: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
+	77,  // 76: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	76,  // 77: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	77,  // 78: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	77,  // 79: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	77,  // 80: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	63,  // 81: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	52,  // 82: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	54,  // 83: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	77,  // 84: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	17,  // 85: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	18,  // 86: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	19,  // 87: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	20,  // 88: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	22,  // 89: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	23,  // 90: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	24,  // 91: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	25,  // 92: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	26,  // 93: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	28,  // 94: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	30,  // 95: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	31,  // 96: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	33,  // 97: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	34,  // 98: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	34,  // 99: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	36,  // 100: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	37,  // 101: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	38,  // 102: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	39,  // 103: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	40,  // 104: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	41,  // 105: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	43,  // 106: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	78,  // 107: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	78,  // 108: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	47,  // 109: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	5,   // 110: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	5,   // 111: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	78,  // 112: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	21,  // 113: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	6,   // 114: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	6,   // 115: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	6,   // 116: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	78,  // 117: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	27,  // 118: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	29,  // 119: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	12,  // 120: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	32,  // 121: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	78,  // 122: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	35,  // 123: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	6,   // 124: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	7,   // 125: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	8,   // 126: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	9,   // 127: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	11,  // 128: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	7,   // 129: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	42,  // 130: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	44,  // 131: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	45,  // 132: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	46,  // 133: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	5,   // 134: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	110, // [110:135] is the sub-list for method output_type
+	85,  // [85:110] is the sub-list for method input_type
+	85,  // [85:85] is the sub-list for extension type_name
+	85,  // [85:85] is the sub-list for extension extendee
+	0,   // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -5993,15 +6293,19 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[31].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[32].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[36].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[43].OneofWrappers = []any{
+		(*Recording_Extraction)(nil),
+		(*Recording_ExtractionBudget)(nil),
+	}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[57].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   69,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

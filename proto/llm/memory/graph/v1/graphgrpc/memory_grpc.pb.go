@@ -29,6 +29,7 @@ const (
 	MemoryService_List_FullMethodName           = "/llm.memory.graph.v1.MemoryService/List"
 	MemoryService_ListNamespaces_FullMethodName = "/llm.memory.graph.v1.MemoryService/ListNamespaces"
 	MemoryService_Recall_FullMethodName         = "/llm.memory.graph.v1.MemoryService/Recall"
+	MemoryService_Extract_FullMethodName        = "/llm.memory.graph.v1.MemoryService/Extract"
 )
 
 // MemoryServiceClient is the client API for MemoryService service.
@@ -54,6 +55,9 @@ type MemoryServiceClient interface {
 	ListNamespaces(ctx context.Context, in *v1.ListNamespacesRequest, opts ...grpc.CallOption) (*v1.ListNamespacesResponse, error)
 	// Recall returns the best memories and past turns for a query, within a size budget.
 	Recall(ctx context.Context, in *v1.RecallRequest, opts ...grpc.CallOption) (*v1.RecallResponse, error)
+	// Extract asks the server's extraction model for the facts in the users' messages of a session, and stores those that quote
+	// a message. It skips the messages that an earlier extraction has read. Needs feature level 3.
+	Extract(ctx context.Context, in *v1.ExtractMemoriesRequest, opts ...grpc.CallOption) (*v1.ExtractMemoriesResponse, error)
 }
 
 type memoryServiceClient struct {
@@ -144,6 +148,16 @@ func (c *memoryServiceClient) Recall(ctx context.Context, in *v1.RecallRequest, 
 	return out, nil
 }
 
+func (c *memoryServiceClient) Extract(ctx context.Context, in *v1.ExtractMemoriesRequest, opts ...grpc.CallOption) (*v1.ExtractMemoriesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ExtractMemoriesResponse)
+	err := c.cc.Invoke(ctx, MemoryService_Extract_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MemoryServiceServer is the server API for MemoryService service.
 // All implementations must embed UnimplementedMemoryServiceServer
 // for forward compatibility.
@@ -167,6 +181,9 @@ type MemoryServiceServer interface {
 	ListNamespaces(context.Context, *v1.ListNamespacesRequest) (*v1.ListNamespacesResponse, error)
 	// Recall returns the best memories and past turns for a query, within a size budget.
 	Recall(context.Context, *v1.RecallRequest) (*v1.RecallResponse, error)
+	// Extract asks the server's extraction model for the facts in the users' messages of a session, and stores those that quote
+	// a message. It skips the messages that an earlier extraction has read. Needs feature level 3.
+	Extract(context.Context, *v1.ExtractMemoriesRequest) (*v1.ExtractMemoriesResponse, error)
 	mustEmbedUnimplementedMemoryServiceServer()
 }
 
@@ -200,6 +217,9 @@ func (UnimplementedMemoryServiceServer) ListNamespaces(context.Context, *v1.List
 }
 func (UnimplementedMemoryServiceServer) Recall(context.Context, *v1.RecallRequest) (*v1.RecallResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Recall not implemented")
+}
+func (UnimplementedMemoryServiceServer) Extract(context.Context, *v1.ExtractMemoriesRequest) (*v1.ExtractMemoriesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Extract not implemented")
 }
 func (UnimplementedMemoryServiceServer) mustEmbedUnimplementedMemoryServiceServer() {}
 func (UnimplementedMemoryServiceServer) testEmbeddedByValue()                       {}
@@ -366,6 +386,24 @@ func _MemoryService_Recall_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MemoryService_Extract_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ExtractMemoriesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MemoryServiceServer).Extract(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MemoryService_Extract_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MemoryServiceServer).Extract(ctx, req.(*v1.ExtractMemoriesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MemoryService_ServiceDesc is the grpc.ServiceDesc for MemoryService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -404,6 +442,10 @@ var MemoryService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Recall",
 			Handler:    _MemoryService_Recall_Handler,
+		},
+		{
+			MethodName: "Extract",
+			Handler:    _MemoryService_Extract_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
