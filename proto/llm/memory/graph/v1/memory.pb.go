@@ -1215,10 +1215,14 @@ type RecalledItem struct {
 	// Of a turn.
 	SessionId string `protobuf:"bytes,8,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// Of a memory.
-	Namespace     []string `protobuf:"bytes,9,rep,name=namespace,proto3" json:"namespace,omitempty"`
-	Key           string   `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`
-	SourceIds     []string `protobuf:"bytes,11,rep,name=source_ids,json=sourceIds,proto3" json:"source_ids,omitempty"`
-	Pinned        bool     `protobuf:"varint,12,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	Namespace []string `protobuf:"bytes,9,rep,name=namespace,proto3" json:"namespace,omitempty"`
+	Key       string   `protobuf:"bytes,10,opt,name=key,proto3" json:"key,omitempty"`
+	SourceIds []string `protobuf:"bytes,11,rep,name=source_ids,json=sourceIds,proto3" json:"source_ids,omitempty"`
+	Pinned    bool     `protobuf:"varint,12,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// Of a turn: a memory that was derived from it has been superseded by the memory with this id.
+	SupersededBy string `protobuf:"bytes,13,opt,name=superseded_by,json=supersededBy,proto3" json:"superseded_by,omitempty"`
+	// Of a JSON memory: the string value that matches the query best, if any does. Beyond 200 code points it is cut to 199 and `…`.
+	Match         string `protobuf:"bytes,14,opt,name=match,proto3" json:"match,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1335,6 +1339,20 @@ func (x *RecalledItem) GetPinned() bool {
 		return x.Pinned
 	}
 	return false
+}
+
+func (x *RecalledItem) GetSupersededBy() string {
+	if x != nil {
+		return x.SupersededBy
+	}
+	return ""
+}
+
+func (x *RecalledItem) GetMatch() string {
+	if x != nil {
+		return x.Match
+	}
+	return ""
 }
 
 var File_llm_memory_graph_v1_memory_proto protoreflect.FileDescriptor
@@ -1458,7 +1476,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x05items\x18\x02 \x03(\v2!.llm.memory.graph.v1.RecalledItemR\x05items\x12\x1d\n" +
 	"\n" +
 	"memory_ids\x18\x03 \x03(\tR\tmemoryIds\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xd8\x02\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x93\x03\n" +
 	"\fRecalledItem\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1474,7 +1492,9 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	" \x01(\tR\x03key\x12\x1d\n" +
 	"\n" +
 	"source_ids\x18\v \x03(\tR\tsourceIds\x12\x16\n" +
-	"\x06pinned\x18\f \x01(\bR\x06pinned2\xa7\x06\n" +
+	"\x06pinned\x18\f \x01(\bR\x06pinned\x12#\n" +
+	"\rsuperseded_by\x18\r \x01(\tR\fsupersededBy\x12\x14\n" +
+	"\x05match\x18\x0e \x01(\tR\x05match2\xa7\x06\n" +
 	"\rMemoryService\x12I\n" +
 	"\x03Put\x12%.llm.memory.graph.v1.PutMemoryRequest\x1a\x1b.llm.memory.graph.v1.Memory\x12B\n" +
 	"\x03Get\x12\x1e.llm.memory.graph.v1.MemoryRef\x1a\x1b.llm.memory.graph.v1.Memory\x12@\n" +
