@@ -311,7 +311,7 @@ type SearchHit struct {
 	// The matches in the snippet, in order and disjoint.
 	Highlights []*TextRange `protobuf:"bytes,5,rep,name=highlights,proto3" json:"highlights,omitempty"`
 	// The text that the snippet is from: content, tool_name, parameters, result, error, name, template_text, key, source,
-	// title or session_key.
+	// id, title or session_key.
 	Field         string `protobuf:"bytes,6,opt,name=field,proto3" json:"field,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
