@@ -25,6 +25,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".CallService":                     "records whole model calls and returns their context",
 	apiPackage + ".RecordCallRequest":               "request of CallService.RecordCall",
 	apiPackage + ".RecordCallResponse":              "reply of CallService.RecordCall",
+	apiPackage + ".Continuation":                    "what is new in the input of a call",
+	apiPackage + ".RecalledPassage":                 "a memory in the text of a message",
 	apiPackage + ".CallTemplate":                    "the template of a recorded call",
 	apiPackage + ".ToolExecution":                   "a tool run in a recorded call",
 	apiPackage + ".RefusedMessage":                  "a message of a call that a plugin refused",

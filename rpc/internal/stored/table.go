@@ -37,7 +37,7 @@ var kinds = []*Kind{{
 }, {
 	Type: PromptType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text:        paths("prompt.content prompt.metadata.{model,tools_available,custom}"),
-	Identifiers: paths("prompt.{id,session_id}"),
+	Identifiers: paths("prompt.{id,session_id} recording.recalled.node_id"),
 	Searched:    []NamedText{{"content", "prompt.content"}},
 }, {
 	Type: ResponseType, Owner: Session, Subjects: OfSession, Screening: Direct,
@@ -51,7 +51,7 @@ var kinds = []*Kind{{
 }, {
 	Type: ToolType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text:        paths("tool_invocation.{tool_name,parameters,result,error,metadata}"),
-	Identifiers: paths("tool_invocation.{id,response_id,status} recording.{tool_call_id,trace_id,span_id}"),
+	Identifiers: paths("tool_invocation.{id,response_id,status} recording.{tool_call_id,trace_id,span_id,recalled.node_id}"),
 	Opaque:      paths("recording.{keys,result_digest,execution_digest}"),
 	Searched: []NamedText{
 		{"result", "tool_invocation.result"}, {"error", "tool_invocation.error"},
@@ -72,7 +72,7 @@ var kinds = []*Kind{{
 }, {
 	Type: MessageType, Owner: Session, Subjects: OfSession, Screening: EachText,
 	Text:        paths("recording.{text,name}"),
-	Identifiers: paths("recording.role"),
+	Identifiers: paths("recording.{role,recalled.node_id}"),
 	Searched:    []NamedText{{"content", "recording.text"}}, SearchedOnRequest: true,
 }, {
 	Type: EntryType, Owner: Session, Subjects: OfSession, Screening: EachText,

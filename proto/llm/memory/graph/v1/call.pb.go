@@ -81,9 +81,11 @@ type RecordCallRequest struct {
 	// The documents that were retrieved for the call, at most 1000. This field and the next three need feature level 3.
 	Documents []*Document `protobuf:"bytes,25,rep,name=documents,proto3" json:"documents,omitempty"`
 	// Where the call ran; each at most 256 bytes, and at most 50 tags.
-	Environment   string   `protobuf:"bytes,26,opt,name=environment,proto3" json:"environment,omitempty"`
-	Release       string   `protobuf:"bytes,27,opt,name=release,proto3" json:"release,omitempty"`
-	Tags          []string `protobuf:"bytes,28,rep,name=tags,proto3" json:"tags,omitempty"`
+	Environment string   `protobuf:"bytes,26,opt,name=environment,proto3" json:"environment,omitempty"`
+	Release     string   `protobuf:"bytes,27,opt,name=release,proto3" json:"release,omitempty"`
+	Tags        []string `protobuf:"bytes,28,rep,name=tags,proto3" json:"tags,omitempty"`
+	// In place of input: only what is new since an earlier call.
+	Continuation  *Continuation `protobuf:"bytes,40,opt,name=continuation,proto3" json:"continuation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -314,6 +316,89 @@ func (x *RecordCallRequest) GetTags() []string {
 	return nil
 }
 
+func (x *RecordCallRequest) GetContinuation() *Continuation {
+	if x != nil {
+		return x.Continuation
+	}
+	return nil
+}
+
+// Continuation is the input of a call that begins with the whole input of an earlier one. The server stores what it would for
+// the whole request, or stores nothing and fails with FAILED_PRECONDITION and the reason CONTINUATION_UNKNOWN: then send the whole
+// request, with a new idempotency key.
+type Continuation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The continuation_token of the earlier call.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// As RecordCallRequest.input, without the messages of the earlier input. The earlier output is among the new messages.
+	Input *structpb.Value `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`
+	// The system messages with which the earlier input began are unchanged, and left out. Otherwise those with which this input
+	// begins, if any, replace them.
+	SameSystem bool `protobuf:"varint,3,opt,name=same_system,json=sameSystem,proto3" json:"same_system,omitempty"`
+	// The tool definitions are those of the earlier call, and left out.
+	SameTools     bool `protobuf:"varint,4,opt,name=same_tools,json=sameTools,proto3" json:"same_tools,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Continuation) Reset() {
+	*x = Continuation{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Continuation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Continuation) ProtoMessage() {}
+
+func (x *Continuation) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Continuation.ProtoReflect.Descriptor instead.
+func (*Continuation) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Continuation) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *Continuation) GetInput() *structpb.Value {
+	if x != nil {
+		return x.Input
+	}
+	return nil
+}
+
+func (x *Continuation) GetSameSystem() bool {
+	if x != nil {
+		return x.SameSystem
+	}
+	return false
+}
+
+func (x *Continuation) GetSameTools() bool {
+	if x != nil {
+		return x.SameTools
+	}
+	return false
+}
+
 // Document is a retrieved document. It needs an id, a source or a text.
 type Document struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -333,7 +418,7 @@ type Document struct {
 
 func (x *Document) Reset() {
 	*x = Document{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -345,7 +430,7 @@ func (x *Document) String() string {
 func (*Document) ProtoMessage() {}
 
 func (x *Document) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -358,7 +443,7 @@ func (x *Document) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Document.ProtoReflect.Descriptor instead.
 func (*Document) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{1}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Document) GetId() string {
@@ -420,7 +505,7 @@ type CallTemplate struct {
 
 func (x *CallTemplate) Reset() {
 	*x = CallTemplate{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -432,7 +517,7 @@ func (x *CallTemplate) String() string {
 func (*CallTemplate) ProtoMessage() {}
 
 func (x *CallTemplate) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -445,7 +530,7 @@ func (x *CallTemplate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallTemplate.ProtoReflect.Descriptor instead.
 func (*CallTemplate) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CallTemplate) GetId() string {
@@ -502,7 +587,7 @@ type ToolExecution struct {
 
 func (x *ToolExecution) Reset() {
 	*x = ToolExecution{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -514,7 +599,7 @@ func (x *ToolExecution) String() string {
 func (*ToolExecution) ProtoMessage() {}
 
 func (x *ToolExecution) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -527,7 +612,7 @@ func (x *ToolExecution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToolExecution.ProtoReflect.Descriptor instead.
 func (*ToolExecution) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ToolExecution) GetToolCallId() string {
@@ -595,14 +680,16 @@ type RecordCallResponse struct {
 	// The tool calls of the output, in order.
 	ToolInvocationIds []string `protobuf:"bytes,4,rep,name=tool_invocation_ids,json=toolInvocationIds,proto3" json:"tool_invocation_ids,omitempty"`
 	// The new messages that a plugin refused. The rest of the call is stored.
-	Refused       []*RefusedMessage `protobuf:"bytes,5,rep,name=refused,proto3" json:"refused,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Refused []*RefusedMessage `protobuf:"bytes,5,rep,name=refused,proto3" json:"refused,omitempty"`
+	// Lets later calls leave out this call's input; see Continuation. Empty if they cannot, as below feature level 3.
+	ContinuationToken string `protobuf:"bytes,10,opt,name=continuation_token,json=continuationToken,proto3" json:"continuation_token,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RecordCallResponse) Reset() {
 	*x = RecordCallResponse{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +701,7 @@ func (x *RecordCallResponse) String() string {
 func (*RecordCallResponse) ProtoMessage() {}
 
 func (x *RecordCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +714,7 @@ func (x *RecordCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordCallResponse.ProtoReflect.Descriptor instead.
 func (*RecordCallResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RecordCallResponse) GetSessionId() string {
@@ -665,6 +752,13 @@ func (x *RecordCallResponse) GetRefused() []*RefusedMessage {
 	return nil
 }
 
+func (x *RecordCallResponse) GetContinuationToken() string {
+	if x != nil {
+		return x.ContinuationToken
+	}
+	return ""
+}
+
 // RefusedMessage is a part of a call that was not stored.
 type RefusedMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -678,7 +772,7 @@ type RefusedMessage struct {
 
 func (x *RefusedMessage) Reset() {
 	*x = RefusedMessage{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -690,7 +784,7 @@ func (x *RefusedMessage) String() string {
 func (*RefusedMessage) ProtoMessage() {}
 
 func (x *RefusedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -703,7 +797,7 @@ func (x *RefusedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedMessage.ProtoReflect.Descriptor instead.
 func (*RefusedMessage) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RefusedMessage) GetField() string {
@@ -734,7 +828,7 @@ type GetContextRequest struct {
 
 func (x *GetContextRequest) Reset() {
 	*x = GetContextRequest{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +840,7 @@ func (x *GetContextRequest) String() string {
 func (*GetContextRequest) ProtoMessage() {}
 
 func (x *GetContextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +853,7 @@ func (x *GetContextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContextRequest.ProtoReflect.Descriptor instead.
 func (*GetContextRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetContextRequest) GetResponseId() string {
@@ -818,7 +912,7 @@ type GetContextResponse struct {
 
 func (x *GetContextResponse) Reset() {
 	*x = GetContextResponse{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +924,7 @@ func (x *GetContextResponse) String() string {
 func (*GetContextResponse) ProtoMessage() {}
 
 func (x *GetContextResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +937,7 @@ func (x *GetContextResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContextResponse.ProtoReflect.Descriptor instead.
 func (*GetContextResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetContextResponse) GetMessages() []*structpb.Struct {
@@ -955,8 +1049,7 @@ var File_llm_memory_graph_v1_call_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\n" +
-	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xd8\n" +
-	"\n" +
+	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\x9f\v\n" +
 	"\x11RecordCallRequest\x12\x1f\n" +
 	"\vsession_key\x18\x01 \x01(\tR\n" +
 	"sessionKey\x12\x17\n" +
@@ -992,13 +1085,21 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\tdocuments\x18\x19 \x03(\v2\x1d.llm.memory.graph.v1.DocumentR\tdocuments\x12 \n" +
 	"\venvironment\x18\x1a \x01(\tR\venvironment\x12\x18\n" +
 	"\arelease\x18\x1b \x01(\tR\arelease\x12\x12\n" +
-	"\x04tags\x18\x1c \x03(\tR\x04tags\x1aB\n" +
+	"\x04tags\x18\x1c \x03(\tR\x04tags\x12E\n" +
+	"\fcontinuation\x18( \x01(\v2!.llm.memory.graph.v1.ContinuationR\fcontinuation\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb7\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x92\x01\n" +
+	"\fContinuation\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x12,\n" +
+	"\x05input\x18\x02 \x01(\v2\x16.google.protobuf.ValueR\x05input\x12\x1f\n" +
+	"\vsame_system\x18\x03 \x01(\bR\n" +
+	"sameSystem\x12\x1d\n" +
+	"\n" +
+	"same_tools\x18\x04 \x01(\bR\tsameTools\"\xb7\x01\n" +
 	"\bDocument\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x12\n" +
@@ -1029,7 +1130,7 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\n" +
 	"start_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
 	"\bend_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aendTimeB\t\n" +
-	"\a_result\"\xe0\x01\n" +
+	"\a_result\"\x8f\x02\n" +
 	"\x12RecordCallResponse\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
@@ -1037,7 +1138,9 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"responseId\x12\x1b\n" +
 	"\tprompt_id\x18\x03 \x01(\tR\bpromptId\x12.\n" +
 	"\x13tool_invocation_ids\x18\x04 \x03(\tR\x11toolInvocationIds\x12=\n" +
-	"\arefused\x18\x05 \x03(\v2#.llm.memory.graph.v1.RefusedMessageR\arefused\">\n" +
+	"\arefused\x18\x05 \x03(\v2#.llm.memory.graph.v1.RefusedMessageR\arefused\x12-\n" +
+	"\x12continuation_token\x18\n" +
+	" \x01(\tR\x11continuationToken\">\n" +
 	"\x0eRefusedMessage\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"p\n" +
@@ -1086,58 +1189,61 @@ func file_llm_memory_graph_v1_call_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_call_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_llm_memory_graph_v1_call_proto_goTypes = []any{
 	(*RecordCallRequest)(nil),     // 0: llm.memory.graph.v1.RecordCallRequest
-	(*Document)(nil),              // 1: llm.memory.graph.v1.Document
-	(*CallTemplate)(nil),          // 2: llm.memory.graph.v1.CallTemplate
-	(*ToolExecution)(nil),         // 3: llm.memory.graph.v1.ToolExecution
-	(*RecordCallResponse)(nil),    // 4: llm.memory.graph.v1.RecordCallResponse
-	(*RefusedMessage)(nil),        // 5: llm.memory.graph.v1.RefusedMessage
-	(*GetContextRequest)(nil),     // 6: llm.memory.graph.v1.GetContextRequest
-	(*GetContextResponse)(nil),    // 7: llm.memory.graph.v1.GetContextResponse
-	nil,                           // 8: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
-	nil,                           // 9: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
-	nil,                           // 10: llm.memory.graph.v1.CallTemplate.VariablesEntry
-	(*structpb.Value)(nil),        // 11: google.protobuf.Value
-	(*structpb.Struct)(nil),       // 12: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
-	(*structpb.ListValue)(nil),    // 14: google.protobuf.ListValue
-	(*Warning)(nil),               // 15: llm.memory.graph.v1.Warning
+	(*Continuation)(nil),          // 1: llm.memory.graph.v1.Continuation
+	(*Document)(nil),              // 2: llm.memory.graph.v1.Document
+	(*CallTemplate)(nil),          // 3: llm.memory.graph.v1.CallTemplate
+	(*ToolExecution)(nil),         // 4: llm.memory.graph.v1.ToolExecution
+	(*RecordCallResponse)(nil),    // 5: llm.memory.graph.v1.RecordCallResponse
+	(*RefusedMessage)(nil),        // 6: llm.memory.graph.v1.RefusedMessage
+	(*GetContextRequest)(nil),     // 7: llm.memory.graph.v1.GetContextRequest
+	(*GetContextResponse)(nil),    // 8: llm.memory.graph.v1.GetContextResponse
+	nil,                           // 9: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
+	nil,                           // 10: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
+	nil,                           // 11: llm.memory.graph.v1.CallTemplate.VariablesEntry
+	(*structpb.Value)(nil),        // 12: google.protobuf.Value
+	(*structpb.Struct)(nil),       // 13: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*structpb.ListValue)(nil),    // 15: google.protobuf.ListValue
+	(*Warning)(nil),               // 16: llm.memory.graph.v1.Warning
 }
 var file_llm_memory_graph_v1_call_proto_depIdxs = []int32{
-	11, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
-	11, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
-	12, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
-	11, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
-	13, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
-	13, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
-	8,  // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
-	9,  // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
-	2,  // 8: llm.memory.graph.v1.RecordCallRequest.template:type_name -> llm.memory.graph.v1.CallTemplate
-	14, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
-	12, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
-	3,  // 11: llm.memory.graph.v1.RecordCallRequest.tool_executions:type_name -> llm.memory.graph.v1.ToolExecution
-	1,  // 12: llm.memory.graph.v1.RecordCallRequest.documents:type_name -> llm.memory.graph.v1.Document
-	10, // 13: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
-	13, // 14: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
-	13, // 15: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
-	5,  // 16: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
-	12, // 17: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
-	14, // 18: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
-	12, // 19: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
-	12, // 20: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
-	1,  // 21: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
-	15, // 22: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
-	0,  // 23: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
-	6,  // 24: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
-	4,  // 25: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
-	7,  // 26: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
-	25, // [25:27] is the sub-list for method output_type
-	23, // [23:25] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	12, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
+	12, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
+	13, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
+	12, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
+	14, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
+	14, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
+	9,  // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
+	10, // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
+	3,  // 8: llm.memory.graph.v1.RecordCallRequest.template:type_name -> llm.memory.graph.v1.CallTemplate
+	15, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
+	13, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
+	4,  // 11: llm.memory.graph.v1.RecordCallRequest.tool_executions:type_name -> llm.memory.graph.v1.ToolExecution
+	2,  // 12: llm.memory.graph.v1.RecordCallRequest.documents:type_name -> llm.memory.graph.v1.Document
+	1,  // 13: llm.memory.graph.v1.RecordCallRequest.continuation:type_name -> llm.memory.graph.v1.Continuation
+	12, // 14: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
+	11, // 15: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
+	14, // 16: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
+	14, // 17: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
+	6,  // 18: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
+	13, // 19: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
+	15, // 20: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
+	13, // 21: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
+	13, // 22: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
+	2,  // 23: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
+	16, // 24: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
+	0,  // 25: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
+	7,  // 26: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
+	5,  // 27: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
+	8,  // 28: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
+	27, // [27:29] is the sub-list for method output_type
+	25, // [25:27] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_call_proto_init() }
@@ -1146,15 +1252,15 @@ func file_llm_memory_graph_v1_call_proto_init() {
 		return
 	}
 	file_llm_memory_graph_v1_memory_graph_proto_init()
-	file_llm_memory_graph_v1_call_proto_msgTypes[1].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_call_proto_msgTypes[3].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_call_proto_msgTypes[2].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_call_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_call_proto_rawDesc), len(file_llm_memory_graph_v1_call_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -371,7 +371,9 @@ func (x *BatchMemoriesResponse) GetMemories() []*Memory {
 type BatchGetMemoriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to 1000. The reply holds at most 4 MiB.
-	Refs          []*MemoryRef `protobuf:"bytes,1,rep,name=refs,proto3" json:"refs,omitempty"`
+	Refs []*MemoryRef `protobuf:"bytes,1,rep,name=refs,proto3" json:"refs,omitempty"`
+	// As in ListMemoriesRequest.
+	SessionKey    string `protobuf:"bytes,20,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -413,6 +415,13 @@ func (x *BatchGetMemoriesRequest) GetRefs() []*MemoryRef {
 	return nil
 }
 
+func (x *BatchGetMemoriesRequest) GetSessionKey() string {
+	if x != nil {
+		return x.SessionKey
+	}
+	return ""
+}
+
 type ListMemoriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A prefix, matched by whole elements. Empty means all.
@@ -432,8 +441,11 @@ type ListMemoriesRequest struct {
 	// Matches to skip before the first page. With q, at most 10,000.
 	Offset int32 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
 	// next_page_token of the page before.
-	PageToken     string `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	PinnedOnly    bool   `protobuf:"varint,10,opt,name=pinned_only,json=pinnedOnly,proto3" json:"pinned_only,omitempty"`
+	PageToken  string `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PinnedOnly bool   `protobuf:"varint,10,opt,name=pinned_only,json=pinnedOnly,proto3" json:"pinned_only,omitempty"`
+	// The conversation that reads, at most 4096 bytes. From feature level 3 on, a call that is recorded in it within an hour is
+	// linked to those of the first 100 memories of the reply that its input holds.
+	SessionKey    string `protobuf:"bytes,20,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -536,6 +548,13 @@ func (x *ListMemoriesRequest) GetPinnedOnly() bool {
 		return x.PinnedOnly
 	}
 	return false
+}
+
+func (x *ListMemoriesRequest) GetSessionKey() string {
+	if x != nil {
+		return x.SessionKey
+	}
+	return ""
 }
 
 type ListMemoriesResponse struct {
@@ -1399,9 +1418,11 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x04pins\x18\x05 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x04pins\x126\n" +
 	"\x06unpins\x18\x06 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x06unpins\"P\n" +
 	"\x15BatchMemoriesResponse\x127\n" +
-	"\bmemories\x18\x01 \x03(\v2\x1b.llm.memory.graph.v1.MemoryR\bmemories\"M\n" +
+	"\bmemories\x18\x01 \x03(\v2\x1b.llm.memory.graph.v1.MemoryR\bmemories\"n\n" +
 	"\x17BatchGetMemoriesRequest\x122\n" +
-	"\x04refs\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x04refs\"\xaa\x03\n" +
+	"\x04refs\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x04refs\x12\x1f\n" +
+	"\vsession_key\x18\x14 \x01(\tR\n" +
+	"sessionKey\"\xcb\x03\n" +
 	"\x13ListMemoriesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x03(\tR\tnamespace\x12\f\n" +
 	"\x01q\x18\x02 \x01(\tR\x01q\x12\x16\n" +
@@ -1415,7 +1436,9 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"page_token\x18\t \x01(\tR\tpageToken\x12\x1f\n" +
 	"\vpinned_only\x18\n" +
 	" \x01(\bR\n" +
-	"pinnedOnly\x1a;\n" +
+	"pinnedOnly\x12\x1f\n" +
+	"\vsession_key\x18\x14 \x01(\tR\n" +
+	"sessionKey\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x01\n" +

@@ -3560,7 +3560,9 @@ type Recording struct {
 	// masked or came second. `*` stands for any key. After an import, an erasure by such a key reports the record as unmatched.
 	LostKeys []string `protobuf:"bytes,100,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
 	// Only in an export, of a session whose session_key is masked: the thread that its checkpoints name.
-	Thread        string `protobuf:"bytes,101,opt,name=thread,proto3" json:"thread,omitempty"`
+	Thread string `protobuf:"bytes,101,opt,name=thread,proto3" json:"thread,omitempty"`
+	// Of a prompt, a message or a tool invocation: the memories and turns that its text holds, at most 100. Needs feature level 3.
+	Recalled      []*RecalledPassage `protobuf:"bytes,110,rep,name=recalled,proto3" json:"recalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3823,6 +3825,13 @@ func (x *Recording) GetThread() string {
 	return ""
 }
 
+func (x *Recording) GetRecalled() []*RecalledPassage {
+	if x != nil {
+		return x.Recalled
+	}
+	return nil
+}
+
 type isRecording_Kind interface {
 	isRecording_Kind()
 }
@@ -3838,6 +3847,94 @@ type Recording_ExtractionBudget struct {
 func (*Recording_Extraction) isRecording_Kind() {}
 
 func (*Recording_ExtractionBudget) isRecording_Kind() {}
+
+// RecalledPassage says that a message holds what a read returned of a memory or a turn.
+type RecalledPassage struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Of a memory: the version that its last put before the read gave it.
+	Version int64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// The passage as a range of bytes, while the text of the message has text_bytes bytes. Empty if a plugin changed it.
+	Start     uint32 `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"`
+	End       uint32 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
+	TextBytes uint32 `protobuf:"varint,5,opt,name=text_bytes,json=textBytes,proto3" json:"text_bytes,omitempty"`
+	// The passage is in a block that Recall returned.
+	InBlock       bool `protobuf:"varint,6,opt,name=in_block,json=inBlock,proto3" json:"in_block,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecalledPassage) Reset() {
+	*x = RecalledPassage{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecalledPassage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecalledPassage) ProtoMessage() {}
+
+func (x *RecalledPassage) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecalledPassage.ProtoReflect.Descriptor instead.
+func (*RecalledPassage) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *RecalledPassage) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *RecalledPassage) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *RecalledPassage) GetStart() uint32 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *RecalledPassage) GetEnd() uint32 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *RecalledPassage) GetTextBytes() uint32 {
+	if x != nil {
+		return x.TextBytes
+	}
+	return 0
+}
+
+func (x *RecalledPassage) GetInBlock() bool {
+	if x != nil {
+		return x.InBlock
+	}
+	return false
+}
 
 // StoredSpan is a span as it is kept. A span without an attribute of an AI convention has only ids, name, times and status.
 type StoredSpan struct {
@@ -3880,7 +3977,7 @@ type StoredSpan struct {
 
 func (x *StoredSpan) Reset() {
 	*x = StoredSpan{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +3989,7 @@ func (x *StoredSpan) String() string {
 func (*StoredSpan) ProtoMessage() {}
 
 func (x *StoredSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[44]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +4002,7 @@ func (x *StoredSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredSpan.ProtoReflect.Descriptor instead.
 func (*StoredSpan) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{44}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StoredSpan) GetTraceId() string {
@@ -4079,7 +4176,7 @@ type SharedText struct {
 
 func (x *SharedText) Reset() {
 	*x = SharedText{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4091,7 +4188,7 @@ func (x *SharedText) String() string {
 func (*SharedText) ProtoMessage() {}
 
 func (x *SharedText) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[45]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4104,7 +4201,7 @@ func (x *SharedText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedText.ProtoReflect.Descriptor instead.
 func (*SharedText) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{45}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SharedText) GetBaseId() string {
@@ -4147,7 +4244,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4159,7 +4256,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[46]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4172,7 +4269,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{46}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Warning) GetReason() string {
@@ -4202,7 +4299,7 @@ type Labels struct {
 
 func (x *Labels) Reset() {
 	*x = Labels{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4214,7 +4311,7 @@ func (x *Labels) String() string {
 func (*Labels) ProtoMessage() {}
 
 func (x *Labels) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[47]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4227,7 +4324,7 @@ func (x *Labels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Labels.ProtoReflect.Descriptor instead.
 func (*Labels) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{47}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Labels) GetEnvironment() string {
@@ -4265,7 +4362,7 @@ type StoredDocument struct {
 
 func (x *StoredDocument) Reset() {
 	*x = StoredDocument{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4374,7 @@ func (x *StoredDocument) String() string {
 func (*StoredDocument) ProtoMessage() {}
 
 func (x *StoredDocument) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[48]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4387,7 @@ func (x *StoredDocument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredDocument.ProtoReflect.Descriptor instead.
 func (*StoredDocument) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{48}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StoredDocument) GetId() string {
@@ -4325,7 +4422,7 @@ type DocumentUse struct {
 
 func (x *DocumentUse) Reset() {
 	*x = DocumentUse{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4337,7 +4434,7 @@ func (x *DocumentUse) String() string {
 func (*DocumentUse) ProtoMessage() {}
 
 func (x *DocumentUse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4350,7 +4447,7 @@ func (x *DocumentUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DocumentUse.ProtoReflect.Descriptor instead.
 func (*DocumentUse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{49}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DocumentUse) GetNodeId() string {
@@ -4388,7 +4485,7 @@ type Extraction struct {
 
 func (x *Extraction) Reset() {
 	*x = Extraction{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4497,7 @@ func (x *Extraction) String() string {
 func (*Extraction) ProtoMessage() {}
 
 func (x *Extraction) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4510,7 @@ func (x *Extraction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extraction.ProtoReflect.Descriptor instead.
 func (*Extraction) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{50}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Extraction) GetMessages() []*MessageRange {
@@ -4478,7 +4575,7 @@ type MessageRange struct {
 
 func (x *MessageRange) Reset() {
 	*x = MessageRange{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4490,7 +4587,7 @@ func (x *MessageRange) String() string {
 func (*MessageRange) ProtoMessage() {}
 
 func (x *MessageRange) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[51]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4503,7 +4600,7 @@ func (x *MessageRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageRange.ProtoReflect.Descriptor instead.
 func (*MessageRange) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{51}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *MessageRange) GetPromptId() string {
@@ -4539,7 +4636,7 @@ type ExtractionBudget struct {
 
 func (x *ExtractionBudget) Reset() {
 	*x = ExtractionBudget{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4551,7 +4648,7 @@ func (x *ExtractionBudget) String() string {
 func (*ExtractionBudget) ProtoMessage() {}
 
 func (x *ExtractionBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[52]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4564,7 +4661,7 @@ func (x *ExtractionBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtractionBudget.ProtoReflect.Descriptor instead.
 func (*ExtractionBudget) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{52}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ExtractionBudget) GetDay() int64 {
@@ -4612,7 +4709,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4624,7 +4721,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4637,7 +4734,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{53}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckpointRecord) GetThread() string {
@@ -4732,7 +4829,7 @@ type CheckpointBlob struct {
 
 func (x *CheckpointBlob) Reset() {
 	*x = CheckpointBlob{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +4841,7 @@ func (x *CheckpointBlob) String() string {
 func (*CheckpointBlob) ProtoMessage() {}
 
 func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[54]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +4854,7 @@ func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointBlob.ProtoReflect.Descriptor instead.
 func (*CheckpointBlob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{54}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CheckpointBlob) GetDigest() []byte {
@@ -4816,7 +4913,7 @@ type Memory struct {
 
 func (x *Memory) Reset() {
 	*x = Memory{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4828,7 +4925,7 @@ func (x *Memory) String() string {
 func (*Memory) ProtoMessage() {}
 
 func (x *Memory) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[55]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4841,7 +4938,7 @@ func (x *Memory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Memory.ProtoReflect.Descriptor instead.
 func (*Memory) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{55}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Memory) GetId() string {
@@ -4975,7 +5072,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[56]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4987,7 +5084,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[56]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5000,7 +5097,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{56}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Attachment) GetField() string {
@@ -5063,7 +5160,7 @@ type ModelCall struct {
 
 func (x *ModelCall) Reset() {
 	*x = ModelCall{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[57]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5075,7 +5172,7 @@ func (x *ModelCall) String() string {
 func (*ModelCall) ProtoMessage() {}
 
 func (x *ModelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[57]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5088,7 +5185,7 @@ func (x *ModelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelCall.ProtoReflect.Descriptor instead.
 func (*ModelCall) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{57}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ModelCall) GetCallId() string {
@@ -5277,7 +5374,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5289,7 +5386,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5302,7 +5399,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{58}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -5341,7 +5438,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5353,7 +5450,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5366,7 +5463,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{59}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -5743,7 +5840,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xf0\t\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xb2\n" +
+	"\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -5781,8 +5879,17 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"extraction\x12T\n" +
 	"\x11extraction_budget\x18_ \x01(\v2%.llm.memory.graph.v1.ExtractionBudgetH\x00R\x10extractionBudget\x12\x1b\n" +
 	"\tlost_keys\x18d \x03(\tR\blostKeys\x12\x16\n" +
-	"\x06thread\x18e \x01(\tR\x06threadB\x06\n" +
-	"\x04kind\"\xae\a\n" +
+	"\x06thread\x18e \x01(\tR\x06thread\x12@\n" +
+	"\brecalled\x18n \x03(\v2$.llm.memory.graph.v1.RecalledPassageR\brecalledB\x06\n" +
+	"\x04kind\"\xa6\x01\n" +
+	"\x0fRecalledPassage\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x03R\aversion\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\rR\x05start\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\rR\x03end\x12\x1d\n" +
+	"\n" +
+	"text_bytes\x18\x05 \x01(\rR\ttextBytes\x12\x19\n" +
+	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xae\a\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
@@ -6044,7 +6151,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -6095,43 +6202,44 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*MetricsResponse)(nil),            // 46: llm.memory.graph.v1.MetricsResponse
 	(*CloseSessionRequest)(nil),        // 47: llm.memory.graph.v1.CloseSessionRequest
 	(*Recording)(nil),                  // 48: llm.memory.graph.v1.Recording
-	(*StoredSpan)(nil),                 // 49: llm.memory.graph.v1.StoredSpan
-	(*SharedText)(nil),                 // 50: llm.memory.graph.v1.SharedText
-	(*Warning)(nil),                    // 51: llm.memory.graph.v1.Warning
-	(*Labels)(nil),                     // 52: llm.memory.graph.v1.Labels
-	(*StoredDocument)(nil),             // 53: llm.memory.graph.v1.StoredDocument
-	(*DocumentUse)(nil),                // 54: llm.memory.graph.v1.DocumentUse
-	(*Extraction)(nil),                 // 55: llm.memory.graph.v1.Extraction
-	(*MessageRange)(nil),               // 56: llm.memory.graph.v1.MessageRange
-	(*ExtractionBudget)(nil),           // 57: llm.memory.graph.v1.ExtractionBudget
-	(*CheckpointRecord)(nil),           // 58: llm.memory.graph.v1.CheckpointRecord
-	(*CheckpointBlob)(nil),             // 59: llm.memory.graph.v1.CheckpointBlob
-	(*Memory)(nil),                     // 60: llm.memory.graph.v1.Memory
-	(*Attachment)(nil),                 // 61: llm.memory.graph.v1.Attachment
-	(*ModelCall)(nil),                  // 62: llm.memory.graph.v1.ModelCall
-	(*ContextRun)(nil),                 // 63: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 64: llm.memory.graph.v1.ContextEntry
-	nil,                                // 65: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 66: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 67: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 68: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 69: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 70: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 71: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 72: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 73: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 74: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 75: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 76: llm.memory.graph.v1.Memory.MetadataEntry
-	(*timestamppb.Timestamp)(nil),      // 77: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 78: google.protobuf.Empty
+	(*RecalledPassage)(nil),            // 49: llm.memory.graph.v1.RecalledPassage
+	(*StoredSpan)(nil),                 // 50: llm.memory.graph.v1.StoredSpan
+	(*SharedText)(nil),                 // 51: llm.memory.graph.v1.SharedText
+	(*Warning)(nil),                    // 52: llm.memory.graph.v1.Warning
+	(*Labels)(nil),                     // 53: llm.memory.graph.v1.Labels
+	(*StoredDocument)(nil),             // 54: llm.memory.graph.v1.StoredDocument
+	(*DocumentUse)(nil),                // 55: llm.memory.graph.v1.DocumentUse
+	(*Extraction)(nil),                 // 56: llm.memory.graph.v1.Extraction
+	(*MessageRange)(nil),               // 57: llm.memory.graph.v1.MessageRange
+	(*ExtractionBudget)(nil),           // 58: llm.memory.graph.v1.ExtractionBudget
+	(*CheckpointRecord)(nil),           // 59: llm.memory.graph.v1.CheckpointRecord
+	(*CheckpointBlob)(nil),             // 60: llm.memory.graph.v1.CheckpointBlob
+	(*Memory)(nil),                     // 61: llm.memory.graph.v1.Memory
+	(*Attachment)(nil),                 // 62: llm.memory.graph.v1.Attachment
+	(*ModelCall)(nil),                  // 63: llm.memory.graph.v1.ModelCall
+	(*ContextRun)(nil),                 // 64: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 65: llm.memory.graph.v1.ContextEntry
+	nil,                                // 66: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 67: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 68: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 69: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 70: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 71: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 72: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 73: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 74: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 75: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 76: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 77: llm.memory.graph.v1.Memory.MetadataEntry
+	(*timestamppb.Timestamp)(nil),      // 78: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 79: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	77,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	77,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	65,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	78,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	78,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	66,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	77,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	78,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	7,   // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	8,   // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	9,   // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -6139,24 +6247,24 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	11,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	5,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	48,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	77,  // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	78,  // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	14,  // 13: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	77,  // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	78,  // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	13,  // 15: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	15,  // 16: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	77,  // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	66,  // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	77,  // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	67,  // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	78,  // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	67,  // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	78,  // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	68,  // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	16,  // 21: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	77,  // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	68,  // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	78,  // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	69,  // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 24: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	77,  // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	69,  // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	70,  // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	71,  // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	72,  // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	78,  // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	70,  // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	71,  // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	72,  // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	73,  // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	5,   // 30: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	6,   // 31: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	6,   // 32: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -6168,105 +6276,106 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 38: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	12,  // 39: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 40: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	77,  // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	77,  // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	73,  // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	78,  // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	78,  // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	74,  // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	6,   // 44: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	14,  // 45: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	13,  // 46: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	15,  // 47: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	9,   // 48: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	11,  // 49: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	74,  // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	75,  // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 51: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 52: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	77,  // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	78,  // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	42,  // 54: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	4,   // 55: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
-	61,  // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
-	62,  // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	64,  // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
-	60,  // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
-	58,  // 60: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
-	59,  // 61: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
-	49,  // 62: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
-	53,  // 63: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
-	55,  // 64: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
-	57,  // 65: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
-	77,  // 66: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	77,  // 67: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	75,  // 68: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
-	51,  // 69: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
-	54,  // 70: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	52,  // 71: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
-	13,  // 72: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	50,  // 73: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	77,  // 74: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
-	56,  // 75: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	77,  // 76: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	76,  // 77: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	77,  // 78: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	77,  // 79: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	77,  // 80: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	63,  // 81: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	52,  // 82: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
-	54,  // 83: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	77,  // 84: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	17,  // 85: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	18,  // 86: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	19,  // 87: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	20,  // 88: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	22,  // 89: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	23,  // 90: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	24,  // 91: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	25,  // 92: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	26,  // 93: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	28,  // 94: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	30,  // 95: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	31,  // 96: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	33,  // 97: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	34,  // 98: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	34,  // 99: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	36,  // 100: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	37,  // 101: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	38,  // 102: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	39,  // 103: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	40,  // 104: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	41,  // 105: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	43,  // 106: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	78,  // 107: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	78,  // 108: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	47,  // 109: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	5,   // 110: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	5,   // 111: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	78,  // 112: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	21,  // 113: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	6,   // 114: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	6,   // 115: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	6,   // 116: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	78,  // 117: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	27,  // 118: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	29,  // 119: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	12,  // 120: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	32,  // 121: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	78,  // 122: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	35,  // 123: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	6,   // 124: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	7,   // 125: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	8,   // 126: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	9,   // 127: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	11,  // 128: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	7,   // 129: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	42,  // 130: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	44,  // 131: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	45,  // 132: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	46,  // 133: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	5,   // 134: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	110, // [110:135] is the sub-list for method output_type
-	85,  // [85:110] is the sub-list for method input_type
-	85,  // [85:85] is the sub-list for extension type_name
-	85,  // [85:85] is the sub-list for extension extendee
-	0,   // [0:85] is the sub-list for field type_name
+	62,  // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
+	63,  // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
+	65,  // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	61,  // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
+	59,  // 60: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
+	60,  // 61: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
+	50,  // 62: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
+	54,  // 63: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
+	56,  // 64: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
+	58,  // 65: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
+	49,  // 66: llm.memory.graph.v1.Recording.recalled:type_name -> llm.memory.graph.v1.RecalledPassage
+	78,  // 67: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	78,  // 68: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	76,  // 69: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	52,  // 70: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
+	55,  // 71: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	53,  // 72: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
+	13,  // 73: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	51,  // 74: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
+	78,  // 75: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	57,  // 76: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
+	78,  // 77: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	77,  // 78: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	78,  // 79: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	78,  // 80: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	78,  // 81: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	64,  // 82: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	53,  // 83: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	55,  // 84: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	78,  // 85: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	17,  // 86: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	18,  // 87: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	19,  // 88: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	20,  // 89: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	22,  // 90: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	23,  // 91: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	24,  // 92: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	25,  // 93: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	26,  // 94: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	28,  // 95: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	30,  // 96: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	31,  // 97: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	33,  // 98: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	34,  // 99: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	34,  // 100: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	36,  // 101: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	37,  // 102: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	38,  // 103: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	39,  // 104: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	40,  // 105: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	41,  // 106: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	43,  // 107: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	79,  // 108: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	79,  // 109: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	47,  // 110: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	5,   // 111: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	5,   // 112: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	79,  // 113: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	21,  // 114: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	6,   // 115: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	6,   // 116: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	6,   // 117: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	79,  // 118: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	27,  // 119: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	29,  // 120: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	12,  // 121: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	32,  // 122: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	79,  // 123: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	35,  // 124: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	6,   // 125: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	7,   // 126: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	8,   // 127: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	9,   // 128: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	11,  // 129: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	7,   // 130: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	42,  // 131: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	44,  // 132: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	45,  // 133: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	46,  // 134: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	5,   // 135: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	111, // [111:136] is the sub-list for method output_type
+	86,  // [86:111] is the sub-list for method input_type
+	86,  // [86:86] is the sub-list for extension type_name
+	86,  // [86:86] is the sub-list for extension extendee
+	0,   // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -6297,15 +6406,15 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 		(*Recording_Extraction)(nil),
 		(*Recording_ExtractionBudget)(nil),
 	}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[49].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[57].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[50].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   72,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
