@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -34,12 +35,26 @@ func Append(b []byte, m protoreflect.ProtoMessage) []byte {
 		return appendBatchRequest(b, m)
 	case *pb.ImportRequest:
 		return appendImportRequest(b, m)
+	case *structpb.Value:
+		return appendJSONValue(b, m)
+	case *structpb.Struct:
+		return appendJSONObject(b, m)
+	case *structpb.ListValue:
+		return appendJSONList(b, m)
+	case *pb.RecordCallRequest:
+		return appendFields(b, m.ProtoReflect(), appendAnyMessage)
 	default:
 		return appendMessage(b, m.ProtoReflect())
 	}
 }
 
-func appendMessage(b []byte, m protoreflect.Message) []byte {
+func appendAnyMessage(b []byte, m protoreflect.Message) []byte { return Append(b, m.Interface()) }
+
+// appendMessage encodes a message and all that is in it by reflection.
+func appendMessage(b []byte, m protoreflect.Message) []byte { return appendFields(b, m, appendMessage) }
+
+// appendFields encodes the fields of a message by reflection. inner encodes those that are single messages.
+func appendFields(b []byte, m protoreflect.Message, inner func([]byte, protoreflect.Message) []byte) []byte {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
@@ -52,6 +67,8 @@ func appendMessage(b []byte, m protoreflect.Message) []byte {
 			b = appendMap(b, f, v.Map())
 		case f.IsList():
 			b = appendList(b, f, v.List())
+		case f.Kind() == protoreflect.MessageKind:
+			b = nested(b, f.Number(), v.Message(), inner)
 		default:
 			b = appendField(b, f, v)
 		}

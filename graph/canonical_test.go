@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/testing/protocmp"
+	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -55,6 +56,7 @@ func TestEncodeIsProto(t *testing.T) {
 func TestWrittenOutIsReflected(t *testing.T) {
 	for _, m := range []proto.Message{
 		&pb.Node{}, &pb.Edge{}, &logpb.StoredEvent{}, &logpb.Outcome{}, &pb.AddPromptRequest{}, &pb.BatchCreateNodesRequest{}, &pb.ImportRequest{},
+		&pb.RecordCallRequest{}, &structpb.Value{},
 	} {
 		t.Run(string(m.ProtoReflect().Descriptor().Name()), func(t *testing.T) {
 			if got := graph.Encode(m.ProtoReflect().Type().Zero().Interface()); len(got) != 0 {
@@ -133,8 +135,12 @@ func fill(t *rapid.T, m protoreflect.Message, depth int) {
 	}
 }
 
-func value(t *rapid.T, _ protoreflect.Message, f protoreflect.FieldDescriptor, _ int) protoreflect.Value {
+func value(t *rapid.T, _ protoreflect.Message, f protoreflect.FieldDescriptor, depth int) protoreflect.Value {
 	switch f.Kind() {
+	case protoreflect.MessageKind: // only JSON objects are maps of messages
+		member := (&structpb.Value{}).ProtoReflect()
+		fill(t, member, max(depth-1, 0))
+		return protoreflect.ValueOfMessage(member)
 	case protoreflect.StringKind:
 		return protoreflect.ValueOfString(rapid.String().Draw(t, "string"))
 	case protoreflect.BytesKind:
