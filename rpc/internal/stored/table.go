@@ -46,7 +46,7 @@ var kinds = []*Kind{{
 	Identifiers: paths("response.{id,prompt_id} recording.tool_invocation_ids " +
 		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids,documents.node_id,service_tier} " +
 		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id}"),
-	Opaque:   paths("recording.keys recording.call.{reasoning,input_digest,output_digest}"),
+	Opaque:   paths("recording.keys recording.call.{reasoning,input_digest,output_digest} recording.call.sent.{tools,system,earlier,latest}"),
 	Searched: []NamedText{{"content", "response.content"}, {"error", "response.metadata.custom." + ErrorMetadata}},
 }, {
 	Type: ToolType, Owner: Session, Subjects: OfSession, Screening: Direct,

@@ -84,6 +84,10 @@ type RecordCallRequest struct {
 	Environment string   `protobuf:"bytes,26,opt,name=environment,proto3" json:"environment,omitempty"`
 	Release     string   `protobuf:"bytes,27,opt,name=release,proto3" json:"release,omitempty"`
 	Tags        []string `protobuf:"bytes,28,rep,name=tags,proto3" json:"tags,omitempty"`
+	// In place of input and of tools: the same as JSON text. That is cheaper for a long history, and shows the server the bytes
+	// that a provider's prompt cache depends on. Over HTTP, input and tools have these advantages themselves.
+	InputJson string `protobuf:"bytes,29,opt,name=input_json,json=inputJson,proto3" json:"input_json,omitempty"`
+	ToolsJson string `protobuf:"bytes,30,opt,name=tools_json,json=toolsJson,proto3" json:"tools_json,omitempty"`
 	// In place of input: only what is new since an earlier call.
 	Continuation  *Continuation `protobuf:"bytes,40,opt,name=continuation,proto3" json:"continuation,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -314,6 +318,20 @@ func (x *RecordCallRequest) GetTags() []string {
 		return x.Tags
 	}
 	return nil
+}
+
+func (x *RecordCallRequest) GetInputJson() string {
+	if x != nil {
+		return x.InputJson
+	}
+	return ""
+}
+
+func (x *RecordCallRequest) GetToolsJson() string {
+	if x != nil {
+		return x.ToolsJson
+	}
+	return ""
 }
 
 func (x *RecordCallRequest) GetContinuation() *Continuation {
@@ -1049,7 +1067,7 @@ var File_llm_memory_graph_v1_call_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\n" +
-	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\x9f\v\n" +
+	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xdd\v\n" +
 	"\x11RecordCallRequest\x12\x1f\n" +
 	"\vsession_key\x18\x01 \x01(\tR\n" +
 	"sessionKey\x12\x17\n" +
@@ -1085,7 +1103,11 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\tdocuments\x18\x19 \x03(\v2\x1d.llm.memory.graph.v1.DocumentR\tdocuments\x12 \n" +
 	"\venvironment\x18\x1a \x01(\tR\venvironment\x12\x18\n" +
 	"\arelease\x18\x1b \x01(\tR\arelease\x12\x12\n" +
-	"\x04tags\x18\x1c \x03(\tR\x04tags\x12E\n" +
+	"\x04tags\x18\x1c \x03(\tR\x04tags\x12\x1d\n" +
+	"\n" +
+	"input_json\x18\x1d \x01(\tR\tinputJson\x12\x1d\n" +
+	"\n" +
+	"tools_json\x18\x1e \x01(\tR\ttoolsJson\x12E\n" +
 	"\fcontinuation\x18( \x01(\v2!.llm.memory.graph.v1.ContinuationR\fcontinuation\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -407,6 +407,58 @@ func (HealthResponse_ServingStatus) EnumDescriptor() ([]byte, []int) {
 	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{40, 0}
 }
 
+type CacheBreakpoint_Part int32
+
+const (
+	CacheBreakpoint_PART_UNSPECIFIED CacheBreakpoint_Part = 0
+	CacheBreakpoint_PART_TOOLS       CacheBreakpoint_Part = 1
+	CacheBreakpoint_PART_SYSTEM      CacheBreakpoint_Part = 2
+	CacheBreakpoint_PART_MESSAGES    CacheBreakpoint_Part = 3
+)
+
+// Enum value maps for CacheBreakpoint_Part.
+var (
+	CacheBreakpoint_Part_name = map[int32]string{
+		0: "PART_UNSPECIFIED",
+		1: "PART_TOOLS",
+		2: "PART_SYSTEM",
+		3: "PART_MESSAGES",
+	}
+	CacheBreakpoint_Part_value = map[string]int32{
+		"PART_UNSPECIFIED": 0,
+		"PART_TOOLS":       1,
+		"PART_SYSTEM":      2,
+		"PART_MESSAGES":    3,
+	}
+)
+
+func (x CacheBreakpoint_Part) Enum() *CacheBreakpoint_Part {
+	p := new(CacheBreakpoint_Part)
+	*p = x
+	return p
+}
+
+func (x CacheBreakpoint_Part) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CacheBreakpoint_Part) Descriptor() protoreflect.EnumDescriptor {
+	return file_llm_memory_graph_v1_memory_graph_proto_enumTypes[5].Descriptor()
+}
+
+func (CacheBreakpoint_Part) Type() protoreflect.EnumType {
+	return &file_llm_memory_graph_v1_memory_graph_proto_enumTypes[5]
+}
+
+func (x CacheBreakpoint_Part) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CacheBreakpoint_Part.Descriptor instead.
+func (CacheBreakpoint_Part) EnumDescriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{60, 0}
+}
+
 // Session groups the prompts, responses and tool invocations of one conversation or agent run.
 type Session struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5152,8 +5204,12 @@ type ModelCall struct {
 	PromptName    string `protobuf:"bytes,22,opt,name=prompt_name,json=promptName,proto3" json:"prompt_name,omitempty"`
 	PromptVersion string `protobuf:"bytes,23,opt,name=prompt_version,json=promptVersion,proto3" json:"prompt_version,omitempty"`
 	// The cost that the application stated, in USD, and the provider's service tier, such as `flex`.
-	Cost          *float64 `protobuf:"fixed64,24,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
-	ServiceTier   string   `protobuf:"bytes,25,opt,name=service_tier,json=serviceTier,proto3" json:"service_tier,omitempty"`
+	Cost        *float64 `protobuf:"fixed64,24,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	ServiceTier string   `protobuf:"bytes,25,opt,name=service_tier,json=serviceTier,proto3" json:"service_tier,omitempty"`
+	// The assistant messages of the input that name their speaker.
+	NamedReplies uint32 `protobuf:"varint,26,opt,name=named_replies,json=namedReplies,proto3" json:"named_replies,omitempty"`
+	// Absent if the server did not see the request as JSON text.
+	Sent          *SentRequest `protobuf:"bytes,27,opt,name=sent,proto3" json:"sent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5363,6 +5419,173 @@ func (x *ModelCall) GetServiceTier() string {
 	return ""
 }
 
+func (x *ModelCall) GetNamedReplies() uint32 {
+	if x != nil {
+		return x.NamedReplies
+	}
+	return 0
+}
+
+func (x *ModelCall) GetSent() *SentRequest {
+	if x != nil {
+		return x.Sent
+	}
+	return nil
+}
+
+// SentRequest has keyed digests of a request's parts exactly as they were sent, but without their cache breakpoints. They show
+// a change of only white space or key order. Each has 8 bytes, and is empty if the request lacks the part.
+type SentRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Tools []byte                 `protobuf:"bytes,1,opt,name=tools,proto3" json:"tools,omitempty"`
+	// The system prompt beside the messages, and the system messages with which they begin.
+	System []byte `protobuf:"bytes,2,opt,name=system,proto3" json:"system,omitempty"`
+	// The other messages, as the request lists them: one digest of those before the last reply, their number, and then the
+	// digests of each of the rest, at most 256.
+	Earlier      []byte `protobuf:"bytes,3,opt,name=earlier,proto3" json:"earlier,omitempty"`
+	EarlierCount uint32 `protobuf:"varint,4,opt,name=earlier_count,json=earlierCount,proto3" json:"earlier_count,omitempty"`
+	Latest       []byte `protobuf:"bytes,5,opt,name=latest,proto3" json:"latest,omitempty"`
+	// The last 16.
+	Breakpoints   []*CacheBreakpoint `protobuf:"bytes,6,rep,name=breakpoints,proto3" json:"breakpoints,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SentRequest) Reset() {
+	*x = SentRequest{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SentRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SentRequest) ProtoMessage() {}
+
+func (x *SentRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SentRequest.ProtoReflect.Descriptor instead.
+func (*SentRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *SentRequest) GetTools() []byte {
+	if x != nil {
+		return x.Tools
+	}
+	return nil
+}
+
+func (x *SentRequest) GetSystem() []byte {
+	if x != nil {
+		return x.System
+	}
+	return nil
+}
+
+func (x *SentRequest) GetEarlier() []byte {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
+func (x *SentRequest) GetEarlierCount() uint32 {
+	if x != nil {
+		return x.EarlierCount
+	}
+	return 0
+}
+
+func (x *SentRequest) GetLatest() []byte {
+	if x != nil {
+		return x.Latest
+	}
+	return nil
+}
+
+func (x *SentRequest) GetBreakpoints() []*CacheBreakpoint {
+	if x != nil {
+		return x.Breakpoints
+	}
+	return nil
+}
+
+// CacheBreakpoint is a `cache_control` or a `cachePoint` of a request.
+type CacheBreakpoint struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Part  CacheBreakpoint_Part   `protobuf:"varint,1,opt,name=part,proto3,enum=llm.memory.graph.v1.CacheBreakpoint_Part" json:"part,omitempty"`
+	// Of a message: its place among those that SentRequest counts.
+	Index uint32 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// 0 if it is left to the provider.
+	TtlSeconds    uint32 `protobuf:"varint,3,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CacheBreakpoint) Reset() {
+	*x = CacheBreakpoint{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CacheBreakpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CacheBreakpoint) ProtoMessage() {}
+
+func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CacheBreakpoint.ProtoReflect.Descriptor instead.
+func (*CacheBreakpoint) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *CacheBreakpoint) GetPart() CacheBreakpoint_Part {
+	if x != nil {
+		return x.Part
+	}
+	return CacheBreakpoint_PART_UNSPECIFIED
+}
+
+func (x *CacheBreakpoint) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CacheBreakpoint) GetTtlSeconds() uint32 {
+	if x != nil {
+		return x.TtlSeconds
+	}
+	return 0
+}
+
 // ContextRun is consecutive messages of a context: an entry and its nearest ancestors.
 type ContextRun struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5374,7 +5597,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5386,7 +5609,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5399,7 +5622,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{59}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -5438,7 +5661,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5450,7 +5673,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5463,7 +5686,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{60}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -6010,7 +6233,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
-	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xc7\a\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xa2\b\n" +
 	"\tModelCall\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
@@ -6041,9 +6264,29 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"promptName\x12%\n" +
 	"\x0eprompt_version\x18\x17 \x01(\tR\rpromptVersion\x12\x17\n" +
 	"\x04cost\x18\x18 \x01(\x01H\x01R\x04cost\x88\x01\x01\x12!\n" +
-	"\fservice_tier\x18\x19 \x01(\tR\vserviceTierB\x19\n" +
+	"\fservice_tier\x18\x19 \x01(\tR\vserviceTier\x12#\n" +
+	"\rnamed_replies\x18\x1a \x01(\rR\fnamedReplies\x124\n" +
+	"\x04sent\x18\x1b \x01(\v2 .llm.memory.graph.v1.SentRequestR\x04sentB\x19\n" +
 	"\x17_time_to_first_token_msB\a\n" +
-	"\x05_cost\"F\n" +
+	"\x05_cost\"\xda\x01\n" +
+	"\vSentRequest\x12\x14\n" +
+	"\x05tools\x18\x01 \x01(\fR\x05tools\x12\x16\n" +
+	"\x06system\x18\x02 \x01(\fR\x06system\x12\x18\n" +
+	"\aearlier\x18\x03 \x01(\fR\aearlier\x12#\n" +
+	"\rearlier_count\x18\x04 \x01(\rR\fearlierCount\x12\x16\n" +
+	"\x06latest\x18\x05 \x01(\fR\x06latest\x12F\n" +
+	"\vbreakpoints\x18\x06 \x03(\v2$.llm.memory.graph.v1.CacheBreakpointR\vbreakpoints\"\xd9\x01\n" +
+	"\x0fCacheBreakpoint\x12=\n" +
+	"\x04part\x18\x01 \x01(\x0e2).llm.memory.graph.v1.CacheBreakpoint.PartR\x04part\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\x12\x1f\n" +
+	"\vttl_seconds\x18\x03 \x01(\rR\n" +
+	"ttlSeconds\"P\n" +
+	"\x04Part\x12\x14\n" +
+	"\x10PART_UNSPECIFIED\x10\x00\x12\x0e\n" +
+	"\n" +
+	"PART_TOOLS\x10\x01\x12\x0f\n" +
+	"\vPART_SYSTEM\x10\x02\x12\x11\n" +
+	"\rPART_MESSAGES\x10\x03\"F\n" +
 	"\n" +
 	"ContextRun\x12\"\n" +
 	"\rlast_entry_id\x18\x01 \x01(\tR\vlastEntryId\x12\x14\n" +
@@ -6150,232 +6393,238 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_memory_graph_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
 	(EdgeDirection)(0),                 // 2: llm.memory.graph.v1.EdgeDirection
 	(EventType)(0),                     // 3: llm.memory.graph.v1.EventType
 	(HealthResponse_ServingStatus)(0),  // 4: llm.memory.graph.v1.HealthResponse.ServingStatus
-	(*Session)(nil),                    // 5: llm.memory.graph.v1.Session
-	(*Node)(nil),                       // 6: llm.memory.graph.v1.Node
-	(*PromptNode)(nil),                 // 7: llm.memory.graph.v1.PromptNode
-	(*ResponseNode)(nil),               // 8: llm.memory.graph.v1.ResponseNode
-	(*ToolInvocationNode)(nil),         // 9: llm.memory.graph.v1.ToolInvocationNode
-	(*AgentNode)(nil),                  // 10: llm.memory.graph.v1.AgentNode
-	(*TemplateNode)(nil),               // 11: llm.memory.graph.v1.TemplateNode
-	(*Edge)(nil),                       // 12: llm.memory.graph.v1.Edge
-	(*TokenUsage)(nil),                 // 13: llm.memory.graph.v1.TokenUsage
-	(*PromptMetadata)(nil),             // 14: llm.memory.graph.v1.PromptMetadata
-	(*ResponseMetadata)(nil),           // 15: llm.memory.graph.v1.ResponseMetadata
-	(*VariableSpec)(nil),               // 16: llm.memory.graph.v1.VariableSpec
-	(*CreateSessionRequest)(nil),       // 17: llm.memory.graph.v1.CreateSessionRequest
-	(*GetSessionRequest)(nil),          // 18: llm.memory.graph.v1.GetSessionRequest
-	(*DeleteSessionRequest)(nil),       // 19: llm.memory.graph.v1.DeleteSessionRequest
-	(*ListSessionsRequest)(nil),        // 20: llm.memory.graph.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 21: llm.memory.graph.v1.ListSessionsResponse
-	(*CreateNodeRequest)(nil),          // 22: llm.memory.graph.v1.CreateNodeRequest
-	(*GetNodeRequest)(nil),             // 23: llm.memory.graph.v1.GetNodeRequest
-	(*UpdateNodeRequest)(nil),          // 24: llm.memory.graph.v1.UpdateNodeRequest
-	(*DeleteNodeRequest)(nil),          // 25: llm.memory.graph.v1.DeleteNodeRequest
-	(*BatchCreateNodesRequest)(nil),    // 26: llm.memory.graph.v1.BatchCreateNodesRequest
-	(*BatchCreateNodesResponse)(nil),   // 27: llm.memory.graph.v1.BatchCreateNodesResponse
-	(*BatchGetNodesRequest)(nil),       // 28: llm.memory.graph.v1.BatchGetNodesRequest
-	(*BatchGetNodesResponse)(nil),      // 29: llm.memory.graph.v1.BatchGetNodesResponse
-	(*CreateEdgeRequest)(nil),          // 30: llm.memory.graph.v1.CreateEdgeRequest
-	(*GetEdgesRequest)(nil),            // 31: llm.memory.graph.v1.GetEdgesRequest
-	(*GetEdgesResponse)(nil),           // 32: llm.memory.graph.v1.GetEdgesResponse
-	(*DeleteEdgeRequest)(nil),          // 33: llm.memory.graph.v1.DeleteEdgeRequest
-	(*QueryRequest)(nil),               // 34: llm.memory.graph.v1.QueryRequest
-	(*QueryResponse)(nil),              // 35: llm.memory.graph.v1.QueryResponse
-	(*AddPromptRequest)(nil),           // 36: llm.memory.graph.v1.AddPromptRequest
-	(*AddResponseRequest)(nil),         // 37: llm.memory.graph.v1.AddResponseRequest
-	(*AddToolInvocationRequest)(nil),   // 38: llm.memory.graph.v1.AddToolInvocationRequest
-	(*CreateTemplateRequest)(nil),      // 39: llm.memory.graph.v1.CreateTemplateRequest
-	(*InstantiateTemplateRequest)(nil), // 40: llm.memory.graph.v1.InstantiateTemplateRequest
-	(*StreamEventsRequest)(nil),        // 41: llm.memory.graph.v1.StreamEventsRequest
-	(*Event)(nil),                      // 42: llm.memory.graph.v1.Event
-	(*SubscribeRequest)(nil),           // 43: llm.memory.graph.v1.SubscribeRequest
-	(*SessionEvent)(nil),               // 44: llm.memory.graph.v1.SessionEvent
-	(*HealthResponse)(nil),             // 45: llm.memory.graph.v1.HealthResponse
-	(*MetricsResponse)(nil),            // 46: llm.memory.graph.v1.MetricsResponse
-	(*CloseSessionRequest)(nil),        // 47: llm.memory.graph.v1.CloseSessionRequest
-	(*Recording)(nil),                  // 48: llm.memory.graph.v1.Recording
-	(*RecalledPassage)(nil),            // 49: llm.memory.graph.v1.RecalledPassage
-	(*StoredSpan)(nil),                 // 50: llm.memory.graph.v1.StoredSpan
-	(*SharedText)(nil),                 // 51: llm.memory.graph.v1.SharedText
-	(*Warning)(nil),                    // 52: llm.memory.graph.v1.Warning
-	(*Labels)(nil),                     // 53: llm.memory.graph.v1.Labels
-	(*StoredDocument)(nil),             // 54: llm.memory.graph.v1.StoredDocument
-	(*DocumentUse)(nil),                // 55: llm.memory.graph.v1.DocumentUse
-	(*Extraction)(nil),                 // 56: llm.memory.graph.v1.Extraction
-	(*MessageRange)(nil),               // 57: llm.memory.graph.v1.MessageRange
-	(*ExtractionBudget)(nil),           // 58: llm.memory.graph.v1.ExtractionBudget
-	(*CheckpointRecord)(nil),           // 59: llm.memory.graph.v1.CheckpointRecord
-	(*CheckpointBlob)(nil),             // 60: llm.memory.graph.v1.CheckpointBlob
-	(*Memory)(nil),                     // 61: llm.memory.graph.v1.Memory
-	(*Attachment)(nil),                 // 62: llm.memory.graph.v1.Attachment
-	(*ModelCall)(nil),                  // 63: llm.memory.graph.v1.ModelCall
-	(*ContextRun)(nil),                 // 64: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 65: llm.memory.graph.v1.ContextEntry
-	nil,                                // 66: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 67: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 68: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 69: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 70: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 71: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 72: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 73: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 74: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 75: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 76: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 77: llm.memory.graph.v1.Memory.MetadataEntry
-	(*timestamppb.Timestamp)(nil),      // 78: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 79: google.protobuf.Empty
+	(CacheBreakpoint_Part)(0),          // 5: llm.memory.graph.v1.CacheBreakpoint.Part
+	(*Session)(nil),                    // 6: llm.memory.graph.v1.Session
+	(*Node)(nil),                       // 7: llm.memory.graph.v1.Node
+	(*PromptNode)(nil),                 // 8: llm.memory.graph.v1.PromptNode
+	(*ResponseNode)(nil),               // 9: llm.memory.graph.v1.ResponseNode
+	(*ToolInvocationNode)(nil),         // 10: llm.memory.graph.v1.ToolInvocationNode
+	(*AgentNode)(nil),                  // 11: llm.memory.graph.v1.AgentNode
+	(*TemplateNode)(nil),               // 12: llm.memory.graph.v1.TemplateNode
+	(*Edge)(nil),                       // 13: llm.memory.graph.v1.Edge
+	(*TokenUsage)(nil),                 // 14: llm.memory.graph.v1.TokenUsage
+	(*PromptMetadata)(nil),             // 15: llm.memory.graph.v1.PromptMetadata
+	(*ResponseMetadata)(nil),           // 16: llm.memory.graph.v1.ResponseMetadata
+	(*VariableSpec)(nil),               // 17: llm.memory.graph.v1.VariableSpec
+	(*CreateSessionRequest)(nil),       // 18: llm.memory.graph.v1.CreateSessionRequest
+	(*GetSessionRequest)(nil),          // 19: llm.memory.graph.v1.GetSessionRequest
+	(*DeleteSessionRequest)(nil),       // 20: llm.memory.graph.v1.DeleteSessionRequest
+	(*ListSessionsRequest)(nil),        // 21: llm.memory.graph.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 22: llm.memory.graph.v1.ListSessionsResponse
+	(*CreateNodeRequest)(nil),          // 23: llm.memory.graph.v1.CreateNodeRequest
+	(*GetNodeRequest)(nil),             // 24: llm.memory.graph.v1.GetNodeRequest
+	(*UpdateNodeRequest)(nil),          // 25: llm.memory.graph.v1.UpdateNodeRequest
+	(*DeleteNodeRequest)(nil),          // 26: llm.memory.graph.v1.DeleteNodeRequest
+	(*BatchCreateNodesRequest)(nil),    // 27: llm.memory.graph.v1.BatchCreateNodesRequest
+	(*BatchCreateNodesResponse)(nil),   // 28: llm.memory.graph.v1.BatchCreateNodesResponse
+	(*BatchGetNodesRequest)(nil),       // 29: llm.memory.graph.v1.BatchGetNodesRequest
+	(*BatchGetNodesResponse)(nil),      // 30: llm.memory.graph.v1.BatchGetNodesResponse
+	(*CreateEdgeRequest)(nil),          // 31: llm.memory.graph.v1.CreateEdgeRequest
+	(*GetEdgesRequest)(nil),            // 32: llm.memory.graph.v1.GetEdgesRequest
+	(*GetEdgesResponse)(nil),           // 33: llm.memory.graph.v1.GetEdgesResponse
+	(*DeleteEdgeRequest)(nil),          // 34: llm.memory.graph.v1.DeleteEdgeRequest
+	(*QueryRequest)(nil),               // 35: llm.memory.graph.v1.QueryRequest
+	(*QueryResponse)(nil),              // 36: llm.memory.graph.v1.QueryResponse
+	(*AddPromptRequest)(nil),           // 37: llm.memory.graph.v1.AddPromptRequest
+	(*AddResponseRequest)(nil),         // 38: llm.memory.graph.v1.AddResponseRequest
+	(*AddToolInvocationRequest)(nil),   // 39: llm.memory.graph.v1.AddToolInvocationRequest
+	(*CreateTemplateRequest)(nil),      // 40: llm.memory.graph.v1.CreateTemplateRequest
+	(*InstantiateTemplateRequest)(nil), // 41: llm.memory.graph.v1.InstantiateTemplateRequest
+	(*StreamEventsRequest)(nil),        // 42: llm.memory.graph.v1.StreamEventsRequest
+	(*Event)(nil),                      // 43: llm.memory.graph.v1.Event
+	(*SubscribeRequest)(nil),           // 44: llm.memory.graph.v1.SubscribeRequest
+	(*SessionEvent)(nil),               // 45: llm.memory.graph.v1.SessionEvent
+	(*HealthResponse)(nil),             // 46: llm.memory.graph.v1.HealthResponse
+	(*MetricsResponse)(nil),            // 47: llm.memory.graph.v1.MetricsResponse
+	(*CloseSessionRequest)(nil),        // 48: llm.memory.graph.v1.CloseSessionRequest
+	(*Recording)(nil),                  // 49: llm.memory.graph.v1.Recording
+	(*RecalledPassage)(nil),            // 50: llm.memory.graph.v1.RecalledPassage
+	(*StoredSpan)(nil),                 // 51: llm.memory.graph.v1.StoredSpan
+	(*SharedText)(nil),                 // 52: llm.memory.graph.v1.SharedText
+	(*Warning)(nil),                    // 53: llm.memory.graph.v1.Warning
+	(*Labels)(nil),                     // 54: llm.memory.graph.v1.Labels
+	(*StoredDocument)(nil),             // 55: llm.memory.graph.v1.StoredDocument
+	(*DocumentUse)(nil),                // 56: llm.memory.graph.v1.DocumentUse
+	(*Extraction)(nil),                 // 57: llm.memory.graph.v1.Extraction
+	(*MessageRange)(nil),               // 58: llm.memory.graph.v1.MessageRange
+	(*ExtractionBudget)(nil),           // 59: llm.memory.graph.v1.ExtractionBudget
+	(*CheckpointRecord)(nil),           // 60: llm.memory.graph.v1.CheckpointRecord
+	(*CheckpointBlob)(nil),             // 61: llm.memory.graph.v1.CheckpointBlob
+	(*Memory)(nil),                     // 62: llm.memory.graph.v1.Memory
+	(*Attachment)(nil),                 // 63: llm.memory.graph.v1.Attachment
+	(*ModelCall)(nil),                  // 64: llm.memory.graph.v1.ModelCall
+	(*SentRequest)(nil),                // 65: llm.memory.graph.v1.SentRequest
+	(*CacheBreakpoint)(nil),            // 66: llm.memory.graph.v1.CacheBreakpoint
+	(*ContextRun)(nil),                 // 67: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 68: llm.memory.graph.v1.ContextEntry
+	nil,                                // 69: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 70: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 71: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 72: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 73: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 74: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 75: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 76: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 77: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 78: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 79: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 80: llm.memory.graph.v1.Memory.MetadataEntry
+	(*timestamppb.Timestamp)(nil),      // 81: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 82: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	78,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	78,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	66,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	81,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	81,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	69,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	78,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
-	7,   // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
-	8,   // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
-	9,   // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
-	10,  // 8: llm.memory.graph.v1.Node.agent:type_name -> llm.memory.graph.v1.AgentNode
-	11,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
-	5,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
-	48,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	78,  // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
-	14,  // 13: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	78,  // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
-	13,  // 15: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	15,  // 16: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	78,  // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	67,  // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	78,  // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	68,  // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
-	16,  // 21: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	78,  // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	69,  // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	81,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	8,   // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
+	9,   // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
+	10,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
+	11,  // 8: llm.memory.graph.v1.Node.agent:type_name -> llm.memory.graph.v1.AgentNode
+	12,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
+	6,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
+	49,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
+	81,  // 12: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	15,  // 13: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
+	81,  // 14: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	14,  // 15: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	16,  // 16: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
+	81,  // 17: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	70,  // 18: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	81,  // 19: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	71,  // 20: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	17,  // 21: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
+	81,  // 22: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	72,  // 23: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 24: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	78,  // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	70,  // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	71,  // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	72,  // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	73,  // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	5,   // 30: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
-	6,   // 31: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
-	6,   // 32: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
-	6,   // 33: llm.memory.graph.v1.BatchCreateNodesRequest.nodes:type_name -> llm.memory.graph.v1.Node
-	6,   // 34: llm.memory.graph.v1.BatchCreateNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	6,   // 35: llm.memory.graph.v1.BatchGetNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	12,  // 36: llm.memory.graph.v1.CreateEdgeRequest.edge:type_name -> llm.memory.graph.v1.Edge
+	81,  // 25: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	73,  // 26: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	74,  // 27: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	75,  // 28: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	76,  // 29: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	6,   // 30: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
+	7,   // 31: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
+	7,   // 32: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
+	7,   // 33: llm.memory.graph.v1.BatchCreateNodesRequest.nodes:type_name -> llm.memory.graph.v1.Node
+	7,   // 34: llm.memory.graph.v1.BatchCreateNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	7,   // 35: llm.memory.graph.v1.BatchGetNodesResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	13,  // 36: llm.memory.graph.v1.CreateEdgeRequest.edge:type_name -> llm.memory.graph.v1.Edge
 	2,   // 37: llm.memory.graph.v1.GetEdgesRequest.direction:type_name -> llm.memory.graph.v1.EdgeDirection
 	1,   // 38: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
-	12,  // 39: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
+	13,  // 39: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 40: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	78,  // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	78,  // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	74,  // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
-	6,   // 44: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	14,  // 45: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	13,  // 46: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	15,  // 47: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	9,   // 48: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
-	11,  // 49: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	75,  // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	81,  // 41: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	81,  // 42: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	77,  // 43: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	7,   // 44: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	15,  // 45: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
+	14,  // 46: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	16,  // 47: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
+	10,  // 48: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
+	12,  // 49: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
+	78,  // 50: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 51: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 52: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	78,  // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
-	42,  // 54: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
+	81,  // 53: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	43,  // 54: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	4,   // 55: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
-	62,  // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
-	63,  // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	65,  // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
-	61,  // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
-	59,  // 60: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
-	60,  // 61: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
-	50,  // 62: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
-	54,  // 63: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
-	56,  // 64: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
-	58,  // 65: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
-	49,  // 66: llm.memory.graph.v1.Recording.recalled:type_name -> llm.memory.graph.v1.RecalledPassage
-	78,  // 67: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	78,  // 68: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	76,  // 69: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
-	52,  // 70: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
-	55,  // 71: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	53,  // 72: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
-	13,  // 73: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	51,  // 74: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	78,  // 75: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
-	57,  // 76: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	78,  // 77: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	77,  // 78: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	78,  // 79: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	78,  // 80: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	78,  // 81: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	64,  // 82: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	53,  // 83: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
-	55,  // 84: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	78,  // 85: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	17,  // 86: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	18,  // 87: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	19,  // 88: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	20,  // 89: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	22,  // 90: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	23,  // 91: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	24,  // 92: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	25,  // 93: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	26,  // 94: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	28,  // 95: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	30,  // 96: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	31,  // 97: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	33,  // 98: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	34,  // 99: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	34,  // 100: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	36,  // 101: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	37,  // 102: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	38,  // 103: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	39,  // 104: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	40,  // 105: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	41,  // 106: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	43,  // 107: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	79,  // 108: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	79,  // 109: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	47,  // 110: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	5,   // 111: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	5,   // 112: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	79,  // 113: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	21,  // 114: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	6,   // 115: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	6,   // 116: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	6,   // 117: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	79,  // 118: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	27,  // 119: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	29,  // 120: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	12,  // 121: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	32,  // 122: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	79,  // 123: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	35,  // 124: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	6,   // 125: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	7,   // 126: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	8,   // 127: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	9,   // 128: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	11,  // 129: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	7,   // 130: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	42,  // 131: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	44,  // 132: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	45,  // 133: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	46,  // 134: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	5,   // 135: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	111, // [111:136] is the sub-list for method output_type
-	86,  // [86:111] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	63,  // 56: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
+	64,  // 57: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
+	68,  // 58: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	62,  // 59: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
+	60,  // 60: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
+	61,  // 61: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
+	51,  // 62: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
+	55,  // 63: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
+	57,  // 64: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
+	59,  // 65: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
+	50,  // 66: llm.memory.graph.v1.Recording.recalled:type_name -> llm.memory.graph.v1.RecalledPassage
+	81,  // 67: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	81,  // 68: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	79,  // 69: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	53,  // 70: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
+	56,  // 71: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	54,  // 72: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
+	14,  // 73: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	52,  // 74: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
+	81,  // 75: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	58,  // 76: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
+	81,  // 77: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	80,  // 78: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	81,  // 79: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	81,  // 80: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	81,  // 81: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	67,  // 82: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	54,  // 83: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	56,  // 84: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	81,  // 85: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	65,  // 86: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
+	66,  // 87: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
+	5,   // 88: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
+	18,  // 89: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	19,  // 90: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	20,  // 91: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	21,  // 92: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	23,  // 93: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	24,  // 94: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	25,  // 95: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	26,  // 96: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	27,  // 97: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	29,  // 98: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	31,  // 99: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	32,  // 100: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	34,  // 101: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	35,  // 102: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	35,  // 103: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	37,  // 104: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	38,  // 105: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	39,  // 106: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	40,  // 107: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	41,  // 108: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	42,  // 109: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	44,  // 110: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	82,  // 111: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	82,  // 112: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	48,  // 113: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	6,   // 114: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	6,   // 115: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	82,  // 116: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	22,  // 117: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	7,   // 118: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	7,   // 119: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	7,   // 120: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	82,  // 121: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	28,  // 122: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	30,  // 123: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	13,  // 124: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	33,  // 125: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	82,  // 126: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	36,  // 127: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	7,   // 128: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	8,   // 129: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	9,   // 130: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	10,  // 131: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	12,  // 132: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	8,   // 133: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	43,  // 134: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	45,  // 135: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	46,  // 136: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	47,  // 137: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	6,   // 138: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	114, // [114:139] is the sub-list for method output_type
+	89,  // [89:114] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -6413,8 +6662,8 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   73,
+			NumEnums:      6,
+			NumMessages:   75,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
