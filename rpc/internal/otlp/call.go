@@ -45,7 +45,7 @@ func (s *span) call() *record.Call {
 		s.lacks(incomplete, "the input lacks what the provider keeps for the request's %s", member)
 	}
 	c.Incomplete = s.incomplete
-	markHandoffs(c.Input, c.Output)
+	c.MarkHandoffs(nil, true)
 	return c
 }
 

@@ -145,7 +145,7 @@ func assemble(fragments []*fragment, failed bool) *record.Call {
 	if !mayBeWhole(c.Input) {
 		c.Input = nil
 	}
-	markHandoffs(c.Input, c.Output)
+	c.MarkHandoffs(nil, true)
 	return c
 }
 

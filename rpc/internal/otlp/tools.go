@@ -63,7 +63,7 @@ func (s *span) execution() *record.Execution {
 	if result != nil {
 		e.Result = new(resultText(result))
 	}
-	if handoffTarget(e.Name, e.Arguments) != "" {
+	if record.HandoffTarget(e.Name, e.Arguments) != "" {
 		return nil
 	}
 	return e
@@ -105,31 +105,4 @@ func unpairedResults(c *record.Call) (executions []*record.Execution) {
 		}
 	}
 	return executions
-}
-
-// handoffTarget returns the agent to which a tool call transfers control, or "". Frameworks offer the model one tool
-// without arguments for each agent, or one that takes the name. A transfer of anything else has arguments.
-func handoffTarget(name, arguments string) string {
-	target, ok := strings.CutPrefix(name, "transfer_to_")
-	if !ok {
-		return ""
-	}
-	o := asObject(decoded(arguments))
-	if target == "agent" && o["agent_name"] != nil {
-		return o.name("agent_name")
-	}
-	if arguments == "" || o != nil && len(o) == 0 {
-		return target
-	}
-	return ""
-}
-
-func markHandoffs(lists ...[]message.Message) {
-	for _, list := range lists {
-		for _, m := range list {
-			for i, c := range m.ToolCalls {
-				m.ToolCalls[i].Handoff = handoffTarget(c.Name, c.Arguments)
-			}
-		}
-	}
 }

@@ -58,6 +58,8 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	maps.Copy(c.Parameters, input.Parameters)
 	maps.Copy(c.Parameters, parameters)
 	c.describe(output, stated)
+	v.handoffs(req.GetHandoffs())
+	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
 	if t := req.GetTemplate(); t != nil {
 		c.Template = &Template{ID: t.Id, Name: t.Name, Version: t.Version, Text: t.Text, Variables: t.Variables}
 	}

@@ -33,6 +33,9 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 	if err != nil {
 		return nil, err
 	}
+	if req.GetEmbedding() {
+		return s.recordEmbedding(ctx, req, call)
+	}
 	t, err := s.Graph.Begin(ctx, "recording a call", req)
 	if err == nil && (len(call.Documents) > 0 || call.Labels.Stored() != nil) {
 		err = t.RequireLevel(txn.TraceLevel, "recording documents, an environment, a release or tags")

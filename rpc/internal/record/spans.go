@@ -26,6 +26,8 @@ type Span struct {
 	Documents []*pb.Document
 	// SessionKey and User are the span's own, or those of an ancestor.
 	SessionKey, User string
+	// SessionMetadata is added to the session of a span without a User.
+	SessionMetadata map[string]string
 	// Unattributed marks a span without a key in a trace that has one. It may belong to another conversation.
 	Unattributed bool
 	// OfCall marks the span of a call in the same batch. It is not kept if that is refused.
@@ -37,7 +39,7 @@ type Span struct {
 // span plans a span. The result has no node if the span is no AI span and its trace has no session yet.
 func (p *planner) span(s *Span) error {
 	c := &call{Call: &Call{SessionKey: s.SessionKey, TraceID: s.TraceId, Start: timeOrZero(s.StartTime), End: timeOrZero(s.EndTime)}}
-	c.sessionKeys = p.sessionKeys(s.SessionKey)
+	c.sessionKeys, c.SessionMetadata = p.sessionKeys(s.SessionKey), s.SessionMetadata
 	if s.User != "" && !s.Unattributed {
 		c.SessionMetadata = map[string]string{UserMetadata: s.User}
 	}

@@ -89,7 +89,15 @@ type RecordCallRequest struct {
 	InputJson string `protobuf:"bytes,29,opt,name=input_json,json=inputJson,proto3" json:"input_json,omitempty"`
 	ToolsJson string `protobuf:"bytes,30,opt,name=tools_json,json=toolsJson,proto3" json:"tools_json,omitempty"`
 	// In place of input: only what is new since an earlier call.
-	Continuation  *Continuation `protobuf:"bytes,40,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	Continuation *Continuation `protobuf:"bytes,40,opt,name=continuation,proto3" json:"continuation,omitempty"`
+	// The tools that hand the conversation to another agent, each with that agent's name; at most 1000. A call of such a tool
+	// becomes a TRANSFERS_TO edge instead of a tool invocation.
+	Handoffs map[string]string `protobuf:"bytes,50,rep,name=handoffs,proto3" json:"handoffs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Also treat as hand-offs what OTLP ingestion does: `transfer_to_NAME` without arguments, and `transfer_to_agent`.
+	InferHandoffs bool `protobuf:"varint,51,opt,name=infer_handoffs,json=inferHandoffs,proto3" json:"infer_handoffs,omitempty"`
+	// The call computed embeddings. It is kept as a span of its session and counts in usage apart from chat calls. It has no
+	// input, output or session_id, and the reply's response_id is the span's node. Needs feature level 3.
+	Embedding     bool `protobuf:"varint,52,opt,name=embedding,proto3" json:"embedding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -339,6 +347,27 @@ func (x *RecordCallRequest) GetContinuation() *Continuation {
 		return x.Continuation
 	}
 	return nil
+}
+
+func (x *RecordCallRequest) GetHandoffs() map[string]string {
+	if x != nil {
+		return x.Handoffs
+	}
+	return nil
+}
+
+func (x *RecordCallRequest) GetInferHandoffs() bool {
+	if x != nil {
+		return x.InferHandoffs
+	}
+	return false
+}
+
+func (x *RecordCallRequest) GetEmbedding() bool {
+	if x != nil {
+		return x.Embedding
+	}
+	return false
 }
 
 // Continuation is the input of a call that begins with the whole input of an earlier one. The server stores what it would for
@@ -1067,7 +1096,7 @@ var File_llm_memory_graph_v1_call_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\n" +
-	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xdd\v\n" +
+	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xb1\r\n" +
 	"\x11RecordCallRequest\x12\x1f\n" +
 	"\vsession_key\x18\x01 \x01(\tR\n" +
 	"sessionKey\x12\x17\n" +
@@ -1108,11 +1137,17 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"input_json\x18\x1d \x01(\tR\tinputJson\x12\x1d\n" +
 	"\n" +
 	"tools_json\x18\x1e \x01(\tR\ttoolsJson\x12E\n" +
-	"\fcontinuation\x18( \x01(\v2!.llm.memory.graph.v1.ContinuationR\fcontinuation\x1aB\n" +
+	"\fcontinuation\x18( \x01(\v2!.llm.memory.graph.v1.ContinuationR\fcontinuation\x12P\n" +
+	"\bhandoffs\x182 \x03(\v24.llm.memory.graph.v1.RecordCallRequest.HandoffsEntryR\bhandoffs\x12%\n" +
+	"\x0einfer_handoffs\x183 \x01(\bR\rinferHandoffs\x12\x1c\n" +
+	"\tembedding\x184 \x01(\bR\tembedding\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
+	"\rHandoffsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x92\x01\n" +
 	"\fContinuation\x12\x14\n" +
@@ -1211,7 +1246,7 @@ func file_llm_memory_graph_v1_call_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_call_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_llm_memory_graph_v1_call_proto_goTypes = []any{
 	(*RecordCallRequest)(nil),     // 0: llm.memory.graph.v1.RecordCallRequest
 	(*Continuation)(nil),          // 1: llm.memory.graph.v1.Continuation
@@ -1224,48 +1259,50 @@ var file_llm_memory_graph_v1_call_proto_goTypes = []any{
 	(*GetContextResponse)(nil),    // 8: llm.memory.graph.v1.GetContextResponse
 	nil,                           // 9: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
 	nil,                           // 10: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
-	nil,                           // 11: llm.memory.graph.v1.CallTemplate.VariablesEntry
-	(*structpb.Value)(nil),        // 12: google.protobuf.Value
-	(*structpb.Struct)(nil),       // 13: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
-	(*structpb.ListValue)(nil),    // 15: google.protobuf.ListValue
-	(*Warning)(nil),               // 16: llm.memory.graph.v1.Warning
+	nil,                           // 11: llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
+	nil,                           // 12: llm.memory.graph.v1.CallTemplate.VariablesEntry
+	(*structpb.Value)(nil),        // 13: google.protobuf.Value
+	(*structpb.Struct)(nil),       // 14: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*structpb.ListValue)(nil),    // 16: google.protobuf.ListValue
+	(*Warning)(nil),               // 17: llm.memory.graph.v1.Warning
 }
 var file_llm_memory_graph_v1_call_proto_depIdxs = []int32{
-	12, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
-	12, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
-	13, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
-	12, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
-	14, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
-	14, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
+	13, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
+	13, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
+	14, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
+	13, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
+	15, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
+	15, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
 	9,  // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
 	10, // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
 	3,  // 8: llm.memory.graph.v1.RecordCallRequest.template:type_name -> llm.memory.graph.v1.CallTemplate
-	15, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
-	13, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
+	16, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
+	14, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
 	4,  // 11: llm.memory.graph.v1.RecordCallRequest.tool_executions:type_name -> llm.memory.graph.v1.ToolExecution
 	2,  // 12: llm.memory.graph.v1.RecordCallRequest.documents:type_name -> llm.memory.graph.v1.Document
 	1,  // 13: llm.memory.graph.v1.RecordCallRequest.continuation:type_name -> llm.memory.graph.v1.Continuation
-	12, // 14: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
-	11, // 15: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
-	14, // 16: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
-	14, // 17: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
-	6,  // 18: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
-	13, // 19: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
-	15, // 20: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
-	13, // 21: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
-	13, // 22: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
-	2,  // 23: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
-	16, // 24: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
-	0,  // 25: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
-	7,  // 26: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
-	5,  // 27: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
-	8,  // 28: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
-	27, // [27:29] is the sub-list for method output_type
-	25, // [25:27] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	11, // 14: llm.memory.graph.v1.RecordCallRequest.handoffs:type_name -> llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
+	13, // 15: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
+	12, // 16: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
+	15, // 17: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
+	15, // 18: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
+	6,  // 19: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
+	14, // 20: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
+	16, // 21: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
+	14, // 22: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
+	14, // 23: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
+	2,  // 24: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
+	17, // 25: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
+	0,  // 26: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
+	7,  // 27: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
+	5,  // 28: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
+	8,  // 29: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
+	28, // [28:30] is the sub-list for method output_type
+	26, // [26:28] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_call_proto_init() }
@@ -1282,7 +1319,7 @@ func file_llm_memory_graph_v1_call_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_call_proto_rawDesc), len(file_llm_memory_graph_v1_call_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
