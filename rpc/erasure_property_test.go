@@ -372,13 +372,15 @@ func (f *forgetful) countKinds() map[pb.NodeType]int {
 // write applies a random history. It begins with every write path, for the user who is erased.
 func (h *privacyHistory) write(steps int) {
 	paths := []func(user string){h.recordCall, h.addPrompt, h.checkpoint, h.trace, h.waitingTrace, h.extendEntity, func(user string) { h.remember(user, nil) }}
+	h.trace(erasedUser)
+	h.deliver()
 	for _, path := range paths {
 		path(erasedUser)
 	}
 	h.remember(otherUser, nil)
 	h.takeBackup("")
 	h.tagMemory(h.memories[len(h.memories)-1], erasedUser)
-	h.sessions = h.sessions[3:] // no later step removes these, so that the erasure meets every kind
+	h.sessions = h.sessions[4:] // no later step removes these, so that the erasure meets every kind
 	paths = append(paths, h.trace, h.update, h.update, h.deleteSession, h.archive, h.takeBackup,
 		func(string) { h.deliver() },
 		func(user string) { h.tagSession(h.pick(h.sessions), user) },
