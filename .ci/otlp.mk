@@ -14,13 +14,12 @@ $(OTLP_VENV)/installed $(PHOENIX_VENV)/installed:
 test-otlp: build $(OTLP_VENV)/installed ## fill a server from an instrumented Python program, and kill leaders during ingestion (installs Python packages in bin)
 	MEMORY_GRAPH_OTLP_PYTHON=$(OTLP_VENV)/bin/python $(GOTEST) ./jepsen/internal/otlp
 
-# PROFILES=DIR writes CPU profiles of the server into DIR.
-INGEST_BENCH = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_PROFILES=$(abspath $(PROFILES)) $(GO) test -run '^$$' -timeout 1h
-BATCHES       := 40
-CONVERSATIONS := 2000
+# PROFILES=DIR writes CPU profiles of the server into DIR. ROWS selects benchmarks, such as ReplayCalls/tau-bench/http.
+INGEST_BENCH = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_RELEASED=$(RELEASE_BIN) MEMORY_GRAPH_PROFILES=$(abspath $(PROFILES)) \
+	$(GO) test -run '^$$' -timeout 1h -benchtime 1x
 
-bench-otlp: build $(if $(PHOENIX),$(PHOENIX_VENV)/installed) ## measure how many spans one node ingests per second, without and with TLS, a key and encryption (BATCHES=40; PHOENIX=1 adds Arize Phoenix)
-	MEMORY_GRAPH_PHOENIX_PYTHON=$(if $(PHOENIX),$(PHOENIX_VENV)/bin/python) $(INGEST_BENCH) -bench Ingest -benchtime $(BATCHES)x ./jepsen/internal/otlp
+bench-otlp: build $(RELEASE_BIN) $(if $(PHOENIX),$(PHOENIX_VENV)/installed) ## replay real conversations as spans: CPU and allocations per call beside the last release and the floor, and spans per second (PHOENIX=1 adds Arize Phoenix)
+	MEMORY_GRAPH_PHOENIX_PYTHON=$(if $(PHOENIX),$(PHOENIX_VENV)/bin/python) $(INGEST_BENCH) -bench '$(or $(ROWS),ReplayOTLP|Ingest)' ./jepsen/internal/otlp
 
-bench-calls: build ## measure RecordCall on one node with search, TLS, a key and encryption (CONVERSATIONS=2000, of ten calls each)
-	$(INGEST_BENCH) -bench RecordCall -benchtime $(CONVERSATIONS)x ./jepsen/internal/otlp
+bench-calls: build $(RELEASE_BIN) ## replay real conversations through RecordCall and AddPrompt: CPU and allocations per call beside the last release and the floor
+	$(INGEST_BENCH) -bench '$(or $(ROWS),ReplayCalls|ReplayPrompts)' ./jepsen/internal/otlp

@@ -1,11 +1,9 @@
 package otlp_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,119 +13,41 @@ import (
 	"testing"
 
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
-	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-const conversationsPerBatch, exporters = 170, 4
+const exporters = 4
 
-// BenchmarkIngest sends the capture openinference-openai under fresh trace, span, response and session ids to one server
-// on disk, in batches of 510 spans from four exporters. One operation is one batch. spans/s is timed until all spans are
-// stored and readable, and searchable/s until the search index has them too.
+// BenchmarkIngest sends tau-bench as OpenInference spans to one server on disk, from four exporters. spans/s is timed until
+// all spans are stored and readable, and searchable/s until the search index has them too.
 func BenchmarkIngest(b *testing.B) {
 	for _, mode := range []string{"plain", "secure"} {
 		b.Run(mode, func(b *testing.B) {
-			batches, spans := captureBatches(b)
-			server := startBenchServer(b, mode == "secure")
-			server.measure(b, spans, "spans/s", "ferry", func() {
+			batches, spans := ingestBatches(b)
+			server := startBenchServer(b, must[string](b)(cluster.Binary(b.Context(), b.TempDir())), mode == "secure")
+			server.measure(b, spans, "spans/s", "reservation", func() {
 				inParallel(b, exporters, batches, func(req *collector.ExportTraceServiceRequest) error {
 					return export(b.Context(), []*grpc.ClientConn{server.conn}, new(atomic.Uint64), req)
 				})
 			})
-			wantTotals(b, server.conn, totals{sessions: 1, keyed: 1, prompts: 2, responses: 3, tools: 2, tokens: 666}.times(int64(b.N)*conversationsPerBatch))
+			if got := readTotals(b.Context(), b, server.conn); got.responses != int64(spans) {
+				b.Errorf("%d spans gave %+v", spans, got)
+			}
 		})
 	}
 	b.Run("phoenix", benchmarkPhoenix)
 }
 
-// captureBatches returns b.N requests, and the number of their spans.
-func captureBatches(b *testing.B) (batches []*collector.ExportTraceServiceRequest, total int) {
-	var bodies [][]byte
-	for _, file := range must[[]string](b)(filepath.Glob(filepath.Join(capturesDir, "openinference-openai", "*.pb"))) {
-		bodies = append(bodies, must[[]byte](b)(os.ReadFile(file)))
+// ingestBatches returns the requests of 128 conversations, and the number of their spans.
+func ingestBatches(b *testing.B) (batches []*collector.ExportTraceServiceRequest, spans int) {
+	for _, round := range rounds(readCorpus(b).short(0, 128)) {
+		batches, spans = append(batches, exports(round, modelCall.openInference)...), spans+len(round)
 	}
-	if len(bodies) == 0 {
-		b.Fatalf("no OTLP captures in %s", capturesDir)
-	}
-	for i := range b.N {
-		var spans []*tracepb.Span
-		for n := uint64(i) * conversationsPerBatch; len(spans) < conversationsPerBatch*len(bodies); n++ {
-			for turn, body := range bodies { // replacements of equal length keep the encoding valid
-				body = bytes.ReplaceAll(bytes.ReplaceAll(body, []byte("conv-ferry-0417"), fmt.Appendf(nil, "conv-%010d", n)), []byte("chatcmpl-"), fmt.Appendf(nil, "%08x-", n))
-				req := &collector.ExportTraceServiceRequest{}
-				check(b, proto.Unmarshal(body, req))
-				s := req.ResourceSpans[0].ScopeSpans[0].Spans[0]
-				total++
-				// Phoenix requires span ids to be unique across traces.
-				s.TraceId, s.SpanId, spans = traceID(n, uint64(turn)), fmt.Appendf(nil, "%08x", total), append(spans, s)
-			}
-		}
-		batches = append(batches, request(spans...))
-	}
-	return batches, total
-}
-
-// BenchmarkRecordCall records conversations on one node on disk, with search, TLS, a key and encryption at rest. Each
-// of 64 clients sends one call at a time, with the whole history. One operation is a conversation of ten calls.
-func BenchmarkRecordCall(b *testing.B) {
-	const clients = 64
-	var conversations [][]*pb.RecordCallRequest
-	for n := range b.N {
-		conversations = append(conversations, tenCalls(b, n))
-	}
-	server := startBenchServer(b, true)
-	service := graphgrpc.NewCallServiceClient(server.conn)
-	server.measure(b, 10*b.N, "calls/s", "question", func() {
-		inParallel(b, clients, conversations, func(calls []*pb.RecordCallRequest) error {
-			for _, call := range calls {
-				if _, err := service.RecordCall(b.Context(), call); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	})
-	wantTotals(b, server.conn, totals{sessions: 1, keyed: 1, prompts: 7, responses: 10, tools: 3, tokens: 1200}.times(int64(b.N)))
-}
-
-// tenCalls returns a conversation of seven questions, three of which need a tool. Messages have 30 to 60 words.
-func tenCalls(b *testing.B, n int) (calls []*pb.RecordCallRequest) {
-	type object = map[string]any
-	random := rand.New(rand.NewPCG(uint64(n), 1))
-	vocabulary := rand.NewZipf(random, 1.1, 2, 20_000)
-	text := func(first string) string {
-		words := []string{first}
-		for range 30 + random.IntN(30) {
-			words = append(words, fmt.Sprintf("w%x", vocabulary.Uint64()))
-		}
-		return strings.Join(words, " ")
-	}
-	usage := must[*structpb.Struct](b)(structpb.NewStruct(object{"prompt_tokens": 100, "completion_tokens": 20}))
-	history := []any{object{"role": "system", "content": "You are a booking assistant. Be brief."}}
-	exchange := func(input, output object) {
-		history = append(history, input)
-		calls = append(calls, &pb.RecordCallRequest{
-			SessionKey: fmt.Sprint("key-", n), CallId: fmt.Sprintf("call-%d-%d", n, len(calls)), Model: "gpt-4o", Usage: usage,
-			Input: must[*structpb.Value](b)(structpb.NewValue(history)), Output: must[*structpb.Value](b)(structpb.NewValue(output)),
-		})
-		history = append(history, output)
-	}
-	for turn := range 7 {
-		input := object{"role": "user", "content": text("question")}
-		if id := fmt.Sprint("tool-", turn); turn%2 == 1 {
-			function := object{"name": "find", "arguments": fmt.Sprintf(`{"page":%d}`, turn)}
-			exchange(input, object{"role": "assistant", "tool_calls": []any{object{"id": id, "type": "function", "function": function}}})
-			input = object{"role": "tool", "tool_call_id": id, "content": text("result")}
-		}
-		exchange(input, object{"role": "assistant", "content": text("answer")})
-	}
-	return calls
+	return batches, spans
 }
 
 // inParallel sends the items from the given number of workers.
@@ -155,10 +75,9 @@ type benchServer struct {
 }
 
 // startBenchServer starts one node on disk. A secure one has TLS, an API key and encryption at rest.
-func startBenchServer(b *testing.B, secure bool) benchServer {
-	options := cluster.Options{
-		Binary: must[string](b)(cluster.Binary(b.Context(), b.TempDir())), DataDir: filepath.Join(b.TempDir(), "data"), Args: []string{"--pprof"},
-	}
+func startBenchServer(b *testing.B, binary string, secure bool) benchServer {
+	// With the default reserve the first calls would pay for writing its ballast.
+	options := cluster.Options{Binary: binary, DataDir: filepath.Join(b.TempDir(), "data"), Args: []string{"--pprof", "--disk-reserve", "1MiB"}}
 	if secure {
 		options.Security = must[*cluster.Security](b)(cluster.NewSecurity(b.TempDir()))
 	}
@@ -188,7 +107,7 @@ func (s benchServer) measure(b *testing.B, count int, unit, word string, load fu
 // The server needs a duration in advance, so there is one file for every two seconds; go tool pprof merges them.
 func (s benchServer) profile(b *testing.B) (stop func()) {
 	dir := os.Getenv("MEMORY_GRAPH_PROFILES")
-	if dir == "" || b.N == 1 { // the testing package always runs one operation first
+	if dir == "" {
 		return func() {}
 	}
 	dir = filepath.Join(dir, strings.ReplaceAll(b.Name(), "/", "-"))

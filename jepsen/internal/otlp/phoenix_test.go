@@ -28,7 +28,7 @@ func benchmarkPhoenix(b *testing.B) {
 	if python == "" {
 		b.Skip("needs Arize Phoenix: make bench-otlp PHOENIX=1 runs it")
 	}
-	batches, spans := captureBatches(b)
+	batches, spans := ingestBatches(b)
 	otlpAddress, api := startPhoenix(b, python, spans)
 	traces := collector.NewTraceServiceClient(dial(b, otlpAddress))
 	if n := phoenixSpans(b, api); n != 0 { // the first query is also the slowest
