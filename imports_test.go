@@ -115,8 +115,8 @@ var layers = []layer{
 	{dir: "rpc/internal/rawjson"},
 	{dir: "rpc/internal/memory", dirs: feature("rpc/internal/rawjson", "rpc/internal/search"), modules: []string{protobuf}},
 	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}, modules: []string{xtext}},
-	{dir: "rpc/internal/record", dirs: feature("rpc/internal/message"), modules: []string{protobuf}},
-	{dir: "rpc/internal/otlp", dirs: feature("rpc/internal/record", "rpc/internal/message"), modules: []string{protobuf, otelProto}},
+	{dir: "rpc/internal/record", dirs: feature("rpc/internal/message", "rpc/internal/rawjson"), modules: []string{protobuf}},
+	{dir: "rpc/internal/otlp", dirs: feature("rpc/internal/record", "rpc/internal/message", "rpc/internal/rawjson"), modules: []string{protobuf, otelProto}},
 	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/message", "rpc/internal/otlp", "rpc/internal/rawjson", "rpc/internal/record", "rpc/internal/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
@@ -149,7 +149,7 @@ var layers = []layer{
 	{dir: "rpc/internal/tlsconfig"},
 	{dir: "rpc/internal/portmux", modules: []string{grpcModule, xnet}},
 	{
-		dir: "rpc/internal/gateway", dirs: []string{"rpc/internal/admission", "graph", "proto"},
+		dir: "rpc/internal/gateway", dirs: []string{"rpc/internal/admission", "rpc/internal/rawjson", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/swaggest/swgui"},
 	},
 	// The console is a client of the API: it reads no store.

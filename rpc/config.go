@@ -62,6 +62,8 @@ type Config struct {
 	// IndexStepBytes is how many bytes of nodes are indexed at a time; that takes about ten times as much memory. The
 	// default, which 0 selects, is also the maximum: 8 MiB.
 	IndexStepBytes int
+	// CallCacheBytes is the size of the cache that recognizes resent messages. 0 selects the default, 32 MiB.
+	CallCacheBytes int
 	// SpanContentOff keeps no attributes, input or output of spans. Calls and documents are stored all the same.
 	SpanContentOff bool
 	// UsageMetadataKeys are the session metadata keys that get usage rollups. Another set rebuilds them.

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -57,19 +58,20 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	if r := s.cfg.Registry; r != nil {
 		s.erasures.ForgetSession = r.Client.ForgetSession
 	}
-	graphgrpc.RegisterCallServiceServer(services, &record.Service{Graph: e})
+	cache := record.NewCache(cmp.Or(s.cfg.CallCacheBytes, record.DefaultCacheBytes))
+	graphgrpc.RegisterCallServiceServer(services, &record.Service{Graph: e, Cache: cache})
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e})
 	graphgrpc.RegisterMemoryServiceServer(services, s.memories)
 	graphgrpc.RegisterSearchServiceServer(services, searches)
 	graphgrpc.RegisterProvenanceServiceServer(services, &provenance.Service{Graph: e})
 	graphgrpc.RegisterUsageServiceServer(services, &usage.Service{Graph: e, MetadataKeys: s.cfg.UsageMetadataKeys})
 	graphgrpc.RegisterErasureServiceServer(services, s.erasures)
-	s.registerOTLP(services)
+	s.registerOTLP(services, cache)
 }
 
-func (s *Server) registerOTLP(services grpc.ServiceRegistrar) {
+func (s *Server) registerOTLP(services grpc.ServiceRegistrar, cache *record.Cache) {
 	options := otlp.Options{WithoutContent: s.cfg.SpanContentOff, Warn: s.newIngestWarnings()}
-	tracecollector.RegisterTraceServiceServer(services, &otlp.TraceService{Graph: s.engine, Options: options})
+	tracecollector.RegisterTraceServiceServer(services, &otlp.TraceService{Graph: s.engine, Options: options, Cache: cache})
 	logscollector.RegisterLogsServiceServer(services, &otlp.LogsService{Graph: s.engine, Options: options})
 	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: s.engine})
 	for _, prefix := range []string{"", "/api/public/otel"} { // the second is Langfuse's

@@ -208,6 +208,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	cfg.Credentials = c.credentials.api(c.TLS.ClientCAFile != "")
 	cfg.EncryptedAtRest, cfg.BackupKeys = c.Encryption.Keys.Encrypts(), c.Encryption.Keys
 	cfg.SearchOff, cfg.IndexStepBytes = !bool(c.search), c.Memory().indexStep
+	cfg.CallCacheBytes = c.Memory().callCache
 	cfg.Reflection, cfg.Health = c.reflection, c.health
 	return cfg
 }

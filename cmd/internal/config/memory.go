@@ -26,6 +26,8 @@ const (
 	// bytesPerAppendEntry is the memory for each log entry that Raft may read or apply at once. An entry of an import
 	// has 2 to 4 MiB, and is copied several times.
 	bytesPerAppendEntry = 48 << 20
+	// maxCallCache is the default size of the cache of resent messages.
+	maxCallCache = 32 << 20
 )
 
 // memory is the value of --memory, and the source of all sizes that follow from it.
@@ -98,8 +100,8 @@ type MemoryPlan struct {
 	Cache, memTable, logCache, requests Size
 	// appendEntries is cluster.Config.AppendEntries.
 	appendEntries int
-	// indexStep is rpc.Config.IndexStepBytes.
-	indexStep int
+	// indexStep is rpc.Config.IndexStepBytes, and callCache rpc.Config.CallCacheBytes.
+	indexStep, callCache int
 }
 
 func (m *memory) plan() MemoryPlan {
@@ -128,6 +130,7 @@ func (m *memory) plan() MemoryPlan {
 	p.logCache, p.requests = min(p.logCache, share(12)), min(p.requests, share(8))
 	p.appendEntries = int(min(max(share(1)/bytesPerAppendEntry, 2), 64))
 	p.indexStep = int(min(share(64), math.MaxInt32))
+	p.callCache = int(min(share(32), maxCallCache))
 	return p
 }
 

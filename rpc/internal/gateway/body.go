@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"compress/gzip"
 	"errors"
@@ -180,28 +181,50 @@ type jsonScanner struct {
 
 // scan returns the part of chunk that belongs to the message, and whether that completes it.
 func (s *jsonScanner) scan(chunk []byte) (part []byte, complete bool, err error) {
-	for i, c := range chunk {
-		switch {
-		case s.escaped:
-			s.escaped = false
-		case c == '"':
-			s.inString = !s.inString
+	for i := 0; i < len(chunk); i++ {
+		switch c := chunk[i]; {
 		case s.inString:
-			s.escaped = c == '\\'
+			i += s.skipString(chunk[i:]) - 1
+		case c == '"':
+			s.inString = true
 		case c == ',':
 			s.values++
 		case c == '{' || c == '[':
 			s.values++
-			if s.depth++; s.depth > maxJSONDepth {
+			s.depth++
+			if s.depth > maxJSONDepth {
 				return nil, false, &graph.Error{Kind: graph.Invalid, Message: "the JSON is nested more than 200 levels deep"}
 			}
 		case c == '}' || c == ']':
-			if s.depth--; s.depth <= 0 && s.split {
+			s.depth--
+			if s.depth <= 0 && s.split {
 				return chunk[:i+1], true, s.checkValues()
 			}
 		}
 	}
 	return chunk, false, s.checkValues()
+}
+
+// skipString consumes the text of a string up to its next quote, and returns how many bytes that is, at least one.
+func (s *jsonScanner) skipString(text []byte) int {
+	if s.escaped {
+		s.escaped = false
+		return 1
+	}
+	end := bytes.IndexByte(text, '"')
+	if end < 0 {
+		end = len(text)
+	}
+	backslashes := 0
+	for backslashes < end && text[end-1-backslashes] == '\\' {
+		backslashes++
+	}
+	if end == len(text) {
+		s.escaped = backslashes%2 == 1
+		return end
+	}
+	s.inString = backslashes%2 == 1
+	return end + 1
 }
 
 func (s *jsonScanner) checkValues() error {

@@ -18,6 +18,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
 // receive fills a request from the whole body and the URL.
@@ -86,6 +88,10 @@ func (x *exchange) decodeJSON(data []byte, req proto.Message) error {
 	if x.isOTLP() {
 		return invalidBody("OTLP JSON", x.route.decodeOTLP(data, req))
 	}
+	// A larger body may exceed the limit as text although it does not once it is decoded.
+	if call, ok := req.(*pb.RecordCallRequest); ok && len(data) <= x.gateway.cfg.MessageLimit(x.route.fullMethod)/2 && decodeCall(data, call) {
+		return nil
+	}
 	m := req.ProtoReflect()
 	if name := x.route.bodyField; name != "" {
 		m = m.Mutable(fieldByName(m.Descriptor(), name)).Message()
@@ -94,6 +100,29 @@ func (x *exchange) decodeJSON(data []byte, req proto.Message) error {
 		return explainJSON(data, m, x.route.bodyField, err)
 	}
 	return nil
+}
+
+// decodeCall decodes a RecordCall request, but leaves its input and its tool definitions as text: most of that was sent
+// before, and the handler recognizes it. If it returns false, the request must be decoded as any other.
+func decodeCall(data []byte, req *pb.RecordCallRequest) bool {
+	members, ok := rawjson.SplitObject(data)
+	if !ok {
+		return false
+	}
+	var input, tools []byte
+	for i, m := range members {
+		switch {
+		case m.Name == "input":
+			input, members[i].Value = m.Value, nil
+		case m.Name == "tools" && m.Value[0] == '[':
+			tools, members[i].Value = m.Value, nil
+		}
+	}
+	if protojson.Unmarshal(textfile.QuoteLargeIntegers(rawjson.JoinObject(members)), req) != nil || req.InputJson+req.ToolsJson != "" {
+		return false
+	}
+	req.InputJson, req.ToolsJson = string(input), string(tools)
+	return true
 }
 
 // invalidBody turns the error of a decoder into a refusal, unless it is one or nil.

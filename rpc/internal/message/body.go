@@ -18,6 +18,8 @@ type Request struct {
 	Parameters map[string]any
 }
 
+var systemMembers = []string{"system", "instructions", "systemInstruction", "system_instruction"}
+
 var parameterMembers = []string{
 	"temperature", "top_p", "top_k", "max_tokens", "max_completion_tokens", "max_output_tokens", "stop", "stop_sequences", "seed", "n",
 	"frequency_penalty", "presence_penalty", "response_format", "text", "tool_choice", "parallel_tool_calls", "reasoning", "reasoning_effort",
@@ -40,7 +42,7 @@ func ParseRequest(v any) (Request, error) {
 	if problem != nil {
 		return Request{}, problem.under(".%s", key)
 	}
-	system, err := ParseSystem(o.value("system", "instructions", "systemInstruction", "system_instruction"))
+	system, err := ParseSystem(o.value(systemMembers...))
 	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
 	r.Tools, _ = asList(o.value("tools", "functions"))
 	names := parameterMembers

@@ -17,6 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
 )
 
 // Limits of one attribute value, structured or JSON text.
@@ -182,23 +183,7 @@ func decodeJSON(text string) (v any, err error) {
 
 // checkShape enforces maxDepth and maxValues without decoding.
 func checkShape(text string) error {
-	depth, values, inString := 0, 0, false
-	for i := 0; i < len(text) && depth <= maxDepth && values <= maxValues; i++ {
-		switch c := text[i]; {
-		case c == '"':
-			inString = !inString
-		case inString && c == '\\':
-			i++
-		case inString:
-		case c == '{' || c == '[':
-			depth, values = depth+1, values+1
-		case c == '}' || c == ']':
-			depth--
-		case c == ',':
-			values++
-		}
-	}
-	if depth > maxDepth || values > maxValues {
+	if depth, values := rawjson.Shape(text); depth > maxDepth || values > maxValues {
 		return errTooMuch
 	}
 	return nil

@@ -74,20 +74,29 @@ func (s *span) requested() object {
 
 func (s *span) tools() (tools []any) {
 	a := s.attributes
-	for _, tool := range asList(s.definition(a.value("gen_ai.tool.definitions", "ai.prompt.tools"))) {
+	list := a.value("gen_ai.tool.definitions", "ai.prompt.tools")
+	for _, tool := range asList(s.definition(list)) {
 		tools = append(tools, s.definition(tool))
 	}
 	if tools != nil {
+		s.addToolText(list)
 		return tools
 	}
 	for _, o := range a.indexed("llm.tools.") {
 		tools = append(tools, s.definition(o["tool.json_schema"]))
+		s.addToolText(o["tool.json_schema"])
 	}
 	for _, o := range a.indexed("llm.request.functions.") {
 		o["parameters"] = o.decoded("parameters", "input_schema")
 		tools = append(tools, map[string]any(o))
 	}
 	return tools
+}
+
+func (s *span) addToolText(v any) {
+	if text, isText := v.(string); isText && !s.truncated { // a truncated span may take the definitions of its request
+		s.toolTexts = append(s.toolTexts, text)
+	}
 }
 
 // definition decodes tool definitions once for each request, because every call of an application repeats them. Calls

@@ -44,7 +44,7 @@ func describe(messages []message.Message) (text string) {
 func translate(t testing.TB, text string) (got string) {
 	r, err := FromTraces(&tracecollector.ExportTraceServiceRequest{ResourceSpans: []*tracepb.ResourceSpans{
 		{ScopeSpans: []*tracepb.ScopeSpans{{Spans: []*tracepb.Span{spanOf(text)}}}},
-	}}, Options{})
+	}}, Options{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

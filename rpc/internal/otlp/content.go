@@ -135,7 +135,7 @@ func (s *span) input(c *record.Call, body requestBody, r reply) []message.Messag
 		}
 	} else if len(input) > 0 {
 		var replaced bool
-		input, replaced = withRaw(input, body.messages, message.User)
+		input, replaced = s.withRaw(input, body.messages, message.User)
 		if !replaced && s.skipsParts() {
 			s.lacks(incomplete, "the instrumentation left parts of a message out of llm.input_messages")
 		}
@@ -267,7 +267,7 @@ func (s *span) output(c *record.Call, r reply) []message.Message {
 	flattened := func() []message.Message {
 		messages := s.flattened("llm.output_messages.", "gen_ai.completion.", message.Assistant)
 		if len(messages) > 0 {
-			messages, _ = withRaw(messages, r.messages, message.Assistant)
+			messages, _ = s.withRaw(messages, r.messages, message.Assistant)
 		}
 		return messages
 	}

@@ -128,7 +128,8 @@ func (s *span) kept(l *link, c *record.Call, raw *tracepb.Span, withContent bool
 		s.countCall(kept.StoredSpan)
 	}
 	if withContent {
-		s.keepContent(kept.StoredSpan, s.residue(raw, c, kept.Documents))
+		s.unread = s.residue(raw, c, kept.Documents)
+		s.keepContent(kept.StoredSpan, maps.Clone(s.unread))
 	}
 	kept.Warnings = s.warnings
 	return kept

@@ -12,12 +12,13 @@ import (
 
 // withRaw returns the messages with what only their raw form has. It keeps each message that lacks nothing, so that its
 // digest does not depend on the rest of the history. replaced says that it took any.
-func withRaw(messages []message.Message, body any, fallback message.Role) (_ []message.Message, replaced bool) {
+func (s *span) withRaw(messages []message.Message, body any, fallback message.Role) (_ []message.Message, replaced bool) {
 	if _, isText := body.(string); isText || body == nil {
 		return messages, false
 	}
 	raw, err := message.Parse(body, fallback)
 	if err != nil { // the span keeps the attribute
+		s.unaligned = s.unaligned || fallback == message.User
 		return messages, false
 	}
 	copyErrors(messages, raw)
@@ -31,6 +32,7 @@ func withRaw(messages []message.Message, body any, fallback message.Role) (_ []m
 	}
 	own, raw := withoutInstructions(messages), withoutInstructions(raw)
 	if !slices.EqualFunc(own, raw, func(a, b message.Message) bool { return a.Role == b.Role }) {
+		s.unaligned = s.unaligned || fallback == message.User
 		if !hasMore(raw, own) {
 			return messages, false
 		}

@@ -53,6 +53,8 @@ type Request struct {
 	order []*trace
 	// definitions is shared by the spans.
 	definitions map[string]any
+	// recognizer is nil if every span is read whole.
+	recognizer *record.Recognizer
 }
 
 // Message explains the rejections, and warns of parts that were left out. It is empty if everything was stored.
@@ -110,9 +112,9 @@ func hexID(id []byte, size int) string {
 
 var errIDs = errors.New("a trace id must have 16 bytes and a span id 8, not all zero")
 
-// FromTraces translates spans. The error refuses the whole request.
-func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options) (*Request, error) {
-	r, items := &Request{traces: map[string]*trace{}, options: options}, 0
+// FromTraces translates spans. recognizer may be nil. The error refuses the whole request.
+func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options, recognizer *record.Recognizer) (*Request, error) {
+	r, items := &Request{traces: map[string]*trace{}, options: options, recognizer: recognizer}, 0
 	for _, resource := range req.GetResourceSpans() {
 		for _, scope := range resource.GetScopeSpans() {
 			items += len(scope.GetSpans())
@@ -130,39 +132,62 @@ func (r *Request) addTraces(req *tracecollector.ExportTraceServiceRequest) {
 		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
 		for _, scope := range resource.GetScopeSpans() {
 			for _, raw := range scope.GetSpans() {
-				if s := newSpan(raw, shared); s.traceID == "" || s.id == "" {
+				if hexID(raw.GetTraceId(), traceIDBytes) == "" || hexID(raw.GetSpanId(), spanIDBytes) == "" {
 					r.reject(1, "", errIDs)
 				} else {
-					r.addSpan(s, raw)
+					r.addSpan(r.readSpan(raw, shared))
 				}
 			}
 		}
 	}
 }
 
-func (r *Request) addSpan(s *span, raw *tracepb.Span) {
-	t, k := r.trace(s.traceID), s.kind()
+// A reading is the translation of a span. It has a call, an execution, or neither.
+type reading struct {
+	span      *span
+	kind      kind
+	link      *link
+	call      *record.Call
+	execution *record.Execution
+	kept      *record.Span
+	// ofCall counts the span's first warnings, which concern its call or its execution.
+	ofCall int
+}
+
+// read translates a span, and adds nothing to the request.
+func (r *Request) read(raw *tracepb.Span, resource object) reading {
+	s := newSpan(raw, resource)
+	k := s.kind()
 	l := s.link(k)
-	var c *record.Call
+	got := reading{span: s, kind: k, link: l}
 	switch k {
 	case modelSpan:
 		if r.definitions == nil {
 			r.definitions = map[string]any{}
 		}
 		s.definitions = r.definitions
-		c = s.call()
-		l.Call, l.Model, l.NoContent = true, c.Model, len(c.Input)+len(c.Output) == 0
-		t.calls, t.executions = append(t.calls, c), append(t.executions, unpairedResults(c)...)
+		c := s.call()
+		got.call, l.Call, l.Model, l.NoContent = c, true, c.Model, len(c.Input)+len(c.Output) == 0
 	case toolSpan:
-		if e := s.execution(); e != nil {
-			t.executions = append(t.executions, e)
-		}
+		got.execution = s.execution()
 	}
-	ofCall := len(s.warnings)
-	t.spans = append(t.spans, s.kept(l, c, raw, !r.options.WithoutContent))
+	got.ofCall = len(s.warnings)
+	got.kept = s.kept(l, got.call, raw, !r.options.WithoutContent)
+	return got
+}
+
+func (r *Request) addSpan(got reading) {
+	s, l := got.span, got.link
+	t := r.trace(s.traceID)
+	if got.call != nil {
+		t.calls, t.executions = append(t.calls, got.call), append(t.executions, unpairedResults(got.call)...)
+	} else if got.execution != nil {
+		t.executions = append(t.executions, got.execution)
+	}
+	t.spans = append(t.spans, got.kept)
 	for i, w := range s.warnings {
 		// The invocation has the whole of what a tool span cuts.
-		r.warn(s.id, w, (i < ofCall || k != toolSpan) && !slices.Contains(s.notes, w))
+		r.warn(s.id, w, (i < got.ofCall || got.kind != toolSpan) && !slices.Contains(s.notes, w))
 	}
 	t.arrived.Links, t.own[s.id] = append(t.arrived.Links, l), true
 	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope.equal(scope{}) && (l.Parent == "" || s.isLeaf())

@@ -24,14 +24,17 @@ const (
 )
 
 var (
-	// carriers are the attributes that hold messages, tool definitions or documents, and flattenedCarrier matches the rest.
+	// carriers are the attributes that hold messages, tool definitions or documents, and flattenedCarriers begin the rest.
 	carriers = slices.Concat(inputKeys[:4], outputKeys[:4], []string{
 		"gen_ai.input.messages", "gen_ai.output.messages", "gen_ai.system_instructions", "gen_ai.prompt", "gen_ai.completion",
 		"gen_ai.tool.definitions", "gen_ai.retrieval.documents", "llm.prompts", "ai.prompt.messages", "ai.prompt.tools", "ai.response.text",
 		"ai.response.object", "ai.response.toolCalls", "ai.response.reasoning", "request_data", "response_data", "events",
 		"gcp.vertex.agent.llm_request", "gcp.vertex.agent.llm_response", eventsKey,
 	})
-	flattenedCarrier = regexp.MustCompile(`^(llm\.(input_messages|output_messages|tools|request\.functions)|gen_ai\.(prompt|completion)|retrieval\.documents)\.\d`)
+	flattenedCarriers = []string{
+		"llm.input_messages.", "llm.output_messages.", "llm.tools.", "llm.request.functions.", "gen_ai.prompt.", "gen_ai.completion.",
+		"retrieval.documents.",
+	}
 
 	// structural are the members whose value, if it is a short word, describes a message and is no text of it.
 	structural = []string{"role", "type", "block_type", "object", "finish_reason", "modality", "mime_type", "media_type", "event.name", "gen_ai.system"}
@@ -67,12 +70,15 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 	held := textSet{}
 	if c != nil {
 		held.addCall(c)
+		for _, text := range s.toolTexts {
+			held[text] = true
+		}
 	}
 	for _, d := range documents {
 		held.add(d.Id, d.Source, d.Text)
 	}
 	for key, v := range a {
-		if !slices.Contains(carriers, key) && !flattenedCarrier.MatchString(key) {
+		if !slices.Contains(carriers, key) && !isFlattenedCarrier(key) {
 			continue
 		}
 		if rest, hasText := held.prune(key, v, 0); hasText {
@@ -82,6 +88,13 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 		}
 	}
 	return a
+}
+
+func isFlattenedCarrier(key string) bool {
+	return slices.ContainsFunc(flattenedCarriers, func(prefix string) bool {
+		rest, ok := strings.CutPrefix(key, prefix)
+		return ok && rest != "" && '0' <= rest[0] && rest[0] <= '9'
+	})
 }
 
 // A textSet is the texts that nodes hold.
@@ -125,7 +138,7 @@ func (t textSet) prune(name string, v any, depth int) (rest any, hasText bool) {
 	switch v := v.(type) {
 	case string:
 		_, data, isDataURL := strings.Cut(v[:min(len(v), 200)], ";base64,")
-		isStructural := word.MatchString(v) && (slices.Contains(structural, name) || slices.Contains(structural, name[strings.LastIndexByte(name, '.')+1:]))
+		isStructural := (slices.Contains(structural, name) || slices.Contains(structural, name[strings.LastIndexByte(name, '.')+1:])) && word.MatchString(v)
 		if v == "" || t[v] || isStructural || isDataURL && t[v[min(len(v), 200)-len(data):]] {
 			return nil, false
 		}

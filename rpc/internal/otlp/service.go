@@ -9,7 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -17,6 +19,7 @@ import (
 type Graph interface {
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
+	Digester(context.Context) (subject.Digester, error)
 }
 
 // TraceService implements the OTLP service for spans.
@@ -24,11 +27,17 @@ type TraceService struct {
 	tracecollector.UnimplementedTraceServiceServer
 	Graph   Graph
 	Options Options
+	// Cache may be nil.
+	Cache *record.Cache
 }
 
 // Export stores spans.
 func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTraceServiceRequest) (*tracecollector.ExportTraceServiceResponse, error) {
-	r, err := FromTraces(req, t.Options)
+	tenant, err := t.Graph.Digester(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r, err := FromTraces(req, t.Options, t.Cache.For(tenant))
 	if err == nil {
 		err = ingest(ctx, t.Graph, r)
 	}

@@ -33,6 +33,12 @@ type span struct {
 	notes []*pb.Warning
 	// definitions has the tool definitions that the spans of the request have decoded, by their text. It may be nil.
 	definitions map[string]any
+	// toolTexts are the attribute values that the call's tool definitions were decoded from.
+	toolTexts []string
+	// unaligned: the raw request does not have the same messages as the convention's attributes.
+	unaligned bool
+	// unread is what the span keeps of its attributes, or nil if it keeps no content.
+	unread object
 }
 
 type event struct {

@@ -77,6 +77,12 @@ type Call struct {
 	// Cost is what the application says that the call cost in USD, or nil.
 	Cost        *float64
 	ServiceTier string
+	sent        *pb.SentRequest
+
+	// resent stands for the part of the request that was recognized. Input lacks its messages.
+	resent resent
+	// matchAll matches the input from its first message. Tests compare the result with that of resuming.
+	matchAll bool
 }
 
 // A Template is an existing template (ID), or one that is created on first use.

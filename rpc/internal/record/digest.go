@@ -3,13 +3,16 @@ package record
 import (
 	"crypto/hmac"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	"hash"
+	"slices"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // Digests and lookup keys are stored. Changing how one is computed makes later calls miss what was stored before.
@@ -20,6 +23,9 @@ type digester struct {
 	buf []byte
 }
 
+// callsKey returns a tenant's secret for the digests of calls.
+func callsKey(tenant subject.Digester) []byte { return tenant.Sum("calls") }
+
 func newDigester(key []byte) *digester { return &digester{mac: hmac.New(sha256.New, key)} }
 
 // sum returns the keyed digest of a list of strings. It is for anything that a plugin may mask or a user delete.
@@ -29,6 +35,30 @@ func (d *digester) sum(fields ...string) []byte {
 	d.mac.Write(d.buf)
 	return d.mac.Sum(nil)[:graph.LookupKeyBytes]
 }
+
+// chain returns the keyed digest of an earlier one and more data.
+func (d *digester) chain(label string, earlier, data []byte) []byte {
+	d.buf = stored.AppendFields(d.buf[:0], []string{label, string(earlier)})
+	d.mac.Reset()
+	d.mac.Write(d.buf)
+	d.mac.Write(data)
+	return d.mac.Sum(nil)[:graph.LookupKeyBytes]
+}
+
+// appendSum is sum for a label and digests, and appends the result to b. It allocates nothing for each digest.
+func (d *digester) appendSum(b []byte, label string, digests ...[]byte) []byte {
+	d.buf = stored.AppendFields(slices.Grow(d.buf[:0], len(digests)*(graph.LookupKeyBytes+1)), []string{label})
+	for _, digest := range digests {
+		d.buf = append(binary.AppendUvarint(d.buf, uint64(len(digest))), digest...)
+	}
+	d.mac.Reset()
+	d.mac.Write(d.buf)
+	d.buf = d.mac.Sum(d.buf[:0])
+	return append(b, d.buf[:graph.LookupKeyBytes]...)
+}
+
+// input returns the digest of an input from those of its messages.
+func (d *digester) input(digests [][]byte) []byte { return d.appendSum(nil, "input", digests...)[:8] }
 
 // keyID identifies the key.
 func (d *digester) keyID() []byte { return d.sum("key id")[:8] }

@@ -1,9 +1,11 @@
 package record
 
 import (
+	"bytes"
 	"slices"
 	"strconv"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
@@ -29,7 +31,13 @@ type inputMessage struct {
 	history []byte
 	// entry is set when the message is matched or planned.
 	entry *pb.Node
+	// resent is true if the message was recognized and not parsed. Of its Message only the role is set.
+	resent bool
+	// reasoning is true if it has any, and named if it is a reply that names its speaker.
+	reasoning, named bool
 }
+
+func isNamedReply(m message.Message) bool { return m.Role == message.Assistant && m.Name != "" }
 
 func (m *inputMessage) isReply() bool { return m.Role == message.Assistant }
 
@@ -37,25 +45,60 @@ func (c *call) keyless() bool { return c.SessionKey == "" && c.SessionID == "" }
 
 // prepare takes the digests of a call's input.
 func (p *planner) prepare(c *Call) *call {
-	prepared := &call{Call: c, sessionKeys: p.sessionKeys(c.SessionKey)}
-	all := []string{"input"}
-	var history []byte
-	for _, m := range c.Input {
-		in := &inputMessage{Message: m, digest: p.message(m)}
-		prepared.input, all = append(prepared.input, in), append(all, string(in.digest))
-		if m.Role.IsInstruction() {
-			continue
-		}
-		prepared.turns = append(prepared.turns, in)
-		if prepared.keyless() {
-			history = p.sum("history", string(history), string(in.digest))
-			in.history = history
+	if !bytes.Equal(c.resent.key, p.key) { // the cluster was restored since the request was read
+		c = p.parsed(c)
+	}
+	input := p.inputMessages(c)
+	prepared := &call{
+		Call: c, sessionKeys: p.sessionKeys(c.SessionKey),
+		input: make([]*inputMessage, len(input)), turns: make([]*inputMessage, 0, len(input)),
+	}
+	digests := make([][]byte, len(input))
+	for i := range input {
+		prepared.input[i], digests[i] = &input[i], input[i].digest
+		if !input[i].Role.IsInstruction() {
+			prepared.turns = append(prepared.turns, &input[i])
 		}
 	}
-	if len(c.Input) > 0 {
-		prepared.inputDigest = p.sum(all...)[:8]
+	if len(input) > 0 {
+		prepared.inputDigest = p.input(digests)
+	}
+	if prepared.keyless() {
+		p.setHistories(prepared.turns)
 	}
 	return prepared
+}
+
+// inputMessages returns the messages of a call's input, with those that were recognized.
+func (p *planner) inputMessages(c *Call) []inputMessage {
+	input := make([]inputMessage, 0, c.inputLength())
+	add := func(messages []message.Message) {
+		for _, m := range messages {
+			input = append(input, inputMessage{Message: m, digest: p.message(m), reasoning: m.Has(message.Reasoning), named: isNamedReply(m)})
+		}
+	}
+	leading := leadingInstructions(c.Input)
+	add(c.Input[:leading])
+	for _, piece := range c.resent.pieces {
+		for i := range piece.messages {
+			m := &piece.messages[i]
+			input = append(input, inputMessage{
+				Message: message.Message{Role: m.role}, digest: m.digest[:], resent: true, reasoning: m.reasoning, named: m.named,
+			})
+		}
+	}
+	add(c.Input[leading:])
+	return input
+}
+
+func (p *planner) setHistories(turns []*inputMessage) {
+	all := make([]byte, 0, len(turns)*graph.LookupKeyBytes)
+	var history []byte
+	for _, in := range turns {
+		all = p.appendSum(all, "history", history, in.digest)
+		history = all[len(all)-graph.LookupKeyBytes:]
+		in.history = history
+	}
 }
 
 // The kinds of history key. A call joins the session of a recorded reply in its input, or of an implied reply that is

@@ -70,15 +70,44 @@ func (p *planner) storeInput(c *call, recorded *pb.ModelCall) (promptID string) 
 	recorded.Partial = recorded.Partial || c.Incomplete
 	// Another report of the call is compared by the count before any split.
 	recorded.InputCount = uint32(len(c.turns))
-	c = p.splitReplies(c)
-	p.storeMessages(c, t)
+	if p.keepsTraces() {
+		recorded.NamedReplies, recorded.Sent = namedReplies(c.turns), c.sent
+	}
+	first := p.resume(c, t)
+	if first == 0 {
+		c = p.splitReplies(p.withWholeInput(c))
+	}
+	if p.err != nil {
+		return ""
+	}
+	p.storeMessages(c, t, first)
 	recorded.ParentEntryId, recorded.InputDigest = t.entryID, c.inputDigest
 	setContext(recorded, c.input, inherited)
 	return t.promptID
 }
 
-// storeMessages gives each message of an input its entry, plans those that are new, and advances t past them.
-func (p *planner) storeMessages(c *call, t *thread) {
+func namedReplies(turns []*inputMessage) (n uint32) {
+	for _, in := range turns {
+		if in.named {
+			n++
+		}
+	}
+	return n
+}
+
+// withWholeInput returns a call in whose input every message is parsed.
+func (p *planner) withWholeInput(c *call) *call {
+	if len(c.resent.pieces) == 0 {
+		return c
+	}
+	whole := p.prepare(p.parsed(c.Call))
+	whole.output, whole.outputDigest, whole.choice = c.output, c.outputDigest, c.choice
+	return whole
+}
+
+// storeMessages gives the system messages of an input and its turns from the index first on their entries, plans those
+// that are new, and advances t past them. Unless first is 0, that turn has its entry already.
+func (p *planner) storeMessages(c *call, t *thread, first int) {
 	for _, in := range c.input {
 		if in.Role.IsInstruction() {
 			in.entry = p.sideEntry(in.Message, in.digest, place("input", in.Message))
@@ -86,7 +115,11 @@ func (p *planner) storeMessages(c *call, t *thread) {
 	}
 	m := p.newMatcher(c.turns)
 	var run []*pb.Node
-	for i, in := range c.turns {
+	if first > 0 {
+		run = m.run(first, c.turns[first].entry)
+	}
+	for i := first; i < len(c.turns); i++ {
+		in := c.turns[i]
 		if len(run) == 0 {
 			run = m.longestRun(i, t.entryID)
 		}
@@ -111,9 +144,10 @@ func (p *planner) storeMessages(c *call, t *thread) {
 	}
 }
 
-// setContext stores the entries of an input as runs. The inherited runs come after its leading system messages.
+// setContext stores the entries of an input as runs. The inherited runs come after its leading system messages. A
+// message without an entry is in the run of the next one that has one.
 func setContext(stored *pb.ModelCall, input []*inputMessage, inherited []*pb.ContextRun) {
-	count := 0
+	count, skipped := 0, uint32(0)
 	inherit := func() {
 		for _, run := range inherited {
 			stored.Context, count = append(stored.Context, &pb.ContextRun{LastEntryId: run.LastEntryId, Count: run.Count}), count+int(run.Count)
@@ -124,8 +158,16 @@ func setContext(stored *pb.ModelCall, input []*inputMessage, inherited []*pb.Con
 		if !in.Role.IsInstruction() {
 			inherit()
 		}
-		stored.Context = appendRun(stored.Context, in.entry)
-		if in.Has(message.Reasoning) {
+		switch {
+		case in.entry == nil:
+			skipped++
+		case skipped > 0:
+			stored.Context = append(stored.Context, &pb.ContextRun{LastEntryId: in.entry.Id, Count: skipped + 1})
+			skipped = 0
+		default:
+			stored.Context = appendRun(stored.Context, in.entry)
+		}
+		if in.reasoning {
 			stored.Reasoning = append(stored.Reasoning, make([]byte, count/8+1-len(stored.Reasoning))...)
 			stored.Reasoning[count/8] |= 1 << (count % 8)
 		}
@@ -213,7 +255,7 @@ func (p *planner) copyConversation(c *call, previous *pb.Node) (*thread, []*pb.C
 	output := &pb.ContextEntry{Role: string(message.Assistant), NodeId: previous.Id, Digest: before.OutputDigest}
 	entries = append(entries, &pb.Node{Recording: &pb.Recording{Entry: output}})
 	resent, bytes := *c.Call, 0
-	resent.Input = nil
+	resent.Input, resent.resent.pieces = nil, nil
 	for _, e := range entries {
 		it := p.item(stored.Entry(e))
 		if it.Changed || it.Deleted || it.Refused {
@@ -225,7 +267,7 @@ func (p *planner) copyConversation(c *call, previous *pb.Node) (*thread, []*pb.C
 		}
 	}
 	history, t, copied := p.prepare(&resent), &thread{}, &pb.ModelCall{}
-	p.storeMessages(history, t)
+	p.storeMessages(history, t, 0)
 	p.addSubjectsOf(p.session(previous.SessionId))
 	for i, in := range history.input {
 		e, id := stored.Entry(in.entry), stored.Entry(entries[i]).NodeId
@@ -265,6 +307,19 @@ func (p *planner) settingEntry(role message.Role, value any) string {
 		p.settings[role] = last
 	}
 	return p.sideEntry(last.message, last.digest, string(role)).Id
+}
+
+// toolsEntry returns the id of the entry of a call's tool definitions, and plans it if it is new.
+func (p *planner) toolsEntry(c *Call) string {
+	if c.resent.toolsDigest != nil {
+		if e := p.child("", c.resent.toolsDigest); e != nil {
+			return e.Id
+		}
+	}
+	if c.resent.rawTools {
+		c = p.parsed(c)
+	}
+	return p.settingEntry(toolsRole, c.Tools)
 }
 
 // A setting is tool definitions or parameters as a message. The calls of a batch mostly have the same ones.

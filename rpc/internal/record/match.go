@@ -64,13 +64,7 @@ type matcher struct {
 }
 
 func (p *planner) newMatcher(turns []*inputMessage) *matcher {
-	m := &matcher{planner: p, turns: turns, used: map[string]bool{}, lastReply: -1, steps: spareSteps + stepsPerMessage*len(turns)}
-	for i, t := range turns {
-		if t.isReply() {
-			m.lastReply = i
-		}
-	}
-	return m
+	return &matcher{planner: p, turns: turns, used: map[string]bool{}, lastReply: lastReply(turns), steps: spareSteps + stepsPerMessage*len(turns)}
 }
 
 // longestRun returns the stored entries of the turns from i on, as far as they are consecutive: those that follow
@@ -161,6 +155,7 @@ func (p *planner) splitReply(in *inputMessage) []*inputMessage {
 		for _, e := range p.entries(first.digest[:graph.LookupKeyBytes/2], maxCandidates) {
 			second.digest = p.message(second.Message)
 			if p.child(e.Id, second.digest) != nil {
+				first.reasoning, second.reasoning = first.Has(message.Reasoning), second.Has(message.Reasoning)
 				return []*inputMessage{&first, &second}
 			}
 		}

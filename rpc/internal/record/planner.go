@@ -64,7 +64,7 @@ type planner struct {
 type indexed struct{ key, id string }
 
 func newPlanner(t *txn.Txn, snap *txn.Snapshot) *planner {
-	key := snap.Digester().Sum("calls")
+	key := callsKey(snap.Digester())
 	return &planner{
 		reader: newReader(snap.Graph), digester: newDigester(key), txn: t, snap: snap, key: key, result: &Result{},
 		pending: map[string]*txn.Step{}, index: map[[2]string][]indexed{}, keys: map[string]graph.Position{}, sessions: map[string]*session{},

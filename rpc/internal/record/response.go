@@ -162,7 +162,7 @@ func (p *planner) identify(n *pb.Node, c *call) {
 		addKey(n, p.historyKey(&whole, recordedReply, len(c.turns)))
 	}
 	if stored.ToolsEntryId == "" && len(c.Tools) > 0 {
-		stored.ToolsEntryId = p.settingEntry(toolsRole, c.Tools)
+		stored.ToolsEntryId = p.toolsEntry(c.Call)
 	}
 	if stored.ParametersEntryId == "" && len(c.Parameters) > 0 {
 		stored.ParametersEntryId = p.settingEntry(parametersRole, c.Parameters)

@@ -91,7 +91,7 @@ func compareCalls(a, b *Call) int {
 		if c.PreviousCallID != "" {
 			return MaxMessages + 1
 		}
-		return len(c.Input)
+		return c.inputLength()
 	}
 	return cmp.Or(a.Start.Compare(b.Start), cmp.Compare(length(a), length(b)))
 }

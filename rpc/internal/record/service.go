@@ -11,6 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
 
@@ -18,6 +19,8 @@ import (
 type Graph interface {
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
+	Digester(context.Context) (subject.Digester, error)
+	FeatureLevel() uint32
 	TimeRead() func()
 }
 
@@ -25,17 +28,51 @@ type Graph interface {
 type Service struct {
 	graphgrpc.UnimplementedCallServiceServer
 	Graph Graph
+	// Cache may be nil.
+	Cache *Cache
+	// matchAll is that of every [Call].
+	matchAll bool
 }
 
 // RecordCall stores what is new in a model call.
 func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*pb.RecordCallResponse, error) {
-	call, err := FromRequest(req)
+	tenant, err := s.Graph.Digester(ctx)
+	if err != nil {
+		return nil, err
+	}
+	call, outline, err := s.Cache.For(tenant).readRequest(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if req.GetEmbedding() {
 		return s.recordEmbedding(ctx, req, call)
 	}
+	call.matchAll = s.matchAll
+	if txn.CallOf(ctx).IdempotencyKey == "" {
+		return s.record(ctx, call, nil)
+	}
+	// Below feature level 3 the fingerprint is that of the whole request, as in earlier releases. The first attempt of a
+	// retry may have had the other kind.
+	ofOutline := s.Graph.FeatureLevel() >= txn.TraceLevel
+	attempt := func(ofOutline bool) (*pb.RecordCallResponse, error) {
+		if ofOutline {
+			return s.record(ctx, call, outline)
+		}
+		whole, err := decodeTexts(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		return s.record(ctx, call, whole)
+	}
+	reply, err := attempt(ofOutline)
+	if txn.HasReason(err, graph.ReasonKeyReused) {
+		return attempt(!ofOutline)
+	}
+	return reply, err
+}
+
+// record stores a call. req is what its fingerprint is taken of.
+func (s *Service) record(ctx context.Context, call *Call, req proto.Message) (*pb.RecordCallResponse, error) {
 	t, err := s.Graph.Begin(ctx, "recording a call", req)
 	if err == nil && (len(call.Documents) > 0 || call.Labels.Stored() != nil) {
 		err = t.RequireLevel(txn.TraceLevel, "recording documents, an environment, a release or tags")

@@ -139,6 +139,7 @@ func (c *Call) validate(now time.Time) error {
 	} {
 		v.name(f[0], f[1])
 	}
+	v.count("input", c.inputLength(), MaxMessages)
 	v.messages("input", c.Input, MaxMessages)
 	v.messages("output", c.Output, maxOutputs)
 	for _, m := range c.Output {

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
 
 // AtLevel2 reports whether this node has applied feature level 2. The level never falls, but a node that lags may not
@@ -65,13 +66,22 @@ func levelOf(n *pb.Node) uint32 {
 	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
 	switch {
 	case r.GetSpan() != nil, r.GetDocument() != nil, r.GetKind() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,
-		c.TimeToFirstTokenMs != nil, c.Cost != nil, c.PromptName+c.PromptVersion+c.ServiceTier != "":
+		c.TimeToFirstTokenMs != nil, c.Cost != nil, c.Sent != nil, c.NamedReplies > 0, c.PromptName+c.PromptVersion+c.ServiceTier != "":
 		return TraceLevel
 	case r != nil, u.GetCachedTokens()|u.GetCacheCreationTokens()|u.GetReasoningTokens() != 0:
 		return 2
 	}
 	return 1
 }
+
+// Digester returns the digester of the call's tenant, for work that precedes a snapshot.
+func (e *Engine) Digester(ctx context.Context) (subject.Digester, error) {
+	err := e.AwaitBootstrap(ctx)
+	return subject.Digester{Key: e.Machine.Store().System().Key, Tenant: TenantOf(ctx)}, err
+}
+
+// FeatureLevel returns the cluster's feature level as far as this node has applied the log.
+func (e *Engine) FeatureLevel() uint32 { return e.Machine.Store().System().FeatureLevel }
 
 // AwaitBootstrap waits until this node has applied the bootstrap command, which holds the cluster's id and key. Every
 // read and write begins here, so on a restored cluster it also holds calls until known erasures are applied.

@@ -1,0 +1,134 @@
+package rawjson
+
+// This file splits text that has not been validated. It checks the punctuation of one level, so the text is valid if
+// each of its values is.
+
+import "bytes"
+
+// A Member is a member of an object.
+type Member struct {
+	Name string
+	// Key is the name as it was written.
+	Key, Value []byte
+}
+
+// Limits of what is split.
+const (
+	maxElements = 100_000
+	maxMembers  = 256
+)
+
+// SplitArray returns the elements of an array. ok is false for any other text, and for more than maxElements.
+func SplitArray(raw []byte) (elements [][]byte, ok bool) {
+	ok = split(raw, '[', ']', func(text []byte) []byte {
+		if len(elements) == maxElements {
+			return nil
+		}
+		value, rest := cutValue(text)
+		elements = append(elements, value)
+		return rest
+	})
+	return elements, ok
+}
+
+// SplitObject returns the members of an object. ok is false for any other text, and for an object that has a name twice
+// or more than maxMembers.
+func SplitObject(raw []byte) (members []Member, ok bool) {
+	ok = split(raw, '{', '}', func(text []byte) []byte {
+		key, rest := cutValue(text)
+		name, isString := String(key)
+		rest, hasColon := bytes.CutPrefix(rest, []byte{':'})
+		if !isString || !hasColon || len(members) == maxMembers || Find(members, name) != nil {
+			return nil
+		}
+		value, rest := cutValue(skipSpace(rest))
+		members = append(members, Member{name, key, value})
+		return rest
+	})
+	return members, ok
+}
+
+// Find returns the value of the member with a name, or nil.
+func Find(members []Member, name string) []byte {
+	for _, m := range members {
+		if m.Name == name {
+			return m.Value
+		}
+	}
+	return nil
+}
+
+// split reads a list of items between brackets. item consumes one, and returns the text after it, or nil if it is invalid.
+func split(raw []byte, opening, closing byte, item func([]byte) []byte) bool {
+	rest := skipSpace(raw)
+	if len(rest) == 0 || rest[0] != opening {
+		return false
+	}
+	rest = skipSpace(rest[1:])
+	for more := len(rest) > 0 && rest[0] != closing; more; {
+		rest, more = bytes.CutPrefix(item(rest), []byte{','})
+		rest = skipSpace(rest)
+	}
+	return len(rest) > 0 && rest[0] == closing && len(skipSpace(rest[1:])) == 0
+}
+
+// cutValue returns the value with which a text begins, and the text after it and its white space. Both are nil if there is none.
+func cutValue(text []byte) (value, rest []byte) {
+	if len(text) == 0 {
+		return nil, nil
+	}
+	end := valueLength(text)
+	if end == 0 {
+		return nil, nil
+	}
+	return text[:end:end], skipSpace(text[end:])
+}
+
+func skipSpace(text []byte) []byte {
+	for len(text) > 0 && (text[0] == ' ' || text[0] == '\n' || text[0] == '\t' || text[0] == '\r') {
+		text = text[1:]
+	}
+	return text
+}
+
+// JoinArray is the inverse of SplitArray.
+func JoinArray(elements [][]byte) []byte {
+	return append(append([]byte{'['}, bytes.Join(elements, []byte{','})...), ']')
+}
+
+// JoinObject is the inverse of SplitObject. It leaves out the members whose Value is nil.
+func JoinObject(members []Member) []byte {
+	text := []byte{'{'}
+	for _, m := range members {
+		if m.Value == nil {
+			continue
+		}
+		if len(text) > 1 {
+			text = append(text, ',')
+		}
+		text = append(append(append(text, m.Key...), ':'), m.Value...)
+	}
+	return append(text, '}')
+}
+
+// Shape returns how deeply a text is nested and about how many values it has, which bounds the cost of decoding it.
+func Shape[T string | []byte](text T) (deepest, values int) {
+	depth, inString := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			inString = !inString
+		case inString && c == '\\':
+			i++
+		case inString:
+		case c == '{' || c == '[':
+			depth, values = depth+1, values+1
+			deepest = max(deepest, depth)
+		case c == '}' || c == ']':
+			depth--
+		case c == ',':
+			values++
+		}
+	}
+	return deepest, values
+}
