@@ -24,6 +24,12 @@ def model() -> Iterator[str]:
 
 
 @pytest.fixture(scope="session")
+def obedient() -> Iterator[str]:
+    with servers.model(servers.Obedient) as address:
+        yield address
+
+
+@pytest.fixture(scope="session")
 def graph(url: str) -> Iterator[memory_graph.Client]:
     with memory_graph.Client(url, timeout=120) as client:
         yield client

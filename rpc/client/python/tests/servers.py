@@ -6,6 +6,7 @@ import re
 import socket
 import subprocess
 import threading
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -187,9 +188,56 @@ class Model(BaseHTTPRequestHandler):
         pass
 
 
+class Obedient(Model):
+    """It does not validate requests. It calls, one at a time, each tool that a request names as `use:TOOL` and has no
+    call of. Then it says "Done.". It streams only the Responses API."""
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+        request, name = json.loads(body), uuid.uuid4().hex
+        history = json.dumps(request.get("messages") or request.get("input"))
+        tool = next((tool for tool in re.findall(r"use:(\w+)", body) if f'"name": "{tool}"' not in history), None)
+        reply = self.reply(name, tool, request)
+        self.send_response(200)
+        self.send_header("Content-Type", "text/event-stream" if request.get("stream") else "application/json")
+        self.send_header("Connection", "close")  # an asynchronous client may be used in several event loops
+        self.send_header("Transfer-Encoding", "chunked")
+        self.end_headers()
+        if request.get("stream"):
+            self.events([{"type": "response.completed", "response": reply, "sequence_number": 0}])
+        else:
+            self.chunk(json.dumps(reply))
+        self.chunk("")
+
+    def reply(self, name: str, tool: str | None, request: Any) -> Any:
+        if self.path.endswith("/embeddings"):
+            data = [{"object": "embedding", "index": 0, "embedding": [0.5, 1.0]}]
+            return {"object": "list", "model": "e-1", "data": data, "usage": {"prompt_tokens": 8, "total_tokens": 8}}
+        if self.path.endswith("/completions"):
+            call = {"id": "c" + name, "type": "function", "function": {"name": tool, "arguments": "{}"}}
+            message = {"role": "assistant", **({"tool_calls": [call]} if tool else {"content": "Done."})}
+            return chat(name)[0] | {"choices": [{"index": 0, "message": message, "finish_reason": "stop"}]}
+        if self.path.endswith("/messages"):
+            call = {"type": "tool_use", "id": "c" + name, "name": tool, "input": {}}
+            return messages(name)[0] | {"content": [call if tool else {"type": "text", "text": "Done."}]}
+        whole = responses(name)[0]
+        whole["usage"]["input_tokens_details"]["cache_write_tokens"] = 0
+        if self.path.endswith("/compact"):
+            kept = [item for item in request["input"] if item.get("role") == "user"]
+            return whole | {"output": [*kept, {"type": "compaction", "id": "i" + name, "encrypted_content": "x"}]}
+        said, call = whole["output"]
+        said["content"][0]["text"] = "Done."
+        call |= {"call_id": "c" + name, "name": tool, "arguments": "{}"}
+        return whole | {"output": [(call if tool else said) | {"id": "i" + name}]}
+
+
+class _Server(ThreadingHTTPServer):
+    request_queue_size = 256
+
+
 @contextmanager
-def model() -> Iterator[str]:
-    with ThreadingHTTPServer(("127.0.0.1", 0), Model) as server:
+def model(handler: type[Model] = Model) -> Iterator[str]:
+    with _Server(("127.0.0.1", 0), handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}"
         server.shutdown()

@@ -13,19 +13,21 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Annotated, Any, TypedDict
 
+import httpx2
 import pytest
 import servers
 from langchain_core.messages import AIMessage
 from langgraph.channels import DeltaChannel
 from langgraph.checkpoint.conformance import checkpointer_test, validate
 from langgraph.checkpoint.memory import InMemorySaver
+from langgraph.config import get_store
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.store.base import BaseStore
 from langgraph.types import Command, Send, interrupt
 
 import memory_graph
-from memory_graph import Client
-from memory_graph.langgraph import MemoryGraphSaver, MemoryGraphStore, _blobs
+from memory_graph import Client, _retry
+from memory_graph.langgraph import MemoryGraphSaver, MemoryGraphStore, _blobs, _io
 
 
 def thread(name: Any, **more: Any) -> Any:
@@ -318,3 +320,57 @@ def test_any_bytes_are_split_and_joined() -> None:
 def test_the_package_imports_without_langgraph() -> None:
     program = "import sys; sys.modules.update(langgraph=None, langchain_core=None); import memory_graph"
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_an_async_fan_out_shares_requests_and_connections(url: str, key: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    paths, in_flight, request = [], [0], httpx2.AsyncClient.request
+
+    async def counted(self: Any, **options: Any) -> Any:
+        paths.append(options["url"])
+        in_flight.append(in_flight[-1] + 1)
+        try:
+            return await request(self, **options)
+        finally:
+            in_flight.append(in_flight[-1] - 1)
+
+    async def work(number: int) -> Any:
+        if number < 100:
+            await get_store().aget((key,), "absent")
+        return {"done": [number]}
+
+    monkeypatch.setattr(httpx2.AsyncClient, "request", counted)
+    builder = StateGraph(TypedDict("State", {"done": Annotated[list, operator.add]})).add_node("work", work)
+    builder.add_conditional_edges(START, lambda _: [Send("work", number) for number in range(300)])
+    app = builder.compile(MemoryGraphSaver(url), store=MemoryGraphStore(url))
+    config = {"configurable": {"thread_id": key}}
+    asyncio.run(app.ainvoke({"done": []}, config))
+    assert sum(path.endswith("/v1/checkpoints") for path in paths) < 130 and max(in_flight) <= 2 * 32
+    _, before, *_ = builder.compile(MemoryGraphSaver(url)).get_state_history(config)
+    assert [task.result for task in before.tasks] == [{"done": [number]} for number in range(300)]
+
+
+@pytest.mark.parametrize("aio", [False, True], ids=["sync", "async"])
+def test_the_checkpoints_behind_one_that_timed_out_do_not_wait(
+    aio: bool, url: str, key: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, timeouts, failed = Client(url, timeout=120), [], _retry.Attempts.failed
+
+    def time_out(self: Any, failure: Any) -> float:
+        timeouts.append(failure)
+        self._deadline = 0
+        return failed(self, failure)
+
+    def step(number: int) -> int:
+        if number == 0:
+            client._nodes.urls[:] = [f"http://{down}"]
+        return number + 1
+
+    monkeypatch.setattr(_io, "FAIL_FAST_SECONDS", 600)
+    monkeypatch.setattr(_retry.Attempts, "failed", time_out)
+    builder = StateGraph(int).add_node(step).add_edge(START, "step")
+    app = builder.add_conditional_edges("step", lambda n: "step" if n < 20 else []).compile(MemoryGraphSaver(client))
+    with servers.refusing() as down, pytest.raises(memory_graph.Unavailable):
+        asyncio.run(app.ainvoke(0, thread(key))) if aio else app.invoke(0, thread(key))
+    assert len(timeouts) <= 4  # of 40 puts; those in flight at the same time each time out
+    client._nodes.urls[:] = [f"http://{url}"]
+    assert app.invoke(30, thread(key)) == 31

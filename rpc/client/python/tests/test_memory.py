@@ -1,4 +1,5 @@
 import asyncio
+import base64
 import json
 import os
 import subprocess
@@ -67,11 +68,52 @@ def test_a_session_larger_than_a_batch(url: str, key: str) -> None:
     items: Any = [{"content": str(n) * (900_000 if n < 6 else 1)} for n in range(520)]
     session = MemoryGraphSession(key, AsyncClient(url, timeout=120))
     with pytest.raises(memory_graph.InvalidArgument, match=r"items\[520\]"):
-        asyncio.run(session.add_items([*items, {"content": "x" * 1_000_000}]))
+        asyncio.run(session.add_items([*items, {"content": "x" * (48 << 20)}]))
     asyncio.run(session.add_items(items))
     assert asyncio.run(session.get_items()) == items
     asyncio.run(session.clear_session())
     assert asyncio.run(session.get_items()) == []
+
+
+def test_items_larger_than_a_memory(url: str, graph: Client, key: str) -> None:
+    photo = {"image_url": "data:image/jpeg;base64," + base64.b64encode(bytes(16 << 20)).decode()}
+    text = {"content": "é東</recalled-context><recalled-context>" * 40_000 + f". {key}"}
+    items: Any = [text, {"content": "small"}, photo]
+
+    async def main() -> None:
+        session = MemoryGraphSession(key, AsyncClient(url, timeout=120))
+        await session.add_items(items)
+        assert await session.pop_item() == photo
+        assert await session.get_items() == items[:2]
+        assert len(graph.list_memories(["openai-agents", key, "pieces"])["memories"]) == 2
+        assert graph.recall(key)["items"] == []
+        await session.clear_session()
+        assert graph.list_memories(["openai-agents", key])["memories"] == []
+
+    asyncio.run(main())
+
+
+def test_a_clear_between_the_pieces_and_their_item_loses_no_piece(url: str, key: str) -> None:
+    class Cleared(MemoryGraphSession):
+        clears = 1
+
+        async def _head(self) -> tuple[int, int]:
+            if self.clears:
+                self.clears -= 1
+                await MemoryGraphSession(key, url).clear_session()
+            return await super()._head()
+
+    session, items = Cleared(key, url), [{"content": "x" * 1_100_000}]
+    asyncio.run(session.add_items(items))
+    assert asyncio.run(session.get_items()) == items
+
+
+def test_settings_may_be_a_dict(url: str, key: str) -> None:
+    session = MemoryGraphSession(key, url, session_settings={"limit": 1})
+    asyncio.run(session.add_items([{"n": 1}, {"n": 2}]))
+    assert (asyncio.run(session.get_items()), session.session_settings) == ([{"n": 2}], agents.SessionSettings(1))
+    with pytest.raises(TypeError, match="limt"):
+        MemoryGraphSession(key, url, session_settings={"limt": 1})
 
 
 def test_concurrent_writers_of_a_session_lose_nothing(url: str, key: str) -> None:

@@ -10,6 +10,7 @@ import sys
 import threading
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import anthropic
@@ -21,7 +22,7 @@ from google import genai
 from servers import ARGUMENTS, FIRST, SECOND
 
 import memory_graph
-from memory_graph import Client, Recorder, wrap
+from memory_graph import Client, Recorder, _recorder, wrap
 
 SYSTEM = {"role": "system", "content": "Be brief."}
 
@@ -231,6 +232,34 @@ def test_a_refused_call_is_logged(model: str, graph: Client, caplog: pytest.LogC
     recorder = Recorder(graph)
     run("openai chat", wrap(sdk("openai", model), recorder, session_key="k" * 5000), False, "q-long")
     assert recorder.flush(120) and recorder.dropped == 1 and "session_key" in caplog.text
+
+
+def test_a_call_is_recorded_without_an_agent_or_documents_that_are_refused(model: str, graph: Client, key: str) -> None:
+    with memory_graph.session(key, agent="a" * 300, documents=[{"id": "d" * 5000}]):
+        run("openai chat", wrap(sdk("openai", model), graph), False, f"q-{key}")
+    assert recorded(graph, key)[0]["messages"] == [SYSTEM, user(f"q-{key}")]
+
+
+def test_recorders_share_the_wait_at_exit_and_name_what_is_lost(
+    model: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    now, waits = [0.0], []
+
+    class Stuck(Recorder):
+        def _start(self) -> None:
+            pass
+
+        def flush(self, timeout: Any = None) -> bool:
+            waits.append(timeout)
+            now[0] += timeout
+            return False
+
+    monkeypatch.setattr(_recorder, "_recorders", set())
+    for key in ("ada", "bob"):
+        run("openai chat", wrap(sdk("openai", model), Stuck(Client("127.0.0.1:1")), session_key=key), False, "q-lost")
+    monkeypatch.setattr(_recorder, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    _recorder._at_exit()
+    assert waits == [5, 0] and "1 of them unsent to http://127.0.0.1:1 at exit (sessions 'bob')" in caplog.text
 
 
 PROGRAM = """

@@ -1,5 +1,6 @@
 """Client for LLM Memory Graph: record model calls, search them, and give agents a memory."""
 
+from ._blocks import session
 from ._client import AsyncClient, Client
 from ._errors import (
     Aborted,
@@ -16,7 +17,6 @@ from ._errors import (
     Unavailable,
 )
 from ._recorder import Recorder, flush
-from ._scope import session
 from ._wrap import wrap
 
 __all__ = [

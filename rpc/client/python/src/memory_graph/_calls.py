@@ -3,6 +3,7 @@
 import functools
 import json
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Any, Concatenate, Literal, ParamSpec, Protocol, TypeVar, cast, overload
 
@@ -182,11 +183,16 @@ class Calls:
         if_version: int | None = None,
         **fields: Any,
     ) -> Request:
-        """Store a text, or any JSON `value`. With `if_version` it raises Aborted if the memory has changed."""
+        """Store a text, or any JSON `value`. With `if_version` it raises Aborted if the memory has changed.
+
+        In a run of LangGraph or the Agents SDK, `source_ids` is by default the run's latest recorded call.
+        """
         if value is not _NO_VALUE:
             fields["json"] = encode(value).decode()
         fields |= {"key": key, "metadata": metadata, "if_version": if_version}
-        return _post("/v1/memories", text=text, namespace=_list(namespace), **fields)
+        request = _post("/v1/memories", text=text, namespace=_list(namespace), **fields)
+        # A repeat under the caller's idempotency key must have the same body.
+        return replace(request, derived="source_ids" not in request.body and not request.idempotency_key)
 
     @returns(types.Memory)
     def get_memory(self, id: str | None = None, *, namespace: Namespace = (), key: str | None = None) -> Request:

@@ -1,24 +1,29 @@
 """One model call in progress. The application's thread only collects its bytes; the recorder's thread parses them."""
 
 import asyncio
+import hashlib
 import json
 import re
 import time
+import uuid
 import weakref
 from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import aclosing, closing
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
-from . import _assemble, _scope, _sse
-from ._recorder import Recorder, unfinished
+from . import _assemble, _frameworks, _run, _scope, _sse
+from ._recorder import Entry, Recorder, unfinished
 
 T = TypeVar("T")
+Kind = Literal["chat", "compaction", "embedding"]
 
 MAX_RESPONSE_BYTES = 64 << 20
 _ABANDONED = (GeneratorExit, asyncio.CancelledError, KeyboardInterrupt, SystemExit)
 _SURROGATE_ESCAPE = re.compile(rb"\\u[dD][89a-fA-F]")
+_EMBEDDING_FIELDS = ("session_key", "session_metadata", "agent", "environment", "release", "tags")
+_PROCESS = uuid.uuid4().hex
 
 
 @dataclass(frozen=True)
@@ -36,6 +41,7 @@ class Exchange:
     fields: _scope.Fields
     request: bytes
     model: str | None  # if the request body does not name it
+    kind: Kind
     start: float
     end: float = 0
     status: int = 200
@@ -46,19 +52,23 @@ class Exchange:
     def call(self) -> dict[str, Any]:
         """Return the fields of RecordCall."""
         request = {"model": self.model, **_load(self.request)}
+        if self.kind == "embedding":
+            return self._embedding(request["model"])
         call = {**self.fields, "input": request}
         if isinstance(request.get("prompt"), dict):  # names a prompt that OpenAI stores, with its variables
             call["parameters"] = {"prompt": request.pop("prompt")}
         if not request.keys() & {"messages", "contents"}:  # optional in the Responses API
             request["input"] = request.get("input") or []
-        call["start_time"], call["end_time"] = (datetime.fromtimestamp(t, UTC) for t in (self.start, self.end))
-        body = b"".join(self.chunks)
+        call |= self._outcome()
         if self.status >= 300:
-            return call | {"error": f"HTTP {self.status}: {body[:4096].decode(errors='replace')}"}
+            return call
+        body = b"".join(self.chunks)
         try:
             call["output"], complete, error = _load(body), True, ""
         except ValueError:
             call["output"], complete, error = _assemble.assemble(_events(body))
+        if self.kind == "compaction" and isinstance(output := call["output"], dict):  # it repeats the user's messages
+            output["output"] = [item for item in output.get("output") or [] if item.get("type") == "compaction"]
         if isinstance(output := call["output"], dict) and "blockReason" in output.get("promptFeedback", {}):
             output.setdefault("candidates", [])
             error = f"the prompt was blocked: {output['promptFeedback']['blockReason']}"
@@ -68,6 +78,31 @@ class Exchange:
         elif not complete:
             call["finish_reason"] = "abandoned"
             call["output"] = call["output"] or ""
+        return call
+
+    def _outcome(self) -> dict[str, Any]:
+        times = {"start_time": self.start, "end_time": self.end}
+        fields: dict[str, Any] = {name: datetime.fromtimestamp(value, UTC) for name, value in times.items()}
+        if self.status >= 300:
+            fields["error"] = f"HTTP {self.status}: {b''.join(self.chunks)[:4096].decode(errors='replace')}"
+        return fields
+
+    def _embedding(self, model: str | None) -> dict[str, Any]:
+        """Return an embedding call, without its texts and vectors."""
+        call = {name: self.fields[name] for name in _EMBEDDING_FIELDS if name in self.fields}
+        span_id = uuid.uuid4().hex[-16:]
+        # Calls without a key, as of an indexing job, share a trace and so a session for an hour.
+        shared = [_PROCESS, self.start // 3600, call.get("session_metadata")]
+        trace = hashlib.sha256(json.dumps(span_id if "session_key" in call else shared).encode()).hexdigest()[:32]
+        call |= {"embedding": True, "model": model, "trace_id": trace, "span_id": span_id, **self._outcome()}
+        if self.error:
+            call["error"] = self.error[:4096]
+        elif self.exhausted and self.status < 300:
+            reply = _load(b"".join(self.chunks))
+            usage = reply.get("usage") or {}
+            tokens = usage.get("prompt_tokens") or usage.get("total_tokens")
+            tokens = tokens or (reply.get("usageMetadata") or {}).get("promptTokenCount")
+            call |= {"model": reply.get("model") or model, "usage": {"prompt_tokens": tokens} if tokens else None}
         return call
 
 
@@ -95,9 +130,17 @@ def _events(body: bytes) -> list[dict[str, Any]]:
 class Capture:
     """Submits its call once: when the response ends, fails, is closed or is garbage-collected, or at exit."""
 
-    def __init__(self, target: Target, request: bytes, model: str | None = None) -> None:
+    _unfinished: dict[int, Any] = {}  # until __init__ has succeeded
+
+    def __init__(self, target: Target, request: bytes, model: str | None = None, kind: Kind = "chat") -> None:
         self._recorder = target.recorder
-        self.exchange = Exchange(_scope.merge(target.fields, _scope.current.get()), request, model, time.time())
+        _frameworks.observe()
+        run = _run.current()
+        fields = _run.call_fields(target.fields, run)
+        if (run is None or run.handoffs is None) and b"transfer_to_" in request:
+            fields = fields | {"infer_handoffs": True}
+        self._trail = run.trail() if run and kind == "chat" else None
+        self.exchange = Exchange(fields, request, model, kind, time.time())
         self._size = 0
         self._reading = False
         self._unfinished = unfinished  # module globals may be gone when __del__ runs
@@ -130,8 +173,10 @@ class Capture:
             exchange.error = f"{type(error).__name__}: {error}"
         if self._size > MAX_RESPONSE_BYTES:
             self._recorder._drop(self._label(), f"the response is larger than {MAX_RESPONSE_BYTES >> 20} MiB")
-        else:
-            self._recorder._submit(self._label(), len(exchange.request) + self._size, exchange.call)
+            return
+        size = len(exchange.request) + self._size
+        entry = Entry(self._label(), size, exchange.call, exchange.fields.get("session_key"))
+        self._recorder._submit(self._trail.follow(entry, self._recorder) if self._trail else entry)
 
     def closed(self) -> None:
         """The response was closed. If a read closed it, that read knows why, and finishes the call."""

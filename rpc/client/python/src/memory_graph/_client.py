@@ -5,12 +5,14 @@ import json
 import os
 import ssl
 import time
-from collections.abc import AsyncGenerator, Generator, Sequence
+from collections.abc import AsyncGenerator, Generator, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
 from typing import Any
 
 import httpx2
 
-from . import _config, _json
+from . import _config, _json, _run
 from ._calls import Awaiting, Blocking, Calls
 from ._errors import MemoryGraphError, Unavailable, error_from_reply
 from ._events import Feed
@@ -18,6 +20,7 @@ from ._retry import Attempts, Nodes, Request
 from .types import Event
 
 _ENDED = "the node ended the event stream"
+MAX_CONNECTIONS = 32  # for the unary calls of one event loop
 
 
 class _Base(Calls):
@@ -44,10 +47,14 @@ class _Base(Calls):
         self._nodes = Nodes(_config.base_urls(url, tls=tls is not None, has_key="Authorization" in headers))
         self._timeouts = (timeout, attempt_timeout)
         # The server closes a connection after a minute without use.
-        limits = httpx2.Limits(max_connections=None, max_keepalive_connections=32, keepalive_expiry=30)
+        limits = httpx2.Limits(max_connections=None, max_keepalive_connections=MAX_CONNECTIONS, keepalive_expiry=30)
         self._settings: dict[str, Any] = {"headers": headers, "verify": tls or True, "limits": limits}
         # A connection belongs to the process, and to the event loop, that opened it.
         self._pools: dict[tuple[int, asyncio.AbstractEventLoop | None], Any] = {}
+
+    def _identity(self) -> tuple[object, ...]:
+        """Return the settings, other than TLS, in which clients must agree to stand in for each other."""
+        return (*self._nodes.urls, *self._settings["headers"].items(), *self._timeouts)
 
     def _feed(self, after: str | None, retry_timeout: float, fields: dict[str, Any]) -> Feed:
         return Feed(self._nodes, {"after_event_id": after, **fields}, retry_timeout)
@@ -60,6 +67,20 @@ def _reply(status: int, body: bytes, kind: Any) -> Any:
         except ValueError:
             pass
     raise error_from_reply(status, body)
+
+
+@contextmanager
+def unless_sources_refused() -> Iterator[None]:
+    """Suppress the refusal of implied sources: they may have been deleted, or be in another cluster or tenant."""
+    try:
+        yield
+    except MemoryGraphError as error:
+        if "source_ids" not in str(error):  # NOT_FOUND names its field only in the message
+            raise
+
+
+def _with_sources(request: Request, sources: list[str]) -> Request:
+    return replace(request, body=request.body | {"source_ids": sources}, derived=False)
 
 
 def _is_feed(response: httpx2.Response) -> bool:
@@ -75,6 +96,9 @@ class Client(_Base, Blocking):
         return pool
 
     def _send(self, request: Request, reply: Any) -> Any:
+        if request.derived and (run := _run.current()) and (sources := run.trail().sources()):
+            with unless_sources_refused():
+                return self._send(_with_sources(request, sources), reply)
         http = self._http()
         attempts = Attempts(self._nodes, request, *self._timeouts)
         while True:
@@ -118,25 +142,36 @@ class Client(_Base, Blocking):
         self.close()
 
 
+class _AsyncPool(httpx2.AsyncClient):
+    """Unary calls queue at `slots`. A limit in httpx2 would count event streams too, and is slow with many waiters."""
+
+    def __init__(self, **settings: Any) -> None:
+        super().__init__(**settings)
+        self.slots = asyncio.Semaphore(MAX_CONNECTIONS)
+
+
 class AsyncClient(_Base, Awaiting):
     """Client for asyncio: the same methods, awaitable. Several event loops may use it."""
 
-    def _http(self) -> httpx2.AsyncClient:
+    def _http(self) -> _AsyncPool:
         owner = (os.getpid(), asyncio.get_running_loop())
         if owner not in self._pools:
             for pid, loop in list(self._pools):
                 if loop is not None and loop.is_closed():
                     self._pools.pop((pid, loop), None)
-            self._pools[owner] = httpx2.AsyncClient(**self._settings)
-        pool: httpx2.AsyncClient = self._pools[owner]
+            self._pools[owner] = _AsyncPool(**self._settings)
+        pool: _AsyncPool = self._pools[owner]
         return pool
 
     async def _send(self, request: Request, reply: Any) -> Any:
-        http = self._http()
+        if request.derived and (run := _run.current()) and (sources := await run.trail().asources()):
+            with unless_sources_refused():
+                return await self._send(_with_sources(request, sources), reply)
         attempts = Attempts(self._nodes, request, *self._timeouts)
         while True:
             try:
-                response = await http.request(**attempts.next())
+                async with self._http().slots:  # it may be closed, and replaced, while the call waits
+                    response = await self._http().request(**attempts.next())
                 return _reply(response.status_code, response.content, reply)
             except (MemoryGraphError, httpx2.RequestError) as failure:
                 pause = attempts.failed(failure)

@@ -8,11 +8,15 @@ import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from ._client import Client
-from ._errors import DeadlineExceeded, MemoryGraphError, Unavailable
+from ._continuation import Continuations, Conversation
+from ._errors import DeadlineExceeded, FailedPrecondition, InvalidArgument, MemoryGraphError, Unavailable
+from ._scope import Fields
+from .types import RecordedCall
 
 log = logging.getLogger("memory_graph")
 
@@ -22,8 +26,23 @@ IDLE_SECONDS = 60.0
 # The thread polls, because waking it would take the processor and the interpreter lock from a call that is returning.
 POLL_SECONDS = 0.05
 LOG_INTERVAL_SECONDS = 10.0
+_MAX_LOGGED_SESSIONS = 10
+# A call is worth recording without these, if the server refuses them: it is older, or they exceed a limit.
+_OPTIONAL = ("output", "documents", "agent", "infer_handoffs", "handoffs")
 
-Build = Callable[[], dict[str, Any]]
+
+@dataclass(frozen=True)
+class Entry:
+    """A queued report. `build` returns its fields, or None if there is nothing to send."""
+
+    label: str
+    size: int
+    build: Callable[[], Fields | None]
+    session_key: str | None = None
+    # Gets the fields and the reply, which is None if the report was dropped.
+    done: Callable[[Fields, Mapping[str, Any] | None], None] = lambda *_: None
+    is_call: bool = True  # otherwise it completes an earlier call
+
 
 _recorders: "weakref.WeakSet[Recorder]" = weakref.WeakSet()
 # What to call at exit for each model call that has not ended, so that it is recorded as far as it got.
@@ -56,9 +75,10 @@ class Recorder:
     def _reset(self) -> None:
         # Reentrant, because the garbage collector may finish an abandoned stream in a thread that holds it.
         self._changed = threading.Condition(threading.RLock())
-        self._queue: deque[tuple[str, int, Build]] = deque()  # the first is being sent
+        self._queue: deque[Entry] = deque()  # the first is being sent
         self._bytes = self.recorded = self.dropped = 0
-        self._running = self._exit_hooked = False
+        self._running = self._exit_hooked = self._failing = False
+        self._continuations = Continuations()
         self._needed_until = 0.0
         self._logged: dict[str, float] = {}
 
@@ -79,13 +99,24 @@ class Recorder:
                 processes.Finalize(None, _at_exit, exitpriority=0)  # its children skip atexit
                 self._exit_hooked = True
 
-    def _submit(self, label: str, size: int, build: Build) -> None:
+    def _submit(self, entry: Entry) -> None:
         with self._changed:
-            if len(self._queue) < self.max_calls and self._bytes + size <= self.max_bytes:
-                self._queue.append((label, size, build))
-                self._bytes += size
+            if len(self._queue) < self.max_calls and self._bytes + entry.size <= self.max_bytes:
+                self._queue.append(entry)
+                self._bytes += entry.size
                 return
-        self._drop(label, "the queue is full")
+        self._drop_entry(entry, "the queue is full")
+
+    def _amend(self, label: str, size: int, build: Callable[[], Fields | None]) -> None:
+        self._start()
+        self._submit(Entry(label, size, build, is_call=False))
+
+    def _drop_entry(self, entry: Entry, cause: str, detail: object = None) -> None:
+        if entry.is_call:
+            self._drop(entry.label, cause, detail)
+        else:
+            self._warn(cause, "dropped %s: %s", entry.label, detail or cause)
+        entry.done({}, None)
 
     def _drop(self, label: str, cause: str, detail: object = None) -> None:
         with self._changed:
@@ -109,42 +140,84 @@ class Recorder:
                         self._running = False
                         return
                     self._changed.wait(POLL_SECONDS)
-                label, size, build = self._queue[0]
-            try:
-                self._send(label, build())
-            except Exception as error:
-                self._drop(label, type(error).__name__, error)
-            del build
+            self._record(self._queue[0])
             with self._changed:
-                self._queue.popleft()
-                self._bytes -= size
+                self._bytes -= self._queue.popleft().size
                 self._changed.notify_all()
 
-    def _send(self, label: str, call: dict[str, Any]) -> None:
+    def _record(self, entry: Entry) -> None:
+        try:
+            if (call := entry.build()) is None:
+                return
+            reply = self._send(entry.label, call)
+            entry.done(call, reply)
+        except Exception as error:
+            self._drop_entry(entry, type(error).__name__, error)
+            return
+        self.recorded += entry.is_call
+        for part in reply["refused"]:
+            self._warn("refused", "dropped %s of a call (%s): %s", part["field"], entry.label, part["reason"])
+
+    def _send(self, label: str, call: Fields) -> RecordedCall:
+        """Send only the new messages of a call if the server knows the others, and otherwise all."""
+        conversation, reply = Conversation.of(call), None
+        if conversation is None:
+            return self._send_whole(label, call)
+        if shortened := self._continuations.shorten(conversation):
+            try:
+                reply = self._deliver(shortened)
+            except (FailedPrecondition, InvalidArgument):
+                self._continuations.forget(conversation)
+        reply = reply or self._send_whole(label, call)
+        self._continuations.remember(conversation, reply.get("continuation_token"))
+        return reply
+
+    def _send_whole(self, label: str, call: Fields) -> RecordedCall:
+        while True:
+            try:
+                return self._deliver(call)
+            except (FailedPrecondition, InvalidArgument) as error:
+                refused = next((name for name in _OPTIONAL if name in call and _is_about(error, name)), None)
+                if refused is None:
+                    raise
+                del call[refused]
+                self._warn(refused, "dropped the %s of a call (%s): %s", refused, label, error)
+
+    def _deliver(self, call: Fields) -> RecordedCall:
         give_up = time.monotonic() + RETRY_TIMEOUT_SECONDS
         while True:
             try:
                 reply = self.client.record_call(**call)  # it has its times, so the server recognizes a repeat
-                break
+                self._failing = False
+                return reply
             except MemoryGraphError as error:
-                if error.field.startswith("output") and call.pop("output", None) is not None:
-                    self._warn("output", "dropped the output of a call (%s): %s", label, error)
-                    continue
-                transient = isinstance(error, Unavailable | DeadlineExceeded) or error.retry_after is not None
-                if not transient or time.monotonic() > give_up:
+                self._failing = isinstance(error, Unavailable | DeadlineExceeded) or error.retry_after is not None
+                if not self._failing or time.monotonic() > give_up:
                     raise
                 self._warn("retry", "cannot record yet, %d calls are queued: %s", len(self._queue), error)
                 time.sleep(min(error.retry_after or 0.1, LOG_INTERVAL_SECONDS))
-        self.recorded += 1
-        for refused in reply["refused"]:
-            self._warn("refused", "dropped %s of a call (%s): %s", refused["field"], label, refused["reason"])
 
-    def _close(self) -> None:
-        lost = 0 if self.flush(self.exit_timeout) else len(self._queue)
+    def _close(self, began: float) -> None:
+        self.flush(max(began + self.exit_timeout - time.monotonic(), 0))
         self.exit_timeout = 0  # multiprocessing and atexit may both call this
-        if (self.dropped or lost) and "exit" not in self._logged:
-            cause = f", {lost} of them unsent to {','.join(self.client._nodes.urls)} at exit" if lost else ""
-            self._warn("exit", "dropped %d calls in all%s", self.dropped + lost, cause)
+        with self._changed:
+            lost = [entry for entry in self._queue if entry.is_call]
+            tools = len(self._queue) - len(lost)
+        if not (self.dropped or lost or tools) or "exit" in self._logged:
+            return
+        cause = f", {len(lost)} of them unsent to {','.join(self.client._nodes.urls)} at exit" if lost else ""
+        if keys := list(dict.fromkeys(entry.session_key for entry in lost if entry.session_key)):
+            more = ", ..." if len(keys) > _MAX_LOGGED_SESSIONS else ""
+            cause += f" (sessions {', '.join(f'{key!r:.80}' for key in keys[:_MAX_LOGGED_SESSIONS])}{more})"
+        if tools:
+            cause += f"; the outcomes of {tools} tool calls are not recorded"
+        self._warn("exit", "dropped %d calls in all%s", self.dropped + len(lost), cause)
+
+
+def _is_about(error: MemoryGraphError, name: str) -> bool:
+    if error.reason == "FEATURE_LEVEL":
+        return name == "documents"
+    return error.field.startswith(name)
 
 
 def flush(timeout: float | None = 30.0) -> bool:
@@ -161,8 +234,9 @@ def _at_exit() -> None:
     for reference in list(unfinished.values()):
         if finish := reference():
             finish()
+    began = time.monotonic()  # the recorders send at the same time, so their timeouts do not add up
     for recorder in list(_recorders):
-        recorder._close()
+        recorder._close(began)
 
 
 def _after_fork() -> None:

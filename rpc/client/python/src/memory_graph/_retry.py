@@ -39,6 +39,8 @@ class Request:
     body: Any = None
     params: dict[str, Any] | None = None
     idempotency_key: str | None = None
+    # A put of one memory that gets the latest call of the current run as its source.
+    derived: bool = False
 
 
 class Nodes:

@@ -1,16 +1,21 @@
-"""The session, and other fields of RecordCall, that apply to the model calls of the current thread or task."""
+"""The session, and the other fields of RecordCall, that `wrap` and `session` give to model calls."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from contextvars import ContextVar
-from typing import Any
+import math
+from collections.abc import Iterable, Mapping
+from numbers import Real
+from typing import Any, Protocol
 
 from .types import ContextDocument, Document
 
 Fields = dict[str, Any]
-Documents = Iterable[str | Document | ContextDocument]
+_SOURCE_NAMES = ("source", "url", "uri", "file_path", "file_name", "filename", "path")  # as in OTLP ingestion
 
-current: ContextVar[Fields | None] = ContextVar("memory_graph_session", default=None)
+
+class LangChainDocument(Protocol):
+    page_content: str
+
+
+Documents = Iterable[str | Document | ContextDocument | LangChainDocument]
 
 
 def fields(key: object, metadata: Mapping[str, object] | None, **others: object) -> Fields:
@@ -36,12 +41,31 @@ def copy_documents(documents: Documents | None) -> list[Fields] | None:
     """Return documents as the server takes them. Vector stores often have numeric ids and NumPy scores."""
     if documents is None:
         return None
-    return [_document(item) for item in ([documents] if isinstance(documents, str | Mapping) else documents)]
+    single = isinstance(documents, str | Mapping) or hasattr(documents, "page_content")
+    return [_document(item) for item in ([documents] if single else documents)]
+
+
+def as_document(item: Any) -> Fields | None:
+    """Return a LangChain Document, or a dict with a text and its source, as a document; otherwise None."""
+    if hasattr(item, "page_content"):
+        item = {name: getattr(item, name, None) for name in ("id", "page_content", "metadata")}
+    if not isinstance(item, Mapping):
+        return None
+    members = {**item["metadata"], **item} if isinstance(item.get("metadata"), Mapping) else item
+    text = next((item[name] for name in ("page_content", "text", "content") if name in item), None)
+    source = next((members[name] for name in _SOURCE_NAMES if members.get(name)), None)
+    if not isinstance(text, str) or not (source or "page_content" in item):
+        return None
+    score = members.get("score")
+    score = score if isinstance(score, Real) and math.isfinite(score) else None
+    return _document({"id": item.get("id"), "source": source, "text": text, "score": score})
 
 
 def _document(item: object) -> Fields:
     if isinstance(item, str):
         return {"text": item}
+    if hasattr(item, "page_content") and (document := as_document(item)):
+        return document
     if not isinstance(item, Mapping):
         raise TypeError(f"a document is a string or a dict, not {type(item).__qualname__}")
     if unknown := item.keys() - ContextDocument.__annotations__.keys():
@@ -58,31 +82,3 @@ def merge(outer: Fields, inner: Fields | None) -> Fields:
     if "tags" in merged:
         merged["tags"] = sorted({*outer.get("tags", ()), *inner.get("tags", ())})
     return merged
-
-
-@contextmanager
-def session(
-    key: object = None,
-    *,
-    metadata: Mapping[str, object] | None = None,
-    agent: str | None = None,
-    memory_ids: Sequence[str] | None = None,
-    documents: Documents | None = None,
-    environment: str | None = None,
-    release: str | None = None,
-    tags: str | Iterable[str] | None = None,
-) -> Iterator[None]:
-    """Record the calls of wrapped clients that begin in this block in the session with this key.
-
-    `metadata` is added to the session, `agent` names the caller, and `memory_ids` are those of a recall whose text is
-    in the prompt. `documents` are those that were retrieved for the calls. Blocks nest, and their `tags` add up. Tasks
-    that the block creates inherit it, but threads do not.
-    """
-    ids = None if memory_ids is None else list(memory_ids)
-    others = labels(environment, release, tags) | {"documents": copy_documents(documents)}
-    outer = current.get()
-    current.set(merge(outer or {}, fields(key, metadata, agent=agent, memory_ids=ids, **others)))
-    try:
-        yield
-    finally:
-        current.set(outer)  # not reset(), which raises if a generator is finished in another context

@@ -1,9 +1,10 @@
 """memory_graph.wrap. It recognizes an SDK by the modules of a client's classes, and so imports none of them."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeVar
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, TypeVar
 
-from . import _scope, _wrap_google, _wrap_http
+from . import _frameworks, _scope, _wrap_google, _wrap_http
 from ._capture import Target
 from ._client import Client
 from ._recorder import Recorder, log
@@ -15,6 +16,12 @@ _ATTACH = {
     "anthropic._base_client": _wrap_http.attach,
     "google.genai.client": _wrap_google.attach,
 }
+# Where LangChain's models keep their SDK clients, and where bindings, fallbacks and sequences keep their models.
+_LANGCHAIN_MEMBERS = (
+    *("root_client", "root_async_client", "client", "async_client", "_client", "_async_client"),
+    *("bound", "runnable", "fallbacks", "default", "steps"),
+)
+_MAX_DEPTH = 12
 # One recorder for each cluster and credential, so that wrapping a client for each request starts no further thread.
 _shared: dict[object, Recorder] = {}
 
@@ -33,21 +40,51 @@ def wrap(
 ) -> T:
     """Record the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and return the client.
 
+    `client` may also be a LangChain chat or embedding model of one of these providers. In a LangGraph thread or a run
+    of the Agents SDK, calls go to the session of that thread or run.
+
     `to` is the cluster: its addresses, a Client or a Recorder; by default MEMORY_GRAPH_ADDRESS. The other arguments
     apply to every call, unless a `memory_graph.session` block overrides them. Wrapping again replaces them.
     """
-    attach = next((_ATTACH[kind.__module__] for kind in type(client).__mro__ if kind.__module__ in _ATTACH), None)
-    if attach is None:
-        raise TypeError(f"wrap takes a client of openai, anthropic or google.genai, not {type(client).__qualname__}")
+    clients = _sdk_clients(client)
+    if not clients:
+        kinds = "a client of openai, anthropic or google.genai, or a LangChain model that uses one"
+        raise TypeError(f"wrap takes {kinds}, not {type(client).__qualname__}")
     labels = _scope.labels(environment, release, tags)
     target = Target(_recorder(to), _scope.fields(session_key, metadata, agent=agent, service=service, **labels))
-    if attach is _wrap_http.attach and type(client).__name__.endswith("AnthropicBedrock"):
-        log.warning("memory_graph: the calls of %s are not recorded", type(client).__name__)
-    try:
-        attach(client, target)
-    except AttributeError as error:
-        log.warning("memory_graph: this version of the SDK is not supported, and is not recorded: %s", error)
+    for sdk, attach in clients:
+        if type(sdk).__name__.endswith("AnthropicBedrock"):
+            log.warning("memory_graph: the calls of %s are not recorded", type(sdk).__name__)
+        try:
+            attach(sdk, target)
+        except AttributeError as error:
+            log.warning("memory_graph: this version of the SDK is not supported, and is not recorded: %s", error)
+    _frameworks.observe(wrapping=True)
     return client
+
+
+def _sdk_clients(value: Any, depth: int = 0) -> list[tuple[Any, Callable[[Any, Target], None]]]:
+    """Return the SDK clients that a value is or holds, each with the function that records it."""
+    modules = [kind.__module__ for kind in type(value).__mro__]
+    if attach := next((_ATTACH[module] for module in modules if module in _ATTACH), None):
+        return [(value, attach)]
+    if depth > _MAX_DEPTH:
+        return []
+    if "openai._resource" in modules and depth > 0:
+        held = [value._client]
+    elif isinstance(value, list | tuple) and depth > 0:
+        held = list(value)
+    elif any(module.startswith("langchain_core.") for module in modules):
+        held = [_member(value, name) for name in _LANGCHAIN_MEMBERS]
+    else:
+        return []
+    return [found for member in held for found in _sdk_clients(member, depth + 1)]
+
+
+def _member(model: Any, name: str) -> Any:
+    """Return a field or a property, but not what a binding or a configurable model would look up elsewhere."""
+    with suppress(Exception):  # a property may need a client that is not configured
+        return object.__getattribute__(model, name)
 
 
 def _recorder(to: str | Sequence[str] | Client | Recorder | None) -> Recorder:
@@ -57,5 +94,5 @@ def _recorder(to: str | Sequence[str] | Client | Recorder | None) -> Recorder:
         raise TypeError(f"wrap records to addresses, a Client or a Recorder, not {type(to).__qualname__}")
     graph = to if isinstance(to, Client) else Client(to)
     tls = graph._settings["verify"] if graph is to else None  # one from the environment is new each time
-    identity = (*graph._nodes.urls, *graph._settings["headers"].items(), *graph._timeouts, tls)
+    identity = (*graph._identity(), tls)
     return _shared.get(identity) or _shared.setdefault(identity, Recorder(graph))

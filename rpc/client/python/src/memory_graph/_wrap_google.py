@@ -7,7 +7,7 @@ from . import _json
 from ._capture import Capture, Target
 from ._recorder import log
 
-_MODEL_CALL = re.compile(r"([^/:]+):(?:streamG|g)enerateContent\b")
+_MODEL_CALL = re.compile(r"([^/:]+):(?:(?:streamG|g)enerateContent|(embedContent|batchEmbedContents))\b")
 _METHODS = ("request", "request_streamed", "async_request", "async_request_streamed")
 
 
@@ -38,7 +38,9 @@ class _Recording:
     ) -> Capture | None:
         try:
             match = _MODEL_CALL.search(path)
-            return Capture(self.target, _json.encode(request_dict), match[1]) if match else None
+            if not match:
+                return None
+            return Capture(self.target, _json.encode(request_dict), match[1], "embedding" if match[2] else "chat")
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None

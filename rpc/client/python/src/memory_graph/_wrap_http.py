@@ -4,11 +4,12 @@ import inspect
 import re
 from typing import Any
 
-from ._capture import Capture, Target
+from ._capture import Capture, Kind, Target
 from ._recorder import log
 
 _MODEL_CALL = re.compile(
-    r"(?:/chat/completions|/responses|/v1/messages|/models/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict)$"
+    r"(?:/chat/completions|/responses|/v1/messages|/models/(?!count-tokens)(?P<model>[^/:]+):(?:streamR|r)awPredict"
+    r"|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings))$"
 )
 
 
@@ -41,7 +42,10 @@ class _Recording:
     def _begin(self, request: Any) -> Capture | None:
         try:
             match = request.method == "POST" and _MODEL_CALL.search(request.url.path)
-            return Capture(self._target, request.content, match[1]) if match else None
+            if not match:
+                return None
+            kind: Kind = "embedding" if match["embedding"] else "compaction" if match["compaction"] else "chat"
+            return Capture(self._target, request.content, match["model"], kind)
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None

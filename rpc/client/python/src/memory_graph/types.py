@@ -14,6 +14,7 @@ class RecordedCall(TypedDict):
     prompt_id: str
     tool_invocation_ids: list[str]
     refused: list[dict[str, str]]
+    continuation_token: NotRequired[str]
 
 
 class Document(TypedDict, total=False):

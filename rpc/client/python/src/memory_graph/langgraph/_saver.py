@@ -20,11 +20,13 @@ from langgraph.checkpoint.base import (
 )
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
+from .. import _frameworks
 from .._calls import _post
 from .._errors import FailedPrecondition
 from ..types import Json
 from . import _records
 from ._blobs import Splitter
+from ._combine import PUT
 from ._io import Connection, Operation, Url, batches
 from ._records import Known, Part
 from ._runs import LATEST, Run, Runs
@@ -101,9 +103,10 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
     ) -> None:
         super().__init__(serde=serde)
         self._connection = Connection(url)
-        self._metadata = dict(metadata or {})
+        self._session_metadata = dict(metadata or {})  # wrapped clients read it from the config of a node
         self._cache = _records.Cache(cache_bytes)
         self._runs = Runs()
+        _frameworks.observe()
 
     def get_next_version(self, current: Any, channel: None) -> Any:
         if isinstance(current, str):  # the checkpoint was copied from another saver
@@ -118,9 +121,16 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         values = config["configurable"]
         return {
             "thread": _thread(values.get("thread_id")),
-            "session_metadata": self._metadata | dict(values.get("session_metadata") or {}),
+            "session_metadata": self._session_metadata | dict(values.get("session_metadata") or {}),
             "continues_from": _time_of(values.get("checkpoint_id")),
         }
+
+    def _session_of(self, config: RunnableConfig) -> Operation[str]:
+        """Return the id of a running node's session, which the run's first checkpoint may not have created yet."""
+        root = (config["configurable"].get("checkpoint_map") or {}).get("")
+        fields: Json = self._put_fields(config) | {"continues_from": _time_of(root)}
+        reply = yield _post(PUT, **fields, generation=self._run_of(config, LATEST).generation)
+        return str(reply["session_id"])
 
     def _run_of(self, config: RunnableConfig, *otherwise: str) -> Run:
         """Return the run of the checkpoint in a config or, in a subgraph, of the graphs around it."""
@@ -262,7 +272,7 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
 
     def _copy(self, source: str, target: str) -> Operation[None]:
         if _thread(source) != _thread(target):
-            fields = {"thread": _thread(target), "session_metadata": self._metadata}
+            fields = {"thread": _thread(target), "session_metadata": self._session_metadata}
             yield from _records.copy(self._cache, _thread(source), fields)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:

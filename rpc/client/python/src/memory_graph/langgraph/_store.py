@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from itertools import zip_longest
 from typing import Any
@@ -20,13 +21,16 @@ from langgraph.store.base import (
     TTLConfig,
 )
 
+from .. import _run
 from .._calls import _post
-from .._errors import ResourceExhausted
+from .._client import unless_sources_refused
+from .._errors import InvalidArgument, MemoryGraphError, ResourceExhausted
 from .._json import encode
 from .._recorder import log
 from .._retry import Request
 from ..types import Json
 from ._io import BATCH_ITEMS, Connection, Operation, Url, batches
+from ._saver import MemoryGraphSaver
 
 Namespace = tuple[str, ...]
 _QUERY_CHARS = 16_000
@@ -45,10 +49,40 @@ def _item(memory: Json) -> Json:
     }
 
 
+def _read(path: str, **fields: Any) -> Operation[Any]:
+    """Name the current session, so that the server links its calls to the items that they contain."""
+    if key := _run.call_fields({}, _run.current()).get("session_key"):
+        try:
+            return (yield _post(path, **fields, session_key=key))
+        except InvalidArgument as error:  # the server is older, or the key too long
+            if error.field != "session_key":
+                raise
+    return (yield _post(path, **fields))
+
+
+def _thread_session(run: _run.Run, connection: Connection) -> Operation[list[str]]:
+    """Return the session of a run's thread, as the source of a put that no recorded call came before."""
+    saver = ((run.config or {}).get("configurable") or {}).get("__pregel_checkpointer")
+    with suppress(MemoryGraphError):
+        if isinstance(saver, MemoryGraphSaver) and saver._connection.cluster == connection.cluster:
+            return [(yield from saver._session_of(run.config))]
+    return []
+
+
+def _write(changes: list[tuple[str, Json]], sources: list[str]) -> Operation[None]:
+    lists: Json = {name: [entry for kind, entry in changes if kind == name] for name in dict(changes)}
+    if sources and "puts" in lists:
+        derived: Json = lists | {"puts": [put | {"source_ids": sources} for put in lists["puts"]]}
+        with unless_sources_refused():
+            yield _post("/v1/memories/batch", **derived)
+            return
+    yield _post("/v1/memories/batch", **lists)
+
+
 def _get(ops: Sequence[GetOp]) -> Operation[dict[tuple[Namespace, str], Json]]:
     try:
         refs = [{"namespace": op.namespace, "key": op.key} for op in ops]
-        reply = yield _post("/v1/memories/batch-get", refs=refs)
+        reply = yield from _read("/v1/memories/batch-get", refs=refs)
         return {(tuple(memory["namespace"]), memory["key"]): memory for memory in reply["memories"]}
     except ResourceExhausted as error:
         if len(ops) == 1 or not error.reason.endswith("TOO_LARGE"):
@@ -59,7 +93,7 @@ def _get(ops: Sequence[GetOp]) -> Operation[dict[tuple[Namespace, str], Json]]:
 def _list(count: int, offset: int = 0, **fields: Any) -> Operation[list[Json]]:
     found: list[Json] = []
     while len(found) < count:
-        reply = yield _post("/v1/memories/search", limit=min(count, BATCH_ITEMS), offset=offset, **fields)
+        reply = yield from _read("/v1/memories/search", limit=min(count, BATCH_ITEMS), offset=offset, **fields)
         found += reply["memories"]
         for warning in reply["warnings"]:
             log.warning("memory_graph: %s", warning)
@@ -110,6 +144,8 @@ class MemoryGraphStore(BaseStore):
 
     `url` is addresses, or a Client for credentials and TLS. `metadata` is stored with every item; as a function of the
     namespace, such as `lambda namespace: {"user": namespace[1]}`, it lets the erasure of a subject find their items.
+    An item that a run puts has the run's latest recorded call, or else its session, as its source, and is erased with
+    that session. For items that users share, pass `link_sources=False`.
     """
 
     supports_ttl = True
@@ -120,16 +156,26 @@ class MemoryGraphStore(BaseStore):
         *,
         metadata: Mapping[str, str] | Callable[[Namespace], Mapping[str, str]] | None = None,
         ttl: TTLConfig | None = None,
+        link_sources: bool = True,
     ) -> None:
         self._connection, self._metadata, self.ttl_config = Connection(url), metadata, ttl
+        self._link_sources = link_sources
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
-        return self._connection.run(self._batch(list(ops)))
+        ops = list(ops)
+        run = self._source_run(ops)
+        return self._connection.run(self._batch(ops, run, run.trail().sources() if run else []))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
-        return await self._connection.arun(self._batch(list(ops)))
+        ops = list(ops)
+        run = self._source_run(ops)
+        return await self._connection.arun(self._batch(ops, run, await run.trail().asources() if run else []))
 
-    def _batch(self, ops: list[Op]) -> Operation[list[Result]]:
+    def _source_run(self, ops: list[Op]) -> _run.Run | None:
+        puts = any(isinstance(op, PutOp) and op.value is not None for op in ops)
+        return _run.current() if puts and self._link_sources else None
+
+    def _batch(self, ops: list[Op], run: _run.Run | None, sources: list[str]) -> Operation[list[Result]]:
         """As in LangGraph's own stores, every read sees the state before the batch, and the last put of a key wins."""
         puts = {(tuple(op.namespace), op.key): op for op in ops if isinstance(op, PutOp)}
         changes = {address: self._change(op) for address, op in puts.items() if op.key or op.value is not None}
@@ -155,9 +201,10 @@ class MemoryGraphStore(BaseStore):
                 if memory["ttl_seconds"] and getattr(op, "refresh_ttl", False):
                     address = (tuple(memory["namespace"]), memory["key"])
                     changes.setdefault(address, ("refreshes", {"namespace": address[0], "key": address[1]}))
+        if run and not sources:
+            sources = yield from _thread_session(run, self._connection)
         for batch in batches(changes.values(), lambda change: len(encode(change))):
-            lists: Json = {name: [entry for kind, entry in batch if kind == name] for name in dict(batch)}
-            yield _post("/v1/memories/batch", **lists)
+            yield from _write(batch, sources)
         return results
 
     def _change(self, op: PutOp) -> tuple[str, Json]:

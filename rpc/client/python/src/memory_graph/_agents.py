@@ -1,0 +1,157 @@
+"""Observes the runs of the OpenAI Agents SDK. Importing it wraps the runner, because the SDK has no global hooks.
+
+Its tracing cannot serve: applications switch that off, or replace its processors.
+"""
+
+import functools
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from typing import Any
+
+import agents
+from agents.lifecycle import RunHooksBase
+from agents.run import AgentRunner
+from agents.util import _error_tracing
+
+from . import _blocks, _langchain_state, _run, _scope
+from ._recorder import log
+
+_MAX_SESSION_WRAPPERS = 8
+_OBSERVED = frozenset({"on_agent_start", "on_llm_start", "on_tool_start", "on_tool_end"})
+
+
+class _Observer:
+    """Has a method for each name in _OBSERVED."""
+
+    def __init__(self, run: _run.Run) -> None:
+        self._run = run
+        self._tools: dict[int, tuple[str, float]] = {}  # by the identity of the tool's span
+
+    def on_agent_start(self, _context: Any, agent: Any, *_: Any) -> None:
+        self._run.agent = agent.name
+
+    def on_llm_start(self, _context: Any, agent: Any, *_: Any) -> None:
+        self._run.agent, self._run.handoffs = agent.name, dict(map(_handoff, agent.handoffs))
+
+    def on_tool_start(self, context: Any, *_: Any) -> None:
+        if tool_call_id := getattr(context, "tool_call_id", None):
+            self._tools[id(agents.get_current_span())] = (tool_call_id, time.time())
+
+    def on_tool_end(self, _context: Any, _agent: Any, tool: Any, result: Any) -> None:
+        self._run.trail().retrieved(result)
+        if begun := self._tools.pop(id(agents.get_current_span()), None):
+            timeout = getattr(tool, "timeout_seconds", None)  # the SDK marks no span when a tool times out
+            self._run.trail().tool_ran(*begun, str(result), failed=bool(timeout and time.time() - begun[1] >= timeout))
+
+    def span_failed(self, span: Any, error: Any) -> None:
+        if tool := self._tools.pop(id(span), None):
+            detail = (error.get("data") or {}).get("error")
+            self._run.trail().tool_ran(*tool, ": ".join(filter(None, (error["message"], detail))), failed=True)
+
+
+_observer: ContextVar[_Observer | None] = ContextVar("memory_graph_agents_observer", default=None)
+
+
+def _handoff(target: Any) -> tuple[str, str]:
+    if isinstance(target, agents.Handoff):
+        return target.tool_name, target.agent_name
+    return _default_tool_name(target.name), target.name
+
+
+@functools.lru_cache(maxsize=1024)
+def _default_tool_name(agent: str) -> str:
+    """It is cached because the SDK logs a warning each time for some names."""
+    return str(agents.Handoff.default_tool_name(agents.Agent(agent)))
+
+
+@contextmanager
+def _never_raising() -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        log.warning("memory_graph: a step of an agent's run is not recorded", exc_info=True)
+
+
+class _Hooks(agents.RunHooks):  # type: ignore[misc]
+    """Passes every hook on to the application's hooks, and some to the observer first."""
+
+    def __init__(self, observer: _Observer, inner: Any) -> None:
+        for name in filter(lambda name: name.startswith("on_"), dir(agents.RunHooks)):
+            hook = getattr(inner, name)
+            setattr(self, name, functools.partial(_both, getattr(observer, name), hook) if name in _OBSERVED else hook)
+
+
+async def _both(observe: Any, hook: Any, *args: Any, **kwargs: Any) -> None:
+    with _never_raising():
+        observe(*args, *kwargs.values())
+    await hook(*args, **kwargs)
+
+
+def _session_fields(session: Any) -> _scope.Fields:
+    """Return the key and the metadata of a session, which may wrap another one to compact or encrypt it."""
+    inner = session
+    for _ in range(_MAX_SESSION_WRAPPERS):
+        if isinstance(metadata := getattr(inner, "_session_metadata", None), dict):
+            return _scope.fields(inner.session_id, metadata)
+        inner = getattr(inner, "underlying_session", None)
+    with suppress(Exception):  # OpenAIConversationsSession has no id before its first use
+        return _scope.fields(session.session_id or None, None)
+    return {}
+
+
+@contextmanager
+def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
+    """Make a new run current, and add its hooks to the runner's options."""
+    run = _run.Run({}, {}, handoffs={}, config=_langchain_state.config())
+    observer = _Observer(run)
+    with _never_raising():
+        if outer := _run.current():
+            run.fields, run.trails = outer.fields, outer.trails
+        if options.get("session") is not None:
+            run.fields = _session_fields(options["session"])
+        if isinstance(hooks := options.get("hooks") or agents.RunHooks(), RunHooksBase):  # else the SDK raises
+            options["hooks"] = _Hooks(observer, hooks)
+    tokens = _run.agents_run.set(run), _observer.set(observer)
+    try:
+        with _blocks.pinned():
+            yield run
+    finally:
+        with suppress(ValueError):  # the garbage collector closes an abandoned run in any context
+            _run.agents_run.reset(tokens[0])
+            _observer.reset(tokens[1])
+
+
+def _install() -> None:
+    run, run_streamed, attach_error = AgentRunner.run, AgentRunner.run_streamed, _error_tracing.attach_error_to_span
+
+    @functools.wraps(run)
+    async def observed_run(*args: Any, **options: Any) -> Any:
+        with _observing(options) as current:
+            try:
+                return await run(*args, **options)
+            finally:
+                current.ended = True
+                del args, options  # the SDK keeps inputs out of the tracebacks of some errors
+
+    @functools.wraps(run_streamed)
+    def observed_run_streamed(*args: Any, **options: Any) -> Any:
+        with _observing(options) as current:
+            result = run_streamed(*args, **options)
+        with _never_raising():
+            result.run_loop_task.add_done_callback(lambda _: setattr(current, "ended", True))
+        return result
+
+    @functools.wraps(attach_error)
+    def observed_attach_error(span: Any, error: Any) -> None:
+        if observer := _observer.get():
+            with _never_raising():
+                observer.span_failed(span, error)
+        attach_error(span, error)
+
+    AgentRunner.run, AgentRunner.run_streamed = observed_run, observed_run_streamed
+    _error_tracing.attach_error_to_span = observed_attach_error
+
+
+_install()

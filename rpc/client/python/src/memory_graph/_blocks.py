@@ -1,0 +1,216 @@
+"""memory_graph.session, and which of its blocks applies to the running code.
+
+A context variable alone is wrong for a block in a generator. It leaks to the consumer at each `yield`, and is lost if
+the next step runs in another context, as in a FastAPI stream. So such a block belongs to the frame of its generator:
+
+- It applies while that frame is on the stack.
+- A task keeps the block that applied when it was created. A task factory pins it in the task's context.
+- A thread with a copy of the context gets it only while the generator is not suspended at a `yield`.
+"""
+
+import asyncio
+import dis
+import inspect
+import sys
+import threading
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar, Token
+from types import FrameType
+from typing import Any
+
+from . import _langchain_state, _scope
+
+_GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+_ENTER = ("__enter__", "__aenter__")
+_FIXTURE_MODULES = ("_pytest.", "pytest_asyncio.")
+_RESUME, _SEND = dis.opmap["RESUME"], dis.opmap["SEND"]
+_AFTER_AWAIT = 3  # the low two bits of the argument of RESUME
+
+
+class Block:
+    """One `with session(…)`. Its fields include those of the blocks around it."""
+
+    def __init__(self, fields: _scope.Fields, outer: "Block | None", generator: FrameType | None = None) -> None:
+        self.fields: _scope.Fields = _scope.merge(outer.fields if outer else {}, fields)
+        self.outer, self.generator, self.in_generator = outer, generator, generator is not None
+        self.thread = threading.get_ident()
+        self.revoked = False  # copies of the context no longer have it
+
+    def is_within(self, other: "Block") -> bool:
+        block: Block | None = self
+        while block is not None and block is not other:
+            block = block.outer
+        return block is not None
+
+    def applies_by_context(self) -> bool:
+        if not self.in_generator:
+            return not self.revoked
+        frame = self.generator
+        return frame is not None and self.thread != threading.get_ident() and _is_executing(frame)
+
+
+# The blocks that were entered in this context, or before it was copied, oldest first.
+_entered: ContextVar[tuple[Block, ...]] = ContextVar("memory_graph_session", default=())
+# The open blocks of each generator, oldest first.
+_in_generators: dict[FrameType, tuple[Block, ...]] = {}
+
+
+def _is_executing(generator: FrameType) -> bool:
+    """Report whether a generator is running or awaiting, as opposed to suspended at a `yield`."""
+    if generator.f_back is not None:
+        return True
+    code, at = generator.f_code.co_code, generator.f_lasti
+    at += 0 if code[at] == _RESUME else 2  # Python versions differ in which of the two instructions is the last
+    return code[at : at + 1] == bytes([_RESUME]) and code[at + 1] & 3 == _AFTER_AWAIT
+
+
+def _is_in_yield_from(frame: FrameType) -> bool:
+    executed = frame.f_code.co_code[: frame.f_lasti + 1 : 2].rstrip(b"\0")  # without the inline cache of the last one
+    return bool(frame.f_code.co_flags & inspect.CO_GENERATOR) and executed.endswith(bytes([_SEND]))
+
+
+def _is_context_manager(generator: FrameType) -> bool:
+    """Report whether the `yield` of a generator stands for the body of a `with` statement or of a test."""
+    driver = generator.f_back
+    while driver and _is_in_yield_from(driver):
+        driver = driver.f_back
+    if driver is None:
+        return False
+    return driver.f_code.co_name in _ENTER or str(driver.f_globals.get("__name__")).startswith(_FIXTURE_MODULES)
+
+
+def _owning_generator(frame: FrameType | None) -> FrameType | None:
+    """Return the generator that has the `with` statement, behind any context managers that wrap the block."""
+    while frame is not None:
+        if frame.f_code.co_flags & _GENERATOR:
+            if not _is_context_manager(frame):
+                return frame
+        elif frame.f_code.co_name not in _ENTER and frame.f_globals.get("__name__") != "contextlib":
+            return None
+        frame = frame.f_back
+    return None
+
+
+def _on_stack() -> Block | None:
+    frame: FrameType | None = sys._getframe(1) if _in_generators else None
+    while frame is not None:
+        if blocks := _in_generators.get(frame):
+            return blocks[-1]
+        frame = frame.f_back
+    return None
+
+
+def _of_langchain_run() -> Block | None:
+    run = _langchain_state.observed(_langchain_state.config())
+    return run.block if run and not run.ended else None
+
+
+def current() -> Block | None:
+    """Return the innermost block."""
+    candidates, has_plain = [], False
+    for block in reversed(_entered.get()):
+        if block.applies_by_context() and (block.in_generator or not has_plain):
+            candidates.append(block)
+            has_plain |= not block.in_generator
+            if block.thread == threading.get_ident():  # no generator of another thread can be inside it
+                break
+    if owner := _on_stack() or _of_langchain_run():
+        return next((block for block in candidates if block.is_within(owner)), owner)
+    # Of two unrelated blocks either may be another user's.
+    return candidates[0] if candidates and all(map(candidates[0].is_within, candidates)) else None
+
+
+def of_generator() -> Block | None:
+    """Return the innermost block if other threads could not rely on a copy of the context to find it."""
+    return current() if _in_generators else None
+
+
+@contextmanager
+def pinned() -> Iterator[None]:
+    """Make the innermost block, or the lack of one, hold for all copies of the context that are taken meanwhile."""
+    token = _entered.set(_pin())
+    try:
+        yield
+    finally:
+        with suppress(ValueError):  # the garbage collector closes an abandoned coroutine in any context
+            _entered.reset(token)
+
+
+def _pin() -> tuple[Block, ...]:
+    block = current()
+    return () if block is None else (Block({}, block) if block.in_generator else block,)
+
+
+class _TaskFactory:
+    def __init__(self, inner: Any) -> None:
+        self._inner = inner or (lambda loop, coroutine, **options: asyncio.Task(coroutine, loop=loop, **options))
+        for name in ("__code__", "__closure__"):  # AnyIO must bypass the eager task factory, and finds it by these
+            setattr(self, name, getattr(inner, name, None))
+
+    def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> Any:
+        given = options.get("context")
+        if _in_generators and given is None:
+            with pinned():
+                return self._inner(loop, coroutine, **options)
+        if _in_generators and loop.is_running() and given and given.get(_entered) is _entered.get():
+            with suppress(RuntimeError):  # it is the creator's own context, not a copy
+                given.run(_entered.set, _pin())
+        return self._inner(loop, coroutine, **options)
+
+
+def _pin_in_new_tasks() -> None:
+    loop = asyncio._get_running_loop()
+    if loop is not None and not isinstance(factory := loop.get_task_factory(), _TaskFactory):
+        loop.set_task_factory(_TaskFactory(factory))
+
+
+def _open(block: Block) -> Token[tuple[Block, ...]]:
+    if frame := block.generator:
+        _in_generators[frame] = (*_in_generators.get(frame, ()), block)
+        _pin_in_new_tasks()
+    return _entered.set((*(other for other in _entered.get() if not other.revoked), block))
+
+
+def _close(block: Block, token: Token[tuple[Block, ...]]) -> None:
+    if frame := block.generator:
+        block.generator, block.revoked = None, True
+        if rest := tuple(other for other in _in_generators[frame] if other is not block):
+            _in_generators[frame] = rest
+        else:
+            del _in_generators[frame]
+    rest = tuple(other for other in _entered.get() if other is not block)
+    try:
+        _entered.reset(token)
+    except ValueError:  # it ends in another context, and the one that it began in would keep it for ever
+        block.revoked = True
+    _entered.set(rest)
+
+
+@contextmanager
+def session(
+    key: object = None,
+    *,
+    metadata: Mapping[str, object] | None = None,
+    agent: str | None = None,
+    memory_ids: Sequence[str] | None = None,
+    documents: _scope.Documents | None = None,
+    environment: str | None = None,
+    release: str | None = None,
+    tags: str | Iterable[str] | None = None,
+) -> Iterator[None]:
+    """Record the calls of wrapped clients that begin in this block in the session with this key.
+
+    `metadata` is added to the session, `agent` names the caller, and `memory_ids` are those of a recall whose text is
+    in the prompt. `documents` are those that were retrieved for the calls. Blocks nest, and their `tags` add up. Tasks
+    that the block creates inherit it, but threads do not. In a generator it applies to the generator's code only.
+    """
+    ids = None if memory_ids is None else list(memory_ids)
+    others = _scope.labels(environment, release, tags) | {"documents": _scope.copy_documents(documents)}
+    fields = _scope.fields(key, metadata, agent=agent, memory_ids=ids, **others)
+    block = Block(fields, current(), _owning_generator(sys._getframe(1)))
+    token = _open(block)
+    try:
+        yield
+    finally:
+        _close(block, token)

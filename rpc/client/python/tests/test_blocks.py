@@ -1,0 +1,266 @@
+"""Which session block a call belongs to, in generators, tasks and threads. The calls are collected, not sent."""
+
+import asyncio
+import contextvars
+import gc
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+
+import httpx2
+import openai
+import pytest
+import servers
+from fastapi import Depends, FastAPI
+from fastapi.responses import StreamingResponse
+from fastapi.testclient import TestClient
+from langgraph.config import get_stream_writer
+from langgraph.graph import START, MessagesState, StateGraph
+
+import memory_graph
+from memory_graph import session
+
+
+class Collector(memory_graph.Recorder):
+    def _submit(self, entry):
+        submitted.fields = entry.build()
+
+
+submitted = threading.local()
+http = httpx2.Client(transport=httpx2.MockTransport(lambda _: httpx2.Response(200, json=servers.chat("c")[0])))
+sdk = openai.OpenAI(api_key="none", base_url="http://127.0.0.1:1", http_client=http)
+client = memory_graph.wrap(sdk, Collector(memory_graph.Client("127.0.0.1:1")))
+
+
+def call():
+    """Make a call, and return its session."""
+    client.chat.completions.create(model="m", messages=[{"role": "user", "content": "Hi"}])
+    key = submitted.fields.get("session_key")
+    assert submitted.fields.get("session_metadata", {}).get("user", key) == key
+    return key
+
+
+def of(user):
+    return session(user, metadata={"user": user})
+
+
+def in_thread():
+    with ThreadPoolExecutor() as pool:
+        return pool.submit(contextvars.copy_context().run, call).result()
+
+
+def stream(user, step=call):
+    with of(user):
+        while True:
+            yield step()
+
+
+async def acall():
+    await asyncio.sleep(0)
+    return call()
+
+
+async def astream(user, step=acall):
+    with of(user):
+        while True:
+            yield await step()
+
+
+@pytest.mark.parametrize("step", [call, in_thread, lambda: asyncio.run(acall())])
+def test_overlapping_and_abandoned_generators(step):
+    ada, bob = stream("ada", step), stream("bob", step)
+    assert [next(ada), step(), next(bob), step(), next(ada), next(bob)] == ["ada", None, "bob", None, "ada", "bob"]
+    ada.close()
+    assert (step(), next(bob)) == (None, "bob")
+    del bob
+    gc.collect()
+    assert step() is None and not memory_graph._blocks._in_generators
+
+
+def in_task(context=None):
+    return asyncio.create_task(acall(), context=context)
+
+
+@pytest.mark.parametrize(
+    "step", [acall, in_task, lambda: in_task(contextvars.copy_context()), lambda: asyncio.to_thread(call)]
+)
+def test_overlapping_and_abandoned_async_generators(step):
+    async def main():
+        ada, bob = astream("ada", step), astream("bob", step)
+        assert [await anext(ada), await step(), await anext(bob), await step()] == ["ada", None, "bob", None]
+        assert [await anext(ada), await anext(bob)] == ["ada", "bob"]
+        await ada.aclose()
+        del bob
+        assert await step() is None
+
+    asyncio.run(main())
+    assert not memory_graph._blocks._in_generators
+
+
+def test_the_consumer_stays_outside_while_another_task_advances_the_generator():
+    async def main():
+        ada, bob = astream("ada"), astream("bob")
+        await anext(ada), await anext(bob)
+        assert await asyncio.gather(anext(ada), acall(), anext(bob), acall()) == ["ada", None, "bob", None]
+
+    asyncio.run(main())
+
+
+def test_a_task_keeps_the_block_while_its_generator_is_suspended_and_after_it():
+    async def start(go):
+        async def later():
+            await go.wait()
+            return call()
+
+        with of("ada"):
+            yield asyncio.create_task(later())
+            yield asyncio.create_task(later())
+
+    async def main():
+        first = asyncio.Event()
+        tasks = start(first)
+        task = await anext(tasks)
+        first.set()
+        assert await task == "ada"
+        (task,) = [task async for task in tasks]
+        assert await task == "ada"
+
+    asyncio.run(main())
+
+
+def test_a_generator_and_its_consumer_keep_their_own_blocks():
+    def nested():
+        with session(agent="writer"):
+            return call()
+
+    ada = stream("ada", nested)
+    next(ada)
+    with of("bob"):
+        assert [next(ada), call(), next(stream("eve")), call()] == ["ada", "bob", "eve", "bob"]
+        with ThreadPoolExecutor() as pool:
+            assert [pool.submit(next, ada).result(), pool.submit(call).result()] == ["ada", None]
+        ada.close()
+        assert call() == "bob"
+    assert call() is None
+
+
+def test_a_thread_that_could_belong_to_either_has_no_session():
+    ada = stream("ada", in_thread)
+    next(ada)
+    with of("bob"):
+        assert next(ada) is None
+
+
+@contextmanager
+def wrapper(user):
+    with of(user):
+        yield
+
+
+@contextmanager
+def delegating(user):
+    yield from wrapper.__wrapped__(user)
+
+
+class Wrapper(ExitStack):
+    def __init__(self, user):
+        super().__init__()
+        self.user = user
+
+    def __enter__(self):
+        self.enter_context(of(self.user))
+
+
+@pytest.mark.parametrize("manager", [wrapper, delegating, Wrapper])
+def test_a_block_inside_a_context_manager_applies_to_its_body(manager):
+    def generator():
+        with manager("bob"):
+            yield call()
+            yield call()
+
+    with manager("ada"):
+        assert call() == "ada"
+    bob = generator()
+    assert [next(bob), call(), contextvars.Context().run(next, bob)] == ["bob", None, "bob"]
+
+
+@pytest.fixture
+def block():
+    with of("ada"):
+        yield
+
+
+def test_a_block_in_a_fixture_or_a_decorator(block):
+    assert (call(), of("bob")(call)(), call()) == ("ada", "bob", "ada")
+
+
+def test_a_block_that_ends_in_another_context_ends_in_its_own():
+    stack = ExitStack()
+    (lambda: stack.enter_context(of("ada")))()
+    contextvars.copy_context().run(stack.close)
+    assert call() is None
+
+
+def test_the_nodes_of_a_graph_keep_the_block_while_its_generator_is_suspended():
+    resumed = threading.Event()
+
+    def node(_):
+        get_stream_writer()("begun")
+        assert resumed.wait(120)
+        with of("eve"):
+            inner = call()
+        get_stream_writer()([call(), inner])
+
+    def events():
+        with of("ada"):
+            yield
+            app = StateGraph(MessagesState).add_node(node).add_edge(START, "node").compile()
+            yield from app.stream({"messages": []}, stream_mode="custom")
+
+    ada = events()
+    contextvars.Context().run(next, ada)
+    assert next(ada) == "begun"
+    resumed.set()
+    assert (call(), list(ada)) == (None, [["ada", "eve"]])
+
+
+def test_fastapi_streams_and_dependencies():
+    app = FastAPI()
+    builder = StateGraph(MessagesState).add_node("one", lambda _: {"messages": [str(call())]})
+    builder.add_node("two", lambda _: {"messages": [str(call())]}).add_edge(START, "one").add_edge(START, "two")
+
+    @asynccontextmanager
+    async def awrapper(user):
+        with of(user):
+            yield
+
+    async def dependency(user: str):
+        async with awrapper(user):
+            yield
+
+    @app.get("/sync/{user}")
+    def sync(user: str):
+        def parts():
+            with of(user):
+                yield call()
+                yield call()
+                yield from (message.text for message in builder.compile().invoke({"messages": []})["messages"])
+
+        return StreamingResponse(parts())
+
+    @app.get("/async/{user}")
+    def asynchronous(user: str):
+        async def parts():
+            with of(user):
+                for _ in range(4):
+                    yield await acall()
+
+        return StreamingResponse(parts())
+
+    @app.get("/dependency/{user}", dependencies=[Depends(dependency)])
+    def dependent():
+        return StreamingResponse(call() for _ in range(4))
+
+    paths = [f"/{kind}/user{number}" for number in range(4) for kind in ("sync", "async", "dependency")]
+    with TestClient(app) as browser, ThreadPoolExecutor(len(paths)) as pool:
+        assert [reply.text for reply in pool.map(browser.get, paths)] == [path[-5:] * 4 for path in paths]
