@@ -140,7 +140,7 @@ func (p protocol) replay(b *testing.B, before, measured [][]modelCall) {
 	calls := len(slices.Concat(measured...))
 	compare(b, servers, calls, len(wire), func(s benchServer, round int) { send(s, wire[round]) })
 	for _, s := range servers {
-		usage := must[*pb.GetUsageResponse](b)(graphgrpc.NewUsageServiceClient(s.conn).GetUsage(b.Context(), &pb.GetUsageRequest{}))
+		usage := must[*pb.UsageResponse](b)(graphgrpc.NewUsageServiceClient(s.conn).Usage(b.Context(), &pb.UsageRequest{}))
 		if got, want := usage.GetTotal().GetPromptTokens(), int64(promptTokens*(calls+len(slices.Concat(before...)))); got != want {
 			b.Fatalf("usage counts %d prompt tokens, want %d", got, want)
 		}
@@ -230,7 +230,7 @@ type cost struct{ seconds, objects, bytes float64 }
 // cost first waits until the search and usage indexes are current.
 func (s benchServer) cost(b *testing.B) cost {
 	must[*pb.SearchResponse](b)(graphgrpc.NewSearchServiceClient(s.conn).Search(b.Context(), &pb.SearchRequest{Q: "zzzz"}))
-	must[*pb.GetUsageResponse](b)(graphgrpc.NewUsageServiceClient(s.conn).GetUsage(b.Context(), &pb.GetUsageRequest{}))
+	must[*pb.UsageResponse](b)(graphgrpc.NewUsageServiceClient(s.conn).Usage(b.Context(), &pb.UsageRequest{}))
 	page := must[[]byte](b)(get(b.Context(), "http://"+s.node.MetricsAddress()+"/metrics"))
 	metric := func(name string) float64 {
 		match := regexp.MustCompile(`(?m)^` + name + ` (\S+)$`).FindSubmatch(page)
