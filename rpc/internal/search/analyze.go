@@ -11,36 +11,38 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// A term is the hash of a folded and stemmed word, or of a label, in the high termBytes. The index stores no text. Among
-// 100 million distinct words, a query's word is mistaken for another once in three million times.
-type term uint64
-
-const termBytes = 6
-
-func newTerm[T string | []byte](s T) term { return term(hashOf(s) &^ (1<<(64-8*termBytes) - 1)) }
-
-// hashOf is FNV-1a with a final mix, because the high bits choose a term's page.
-func hashOf[T string | []byte](s T) uint64 {
-	h := uint64(14695981039346656037)
-	for i := range len(s) {
-		h = (h ^ uint64(s[i])) * 1099511628211
-	}
-	h = (h ^ h>>32) * 0xd6e8feb86659fd93
-	return h ^ h>>32
-}
-
 // A token is a term at a range of bytes.
 type token struct {
 	term       term
 	start, end int
 	// span is 0 for a part: a word, a piece of an identifier, or one character of a script without spaces. A whole
 	// identifier, or a pair of such characters, comes just before its parts, and span is their number.
+	// It is extraSpan for a further term of a word.
 	span int
 	// stop marks a stop word, and character a token of a script without spaces.
 	stop, character bool
+	traits          traits
 }
 
-// Limits of analysis, in bytes. Longer words and identifiers are still terms, but are not stemmed, split at capitals or
+const extraSpan = -1
+
+// traits are the properties of a word as it is written. They fit into the bits that a term leaves free.
+type traits uint8
+
+const (
+	// stopTrait marks a function word of English, or of a script other than Latin.
+	stopTrait traits = 1 << iota
+	// englishTrait and foreignTrait mark a function word that shows a text to be English, or not to be.
+	englishTrait
+	foreignTrait
+	// latinTrait and scriptTrait mark a word that can be stemmed: of Latin letters, or of another script with a stemmer.
+	latinTrait
+	scriptTrait
+	// mixedTrait marks a word or identifier that has both digits and other characters.
+	mixedTrait
+)
+
+// Limits of analysis. Longer words and identifiers are still terms, but are not stemmed, split at capitals or
 // kept whole, respectively.
 const (
 	maxStemmed    = 40
@@ -58,7 +60,7 @@ type analyzer struct {
 
 type cachedWord struct {
 	written uint64
-	// term has its lowest bit set for a stop word.
+	// term has the traits in its lowest byte.
 	term term
 }
 
@@ -234,9 +236,13 @@ func (a *analyzer) characters(text string, start int, emit func(token)) int {
 	for end := characterEnd(start); end > start; {
 		next := characterEnd(end)
 		if next > end {
-			emit(token{term: a.token(text, start, next).term, start: start, end: next, span: 2, character: true})
+			pair := a.token(text, start, next)
+			pair.span, pair.character = 2, true
+			emit(pair)
 		}
-		emit(token{term: a.token(text, start, end).term, start: start, end: end, character: true})
+		single := a.token(text, start, end)
+		single.character = true
+		emit(single)
 		start, end = end, next
 	}
 	return start
@@ -246,48 +252,103 @@ func (a *analyzer) token(text string, start, end int) token {
 	written := hashOf(text[start:end])
 	w := &a.cache[uint16(written)]
 	if w.written != written {
-		t, stop := a.termOf(text[start:end])
-		*w = (cachedWord{written, t})
-		if stop {
-			w.term |= 1
-		}
+		t, of := a.termOf(text[start:end])
+		*w = cachedWord{written, t | term(of)}
 	}
-	return token{term: w.term &^ 1, start: start, end: end, stop: w.term&1 != 0}
+	of := traits(w.term)
+	return token{term: w.term & termMask, start: start, end: end, stop: of&stopTrait != 0, traits: of}
 }
 
-// termOf folds and stems a word. It drops the separators of an identifier, so get_weather is getWeather, except between
-// digits, so 3.14 is not 314.
-func (a *analyzer) termOf(word string) (t term, stop bool) {
-	if strings.ContainsFunc(word, func(r rune) bool { return r >= utf8.RuneSelf }) {
+func isASCII(s string) bool {
+	for i := range len(s) {
+		if s[i] >= utf8.RuneSelf {
+			return false
+		}
+	}
+	return true
+}
+
+func isDigit(b byte) bool { return b-'0' < 10 }
+
+// fold removes case, width and accents. It drops the separators of an identifier, so get_weather is getWeather, except
+// between digits, so 3.14 is not 314. The result is valid until the next call.
+func (a *analyzer) fold(word string) []byte {
+	if !isASCII(word) {
 		word = foldUnicode(word)
 	}
-	folded, letters := a.folded[:0], true
+	a.folded = a.folded[:0]
 	for i := range len(word) {
 		b := word[i]
 		if b-'A' < 26 {
 			b += 'a' - 'A'
 		}
-		if b == '_' || b == '-' || b == '.' || b == '@' {
-			if i == 0 || i+1 == len(word) || word[i-1]-'0' >= 10 || word[i+1]-'0' >= 10 {
-				continue
-			}
+		separates := b == '_' || b == '-' || b == '.' || b == '@'
+		if !separates || i > 0 && i+1 < len(word) && isDigit(word[i-1]) && isDigit(word[i+1]) {
+			a.folded = append(a.folded, b)
 		}
-		folded, letters = append(folded, b), letters && b-'a' < 26
 	}
-	a.folded = folded
-	if !letters || len(folded) == 0 || len(folded) > maxStemmed {
-		return newTerm(folded), false
+	return a.folded
+}
+
+// termOf folds a word, and stems it as English.
+func (a *analyzer) termOf(word string) (term, traits) {
+	folded, letters, digits := a.fold(word), 0, 0
+	for _, b := range folded {
+		if b-'a' < 26 {
+			letters++
+		} else if isDigit(b) {
+			digits++
+		}
 	}
-	stop = stopWords[string(folded)]
+	switch {
+	case digits > 0 && digits < len(word):
+		return wordTerm(folded, 0), mixedTrait
+	case digits > 0, len(folded) == 0, utf8.RuneCount(folded) > maxStemmed:
+		return wordTerm(folded, 0), 0
+	case letters < len(folded) && scriptLanguage(word) != 0:
+		return wordTerm(folded, 0), functionTraits(word) | scriptTrait
+	case letters < len(folded):
+		return wordTerm(folded, 0), functionTraits(word)
+	}
+	of := functionTraits(word) | latinTrait
 	if base, ok := irregular[string(folded)]; ok {
 		folded = append(folded[:0], base...)
 	}
 	if strings.IndexByte(suffixEnds, folded[len(folded)-1]) < 0 {
-		return newTerm(folded), stop
+		return wordTerm(folded, 0), of
 	}
 	env := snowballstem.NewEnv(string(folded))
 	english.Stem(env)
-	return newTerm(env.Current()), stop
+	return wordTerm(env.Current(), 0), of
+}
+
+// allTerms calls emit with the tokens of a text and, in no particular order, with its further terms: the stems in its
+// language.
+func (a *analyzer) allTerms(text string, emit func(token)) {
+	var d detector
+	joinedUntil := 0
+	a.tokens(text, func(t token) {
+		emit(t)
+		if t.span > 0 {
+			joinedUntil = t.end
+		} else if t.end > joinedUntil {
+			d.add(text, t)
+		}
+	})
+	set := d.stemming(text)
+	if set == 0 && !d.otherScript {
+		return
+	}
+	var stems []term
+	a.tokens(text, func(t token) {
+		if t.span != 0 {
+			return
+		}
+		stems = a.stems(stems[:0], text[t.start:t.end], t.traits, set)
+		for _, stem := range stems {
+			emit(token{term: stem, start: t.start, end: t.end, span: extraSpan})
+		}
+	})
 }
 
 // suffixEnds are the last letters of the suffixes that the stemmer knows. It leaves all other words unchanged.

@@ -80,7 +80,9 @@ func Coverage(rows *derived.Reader, q string) (func(name, text string) float64, 
 		if text != "" {
 			text = unescapeJSON(text)
 		}
-		a.tokens(name+" "+text, func(t token) { has[t.term] = true })
+		for _, field := range []string{name, text} {
+			a.allTerms(field, func(t token) { has[t.term] = true })
+		}
 		for _, p := range passages {
 			best = max(best, p.coverage(has))
 		}
@@ -113,7 +115,7 @@ func (x *index) coverageScale(words []*weightedWord) float64 {
 func (p passage) coverage(has map[term]bool) float64 {
 	weight, count := 0.0, 0
 	for _, w := range p.words {
-		if has[w.term] || len(w.parts) > 0 && !slices.ContainsFunc(w.parts, func(t term) bool { return !has[t] }) {
+		if w.in(has) {
 			weight, count = weight+w.weight, count+1
 		}
 	}

@@ -152,7 +152,9 @@ func labelsOf(n *pb.Node) (labels []term) {
 func nameOf(n *pb.Node) string { return cmp.Or(n.GetAgent().GetName(), stored.Speaker(n)) }
 
 // nameTerm returns the term of a sequence of words, extended by one. That of the empty sequence is 0.
-func nameTerm(before, word term) term { return before*1099511628211 + word }
+func nameTerm(before, word term) term { return before*fnvPrime + word }
+
+func speakerHash(name term) uint32 { return uint32(name>>32) ^ uint32(name) }
 
 func (a *analyzer) name(text string) (name term) {
 	a.tokens(text, func(t token) {

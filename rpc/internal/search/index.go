@@ -23,7 +23,7 @@ const Name = "search"
 
 // formatVersion must rise when a row format changes, or a node yields other terms. A removal analyzes the old text again,
 // and would otherwise leave terms behind.
-const formatVersion = 4
+const formatVersion = 5
 
 // Consumer returns the consumer that maintains the index, for steps of up to stepBytes of nodes.
 func Consumer(stepBytes int) derived.Consumer {
@@ -143,7 +143,7 @@ func (w *writer) terms(n *pb.Node, emit func(term)) (length int, err error) {
 	fields, err := fieldsOf(w.tx.View, n)
 	hasWords := 0
 	for _, f := range fields {
-		w.analyzer.tokens(f.text, func(t token) {
+		w.analyzer.allTerms(f.text, func(t token) {
 			hasWords = 1
 			if t.span == 0 && !t.stop {
 				length++
@@ -159,7 +159,7 @@ func (w *writer) terms(n *pb.Node, emit func(term)) (length int, err error) {
 
 // analyze is terms, and returns the node's document.
 func (w *writer) analyze(rec graph.NodeRecord, n *pb.Node, emit func(term)) (d document, err error) {
-	d = document{position: rec.Position, session: rec.Session, time: graph.Time(n), nodeType: n.Type, speaker: uint32(w.analyzer.name(nameOf(n)) >> 32)}
+	d = document{position: rec.Position, session: rec.Session, time: graph.Time(n), nodeType: n.Type, speaker: speakerHash(w.analyzer.name(nameOf(n)))}
 	if d.length, err = w.terms(n, emit); err != nil {
 		return d, err
 	}
@@ -255,7 +255,7 @@ func (w *writer) sortOccurrences() {
 			mixed = mixed || rest[n].term != rest[0].term
 		}
 		if mixed {
-			slices.SortStableFunc(rest[:n], func(a, b occurrence) int { return cmp.Compare(a.term, b.term) })
+			slices.SortFunc(rest[:n], func(a, b occurrence) int { return cmp.Or(cmp.Compare(a.term, b.term), int(a.doc-b.doc)) })
 		}
 		rest = rest[n:]
 	}

@@ -14,6 +14,15 @@ import (
 type word struct {
 	token
 	parts []term
+	// stems are its terms in the languages other than English, any of which matches too.
+	stems []term
+}
+
+// in reports whether a text with these terms, from allTerms, has the word.
+func (w word) in(terms map[term]bool) bool {
+	has := func(t term) bool { return terms[t] }
+	lacks := func(t term) bool { return !terms[t] }
+	return terms[w.term] || slices.ContainsFunc(w.stems, has) || len(w.parts) > 0 && !slices.ContainsFunc(w.parts, lacks)
 }
 
 // A phrase is words that follow each other.
@@ -71,10 +80,36 @@ func (a *analyzer) parse(text string) *query {
 			})
 		}
 	}
+	q.markFunctionWords()
 	if slices.ContainsFunc(q.words, func(w word) bool { return !w.stop }) {
 		q.words = slices.DeleteFunc(q.words, func(w word) bool { return w.stop })
 	}
+	seen := map[term]bool{}
+	for i := 0; i < len(q.words) && len(seen) < maxWords; i++ {
+		if w := &q.words[i]; w.span == 0 {
+			w.stems = a.stems(nil, text[w.start:w.end], w.traits, ^languageSet(0))
+		}
+		seen[q.words[i].term] = true
+	}
 	return q
+}
+
+// markFunctionWords makes stop words of the function words of the query's language. It takes two of them to show the
+// language, because one may be a name or a technical term.
+func (q *query) markFunctionWords() {
+	var d detector
+	for _, w := range q.words {
+		d.add(q.text, w.token)
+	}
+	set := d.languages(2)
+	if set == 0 {
+		return
+	}
+	for i, w := range q.words {
+		isFunctionWord := func(part string) bool { return functionWords()[spelling(part)]&set != 0 }
+		first, second, joined := strings.Cut(q.text[w.start:w.end], "-") // as in est-ce
+		q.words[i].stop = w.stop || isFunctionWord(first) && (!joined || isFunctionWord(second))
+	}
 }
 
 func (q *query) add(words []word, sequence phrase, required bool) {

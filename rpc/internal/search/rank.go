@@ -139,7 +139,7 @@ func (s *searcher) addSpeaker(c *candidate) error {
 		return nil
 	}
 	handled, err := s.handledBy(c.document, s.speaker.agents)
-	if handled || c.speaker == uint32(s.speaker.name>>32) {
+	if handled || c.speaker == speakerHash(s.speaker.name) {
 		c.add("speaker", speakerWeight)
 	}
 	return err

@@ -37,11 +37,30 @@ const (
 
 // postingsOf returns the documents that have all the terms, each with its lowest count.
 func (x *index) postingsOf(terms ...term) (*postings, error) {
+	return x.readPostings(terms, func(s *segment) (list, error) { return x.commonList(s, terms) })
+}
+
+// postingsOfAny returns the documents that have one of the terms.
+func (x *index) postingsOfAny(terms []term) (*postings, error) {
+	ranges := rangesOf(terms)
+	return x.readPostings(terms, func(s *segment) (list, error) { return x.listOfAny(s, ranges) })
+}
+
+// rangesOf returns the ranges, and one for each term, sorted by their first term.
+func rangesOf(terms []term, ranges ...termRange) []termRange {
+	for _, t := range terms {
+		ranges = append(ranges, termRange{t, t})
+	}
+	slices.SortFunc(ranges, func(a, b termRange) int { return cmp.Compare(a.first, b.first) })
+	return ranges
+}
+
+func (x *index) readPostings(terms []term, listOf func(*segment) (list, error)) (*postings, error) {
 	p := &postings{terms: terms, lists: make([]list, len(x.segments))}
 	errs := make([]error, max(1, min(len(x.segments)/minSegmentsPerReader, maxListReaders)))
 	read := func(reader int) {
 		for i := reader; i < len(x.segments) && errs[reader] == nil; i += len(errs) {
-			p.lists[i], errs[reader] = x.commonList(x.segments[i], terms)
+			p.lists[i], errs[reader] = listOf(x.segments[i])
 		}
 	}
 	var readers sync.WaitGroup
@@ -89,7 +108,7 @@ func intersect(a, other []posting) []posting {
 
 // postingsOfWord returns the postings of the whole word and, for an identifier, those of its parts.
 func (x *index) postingsOfWord(w word) ([]*postings, error) {
-	whole, err := x.postingsOf(w.term)
+	whole, err := x.postingsOfAny(append([]term{w.term}, w.stems...))
 	if err != nil || len(w.parts) == 0 {
 		return []*postings{whole}, err
 	}

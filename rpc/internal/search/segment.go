@@ -69,7 +69,7 @@ type document struct {
 	time              int64
 	// actor is the agent of a prompt or response, and the response of a tool invocation.
 	actor graph.Position
-	// speaker is the high bits of the term of its name, or 0.
+	// speaker is the speakerHash of its name, or 0.
 	speaker uint32
 	// length counts the words that are not stop words. It is at least 1 if there is any word.
 	length   int
@@ -286,6 +286,55 @@ func (x *index) list(s *segment, t term) (list, error) {
 		}
 	}
 	return list{}, err
+}
+
+// listOfAny returns the documents of a segment that have a term in one of the sorted ranges, each with its highest count.
+func (x *index) listOfAny(s *segment, ranges []termRange) (list, error) {
+	var found []list
+	for bucket := 0; len(ranges) > 0; bucket++ {
+		bucket = max(bucket, s.bucket(ranges[0].first))
+		page, err := x.tx.Get(kindPostings, s.key(bucket))
+		for err == nil && len(page) > 0 && len(ranges) > 0 && s.bucket(ranges[0].first) <= bucket {
+			var l list
+			l, page, err = cutList(page)
+			for len(ranges) > 0 && ranges[0].last < l.term {
+				ranges = ranges[1:]
+			}
+			if len(ranges) > 0 && ranges[0].first <= l.term {
+				found = append(found, l)
+			}
+		}
+		if err != nil {
+			return list{}, err
+		}
+		for len(ranges) > 0 && s.bucket(ranges[0].last) <= bucket {
+			ranges = ranges[1:]
+		}
+	}
+	return unite(found), nil
+}
+
+// unite returns the documents that are in any of the lists, each with its highest count.
+func unite(lists []list) list {
+	switch len(lists) {
+	case 0:
+		return list{}
+	case 1:
+		return lists[0]
+	}
+	a, b := unite(lists[:len(lists)/2]).decode(nil), unite(lists[len(lists)/2:]).decode(nil)
+	all := make([]posting, 0, len(a)+len(b))
+	for len(a) > 0 && len(b) > 0 {
+		switch {
+		case a[0].doc < b[0].doc:
+			all, a = append(all, a[0]), a[1:]
+		case a[0].doc > b[0].doc:
+			all, b = append(all, b[0]), b[1:]
+		default:
+			all, a, b = append(all, posting{a[0].doc, max(a[0].count, b[0].count)}), a[1:], b[1:]
+		}
+	}
+	return encodeList(0, append(append(all, a...), b...), nil)
 }
 
 // writeSegment stores documents, and their encoded lists in order of term, as a new segment.

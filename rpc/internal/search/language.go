@@ -1,0 +1,293 @@
+package search
+
+// This file handles the languages other than English. A word's own term does not depend on its language, so the form as
+// written is found whatever the detection says. A text in another language also gets the stem of each word in that
+// language. A query is too short to show its language, so it looks for the stems of all that use its script.
+
+import (
+	_ "embed"
+	"math/bits"
+	"slices"
+	"strings"
+	"sync"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/blevesearch/snowballstem"
+	"github.com/blevesearch/snowballstem/danish"
+	"github.com/blevesearch/snowballstem/dutch"
+	"github.com/blevesearch/snowballstem/finnish"
+	"github.com/blevesearch/snowballstem/french"
+	"github.com/blevesearch/snowballstem/german"
+	"github.com/blevesearch/snowballstem/hungarian"
+	"github.com/blevesearch/snowballstem/italian"
+	"github.com/blevesearch/snowballstem/norwegian"
+	"github.com/blevesearch/snowballstem/portuguese"
+	"github.com/blevesearch/snowballstem/romanian"
+	"github.com/blevesearch/snowballstem/russian"
+	"github.com/blevesearch/snowballstem/spanish"
+	"github.com/blevesearch/snowballstem/swedish"
+	"github.com/blevesearch/snowballstem/tamil"
+	"github.com/blevesearch/snowballstem/turkish"
+	"golang.org/x/text/unicode/norm"
+)
+
+type language struct {
+	code string
+	// script is nil for Latin. A word of another script is always stemmed as the first language of that script.
+	script *unicode.RangeTable
+	// stem gets a word in lower case, with its accents. It is nil for a language that only has function words.
+	stem func(string) string
+}
+
+// languages begins with those of guessed. The position of a language is part of its terms.
+var languages = []language{
+	{"de", nil, snowball(german.Stem)}, {"nl", nil, snowball(dutch.Stem)}, {"fr", nil, snowball(french.Stem)},
+	{"es", nil, snowball(spanish.Stem)}, {"pt", nil, snowball(portuguese.Stem)}, {"it", nil, snowball(italian.Stem)},
+	{"sv", nil, snowball(swedish.Stem)}, {"da", nil, snowball(danish.Stem)}, {"no", nil, snowball(norwegian.Stem)},
+	{"fi", nil, snowball(finnish.Stem)}, {"hu", nil, snowball(hungarian.Stem)}, {"ro", nil, snowball(romanian.Stem)},
+	{"tr", nil, snowball(turkish.Stem)},
+	{"pl", nil, affixes("", "ami ach ego emu ych ich ymi owi iem iom ow om em ej ym ie ia iu a e i o u y", 1)},
+	{"cs", nil, affixes("", "ami ach ich ych ech eho emu ymi ovi ove ou em um am ym a e i o u y", 1)},
+	{"id", nil, affixes("", "nya lah kah kan ku mu an", 2)}, {"vi", nil, nil},
+	{"ru", unicode.Cyrillic, stemCyrillic}, {"ta", unicode.Tamil, snowball(tamil.Stem)},
+	{"el", unicode.Greek, affixes("", "ματων ματοσ ματα ουσ ειοσ εισ εων εσ οσ ου ων οι ασ ησ μα α ε η ι ο υ ω", 2)},
+	// Snowball's Arabic stemmer takes the last letter of many nouns for a pronoun, unless they have the article.
+	{"ar", unicode.Arabic, affixes("و بال كال فال لل ال", "هاي ها ان ات ون ين ه ة ي ى ی", 3)},
+	{"he", unicode.Hebrew, affixes("ו ה ב ל מ ש כ", "ימ ות ה ת י", 2)},
+	{"hi", unicode.Devanagari, affixes("", "ियों ियां ियाँ ाओं ाएं ाएँ ों ें ा ि ी ु ू े ो", 1)},
+}
+
+// A languageSet has a bit for each position in languages, and the bits below.
+type languageSet uint32
+
+const (
+	// guessed stands for the first guessedLanguages together, in a short text that does not show its language.
+	guessed languageSet = 1 << (29 + iota)
+	// ambiguous marks a function word that is also an English word or a name.
+	ambiguous
+	// nonLatin marks a function word of another script.
+	nonLatin
+)
+
+const (
+	guessedLanguages = 7
+	maxGuessedWords  = 12
+	// A shorter stem than minStem characters is not used. A guessed one must be longer, or "care" would find "cars".
+	minStem        = 3
+	minGuessedStem = 5
+)
+
+func snowball(stem func(*snowballstem.Env) bool) func(string) string {
+	return func(word string) string {
+		env := snowballstem.NewEnv(word)
+		stem(env)
+		return env.Current()
+	}
+}
+
+// stemCyrillic is the Russian stemmer. With these letters replaced it also removes most Ukrainian endings.
+func stemCyrillic(word string) string { return snowball(russian.Stem)(russianLetters.Replace(word)) }
+
+var (
+	russianLetters = strings.NewReplacer("ё", "е", "ів", "ов", "і", "и", "ї", "и", "є", "е", "\u0301", "")
+	finalLetters   = strings.NewReplacer("ך", "כ", "ם", "מ", "ן", "נ", "ף", "פ", "ץ", "צ")
+)
+
+// affixes returns a light stemmer for folded words. It removes any number of prefixes, and then up to rounds suffixes.
+func affixes(prefixes, suffixes string, rounds int) func(string) string {
+	trim := func(word string, list []string, cut func(string, string) (string, bool)) string {
+		for _, affix := range list {
+			if rest, found := cut(word, affix); found && utf8.RuneCountInString(rest) >= minStem {
+				return rest
+			}
+		}
+		return word
+	}
+	before, after := strings.Fields(prefixes), strings.Fields(suffixes)
+	return func(word string) string {
+		word = finalLetters.Replace(foldUnicode(word))
+		for previous := ""; word != previous; {
+			previous, word = word, trim(word, before, strings.CutPrefix)
+		}
+		for range rounds {
+			word = trim(word, after, strings.CutSuffix)
+		}
+		return word
+	}
+}
+
+//go:embed function_words.txt
+var functionWordLists string
+
+// functionWords maps the spelling of a function word to its languages. It does not have English.
+var functionWords = sync.OnceValue(func() map[string]languageSet {
+	words := map[string]languageSet{}
+	var set languageSet
+	for line := range strings.Lines(functionWordLists) {
+		line, _, _ = strings.Cut(line, "#")
+		for word := range strings.FieldsSeq(line) {
+			code, heading := strings.CutSuffix(word, ":")
+			i := slices.IndexFunc(languages, func(l language) bool { return l.code == code && l.script == nil })
+			switch {
+			case !heading:
+				words[spelling(word)] |= set
+			case code == "ambiguous":
+				set = ambiguous
+			case i >= 0:
+				set = 1 << i
+			default:
+				set = nonLatin
+			}
+		}
+	}
+	return words
+})
+
+// spelling returns a word in lower case. A Latin word keeps its accents, because "thé" is not "the", nor "für" "fur".
+func spelling(word string) string {
+	switch r, _ := utf8.DecodeRuneInString(word); {
+	case isASCII(word):
+		return strings.ToLower(word)
+	case unicode.Is(unicode.Latin, r):
+		return strings.ToLower(norm.NFKC.String(word))
+	}
+	return foldUnicode(word)
+}
+
+// IsFunctionWord reports whether a word is an article, pronoun, preposition, conjunction, auxiliary or question word of
+// a common language. In Chinese, Japanese and Korean a word is one character or two. It reports false for those that are
+// also English words or names, such as "car" and "die"; a parsed query lacks these if it is in their language.
+func IsFunctionWord(word string) bool { return functionTraits(word)&(stopTrait|foreignTrait) != 0 }
+
+// functionTraits returns the traits that say whether a word is a function word, and of which kind of language.
+func functionTraits(word string) traits {
+	word = spelling(word)
+	set := functionWords()[word]
+	first, size := utf8.DecodeRuneInString(word)
+	if unicode.Is(unicode.Han, first) && len(word) == 2*size {
+		set |= functionWords()[word[:size]] & functionWords()[word[size:]]
+	}
+	switch {
+	case stopWords[word] && set == 0:
+		return stopTrait | englishTrait
+	case stopWords[word], set&nonLatin != 0:
+		return stopTrait
+	case set != 0 && set&ambiguous == 0:
+		return foreignTrait
+	}
+	return 0
+}
+
+// scriptLanguage returns the language of a word that is not in the Latin script, or the empty set.
+func scriptLanguage(word string) languageSet {
+	r, _ := utf8.DecodeRuneInString(word)
+	for i := 0; r >= 0x370 && i < len(languages); i++ {
+		if script := languages[i].script; script != nil && unicode.Is(script, r) {
+			return 1 << i
+		}
+	}
+	return 0
+}
+
+// A detector finds the languages of a text from its function words.
+type detector struct {
+	// words counts the words in the Latin script, english those that are function words only in English, and counts
+	// those that are function words of each other language and not of English.
+	words, english int
+	counts         [32]int
+	// otherScript is set if a word of another script has a stemmer.
+	otherScript bool
+}
+
+// add counts a word that is not part of an identifier.
+func (d *detector) add(text string, t token) {
+	switch {
+	case t.traits&scriptTrait != 0:
+		d.otherScript = true
+	case t.traits&latinTrait != 0:
+		d.words++
+		if t.traits&englishTrait != 0 {
+			d.english++
+		} else if t.traits&foreignTrait != 0 {
+			for set := functionWords()[spelling(text[t.start:t.end])]; set != 0; set &= set - 1 {
+				d.counts[bits.TrailingZeros32(uint32(set))]++
+			}
+		}
+	}
+}
+
+// languages returns those with the most function words, if they have at least minWords and a fair share of the text.
+// A text that also has English needs three.
+func (d *detector) languages(minWords int) (set languageSet) {
+	const wordsPerFunctionWord = 16
+	most := slices.Max(d.counts[:])
+	if most < minWords || most*wordsPerFunctionWord < d.words || most < min(d.english, 3) {
+		return 0
+	}
+	for i, count := range d.counts {
+		if count == most {
+			set |= 1 << i
+		}
+	}
+	return set
+}
+
+// stemming returns the languages in which the Latin words of a text are stemmed. One function word may be chance, so a
+// short text is then also stemmed by guess, unless it is JSON.
+func (d *detector) stemming(text string) languageSet {
+	set := d.languages(1)
+	if d.words > 0 && d.words <= maxGuessedWords && d.english == 0 && d.languages(2) == 0 && text[0] != '{' {
+		set |= guessed
+	}
+	return set
+}
+
+// stems appends the distinct terms of a word's stems: in the language of its script, or else in a set of languages.
+func (a *analyzer) stems(terms []term, word string, of traits, set languageSet) []term {
+	switch {
+	case of&(stopTrait|foreignTrait) != 0:
+		return terms
+	case of&scriptTrait != 0:
+		set = scriptLanguage(word)
+	case of&latinTrait == 0:
+		return terms
+	}
+	add := func(t term) {
+		if t != 0 && !slices.Contains(terms, t) {
+			terms = append(terms, t)
+		}
+	}
+	for i, l := range languages {
+		if set&(1<<i) != 0 && l.stem != nil && (l.script != nil) == (of&scriptTrait != 0) {
+			add(a.stem(word, i, false))
+		}
+		if set&guessed != 0 && i < guessedLanguages && len(word) >= minGuessedStem {
+			add(a.stem(word, i, true))
+		}
+	}
+	return terms
+}
+
+// stem returns the term of a word's stem in a language, which no English word has, or 0 if a guessed stem is too short.
+func (a *analyzer) stem(word string, language int, guess bool) term {
+	tag, key := uint64(2+language), hashOf(word)+uint64(2+language)
+	if guess {
+		tag, key = 1, key+uint64(len(languages))
+	}
+	cached := &a.cache[uint16(key)]
+	if cached.written == key {
+		return cached.term
+	}
+	lower := strings.ToLower(norm.NFKC.String(word))
+	stem := foldUnicode(languages[language].stem(lower))
+	length := utf8.RuneCountInString(stem)
+	if length < minStem {
+		stem = foldUnicode(lower)
+	}
+	*cached = cachedWord{key, wordTerm(stem, tag)}
+	if guess && length < minGuessedStem {
+		cached.term = 0
+	}
+	return cached.term
+}
