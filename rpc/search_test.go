@@ -151,7 +151,8 @@ func TestSearchRefusals(t *testing.T) {
 	token := must[*pb.SearchResponse](t)(r.trySearch(&pb.SearchRequest{Q: "x", Limit: 1})).NextPageToken
 	for field, req := range map[string]*pb.SearchRequest{
 		"q": {Q: strings.Repeat("x", 64<<10+1)}, "limit": {Limit: 101}, "status": {Status: "done"}, "session_id": {SessionId: "x"},
-		"types": {Types: []pb.NodeType{sessionType}}, "page_token": {Q: "y", PageToken: token}, "after": {After: &timestamppb.Timestamp{Nanos: -1}},
+		"types": {Types: []pb.NodeType{pb.NodeType_NODE_TYPE_AGENT}}, "order_by": {OrderBy: "size"},
+		"page_token": {Q: "y", PageToken: token}, "after": {After: &timestamppb.Timestamp{Nanos: -1}},
 	} {
 		_, err := r.trySearch(req)
 		refusedWith(t, err, codes.InvalidArgument, "", field)

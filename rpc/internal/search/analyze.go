@@ -124,10 +124,19 @@ func (a *analyzer) tokens(text string, emit func(token)) {
 		case c == symbol:
 			emit(a.token(text, i, i+size))
 			i += size
+		case text[i] == '%' && isEncodedSeparator(text[i:]):
+			i += len("%20")
 		default:
 			i += size
 		}
 	}
+}
+
+// isEncodedSeparator reports whether a text begins with a space or a sign as a URL encodes it, before a letter.
+func isEncodedSeparator(text string) bool {
+	c, _ := classAt(text, len("%20"))
+	return (c == lower || c == upper) && (text[1] == '2' && strings.IndexByte("0123456789BCFbcf", text[2]) >= 0 ||
+		text[1] == '3' && strings.IndexByte("ADFadf", text[2]) >= 0)
 }
 
 // identifier emits the words from start on that are joined by `_`, `-`, `.` or `@`, and returns their end.
@@ -322,18 +331,28 @@ func (a *analyzer) termOf(word string) (term, traits) {
 	return wordTerm(env.Current(), 0), of
 }
 
-// allTerms calls emit with the tokens of a text and, in no particular order, with its further terms: the stems in its
-// language.
+// allTerms calls emit with the tokens of a text and, in no particular order, with its further terms: the fragments of
+// identifiers, the steps of paths, and the stems in its language.
 func (a *analyzer) allTerms(text string, emit func(token)) {
 	var d detector
+	var before token
 	joinedUntil := 0
 	a.tokens(text, func(t token) {
 		emit(t)
+		if t.span > 2 || t.traits&mixedTrait != 0 && t.end > joinedUntil {
+			a.fragments(text, t, emit)
+		}
 		if t.span > 0 {
 			joinedUntil = t.end
-		} else if t.end > joinedUntil {
+			return
+		}
+		if t.end > joinedUntil {
 			d.add(text, t)
 		}
+		if step := pathTerm(text, before, t); step != 0 {
+			emit(token{term: step, start: before.start, end: t.end, span: extraSpan})
+		}
+		before = t
 	})
 	set := d.stemming(text)
 	if set == 0 && !d.otherScript {

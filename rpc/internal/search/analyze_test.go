@@ -47,9 +47,9 @@ func TestAPhraseMatchesWhatAReaderWouldExpect(t *testing.T) {
 		{"gpt 模型", "用GPT模型", true},
 		{"किताब", "कताब", false},
 		{"🚀", "go🚀", true},
-		{"zebra", unescapeJSON(`{"a": "x\nzebra"}`), true},
-		{"café", unescapeJSON(`["caf\u00e9"]`), true},
-		{"new", unescapeJSON(`[not JSON] C:\new`), true},
+		{"zebra", plainText(`{"a": "x\nzebra"}`), true},
+		{"café", plainText(`["caf\u00e9"]`), true},
+		{"new", plainText(`[not JSON] C:\new`), true},
 	} {
 		if got := a.parse(`"` + c.phrase + `"`).required[0].in(a, c.text); got != c.want {
 			t.Errorf("%q in %q = %v, want %v", c.phrase, c.text, got, c.want)

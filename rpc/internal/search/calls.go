@@ -1,6 +1,6 @@
 package search
 
-// This file selects nodes by the model call that they belong to: by its labels, and by its trace.
+// This file selects nodes by the model call that they belong to: by its labels, its id and its trace.
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
@@ -16,9 +17,11 @@ import (
 const (
 	// maxTagFilters is the same as in usage.
 	maxTagFilters = 16
-	// traceWeight exceeds the sum of the other signals, so the responses of a trace come before any text that has its id.
-	traceWeight = 5
-	// maxTraceHits bounds the responses of a trace that a search returns.
+	// idWeight exceeds the sum of the other signals, so what an id names comes before any text that has the id.
+	idWeight = 10
+	// minCallID is the length from which a query may be the id of a call. Some tools number their calls from 0.
+	minCallID = 4
+	// maxTraceHits bounds the responses of a trace, and the calls with one id, that a search returns.
 	maxTraceHits = 1000
 )
 
@@ -159,9 +162,48 @@ func traceSignal(view stored.View, query string) (signals []Signal, warnings []s
 			matches[n.Record.Position] = 1
 		}
 		if len(matches) > 0 {
-			scores := func(string, func(graph.Position) (bool, error)) (Scores, error) { return Scores{Matches: matches}, nil }
-			return []Signal{{Name: "trace", Weight: traceWeight, Scores: scores}}, warnings, nil
+			return []Signal{constantSignal("trace", matches)}, warnings, nil
 		}
 	}
 	return nil, nil, nil
+}
+
+func constantSignal(name string, matches map[graph.Position]float64) Signal {
+	scores := func(string, func(graph.Position) (bool, error)) (Scores, error) { return Scores{Matches: matches}, nil }
+	return Signal{Name: name, Weight: idWeight, Scores: scores}
+}
+
+// idSignal returns the signal that makes hits of the node, or of the model calls and tool calls, whose id is the query.
+func idSignal(view stored.View, rows *derived.Reader, query string) (signals []Signal, warnings []string, err error) {
+	id := strings.TrimSpace(query)
+	if len(id) < minCallID || len(id) > graph.MaxNameBytes || strings.Contains(id, " ") {
+		return nil, nil, nil
+	}
+	x, err := openIndex(rows.Tx)
+	if err != nil {
+		return nil, nil, err
+	}
+	var refs []ref
+	if err := x.each(label("id", id), func(r ref) error { refs = append(refs, r); return nil }); err != nil {
+		return nil, nil, err
+	}
+	if len(refs) > maxTraceHits {
+		refs, warnings = refs[len(refs)-maxTraceHits:], []string{fmt.Sprintf("only the newest %d calls with the id were considered", maxTraceHits)}
+	}
+	matches := map[graph.Position]float64{}
+	for _, r := range refs {
+		d, err := x.document(r)
+		if err != nil {
+			return nil, nil, err
+		}
+		matches[d.position] = 1
+	}
+	rec, found, err := view.NodeByID(strings.ToLower(id))
+	if found {
+		matches[rec.Position] = 1
+	}
+	if len(matches) > 0 {
+		signals = []Signal{constantSignal("id", matches)}
+	}
+	return signals, warnings, err
 }

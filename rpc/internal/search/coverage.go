@@ -78,7 +78,7 @@ func Coverage(rows *derived.Reader, q string) (func(name, text string) float64, 
 		a, has := analyzers.Get().(*analyzer), map[term]bool{}
 		defer analyzers.Put(a)
 		if text != "" {
-			text = unescapeJSON(text)
+			text = plainText(text)
 		}
 		for _, field := range []string{name, text} {
 			a.allTerms(field, func(t token) { has[t.term] = true })

@@ -2,10 +2,7 @@ package search
 
 import (
 	"cmp"
-	"encoding/json"
-	"io"
 	"slices"
-	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -35,8 +32,7 @@ func searchable() (types []pb.NodeType) {
 	return types
 }
 
-// isIndexed also accepts sessions, which have no text, but labels for their metadata.
-func isIndexed(t pb.NodeType) bool { return len(stored.KindOf(t).Searched) > 0 || t == sessionType }
+func isIndexed(t pb.NodeType) bool { return len(stored.KindOf(t).Searched) > 0 }
 
 // isTurn reports whether nodes of a type are each other's neighbors in a session.
 func isTurn(t pb.NodeType) bool { return t == promptType || t == responseType || t == toolType }
@@ -63,7 +59,7 @@ func fieldsOf(v graph.View, n *pb.Node) (fields []field, err error) {
 		}
 	}
 	for i := range fields {
-		fields[i].text = graph.WithoutRecalled(unescapeJSON(fields[i].text)) // that text is found at its source
+		fields[i].text = graph.WithoutRecalled(plainText(fields[i].text)) // that text is found at its source
 	}
 	return fields, nil
 }
@@ -75,29 +71,6 @@ func textAttachments(n *pb.Node) (list []*pb.Attachment) {
 		}
 	}
 	return list
-}
-
-// unescapeJSON resolves the escapes in the strings of a JSON text. Otherwise "a\nzebra" would have the word nzebra.
-func unescapeJSON(text string) string {
-	if !strings.ContainsAny(text[:1], `{["`) || !strings.Contains(text, `\`) {
-		return text
-	}
-	var out strings.Builder
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	for from := 0; ; from = int(d.InputOffset()) {
-		t, err := d.Token()
-		if err == io.EOF {
-			return out.String()
-		} else if err != nil {
-			return text
-		}
-		raw := text[from:d.InputOffset()]
-		if s, ok := t.(string); ok {
-			raw = raw[:strings.IndexByte(raw, '"')+1] + s + `"`
-		}
-		out.WriteString(raw)
-	}
 }
 
 // label returns the term for an exact property. No word has it, because no word has a NUL.
@@ -126,8 +99,15 @@ func labelsOf(n *pb.Node) (labels []term) {
 	for i := range namespace {
 		labels = append(labels, label("namespace", namespace[:i+1]...))
 	}
-	if n.Type != sessionType {
+	if n.Type == sessionType {
+		add("session", n.Id)
+	} else {
 		add("session", n.SessionId)
+	}
+	// Importers keep the ids of calls in metadata.
+	add("id", cmp.Or(stored.Call(n).GetCallId(), n.GetResponse().GetMetadata().GetCustom()["response_id"]))
+	if tool := n.GetToolInvocation(); tool != nil {
+		add("id", cmp.Or(n.GetRecording().GetToolCallId(), tool.GetMetadata()["tool_call_id"]))
 	}
 	if !stored.Unstated(n, "model") {
 		add("model", cmp.Or(n.GetPrompt().GetMetadata().GetModel(), n.GetResponse().GetMetadata().GetModel()))

@@ -42,6 +42,8 @@ func Validate(req *pb.SearchRequest) error {
 		return graph.Invalidf("tags", "has an empty tag")
 	case !slices.Contains([]string{"", "pending", "running", "success", "failed"}, strings.ToLower(req.GetStatus())):
 		return graph.Invalidf("status", "must be pending, running, success or failed")
+	case req.GetOrderBy() != "" && req.OrderBy != "relevance" && !byTime(req.OrderBy):
+		return graph.Invalidf("order_by", "must be relevance, %s or %s", newestFirst, oldestFirst)
 	}
 	names := []field{{"session_id", req.GetSessionId()}, {"model", req.GetModel()}, {"agent", req.GetAgent()}}
 	for _, f := range append(names, callLabels(req.GetEnvironment(), req.GetRelease(), req.GetTags())...) {
@@ -72,7 +74,7 @@ type filter struct {
 	// masks caches, for each segment, how many conditions of required each document meets.
 	masks map[int][]uint8
 	// lookup compares masked session metadata.
-	lookup subject.Lookup
+	lookup *subject.Lookup
 }
 
 // maxConditions bounds the terms that are required or excluded through the index. Further words of phrases are checked
@@ -80,10 +82,10 @@ type filter struct {
 const maxConditions = 32
 
 func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*filter, error) {
-	f := &filter{index: x, masks: map[int][]uint8{}}
+	f := &filter{index: x, masks: map[int][]uint8{}, lookup: &subject.Lookup{}}
 	f.lookup.Digester = subject.Digester{Key: x.tx.Secret, Tenant: x.tx.Tenant}
 	for _, t := range searchable() {
-		byDefault := !stored.KindOf(t).SearchedOnRequest
+		byDefault := !stored.KindOf(t).SearchedOnRequest || t == sessionType && req.GroupBySession
 		f.types[t] = slices.Contains(req.Types, t) || byDefault && len(req.Types) == 0
 	}
 	var conditions []word
@@ -97,7 +99,7 @@ func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*fi
 		conditions = append(conditions, word{token: token{term: t}})
 	}
 	for _, w := range slices.Concat(q.required...) {
-		if !w.character && (!w.stop || len(conditions) == labels) {
+		if !w.character && (!w.stop || len(conditions) == labels || q.words[0].stop) {
 			conditions = append(conditions, w)
 		}
 	}
@@ -129,6 +131,13 @@ func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*fi
 		return nil, err
 	}
 	return f, f.restrictAgent(view, req.Agent)
+}
+
+// requiring returns the filter with further conditions.
+func (f *filter) requiring(conditions ...[]*postings) *filter {
+	narrowed := *f
+	narrowed.required, narrowed.masks = slices.Concat(f.required, conditions), map[int][]uint8{}
+	return &narrowed
 }
 
 func (f *filter) test(ok func(document) bool) {

@@ -59,7 +59,7 @@ func (w *writer) apply(tx *derived.Tx, changes []derived.Change) (err error) {
 	if w.index, err = openIndex(tx); err != nil {
 		return err
 	}
-	defer func() { w.index = nil }()
+	defer w.release()
 	agents, err := tx.View.CountNodes(0, agentType)
 	if err != nil {
 		return err
@@ -102,6 +102,14 @@ func (w *writer) apply(tx *derived.Tx, changes []derived.Change) (err error) {
 	return w.saveNames()
 }
 
+// release ends a step. A buffer that outlasts it is no larger than a step.
+func (w *writer) release() {
+	w.index = nil
+	if cap(w.occurrences) > w.stepBytes/16 {
+		w.occurrences, w.spare = nil, nil
+	}
+}
+
 // countNames decodes both sides of a change, and counts the names of speakers and agents that come and go.
 func (w *writer) countNames(c derived.Change) (before, after *pb.Node, err error) {
 	count := func(v *store.NodeVersion, by int64) (*pb.Node, error) {
@@ -138,30 +146,43 @@ func (w *writer) saveNames() error {
 	return nil
 }
 
-// terms calls emit with every occurrence of a term in a node, and returns the node's length.
-func (w *writer) terms(n *pb.Node, emit func(term)) (length int, err error) {
+// terms appends every occurrence of a term in a node, and returns the node's length.
+func (w *writer) terms(all []occurrence, doc int, n *pb.Node) (_ []occurrence, length int, err error) {
 	fields, err := fieldsOf(w.tx.View, n)
-	hasWords := 0
+	first, offset := len(all), 0
 	for _, f := range fields {
 		w.analyzer.allTerms(f.text, func(t token) {
-			hasWords = 1
 			if t.span == 0 && !t.stop {
 				length++
 			}
-			emit(t.term)
+			all = append(all, occurrence{t.term, posting{int32(doc), frequency(offset + t.start)}})
 		})
+		offset += len(f.text)
+	}
+	length = min(max(length, min(len(all)-first, 1)), math.MaxUint16)
+	// Until the length was known, the frequency held the offset in the text.
+	for i, passages := first, passagesOf(length); i < len(all); i++ {
+		if passages == 1 {
+			all[i].frequency = once
+		} else {
+			all[i].frequency = inPassage(int(all[i].frequency) * passages / offset)
+		}
 	}
 	for _, t := range labelsOf(n) {
-		emit(t)
+		all = append(all, occurrence{t, posting{int32(doc), once}})
 	}
-	return min(max(length, hasWords), math.MaxUint16), err
+	return all, length, err
 }
 
-// analyze is terms, and returns the node's document.
-func (w *writer) analyze(rec graph.NodeRecord, n *pb.Node, emit func(term)) (d document, err error) {
-	d = document{position: rec.Position, session: rec.Session, time: graph.Time(n), nodeType: n.Type, speaker: speakerHash(w.analyzer.name(nameOf(n)))}
-	if d.length, err = w.terms(n, emit); err != nil {
+// analyze appends a node's terms to w.occurrences, and returns its document.
+func (w *writer) analyze(rec graph.NodeRecord, doc int, n *pb.Node) (d document, err error) {
+	d = document{position: rec.Position, session: rec.Session, time: graph.Time(n), nodeType: n.Type}
+	d.speaker = speakerHash(w.analyzer.name(nameOf(n)))
+	if w.occurrences, d.length, err = w.terms(w.occurrences, doc, n); err != nil {
 		return d, err
+	}
+	if n.Type == sessionType {
+		d.session = d.position
 	}
 	if n.Type == toolType {
 		response, _, err := w.tx.View.NodeByID(n.GetToolInvocation().GetResponseId())
@@ -192,7 +213,7 @@ func (x *index) count(d document, by int) {
 // An occurrence is one token of a document.
 type occurrence struct {
 	term term
-	doc  int32
+	posting
 }
 
 // add indexes new nodes as a new segment.
@@ -209,7 +230,7 @@ func (w *writer) add(created []*store.NodeVersion) error {
 	for i, v := range created {
 		_, n, err := w.countNames(derived.Change{New: v})
 		if err == nil {
-			docs[i], err = w.analyze(v.NodeRecord, n, func(t term) { w.occurrences = append(w.occurrences, occurrence{t, int32(i)}) })
+			docs[i], err = w.analyze(v.NodeRecord, i, n)
 		}
 		if err != nil {
 			return fmt.Errorf("node at position %d: %w", v.Position, err)
@@ -222,9 +243,6 @@ func (w *writer) add(created []*store.NodeVersion) error {
 		return err
 	}
 	w.segments = append(w.segments, s)
-	if cap(w.occurrences) > w.stepBytes/16 { // a buffer that outlasts the step is no larger than a step
-		w.occurrences, w.spare = nil, nil
-	}
 	return nil
 }
 
@@ -268,9 +286,9 @@ func invert(occurrences []occurrence) []byte {
 	var l list
 	for i, o := range occurrences {
 		if last := len(postings) - 1; last >= 0 && postings[last].doc == o.doc {
-			postings[last].count++
+			postings[last].frequency = postings[last].frequency.plus(o.frequency)
 		} else {
-			postings = append(postings, posting{o.doc, 1})
+			postings = append(postings, o.posting)
 		}
 		if i+1 == len(occurrences) || occurrences[i+1].term != o.term {
 			l = encodeList(o.term, postings, l.data)

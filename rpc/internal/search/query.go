@@ -8,6 +8,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // A word of a query matches its whole term, or else all its parts.
@@ -16,6 +18,8 @@ type word struct {
 	parts []term
 	// stems are its terms in the languages other than English, any of which matches too.
 	stems []term
+	// prefix is not nil if longer words match too.
+	prefix *prefix
 }
 
 // in reports whether a text with these terms, from allTerms, has the word.
@@ -40,6 +44,10 @@ type query struct {
 	required, excluded []phrase
 	// bigrams are those of the required phrases, which select far fewer documents than their single characters.
 	bigrams []term
+	// literals are the paths, URLs and identifiers.
+	literals []literal
+	// shortPrefix is set if a star follows a word that is too short to be a prefix.
+	shortPrefix bool
 }
 
 // maxPhraseWords bounds the part of a phrase that is compared, and so the work for each token of a text.
@@ -48,8 +56,12 @@ const maxPhraseWords = 64
 const quotes = `"“”„`
 
 func (a *analyzer) parse(text string) *query {
+	if !strings.HasPrefix(text, `"`) { // these quotes make a phrase, not a string
+		text = plainText(text)
+	}
 	last, _ := utf8.DecodeLastRuneInString(strings.TrimSpace(text))
 	q := &query{text: text, asks: last == '?' || last == '？'}
+	clauses, prefixes := 0, 0
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRuneInString(text[i:])
 		if unicode.IsSpace(r) {
@@ -69,9 +81,20 @@ func (a *analyzer) parse(text string) *query {
 		switch i = after; {
 		case len(sequence) == 0:
 		case exclude:
+			if len(sequence) == 1 && !quoted && text[end-1] == '*' {
+				sequence[0].prefix = a.prefixOf(q, sequence[0])
+			}
 			q.excluded = append(q.excluded, sequence)
 		default:
+			for i := 0; i < len(words) && !quoted && prefixes < maxPrefixes; i++ {
+				words[i].prefix = a.prefixOf(q, words[i])
+				if words[i].prefix != nil {
+					words[i].stop, prefixes = false, prefixes+1
+				}
+			}
 			q.add(words, sequence, quoted && !q.asks)
+			q.addLiteral(a, sequence)
+			clauses++
 			a.tokens(text[start:end], func(t token) {
 				t.start, t.end = t.start+start, t.end+start
 				if t.span == 0 {
@@ -80,6 +103,16 @@ func (a *analyzer) parse(text string) *query {
 			})
 		}
 	}
+	if q.asks || clauses >= questionWords {
+		q.literals = slices.DeleteFunc(q.literals, func(l literal) bool { return !l.technical })
+	}
+	q.literals = q.literals[:min(len(q.literals), maxLiterals)]
+	a.selectWords(q)
+	return q
+}
+
+// selectWords removes the stop words unless there is no other word, and adds the stems of the others.
+func (a *analyzer) selectWords(q *query) {
 	q.markFunctionWords()
 	if slices.ContainsFunc(q.words, func(w word) bool { return !w.stop }) {
 		q.words = slices.DeleteFunc(q.words, func(w word) bool { return w.stop })
@@ -87,11 +120,10 @@ func (a *analyzer) parse(text string) *query {
 	seen := map[term]bool{}
 	for i := 0; i < len(q.words) && len(seen) < maxWords; i++ {
 		if w := &q.words[i]; w.span == 0 {
-			w.stems = a.stems(nil, text[w.start:w.end], w.traits, ^languageSet(0))
+			w.stems = a.stems(nil, q.text[w.start:w.end], w.traits, ^languageSet(0))
 		}
 		seen[q.words[i].term] = true
 	}
-	return q
 }
 
 // markFunctionWords makes stop words of the function words of the query's language. It takes two of them to show the
@@ -108,7 +140,7 @@ func (q *query) markFunctionWords() {
 	for i, w := range q.words {
 		isFunctionWord := func(part string) bool { return functionWords()[spelling(part)]&set != 0 }
 		first, second, joined := strings.Cut(q.text[w.start:w.end], "-") // as in est-ce
-		q.words[i].stop = w.stop || isFunctionWord(first) && (!joined || isFunctionWord(second))
+		q.words[i].stop = w.stop || w.prefix == nil && isFunctionWord(first) && (!joined || isFunctionWord(second))
 	}
 }
 
@@ -215,6 +247,25 @@ func (p phrase) in(a *analyzer, text string) (found bool) {
 		}
 	})
 	return found
+}
+
+var (
+	firstPerson = regexp.MustCompile(`(?i)(?:^|[^\pL\pN_./-])(?:i|my|me|ich|mein\pL*|mijn|je|j|mon|mes|yo|mis|meu|minha|mi[ao]|я|мо[йяиею]|меня)` +
+		`(?:$|[ '’,?])|我|私`)
+	assistantSaid = regexp.MustCompile(`(?i)\b(?:did you|you (?:said|told|gave|wrote|\w+[^e]ed))\b`)
+)
+
+// askedRole returns the type of the turns that a question is about: prompts if it is in the first person, responses if it
+// asks what "you" said, and otherwise 0.
+func askedRole(text string) pb.NodeType {
+	text = text[:min(len(text), 2048)]
+	switch {
+	case assistantSaid.MatchString(text):
+		return responseType
+	case firstPerson.MatchString(text):
+		return promptType
+	}
+	return 0
 }
 
 // A date is named in a query. Year and day are 0 if it does not give them.

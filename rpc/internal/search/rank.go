@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // The weights of the signals, each of which is from 0 to 1. Words and neighbors together weigh 1.
@@ -13,13 +14,17 @@ const (
 	sessionWeight = 0.5
 	speakerWeight = 0.3
 	dateWeight    = 0.5
-	lengthWeight  = 0.3
+	// roleWeight takes the place of speakerWeight for the side of a conversation that a question is about.
+	roleWeight = 0.25
 	// nameWeight scales a query's word that names a speaker. It stays a term, because an agent may be called Billing.
 	nameWeight = 0.1
 )
 
 // neighborWeights is how much of the terms of the two turns before and the two after count for a turn.
 var neighborWeights = [...]float64{0.25, 0.5, 1, 0.25, 0.125}
+
+// neighborWords is the length from which a neighbor counts less: a long turn is about more than the turns next to it.
+const neighborWords = 40
 
 const (
 	// seeds is how many of the best matches by words are ranked with the graph.
@@ -52,8 +57,10 @@ type Scores struct {
 type candidate struct {
 	match
 	document
-	// counts has the count of each of the searcher's terms.
-	counts []float64
+	// frequencies has that of each of the searcher's terms.
+	frequencies []frequency
+	// signaled is set if a Signal makes it a hit, whatever its words.
+	signaled bool
 	// words is its own BM25, context that with its neighbors, and run that of its run as one document.
 	words, context, run float64
 	signals             map[string]float64
@@ -80,7 +87,7 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 	}
 	s.countTerms(pool)
 	var bestSession float64
-	longest, complete := 1, false
+	complete := false
 	for _, r := range runs {
 		s.scoreRun(r)
 	}
@@ -93,19 +100,24 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 			delete(pool, c.ref)
 			continue
 		}
-		scale, bestSession, longest = max(scale, c.words, c.context), max(bestSession, c.run), max(longest, c.length)
-		complete = complete || len(s.terms) >= s.topics && !slices.Contains(c.counts, 0)
+		scale, bestSession = max(scale, c.words, c.context), max(bestSession, c.run)
+		complete = complete || len(s.terms) >= s.topics && !slices.Contains(c.frequencies, 0)
 	}
 	// In a look-up of a few words, or of words that one node has, a hit without any of them would be unexpected.
 	question := !complete && s.topics >= questionWords || s.query.asks
 	contextHits := !s.request.MatchesOnly && question
+	var role pb.NodeType
+	if s.speaker == nil {
+		role = askedRole(s.query.text)
+	}
 	scale = max(scale, math.SmallestNonzeroFloat64)
 	for _, c := range pool {
 		c.signals = map[string]float64{}
 		for i, signal := range signals {
 			c.add(signal.Name, signal.Weight*extra[i].Matches[c.position])
 		}
-		if c.words == 0 && c.score == 0 && (!contextHits || c.context == 0 || c.length == 0) {
+		c.signaled = c.score > 0
+		if c.words == 0 && !c.signaled && (!contextHits || c.context == 0 || c.length == 0) {
 			delete(pool, c.ref)
 			continue
 		}
@@ -116,8 +128,8 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 		c.add("neighbors", (c.context-c.words)/scale)
 		c.add("session", sessionWeight*c.run/bestSession)
 		c.add("date", dateWeight*dateMatch(dates, c.time))
-		if question {
-			c.add("length", lengthWeight*math.Log1p(float64(c.length))/math.Log1p(float64(longest)))
+		if c.nodeType == role {
+			c.add("speaker", roleWeight)
 		}
 		if err := s.addSpeaker(c); err != nil {
 			return nil, 0, err
@@ -213,7 +225,7 @@ func (s *searcher) loadRuns(refs []ref, pool map[ref]*candidate) (runs []run, er
 		for _, at := range members {
 			member, found, err := s.find(at)
 			if err == nil && found && pool[member] == nil {
-				pool[member] = &candidate{match: match{ref: member}, counts: make([]float64, len(s.terms))}
+				pool[member] = &candidate{match: match{ref: member}, frequencies: make([]frequency, len(s.terms))}
 				pool[member].document, err = s.document(member)
 			}
 			if err != nil {
@@ -261,7 +273,7 @@ func (s *searcher) turnsAround(d document) ([]graph.Position, error) {
 	return slices.Concat(before, []graph.Position{d.position}, after), err
 }
 
-// countTerms fills in the counts of the candidates, decoding each list once.
+// countTerms fills in the frequencies of the candidates, decoding each list once.
 func (s *searcher) countTerms(pool map[ref]*candidate) {
 	bySegment := map[int][]*candidate{}
 	for r, c := range pool {
@@ -272,7 +284,7 @@ func (s *searcher) countTerms(pool map[ref]*candidate) {
 			s.buffer = t.lists[segment].decode(s.buffer[:0])
 			for _, c := range candidates {
 				if i, found := slices.BinarySearchFunc(s.buffer, posting{doc: int32(c.doc)}, byDoc); found {
-					c.counts[n] = float64(s.buffer[i].count)
+					c.frequencies[n] = s.buffer[i].frequency
 				}
 			}
 		}
@@ -290,24 +302,32 @@ func (s *searcher) bm25(counts []float64, relativeLength float64) (score float64
 
 // scoreRun computes the three BM25 scores of each turn. A turn in two windows keeps the higher ones.
 func (s *searcher) scoreRun(r run) {
-	perWord := 1 / s.averageLength()
+	perWord := 1 / s.averagePassage()
 	total, blended, totalLength := make([]float64, len(s.terms)), make([]float64, len(s.terms)), 0
+	counts, all := make([][]float64, len(r)), make([]float64, len(r)*len(s.terms))
 	for i, c := range r {
-		c.words = s.bm25(c.counts, float64(c.length)*perWord)
+		counts[i] = all[i*len(s.terms):][:len(s.terms)]
+		s.bestPassage(c, counts[i])
+	}
+	for i, c := range r {
+		c.words = s.bm25(counts[i], passageLength(c.length)*perWord)
 		clear(blended)
 		var length, weights float64
 		for j := max(i-2, 0); j < min(i+3, len(r)); j++ {
 			weight := neighborWeights[j-i+2]
-			length, weights = length+weight*float64(r[j].length), weights+weight
-			for n, count := range r[j].counts {
+			if j != i && r[j].length > neighborWords {
+				weight *= neighborWords / float64(r[j].length)
+			}
+			length, weights = length+weight*passageLength(r[j].length), weights+weight
+			for n, count := range counts[j] {
 				blended[n] += weight * count
 			}
 		}
-		if !slices.Equal(blended, c.counts) {
+		if !slices.Equal(blended, counts[i]) {
 			c.context = max(c.context, s.bm25(blended, length/weights*perWord))
 		}
-		for n, count := range c.counts {
-			total[n] += count
+		for n, f := range c.frequencies {
+			total[n] += float64(f.count())
 		}
 		totalLength += c.length
 	}

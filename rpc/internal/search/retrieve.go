@@ -26,6 +26,9 @@ type postings struct {
 	docs  int
 	// weight is the inverse document frequency, times the weight of the term in the query.
 	weight float64
+	// alternatives is set if each of terms stands for the whole word. A prefix has no terms.
+	alternatives bool
+	prefix       *prefix
 }
 
 // A goroutine reads the lists of at least minSegmentsPerReader segments, and there are at most maxListReaders of them. In a
@@ -43,7 +46,9 @@ func (x *index) postingsOf(terms ...term) (*postings, error) {
 // postingsOfAny returns the documents that have one of the terms.
 func (x *index) postingsOfAny(terms []term) (*postings, error) {
 	ranges := rangesOf(terms)
-	return x.readPostings(terms, func(s *segment) (list, error) { return x.listOfAny(s, ranges) })
+	p, err := x.readPostings(terms, func(s *segment) (list, error) { return x.listOfAny(s, ranges) })
+	p.alternatives = true
+	return p, err
 }
 
 // rangesOf returns the ranges, and one for each term, sorted by their first term.
@@ -83,7 +88,7 @@ func (x *index) commonList(s *segment, terms []term) (common list, err error) {
 			return list{}, err
 		}
 		if n > 0 {
-			l = encodeList(0, intersect(common.decode(nil), l.decode(nil)), nil)
+			l = intersectLists(common, l)
 		}
 		common = l
 		if l.docs == 0 {
@@ -91,19 +96,6 @@ func (x *index) commonList(s *segment, terms []term) (common list, err error) {
 		}
 	}
 	return common, nil
-}
-
-func intersect(a, other []posting) []posting {
-	both := a[:0]
-	for _, p := range a {
-		for len(other) > 0 && other[0].doc < p.doc {
-			other = other[1:]
-		}
-		if len(other) > 0 && other[0].doc == p.doc {
-			both = append(both, posting{p.doc, min(p.count, other[0].count)})
-		}
-	}
-	return both
 }
 
 // postingsOfWord returns the postings of the whole word and, for an identifier, those of its parts.
@@ -127,13 +119,13 @@ const (
 
 // loadTerms reads the postings of the query's words, highest weight first.
 func (s *searcher) loadTerms() error {
-	seen := map[term]bool{}
+	s.byWord = map[term][]*postings{}
 	for _, w := range s.query.words {
-		if seen[w.term] || len(seen) == maxWords {
+		if s.byWord[w.term] != nil || len(s.byWord) == maxWords {
 			continue
 		}
-		seen[w.term] = true
-		either, err := s.postingsOfWord(w)
+		either, err := s.postingsWithPrefix(w)
+		s.byWord[w.term] = either
 		if err = cmp.Or(err, s.ctx.Err()); err != nil {
 			return err
 		}
@@ -159,10 +151,17 @@ func (s *searcher) loadTerms() error {
 type match struct {
 	ref
 	score float64
+	// order is zero unless hits are ordered by time.
+	order [2]int64
 }
 
 // compareMatches puts the best first, and of equals the newest.
-func compareMatches(a, b match) int { return cmp.Or(cmp.Compare(b.score, a.score), b.compare(a.ref)) }
+func compareMatches(a, b match) int {
+	if a.order != b.order {
+		return slices.Compare(b.order[:], a.order[:])
+	}
+	return cmp.Or(cmp.Compare(b.score, a.score), b.compare(a.ref))
+}
 
 // worstFirst is a heap.
 type worstFirst []match
@@ -172,6 +171,16 @@ func (h worstFirst) Less(i, j int) bool { return compareMatches(h[i], h[j]) > 0 
 func (h worstFirst) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *worstFirst) Push(m any)        { *h = append(*h, m.(match)) }
 func (h *worstFirst) Pop() any          { panic("the worst match is replaced, not removed") }
+
+// offer adds a match, in place of the worst if there are k.
+func (h *worstFirst) offer(m match, k int) {
+	if len(*h) < k {
+		heap.Push(h, m)
+		return
+	}
+	(*h)[0] = m
+	heap.Fix(h, 0)
+}
 
 // top returns the k documents with the highest BM25 that pass the filter and extra, best first. It reads no node, and
 // reads a document's page only if its score would enter the result.
@@ -187,18 +196,13 @@ func (s *searcher) top(k int, extra func(document) bool) ([]match, error) {
 			if scores[doc] <= threshold {
 				continue
 			}
-			m := match{ref{i, doc}, scores[doc]}
+			m := match{ref: ref{i, doc}, score: scores[doc]}
 			if ok, err := s.admits(m.ref, extra); err != nil {
 				return nil, err
 			} else if !ok {
 				continue
 			}
-			if len(best) < k {
-				heap.Push(&best, m)
-			} else {
-				best[0] = m
-				heap.Fix(&best, 0)
-			}
+			best.offer(m, k)
 			if len(best) == k {
 				threshold = best[0].score
 			}
@@ -208,7 +212,7 @@ func (s *searcher) top(k int, extra func(document) bool) ([]match, error) {
 	return best, nil
 }
 
-// scoreSegment returns the BM25 of each document, valid until the next call. It adds the rarest term first, and returns
+// scoreSegment returns the BM25 of each document's best passage, valid until the next call. It adds the rarest term first, and returns
 // nil as soon as the remaining terms cannot lift any document above threshold (MaxScore).
 func (s *searcher) scoreSegment(i int, threshold float64) ([]float64, error) {
 	if !s.admitsAny(i) {
@@ -228,7 +232,8 @@ func (s *searcher) scoreSegment(i int, threshold float64) ([]float64, error) {
 		return nil, err
 	}
 	s.scores = append(s.scores[:0], make([]float64, segment.docs)...)
-	scores, highest, perWord := s.scores, 0.0, 1/s.averageLength()
+	s.passages.first = s.passages.first[:0]
+	scores, highest, perWord := s.scores, 0.0, 1/s.averagePassage()
 	for _, t := range s.terms {
 		if t.lists[i].docs == 0 {
 			continue
@@ -239,7 +244,11 @@ func (s *searcher) scoreSegment(i int, threshold float64) ([]float64, error) {
 		s.buffer = t.lists[i].decode(s.buffer[:0])
 		for _, p := range s.buffer {
 			if score := scores[p.doc]; score+remaining > threshold {
-				score += t.weight * saturate(float64(p.count), float64(segment.length(int(p.doc)))*perWord)
+				if length := segment.length(int(p.doc)); length < longText {
+					score += t.weight * saturate(float64(p.frequency>>1), float64(length)*perWord)
+				} else {
+					score = max(score, s.passages.add(segment, p, t.weight*saturate(1, passageLength(length)*perWord)))
+				}
 				scores[p.doc] = score
 				if score > highest {
 					highest = score
@@ -252,3 +261,5 @@ func (s *searcher) scoreSegment(i int, threshold float64) ([]float64, error) {
 }
 
 func (x *index) averageLength() float64 { return float64(max(x.length, 1)) / float64(max(x.texts, 1)) }
+
+func (x *index) averagePassage() float64 { return min(x.averageLength(), passageWords) }

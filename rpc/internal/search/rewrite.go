@@ -20,7 +20,7 @@ type segmentEdits map[int]*segmentEdit
 
 type segmentEdit struct {
 	docs map[int]document
-	// postings replace those of their documents. A count of 0 removes one.
+	// postings replace those of their documents. A frequency of 0 removes one.
 	postings map[term][]posting
 	// purged are the documents that are removed from every list of the segment, without a look at their old terms: the
 	// chunks of their text are gone, or the step rewrites most of the segment's pages anyway.
@@ -44,17 +44,29 @@ func (w *writer) edit(edits segmentEdits, at graph.Position, before, after *pb.N
 	if _, planned := e.docs[r.doc]; planned { // by the change of a chunk, and to the same version
 		return nil
 	}
-	counts := map[term][2]int32{}
+	// counts has the frequency of each term before and after.
+	counts := map[term][2]frequency{}
+	tally := func(side int) {
+		for _, o := range w.occurrences {
+			count := counts[o.term]
+			count[side] = count[side].plus(o.frequency)
+			counts[o.term] = count
+		}
+		w.occurrences = w.occurrences[:0]
+	}
+	w.occurrences = w.occurrences[:0]
 	// With more terms than pages, one pass over the segment is cheaper than finding the terms of a removed text.
 	mostPages := after == nil && (len(e.purged) > 0 || len(e.postings)+proto.Size(before)/bytesPerTerm > 1<<w.segments[r.segment].bits)
 	if before == nil || len(textAttachments(before)) > 0 || mostPages {
 		e.purged[int32(r.doc)] = true
-	} else if _, err := w.terms(before, func(t term) { counts[t] = [2]int32{counts[t][0] + 1} }); err != nil {
+	} else if w.occurrences, _, err = w.terms(w.occurrences, r.doc, before); err != nil {
 		return err
 	}
+	tally(0)
 	d := document{position: at}
 	if after != nil {
-		d, err = w.analyze(now.NodeRecord, after, func(t term) { counts[t] = [2]int32{counts[t][0], counts[t][1] + 1} })
+		d, err = w.analyze(now.NodeRecord, r.doc, after)
+		tally(1)
 	}
 	for t, count := range counts {
 		if count[0] != count[1] {
@@ -104,6 +116,8 @@ func (x *index) rewrite(i int, e *segmentEdit) error {
 		x.count(d, 1)
 		if d.nodeType == 0 {
 			s.removed++
+		} else {
+			s.include(d.time)
 		}
 		n := doc / docsPerPage
 		if pages[n] == nil {
@@ -192,7 +206,7 @@ func replacePostings(old, changes []posting) []posting {
 		if found {
 			old = old[1:]
 		}
-		if c.count > 0 {
+		if c.frequency > 0 {
 			out = append(out, c)
 		}
 	}

@@ -30,6 +30,8 @@ type Options struct {
 	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early. It
 	// must accept the first.
 	Fits func(proto.Message) (bool, error)
+	// Effort, if not nil, bounds the nodes that the page reads in vain. Search updates it for the next page.
+	Effort *Effort
 }
 
 // maxCandidates bounds the matches that one search considers, and so the nodes that it reads to check phrases.
@@ -51,9 +53,16 @@ type searcher struct {
 	// terms are those that score. topics counts the words of the query that are no name, whether or not any node has them.
 	terms  []*postings
 	topics int
+	// byWord has the postings of each word, of which a document needs one to have it.
+	byWord map[term][]*postings
+	// prefixes and requiredLiterals are checked in the text. rejected is the cost of the nodes that failed a check.
+	prefixes         []*prefix
+	requiredLiterals []literal
+	rejected         int
 
-	scores []float64
-	buffer []posting
+	scores   []float64
+	passages passageScores
+	buffer   []posting
 }
 
 // Search answers a validated request. next is the offset of the next page, or 0 if there is none.
@@ -80,16 +89,26 @@ func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o 
 		return nil, 0, err
 	}
 	p := &page{searcher: s, limit: cmp.Or(int(req.Limit), DefaultLimit), reply: &pb.SearchResponse{}, groups: map[graph.Position]*pb.SearchSession{}}
-	exhausted, err := s.eachResult(p.add, func() bool { return p.more })
-	if !exhausted && !p.more {
+	exhausted, err := s.eachResult(p.add, func() bool { return p.more || p.stopped })
+	switch {
+	case p.stopped && p.results < p.limit:
+		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf(
+			"this page ends early: %d nodes were read that have the words but do not match. Narrow the query, or get the next page", maxRejected))
+	case !exhausted && !p.more && !p.stopped:
 		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf("only the best %d matches were considered: narrow the query", maxCandidates))
+	}
+	if s.query.shortPrefix {
+		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf("a * after fewer than %d characters was ignored", minPrefix))
+	}
+	if o.Effort != nil {
+		*o.Effort = Effort{Rejected: s.rejected, Stopped: p.stopped && o.Offset+p.results <= MaxOffset}
 	}
 	p.reply.Warnings = append(p.reply.Warnings, s.lookup.Warnings()...)
 	next = o.Offset + p.results
 	if p.more && next > MaxOffset {
 		p.more, p.reply.Warnings = false, append(p.reply.Warnings, fmt.Sprintf("paging ends after %d results: narrow the query", MaxOffset))
 	}
-	if !p.more {
+	if !p.more && !p.stopped {
 		next = 0
 	}
 	return p.reply, next, err
@@ -100,11 +119,20 @@ func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o 
 func (s *searcher) eachResult(visit func(*candidate) error, enough func() bool) (exhausted bool, err error) {
 	var pool map[ref]*candidate
 	var scale float64
+	next, signals := func(k int) ([]match, error) { return s.top(k, nil) }, s.options.Signals
+	if byTime(s.request.OrderBy) {
+		next = s.first
+		if pool, scale, err = s.prepareByTime(); err != nil {
+			return false, err
+		}
+	} else if len(s.query.literals) > 0 {
+		signals = append(slices.Clip(signals), s.exactSignal())
+	}
 	visited := 0
 	for k := seeds; k <= maxCandidates && !enough(); k *= 8 {
-		best, err := s.top(k, nil)
+		best, err := next(k)
 		if err == nil && pool == nil {
-			pool, scale, err = s.rank(best, s.options.Signals)
+			pool, scale, err = s.rank(best, signals)
 		}
 		if err != nil {
 			return false, err
@@ -152,6 +180,8 @@ type page struct {
 	// skipped and results count hits or, when grouping, sessions. more is set once there is a result beyond the page.
 	skipped, results int
 	more             bool
+	// stopped is set if a candidate was left unread at the bound on reading.
+	stopped bool
 	// groups holds the sessions so far; nil for those of earlier pages.
 	groups map[graph.Position]*pb.SearchSession
 }
@@ -159,6 +189,10 @@ type page struct {
 func (p *page) add(c *candidate) error {
 	group, grouped := p.groups[c.session]
 	if grouped && (group == nil || len(group.Hits) == hitsPerSession) || !grouped && p.more {
+		return nil
+	}
+	if p.atBound() {
+		p.stopped = !p.more
 		return nil
 	}
 	onPage := grouped || p.skipped == p.options.Offset && p.results < p.limit
@@ -209,34 +243,6 @@ func (p *page) startGroup(c *candidate, group *pb.SearchSession) {
 	if p.request.GroupBySession {
 		p.groups[c.session] = group
 	}
-}
-
-func (s *searcher) node(at graph.Position) (*pb.Node, bool, error) {
-	rec, ok, err := s.view.NodeAt(at)
-	if err != nil || !ok {
-		return nil, false, err
-	}
-	n, err := graph.Present(s.view, rec)
-	return n, err == nil, err
-}
-
-// read makes the checks that need the node. If there are none, it reads the node only if it is wanted.
-func (s *searcher) read(c *candidate, wanted bool) (n *pb.Node, fields []field, ok bool, err error) {
-	if !wanted && s.options.Accept == nil && len(s.query.required)+len(s.query.excluded) == 0 {
-		return nil, nil, true, nil
-	}
-	if n, ok, err = s.node(c.position); !ok || s.options.Accept != nil && !s.options.Accept(n) {
-		return nil, nil, false, err
-	}
-	if fields, err = fieldsOf(s.view, n); err != nil {
-		return nil, nil, false, err
-	}
-	has := func(p phrase) bool {
-		return slices.ContainsFunc(fields, func(f field) bool { return s.ctx.Err() == nil && p.in(s.analyzer, f.text) })
-	}
-	lacks := func(p phrase) bool { return !has(p) }
-	ok = !slices.ContainsFunc(s.query.required, lacks) && !slices.ContainsFunc(s.query.excluded, has)
-	return n, fields, ok, s.ctx.Err()
 }
 
 // Size returns how many nodes with text a tenant's index has, and its uncompressed size.

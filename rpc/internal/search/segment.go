@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"sort"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -46,6 +45,8 @@ type segment struct {
 	bytes         uint64
 	// bits is how many high bits of a term select its page of postings.
 	bits uint64
+	// earliest and latest bound the times of the documents, including the removed ones.
+	earliest, latest int64
 
 	head  []byte   // loaded on demand
 	pages [][]byte // of documents, loaded on demand
@@ -53,6 +54,10 @@ type segment struct {
 
 func (s *segment) key(page int) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(make([]byte, 0, 12), s.id), uint32(page))
+}
+
+func (s *segment) include(time int64) {
+	s.earliest, s.latest = min(s.earliest, time), max(s.latest, time)
 }
 
 func (s *segment) bucket(t term) int { return int(t >> (64 - s.bits)) }
@@ -122,7 +127,9 @@ func openIndex(tx *derived.Tx) (*index, error) {
 	}
 	for b = readUvarints(b, &x.texts, &x.length, &x.sessions, &x.lastID); len(b) > 0; {
 		s := &segment{}
-		b = readUvarints(b, &s.id, (*uint64)(&s.first), &s.docs, &s.removed, &s.bytes, &s.bits)
+		var earliest, latest uint64
+		b = readUvarints(b, &s.id, (*uint64)(&s.first), &s.docs, &s.removed, &s.bytes, &s.bits, &earliest, &latest)
+		s.earliest, s.latest = int64(earliest), int64(latest)
 		x.segments = append(x.segments, s)
 	}
 	if b == nil {
@@ -138,7 +145,7 @@ func (x *index) saveDirectory() {
 	}
 	b := appendUvarints(nil, x.texts, x.length, x.sessions, x.lastID)
 	for _, s := range x.segments {
-		b = appendUvarints(b, s.id, uint64(s.first), s.docs, s.removed, s.bytes, s.bits)
+		b = appendUvarints(b, s.id, uint64(s.first), s.docs, s.removed, s.bytes, s.bits, uint64(s.earliest), uint64(s.latest))
 	}
 	x.tx.Set(kindDirectory, nil, b)
 }
@@ -207,140 +214,13 @@ func (x *index) find(at graph.Position) (r ref, found bool, err error) {
 	return r, le.Uint64(page[i*docBytes:]) == uint64(at) && s.nodeType(r.doc) != 0, nil
 }
 
-// A posting says how often a document has a term.
-type posting struct{ doc, count int32 }
-
-// A list is the encoded postings of one term in one segment: for each, the gap to the last document, with a low bit that
-// says whether a count above 1 follows.
-type list struct {
-	term term
-	docs int
-	data []byte
-}
-
-// encodeList overwrites buffer with the list's data.
-func encodeList(t term, postings []posting, buffer []byte) list {
-	buffer, last := buffer[:0], int32(0)
-	for _, p := range postings {
-		if gap := uint64(p.doc-last) << 1; p.count == 1 {
-			buffer = binary.AppendUvarint(buffer, gap)
-		} else {
-			buffer = binary.AppendUvarint(binary.AppendUvarint(buffer, gap|1), uint64(p.count))
-		}
-		last = p.doc
-	}
-	return list{t, len(postings), buffer}
-}
-
-// decode appends the postings to into.
-func (l list) decode(into []posting) []posting {
-	into = slices.Grow(into, l.docs)
-	for data, doc := l.data, int32(0); len(data) > 0; {
-		gap, count, n := uint64(data[0]), uint64(1), 1
-		if gap >= 0x80 {
-			gap, n = binary.Uvarint(data)
-		}
-		data = data[max(n, 1):]
-		if gap&1 != 0 {
-			count, n = binary.Uvarint(data)
-			data = data[max(n, 1):]
-		}
-		doc += int32(gap >> 1)
-		into = append(into, posting{doc, int32(count)})
-	}
-	return into
-}
-
-// appendTo writes the term, the size with a low bit that says whether a number of documents above 1 follows, and the data.
-func (l list) appendTo(page []byte) []byte {
-	page = binary.BigEndian.AppendUint64(page, uint64(l.term))[:len(page)+termBytes]
-	if size := uint64(len(l.data)) << 1; l.docs == 1 {
-		page = binary.AppendUvarint(page, size)
-	} else {
-		page = appendUvarints(page, size|1, uint64(l.docs))
-	}
-	return append(page, l.data...)
-}
-
-// cutList parses the first list of a page that is not empty.
-func cutList(page []byte) (l list, rest []byte, err error) {
-	var t [8]byte
-	docs, size := uint64(1), uint64(0)
-	rest = readUvarints(page[copy(t[:termBytes], page):], &size)
-	if size&1 != 0 {
-		rest = readUvarints(rest, &docs)
-	}
-	size >>= 1
-	if rest == nil || size > uint64(len(rest)) || docs > size {
-		return list{}, nil, errDamaged
-	}
-	return list{term(binary.BigEndian.Uint64(t[:])), int(docs), rest[:size]}, rest[size:], nil
-}
-
-// list returns the postings of a term in a segment, which may be none.
-func (x *index) list(s *segment, t term) (list, error) {
-	page, err := x.tx.Get(kindPostings, s.key(s.bucket(t)))
-	for l := (list{}); err == nil && len(page) > 0 && l.term <= t; {
-		if l, page, err = cutList(page); err == nil && l.term == t {
-			return l, nil
-		}
-	}
-	return list{}, err
-}
-
-// listOfAny returns the documents of a segment that have a term in one of the sorted ranges, each with its highest count.
-func (x *index) listOfAny(s *segment, ranges []termRange) (list, error) {
-	var found []list
-	for bucket := 0; len(ranges) > 0; bucket++ {
-		bucket = max(bucket, s.bucket(ranges[0].first))
-		page, err := x.tx.Get(kindPostings, s.key(bucket))
-		for err == nil && len(page) > 0 && len(ranges) > 0 && s.bucket(ranges[0].first) <= bucket {
-			var l list
-			l, page, err = cutList(page)
-			for len(ranges) > 0 && ranges[0].last < l.term {
-				ranges = ranges[1:]
-			}
-			if len(ranges) > 0 && ranges[0].first <= l.term {
-				found = append(found, l)
-			}
-		}
-		if err != nil {
-			return list{}, err
-		}
-		for len(ranges) > 0 && s.bucket(ranges[0].last) <= bucket {
-			ranges = ranges[1:]
-		}
-	}
-	return unite(found), nil
-}
-
-// unite returns the documents that are in any of the lists, each with its highest count.
-func unite(lists []list) list {
-	switch len(lists) {
-	case 0:
-		return list{}
-	case 1:
-		return lists[0]
-	}
-	a, b := unite(lists[:len(lists)/2]).decode(nil), unite(lists[len(lists)/2:]).decode(nil)
-	all := make([]posting, 0, len(a)+len(b))
-	for len(a) > 0 && len(b) > 0 {
-		switch {
-		case a[0].doc < b[0].doc:
-			all, a = append(all, a[0]), a[1:]
-		case a[0].doc > b[0].doc:
-			all, b = append(all, b[0]), b[1:]
-		default:
-			all, a, b = append(all, posting{a[0].doc, max(a[0].count, b[0].count)}), a[1:], b[1:]
-		}
-	}
-	return encodeList(0, append(append(all, a...), b...), nil)
-}
-
 // writeSegment stores documents, and their encoded lists in order of term, as a new segment.
 func (x *index) writeSegment(docs []document, lists []byte) (*segment, error) {
 	x.lastID++
-	s := &segment{id: x.lastID, first: docs[0].position, docs: uint64(len(docs))}
+	s := &segment{id: x.lastID, first: docs[0].position, docs: uint64(len(docs)), earliest: docs[0].time, latest: docs[0].time}
+	for _, d := range docs {
+		s.include(d.time)
+	}
 	head := make([]byte, len(docs)*headBytes)
 	for n := range s.docPages() {
 		first := n * docsPerPage

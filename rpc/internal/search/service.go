@@ -49,6 +49,7 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	}
 	defer s.Graph.TimeRead()()
 	req := proto.CloneOf(given)
+	req.WordsOnly = req.WordsOnly || byTime(req.OrderBy)
 	finish, options, err := s.Prepare(ctx, req)
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	selection := proto.CloneOf(given)
 	selection.Limit, selection.PageToken = 0, ""
 	pages := run.State.PageTokens(selection)
-	if options.Offset, err = pages.Index(req.PageToken, MaxOffset); err != nil {
+	if options.Offset, options.Effort, err = resume(pages, req.PageToken); err != nil {
 		return nil, err
 	}
 	if memories, err := run.State.Graph.CountNodes(0, stored.MemoryType); err != nil {
@@ -72,7 +73,10 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 		})
 	}
 	var warnings []string
-	if options.Signals, warnings, err = traceSignal(run.State.Graph, req.Q); err != nil {
+	if options.Signals, warnings, err = traceSignal(run.State.Graph, req.Q); err == nil && options.Signals == nil {
+		options.Signals, warnings, err = idSignal(run.State.Graph, run.Rows, req.Q)
+	}
+	if err != nil {
 		return nil, err
 	}
 	reply, next, err := run.Search(req, options)
@@ -80,8 +84,8 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 		return nil, err
 	}
 	reply.Warnings = append(reply.Warnings, warnings...)
-	if next > 0 {
-		reply.NextPageToken = pages.Sign(uint64(next), 0)
+	if options.Effort.Stopped || next > 0 && next <= MaxOffset {
+		reply.NextPageToken = pages.Sign(uint64(next), uint64(options.Effort.Rejected))
 	}
 	hits := len(reply.Hits)
 	for _, session := range reply.Sessions {
@@ -89,6 +93,15 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	}
 	finish(hits)
 	return reply, nil
+}
+
+// resume returns what a page token says of the earlier pages.
+func resume(pages txn.Tokens, token string) (offset int, effort *Effort, err error) {
+	if offset, err = pages.Index(token, MaxOffset); err != nil || token == "" {
+		return offset, &Effort{}, err
+	}
+	_, rejected, err := pages.Verify(token)
+	return offset, &Effort{Rejected: int(rejected)}, err
 }
 
 // A Run is the searches of one call, on one snapshot. The caller closes Rows.

@@ -17,42 +17,95 @@ const (
 	// passageBytes bounds the distance between the matches of one passage.
 	passageBytes = 140
 	ellipsis     = "…"
+	// literalWeight exceeds the weight of all words of a query.
+	literalWeight = 1e6
 )
 
-// snippet sets the passage of a hit that has the greatest weight of distinct terms, or else the start of its first text.
+// A highlight is a range of a text that matches the query. Those of the same word of the query have the same id.
+type highlight struct {
+	start, end int
+	id         term
+	weight     float64
+}
+
+// highlightsOf returns the matches in a text, ordered by their start.
+func (s *searcher) highlightsOf(text string) (all []highlight) {
+	byTerm := map[term]highlight{}
+	var prefixes []*postings
+	for _, p := range slices.Backward(s.terms) { // the highest weight last
+		for _, t := range p.terms {
+			if p.alternatives {
+				byTerm[t] = highlight{id: p.terms[0], weight: p.weight}
+			} else if weight := p.weight / float64(len(p.terms)); weight > byTerm[t].weight {
+				byTerm[t] = highlight{id: t, weight: weight}
+			}
+		}
+		if p.prefix != nil {
+			prefixes = append(prefixes, p)
+		}
+	}
+	s.analyzer.allTerms(text, func(t token) {
+		if h, ok := byTerm[t.term]; ok && (!t.stop || s.query.words[0].stop) {
+			all = append(all, highlight{t.start, t.end, h.id, h.weight})
+		}
+		for _, p := range prefixes {
+			if end := p.prefix.end(s.analyzer, text, t); end > 0 {
+				all = append(all, highlight{t.start, end, newTerm(p.prefix.folded), p.weight})
+			}
+		}
+	})
+	for _, l := range s.query.literals {
+		if start := l.index(lowerASCII(text)); start >= 0 {
+			all = append(all, highlight{start, start + len(l.text), newTerm(l.text), literalWeight})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b highlight) int { return a.start - b.start })
+	return all
+}
+
+// snippet sets the passage of a hit that has the greatest weight of distinct words, or else the start of its first text.
 func (s *searcher) snippet(hit *pb.SearchHit, fields []field) {
 	if len(fields) == 0 {
 		return
 	}
-	weights := map[term]float64{}
-	for _, p := range s.terms {
-		for _, t := range p.terms {
-			weights[t] = max(weights[t], p.weight/float64(len(p.terms)))
-		}
-	}
 	best, bestWeight, start := fields[0], 0.0, 0
+	var highlights []highlight
 	for _, f := range fields {
-		var passage []token // the latest occurrence of each term in it
-		s.analyzer.tokens(f.text, func(t token) {
-			if weights[t.term] == 0 {
-				return
-			}
-			passage = append(slices.DeleteFunc(passage, func(o token) bool { return o.term == t.term || t.end-o.start > passageBytes }), t)
+		var passage []highlight // the latest occurrence of each word in it
+		all := s.highlightsOf(f.text)
+		for _, h := range all {
+			passage = append(slices.DeleteFunc(passage, func(o highlight) bool {
+				return o.id == h.id || h.end-o.start > passageBytes
+			}), h)
 			weight := 0.0
 			for _, o := range passage {
-				weight += weights[o.term]
+				weight += o.weight
 			}
 			if weight > bestWeight*(1+1e-9) { // the order of a sum must not prefer a later passage
-				best, bestWeight, start = f, weight, passage[0].start
+				best, bestWeight, highlights, start = f, weight, all, passage[0].start
 			}
-		})
+		}
 	}
 	from, to := cut(best.text, start)
-	hit.Field, hit.Snippet = best.name, best.text[from:to]
-	if from > 0 {
-		hit.Snippet = ellipsis + hit.Snippet
+	end := to
+	for _, h := range highlights {
+		if h.weight == literalWeight && h.start >= from && h.start < to {
+			end = max(end, h.end) // a literal is shown whole
+		}
 	}
-	s.highlight(hit, weights)
+	to = end
+	hit.Field, hit.Snippet = best.name, best.text[from:to]
+	offset := 0
+	if from > 0 {
+		hit.Snippet, offset = ellipsis+hit.Snippet, len(ellipsis)
+	}
+	shown := s.phrasesIn(hit.Snippet)
+	for _, h := range highlights {
+		if h.start >= from && h.start < to {
+			shown = append(shown, highlight{start: h.start - from + offset, end: min(h.end, to) - from + offset})
+		}
+	}
+	hit.Highlights = textRanges(hit.Snippet, shown)
 	if to < len(best.text) {
 		hit.Snippet += ellipsis
 	}
@@ -83,29 +136,34 @@ func cut(text string, start int) (from, to int) {
 	return from, to
 }
 
-// highlight marks the terms in the snippet, and with them the stop words of the required phrases that it has.
-func (s *searcher) highlight(hit *pb.SearchHit, weights map[term]float64) {
+// phrasesIn returns the required phrases in a snippet, so that their stop words are marked too.
+func (s *searcher) phrasesIn(snippet string) (found []highlight) {
+	if len(s.query.required) == 0 {
+		return nil
+	}
 	var tokens []token
-	s.analyzer.tokens(hit.Snippet, func(t token) { tokens = append(tokens, t) })
-	var marked []token
+	s.analyzer.tokens(snippet, func(t token) { tokens = append(tokens, t) })
+	same := func(w word, t token) bool { return w.term == t.term }
 	for i, t := range tokens {
-		end := 0
-		if weights[t.term] > 0 && (!t.stop || s.query.words[0].stop) {
-			end = t.end
-		}
 		for _, p := range s.query.required {
-			if len(p) <= len(tokens)-i && slices.EqualFunc(p, tokens[i:i+len(p)], func(w word, t token) bool { return w.term == t.term }) {
-				end = max(end, tokens[i+len(p)-1].end)
+			if len(p) <= len(tokens)-i && slices.EqualFunc(p, tokens[i:i+len(p)], same) {
+				found = append(found, highlight{start: t.start, end: tokens[i+len(p)-1].end})
 			}
 		}
-		if last := len(marked) - 1; end > 0 && last >= 0 && t.start <= marked[last].end {
-			marked[last].end = max(marked[last].end, end)
-		} else if end > 0 {
-			marked = append(marked, token{start: t.start, end: end})
+	}
+	return found
+}
+
+// textRanges joins the highlights that touch, and converts them to code points.
+func textRanges(text string, highlights []highlight) (ranges []*pb.TextRange) {
+	slices.SortFunc(highlights, func(a, b highlight) int { return a.start - b.start })
+	for _, h := range highlights {
+		start, end := int32(utf8.RuneCountInString(text[:h.start])), int32(utf8.RuneCountInString(text[:h.end]))
+		if last := len(ranges) - 1; last >= 0 && start <= ranges[last].End {
+			ranges[last].End = max(ranges[last].End, end)
+		} else {
+			ranges = append(ranges, &pb.TextRange{Start: start, End: end})
 		}
 	}
-	for _, m := range marked {
-		start := utf8.RuneCountInString(hit.Snippet[:m.start])
-		hit.Highlights = append(hit.Highlights, &pb.TextRange{Start: int32(start), End: int32(start + utf8.RuneCountInString(hit.Snippet[m.start:m.end]))})
-	}
+	return ranges
 }

@@ -34,6 +34,10 @@ var kinds = []*Kind{{
 	Text:        paths("session.metadata"),
 	Identifiers: paths("session.{id,written_by} recording.{lost_keys,thread}"),
 	Opaque:      paths("recording.{keys,session_keys,key_id}"),
+	Searched: []NamedText{
+		{"title", "session.metadata.title"}, {"session_key", "session.metadata." + SessionKeyMetadata},
+	},
+	SearchedOnRequest: true,
 }, {
 	Type: PromptType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text:        paths("prompt.content prompt.metadata.{model,tools_available,custom}"),

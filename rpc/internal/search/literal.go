@@ -1,0 +1,231 @@
+package search
+
+// This file finds what is pasted rather than typed: paths, URLs, identifiers, and the numbers within them.
+
+import (
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+)
+
+const (
+	// exactWeight exceeds the sum of the signals of words, the graph and vectors.
+	exactWeight = 4
+	// A query has at most maxLiterals literals, each of up to maxLiteralBytes.
+	maxLiterals     = 4
+	maxLiteralBytes = 1024
+	// For each literal a search reads at most maxExactReads nodes, until it has found it in a full page of them.
+	maxExactReads = 256
+	// minDigits is the length from which the digits within a word are a term.
+	minDigits = 3
+)
+
+// fragments emits the pieces of an identifier that are neither the whole nor a part: get_weather in self.get_weather,
+// 2378156 in W2378156, and 1.2.3 and 1.2 in v1.2.3.
+func (a *analyzer) fragments(text string, of token, emit func(token)) {
+	add := func(start, end int) {
+		if end-start < of.end-of.start {
+			emit(token{term: a.token(text, start, end).term, start: start, end: end, span: extraSpan})
+		}
+	}
+	for start, i, joined := of.start, of.start, false; of.span > 2 && i <= of.end; i++ {
+		if i < of.end && text[i] != '.' && text[i] != '@' {
+			joined = joined || i > start && (text[i] == '_' || text[i] == '-' || text[i]-'A' < 26 && text[i-1]-'a' < 26)
+			continue
+		}
+		if joined {
+			add(start, i)
+		}
+		start, joined = i+1, false
+	}
+	if of.traits&mixedTrait == 0 || of.end-of.start > maxIdentifier || alternations(text[of.start:of.end]) > 4 {
+		return
+	}
+	isLetter := func(i int) bool { return i >= of.start && i < of.end && (text[i]|0x20)-'a' < 26 }
+	for i := of.start; i < of.end; i++ {
+		start, groups := i, 0
+		for ; i < of.end && isDigit(text[i]); i++ { // groups of digits that . or - join
+			from := i
+			for i < of.end && isDigit(text[i]) {
+				i++
+			}
+			if i-from >= minDigits && (isLetter(from-1) || isLetter(i)) {
+				add(from, i)
+			}
+			groups++
+			last := i+1 >= of.end || text[i] != '.' && text[i] != '-' || !isDigit(text[i+1])
+			if groups == 2 || groups > 2 && last {
+				add(start, i)
+			}
+			if last {
+				break
+			}
+		}
+	}
+}
+
+// alternations counts the places where a letter meets a digit. A hash has many, and its runs of digits mean nothing.
+func alternations(word string) (n int) {
+	for i := 1; i < len(word); i++ {
+		if isDigit(word[i]) && (word[i-1]|0x20)-'a' < 26 || isDigit(word[i-1]) && (word[i]|0x20)-'a' < 26 {
+			n++
+		}
+	}
+	return n
+}
+
+// pathTerm returns the term of two parts with a slash between them, or 0. These terms select the few nodes that may have
+// a path from the many that have its words.
+func pathTerm(text string, before, after token) term {
+	if before.end == 0 || after.start != before.end+1 || text[before.end] != '/' && text[before.end] != '\\' {
+		return 0
+	}
+	return term(mix(uint64(before.term)*fnvPrime+uint64(after.term))) & termMask
+}
+
+// A literal is a piece of a query that a node may have exactly as it is written.
+type literal struct {
+	// text is in lower case as far as it is ASCII.
+	text  string
+	words phrase
+	path  []term
+	// technical is false for what prose has too, such as "follow-up" and "and/or".
+	technical bool
+}
+
+// addLiteral adds a clause without spaces, if it is more than one plain word.
+func (q *query) addLiteral(a *analyzer, words phrase) {
+	if n := len(words); n > 1 && q.text[words[n-1].start:words[n-1].end] == "s" { // a possessive
+		words = words[:n-1]
+	}
+	text := q.text[words[0].start:words[len(words)-1].end]
+	if len(q.literals) == maxWords || len(text) > maxLiteralBytes || strings.ContainsAny(text, " \t\n") {
+		return
+	}
+	l, parts, before := literal{text: lowerASCII(text), words: words}, 0, token{}
+	a.tokens(text, func(t token) {
+		if t.span == 0 {
+			if pair := pathTerm(text, before, t); pair != 0 {
+				l.path = append(l.path, pair)
+			}
+			before, parts = t, parts+1
+		}
+	})
+	camelCase := len(words) == 1 && parts > 1 && text[0]-'a' < 26 && text[1]-'a' < 26 && !strings.ContainsAny(text, "-.")
+	l.technical = camelCase || looksLikeID(text) || strings.ContainsAny(text, `_@\`) || strings.Contains(text, "::") ||
+		parts > 2 && strings.ContainsAny(text, "/.")
+	if l.technical || parts > 1 && (strings.ContainsAny(text, "/.-:=#") || words[0].span > 0) {
+		q.literals = append(q.literals, l)
+	}
+}
+
+func lowerASCII(text string) string {
+	b := []byte(text)
+	for i, c := range b {
+		if c-'A' < 26 {
+			b[i] += 'a' - 'A'
+		}
+	}
+	return string(b)
+}
+
+// index returns where a text from lowerASCII first has the literal, other than within a longer word or version, or -1.
+// A number may touch a letter, as in v1.2.3.
+func (l literal) index(text string) int {
+	continues := func(inner byte, outer int) bool {
+		c, _ := classAt(text, outer)
+		return outer < len(text) && text[outer] == '_' || c.inWord() && (c == digit || !isDigit(inner))
+	}
+	last := l.text[len(l.text)-1]
+	for from := 0; ; {
+		i := strings.Index(text[from:], l.text)
+		if i < 0 {
+			return -1
+		}
+		start, end := from+i, from+i+len(l.text)
+		_, size := utf8.DecodeLastRuneInString(text[:start])
+		if (start == 0 || !continues(l.text[0], start-size)) && !continues(last, end) &&
+			!(isDigit(last) && end+1 < len(text) && text[end] == '.' && isDigit(text[end+1])) {
+			return start
+		}
+		from = start + max(1, len(l.text)/8) // so that a repetitive text takes linear time
+	}
+}
+
+func (l literal) in(fields []field) bool {
+	return slices.ContainsFunc(fields, func(f field) bool { return l.index(lowerASCII(f.text)) >= 0 })
+}
+
+// postingsOfLiteral returns the documents that may have a literal.
+func (x *index) postingsOfLiteral(l literal) (*postings, error) {
+	return x.readPostings(nil, func(s *segment) (list, error) {
+		common, err := x.commonList(s, l.path[:min(len(l.path), maxConditions)])
+		for i, w := range l.words[:min(len(l.words), maxConditions)] {
+			if err != nil || common.docs == 0 && i+len(l.path) > 0 {
+				break
+			}
+			var whole, parts list
+			if whole, err = x.list(s, w.term); err == nil {
+				parts, err = x.commonList(s, w.parts)
+			}
+			if either := unite([]list{whole, parts}); i+len(l.path) > 0 {
+				common = intersectLists(common, either)
+			} else {
+				common = either
+			}
+		}
+		return common, err
+	})
+}
+
+// exactSignal returns the signal of the nodes that have the query's literals. Its value is their share of them.
+func (s *searcher) exactSignal() Signal {
+	return Signal{Name: "exact", Weight: exactWeight, Scores: func(string, func(graph.Position) (bool, error)) (Scores, error) {
+		counts, most := map[graph.Position]float64{}, 0.0
+		for _, l := range s.query.literals {
+			found, err := s.nodesWith(l)
+			if err != nil {
+				return Scores{}, err
+			}
+			for _, at := range found {
+				counts[at]++
+				most = max(most, counts[at])
+			}
+		}
+		for at := range counts {
+			counts[at] /= most
+		}
+		return Scores{Matches: counts}, nil
+	}}
+}
+
+// nodesWith reads the best of the nodes that may have a literal, and returns those that do.
+func (s *searcher) nodesWith(l literal) (found []graph.Position, err error) {
+	possible, err := s.postingsOfLiteral(l)
+	if err != nil || possible.docs == 0 {
+		return nil, err
+	}
+	narrowed := *s
+	narrowed.filter = s.requiring([]*postings{possible})
+	best, err := narrowed.top(maxExactReads, nil)
+	if err != nil {
+		return nil, err
+	}
+	for spent := 0; len(best) > 0 && len(found) < MaxLimit && spent < maxRejected; best = best[1:] {
+		d, err := s.document(best[0].ref)
+		if err != nil {
+			return nil, err
+		}
+		_, fields, err := s.readTexts(d.position)
+		if err != nil {
+			return nil, err
+		}
+		if l.in(fields) {
+			found = append(found, d.position)
+		}
+		spent += readCost(fields)
+	}
+	return found, nil
+}

@@ -1,0 +1,164 @@
+package search
+
+// This file removes the encodings in which tools return text. Otherwise "a\nzebra" would have the word nzebra, and a red
+// FAILED the word 31mFAILED.
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// maxNesting is how many levels of strings within strings are resolved.
+const maxNesting = 4
+
+// terminalCode matches the control sequences, character set selections and operating system commands of ECMA-48, also
+// if their escape character is spelled out.
+var terminalCode = regexp.MustCompile(`^(?:(?:\x1b|\\+(?:u001[bB]|x1[bB]|033))(?:\[[0-?]{0,64}[ -/]?[@-~]|\([0-B])` +
+	`|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\))`)
+
+// plainText returns a text without terminal codes, and with the escapes in its quoted strings resolved.
+func plainText(text string) string {
+	text = withoutTerminalCodes(unescapeStrings(text, maxNesting), "\x1b")
+	return withoutTerminalCodes(text, `\`)
+}
+
+// withoutTerminalCodes removes the codes that begin with lead. One that moves the cursor becomes a space. A color does
+// not, because tools color parts of words.
+func withoutTerminalCodes(text, lead string) string {
+	var out strings.Builder
+	copied := 0
+	for at := 0; ; {
+		i := strings.Index(text[at:], lead)
+		if i < 0 {
+			break
+		}
+		at += i
+		code := terminalCode.FindString(text[at:min(len(text), at+2048)])
+		if code == "" {
+			at = len(text) - len(strings.TrimLeft(text[at:], lead))
+			continue
+		}
+		out.WriteString(text[copied:at])
+		if strings.Contains("ABCDEFGHJf", code[len(code)-1:]) && strings.Contains(code, "[") {
+			out.WriteByte(' ')
+		}
+		at += len(code)
+		copied = at
+	}
+	if copied == 0 {
+		return text
+	}
+	return out.String() + text[copied:]
+}
+
+// unescapeStrings resolves the escapes in the string literals of JSON, Python or JavaScript, wherever they are in a
+// text and even if it is cut off. Outside them it resolves only \u, because \n may be part of a Windows path.
+func unescapeStrings(text string, depth int) string {
+	if depth == 0 || !strings.Contains(text, `\`) {
+		return text
+	}
+	var out strings.Builder
+	out.Grow(len(text))
+	opens := true // whether a quote here would begin a literal
+	for i := 0; i < len(text); {
+		switch b := text[i]; {
+		case (b == '"' || b == '\'') && (opens || b == '\'' && i > 0 && text[i-1] == 'b' && (i == 1 || text[i-2]-'a' >= 26)):
+			end := literalEnd(text, i)
+			out.WriteByte(b)
+			out.WriteString(unescapeStrings(unescape(text[i+1:end]), depth-1))
+			i, opens = end, false
+			if i < len(text) && text[i] == b {
+				out.WriteByte(b)
+				i++
+			}
+		case strings.HasPrefix(text[i:], `\u`):
+			r, size := unicodeEscape(text[i:])
+			out.WriteRune(r)
+			i, opens = i+size, false
+		default:
+			out.WriteByte(b)
+			i, opens = i+1, strings.IndexByte("{[(,:=\n", b) >= 0 || opens && (b == ' ' || b == '\t')
+		}
+	}
+	return out.String()
+}
+
+// literalEnd returns the position of the quote that closes the one at start, or else the end of the line.
+func literalEnd(text string, start int) int {
+	for i := start + 1; i < len(text); i++ {
+		if text[i] == '\\' {
+			i++
+		} else if text[i] == text[start] || text[i] == '\n' {
+			return i
+		}
+	}
+	return len(text)
+}
+
+// unescape resolves the escapes of one literal. It returns it unchanged if it has a drive letter or a backslash that
+// begins no escape, because it is then a path or a pattern that was not escaped.
+func unescape(literal string) string {
+	first := strings.IndexByte(literal, '\\')
+	if first < 0 || first == len("C:") && literal[1] == ':' && !strings.HasPrefix(literal[first:], `\\`) {
+		return literal
+	}
+	out := append(make([]byte, 0, len(literal)), literal[:first]...)
+	for rest := literal[first:]; rest != ""; {
+		if rest[0] != '\\' || len(rest) == 1 {
+			out, rest = append(out, rest[0]), rest[1:]
+		} else if i := strings.IndexByte(`ntrbf"'/\`, rest[1]); i >= 0 {
+			out, rest = append(out, "\n\t\r\b\f\"'/\\"[i]), rest[2:]
+		} else if r, size := unicodeEscape(rest); size > 1 {
+			out, rest = utf8.AppendRune(out, r), rest[size:]
+		} else if r, multibyte, tail, err := strconv.UnquoteChar(rest, 0); err == nil && multibyte {
+			out, rest = utf8.AppendRune(out, r), tail
+		} else if err == nil && (rest[1] == 'x' || rest[1] == '0') {
+			out, rest = append(out, byte(r)), tail
+		} else if len(rest) < len(`\u0000`) && rest[1] == 'u' { // cut off
+			break
+		} else {
+			return literal
+		}
+	}
+	if !utf8.Valid(out) { // \xe9 is a character in a Python string, and a byte in Python's bytes
+		return fromLatin1(out)
+	}
+	return string(out)
+}
+
+// fromLatin1 decodes UTF-8, and takes each invalid byte for a character.
+func fromLatin1(b []byte) string {
+	var out strings.Builder
+	for len(b) > 0 {
+		r, size := utf8.DecodeRune(b)
+		if size == 1 {
+			r = rune(b[0])
+		}
+		out.WriteRune(r)
+		b = b[size:]
+	}
+	return out.String()
+}
+
+// unicodeEscape decodes \uXXXX or a surrogate pair at the start of a text. Without one it returns the backslash.
+func unicodeEscape(text string) (r rune, size int) {
+	const length = len(`\u0000`)
+	unit := func(s string) rune {
+		if len(s) >= length && s[:2] == `\u` {
+			if n, err := strconv.ParseUint(s[2:length], 16, 16); err == nil {
+				return rune(n)
+			}
+		}
+		return -1
+	}
+	if r = unit(text); r < 0 {
+		return '\\', 1
+	}
+	if pair := utf16.DecodeRune(r, unit(text[length:])); pair != utf8.RuneError {
+		return pair, 2 * length
+	}
+	return r, length
+}

@@ -1,0 +1,100 @@
+package search
+
+// This file makes the checks that need a node's text, and bounds the reading of nodes that fail them.
+
+import (
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const (
+	// maxRejected bounds the nodes that a page reads in vain, beyond those of earlier pages. A long one counts once more
+	// for every bytesPerRead of its text.
+	maxRejected  = 1000
+	bytesPerRead = 16 << 10
+)
+
+// Effort carries the bound on reading from one page to the next.
+type Effort struct {
+	// Rejected counts the nodes that were read in vain, for all pages so far.
+	Rejected int
+	// Stopped is set if the page ended at the bound. More results may follow, even if it has none.
+	Stopped bool
+}
+
+func readCost(fields []field) int {
+	size := 0
+	for _, f := range fields {
+		size += len(f.text)
+	}
+	return 1 + size/bytesPerRead
+}
+
+func (s *searcher) node(at graph.Position) (*pb.Node, bool, error) {
+	rec, ok, err := s.view.NodeAt(at)
+	if err != nil || !ok {
+		return nil, false, err
+	}
+	n, err := graph.Present(s.view, rec)
+	return n, err == nil, err
+}
+
+// readTexts returns a node with its texts, or nil if it is gone or Options.Accept refuses it.
+func (s *searcher) readTexts(at graph.Position) (*pb.Node, []field, error) {
+	n, ok, err := s.node(at)
+	if !ok || s.options.Accept != nil && !s.options.Accept(n) {
+		return nil, nil, err
+	}
+	fields, err := fieldsOf(s.view, n)
+	return n, fields, err
+}
+
+// read makes the checks that need the node. If there are none, it reads the node only if it is wanted.
+func (s *searcher) read(c *candidate, wanted bool) (n *pb.Node, fields []field, ok bool, err error) {
+	q := s.query
+	checks := len(q.required) + len(q.excluded) + len(s.prefixes) + len(s.requiredLiterals)
+	if !wanted && s.options.Accept == nil && checks == 0 {
+		return nil, nil, true, nil
+	}
+	if n, fields, err = s.readTexts(c.position); n == nil || err != nil {
+		return nil, nil, false, err
+	}
+	has := func(p phrase) bool {
+		return slices.ContainsFunc(fields, func(f field) bool { return s.ctx.Err() == nil && p.in(s.analyzer, f.text) }) ||
+			p[0].prefix != nil && p[0].prefix.in(s.analyzer, fields)
+	}
+	ok = !slices.ContainsFunc(q.required, func(p phrase) bool { return !has(p) }) && !slices.ContainsFunc(q.excluded, has) &&
+		(c.signaled || s.confirms(c, fields))
+	if !ok {
+		s.rejected += readCost(fields)
+	}
+	return n, fields, ok, s.ctx.Err()
+}
+
+// confirms reports whether a text has what the index could only suggest: the prefixes, and the required literals.
+func (s *searcher) confirms(c *candidate, fields []field) bool {
+	if slices.ContainsFunc(s.requiredLiterals, func(l literal) bool { return !l.in(fields) }) {
+		return false
+	}
+	if len(s.prefixes) == 0 || c.signals["words"] == 0 {
+		return true
+	}
+	terms := map[term]bool{}
+	for _, f := range fields {
+		s.analyzer.allTerms(f.text, func(t token) { terms[t.term] = true })
+	}
+	has := func(w word) bool {
+		return w.in(terms) || slices.Contains(s.prefixes, w.prefix) && w.prefix.in(s.analyzer, fields)
+	}
+	if byTime(s.request.OrderBy) {
+		return !slices.ContainsFunc(s.query.words, func(w word) bool { return slices.Contains(s.prefixes, w.prefix) && !has(w) })
+	}
+	return slices.ContainsFunc(s.query.words, has)
+}
+
+// atBound reports whether the page has read as many nodes in vain as it may.
+func (s *searcher) atBound() bool {
+	return s.options.Effort != nil && s.rejected >= s.options.Effort.Rejected+maxRejected
+}
