@@ -24,15 +24,17 @@ func (p *program) newSearchCommand() *cobra.Command {
 	f := searchFlags{request: &pb.SearchRequest{}}
 	return p.topLevelClient(verb{
 		use: "search TEXT...", short: "Find prompts, responses, tool calls and templates by their words", args: cobra.ArbitraryArgs,
-		long: `Find prompts, responses, tool calls and templates by their words, best first. Case, accents and English word
-endings do not matter. A node matches if it has one of the words; "a phrase in double quotes" is required, and -word is
-excluded. Put the whole text in single quotes, so that the shell and the flag parser leave those alone. A trace id
-finds the responses of that trace.
+		long: `Find prompts, responses, tool calls and templates by their words, best first. Case, accents and word
+endings do not matter. A node matches if it has one of the words; "a phrase in double quotes" is required, -word is
+excluded, and word* matches the words that begin so. Put the whole text in single quotes, so that the shell and the flag
+parser leave those alone. A path, URL or identifier that occurs whole ranks first. The id of a trace, a call or a node
+finds what it names, and with --sessions a session is also found by its title or key.
 
 --after and --before take the same times as in query.`,
 		example: `  memory-graph search refund policy
   memory-graph search '"connection reset" -staging' --type tool --status failed --after 7d
   memory-graph search invoice --sessions --metadata user=ada
+  memory-graph search 'timeout billing*' --order-by time
   memory-graph search refund --type document --environment production
   memory-graph search --index`,
 		flags: f.add,
@@ -64,7 +66,7 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 	f, r := cmd.Flags(), s.request
 	f.StringVar(&r.SessionId, "session", "", "only nodes of this session")
 	f.StringArrayVar(&s.metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
-	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, memory, document, or message for system prompts; may be repeated")
+	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, memory, document, session, or message for system prompts; may be repeated")
 	f.StringVar(&r.Model, "model", "", "only prompts and responses of this model")
 	f.StringVar(&r.Agent, "agent", "", "only what the agent with this name or id handled")
 	f.StringVar(&r.Status, "status", "", "only tool calls that are pending, running, success or failed; failed includes model calls")
@@ -73,14 +75,16 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 	f.StringArrayVar(&r.Tags, "tag", nil, "only what belongs to a call with this tag; may be repeated")
 	f.StringVar(&s.after, "after", "", "only nodes at or after this time")
 	f.StringVar(&s.before, "before", "", "only nodes at or before this time")
-	f.BoolVar(&r.GroupBySession, "sessions", false, "group the hits by session")
+	f.StringVar(&r.OrderBy, "order-by", "", "relevance (the default), time (newest first) or time_asc; by time, a hit needs every word")
+	f.BoolVar(&r.GroupBySession, "sessions", false, "group the hits by session, and match titles and keys too")
 	f.BoolVar(&r.WordsOnly, "words-only", false, "do not rank by vectors, even if the server has them")
 	f.BoolVar(&r.MatchesOnly, "matches-only", false, "leave out turns that match only through their neighbors")
 	f.Int32Var(&r.Limit, "limit", 0, "hits or sessions per page, up to 100; 0 means 10")
 	f.StringVar(&r.PageToken, "page-token", "", "continue from the token that the previous page returned")
 	f.BoolVar(&s.explain, "explain", false, "show each signal's share of the score")
 	f.BoolVar(&s.index, "index", false, "show the state of the node's index instead of searching")
-	config.SetChoices(cmd, "type", "prompt", "response", "tool", "template", "memory", "document", "message")
+	config.SetChoices(cmd, "type", "prompt", "response", "tool", "template", "memory", "document", "session", "message")
+	config.SetChoices(cmd, "order-by", "relevance", "time", "time_asc")
 }
 
 // complete fills in the fields of the request that need conversion.

@@ -8,7 +8,7 @@ import (
 // TestSearchCommand follows docs/SEARCH.md.
 func TestSearchCommand(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory")...)
-	const call = `{"session_key": "k", "model": "m", "input": "What is your refund policy?\u001b[2J", "output": "Refunds take a week."}`
+	const call = `{"session_key": "k", "model": "m", "input": "What is your refund policy?\u001b[0m\u001bc", "output": "Refunds take a week."}`
 	if r := execute(t, call, "record", "--address", s.api); r.code != exitOK {
 		t.Fatalf("record: %+v", r)
 	}
@@ -17,10 +17,12 @@ func TestSearchCommand(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"refund", "policy", "--explain"}, exitOK, "      What is your refund policy?\\x1b[2J\n      in session "},
+		{[]string{"refund", "policy", "--explain"}, exitOK, "      What is your refund policy?\\x1bc\n      in session "},
 		{[]string{"refund -policy", "--sessions", "--metadata", "session_key=k"}, exitOK, "        Refunds take a week.\n"},
 		{[]string{"refund", "--type", "response", "--model", "m", "--after", "1h", "-o", "json"}, exitOK, `"highlights"`},
 		{[]string{"refund", "--limit", "1"}, exitOK, "more: --page-token "},
+		{[]string{"refun*", "--order-by", "time", "--limit", "1"}, exitOK, "Refunds take a week."},
+		{[]string{"k", "--sessions"}, exitOK, "session_key: k"},
 		{[]string{"zebra"}, exitOK, "no matches"},
 		{[]string{"--index"}, exitOK, "ready"},
 		{nil, exitUsage, "text to search for"},

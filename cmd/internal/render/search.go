@@ -33,7 +33,7 @@ func SearchResults(r *pb.SearchResponse, o SearchOptions) string {
 		}
 		blocks = append(blocks, strings.Join(lines, "\n"))
 	}
-	if len(blocks) == 0 {
+	if len(blocks) == 0 && r.GetNextPageToken() == "" {
 		return "no matches"
 	}
 	if token := r.GetNextPageToken(); token != "" {
@@ -64,7 +64,7 @@ func (o SearchOptions) hit(hit *pb.SearchHit, indent string) string {
 	for _, line := range o.wrap(label, hit, max(o.Width-len(indent+margin), 20)) {
 		lines = append(lines, indent+margin+line)
 	}
-	if indent == "" && n.GetSessionId() != "" {
+	if indent == "" && n.GetSessionId() != "" && n.GetSession() == nil {
 		lines = append(lines, margin+"in session "+Sanitize(n.GetSessionId()))
 	}
 	if o.Explain {

@@ -10,6 +10,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 const hitsPerPage = 20
@@ -28,8 +29,9 @@ type signal struct {
 
 var signalMeanings = map[string]string{
 	"words": "its own words match", "neighbors": "the turns next to it match", "session": "its session matches as a whole",
-	"speaker": "the query names its speaker", "date": "the query names its date", "length": "the length of its text",
+	"speaker": "the query is about its speaker", "date": "the query names its date", "id": "the query is its id",
 	"vector": "its meaning is close to the query", "trace": "the query is the id of its trace",
+	"exact": "it has the path or identifier exactly as in the query",
 }
 
 type hit struct {
@@ -54,6 +56,8 @@ func newHit(v *visit, h *pb.SearchHit) hit {
 	n := h.GetNode()
 	e := &entry{Kind: kindSystem, Name: cmp.Or(n.GetTemplate().GetName(), n.GetRecording().GetRole(), documentName(n), enumName(n.GetType()))}
 	switch {
+	case n.GetSession() != nil:
+		e.Name = "Session"
 	case n.GetPrompt() != nil:
 		e.Kind, e.Name = kindUser, "User"
 	case n.GetResponse() != nil:
@@ -70,8 +74,16 @@ func newHit(v *visit, h *pb.SearchHit) hit {
 	return hit{h, e, splitSnippet(h.GetSnippet(), h.GetHighlights()), signals}
 }
 
+// SessionID returns the session of the hit, which may be the hit itself.
+func (h hit) SessionID() string {
+	return cmp.Or(h.GetNode().GetSession().GetId(), h.GetNode().GetSessionId())
+}
+
 // Link returns where the hit is shown: in its conversation, if it is a part of one.
 func (h hit) Link() string {
+	if h.GetNode().GetSession() != nil {
+		return link("sessions", h.GetNode().GetId())
+	}
 	if timeOf(h.GetNode()) == nil {
 		return link("nodes", h.GetNode().GetId())
 	}
@@ -82,7 +94,10 @@ func searchRequest(v *visit) (req *pb.SearchRequest, err error) {
 	req = &pb.SearchRequest{
 		Q: v.Param("q"), Limit: hitsPerPage, PageToken: v.Param("page"), SessionId: v.Param("session"),
 		Model: v.Param("model"), Agent: v.Param("agent"), Status: v.Param("status"), MatchesOnly: true,
-		Environment: v.Param("environment"), Release: v.Param("release"),
+		Environment: v.Param("environment"), Release: v.Param("release"), OrderBy: v.Param("order"),
+		Types: []pb.NodeType{
+			stored.PromptType, stored.ResponseType, stored.ToolType, stored.TemplateType, stored.MemoryType, stored.SessionType,
+		},
 	}
 	if tag := v.Param("tag"); tag != "" {
 		req.Tags = []string{tag}
@@ -118,7 +133,8 @@ func (c *console) searchPage(v *visit) error {
 	v.readLocally()
 	sessions := []string{v.Param("session")}
 	for _, h := range view.GetHits() {
-		view.Results, sessions = append(view.Results, newHit(v, h)), append(sessions, h.GetNode().GetSessionId())
+		result := newHit(v, h)
+		view.Results, sessions = append(view.Results, result), append(sessions, result.SessionID())
 	}
 	view.Trace = c.traceNamed(v, v.Param("q"), view.GetHits())
 	view.Titles = c.titles(v, sessions...)
