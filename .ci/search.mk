@@ -2,6 +2,8 @@
 .PHONY: bench-search
 
 NODES := 1000000
+# The directory chats/100K of a copy of github.com/mohammadtavakoli78/BEAM.
+BEAM ?= $(MEMORY_GRAPH_BEAM)
 
 EMBEDDING_VENV := $(BIN)/embedding-venv
 
@@ -10,7 +12,7 @@ $(EMBEDDING_VENV)/installed: jepsen/internal/search/testdata/embedding-requireme
 	$(EMBEDDING_VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
 	touch $@
 
-bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure search and usage: ranking on LoCoMo, latency against SQLite FTS5, and the cost of indexing (NODES=1000000; needs python3; VECTORS=1 also downloads and runs all-MiniLM-L6-v2)
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench . -benchtime 1x ./jepsen/internal/search -args -nodes $(NODES) \
+bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure search and usage: ranking on LoCoMo and BEAM and latency, beside SQLite FTS5, and the cost of indexing (NODES=1000000; BEAM=DIR; needs python3; VECTORS=1 also downloads and runs all-MiniLM-L6-v2)
+	MEMORY_GRAPH_BEAM=$(abspath $(BEAM)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench . -benchtime 1x ./jepsen/internal/search -args -nodes $(NODES) \
 		$(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python)
 	$(GO) test -timeout 2h -run '^$$' -bench Usage ./rpc/internal/usage -args -nodes $(NODES)

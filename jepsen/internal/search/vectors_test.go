@@ -29,7 +29,7 @@ func BenchmarkLoCoMoWithVectors(b *testing.B) {
 	b.Cleanup(func() { _ = endpoint.Wait() }) // the context has killed it
 	url := strings.TrimSpace(must(bufio.NewReader(out).ReadString('\n'))(b))
 	nonsenseHits := 0
-	benchmarkLoCoMo(b, func(s *server, turns int) {
+	benchmarkRanking(b, readLoCoMo(b), func(s *server, turns int) {
 		s.awaitVectors(b, turns)
 		for _, q := range []string{"asdfgh qwerty", "xyzzy plugh", "zxqv", "blorptastic snarfle", "qwxzjk 84721"} {
 			nonsenseHits += len(must(s.search.Search(b.Context(), &pb.SearchRequest{Q: q}))(b).GetHits())
