@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+from concurrent.futures import ThreadPoolExecutor
 
 import agents
 import openai
@@ -105,6 +106,26 @@ def test_a_stated_session_wins_and_a_late_call_has_none(llm, graph, key):
     assert (stated["metadata"], stated["agents"]) == ({"session_key": key + "-stated"}, ["judge"])
     assert (own["usage"]["calls"], own["tags"], own["metadata"]["user"]) == (1, ["draft"], key)
     assert graph.get_session(graph.get_context(late.id)["session_id"])["metadata"] == {}
+
+
+def test_a_worker_that_outlives_its_run_files_nothing_under_that_user(llm, graph, key):
+    contexts = []
+    one_node(lambda _: contexts.append(contextvars.copy_context())).invoke({"messages": []}, thread(key))
+    contexts[0].run((llm | RunnableLambda(str)).invoke, "For another user")
+    contexts[0].run(one_node(chat_node(llm)).invoke, {"messages": "Hi"}, thread(key + "-bob"))
+    assert summary(graph, key + "-bob")["usage"]["calls"] == 1
+    assert graph.list_sessions(session_key=key)["sessions"] == []
+
+
+def test_a_thread_pool_joins_if_it_is_passed_the_config(llm, graph, key):
+    def node(state, config):
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(llm.bind(temperature=0).invoke, "With", config).result()
+            pool.submit(llm.invoke, "Without").result()
+
+    one_node(node).invoke({"messages": []}, thread(key))
+    session = summary(graph, key)
+    assert (session["usage"]["calls"], session["first_prompt"], session["metadata"]["user"]) == (1, "With", key)
 
 
 @both

@@ -103,7 +103,7 @@ def _on_stack() -> Block | None:
 
 def _of_langchain_run() -> Block | None:
     run = _langchain_state.observed(_langchain_state.config())
-    return run.block if run and not run.ended else None
+    return run.block if run else None
 
 
 def current() -> Block | None:

@@ -28,7 +28,8 @@ class _Handler(Observed, BaseCallbackHandler):
 
     def __init__(self) -> None:
         super().__init__(_blocks.of_generator())
-        self._chains: dict[UUID | None, tuple[str, str]] = {}  # the name and, of a node, the checkpoint namespace
+        # The name of each running chain and tool and, of a node, its checkpoint namespace.
+        self._running: dict[UUID | None, tuple[str, str]] = {}
         self._tools: dict[UUID, tuple[str, float]] = {}
 
     def __deepcopy__(self, _: object) -> "_Handler":
@@ -40,29 +41,37 @@ class _Handler(Observed, BaseCallbackHandler):
 
     def on_chain_start(self, serialized: Any, inputs: Any, *, run_id: UUID, **details: Any) -> None:
         namespace = ""
-        graph, _ = self._chains.get(details.get("parent_run_id"), (_UNNAMED_GRAPH, ""))
-        if graph != _UNNAMED_GRAPH and any(str(tag).startswith(_NODE_TAG) for tag in details.get("tags") or ()):
-            namespace = (details.get("metadata") or {}).get("langgraph_checkpoint_ns", "")
-            self.graph_names[namespace] = graph
-        self._chains[run_id], self.ended = (details.get("name") or "", namespace), False
+        if any(str(tag).startswith(_NODE_TAG) for tag in details.get("tags") or ()):
+            self.ended = False  # a task that outlived the run may start a graph, which names its own thread
+            graph, _ = self._running.get(details.get("parent_run_id"), (_UNNAMED_GRAPH, ""))
+            if graph != _UNNAMED_GRAPH:
+                namespace = (details.get("metadata") or {}).get("langgraph_checkpoint_ns", "")
+                self.graph_names[namespace] = graph
+        self._running[run_id] = (details.get("name") or "", namespace)
 
     def on_chain_end(self, outputs: Any, *, run_id: UUID, **_: Any) -> None:
-        self.graph_names.pop(self._chains.pop(run_id, ("", ""))[1], None)
-        self.ended = not self._chains
+        self._end(run_id)
+
+    def _end(self, run_id: UUID) -> None:
+        self.graph_names.pop(self._running.pop(run_id, ("", ""))[1], None)
+        if not self._running:
+            self.ended, self.block, self.trails = True, None, {}
 
     def on_chain_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:
-        self.on_chain_end(None, run_id=run_id)
+        self._end(run_id)
 
     def on_retriever_end(self, documents: Sequence[Any], **_: Any) -> None:
         if run := _run.current():
             run.trail().retrieved(documents)
 
     def on_tool_start(self, serialized: Any, input_str: str, *, run_id: UUID, **details: Any) -> None:
+        self._running[run_id] = ("", "")
         if tool_call_id := details.get("tool_call_id"):
             self._tools[run_id] = (tool_call_id, time.time())
 
     def on_tool_end(self, output: Any, *, run_id: UUID, **_: Any) -> None:
         tool, run = self._tools.pop(run_id, None), _run.current()
+        self._end(run_id)
         if run is None:
             return
         if not isinstance(output, ToolMessage):
@@ -74,6 +83,7 @@ class _Handler(Observed, BaseCallbackHandler):
 
     def on_tool_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:
         tool, run = self._tools.pop(run_id, None), _run.current()
+        self._end(run_id)
         if tool and run and not _is_control_flow(error):
             run.trail().tool_ran(*tool, f"{type(error).__name__}: {error}", failed=True)
 

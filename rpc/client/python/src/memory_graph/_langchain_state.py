@@ -1,11 +1,14 @@
 """Reads the state of the current LangChain run without importing LangChain."""
 
 import sys
+from types import FrameType
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from ._blocks import Block
     from ._run import Trail
+
+_CHAT_MODELS = "langchain_core.language_models.chat_models"
 
 
 class Observed:
@@ -20,7 +23,19 @@ class Observed:
 
 def config() -> Any:
     variable = getattr(sys.modules.get("langchain_core.runnables.config"), "var_child_runnable_config", None)
-    return variable.get() if variable else None
+    return (variable.get() or _passed_to_model()) if variable else None
+
+
+def _passed_to_model() -> Any:
+    """Return the config that a node has passed to a chat model in a thread that lacks the node's context."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None:
+        if frame.f_code.co_name in ("invoke", "stream") and frame.f_globals.get("__name__") == _CHAT_MODELS:
+            passed = frame.f_locals.get("config")
+            if passed and "__pregel_task_id" in (passed.get("configurable") or ()):
+                return passed
+        frame = frame.f_back
+    return None
 
 
 def observed(of: Any) -> Observed | None:

@@ -26,6 +26,7 @@ SOURCE_WAIT_SECONDS = 5.0
 _POLL_SECONDS = 0.01
 _MAX_DOCUMENTS, _MAX_DOCUMENT_CHARS = 1000, 2 << 20
 _MAX_TOOL_CALLS = 10_000
+_MAX_SESSIONS = 1000  # of one run and those inside it
 _MAX_TEXT_CHARS = 1 << 20
 
 
@@ -161,6 +162,8 @@ class Run:
         block = _blocks.current()
         fields = _scope.merge(self.fields, block.fields if block else None)
         identity = fields.get("session_key") or frozenset(fields.get("session_metadata", {}).items())
+        if identity not in self.trails and len(self.trails) >= _MAX_SESSIONS:
+            self.trails.pop(list(self.trails)[0], None)
         return self.trails.setdefault(identity, Trail())
 
 
