@@ -149,7 +149,7 @@ func (b *body) read(scanner *jsonScanner) (message []byte, last bool, err error)
 			return nil, false, b.tooLarge()
 		}
 		if cap(message)-len(message) < len(chunk) {
-			message = slices.Grow(message, min(max(len(chunk), len(message)), b.limit-len(message)))
+			message = slices.Grow(message, max(len(chunk), min(len(message), b.expected()-len(message))))
 		}
 		message = append(message, chunk...)
 		_, _ = b.in.Discard(len(chunk)) // they are buffered
@@ -157,6 +157,14 @@ func (b *body) read(scanner *jsonScanner) (message []byte, last bool, err error)
 			return message, false, err
 		}
 	}
+}
+
+// expected returns an upper bound of the size of a message.
+func (b *body) expected() int {
+	if n := b.x.r.ContentLength; n >= 0 && n < int64(b.limit) && b.x.r.Header.Get("Content-Encoding") == "" {
+		return int(n)
+	}
+	return b.limit
 }
 
 func (b *body) tooLarge() error {

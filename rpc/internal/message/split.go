@@ -23,16 +23,13 @@ type Split struct {
 // SplitRequest returns nil for a text that has no list of messages.
 func SplitRequest(text []byte) *Split {
 	s := &Split{}
-	members, isObject := rawjson.SplitObject(text)
-	if isObject {
+	elements, ok := rawjson.SplitArray(text)
+	if members, isObject := rawjson.SplitObject(text); isObject {
 		s.members = members
 		s.List = ListMember(func(name string) bool { return s.Member(name) != nil })
-		if s.List == "" {
-			return nil
-		}
-		text = s.Member(s.List)
+		list := rawjson.Find(members, s.List)
+		elements, ok = list.Elements, s.List != "" && list.Value[0] == '['
 	}
-	elements, ok := rawjson.SplitArray(text)
 	if !ok {
 		return nil
 	}
@@ -75,7 +72,7 @@ func roleAndType(element []byte) (role, kind string) {
 // Member returns the first of the members that is present and not null, or nil.
 func (s *Split) Member(names ...string) []byte {
 	for _, name := range names {
-		if value := rawjson.Find(s.members, name); value != nil && string(value) != "null" {
+		if value := rawjson.Find(s.members, name).Value; value != nil && string(value) != "null" {
 			return value
 		}
 	}

@@ -10,6 +10,8 @@ type Member struct {
 	Name string
 	// Key is the name as it was written.
 	Key, Value []byte
+	// Elements are those of the value, if that is an array.
+	Elements [][]byte
 }
 
 // Limits of what is split.
@@ -20,7 +22,14 @@ const (
 
 // SplitArray returns the elements of an array. ok is false for any other text, and for more than maxElements.
 func SplitArray(raw []byte) (elements [][]byte, ok bool) {
-	ok = split(raw, '[', ']', func(text []byte) []byte {
+	elements, rest := cutArray(raw)
+	return elements, isEnd(rest)
+}
+
+func isEnd(rest []byte) bool { return rest != nil && len(skipSpace(rest)) == 0 }
+
+func cutArray(text []byte) (elements [][]byte, rest []byte) {
+	rest = cutList(text, '[', ']', func(text []byte) []byte {
 		if len(elements) == maxElements {
 			return nil
 		}
@@ -28,48 +37,58 @@ func SplitArray(raw []byte) (elements [][]byte, ok bool) {
 		elements = append(elements, value)
 		return rest
 	})
-	return elements, ok
+	return elements, rest
 }
 
 // SplitObject returns the members of an object. ok is false for any other text, and for an object that has a name twice
 // or more than maxMembers.
 func SplitObject(raw []byte) (members []Member, ok bool) {
-	ok = split(raw, '{', '}', func(text []byte) []byte {
+	rest := cutList(raw, '{', '}', func(text []byte) []byte {
 		key, rest := cutValue(text)
 		name, isString := String(key)
 		rest, hasColon := bytes.CutPrefix(rest, []byte{':'})
-		if !isString || !hasColon || len(members) == maxMembers || Find(members, name) != nil {
+		if !isString || !hasColon || len(members) == maxMembers || Find(members, name).Value != nil {
 			return nil
 		}
-		value, rest := cutValue(skipSpace(rest))
-		members = append(members, Member{name, key, value})
+		m, text := Member{Name: name, Key: key}, skipSpace(rest)
+		if bytes.HasPrefix(text, []byte{'['}) { // a long list is scanned once
+			m.Elements, rest = cutArray(text)
+			m.Value = text[:len(text)-len(rest)]
+		} else {
+			m.Value, rest = cutValue(text)
+		}
+		members = append(members, m)
 		return rest
 	})
-	return members, ok
+	return members, isEnd(rest)
 }
 
-// Find returns the value of the member with a name, or nil.
-func Find(members []Member, name string) []byte {
+// Find returns the member with a name, or the zero value.
+func Find(members []Member, name string) Member {
 	for _, m := range members {
 		if m.Name == name {
-			return m.Value
+			return m
 		}
 	}
-	return nil
+	return Member{}
 }
 
-// split reads a list of items between brackets. item consumes one, and returns the text after it, or nil if it is invalid.
-func split(raw []byte, opening, closing byte, item func([]byte) []byte) bool {
-	rest := skipSpace(raw)
+// cutList reads a list of items between brackets, and returns the text after it, or nil if it is invalid. item does the
+// same for one item.
+func cutList(text []byte, opening, closing byte, item func([]byte) []byte) (rest []byte) {
+	rest = skipSpace(text)
 	if len(rest) == 0 || rest[0] != opening {
-		return false
+		return nil
 	}
 	rest = skipSpace(rest[1:])
 	for more := len(rest) > 0 && rest[0] != closing; more; {
-		rest, more = bytes.CutPrefix(item(rest), []byte{','})
+		rest, more = bytes.CutPrefix(skipSpace(item(rest)), []byte{','})
 		rest = skipSpace(rest)
 	}
-	return len(rest) > 0 && rest[0] == closing && len(skipSpace(rest[1:])) == 0
+	if len(rest) == 0 || rest[0] != closing {
+		return nil
+	}
+	return rest[1:]
 }
 
 // cutValue returns the value with which a text begins, and the text after it and its white space. Both are nil if there is none.
