@@ -12,8 +12,9 @@ import (
 // call returns the report of a model span. Each field comes from the first convention that has it.
 func (s *span) call() *record.Call {
 	a := s.attributes
-	request := readRequest(a.decoded(requestKeys...))
-	reply := readReply(a.decoded("output.value", "langfuse.observation.output", "response_data", "gcp.vertex.agent.llm_response"), a)
+	s.bodies = map[string]any{}
+	request := readRequest(s.body(requestKeys...))
+	reply := readReply(s.body("output.value", "langfuse.observation.output", "response_data", "gcp.vertex.agent.llm_response"), a)
 	asked := s.requested()
 	c := &record.Call{
 		Service: s.resource.name("service.name"), TraceID: s.traceID, SpanID: s.id, ParentSpanID: s.parentID, Start: s.start, End: s.end,

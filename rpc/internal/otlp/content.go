@@ -56,6 +56,7 @@ func (s *span) decodeAttribute(key string) any {
 		var err error
 		v, err = decodeJSON(text)
 		s.leaveOut(key, err)
+		s.remember(text, v)
 	}
 	return v
 }

@@ -127,7 +127,7 @@ func (v *resentSpan) add(kv *commonpb.KeyValue) {
 			v.body = text
 		}
 	case strings.HasPrefix(key, "llm.tools."), key == "gen_ai.tool.definitions", key == "ai.prompt.tools":
-		v.definitions = v.definitions.Then(record.HashOfText(key)).Then(record.HashOfText(text))
+		v.definitions = v.definitions.ThenAttribute(key, text)
 	}
 }
 
@@ -161,7 +161,7 @@ func (v *resentSpan) addFlattened(prefix string, index int, field string, value 
 	for len(f.hashes) <= index {
 		f.hashes, f.roles = append(f.hashes, record.Hash{}), append(f.roles, "")
 	}
-	f.hashes[index] = f.hashes[index].Then(record.HashOfText(field)).Then(record.HashOfText(text.StringValue))
+	f.hashes[index] = f.hashes[index].ThenAttribute(field, text.StringValue)
 	if field == "message.role" || field == "role" {
 		f.roles[index] = text.StringValue
 	}

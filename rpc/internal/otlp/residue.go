@@ -67,11 +67,11 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 	if c == nil && documents == nil || slices.ContainsFunc(s.warnings, func(w *pb.Warning) bool { return w.Reason == unreadable }) {
 		return a
 	}
-	held := textSet{}
+	held := &textSet{texts: map[string]bool{}}
 	if c != nil {
 		held.addCall(c)
 		for _, text := range s.toolTexts {
-			held[text] = true
+			held.texts[text] = true
 		}
 	}
 	for _, d := range documents {
@@ -80,6 +80,9 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 	for key, v := range a {
 		if !slices.Contains(carriers, key) && !isFlattenedCarrier(key) {
 			continue
+		}
+		if text, isText := v.(string); isText && !held.texts[text] && s.bodies[text] != nil {
+			v = s.bodies[text]
 		}
 		if rest, hasText := held.prune(key, v, 0); hasText {
 			a[key] = rest
@@ -98,17 +101,30 @@ func isFlattenedCarrier(key string) bool {
 }
 
 // A textSet is the texts that nodes hold.
-type textSet map[string]bool
+type textSet struct {
+	texts map[string]bool
+	// unopened are the values whose inner strings are not in texts yet. Few spans need those.
+	unopened []any
+}
 
 // add adds the strings in decoded JSON, and those in strings that are JSON.
-func (t textSet) add(values ...any) {
+func (t *textSet) add(values ...any) {
 	for _, v := range values {
-		switch v := v.(type) {
-		case string:
-			if !t[v] {
-				t[v] = true
-				t.add(decoded(v))
-			}
+		text, isText := v.(string)
+		if !isText || !t.texts[text] && looksLikeJSON(text) {
+			t.unopened = append(t.unopened, v)
+		}
+		if isText {
+			t.texts[text] = true
+		}
+	}
+}
+
+func (t *textSet) has(text string) bool {
+	for !t.texts[text] && len(t.unopened) > 0 {
+		last := t.unopened[len(t.unopened)-1]
+		t.unopened = t.unopened[:len(t.unopened)-1]
+		switch v := decoded(last).(type) {
 		case []any:
 			t.add(v...)
 		case map[string]any:
@@ -117,9 +133,10 @@ func (t textSet) add(values ...any) {
 			}
 		}
 	}
+	return t.texts[text]
 }
 
-func (t textSet) addCall(c *record.Call) {
+func (t *textSet) addCall(c *record.Call) {
 	t.add(c.CallID, c.Model, c.Tools, c.Parameters)
 	for _, m := range slices.Concat(c.Input, c.Output) {
 		t.add(m.Name, m.ToolCallID, m.Text())
@@ -134,16 +151,19 @@ func (t textSet) addCall(c *record.Call) {
 
 // prune returns a value without the texts of the set, and whether any text is left. name is that of its member. Numbers
 // stay only beside a text.
-func (t textSet) prune(name string, v any, depth int) (rest any, hasText bool) {
+func (t *textSet) prune(name string, v any, depth int) (rest any, hasText bool) {
 	switch v := v.(type) {
 	case string:
 		_, data, isDataURL := strings.Cut(v[:min(len(v), 200)], ";base64,")
 		isStructural := (slices.Contains(structural, name) || slices.Contains(structural, name[strings.LastIndexByte(name, '.')+1:])) && word.MatchString(v)
-		if v == "" || t[v] || isStructural || isDataURL && t[v[min(len(v), 200)-len(data):]] {
+		if v == "" || t.texts[v] || isStructural || isDataURL && t.has(v[min(len(v), 200)-len(data):]) {
 			return nil, false
 		}
 		if inner := decoded(v); depth < maxDepth && (asList(inner) != nil || asObject(inner) != nil) {
 			return t.prune(name, inner, depth+1)
+		}
+		if t.has(v) {
+			return nil, false
 		}
 		return v, true
 	case []any:

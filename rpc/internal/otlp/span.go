@@ -33,6 +33,8 @@ type span struct {
 	notes []*pb.Warning
 	// definitions has the tool definitions that the spans of the request have decoded, by their text. It may be nil.
 	definitions map[string]any
+	// bodies has the long attributes that were decoded, by their text.
+	bodies map[string]any
 	// toolTexts are the attribute values that the call's tool definitions were decoded from.
 	toolTexts []string
 	// unaligned: the raw request does not have the same messages as the convention's attributes.
@@ -85,6 +87,19 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 		s.start = s.end.Add(-time.Duration(seconds * float64(time.Second)))
 	}
 	return s
+}
+
+// body is [object.decoded] for an attribute that the residue needs again.
+func (s *span) body(keys ...string) any {
+	v := s.attributes.decoded(keys...)
+	s.remember(s.attributes.value(keys...), v)
+	return v
+}
+
+func (s *span) remember(attribute, decoded any) {
+	if text, isText := attribute.(string); isText {
+		s.bodies[text] = decoded
+	}
 }
 
 func (s *span) addAttributes(more object) {

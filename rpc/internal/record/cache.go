@@ -103,3 +103,12 @@ func (h Hash) Then(next Hash) Hash {
 	both := [2]Hash{h, next}
 	return Hash{maphash.Comparable(hashSeeds[0], both), maphash.Comparable(hashSeeds[1], both)}
 }
+
+// ThenAttribute returns the hash of h followed by a key and its value.
+func (h Hash) ThenAttribute(key, value string) Hash {
+	all := struct {
+		h          Hash
+		key, value string
+	}{h, key, value}
+	return Hash{maphash.Comparable(hashSeeds[0], all), maphash.Comparable(hashSeeds[1], all)}
+}
