@@ -144,6 +144,36 @@ func TestMemoriesSurviveExportAndImport(t *testing.T) {
 	}
 }
 
+func TestPinsSurviveAnImportAndNeedFeatureLevel3(t *testing.T) {
+	source, current, old := start(t), startOtherCluster(t, 3), startOtherCluster(t, 2)
+	put := putAt("n/k", "Is vegan")
+	put.Pinned = new(true)
+	source.putMemory(put)
+	current.take(source.lines())
+	current.wantRecalled(&pb.RecallRequest{Q: "weather"}, "memory: Is vegan")
+
+	_, imported := old.importChunks(&pb.ImportRequest{Nodes: source.nodesOf(memory.Type)})
+	_, stored := old.memories().Put(old.ctx(), put)
+	put.Pinned = new(false)
+	old.putMemory(put)
+	_, pinned := old.memories().Batch(old.ctx(), &pb.BatchMemoriesRequest{Pins: []*pb.MemoryRef{memoryAt("n/k")}})
+	for _, err := range []error{imported, stored, pinned} {
+		wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
+	}
+	old.wantRecalled(&pb.RecallRequest{Q: "weather", Fill: true}, "memory: Is vegan")
+}
+
+func TestRecallAppliesBothFiltersToMaskedEntries(t *testing.T) {
+	r := start(t, maskingHost(t))
+	r.rememberAbout(dave, "shop/dave", "locker of Dave")
+	r.rememberAbout("bob", "shop/bob", "locker of Bob")
+	r.remember("shop/all", "locker rules")
+	for user, own := range map[string]string{dave: "memory: locker of Dave", "bob": "memory: locker of Bob"} {
+		r.wantRecalled(&pb.RecallRequest{Namespace: []string{"shop"}, Metadata: map[string]string{"user": user}, Fill: true}, "memory: locker rules", own)
+	}
+	r.wantRecalled(&pb.RecallRequest{Q: "locker", Namespace: []string{"shop"}, Metadata: map[string]string{"user": "eve@example.com"}}, "memory: locker rules")
+}
+
 func TestOriginalCallsDoNotSeeMemories(t *testing.T) {
 	r := start(t)
 	source := r.prompt(r.session().Id, "q").Id

@@ -215,6 +215,31 @@ func TestRecallLeadsToProvenance(t *testing.T) {
 	r.checkState()
 }
 
+func TestRecallMarksATurnWhoseMemoryWasSuperseded(t *testing.T) {
+	r := start(t)
+	for user, source := range map[string]func(*pb.RecordCallResponse) string{
+		"prompt": (*pb.RecordCallResponse).GetPromptId, "session": (*pb.RecordCallResponse).GetSessionId,
+	} {
+		about := map[string]string{"user": user}
+		call := r.record(obj{"session_key": user, "session_metadata": about, "input": "I live in Berlin.", "output": "You live in Berlin, then."})
+		r.record(obj{"session_key": user, "session_metadata": about, "input": "My bicycle is red.", "output": "A red bicycle."})
+		old := r.putMemory(&pb.PutMemoryRequest{Namespace: []string{user}, Text: "Lives in Berlin", SourceIds: []string{source(call)}})
+		question := &pb.RecallRequest{Q: "live bicycle", Namespace: old.Namespace, Metadata: about}
+		if text := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), question)).Text; strings.Contains(text, "superseded") {
+			t.Errorf("before the correction: %s", text)
+		}
+		current := r.putMemory(&pb.PutMemoryRequest{Namespace: old.Namespace, Text: "Lives in Lisbon", Supersedes: old.Id})
+		reply := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), question))
+		var marks []string
+		for _, item := range reply.Items {
+			marks = append(marks, item.SupersededBy)
+		}
+		if !slices.Equal(marks, []string{"", "", "", current.Id, current.Id}) || !strings.Contains(reply.Text, " superseded] I live in Berlin.") {
+			t.Errorf("with the %s as source: %q in %s", user, marks, reply.Text)
+		}
+	}
+}
+
 func TestRecallWithVectors(t *testing.T) {
 	r := start(t, newFakeEmbedder(t).model("a"))
 	r.runEmbedding()

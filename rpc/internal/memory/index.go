@@ -21,17 +21,18 @@ const Name = "memories"
 
 // The kinds of derived rows. Each key ends with the position of the memory, and each value is its expiry.
 const (
-	kindMember    = 0x50 // the digest of each prefix of its namespace
+	kindMember    = 0x50 // the digest of each group that it is in: see groupsOf
 	kindNamespace = 0x51 // its namespace, with a NUL after each element and another at the end; only if not superseded
 	kindExpiry    = 0x52 // its expiry, if it has one
 )
 
 // Consumer returns the consumer that maintains the indexes of memories.
 func Consumer() derived.Consumer {
-	return derived.Consumer{Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 1, Apply: func(tx *derived.Tx, changes []derived.Change) error {
+	return derived.Consumer{Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 2, Apply: func(tx *derived.Tx, changes []derived.Change) error {
 		remove := func(kind byte, key, _ []byte) { tx.Delete(kind, key) }
+		d := subject.Digester{Key: tx.Secret, Tenant: tx.Tenant}
 		for _, c := range changes {
-			if err := cmp.Or(eachRow(c.Old, remove), eachRow(c.New, tx.Set)); err != nil {
+			if err := cmp.Or(eachRow(d, c.Old, remove), eachRow(d, c.New, tx.Set)); err != nil {
 				return err
 			}
 		}
@@ -39,7 +40,7 @@ func Consumer() derived.Consumer {
 	}}
 }
 
-func eachRow(v *store.NodeVersion, visit func(kind byte, key, value []byte)) error {
+func eachRow(d subject.Digester, v *store.NodeVersion, visit func(kind byte, key, value []byte)) error {
 	if v == nil || v.Type != Type {
 		return nil
 	}
@@ -52,14 +53,39 @@ func eachRow(v *store.NodeVersion, visit func(kind byte, key, value []byte)) err
 		expiry = instant(m.ExpiresAt.AsTime())
 		visit(kindExpiry, slices.Concat(expiry, at), expiry)
 	}
-	for depth := range len(m.Namespace) + 1 {
-		visit(kindMember, slices.Concat(memberPrefix(m.Namespace[:depth]), at), expiry)
+	for _, prefix := range groupsOf(d, n) {
+		visit(kindMember, slices.Concat(prefix, at), expiry)
 	}
 	if m.SupersededBy == "" {
 		visit(kindNamespace, slices.Concat(namespacePrefix(m.Namespace), []byte{0}, at), expiry)
 	}
 	return nil
 }
+
+// groupsOf returns the digests of each prefix of a memory's namespace, of each entry of its metadata, and of being pinned.
+func groupsOf(d subject.Digester, n *pb.Node) (prefixes [][]byte) {
+	m := stored.Memory(n)
+	for depth := range len(m.Namespace) + 1 {
+		prefixes = append(prefixes, memberPrefix(m.Namespace[:depth]))
+	}
+	for key, resolved := range d.ResolveMemory(n) {
+		prefixes = append(prefixes, entryPrefixes(d, key, subject.Listed(resolved))...)
+	}
+	if m.Pinned {
+		prefixes = append(prefixes, pinnedPrefix())
+	}
+	return prefixes
+}
+
+func entryPrefixes(d subject.Digester, key string, values []string) (prefixes [][]byte) {
+	for _, value := range values {
+		prefixes = append(prefixes, d.Sum("memory entry", key, value)[:graph.LookupKeyBytes])
+	}
+	return prefixes
+}
+
+// pinnedPrefix is that of no namespace, because theirs have an empty key.
+func pinnedPrefix() []byte { return graph.MemoryKey(nil, "pinned", false) }
 
 func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
@@ -120,6 +146,7 @@ func NewSelection(req *pb.ListMemoriesRequest, now time.Time) (*Selection, error
 func (s *Selection) Accepts(n *pb.Node) bool {
 	m := stored.Memory(n)
 	return m != nil && !stored.Expired(m, s.now) && (m.SupersededBy == "" || s.request.IncludeSuperseded) &&
+		(m.Pinned || !s.request.PinnedOnly) &&
 		(s.Narrow == nil || s.Narrow(n)) && (len(s.request.Metadata) == 0 || s.lookup.Has(s.lookup.ResolveMemory(n), s.request.Metadata)) &&
 		(s.filter == nil || m.Json != "" && s.filter(rawValue(m.Json)))
 }
@@ -132,16 +159,20 @@ type Cursor struct {
 
 // Page returns the memories from a cursor on for which fits returns true, and the next cursor, whose At is 0 at the end.
 func (s *Selection) Page(rows *derived.Reader, v graph.View, from Cursor, fits func(*pb.Node) (bool, error)) (page []*pb.Memory, next Cursor, err error) {
-	r := derived.Range{Kind: kindMember, Prefix: memberPrefix(s.request.Namespace), Reverse: s.request.NewestFirst}
-	if from.At != 0 && r.Reverse {
-		r.To = slices.Concat(r.Prefix, number(uint64(from.At)+1))
-	} else if from.At != 0 {
-		r.From = slices.Concat(r.Prefix, number(uint64(from.At)))
+	j, d := &join{rows: rows, reverse: s.request.NewestFirst}, s.lookup.Digester
+	for key, value := range s.request.Metadata {
+		j.require(entryPrefixes(d, key, d.Sought(key, value))...)
+	}
+	if s.request.PinnedOnly {
+		j.require(pinnedPrefix())
+	}
+	if len(s.request.Namespace) > 0 || len(j.conditions) == 0 {
+		j.require(memberPrefix(s.request.Namespace))
 	}
 	next.Skip = from.Skip
 	limit, read, bytes := cmp.Or(int(s.request.Limit), defaultLimit), 0, 0
-	err = rows.Scan(r, func(key, _ []byte) (bool, error) {
-		n, err := stored.Decode(v.NodeAt(positionOf(key)))
+	resume, err := j.each(from.At, func(at graph.Position) (bool, error) {
+		n, err := stored.Decode(v.NodeAt(at))
 		full := false
 		switch read, bytes = read+1, bytes+len(n.Record.Wire); {
 		case err != nil:
@@ -163,10 +194,11 @@ func (s *Selection) Page(rows *derived.Reader, v graph.View, from Cursor, fits f
 			}
 		}
 		if full {
-			next.At = positionOf(key)
+			next.At = at
 		}
 		return !full, nil
 	})
+	next.At = cmp.Or(next.At, resume)
 	return page, next, err
 }
 

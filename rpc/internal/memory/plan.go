@@ -35,15 +35,15 @@ type planner struct {
 	*txn.Snapshot
 	plan *txn.Plan
 	err  error
-	// claimed holds the ids and lookup keys that the plan writes. added maps the values of its keyless puts to their ids.
+	// claimed holds the ids and lookup keys that the plan writes. added maps the values of its keyless puts to their memories.
 	claimed     map[string]bool
-	added       map[string]string
+	added       map[string]*pb.Memory
 	bytes, rows int
 }
 
 // Plan plans a batch. Its results are the memories of the puts. It does not modify the batch.
 func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) {
-	p := &planner{Snapshot: state, claimed: map[string]bool{}, added: map[string]string{}}
+	p := &planner{Snapshot: state, claimed: map[string]bool{}, added: map[string]*pb.Memory{}}
 	p.plan = &txn.Plan{ResultIDs: make([]string, len(b.Puts)), Final: true, Atomic: true, ShowDeletes: true}
 	for i, ref := range b.checks {
 		if _, m := p.resolve(ref, element("checks", i)); m == nil && ref.IfVersion == nil {
@@ -53,9 +53,15 @@ func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) {
 	for i, ref := range b.deletes {
 		p.deleteRef(ref, element("deletes", i))
 	}
+	for i, ref := range b.pins {
+		p.pin(ref, true, element("pins", i))
+	}
+	for i, ref := range b.unpins {
+		p.pin(ref, false, element("unpins", i))
+	}
 	for i, put := range b.Puts {
 		if put.Key != "" || put.Supersedes != "" {
-			p.plan.ResultIDs[i] = p.put(put)
+			p.plan.ResultIDs[i] = p.put(put).Id
 		}
 	}
 	for i, put := range b.Puts { // last, so that none of them returns a memory that the batch changes
@@ -164,6 +170,21 @@ func (p *planner) deleteRef(ref *pb.MemoryRef, path string) {
 	}
 }
 
+// pin plans that a memory is pinned or not. Its version and its times stay.
+func (p *planner) pin(ref *pb.MemoryRef, pinned bool, path string) {
+	switch s, m := p.resolve(ref, path); {
+	case m == nil:
+		p.ok(NotFound(ref.Id))
+	case m.SupersededBy != "":
+		p.ok(changed(path+"id", "the memory is superseded, by "+m.SupersededBy))
+	case m.Pinned == pinned:
+		p.claim(m.Id, path)
+	default:
+		m.Pinned = pinned
+		p.replace(s.Node, path)
+	}
+}
+
 // expiry returns when a memory expires if it is put or refreshed now.
 func (p *planner) expiry(m *pb.Memory) *timestamppb.Timestamp {
 	if m.TtlSeconds == 0 {
@@ -172,8 +193,8 @@ func (p *planner) expiry(m *pb.Memory) *timestamppb.Timestamp {
 	return timestamppb.New(p.Now.Add(time.Duration(m.TtlSeconds * float64(time.Second))))
 }
 
-// put plans a put and returns the id of its memory.
-func (p *planner) put(put *Put) string {
+// put plans a put and returns its memory.
+func (p *planner) put(put *Put) *pb.Memory {
 	m := proto.CloneOf(put.Memory)
 	n := &pb.Node{Type: Type, Recording: &pb.Recording{Memory: m, SubjectDigests: slices.Clone(put.SubjectDigests)}}
 	m.Key, m.ExpiresAt = cmp.Or(m.Key, m.Id), p.expiry(m)
@@ -198,13 +219,19 @@ func (p *planner) put(put *Put) string {
 	if inPlace {
 		p.inherit(n, current.Node)
 	}
+	if put.pinned == nil {
+		m.Pinned = m.Pinned || old.GetPinned() || stored.Memory(superseded).GetPinned()
+	}
+	if superseded != nil {
+		stored.Memory(superseded).Pinned = false
+	}
 	p.Digester().SetOriginals(n, put.SubjectDigests, current.Node, superseded)
 	if inPlace {
 		p.replace(n, put.Path)
 	} else {
 		p.write(n, put.Path, txn.Create(n))
 	}
-	return m.Id
+	return m
 }
 
 // inherit gives a memory the subjects of the version that it replaces, which may be nil. The new value is often made
@@ -230,21 +257,33 @@ func (p *planner) supersede(put *Put, successor string) *pb.Node {
 }
 
 // putUnlessKnown plans a put without a key. If the namespace has the value already, with at least the metadata that the
-// caller sent, it returns that memory and only makes it last as long as the put asks.
+// caller sent, it returns that memory and only makes it last as long as the put asks, and pins or unpins it.
 func (p *planner) putUnlessKnown(put *Put) string {
 	key := graph.MemoryValueKey(put.Memory)
 	same := string(graph.Encode(&pb.Memory{Metadata: put.sent, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt})) + string(key)
-	if id := p.added[same]; id != "" || p.err != nil {
-		return id
+	if m := p.added[same]; m != nil || p.err != nil {
+		if m != nil && put.pinned != nil {
+			m.Pinned = put.Pinned
+		}
+		return m.GetId()
 	}
 	s := p.watchKey(key)
 	m := stored.Memory(s.Node)
 	if !stored.Current(m, p.Now) || p.claimed[m.Id] || !put.isCoveredBy(s.Node, p.NewLookup()) {
 		p.added[same] = p.put(put)
-		return p.added[same]
+		return p.added[same].Id
 	}
-	if until := p.expiry(put.Memory); m.ExpiresAt != nil && (until == nil || until.AsTime().After(m.ExpiresAt.AsTime())) {
-		m.ExpiresAt, m.TtlSeconds, p.added[same] = until, put.TtlSeconds, m.Id
+	until := p.expiry(put.Memory)
+	extends := m.ExpiresAt != nil && (until == nil || until.AsTime().After(m.ExpiresAt.AsTime()))
+	if extends {
+		m.ExpiresAt, m.TtlSeconds = until, put.TtlSeconds
+	}
+	repins := put.pinned != nil && put.Pinned != m.Pinned
+	if repins {
+		m.Pinned = put.Pinned
+	}
+	if extends || repins {
+		p.added[same] = m
 		p.replace(s.Node, put.Path)
 	}
 	return m.Id

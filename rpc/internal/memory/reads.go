@@ -130,7 +130,11 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 	}
 	defer run.Rows.Close()
 	l.lookup.Digester = run.State.Digester()
-	pages, options := run.State.PageTokens(l.request), search.Options{Namespace: l.request.Namespace, Accept: l.Accepts, Offset: int(l.request.Offset)}
+	pages, options := run.State.PageTokens(l.request), search.Options{Accept: l.Accepts, Offset: int(l.request.Offset)}
+	filter := search.MemoryFilter{Namespace: l.request.Namespace, Metadata: l.request.Metadata, PinnedOnly: l.request.PinnedOnly}
+	if options.Memories, err = search.SelectMemories(run.Rows, filter); err != nil {
+		return nil, err
+	}
 	if l.token != "" {
 		if options.Offset, err = pages.Index(l.token, search.MaxOffset); err != nil {
 			return nil, err
@@ -183,22 +187,22 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	if run.Masked != nil {
 		run.Masked = new(PlainQuery(*run.Masked))
 	}
-	r := &Recaller{View: run.State.Graph, Now: m.Clock(), Lookup: run.State.NewLookup()}
+	r := &Recaller{View: run.State.Graph, Rows: run.Rows, Now: m.Clock(), Lookup: run.State.NewLookup(), Narrow: narrowed.Accept}
 	r.Similar = func(at graph.Position) bool { return run.Similar[at] > 0 }
-	r.Search = func(filters *pb.SearchRequest, namespace []string, accept func(*pb.Node) bool) ([]*pb.SearchHit, error) {
+	r.Search = func(filters *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error) {
 		filters.Q = text
-		found, _, err := run.Search(filters, search.Options{Namespace: namespace, Accept: search.Both(narrowed.Accept, accept)})
+		found, _, err := run.Search(filters, options)
 		warnings = append(warnings, found.GetWarnings()...)
 		return found.GetHits(), err
 	}
-	if r.Coverage, err = search.Coverage(run.Rows, text); err != nil {
+	if r.Question, err = search.NewQuestion(ctx, run.Rows, text); err != nil {
 		return nil, err
 	}
 	reply, err := r.Recall(req)
 	if err != nil {
 		return nil, err
 	}
-	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(append(warnings, r.Lookup.Warnings()...))))
+	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reply.Warnings, warnings, r.Lookup.Warnings()))))
 	finish(len(reply.Items))
 	return reply, nil
 }

@@ -2,14 +2,19 @@ package memory
 
 import (
 	"cmp"
+	"iter"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
 )
@@ -23,7 +28,13 @@ const (
 	similarRelevance = 0.5
 	// snippetChars is how much is kept of a text that does not fit.
 	snippetChars = 200
+	// maxUnranked bounds the pinned memories that a recall reads, and likewise those for fill.
+	maxUnranked = 3 * maxItems
+	// maxCorrections bounds the superseded memories that it reads for one source.
+	maxCorrections = 16
 )
+
+const memoryKind = "memory"
 
 // ValidateRecall checks a request, except the length of its query.
 func ValidateRecall(req *pb.RecallRequest) error {
@@ -38,25 +49,31 @@ func ValidateRecall(req *pb.RecallRequest) error {
 	return cmp.Or(graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
 }
 
-var searchOperator = regexp.MustCompile(`["“”„]|(^|[\s\p{Z}\x{85}\v"“”„])-+`)
+var searchOperator = regexp.MustCompile(`["“”„*]|(^|[\s\p{Z}\x{85}\v"“”„])-+`)
 
 // PlainQuery returns a message as a search query without operators, and without what an earlier recall added to it.
 func PlainQuery(text string) string {
 	return searchOperator.ReplaceAllString(graph.WithoutRecalled(text), " ")
 }
 
-// A Recaller answers recalls from one snapshot.
+// A Recaller answers one recall from one snapshot.
 type Recaller struct {
 	View graph.View
+	// Rows is the search index.
+	Rows *derived.Reader
 	Now  time.Time
 	// Lookup compares metadata, and has the warnings about masked values.
 	Lookup *subject.Lookup
-	// Search runs the query with the filters of req, under a namespace, and returns the hits that accept takes.
-	Search func(req *pb.SearchRequest, namespace []string, accept func(*pb.Node) bool) ([]*pb.SearchHit, error)
-	// Coverage returns how much of the query a text and its key or speaker have, from 0 to 1.
-	Coverage func(name, text string) float64
+	// Narrow, if not nil, must accept every item.
+	Narrow   func(*pb.Node) bool
+	Question *search.Question
+	// Search runs the query with the filters of req.
+	Search func(req *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error)
 	// Similar reports whether embeddings match a node that Search returned.
 	Similar func(graph.Position) bool
+
+	// corrections caches the superseded memories of a source.
+	corrections map[string][]*pb.Memory
 }
 
 // A candidate is an item with the passage that replaces its text if that is too long.
@@ -67,14 +84,25 @@ type candidate struct {
 
 // Recall answers a valid request.
 func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
+	r.corrections = map[string][]*pb.Memory{}
 	limit, floor := cmp.Or(req.Limit, defaultItems), defaultMinRelevance
+	if req.Fill {
+		limit = cmp.Or(req.Limit, maxItems)
+	}
 	if req.MinRelevance != nil {
 		floor = *req.MinRelevance
 	}
+	filter := search.MemoryFilter{Namespace: req.Namespace, Metadata: req.Metadata, KeysOptional: len(req.Namespace) > 0, Recallable: true}
+	scope, err := search.SelectMemories(r.Rows, filter)
+	if err == nil {
+		err = r.Question.LookIn(scope)
+	}
+	if err != nil {
+		return nil, err
+	}
+	accept := search.Both(r.Narrow, func(n *pb.Node) bool { return r.inScope(n, filter) })
 	wanted := min(3*limit, maxItems) // some will be irrelevant, repeated or too long
-	hits, err := r.Search(&pb.SearchRequest{Types: []pb.NodeType{Type}, Limit: wanted}, req.Namespace, func(n *pb.Node) bool {
-		return stored.Current(stored.Memory(n), r.Now) && (len(req.Namespace) > 0 || r.Lookup.Has(r.Lookup.ResolveMemory(n), req.Metadata))
-	})
+	hits, err := r.Search(&pb.SearchRequest{Types: []pb.NodeType{Type}, Limit: wanted}, search.Options{Memories: scope, Question: r.Question, Accept: accept})
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +119,98 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 			return nil, err
 		}
 	}
-	return pack(memories, turns, int(limit), cmp.Or(int(req.MaxChars), defaultChars)), nil
+	b := newBlock(int(limit), cmp.Or(int(req.MaxChars), defaultChars))
+	complete, err := r.addPinned(b, memories, scope, accept)
+	if err != nil {
+		return nil, err
+	}
+	b.addAlternately(slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned }), turns)
+	if req.Fill {
+		err = r.fill(b, scope, accept)
+	}
+	reply := b.reply()
+	if !complete {
+		reply.Warnings = []string{"pinned memories were left out or cut: raise limit or max_chars, or unpin some"}
+	}
+	return reply, err
+}
+
+// inScope makes the checks of a memory that the index cannot.
+func (r *Recaller) inScope(n *pb.Node, f search.MemoryFilter) bool {
+	metadata, wanted := r.Lookup.ResolveMemory(n), map[string]string{}
+	for key, value := range f.Metadata {
+		if _, has := metadata[key]; has || !f.KeysOptional {
+			wanted[key] = value
+		}
+	}
+	return stored.Current(stored.Memory(n), r.Now) && r.Lookup.Has(metadata, wanted)
+}
+
+// addPinned adds the scope's pinned memories: the relevant ones, and then the others, newest first. It reports whether the
+// block has them all, whole.
+func (r *Recaller) addPinned(b *block, relevant []candidate, scope *search.Memories, accept func(*pb.Node) bool) (complete bool, err error) {
+	pinned, err := scope.Pinned()
+	if err != nil {
+		return false, err
+	}
+	complete = true
+	for _, c := range relevant {
+		if c.Pinned && !b.add(c, b.left) {
+			complete = false
+		}
+	}
+	for n, err := range r.unranked(pinned, accept) {
+		switch {
+		case err != nil:
+			return false, err
+		case b.ids[n.Id]:
+		case b.full():
+			return false, nil
+		case !b.add(candidate{r.memoryItem(n), clip(textOf(n), snippetChars)}, b.left):
+			complete = false
+		}
+	}
+	return complete, nil
+}
+
+// fill adds the scope's other memories that fit whole, newest first.
+func (r *Recaller) fill(b *block, scope *search.Memories, accept func(*pb.Node) bool) error {
+	for n, err := range r.unranked(scope, accept) {
+		if err != nil || b.full() {
+			return err
+		}
+		if b.ids[n.Id] || len(textOf(n)) > utf8.UTFMax*b.left { // saves the analysis of a long text
+			continue
+		}
+		if item := r.memoryItem(n); size(item) <= b.left {
+			b.add(candidate{RecalledItem: item}, b.left)
+		}
+	}
+	return nil
+}
+
+// unranked yields those of the newest memories of a set that accept takes. It stops after an error.
+func (r *Recaller) unranked(set *search.Memories, accept func(*pb.Node) bool) iter.Seq2[*pb.Node, error] {
+	return func(yield func(*pb.Node, error) bool) {
+		read := 0
+		for at, err := range set.NewestFirst() {
+			var s stored.Node
+			if err == nil {
+				s, err = stored.Decode(r.View.NodeAt(at))
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if stored.Memory(s.Node) != nil && accept(s.Node) && !yield(s.Node, nil) {
+				return
+			}
+			read++
+			if read == maxUnranked {
+				return
+			}
+		}
+	}
 }
 
 func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.SearchHit, error) {
@@ -107,12 +226,12 @@ func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.Search
 		}
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
-	hits, err := r.Search(&pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, Limit: limit}, nil, accept)
+	hits, err := r.Search(&pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, Limit: limit}, search.Options{Accept: search.Both(r.Narrow, accept)})
 	return hits, cmp.Or(err, failed)
 }
 
-// relevant returns the hits that reach the floor, in their order. A turn next to a match counts almost as much as the best
-// turn of its session, because an answer seldom repeats the words of its question.
+// relevant returns the hits that reach the floor, in their order, but superseded turns last. A turn next to a match counts
+// almost as much as the best turn of its session, because an answer seldom repeats the words of its question.
 func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidate, err error) {
 	best := map[string]float64{}
 	for _, hit := range hits {
@@ -127,37 +246,105 @@ func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidat
 			c.Relevance = max(c.Relevance, 0.75*best[c.SessionId])
 		}
 	}
-	return slices.DeleteFunc(all, func(c candidate) bool { return c.Text == "" || c.Relevance == 0 || c.Relevance < floor }), nil
+	all = slices.DeleteFunc(all, func(c candidate) bool { return c.Text == "" || c.Relevance == 0 || c.Relevance < floor })
+	slices.SortStableFunc(all, func(a, b candidate) int { return min(len(a.SupersededBy), 1) - min(len(b.SupersededBy), 1) })
+	return all, nil
 }
 
-func (r *Recaller) candidate(hit *pb.SearchHit) (candidate, error) {
-	n, m := hit.Node, stored.Memory(hit.Node)
-	c := candidate{&pb.RecalledItem{Id: n.Id, Score: hit.Score, SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n))}, hit.Snippet}
+func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
+	n := hit.Node
 	rec, _, err := r.View.NodeByID(n.Id)
 	if err != nil {
 		return c, err
 	}
-	name := stored.Speaker(n)
-	switch {
-	case m != nil:
-		c.Kind, c.Text, c.Timestamp, name = "memory", textOf(n), m.UpdatedAt, m.Key
-		c.Namespace, c.Key, c.SourceIds = m.Namespace, m.Key, m.SourceIds
-	case n.GetPrompt() != nil:
-		c.Kind = "user"
-		if c.Text, err = r.ownText(n, rec.Position); c.Text != textOf(n) {
-			c.snippet = clip(c.Text, snippetChars)
-		}
-	default:
-		c.Kind, c.Text = "assistant", textOf(n)
+	if stored.Memory(n) != nil {
+		c = candidate{r.memoryItem(n), hit.Snippet}
+	} else if c, err = r.turn(hit, rec.Position); err != nil {
+		return c, err
 	}
-	if name == n.Id {
-		name = ""
-	}
-	c.Relevance = r.Coverage(name, c.Text)
+	c.Score = hit.Score
 	if r.Similar(rec.Position) {
 		c.Relevance = max(c.Relevance, similarRelevance)
 	}
+	return c, nil
+}
+
+func (r *Recaller) memoryItem(n *pb.Node) *pb.RecalledItem {
+	m := stored.Memory(n)
+	item := &pb.RecalledItem{
+		Id: n.Id, Kind: memoryKind, Text: textOf(n), Timestamp: m.UpdatedAt,
+		Namespace: m.Namespace, Key: m.Key, SourceIds: m.SourceIds, Pinned: m.Pinned,
+	}
+	name := m.Key
+	if name == n.Id {
+		name = ""
+	}
+	item.Relevance = r.Question.MemoryRelevance(name, item.Text)
+	if m.Json != "" && item.Relevance > 0 {
+		item.Match = clip(r.Question.Best(name, rawjson.Strings([]byte(m.Json))), snippetChars)
+	}
+	return item
+}
+
+func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err error) {
+	n := hit.Node
+	c = candidate{&pb.RecalledItem{Id: n.Id, Kind: "assistant", Text: textOf(n), SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n))}, hit.Snippet}
+	if n.GetPrompt() != nil {
+		c.Kind = "user"
+		if c.Text, err = r.ownText(n, at); err != nil {
+			return c, err
+		}
+		if c.Text != textOf(n) {
+			c.snippet = clip(c.Text, snippetChars)
+		}
+	}
+	c.Relevance = r.Question.Coverage(stored.Speaker(n), c.Text)
+	c.SupersededBy, err = r.correctionOf(n, c.Text)
 	return c, err
+}
+
+// correctionOf returns the id of the memory that superseded one that was derived from a turn, or "". A memory that names
+// the turn's prompt or its whole session counts if the turn repeats one of its words.
+func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
+	repeats := sync.OnceValue(func() func(string) bool { return search.Repeats(text) })
+	for _, source := range []string{turn.Id, turn.GetResponse().GetPromptId(), turn.SessionId} {
+		superseded, err := r.supersededFrom(source)
+		if err != nil {
+			return "", err
+		}
+		for _, m := range superseded {
+			if source == turn.Id || repeats()(PlainQuery(clip(graph.MemoryValue(m), 2*snippetChars))) {
+				return m.SupersededBy, nil
+			}
+		}
+	}
+	return "", nil
+}
+
+// supersededFrom returns the newest superseded memories that have a source.
+func (r *Recaller) supersededFrom(source string) ([]*pb.Memory, error) {
+	found, known := r.corrections[source]
+	if known || source == "" {
+		return found, nil
+	}
+	set, err := search.SupersededFrom(r.Rows, source)
+	if err != nil {
+		return nil, err
+	}
+	for at, err := range set.NewestFirst() {
+		s, readErr := stored.Decode(r.View.NodeAt(at))
+		if err := cmp.Or(err, readErr); err != nil {
+			return nil, err
+		}
+		if m := stored.Memory(s.Node); m != nil {
+			found = append(found, m)
+		}
+		if len(found) == maxCorrections {
+			break
+		}
+	}
+	r.corrections[source] = found
+	return found, nil
 }
 
 func textOf(n *pb.Node) string {
@@ -184,63 +371,4 @@ func (r *Recaller) ownText(prompt *pb.Node, at graph.Position) (string, error) {
 		return strings.TrimSpace(text), err // later responses to the prompt saw the same text
 	}
 	return text, nil
-}
-
-// pack fills the budget with memories and turns alternately, because the scores of two searches do not compare.
-func pack(memories, turns []candidate, limit, budget int) *pb.RecallResponse {
-	left, seen := budget-len(graph.RecalledOpen+"\n"+graph.RecalledClose), map[string]bool{}
-	var chosen [2][]*pb.RecalledItem
-	for i := range max(len(memories), len(turns)) {
-		for kind, list := range [][]candidate{memories, turns} {
-			if i >= len(list) || len(seen) == limit {
-				continue
-			}
-			c, most := list[i], left
-			words := strings.Join(strings.Fields(c.Text), " ")
-			if len(memories)+len(turns) > 1 && limit > 1 {
-				most = min(left, max(budget/2, 2*snippetChars)) // one long text must not displace all others
-			}
-			if size(c.RecalledItem) > most {
-				c.Text, c.Truncated = c.snippet, true
-			}
-			if over := size(c.RecalledItem) - left; over > 0 && len(seen) == 0 {
-				c.Text = clip(c.Text, utf8.RuneCountInString(c.Text)-over) // the best item is better short than absent
-			}
-			if !seen[words] && size(c.RecalledItem) <= left {
-				chosen[kind], seen[words], left = append(chosen[kind], c.RecalledItem), true, left-size(c.RecalledItem)
-			}
-		}
-	}
-	reply := &pb.RecallResponse{Items: slices.Concat(chosen[:]...)}
-	for _, item := range reply.Items {
-		reply.Text, reply.MemoryIds = reply.Text+line(item), append(reply.MemoryIds, item.Id)
-	}
-	if reply.Text != "" {
-		reply.Text = graph.RecalledOpen + "\n" + reply.Text + graph.RecalledClose
-	}
-	return reply
-}
-
-var (
-	blockTag  = regexp.MustCompile(`(?i)(recalled)-(context)`)
-	lineBreak = regexp.MustCompile(`\r\n|[\n\r\v\f\x{85}\x{2028}\x{2029}]`)
-)
-
-// line formats an item. Stored text can neither end the block nor begin a line, where it would pass for another item.
-func line(item *pb.RecalledItem) string {
-	heading := item.Kind + " " + item.Timestamp.AsTime().Format(time.DateOnly)
-	if item.Key != "" && item.Key != item.Id {
-		heading += " " + clip(item.Key, 64)
-	}
-	return lineBreak.ReplaceAllString(blockTag.ReplaceAllString("["+heading+"] "+item.Text, "$1 $2"), "\n  ") + "\n"
-}
-
-func size(item *pb.RecalledItem) int { return utf8.RuneCountInString(line(item)) }
-
-// clip returns at most chars code points, the last of which marks a cut.
-func clip(text string, chars int) string {
-	if utf8.RuneCountInString(text) <= chars {
-		return text
-	}
-	return string([]rune(text)[:max(chars-1, 0)]) + "…"
 }

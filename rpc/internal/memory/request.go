@@ -34,6 +34,8 @@ type Put struct {
 	// Path is the prefix of its fields in the request.
 	Path      string
 	ifVersion *int64
+	// pinned is nil if the put does not mention it.
+	pinned *bool
 	// sent is the metadata of the request.
 	sent map[string]string
 }
@@ -42,6 +44,7 @@ type Put struct {
 type Batch struct {
 	Puts                       []*Put
 	deletes, refreshes, checks []*pb.MemoryRef
+	pins, unpins               []*pb.MemoryRef
 }
 
 func element(list string, i int) string { return list + "[" + strconv.Itoa(i) + "]." }
@@ -49,20 +52,32 @@ func element(list string, i int) string { return list + "[" + strconv.Itoa(i) + 
 // NewBatch validates a request.
 func NewBatch(req *pb.BatchMemoriesRequest) (*Batch, error) {
 	b := &Batch{deletes: req.GetDeletes(), refreshes: req.GetRefreshes(), checks: req.GetChecks()}
-	if n := len(req.GetPuts()) + len(b.deletes) + len(b.refreshes) + len(b.checks); n == 0 || n > MaxBatch {
+	b.pins, b.unpins = req.GetPins(), req.GetUnpins()
+	if n := len(req.GetPuts()) + len(b.refs()); n == 0 || n > MaxBatch {
 		return nil, graph.Invalidf("puts", "and the other lists have %d entries together, must be 1 to %d", n, MaxBatch)
 	}
 	for i, put := range req.GetPuts() {
-		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, sent: put.Metadata, Memory: &pb.Memory{
+		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, pinned: put.Pinned, sent: put.Metadata, Memory: &pb.Memory{
 			Id: txn.NewID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(put.Metadata),
 			SourceIds: put.SourceIds, Supersedes: put.Supersedes, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt,
+			Pinned: put.GetPinned(),
 		}}
 		if err := p.validate(); err != nil {
 			return nil, graph.Moved(err, "", p.Path)
 		}
 		b.Puts = append(b.Puts, p)
 	}
-	return b, cmp.Or(CheckRefs("deletes", b.deletes), CheckRefs("refreshes", b.refreshes), CheckRefs("checks", b.checks))
+	return b, cmp.Or(CheckRefs("deletes", b.deletes), CheckRefs("refreshes", b.refreshes), CheckRefs("checks", b.checks),
+		CheckRefs("pins", b.pins), CheckRefs("unpins", b.unpins))
+}
+
+func (b *Batch) refs() []*pb.MemoryRef {
+	return slices.Concat(b.deletes, b.refreshes, b.checks, b.pins, b.unpins)
+}
+
+// addsPins reports whether a batch needs the feature level of pinned memories.
+func (b *Batch) addsPins() bool {
+	return len(b.pins) > 0 || slices.ContainsFunc(b.Puts, func(p *Put) bool { return p.Pinned })
 }
 
 func (p *Put) validate() error {
@@ -116,7 +131,7 @@ func CheckRefs(field string, refs []*pb.MemoryRef) error {
 
 // Names returns what two batches have in common if their plans are likely to conflict.
 func (b *Batch) Names() (names []string) {
-	for _, ref := range slices.Concat(b.deletes, b.refreshes, b.checks) {
+	for _, ref := range b.refs() {
 		names = append(names, cmp.Or(ref.Id, string(graph.MemoryKey(ref.Namespace, ref.Key, false))))
 	}
 	for _, p := range b.Puts {

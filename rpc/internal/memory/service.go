@@ -80,6 +80,11 @@ func commit(t *txn.Txn, b *Batch, ifNothing error) (none fsm.Result, err error) 
 	if t.Replayed != nil {
 		return *t.Replayed, nil
 	}
+	if b.addsPins() {
+		if err := t.RequireLevel(txn.TraceLevel, "pinning a memory"); err != nil {
+			return none, err
+		}
+	}
 	for _, put := range b.Puts {
 		if put.SubjectDigests, err = t.ScreenMemory(put.Memory, put.Path); err != nil {
 			return none, err

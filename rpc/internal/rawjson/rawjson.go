@@ -42,6 +42,20 @@ func Elements(raw []byte) iter.Seq[json.RawMessage] {
 	}
 }
 
+// Strings yields the string values in a value, at any depth, without the names of members.
+func Strings(raw []byte) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for start := bytes.IndexByte(raw, '"'); start >= 0; start = bytes.IndexByte(raw, '"') {
+			end := start + stringLength(raw[start:])
+			s, _ := String(raw[start:end])
+			raw = bytes.TrimLeft(raw[end:], " \t\r\n")
+			if !bytes.HasPrefix(raw, []byte(":")) && !yield(s) {
+				return
+			}
+		}
+	}
+}
+
 // String decodes a string. ok is false for any other value.
 func String(raw []byte) (s string, ok bool) {
 	if len(raw) < 2 || raw[0] != '"' {

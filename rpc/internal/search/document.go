@@ -95,10 +95,6 @@ func labelsOf(n *pb.Node) (labels []term) {
 			labels = append(labels, label("masked", key))
 		}
 	}
-	namespace := stored.Memory(n).GetNamespace()
-	for i := range namespace {
-		labels = append(labels, label("namespace", namespace[:i+1]...))
-	}
 	if n.Type == sessionType {
 		add("session", n.Id)
 	} else {

@@ -220,15 +220,6 @@ func (f *filter) addSessions(sessions map[graph.Position]bool, labels ...term) e
 	return nil
 }
 
-func (f *filter) restrictNamespace(prefix []string) error {
-	if len(prefix) == 0 {
-		return nil
-	}
-	members, err := f.postingsOf(label("namespace", prefix...))
-	f.required = append(f.required, []*postings{members})
-	return err
-}
-
 func (f *filter) restrictAgent(view graph.View, nameOrID string) error {
 	if nameOrID == "" {
 		return nil

@@ -23,7 +23,7 @@ const Name = "search"
 
 // formatVersion must rise when a row format changes, or a node yields other terms. A removal analyzes the old text again,
 // and would otherwise leave terms behind.
-const formatVersion = 5
+const formatVersion = 6
 
 // Consumer returns the consumer that maintains the index, for steps of up to stepBytes of nodes.
 func Consumer(stepBytes int) derived.Consumer {
@@ -168,7 +168,7 @@ func (w *writer) terms(all []occurrence, doc int, n *pb.Node) (_ []occurrence, l
 			all[i].frequency = inPassage(int(all[i].frequency) * passages / offset)
 		}
 	}
-	for _, t := range labelsOf(n) {
+	for _, t := range append(labelsOf(n), w.memoryLabels(n)...) {
 		all = append(all, occurrence{t, posting{int32(doc), once}})
 	}
 	return all, length, err

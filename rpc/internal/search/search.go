@@ -23,8 +23,10 @@ type Options struct {
 	Offset int
 	// Signals add candidates and scores.
 	Signals []Signal
-	// Namespace, if not empty, selects only the memories under this prefix.
-	Namespace []string
+	// Memories, if not nil, are the only nodes that can be hits.
+	Memories *Memories
+	// Question, if not nil, has looked in Memories, and supplies the terms that score.
+	Question *Question
 	// Accept, if not nil, must accept a node for it to be a hit.
 	Accept func(*pb.Node) bool
 	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early. It
@@ -79,15 +81,14 @@ func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o 
 	if s.filter, err = newFilter(x, view, req, s.query); err != nil {
 		return nil, 0, err
 	}
-	if err := s.restrictNamespace(o.Namespace); err != nil {
-		return nil, 0, err
-	}
+	s.restrictMemories(o.Memories)
 	if s.speaker, err = x.speakerOf(s.query); err != nil {
 		return nil, 0, err
 	}
 	if err := s.loadTerms(); err != nil {
 		return nil, 0, err
 	}
+	s.useClues(o.Question)
 	p := &page{searcher: s, limit: cmp.Or(int(req.Limit), DefaultLimit), reply: &pb.SearchResponse{}, groups: map[graph.Position]*pb.SearchSession{}}
 	exhausted, err := s.eachResult(p.add, func() bool { return p.more || p.stopped })
 	switch {

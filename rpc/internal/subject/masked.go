@@ -205,3 +205,18 @@ func (d Digester) Aliases(key, value string) (known string, unknown []string) {
 	}
 	return separator + d.Digest(key, value), unknown
 }
+
+// Listed returns the values under which an index lists a resolved value: itself as it is stored, and its alias.
+func Listed(resolved string) []string {
+	value, _, _ := Split(resolved)
+	if alias, masked := Alias(resolved); masked {
+		return []string{value, alias}
+	}
+	return []string{value}
+}
+
+// Sought returns the values of [Listed] under which an index has all that [Lookup.Has] accepts, or warns about, for an entry.
+func (d Digester) Sought(key, value string) []string {
+	known, unknown := d.Aliases(key, value)
+	return append(unknown, value, known)
+}

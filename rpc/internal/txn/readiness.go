@@ -53,7 +53,7 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 	}
 	switch level {
 	case TraceLevel:
-		return e.RequireLevel(ctx, level, "storing spans, documents, or the labels, start time or cost of a call,")
+		return e.RequireLevel(ctx, level, "storing spans, documents, pinned memories, or the labels, start time or cost of a call,")
 	case 2:
 		return e.RequireLevel(ctx, level, "storing recorded calls, or counts of cached or reasoning tokens,")
 	}
@@ -65,6 +65,8 @@ func levelOf(n *pb.Node) uint32 {
 	r, u := n.GetRecording(), n.GetResponse().GetTokenUsage()
 	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
 	switch {
+	case r.GetMemory().GetPinned():
+		return TraceLevel
 	case r.GetSpan() != nil, r.GetDocument() != nil, r.GetKind() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,
 		c.TimeToFirstTokenMs != nil, c.Cost != nil, c.Sent != nil, c.NamedReplies > 0, c.PromptName+c.PromptVersion+c.ServiceTier != "":
 		return TraceLevel

@@ -1,0 +1,107 @@
+package memory
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// minLineChars is the size of the shortest item.
+const minLineChars = len("[memory 2026-03-01] x\n")
+
+// A block collects the items of a reply within its budget.
+type block struct {
+	limit, budget, left int
+	// seen holds the texts of the items, and ids their ids.
+	seen, ids       map[string]bool
+	memories, turns []*pb.RecalledItem
+}
+
+func newBlock(limit, budget int) *block {
+	left := budget - len(graph.RecalledOpen+"\n"+graph.RecalledClose)
+	return &block{limit: limit, budget: budget, left: left, seen: map[string]bool{}, ids: map[string]bool{}}
+}
+
+func (b *block) full() bool { return len(b.ids) == b.limit || b.left < minLineChars }
+
+// add adds an item, or its snippet if the item is larger than most. It reports whether the block has the whole text.
+func (b *block) add(c candidate, most int) (whole bool) {
+	words := strings.Join(strings.Fields(c.Text), " ")
+	if b.ids[c.Id] || b.seen[words] || b.full() {
+		return b.seen[words]
+	}
+	if size(c.RecalledItem) > most {
+		c.Text, c.Truncated = c.snippet, true
+	}
+	if over := size(c.RecalledItem) - b.left; over > 0 && len(b.ids) == 0 {
+		c.Text = clip(c.Text, utf8.RuneCountInString(c.Text)-over) // the best item is better short than absent
+	}
+	if size(c.RecalledItem) > b.left {
+		return false
+	}
+	b.seen[words], b.ids[c.Id], b.left = true, true, b.left-size(c.RecalledItem)
+	if c.Kind == memoryKind {
+		b.memories = append(b.memories, c.RecalledItem)
+	} else {
+		b.turns = append(b.turns, c.RecalledItem)
+	}
+	return !c.Truncated
+}
+
+// addAlternately takes memories and turns in turn, because the scores of two searches do not compare.
+func (b *block) addAlternately(memories, turns []candidate) {
+	for i := range max(len(memories), len(turns)) {
+		for _, list := range [][]candidate{memories, turns} {
+			most := b.left
+			if len(memories)+len(turns) > 1 && b.limit > 1 {
+				most = min(b.left, max(b.budget/2, 2*snippetChars)) // one long text must not displace all others
+			}
+			if i < len(list) {
+				b.add(list[i], most)
+			}
+		}
+	}
+}
+
+func (b *block) reply() *pb.RecallResponse {
+	reply := &pb.RecallResponse{Items: slices.Concat(b.memories, b.turns)}
+	for _, item := range reply.Items {
+		reply.Text, reply.MemoryIds = reply.Text+line(item), append(reply.MemoryIds, item.Id)
+	}
+	if reply.Text != "" {
+		reply.Text = graph.RecalledOpen + "\n" + reply.Text + graph.RecalledClose
+	}
+	return reply
+}
+
+var (
+	blockTag  = regexp.MustCompile(`(?i)(recalled)-(context)`)
+	lineBreak = regexp.MustCompile(`\r\n|[\n\r\v\f\x{85}\x{2028}\x{2029}]`)
+)
+
+// line formats an item. Stored text can neither end the block nor begin a line, where it would pass for another item.
+func line(item *pb.RecalledItem) string {
+	heading := item.Kind + " " + item.Timestamp.AsTime().Format(time.DateOnly)
+	if item.SupersededBy != "" {
+		heading += " superseded"
+	}
+	if item.Key != "" && item.Key != item.Id {
+		heading += " " + clip(item.Key, 64)
+	}
+	return lineBreak.ReplaceAllString(blockTag.ReplaceAllString("["+heading+"] "+item.Text, "$1 $2"), "\n  ") + "\n"
+}
+
+func size(item *pb.RecalledItem) int { return utf8.RuneCountInString(line(item)) }
+
+// clip returns at most chars code points, the last of which marks a cut.
+func clip(text string, chars int) string {
+	if utf8.RuneCountInString(text) <= chars {
+		return text
+	}
+	return string([]rune(text)[:max(chars-1, 0)]) + "…"
+}
