@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -25,9 +26,24 @@ func (c *Embedding) addFlags(cmd *cobra.Command) {
 		"embedding model; a change embeds all text again (EMBEDDING_MODEL)")
 	f.StringVar(&c.keyFile, "embedding-api-key-file", "", "file with the embedding endpoint's API key (or set the key in "+embeddingKeyVariable+")")
 	f.IntVar(&c.endpoint.BatchSize, "embedding-batch-size", 32, "most texts in one embedding request, 1 to 256 (EMBEDDING_BATCH_SIZE)")
-	f.Float64Var(&c.endpoint.MinSimilarity, "embedding-min-similarity", 0.4,
-		"cosine similarity from which a node is a hit without a word of the query, 0 to 1 (EMBEDDING_MIN_SIMILARITY)")
+	c.endpoint.MinSimilarity, c.endpoint.MinRecallSimilarity = 0.4, 0.3
+	f.Var(similarityFlag{&c.endpoint}, "embedding-min-similarity", "cosine similarity from which a node is a hit without a word "+
+		"of the query, 0 to 1; unless it is set, recall takes memories from 0.3 (EMBEDDING_MIN_SIMILARITY)")
 	_ = cmd.MarkFlagFilename("embedding-api-key-file")
+}
+
+// similarityFlag sets both floors, whose defaults differ.
+type similarityFlag struct{ endpoint *rpc.EmbeddingConfig }
+
+func (similarityFlag) Type() string { return "float64" }
+func (f similarityFlag) String() string {
+	return strconv.FormatFloat(f.endpoint.MinSimilarity, 'g', -1, 64)
+}
+
+func (f similarityFlag) Set(text string) error {
+	floor, err := strconv.ParseFloat(text, 64)
+	f.endpoint.MinSimilarity, f.endpoint.MinRecallSimilarity = floor, floor
+	return err
 }
 
 // Endpoint returns the settings with the key. The URL is empty if no endpoint is configured.

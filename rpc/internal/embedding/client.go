@@ -38,6 +38,8 @@ type Config struct {
 	BatchSize int
 	// MinSimilarity is the cosine from which a node is a hit without a word of the query.
 	MinSimilarity float64
+	// MinRecallSimilarity, unless it is 0, replaces MinSimilarity for the memories of a recall.
+	MinRecallSimilarity float64
 }
 
 // Validate reports what is wrong with the settings of an endpoint.
@@ -65,6 +67,8 @@ func NewClient(c Config) (*Client, error) {
 		return nil, fmt.Errorf("embedding batch size is %d, must be 1 to %d", c.BatchSize, maxBatchSize)
 	case !(c.MinSimilarity >= 0 && c.MinSimilarity <= 1):
 		return nil, fmt.Errorf("embedding min similarity is %v, must be 0 to 1", c.MinSimilarity)
+	case !(c.MinRecallSimilarity >= 0 && c.MinRecallSimilarity <= 1):
+		return nil, fmt.Errorf("embedding min similarity of recall is %v, must be 0 to 1", c.MinRecallSimilarity)
 	}
 	client := &Client{Config: c, model: graph.EmbeddingDigest(c.Model), path: "/embeddings"}
 	base := strings.TrimRight(c.URL, "/")

@@ -1,6 +1,7 @@
 package embedding
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,9 +20,9 @@ const (
 	minBaselineNodes = 100
 )
 
-// Scores turns the result of [Query.Nearest] into a signal. Models differ in the similarity that they give to unrelated
+// scoresOf turns the result of [Query.Nearest] into a signal. Models differ in the similarity that they give to unrelated
 // texts, so the values are scaled from that of the last scored node to that of the first.
-func (c *Client) Scores(nearest []Neighbor, admits func(graph.Position) (bool, error)) (search.Scores, error) {
+func scoresOf(nearest []Neighbor, floor float64, admits func(graph.Position) (bool, error)) (search.Scores, error) {
 	scores := search.Scores{Matches: map[graph.Position]float64{}, Boosts: map[graph.Position]float64{}}
 	var scored []Neighbor
 	for i := 0; i < len(nearest) && len(scored) < maxScored; i++ {
@@ -34,12 +35,12 @@ func (c *Client) Scores(nearest []Neighbor, admits func(graph.Position) (bool, e
 	if len(scored) == 0 {
 		return scores, nil
 	}
-	low, high := 0.0, max(scored[0].Similarity, c.MinSimilarity)
+	low, high := 0.0, max(scored[0].Similarity, floor)
 	if last := scored[len(scored)-1].Similarity; len(scored) >= minBaselineNodes {
-		low = min(last, c.MinSimilarity*0.9) // so that a match has a value above 0
+		low = min(last, floor*0.9) // so that a match has a value above 0
 	}
 	for i, n := range scored {
-		if value := (n.Similarity - low) / (high - low); i < maxMatches && n.Similarity >= c.MinSimilarity {
+		if value := (n.Similarity - low) / (high - low); i < maxMatches && n.Similarity >= floor {
 			scores.Matches[n.Position] = value
 		} else {
 			scores.Boosts[n.Position] = value
@@ -49,7 +50,11 @@ func (c *Client) Scores(nearest []Neighbor, admits func(graph.Position) (bool, e
 }
 
 // Embed is a [search.Embedder]. It logs a failure, which callers must not see because it may name internal addresses.
-func (j *Job) Embed(ctx context.Context, text string) (search.Ranker, error) {
+func (j *Job) Embed(ctx context.Context, text string, recallsMemories bool) (search.Ranker, error) {
+	floor := j.Client.MinSimilarity
+	if recallsMemories {
+		floor = cmp.Or(j.Client.MinRecallSimilarity, floor)
+	}
 	query, err := j.Client.Query(ctx, text)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, outbound.ErrOpen) {
 		j.Logger.Warn("embedding a query failed", "error", err)
@@ -62,7 +67,7 @@ func (j *Job) Embed(ctx context.Context, text string) (search.Ranker, error) {
 		if !complete {
 			warning = fmt.Sprintf("only the newest %d vectors were compared: older nodes are found by their words", MaxCompared)
 		}
-		s, err = j.Client.Scores(nearest, admits)
+		s, err = scoresOf(nearest, floor, admits)
 		return s, warning, err
 	}, err
 }

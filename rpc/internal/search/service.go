@@ -150,7 +150,7 @@ func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse
 		full, err := budget.Add(m)
 		return !full, err
 	}
-	vectors := &vectorSearch{Run: r, sessionID: req.SessionId}
+	vectors := &vectorSearch{Run: r, sessionID: req.SessionId, recallsMemories: options.Question != nil}
 	if s.Embed != nil && !req.WordsOnly {
 		options.Signals = append(options.Signals, vectors.signal())
 	}

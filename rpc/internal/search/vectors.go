@@ -8,8 +8,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// An Embedder gets the vector of a query from an endpoint.
-type Embedder func(ctx context.Context, text string) (Ranker, error)
+// An Embedder gets the vector of a query from an endpoint. The memories of a recall have a similarity floor of their own.
+type Embedder func(ctx context.Context, text string, recallsMemories bool) (Ranker, error)
 
 // A Ranker scores the nodes of a session, or of all if that is 0, by their similarity to one query. It returns a warning
 // if it could not compare them all.
@@ -19,8 +19,9 @@ type Ranker func(view *store.View, session graph.Position, admits func(graph.Pos
 type vectorSearch struct {
 	*Run
 	// sessionID is that of the search's filter, if it has one.
-	sessionID string
-	warnings  []string
+	sessionID       string
+	recallsMemories bool
+	warnings        []string
 	// matches are the nodes that were similar enough to be hits without a word of the query.
 	matches map[graph.Position]float64
 }
@@ -47,7 +48,7 @@ func (v *vectorSearch) scores(text string, admits func(graph.Position) (bool, er
 		}
 	}
 	<-v.service.Scanning
-	rank, err := v.service.Embed(v.ctx, text)
+	rank, err := v.service.Embed(v.ctx, text, v.recallsMemories)
 	v.service.Scanning <- struct{}{}
 	if err != nil {
 		v.warnings = append(v.warnings, "the embedding endpoint is unavailable: ranked by words only")
