@@ -176,7 +176,7 @@ func (c *Client) update(ctx context.Context, kind string, keys []string, change 
 		return fmt.Errorf("the call has %d items, at most %d: split it", len(keys), maxBatch)
 	}
 	keys = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(keys))), func(key string) bool { return !validName(key) })
-	for delay := 2 * time.Millisecond; ; delay = min(2*delay, maxRetryDelay) {
+	return retry(ctx, kind, func() error {
 		t := &transaction{stored: map[string]*pb.Memory{}, values: map[string]string{}, metadata: c.Metadata, additions: map[string][]*added{}}
 		t.readAdditions = func(name string) ([]*added, error) { return c.additionsTo(ctx, name) }
 		if err := c.read(ctx, kind, keys, t.stored); err != nil {
@@ -185,7 +185,14 @@ func (c *Client) update(ctx context.Context, kind string, keys []string, change 
 		if err := change(t); err != nil {
 			return err
 		}
-		if err := c.commit(ctx, kind, keys, t); reasonOf(err) != "MEMORY_CHANGED" {
+		return c.commit(ctx, kind, keys, t)
+	})
+}
+
+// retry repeats an attempt for as long as its compare-and-set fails.
+func retry(ctx context.Context, kind string, attempt func() error) error {
+	for delay := 2 * time.Millisecond; ; delay = min(2*delay, maxRetryDelay) {
+		if err := attempt(); reasonOf(err) != "MEMORY_CHANGED" {
 			return err
 		}
 		select {

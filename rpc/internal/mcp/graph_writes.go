@@ -28,11 +28,55 @@ type entityList struct {
 	Entities []entity `json:"entities"`
 }
 
-func (l entityList) text() string { return encode(l.Entities, "  ") }
+// maxEchoBytes bounds the JSON that a write repeats. The reference server repeats all that is new, which costs the model
+// its tokens twice; programs rely on that shape, so a small result keeps it.
+const maxEchoBytes = 1024
+
+// An abridgement is the part of a write's result that says what the rest leaves out.
+type abridgement struct {
+	Truncated string `json:"truncated,omitempty"`
+}
+
+func (a abridgement) note() string { return a.Truncated }
+
+// abridge returns the items that a write has stored if they are small. Otherwise it returns the first few, without the
+// observations that strip removes and counts.
+func abridge[T any](items []T, what string, strip func(*T) int) ([]T, abridgement) {
+	if len(encode(items, "")) <= maxEchoBytes {
+		return items, abridgement{}
+	}
+	observations, kept, size := 0, 0, 0
+	for i := range items {
+		observations += strip(&items[i])
+		size += len(encode(items[i], ""))
+		if size <= maxEchoBytes/4 || i == 0 && size <= maxEchoBytes {
+			kept++
+		}
+	}
+	stored := fmt.Sprint(len(items), " ", what)
+	if observations > 0 {
+		stored = fmt.Sprint(observations, " observations of ", stored)
+	}
+	return items[:kept], abridgement{"Stored " + stored + ". The result does not repeat them all."}
+}
+
+// take empties a list, and returns the length that it had.
+func take(list *[]string) int {
+	n := len(*list)
+	*list = []string{}
+	return n
+}
+
+type createdEntities struct {
+	entityList
+	abridgement
+}
+
+func (l createdEntities) text() string { return encode(l.Entities, "  ") }
 
 func nameOf(e entity) string { return e.Name }
 
-func (c *Client) createEntities(ctx context.Context, in entityList) (out entityList, err error) {
+func (c *Client) createEntities(ctx context.Context, in entityList) (out createdEntities, err error) {
 	err = c.update(ctx, entities, keysOf(in.Entities, nameOf), func(t *transaction) error {
 		out.Entities = []entity{}
 		for _, e := range in.Entities {
@@ -46,6 +90,7 @@ func (c *Client) createEntities(ctx context.Context, in entityList) (out entityL
 		}
 		return nil
 	})
+	out.Entities, out.abridgement = abridge(out.Entities, entities, func(e *entity) int { return take(&e.Observations) })
 	return out, err
 }
 
@@ -84,9 +129,14 @@ type relationList struct {
 	Relations []relation `json:"relations"`
 }
 
-func (l relationList) text() string { return encode(l.Relations, "  ") }
+type createdRelations struct {
+	relationList
+	abridgement
+}
 
-func (c *Client) createRelations(ctx context.Context, in relationList) (out relationList, err error) {
+func (l createdRelations) text() string { return encode(l.Relations, "  ") }
+
+func (c *Client) createRelations(ctx context.Context, in relationList) (out createdRelations, err error) {
 	keys := keysOf(in.Relations, relation.key)
 	err = c.update(ctx, relations, keys, func(t *transaction) error {
 		out.Relations = []relation{}
@@ -98,6 +148,7 @@ func (c *Client) createRelations(ctx context.Context, in relationList) (out rela
 		}
 		return nil
 	})
+	out.Relations, out.abridgement = abridge(out.Relations, relations, func(*relation) int { return 0 })
 	return out, err
 }
 
@@ -117,6 +168,7 @@ type additionResult struct {
 
 type additionResults struct {
 	Results []additionResult `json:"results"`
+	abridgement
 }
 
 func (l additionResults) text() string { return encode(l.Results, "  ") }
@@ -134,6 +186,7 @@ func (c *Client) addObservations(ctx context.Context, in additionList) (out addi
 		}
 		return nil
 	})
+	out.Results, out.abridgement = abridge(out.Results, entities, func(r *additionResult) int { return take(&r.AddedObservations) })
 	return out, err
 }
 

@@ -2,6 +2,7 @@ package mcp_test
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -254,4 +255,94 @@ func TestRelationsAreFoundByNamesThatAreMasked(t *testing.T) {
 	wantRelations("read_graph", obj{}, 0)
 	a.call("add_observations", observe("Eve", "writes to "+bob))
 	a.refused("delete_observations", obj{"deletions": []obj{{"entityName": "Eve", "observations": []string{"writes to " + bob}}}}, "is masked")
+}
+
+type recalledItems struct {
+	Items []struct{ ID, Kind, Observation string }
+}
+
+func TestForgetDeletesWhatWasRecalled(t *testing.T) {
+	t.Parallel()
+	address := startServer(t)
+	a, guest := connectHTTP(t, address+"/mcp", nil), connectHTTP(t, address+"/mcp?metadata.user=bob", nil)
+	recall := func(query, kind string) string {
+		t.Helper()
+		item := decode[recalledItems](t, a.call("recall", obj{"query": query}, `"kind":"`+kind+`"`)).Items[0]
+		return item.ID
+	}
+	long := strings.Repeat("é", 300)
+	facts := []string{"Ada is allergic to shellfish", "Plays the oboe " + long, long + " tuba", long + " banjo"}
+	for i := range 80 {
+		facts = append(facts, fmt.Sprint("Ada attended meeting ", i))
+	}
+	a.call("create_entities", person("Ada", facts...))
+	a.call("create_entities", person("Eve", "likes tea", "likes chess"))
+	a.call("create_relations", obj{"relations": []obj{{"from": "Ada", "to": "Eve", "relationType": "knows"}}})
+	guest.call("add_observations", observe("Ada", "Owns a kayak"))
+
+	for _, query := range []string{"Is Ada allergic to shellfish?", "oboe", "kayak", "chess"} {
+		id := recall(query, "observation")
+		a.call("why", obj{"id": id})
+		a.call("forget", obj{"id": id}, "Observation deleted")
+		a.refused("forget", obj{"id": id}, "")
+	}
+	a.refused("forget", obj{"id": recall("tuba", "observation")}, "nothing was deleted") // two begin alike
+	a.refused("remember", obj{"text": "x", "supersedes": recall("tuba", "observation")}, "names an observation")
+	g := decode[graph](t, a.call("read_graph", obj{}))
+	if !slices.Equal(g.Entities[0].Observations, facts[2:]) || !slices.Equal(g.Entities[1].Observations, []string{"likes tea"}) || len(g.Relations) != 1 {
+		t.Errorf("the graph is %v", g)
+	}
+	for _, item := range decode[recalledItems](t, a.call("recall", obj{"query": "person"})).Items {
+		if strings.HasSuffix(item.ID, "#") { // Ada, who is not shown whole
+			a.refused("forget", obj{"id": item.ID}, "nothing was deleted")
+		} else {
+			a.call("forget", obj{"id": item.ID}, "Entity")
+		}
+	}
+	if g = decode[graph](t, a.call("read_graph", obj{})); len(g.Entities) != 1 || len(g.Relations) != 0 {
+		t.Errorf("without Eve, the graph is %v", g)
+	}
+}
+
+func TestAnAgentListsPinsAndIsNotEchoed(t *testing.T) {
+	t.Parallel()
+	address := startServer(t)
+	a, bob := connectHTTP(t, address+"/mcp?namespace=shop&metadata.user=ada", nil), connectHTTP(t, address+"/mcp?namespace=shop&metadata.user=bob", nil)
+	tools, err := a.ListTools(t.Context(), nil)
+	check(t, err)
+	for _, tool := range tools.Tools {
+		destroys := tool.Name == "remember" || tool.Name == "forget" || strings.HasPrefix(tool.Name, "delete_")
+		if *tool.Annotations.DestructiveHint != destroys {
+			t.Errorf("%s: destructiveHint is %v", tool.Name, !destroys)
+		}
+	}
+	bob.call("remember", obj{"text": "The locker code is 7741", "pinned": true})
+	a.call("remember", obj{"text": "Is vegan", "key": "diet", "pinned": true, "supersedes": nil, "metadata": nil, "source_ids": nil})
+	a.call("remember", obj{"text": "Plays chess", "key": nil, "pinned": nil, "ttl_seconds": nil})
+	a.refused("remember", obj{"text": nil}, "text")
+	if items := decode[recalledItems](t, a.call("recall", obj{"query": "locker code", "limit": nil}, "vegan", `"pinned":true`)).Items; len(items) != 1 {
+		t.Errorf("recalled %v", items)
+	}
+	a.call("recall", obj{"query": "weather", "fill": true}, "vegan", "chess")
+	token := decode[obj](t, a.call("list_memories", obj{"limit": 1, "page_token": nil}, "Plays chess"))["next_page_token"]
+	if page := a.call("list_memories", obj{"page_token": token}, `"key":"diet"`); strings.Contains(page, "locker") {
+		t.Errorf("the list has another user's memory: %s", page)
+	}
+
+	var texts []string
+	var edges []obj
+	for i := range 200 {
+		texts, edges = append(texts, fmt.Sprint("fact ", i)), append(edges, obj{"from": "Ada", "to": fmt.Sprint(i), "relationType": "knows"})
+	}
+	a.call("create_entities", person("Eve"))
+	for tool, arguments := range map[string]obj{
+		"create_entities": person("Ada", texts...), "add_observations": observe("Eve", texts...), "create_relations": {"relations": edges},
+	} {
+		result, err := a.CallTool(t.Context(), &sdk.CallToolParams{Name: tool, Arguments: arguments})
+		check(t, err)
+		if text, _ := json.Marshal(result); len(text) > 1500 || !strings.Contains(string(text), "Stored 200 ") {
+			t.Errorf("%s returns %s", tool, text)
+		}
+	}
+	a.call("open_nodes", obj{"names": []string{"Ada"}, "offset": nil}, "fact 199", `"to":"199"`)
 }

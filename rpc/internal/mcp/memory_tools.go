@@ -18,22 +18,26 @@ import (
 
 // Bounds that keep the results within replyBytes.
 const (
-	maxRecallChars         = 12_000
-	maxRecallItems         = 25
-	defaultTurns, maxTurns = 20, 100
-	maxWhyNodes            = 40
-	maxWhyEdges            = 100
-	labelBytes             = 128
+	maxRecallChars           = 12_000
+	maxRecallItems           = 25
+	defaultTurns, maxTurns   = 20, 100
+	defaultListed, maxListed = 50, 100
+	maxWhyNodes              = 40
+	maxWhyEdges              = 100
+	labelBytes               = 128
 )
 
 func (s *server) addMemoryTools() {
-	addTool(s, "remember", adds, "Store one lasting fact, preference or decision, worded so that it is clear without this "+
+	addTool(s, "remember", replaces, "Store one lasting fact, preference or decision, worded so that it is clear without this "+
 		"conversation. To correct a memory, pass its id as supersedes.", (*Client).remember)
 	addTool(s, "recall", reads, "Find the memories, entities and past conversation turns that are relevant to a question, best "+
-		"first. It matches words, so include the specific ones. The result is empty if nothing is relevant.", (*Client).recall)
+		"first. It matches words, so include the specific ones. Pinned memories always come first; otherwise the result is "+
+		"empty if nothing is relevant.", (*Client).recall)
+	addTool(s, "list_memories", reads, "List what is remembered, newest first.", (*Client).listMemories)
 	addTool(s, "get_session", reads, "Read the latest turns of a recorded conversation, oldest first.", (*Client).getSession)
 	addTool(s, "why", reads, "Show what a memory or an answer was derived from or, with downstream, what it has influenced.", (*Client).why)
-	addTool(s, "forget", deletes, "Delete a memory by its id or its key.", (*Client).forget)
+	addTool(s, "forget", deletes, "Delete a memory by its id or its key. The id of an item of the kind observation deletes only "+
+		"that observation; that of an entity deletes the entity with all its observations and relations.", (*Client).forget)
 }
 
 type rememberInput struct {
@@ -43,6 +47,7 @@ type rememberInput struct {
 	SourceIDs  []string          `json:"source_ids,omitempty" jsonschema:"ids of the turns, sessions or memories that it comes from"`
 	Metadata   map[string]string `json:"metadata,omitempty"`
 	TTLSeconds float64           `json:"ttl_seconds,omitempty" jsonschema:"delete it after this time"`
+	Pinned     *bool             `json:"pinned,omitempty" jsonschema:"recall it for every query; only for the few facts that always matter"`
 }
 
 type remembered struct {
@@ -53,9 +58,15 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 	if in.Text == "" {
 		return remembered{}, errors.New("text is empty")
 	}
+	for i, id := range in.SourceIDs {
+		in.SourceIDs[i] = memoryID(id)
+	}
+	if memoryID(in.Supersedes) != in.Supersedes {
+		return remembered{}, errors.New("supersedes names an observation: forget it, and add the new one with add_observations")
+	}
 	m, err := c.memories().Put(ctx, &pb.PutMemoryRequest{
 		Namespace: c.Namespace, Key: in.Key, Text: in.Text, Supersedes: in.Supersedes, SourceIds: in.SourceIDs,
-		Metadata: merged(in.Metadata, c.Metadata), TtlSeconds: in.TTLSeconds,
+		Metadata: merged(in.Metadata, c.Metadata), TtlSeconds: in.TTLSeconds, Pinned: in.Pinned,
 	})
 	return remembered{m.GetId()}, err
 }
@@ -66,14 +77,18 @@ type recallInput struct {
 	MaxChars     int32    `json:"max_chars,omitempty" jsonschema:"size of the text; default 4000, 200 to 12000"`
 	MinRelevance *float64 `json:"min_relevance,omitempty" jsonschema:"0 to 1; pass 0 to get weak matches too"`
 	MemoriesOnly bool     `json:"memories_only,omitempty" jsonschema:"leave out conversation turns"`
+	Fill         bool     `json:"fill,omitempty" jsonschema:"add other memories, newest first, while they fit"`
 }
 
 type recalledItem struct {
-	ID        string  `json:"id"`
-	Kind      string  `json:"kind"`
-	Relevance float32 `json:"relevance"`
-	SessionID string  `json:"session_id,omitempty"`
-	Truncated bool    `json:"truncated,omitempty"`
+	ID           string  `json:"id"`
+	Kind         string  `json:"kind"`
+	Relevance    float32 `json:"relevance"`
+	SessionID    string  `json:"session_id,omitempty"`
+	Truncated    bool    `json:"truncated,omitempty"`
+	Pinned       bool    `json:"pinned,omitempty"`
+	Observation  string  `json:"observation,omitempty" jsonschema:"the observation of an entity that the id names"`
+	SupersededBy string  `json:"superseded_by,omitempty" jsonschema:"id of the memory that corrects what this turn says"`
 }
 
 type recalled struct {
@@ -84,32 +99,64 @@ type recalled struct {
 }
 
 func (c *Client) recall(ctx context.Context, in recallInput) (recalled, error) {
+	if in.Fill {
+		in.Limit = cmp.Or(in.Limit, maxRecallItems)
+	}
 	reply, err := c.memories().Recall(ctx, &pb.RecallRequest{
-		Q: in.Query, Namespace: c.Namespace, Metadata: c.Metadata, MemoriesOnly: in.MemoriesOnly,
+		Q: in.Query, Namespace: c.Namespace, Metadata: c.Metadata, MemoriesOnly: in.MemoriesOnly, Fill: in.Fill,
 		Limit: min(in.Limit, maxRecallItems), MaxChars: min(in.MaxChars, maxRecallChars), MinRelevance: in.MinRelevance,
 	})
 	out := recalled{Text: reply.GetText(), Items: []recalledItem{}, Warnings: reply.GetWarnings()}
 	for _, item := range reply.GetItems() {
-		out.Items = append(out.Items, recalledItem{item.Id, item.Kind, float32(int(100*item.Relevance)) / 100, item.SessionId, item.Truncated})
+		r := recalledItem{
+			ID: item.Id, Kind: item.Kind, Relevance: float32(int(100*item.Relevance)) / 100, SessionID: item.SessionId,
+			Truncated: item.Truncated, Pinned: item.Pinned, SupersededBy: item.SupersededBy,
+		}
+		if item.Kind == "memory" {
+			r.identify(item)
+		}
+		out.Items = append(out.Items, r)
 	}
 	return out, err
 }
 
-type forgetInput struct {
-	ID  string `json:"id,omitempty" jsonschema:"id from remember or recall"`
-	Key string `json:"key,omitempty" jsonschema:"instead of id, for a key given to remember; also deletes its superseded memories. For other recalled items use id"`
+type listInput struct {
+	Limit      int32  `json:"limit,omitempty" jsonschema:"most memories; default 50, at most 100. Fewer memories are cut less"`
+	PinnedOnly bool   `json:"pinned_only,omitempty"`
+	PageToken  string `json:"page_token,omitempty" jsonschema:"next_page_token of a result, for the older memories"`
 }
 
-func (c *Client) forget(ctx context.Context, in forgetInput) (outcome, error) {
-	if (in.ID == "") == (in.Key == "") {
-		return outcome{}, errors.New("give either id or key")
+type listedMemory struct {
+	ID     string `json:"id"`
+	Kind   string `json:"kind"`
+	Key    string `json:"key,omitempty"`
+	Time   string `json:"time"`
+	Text   string `json:"text"`
+	Pinned bool   `json:"pinned,omitempty"`
+}
+
+type memoryPage struct {
+	Memories      []listedMemory `json:"memories"`
+	NextPageToken string         `json:"next_page_token,omitempty" jsonschema:"set if there may be older memories"`
+	Warnings      []string       `json:"warnings,omitempty"`
+}
+
+func (c *Client) listMemories(ctx context.Context, in listInput) (memoryPage, error) {
+	page, err := c.memories().List(ctx, &pb.ListMemoriesRequest{
+		Namespace: c.Namespace, Metadata: c.Metadata, PinnedOnly: in.PinnedOnly, NewestFirst: true,
+		Limit: min(cmp.Or(in.Limit, defaultListed), maxListed), PageToken: in.PageToken,
+	})
+	const framingBytes = 230 + labelBytes // of a memory and its key
+	share := replyBytes/max(len(page.GetMemories()), 1) - framingBytes
+	out := memoryPage{Memories: []listedMemory{}, NextPageToken: page.GetNextPageToken(), Warnings: page.GetWarnings()}
+	for _, m := range page.GetMemories() {
+		listed := listedMemory{ID: m.Id, Kind: kindOf(m.Namespace), Time: timeOf(m.UpdatedAt), Text: clip(m.Text+m.Json, share), Pinned: m.Pinned}
+		if m.Key != m.Id {
+			listed.Key = clip(m.Key, labelBytes)
+		}
+		out.Memories = append(out.Memories, listed)
 	}
-	ref := &pb.MemoryRef{Id: in.ID, Key: in.Key}
-	if in.Key != "" {
-		ref.Namespace = c.Namespace
-	}
-	_, err := c.memories().Delete(ctx, ref)
-	return deleted("Memory"), err
+	return out, err
 }
 
 type sessionInput struct {
@@ -164,13 +211,15 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 
 func timeOf(t *timestamppb.Timestamp) string { return t.AsTime().Format(time.RFC3339) }
 
+func isUUID(text string) bool { return uuid.Validate(text) == nil }
+
 // findSession returns the id of the session with this id or, failing that, of the newest with this session_key.
 func (c *Client) findSession(ctx context.Context, given string) (string, error) {
 	if given == "" {
 		return "", errors.New("session is empty: pass a session_id or a session_key")
 	}
 	notFound := fmt.Errorf("no session has the id or session_key %.200q", given)
-	if uuid.Validate(given) == nil {
+	if isUUID(given) {
 		s, err := graphgrpc.NewMemoryGraphServiceClient(c.Conn).GetSession(ctx, &pb.GetSessionRequest{SessionId: strings.ToLower(given)})
 		if err == nil {
 			return s.Id, nil
@@ -216,7 +265,7 @@ type whyResult struct {
 }
 
 func (c *Client) why(ctx context.Context, in whyInput) (whyResult, error) {
-	req := &pb.ProvenanceRequest{NodeId: in.ID, Limit: maxWhyNodes}
+	req := &pb.ProvenanceRequest{NodeId: memoryID(in.ID), Limit: maxWhyNodes}
 	if in.Downstream {
 		req.Direction = "downstream"
 	}

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -68,6 +69,7 @@ func newServer(version string, notifies bool, clientOf func(context.Context) *Cl
 		options.UnsubscribeHandler = func(context.Context, *sdk.UnsubscribeRequest) error { return nil }
 	}
 	s := &server{sdk.NewServer(&sdk.Implementation{Name: "memory-graph", Version: version}, options), clientOf, notifies}
+	s.AddReceivingMiddleware(dropNulls)
 	s.addMemoryTools()
 	s.addGraphTools()
 	s.AddResource(&sdk.Resource{
@@ -93,17 +95,23 @@ type effect int
 const (
 	reads effect = iota
 	adds
+	// replaces adds, or overwrites what has the same key.
+	replaces
 	deletes
 )
 
 // A texter is a result whose text form is not its JSON.
 type texter interface{ text() string }
 
+// A noter is a result that may have a remark, which follows its text form.
+type noter interface{ note() string }
+
 func addTool[In, Out any](s *server, name string, e effect, description string, run func(*Client, context.Context, In) (Out, error)) {
 	sdk.AddTool(s.Server, &sdk.Tool{
 		Name: name, Description: description, InputSchema: schemaOf[In](), OutputSchema: schemaOf[Out](),
 		Annotations: &sdk.ToolAnnotations{
-			ReadOnlyHint: e == reads, DestructiveHint: new(e == deletes), IdempotentHint: e != adds, OpenWorldHint: new(false),
+			ReadOnlyHint: e == reads, DestructiveHint: new(e == replaces || e == deletes),
+			IdempotentHint: e == reads || e == deletes, OpenWorldHint: new(false),
 		},
 	}, func(ctx context.Context, _ *sdk.CallToolRequest, in In) (*sdk.CallToolResult, Out, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -121,8 +129,30 @@ func addTool[In, Out any](s *server, name string, e effect, description string, 
 		} else {
 			content.Text = encode(out, "  ")
 		}
-		return &sdk.CallToolResult{Content: []sdk.Content{content}}, out, nil
+		result := &sdk.CallToolResult{Content: []sdk.Content{content}}
+		if n, ok := any(out).(noter); ok && n.note() != "" {
+			result.Content = append(result.Content, &sdk.TextContent{Text: n.note()})
+		}
+		return result, out, nil
 	})
+}
+
+// dropNulls makes an argument that is null absent, before the schema is checked. Models send null for what they omit.
+func dropNulls(next sdk.MethodHandler) sdk.MethodHandler {
+	return func(ctx context.Context, method string, req sdk.Request) (sdk.Result, error) {
+		call, _ := req.GetParams().(*sdk.CallToolParamsRaw)
+		if call != nil && bytes.Contains(call.Arguments, []byte("null")) {
+			arguments := map[string]json.RawMessage{}
+			if json.Unmarshal(call.Arguments, &arguments) == nil { // otherwise the SDK reports the error
+				maps.DeleteFunc(arguments, func(_ string, value json.RawMessage) bool { return string(value) == "null" })
+				call.Arguments = nil
+				if len(arguments) > 0 {
+					call.Arguments = json.RawMessage(encode(arguments, ""))
+				}
+			}
+		}
+		return next(ctx, method, req)
+	}
 }
 
 // schemaOf returns the schema of a struct. Unlike the SDK's it accepts unknown members, which models add and the
