@@ -180,7 +180,7 @@ func TestConsoleShowsRecordedTextAsText(t *testing.T) {
 		Namespace: []string{hostile, hostile}, Key: hostile, Text: text, SourceIds: []string{call.PromptId},
 	}))
 	for _, page := range []string{
-		"memories?namespace=" + url.QueryEscape(hostile), "nodes/" + memory.Id, "why/" + memory.Id,
+		"memories?namespace=" + url.QueryEscape(hostile), "memories/" + memory.Id, "nodes/" + memory.Id, "why/" + memory.Id,
 		"", "sessions?model=" + url.QueryEscape(hostile), "sessions/" + call.SessionId, "context/" + call.ResponseId, "why/" + call.ResponseId,
 		"nodes/" + call.ResponseId, "nodes/" + call.ToolInvocationIds[0], "nodes/" + call.SessionId, "search?q=marker", "usage?days=all",
 	} {

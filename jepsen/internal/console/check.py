@@ -190,7 +190,9 @@ def read_hostile_text(tour: Tour, key: str) -> None:
             "tool_executions": [{"tool_call_id": "1", "error": text}],
         }
         ids = tour.site.post("/v1/calls", call, key)
-        tour.site.post("/v1/memories", {"namespace": [text], "key": text, "text": text}, key)
+        memory = tour.site.post("/v1/memories", {"namespace": [text], "key": text, "text": text}, key)
+        tour.page.goto(f"/ui/memories/{memory['id']}")
+        expect(tour.page.get_by_label("New value")).to_have_value(text)
         response = ids["response_id"]
         for path in (f"sessions/{ids['session_id']}", f"context/{response}", f"why/{response}", f"nodes/{response}"):
             tour.page.goto(f"/ui/{path}")
@@ -198,6 +200,28 @@ def read_hostile_text(tour: Tour, key: str) -> None:
     for path in ("sessions", "search?q=marker", "memories", "usage"):
         tour.page.goto(f"/ui/{path}")
         tour.inspect(f"hostile-{path.split('?')[0]}", PAYLOADS[0])
+
+
+def edit_a_memory(tour: Tour) -> None:
+    page, typed = tour.page, f"\njk/ {PAYLOADS[1]}</textarea>"
+    page.goto("/ui/memories")
+    page.get_by_text("Add a memory").click()
+    page.get_by_label("Text", exact=True).press_sequentially("jk/ Lives in Berlin")  # no shortcuts while typing
+    tour.inspect("memory-add", "Namespace")
+    page.get_by_role("button", name="Add memory").click()
+    page.get_by_role("button", name="Pin", exact=True).click()
+    expect(page.get_by_role("button", name="Unpin")).to_be_visible()
+    page.get_by_text("Correct", exact=True).click()
+    page.get_by_label("New value").fill(typed)
+    with page.expect_navigation():
+        page.get_by_role("button", name="Save correction").click()
+    page.get_by_text("Correct", exact=True).click()
+    page.get_by_text("Delete", exact=True).click()
+    expect(page.get_by_label("New value")).to_have_value(typed)
+    tour.inspect("memory", "jk/ Lives in Berlin")
+    with page.expect_navigation():
+        page.get_by_role("button", name="Delete memory").click()
+    expect(page.locator("main")).not_to_contain_text("jk/")
 
 
 def take_screenshot(page: Page, site: Server, path: Path) -> None:
@@ -235,6 +259,7 @@ def main() -> None:
         try:
             visit_pages(tour)
             read_hostile_text(tour, watch_another_tenant(tour))
+            edit_a_memory(tour)
         finally:
             print(*tour.problems, sep="\n")
     if tour.problems:

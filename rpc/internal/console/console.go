@@ -1,8 +1,8 @@
 // Package console serves the web console: server-rendered pages of sessions, contexts, traces, provenance, search, usage
 // and the cluster.
 //
-// It is a client of the public API. Every read is a call with the credential of the signed-in user, so a page can show
-// nothing that the API would refuse. It keeps no state between requests, and loads nothing from other hosts.
+// It is a client of the public API. Every read and write is a call with the credential of the signed-in user, so a page
+// can do nothing that the API would refuse. It keeps no state between requests, and loads nothing from other hosts.
 package console
 
 import (
@@ -28,7 +28,7 @@ const (
 	// Recorded text cannot run or load anything: there is no inline script or style, and no other origin.
 	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
 		"connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'"
-	maxFormBytes = 16 << 10
+	maxFormBytes = 64 << 10
 	// maxRendering bounds the pages that are built at once, and so their memory. Further requests wait.
 	maxRendering = 16
 )
@@ -64,6 +64,7 @@ type console struct {
 	keys       graphgrpc.KeyServiceClient
 	provenance graphgrpc.ProvenanceServiceClient
 	traces     graphgrpc.TraceServiceClient
+	memories   graphgrpc.MemoryServiceClient
 }
 
 // New returns the handler of everything under [Path].
@@ -75,6 +76,7 @@ func newHandler(cfg Config, files fs.FS) (http.Handler, error) {
 		graph: graphgrpc.NewMemoryGraphServiceClient(cfg.Conn), usage: graphgrpc.NewUsageServiceClient(cfg.Conn),
 		calls: graphgrpc.NewCallServiceClient(cfg.Conn), keys: graphgrpc.NewKeyServiceClient(cfg.Conn),
 		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn), traces: graphgrpc.NewTraceServiceClient(cfg.Conn),
+		memories: graphgrpc.NewMemoryServiceClient(cfg.Conn),
 	}
 	if err := c.load(files); err != nil {
 		return nil, err
@@ -123,13 +125,18 @@ func (c *console) routes(files fs.FS) *http.ServeMux {
 		"GET {$}":                    c.sessionsPage,
 		"GET sessions":               c.sessionsPage,
 		"GET sessions/{id}":          c.sessionPage,
-		"POST sessions/{id}/restore": c.restore,
+		"POST sessions/{id}/restore": submit(c.restore, c.sessionPage),
 		"GET nodes/{id}":             c.nodePage,
 		"GET context/{id}":           c.contextPage,
 		"GET why/{id}":               c.whyPage,
 		"GET traces/{id}":            c.tracePage,
 		"GET search":                 c.searchPage,
 		"GET memories":               c.memoriesPage,
+		"POST memories":              submit(c.addMemory, c.memoriesPage),
+		"GET memories/{id}":          c.memoryPage,
+		"POST memories/{id}/correct": submit(c.correctMemory, c.memoryPage),
+		"POST memories/{id}/pin":     submit(c.pinMemory, c.memoryPage),
+		"POST memories/{id}/delete":  submit(c.deleteMemory, c.memoryPage),
 		"GET usage":                  c.usagePage,
 		"GET cluster":                c.clusterPage,
 		"GET audit":                  c.auditPage,

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 const memoriesPerPage = 30
@@ -24,31 +23,34 @@ func namespaceLink(elements []string) string {
 
 func (c *console) memoriesPage(v *visit) error {
 	v.Section = "memories"
-	client, prefix := graphgrpc.NewMemoryServiceClient(c.cfg.Conn), v.query["namespace"]
+	prefix := v.query["namespace"]
 	var view struct {
 		*pb.ListMemoriesResponse
 		Rows []memoryRow
+		// Here is the namespace as the form takes it.
+		Here string
 		// Path is the namespace and those above it. Below are the namespaces one level down.
 		Path  [][]string
 		Below *pb.ListNamespacesResponse
 	}
 	var err error
-	view.ListMemoriesResponse, err = client.List(v.ctx, &pb.ListMemoriesRequest{
+	view.ListMemoriesResponse, err = c.memories.List(v.ctx, &pb.ListMemoriesRequest{
 		Namespace: prefix, Q: v.Param("q"), IncludeSuperseded: v.Param("superseded") != "", NewestFirst: true,
-		Limit: memoriesPerPage, PageToken: v.Param("page"),
+		PinnedOnly: v.Param("pinned") != "", Limit: memoriesPerPage, PageToken: v.Param("page"),
 	})
 	if err != nil {
 		return err
 	}
 	v.readLocally()
 	depth := int32(min(len(prefix)+1, 16)) // #nosec G115 -- at most 16, the limit of a namespace
-	if view.Below, err = client.ListNamespaces(v.ctx, &pb.ListNamespacesRequest{Prefix: prefix, MaxDepth: depth, Limit: memoriesPerPage}); err != nil {
+	if view.Below, err = c.memories.ListNamespaces(v.ctx, &pb.ListNamespacesRequest{Prefix: prefix, MaxDepth: depth, Limit: memoriesPerPage}); err != nil {
 		return err
 	}
 	view.Below.Namespaces = slices.DeleteFunc(view.Below.Namespaces, func(n *pb.MemoryNamespace) bool { return len(n.GetElements()) <= len(prefix) })
 	for i := range prefix {
 		view.Path = append(view.Path, prefix[:i+1])
 	}
+	view.Here = namespacePath(prefix)
 	f := newFormatter()
 	for _, m := range view.GetMemories() {
 		text, clipped := clip(m.GetText()+m.GetJson(), previewBytes/8)

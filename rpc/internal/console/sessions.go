@@ -98,10 +98,8 @@ func (c *console) crumb(v *visit, sessionID, nodeID string) crumb {
 	return crumb{sessionID, c.titles(v, sessionID)[sessionID], nodeID}
 }
 
-func (c *console) restore(v *visit) error {
+func (c *console) restore(v *visit) (string, error) {
 	id := v.r.PathValue("id")
-	if _, err := graphgrpc.NewArchiveServiceClient(c.cfg.Conn).Restore(v.ctx, &pb.RestoreSessionRequest{SessionId: id}); err != nil {
-		return err
-	}
-	return v.redirect(v.Base + link("sessions", id))
+	_, err := graphgrpc.NewArchiveServiceClient(c.cfg.Conn).Restore(v.ctx, &pb.RestoreSessionRequest{SessionId: id})
+	return link("sessions", id), err
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -47,6 +48,8 @@ type visit struct {
 	Section, Title string
 	// Version is not empty on a page that updates itself.
 	Version string
+	// Refusal says why the form that was sent from this page failed.
+	Refusal string
 	Data    any
 }
 
@@ -93,7 +96,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 		}
 		// Before a slot is taken, so that a slow sender holds none.
 		if r.Method == http.MethodPost && r.ParseForm() != nil {
-			http.Error(w, "the form is malformed or larger than 16 KiB", http.StatusBadRequest)
+			http.Error(w, "the form is malformed or larger than 64 KiB", http.StatusBadRequest)
 			return
 		}
 		body, err := c.render(v, page)
@@ -186,9 +189,10 @@ func (v *visit) With(pairs ...any) string {
 	return (&url.URL{Path: v.r.URL.Path, RawPath: v.r.URL.RawPath, RawQuery: query.Encode()}).String()
 }
 
-// Can reports whether the user has a role. It only decides which links are shown; the API enforces roles.
+// Can reports whether the user has a role or a higher one. It only decides what is offered; the API enforces roles.
 func (v *visit) Can(role string) bool {
-	return v.Who.GetRole() == "operator" || v.Who.GetRole() == role
+	roles := []string{"reader", "writer", "admin", "operator"}
+	return slices.Index(roles, v.Who.GetRole()) >= slices.Index(roles, role)
 }
 
 // number returns a parameter that must be a whole number, or fallback if it is absent.
