@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,7 +21,7 @@ func (p *program) newMemoryCommand() *cobra.Command {
   memory-graph memory list -n users
   memory-graph memory delete drink -n users/ada`,
 		p.newMemoryPutCommand(), p.newMemoryGetCommand(), p.newMemoryListCommand(false), p.newMemoryListCommand(true),
-		p.newMemoryNamespacesCommand(), p.newMemoryDeleteCommand())
+		p.newMemoryNamespacesCommand(), p.newMemoryPinCommand(true), p.newMemoryPinCommand(false), p.newMemoryDeleteCommand())
 }
 
 func (c *call) memories() graphgrpc.MemoryServiceClient {
@@ -88,6 +89,11 @@ a value that the namespace has already is not stored again.`,
 			f.StringVar(&req.Supersedes, "supersedes", "", "id of the memory that it corrects")
 			f.StringVar(&expires, "expires", "", "lifetime such as 12h or 90d, or a time (default: never)")
 			f.BoolVar(&ifAbsent, "if-absent", false, "fail if the key exists")
+			f.BoolFunc("pinned", "recall it for every query; without the flag, a memory that is replaced stays as it was", func(text string) error {
+				pinned, err := strconv.ParseBool(text)
+				req.Pinned = &pinned
+				return err
+			})
 			cmd.MarkFlagsMutuallyExclusive("if-absent", "if-version")
 		},
 		run: func(ctx context.Context, c *call, args []string) (err error) {
@@ -158,6 +164,31 @@ func (p *program) newMemoryDeleteCommand() *cobra.Command {
 	})
 }
 
+// newMemoryPinCommand returns `pin` or `unpin`.
+func (p *program) newMemoryPinCommand(pin bool) *cobra.Command {
+	name, short := "pin", "Recall a memory for every query"
+	if !pin {
+		name, short = "unpin", "Recall a memory only when it is relevant"
+	}
+	var namespace []string
+	return p.client(verb{
+		use: name + " KEY|ID", short: short, long: short + ". " + memoryArgumentHelp, kind: write, args: cobra.ExactArgs(1),
+		example: "  memory-graph memory " + name + " allergy -n users/ada",
+		flags:   func(cmd *cobra.Command) { addNamespaceFlag(cmd, &namespace, "namespace of the key") },
+		run: func(ctx context.Context, c *call, args []string) error {
+			ref := memoryRef(namespace, args[0])
+			batch := &pb.BatchMemoriesRequest{Pins: []*pb.MemoryRef{ref}}
+			if !pin {
+				batch.Pins, batch.Unpins = nil, batch.Pins
+			}
+			if _, err := c.memories().Batch(ctx, batch); err != nil {
+				return err
+			}
+			return showReply(ctx, c, c.memories().Get, ref, render.Memory)
+		},
+	})
+}
+
 // newMemoryListCommand returns `list`, or `search`, which is a list with words.
 func (p *program) newMemoryListCommand(byWords bool) *cobra.Command {
 	req := &pb.ListMemoriesRequest{}
@@ -171,6 +202,7 @@ func (p *program) newMemoryListCommand(byWords bool) *cobra.Command {
 			f.StringVar(&req.Filter, "filter", "", "JSON object that the JSON value must match")
 			f.StringArrayVar(&metadata, "metadata", nil, "only memories with this key=value; may be repeated")
 			f.BoolVar(&req.IncludeSuperseded, "superseded", false, "include superseded memories")
+			f.BoolVar(&req.PinnedOnly, "pinned", false, "only pinned memories")
 			f.Int32Var(&req.Limit, "limit", 0, "memories per page; 0 means 100 for list and 10 for search")
 			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
 			if !byWords {
@@ -228,18 +260,19 @@ func (p *program) newRecallCommand() *cobra.Command {
 	var sources bool
 	return p.topLevelClient(verb{
 		use: "recall TEXT...", short: "Print the memories and past turns that matter for a question", args: cobra.MinimumNArgs(1),
-		long: `Print the best memories and past turns for a question, as one block for a prompt. If nothing is relevant, the
-output is empty. TEXT - reads standard input.`,
+		long: `Print the best memories and past turns for a question, as one block for a prompt. If nothing is pinned or
+relevant, the output is empty. TEXT - reads standard input.`,
 		example: `  memory-graph recall "Which tea does Ada like?" -n users/ada --metadata user=ada
   memory-graph recall deploy checklist --max-chars 1000 --sources`,
 		flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			addNamespaceFlag(cmd, &req.Namespace, "only memories under this prefix, and no turns without --metadata")
-			f.StringArrayVar(&metadata, "metadata", nil, "only sessions, and without --namespace only memories, with this key=value; may be repeated")
+			f.StringArrayVar(&metadata, "metadata", nil, "only sessions and memories with this key=value, and under --namespace those without the key; may be repeated")
 			f.StringVar(&req.ExcludeSession, "exclude-session", "", "id or session_key of a session to leave out")
 			f.BoolVar(&req.MemoriesOnly, "memories-only", false, "leave out past turns")
 			f.Int32Var(&req.MaxChars, "max-chars", 0, "size of the block, 200 to 200000; 0 means 4000")
-			f.Int32Var(&req.Limit, "limit", 0, "items, up to 100; 0 means 10")
+			f.Int32Var(&req.Limit, "limit", 0, "items, up to 100; 0 means 10, or 100 with --fill")
+			f.BoolVar(&req.Fill, "fill", false, "use the rest of the block for other memories, newest first")
 			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1")
 			f.BoolVar(&sources, "sources", false, "show a table with the id and relevance of each item")
 		},

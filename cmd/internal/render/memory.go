@@ -19,9 +19,13 @@ func MemoryPath(namespace []string, key string) string {
 
 // Memory draws all the fields of a memory.
 func Memory(m *pb.Memory) string {
+	pinned := ""
+	if m.GetPinned() {
+		pinned = "yes"
+	}
 	return Fields("id", m.GetId(), "namespace", MemoryPath(m.GetNamespace(), ""), "key", m.GetKey(), "version", strconv.FormatInt(m.GetVersion(), 10),
 		"created", Timestamp(m.GetCreatedAt()), "updated", Timestamp(m.GetUpdatedAt()), "expires", Timestamp(m.GetExpiresAt()),
-		"metadata", KeyValues(m.GetMetadata()),
+		"metadata", KeyValues(m.GetMetadata()), "pinned", pinned,
 		"sources", strings.Join(m.GetSourceIds(), "\n"), "supersedes", m.GetSupersedes(), "superseded by", m.GetSupersededBy(),
 		"text", m.GetText(), "json", m.GetJson())
 }
@@ -36,6 +40,9 @@ func Memories(r *pb.ListMemoriesResponse) string {
 		}
 		if m.GetSupersededBy() != "" {
 			value = "(superseded) " + value
+		}
+		if m.GetPinned() {
+			value = "(pinned) " + value
 		}
 		rows = append(rows, []string{m.GetId(), MemoryPath(m.GetNamespace(), ""), key, value})
 	}
@@ -75,7 +82,13 @@ func Recalled(r *pb.RecallResponse, sources bool) string {
 	var rows [][]string
 	for _, item := range r.GetItems() {
 		from := item.GetSessionId() + MemoryPath(item.GetNamespace(), "")
-		rows = append(rows, []string{fmt.Sprintf("%.2f", item.GetRelevance()), item.GetKind(), item.GetId(), from, item.GetText()})
+		kind := item.GetKind()
+		if item.GetPinned() {
+			kind += " (pinned)"
+		} else if item.GetSupersededBy() != "" {
+			kind += " (superseded)"
+		}
+		rows = append(rows, []string{fmt.Sprintf("%.2f", item.GetRelevance()), kind, item.GetId(), from, item.GetText()})
 	}
 	return Table([]string{"relevance", "kind", "id", "from", "text"}, rows)
 }

@@ -30,6 +30,15 @@ def test_memories_are_put_compared_listed_and_deleted(graph: Client, key: str) -
         graph.get_memory(second["id"])
 
 
+def test_pinned_memories_and_fill(graph: Client, key: str) -> None:
+    pinned = graph.put_memory("Is vegan", namespace=key, key="diet", pinned=True)
+    other = graph.put_memory("Plays chess", namespace=key)
+    assert graph.put_memory("Is vegetarian", namespace=key, key="diet")["pinned"]
+    assert graph.recall("weather", namespace=key)["memory_ids"] == [pinned["id"]]
+    assert graph.recall("weather", namespace=key, fill=True)["memory_ids"] == [pinned["id"], other["id"]]
+    assert not graph.put_memory("Eats fish", namespace=key, key="diet", pinned=False)["pinned"]
+
+
 def test_a_recalled_memory_is_behind_the_answer(graph: Client, model: str, key: str) -> None:
     memory = graph.put_memory("Is allergic to peanuts", namespace=key)
     recall = typed(types.Recall, graph.recall("peanut curry", namespace=key))

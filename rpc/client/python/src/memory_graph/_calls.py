@@ -181,15 +181,17 @@ class Calls:
         key: str | None = None,
         metadata: Metadata | None = None,
         if_version: int | None = None,
+        pinned: bool | None = None,
         **fields: Any,
     ) -> Request:
         """Store a text, or any JSON `value`. With `if_version` it raises Aborted if the memory has changed.
 
+        `recall` returns a `pinned` memory for every query. None keeps the setting of the memory that is replaced.
         In a run of LangGraph or the Agents SDK, `source_ids` is by default the run's latest recorded call.
         """
         if value is not _NO_VALUE:
             fields["json"] = encode(value).decode()
-        fields |= {"key": key, "metadata": metadata, "if_version": if_version}
+        fields |= {"key": key, "metadata": metadata, "if_version": if_version, "pinned": pinned}
         request = _post("/v1/memories", text=text, namespace=_list(namespace), **fields)
         # A repeat under the caller's idempotency key must have the same body.
         return replace(request, derived="source_ids" not in request.body and not request.idempotency_key)
@@ -215,7 +217,7 @@ class Calls:
 
     @returns(types.Memories)
     def batch_memories(self, /, *, puts: Sequence[types.Json] = (), **fields: Any) -> Request:
-        """Apply `puts`, `deletes`, `refreshes` and `checks`, all or none."""
+        """Apply `puts`, `deletes`, `refreshes`, `pins`, `unpins` and `checks`, all or none."""
         return _post("/v1/memories/batch", puts=puts, **fields)
 
     @returns(types.Memories)
@@ -238,7 +240,17 @@ class Calls:
 
     @returns(types.Recall)
     def recall(
-        self, /, q: str, *, namespace: Namespace = (), metadata: Metadata | None = None, **fields: Any
+        self,
+        /,
+        q: str,
+        *,
+        namespace: Namespace = (),
+        metadata: Metadata | None = None,
+        fill: bool | None = None,
+        **fields: Any,
     ) -> Request:
-        """Return the best memories and past turns for a query, as one block for a prompt."""
-        return _post("/v1/recall", q=q, namespace=_list(namespace), metadata=metadata, **fields)
+        """Return the best memories and past turns for a query, as one block for a prompt.
+
+        `fill` uses the rest of `max_chars` for the other memories, newest first.
+        """
+        return _post("/v1/recall", q=q, namespace=_list(namespace), metadata=metadata, fill=fill, **fields)

@@ -205,6 +205,7 @@ class Memory(TypedDict):
     supersedes: str
     superseded_by: str
     score: float
+    pinned: bool
     expires_at: NotRequired[str]
 
 
