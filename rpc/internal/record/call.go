@@ -40,6 +40,9 @@ type Call struct {
 	SharedSpan bool
 	// Amendment marks a report that only completes a known call, and is otherwise ignored.
 	Amendment bool
+	// Aside marks a call that the server makes about the session with SessionID, and that needs a CallID. It is no part of the
+	// conversation: its input is stored as hidden messages, and its response has no prompt.
+	Aside bool
 	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
 	IgnoreTrace bool
 	// Assembled marks an input that was put together from log records, of which some may still be missing.

@@ -66,6 +66,10 @@ func (t *thread) answer(m message.Message) int {
 // storeInput plans the messages of a call's input that are new, sets the context of recorded, and returns the id of the
 // last prompt.
 func (p *planner) storeInput(c *call, recorded *pb.ModelCall) (promptID string) {
+	if c.Aside {
+		p.storeAside(c, recorded)
+		return ""
+	}
 	t, inherited := p.continuation(c, recorded)
 	recorded.Partial = recorded.Partial || c.Incomplete
 	// Another report of the call is compared by the count before any split.

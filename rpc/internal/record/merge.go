@@ -301,6 +301,9 @@ func (m *merger) rewriteReferences(n *pb.Node) {
 	for i, id := range r.ToolInvocationIds {
 		r.ToolInvocationIds[i] = m.resolve(id)
 	}
+	for _, read := range r.GetExtraction().GetMessages() {
+		read.PromptId = m.resolve(read.PromptId)
+	}
 	for _, use := range documentUses(n) {
 		use.NodeId = m.resolve(use.NodeId)
 	}

@@ -82,7 +82,7 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 		recorded.OutputDigest = c.outputDigest
 	}
 	// The output gets its place in the tree once both it and the input are known.
-	needsEntry, implied := (addsInput || addsOutput) && len(recorded.Context) > 0 && recorded.OutputDigest != nil, false
+	needsEntry, implied := (addsInput || addsOutput) && len(recorded.Context) > 0 && recorded.OutputDigest != nil && !c.Aside, false
 	lacksCalls := false
 	if needsEntry {
 		entry := p.child(recorded.ParentEntryId, recorded.OutputDigest)

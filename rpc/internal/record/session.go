@@ -104,6 +104,9 @@ func (p *planner) latest(s *session) *session {
 // route sets the current session for a call, and returns its response if the call is known. An error refuses the call
 // before anything is planned.
 func (p *planner) route(c *call) (known *pb.Node, err error) {
+	if c.Aside {
+		return p.routeAside(c)
+	}
 	if err := p.checkErasedCall(c); err != nil {
 		return nil, err
 	}

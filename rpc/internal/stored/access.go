@@ -21,6 +21,9 @@ const (
 // UnknownModel is the model of a prompt or response whose caller stated none.
 const UnknownModel = "unknown"
 
+// ExtractionService is the service and the agent of the model calls that extract memories.
+const ExtractionService = "memory-extraction"
+
 // Speaker returns the name of the speaker of a prompt or a response, or "".
 func Speaker(n *pb.Node) string {
 	return cmp.Or(n.GetPrompt().GetMetadata().GetCustom()[NameMetadata], n.GetResponse().GetMetadata().GetCustom()[NameMetadata])
