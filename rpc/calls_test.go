@@ -531,10 +531,10 @@ func TestRecordCallHonorsIdempotencyKeys(t *testing.T) {
 }
 
 // startOtherCluster starts a server whose cluster has another key than that of start.
-func startOtherCluster(t *testing.T, level uint32) *rig {
+func startOtherCluster(t *testing.T, level uint32, configure ...func(*Config)) *rig {
 	log, boot := newBlankLog(t), &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level}
 	log.apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
-	return startOn(t, log)
+	return startOn(t, log, configure...)
 }
 
 func TestRecordingNeedsFeatureLevel2(t *testing.T) {

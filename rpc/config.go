@@ -110,6 +110,8 @@ type Config struct {
 	Fleet Fleet
 	// Embedding adds vectors to search if its URL is not empty. See [Server.RunEmbedding].
 	Embedding EmbeddingConfig
+	// Extraction enables the extraction of memories if its URL is not empty. See [Server.RunExtraction].
+	Extraction ExtractionConfig
 	// Registry implements RegistryService; nil if no model registry is configured.
 	Registry *Registry
 	// Tracing exports spans of calls; nil for none.

@@ -22,6 +22,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/extract/extracttest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/mcp"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
@@ -67,6 +68,7 @@ type privacyHistory struct {
 	backups       []privacyBackup
 	count         int
 	traces        byte
+	hasChunks     bool
 }
 
 // A privacyBackup is a backup with the markers that it held.
@@ -112,7 +114,8 @@ func (h *privacyHistory) recordCall(user string) {
 	h.sessions = append(h.sessions, o)
 	toolCall := obj{"role": "assistant", "tool_calls": []any{obj{"id": "t", "type": "function", "function": obj{"name": "f", "arguments": h.mark(o)}}}}
 	long := h.mark(o)
-	if len(h.all) == 1 { // one text with chunks is enough
+	if !h.hasChunks { // one text with chunks is enough
+		h.hasChunks = true
 		long += strings.Repeat(" -", 600_000)
 	}
 	call := obj{"session_key": o.key, "call_id": "c" + o.key, "documents": []any{obj{"source": h.mark(o), "text": h.mark(o)}}, "tags": []string{h.mark(o)},
@@ -124,6 +127,14 @@ func (h *privacyHistory) recordCall(user string) {
 	}
 	h.tagSession(o, user)
 	h.retry(o, func() { _, _ = h.tryRecord(call) })
+}
+
+// extractFact writes a session, and the fact that extraction finds in it. Each is in a namespace of its own.
+func (h *privacyHistory) extractFact(user string) {
+	session, fact := h.own(user), h.own()
+	text := "I said " + h.mark(session)
+	session.id = h.record(obj{"session_key": session.key, "session_metadata": asUser(user), "input": text, "output": "ok"}).SessionId
+	fact.id, fact.sources = h.extract(session.id, session.key).Memories[0].Id, []*owned{session}
 }
 
 func (h *privacyHistory) tagSession(o *owned, user string) {
@@ -371,7 +382,9 @@ func (f *forgetful) countKinds() map[pb.NodeType]int {
 
 // write applies a random history. It begins with every write path, for the user who is erased.
 func (h *privacyHistory) write(steps int) {
-	paths := []func(user string){h.recordCall, h.addPrompt, h.checkpoint, h.trace, h.waitingTrace, h.extendEntity, func(user string) { h.remember(user, nil) }}
+	paths := []func(user string){
+		h.recordCall, h.addPrompt, h.checkpoint, h.trace, h.waitingTrace, h.extendEntity, func(user string) { h.remember(user, nil) }, h.extractFact,
+	}
 	h.trace(erasedUser)
 	h.deliver()
 	for _, path := range paths {
@@ -413,7 +426,7 @@ func TestAnErasureRemovesItsSubjectAndNothingElse(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := &privacyHistory{forgetful: startForgetful(t), Rand: rand.New(rand.NewPCG(seed, 39))}
+			h := &privacyHistory{forgetful: startForgetful(t, extractingWith(extracttest.New(t))), Rand: rand.New(rand.NewPCG(seed, 39))}
 			if seed%2 == 1 {
 				h.usePlugins(maskingHost(t))
 			}

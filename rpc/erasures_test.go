@@ -70,8 +70,8 @@ type forgetful struct {
 	worker  *erasure.Worker
 }
 
-func startForgetful(t *testing.T) *forgetful {
-	a := startArchiveRig(t)
+func startForgetful(t *testing.T, configure ...func(*Config)) *forgetful {
+	a := startArchiveRig(t, configure...)
 	f := &forgetful{archiveRig: a, ErasureServiceClient: graphgrpc.NewErasureServiceClient(a.conn), company: &company{ids: []string{"n1", "n2", "n3"}, leader: "n1", down: map[string]bool{}}}
 	f.company.catchUp = a.server.engine.Indexer.CatchUp
 	f.worker = &erasure.Worker{Graph: a.server.Erasures(), Members: f.company, Interval: time.Millisecond, Now: time.Now, Logger: a.config.Logger}

@@ -25,6 +25,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/embedding"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/erase"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/extract"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
@@ -73,6 +74,7 @@ type Server struct {
 	erasures *erase.Service
 	// embedding is nil unless an embedding endpoint is configured.
 	embedding *embedding.Job
+	extractor *extract.Extractor
 	// eventStreams counts the open event streams.
 	eventStreams atomic.Int64
 	grpc         *admission.GRPCServer
@@ -128,6 +130,9 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
 	if s.embedding, err = s.newEmbeddingJob(); err != nil {
+		return nil, fmt.Errorf("rpc configuration: %w", err)
+	}
+	if s.extractor, err = extract.New(cfg.Extraction); err != nil {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
 	}
 	s.tls = newServerTLS(certs, s.logger, s.metrics.Registry())
@@ -249,6 +254,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if s.embedding != nil {
 		s.embedding.Client.Close()
 	}
+	s.extractor.Close()
 	s.audit.Close()
 	return err
 }

@@ -29,5 +29,6 @@ func memories(t *testing.T, e *Env) {
 	wantEqual(t, "namespaces", 1, len(must(client.ListNamespaces(ctx, &graphpb.ListNamespacesRequest{Prefix: namespace}))(t).GetNamespaces()))
 	wantEqual(t, "recalled", []string{first.GetId()}, must(client.Recall(ctx, &graphpb.RecallRequest{Q: "coffee", Namespace: namespace}))(t).GetMemoryIds())
 	must(client.Delete(ctx, ref))(t)
+	refusal(client.Extract(ctx, &graphpb.ExtractMemoriesRequest{Namespace: namespace}))(t, codes.InvalidArgument)
 	wantEqual(t, "found", 0, len(must(client.BatchGet(ctx, &graphpb.BatchGetMemoriesRequest{Refs: []*graphpb.MemoryRef{ref}}))(t).GetMemories()))
 }

@@ -74,6 +74,7 @@ type Config struct {
 	Backups                    Backups
 	Observatory                Observatory
 	Embedding                  Embedding
+	Extraction                 Extraction
 	Encryption                 Encryption
 	// Warnings describe settings that [Load] ignored or found suspicious. The server logs them at startup.
 	Warnings []string
@@ -110,6 +111,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.Backups.addFlags(cmd)
 	c.Observatory.addFlags(cmd)
 	c.Embedding.addFlags(cmd)
+	c.Extraction.addFlags(cmd)
 	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "to encrypt the data directory and backups")
 	c.search = true
 	f.Var(&c.search, "search", "on, or off to disable search on this node and delete its index (MEMORY_GRAPH_SEARCH)")
@@ -140,6 +142,7 @@ func (c *Config) keyVariables() map[string]*string {
 		ArchiveKeyVariable:     &c.Archive.archiveKeyFromEnv,
 		ObservatoryKeyVariable: &c.Observatory.keyFromEnv,
 		embeddingKeyVariable:   &c.Embedding.keyFromEnv,
+		extractionKeyVariable:  &c.Extraction.keyFromEnv,
 	}
 }
 
@@ -171,7 +174,7 @@ func (c *Config) Validate() error {
 	problems.addIf(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
 	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(),
 		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
-		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate())...)
+		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate(), c.Extraction.validate())...)
 }
 
 // Node returns the configuration of the Raft node. The node calls fail when it cannot continue.

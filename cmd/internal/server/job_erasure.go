@@ -155,8 +155,10 @@ func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
 	if j.observatory != nil {
 		all = append(all, erasure.Listener{Name: observatoryJob})
 	}
-	if u, err := url.Parse(j.embedding.URL); err == nil && u.Host != "" { // any other part of the URL may hold a credential
-		all = append(all, erasure.Listener{Name: "embedding endpoint " + u.Scheme + "://" + u.Host})
+	for _, endpoint := range []struct{ kind, url string }{{"embedding", j.embedding.URL}, {"extraction", j.extraction.URL}} {
+		if u, err := url.Parse(endpoint.url); err == nil && u.Host != "" { // any other part of the URL may hold a credential
+			all = append(all, erasure.Listener{Name: endpoint.kind + " endpoint " + u.Scheme + "://" + u.Host})
+		}
 	}
 	if j.vault != nil {
 		listable := canList(j.vault)

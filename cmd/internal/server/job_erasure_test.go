@@ -78,7 +78,7 @@ func TestABackupYieldsToThePurgeOfItsNode(t *testing.T) {
 	}
 }
 
-func TestReceiptsNameTheEmbeddingEndpointWithoutCredentials(t *testing.T) {
+func TestReceiptsNameTheModelEndpointsWithoutCredentials(t *testing.T) {
 	j := &leaderJobs{}
 	if got := j.erasureListeners(); len(got) != 0 {
 		t.Errorf("without an endpoint: %v", got)
@@ -86,5 +86,9 @@ func TestReceiptsNameTheEmbeddingEndpointWithoutCredentials(t *testing.T) {
 	j.embedding.URL = "https://ann:secret@models.example:8443/secret/v1?key=secret"
 	if got := j.erasureListeners(); len(got) != 1 || got[0].Name != "embedding endpoint https://models.example:8443" || got[0].Forget != nil {
 		t.Errorf("with an endpoint: %v", got)
+	}
+	j.extraction.URL = "https://chat.example/secret/v1"
+	if got := j.erasureListeners(); len(got) != 2 || got[1].Name != "extraction endpoint https://chat.example" {
+		t.Errorf("with both endpoints: %v", got)
 	}
 }

@@ -36,9 +36,10 @@ type leaderJobs struct {
 	// observatory is nil unless configured.
 	observatory *observatory.Sender
 
-	// embedding has no URL unless configured. server is set by start.
-	embedding rpc.EmbeddingConfig
-	server    *rpc.Server
+	// embedding and extraction have no URL unless configured. server is set by start.
+	embedding  rpc.EmbeddingConfig
+	extraction rpc.ExtractionConfig
+	server     *rpc.Server
 
 	// archiver and vault are nil unless a vault is configured.
 	archiver atomic.Pointer[archival.Archiver]
@@ -62,6 +63,9 @@ type leaderJobs struct {
 // prepare creates the clients of external services.
 func (j *leaderJobs) prepare() (err error) {
 	if j.embedding, err = j.config.Embedding.Endpoint(); err != nil {
+		return err
+	}
+	if j.extraction, err = j.config.Extraction.Endpoint(); err != nil {
 		return err
 	}
 	onRegistryAttempt := func(a outbound.Attempt) { j.metrics.RegistryCalled(a.Operation, a.Status) }
@@ -90,6 +94,9 @@ func (j *leaderJobs) open(node *cluster.Node) {
 		var optional []jobs.Duty
 		if j.embedding.URL != "" {
 			optional = append(optional, jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }})
+		}
+		if len(j.extraction.Rules) > 0 {
+			optional = append(optional, jobs.Duty{Name: "extraction", Run: func(ctx context.Context) { j.server.RunExtraction(ctx) }})
 		}
 		j.Runner = jobs.New(jobs.Config{
 			Jobs: all, Machine: node.Machine(), Log: nodeapi.NewLog(node), LeadingTerm: node.LeadingTerm, Logger: j.logger,

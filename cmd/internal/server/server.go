@@ -170,7 +170,7 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	api.Fit, api.Unfit = node.Fit, func() error { return nodeapi.LogError(node.Unfit()) }
 	api.NodeID, api.History = node.Identity().NodeID, node
 	api.Plugins, api.Fleet = plugins.host, plugins.fleet
-	api.Registry, api.Embedding = jobs.registryService(), jobs.embedding
+	api.Registry, api.Embedding, api.Extraction = jobs.registryService(), jobs.embedding, jobs.extraction
 	api.AwaitErasureReplay = c.Backups.To != ""
 	return api
 }

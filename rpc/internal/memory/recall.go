@@ -214,7 +214,7 @@ func (r *Recaller) unranked(set *search.Memories, accept func(*pb.Node) bool) it
 }
 
 func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.SearchHit, error) {
-	var accept func(*pb.Node) bool
+	accept := isTurn
 	var failed error
 	if req.ExcludeSession != "" {
 		excluded := map[string]string{stored.SessionKeyMetadata: req.ExcludeSession}
@@ -222,7 +222,7 @@ func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.Search
 			s, err := stored.Decode(r.View.NodeByID(n.SessionId))
 			metadata, otherErr := r.Lookup.Resolve(r.View, s.Node)
 			failed = cmp.Or(failed, err, otherErr)
-			return !strings.EqualFold(n.SessionId, req.ExcludeSession) && !r.Lookup.Has(metadata, excluded)
+			return isTurn(n) && !strings.EqualFold(n.SessionId, req.ExcludeSession) && !r.Lookup.Has(metadata, excluded)
 		}
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}

@@ -121,6 +121,7 @@ var kinds = []*Kind{{
 	Opaque:      paths("recording.extraction.input_digest"),
 }, {
 	Type: BudgetType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
+	Opaque: paths("recording.keys"),
 }}
 
 // paths expands a list such as "a.b c.{d,e}".

@@ -211,7 +211,7 @@ func (h *hooks) beforeDeletes(p *Plan) error {
 
 // afterCommit shows the records of a committed command to the plugins, as they are stored. size is that of the command.
 func (h *hooks) afterCommit(p *Plan, records *logpb.WriteRecords, result fsm.Result, size int) {
-	if h == nil {
+	if h == nil || p.ResultOnly {
 		return
 	}
 	ctx, end := h.engine.afterHookContext(h.ctx, size)

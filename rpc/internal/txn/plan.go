@@ -25,6 +25,8 @@ type Plan struct {
 	// ResultID or ResultIDs name the nodes that the result returns, also to a retry.
 	ResultID  string
 	ResultIDs []string
+	// ResultOnly marks a plan that only names the result of earlier plans, which plugins have seen.
+	ResultOnly bool
 	// Atomic keeps the plan in one command, which is committed even if it has only conditions.
 	Atomic bool
 	// ShowDeletes passes the deletions to plugins, because the caller asked for them.

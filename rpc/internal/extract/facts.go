@@ -1,0 +1,254 @@
+package extract
+
+// This file selects the memories that the model sees, and checks the facts that it returns.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
+)
+
+const (
+	maxFacts = 100
+	// maxFactBytes bounds the text and the quote of a fact, and a memory that one may supersede.
+	maxFactBytes = 1000
+	// Limits of the memories that the model sees, and of the candidates for that from each source.
+	maxShown, maxShownBytes, maxCandidates = 20, 4000, 100
+	// Limits of the session metadata that a memory gets. They leave space for the entries of extraction and of plugins.
+	maxCopiedEntries, maxCopiedBytes = 40, 6 << 10
+)
+
+// The metadata that extraction gives a memory.
+const (
+	quoteMetadata = "quote"
+	modelMetadata = "extracted_by"
+)
+
+// userKeys are the metadata keys that conventionally name a session's user.
+var userKeys = []string{record.UserMetadata, "user"}
+
+// inScope reports whether a node is a current memory of exactly the run's namespace, and not of another user.
+func (r *run) inScope(st *txn.Snapshot, s *session, n *pb.Node) bool {
+	if m := stored.Memory(n); !stored.Current(m, st.Now) || !slices.Equal(m.Namespace, r.reply.Namespace) {
+		return false
+	}
+	identity := func(key, resolved string) string {
+		value, digest, _ := subject.Split(resolved)
+		return cmp.Or(digest, st.Digester().Digest(key, value))
+	}
+	metadata := st.Digester().ResolveMemory(n)
+	return !slices.ContainsFunc(userKeys, func(key string) bool {
+		return metadata[key] != "" && s.metadata[key] != "" && identity(key, metadata[key]) != identity(key, s.metadata[key])
+	})
+}
+
+// A shownMemory is a memory as the model sees it.
+type shownMemory struct {
+	ID   string `json:"id"`
+	Date string `json:"date"`
+	Text string `json:"text,omitempty"`
+}
+
+// candidates returns the ids of the memories under the namespace: those nearest to a batch, and then the newest.
+func (r *run) candidates(ctx context.Context, b *batch) (ids []string, err error) {
+	newest, err := r.Memories.List(ctx, &pb.ListMemoriesRequest{Namespace: r.reply.Namespace, NewestFirst: true, Limit: maxCandidates})
+	if err != nil || len(newest.Memories) == 0 {
+		return nil, err
+	}
+	var query strings.Builder
+	for _, p := range b.passages {
+		query.WriteString(p.Text + "\n")
+	}
+	nearest, err := r.Memories.Recall(ctx, &pb.RecallRequest{
+		Q: query.String(), Namespace: r.reply.Namespace, MemoriesOnly: true, MinRelevance: new(0.0), Limit: maxShown, MaxChars: 100_000,
+	})
+	if refused(err) { // search is off, or a plugin refuses the query
+		r.warn("the model saw the newest memories instead of the nearest: " + err.Error())
+	} else if err != nil {
+		return nil, err
+	}
+	ids = nearest.GetMemoryIds()
+	for _, m := range newest.Memories {
+		if !slices.Contains(ids, m.Id) {
+			ids = append(ids, m.Id)
+		}
+	}
+	return ids, nil
+}
+
+// refused reports whether an error would recur with the same input.
+func refused(err error) bool {
+	_, byPlugin := errors.AsType[*sdk.Refusal](err)
+	return byPlugin || errors.Is(err, graph.Invalid) || errors.Is(err, graph.Precondition)
+}
+
+// memoriesToShow returns the memories that a fact may supersede, after the plugins. JSON values and long texts are not among
+// them: one sentence cannot replace those.
+func (r *run) memoriesToShow(ctx context.Context, t *txn.Txn, b *batch) (shown []shownMemory, err error) {
+	ids, err := r.candidates(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	err = r.view(t, func(st *txn.Snapshot, s *session) error {
+		left := maxShownBytes
+		for _, id := range ids {
+			n, err := stored.Decode(st.Graph.NodeByID(id))
+			text := stored.Memory(n.Node).GetText()
+			if err != nil || len(shown) == maxShown {
+				return err
+			}
+			if !r.inScope(st, s, n.Node) || text == "" || len(text) > min(left, maxFactBytes) {
+				continue
+			}
+			refusal, err := t.ScreenText(&pb.Node{Id: id, SessionId: s.Id}, "extraction", &text)
+			if err != nil {
+				return err
+			}
+			if refusal == nil {
+				shown, left = append(shown, shownMemory{id, dateOf(stored.Memory(n.Node).UpdatedAt.AsTime().UnixNano()), text}), left-len(text)
+			}
+		}
+		return nil
+	})
+	return shown, err
+}
+
+// A proposal is a fact with what the checks have made of it.
+type proposal struct {
+	fact
+	// put and source are set if the fact has passed the checks that need no state; rejected is set otherwise.
+	put      *memory.Put
+	source   *pb.Node
+	rejected *pb.RejectedFact
+}
+
+func (f fact) reject(reason, message string) *pb.RejectedFact {
+	clip := func(text string) string { return text[:cutAt(text, maxFactBytes)] }
+	return &pb.RejectedFact{Text: clip(f.Text), Quote: clip(f.Quote), Reason: reason, Message: message}
+}
+
+// propose checks a fact against what the model saw, and passes its memory to the plugins.
+func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) (proposal, error) {
+	f.Text, f.Quote = strings.TrimSpace(graph.WithoutRecalled(f.Text)), strings.TrimSpace(f.Quote)
+	p, source := proposal{fact: f}, quoted(b.passages, f.Quote)
+	switch {
+	case f.Text == "" || len(f.Text) > maxFactBytes || len(f.Quote) > maxBatchBytes:
+		p.rejected = f.reject("invalid", fmt.Sprintf("its text must have 1 to %d bytes, and its quote at most %d", maxFactBytes, maxBatchBytes))
+	case source == nil:
+		p.rejected = f.reject("quote_not_found", "its quote is in no message of the user, or is too short")
+	case f.Supersedes != "" && !slices.Contains(shown, f.Supersedes):
+		p.rejected = f.reject("not_shown", "it would supersede a memory that the model was not shown")
+	}
+	if p.rejected != nil {
+		return p, nil
+	}
+	id, date := txn.NewID(), graph.Timestamp(graph.Time(source.prompt))
+	m := &pb.Memory{
+		Id: id, Key: id, Namespace: r.reply.Namespace, Text: f.Text, Pinned: f.Pinned, SourceIds: []string{source.prompt.Id},
+		CreatedAt: date, UpdatedAt: date,
+	}
+	var originals [][]byte
+	m.Metadata, originals = copyMetadata(s.metadata)
+	m.Metadata[quoteMetadata], m.Metadata[modelMetadata] = f.Quote[:cutAt(f.Quote, maxFactBytes)], r.model.name
+	changed, err := t.ScreenMemory(m, "")
+	if err == nil {
+		err = graph.CheckMemory(m)
+	}
+	if refused(err) {
+		p.rejected = f.reject("refused", err.Error())
+		return p, nil
+	}
+	p.put, p.source = &memory.Put{Memory: m, SubjectDigests: append(originals, changed...)}, source.prompt
+	return p, err
+}
+
+// copyMetadata returns the metadata of a session for its memories, so that one filter finds both, and the digests of the
+// originals of masked values. An erasure also finds a memory by the entries that do not fit.
+func copyMetadata(from subject.Resolved) (metadata map[string]string, originals [][]byte) {
+	metadata, left := map[string]string{}, maxCopiedBytes
+	for _, key := range slices.Concat(userKeys, slices.Sorted(maps.Keys(from))) {
+		value, digest, _ := subject.Split(from[key])
+		own := slices.Contains([]string{stored.SessionKeyMetadata, record.PreviousSessionMetadata, txn.AddressEntry}, key)
+		if own || value == "" || metadata[key] != "" || len(metadata) == maxCopiedEntries || len(key)+len(value) > left {
+			continue
+		}
+		metadata[key], left = value, left-len(key)-len(value)
+		if digest != "" {
+			originals = append(originals, []byte(digest))
+		}
+	}
+	return metadata, originals
+}
+
+// An outcome is the facts of a batch as one plan has sorted them.
+type outcome struct {
+	puts     []*memory.Put
+	rejected []*pb.RejectedFact
+}
+
+// planFacts checks the proposals against the current state, and plans the memories of those that pass.
+func (r *run) planFacts(st *txn.Snapshot, s *session, proposals []proposal) (o outcome, plan *txn.Plan, err error) {
+	for _, p := range proposals {
+		if p.rejected == nil {
+			p.put = &memory.Put{Memory: proto.CloneOf(p.put.Memory), SubjectDigests: p.put.SubjectDigests}
+			if p.rejected, err = r.check(st, s, p, o.puts); err != nil {
+				return o, nil, err
+			}
+		}
+		if p.rejected != nil {
+			o.rejected = append(o.rejected, p.rejected)
+		} else {
+			o.puts = append(o.puts, p.put)
+		}
+	}
+	plan, err = memory.Plan(st, &memory.Batch{Puts: o.puts})
+	for _, put := range o.puts {
+		err = cmp.Or(err, watchKey(st, plan, graph.MemoryValueKey(put.Memory)))
+	}
+	return o, plan, err
+}
+
+// check returns why a proposal is rejected, or completes its put. accepted are the earlier puts of its batch.
+func (r *run) check(st *txn.Snapshot, s *session, p proposal, accepted []*memory.Put) (*pb.RejectedFact, error) {
+	source, err := stored.Decode(st.Graph.NodeByID(p.source.Id))
+	if err != nil || source.GetPrompt().GetContent() != p.source.GetPrompt().GetContent() {
+		return p.reject("quote_not_found", "its message was changed or deleted in the meantime"), err
+	}
+	if slices.ContainsFunc(accepted, func(other *memory.Put) bool { return normalize(other.Text) == normalize(p.put.Text) }) {
+		return p.reject("known", "it repeats another fact"), nil
+	}
+	for n, err := range stored.Lookup(st.Graph, graph.MemoryValueKey(p.put.Memory)) {
+		if err != nil || r.inScope(st, s, n.Node) {
+			return p.reject("known", "memory "+n.GetId()+" has this text"), err
+		}
+	}
+	n, err := stored.Decode(st.Graph.NodeByID(p.Supersedes))
+	taken := slices.ContainsFunc(accepted, func(other *memory.Put) bool { return other.Supersedes == p.Supersedes })
+	if err != nil || taken || !r.inScope(st, s, n.Node) { // it supersedes nothing, or what is no longer current
+		return nil, err
+	}
+	old := stored.Memory(n.Node)
+	if old.UpdatedAt.AsTime().After(p.put.UpdatedAt.AsTime()) {
+		return p.reject("outdated", "its message is older than memory "+old.Id+", which it would supersede"), nil
+	}
+	p.put.Supersedes, p.put.Pinned = old.Id, p.Pinned || old.Pinned
+	if old.Key != old.Id { // the application reads it by that key
+		p.put.Key = old.Key
+	}
+	return nil, nil
+}

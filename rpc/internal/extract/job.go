@@ -1,0 +1,203 @@
+package extract
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+)
+
+const (
+	// maxScanSessions bounds the sessions that are read from one snapshot.
+	maxScanSessions = 1000
+	// The pause between sweeps is half of the idle time, but at least minPause. While the endpoint is unavailable, it
+	// doubles up to maxBackoff.
+	minPause, maxBackoff = 100 * time.Millisecond, 15 * time.Minute
+	// fullSweepInterval is how often all sessions are read. An import, a restore and the end of a hold do not move updated_at.
+	fullSweepInterval = 24 * time.Hour
+)
+
+// A Job extracts from the idle sessions that match a rule. Only the leader runs it, and only once at a time.
+type Job struct {
+	*Extractor
+	// Tenants returns the rows of all tenants.
+	Tenants func() ([]*logpb.Tenant, error)
+	// OnSweep receives the outcome of each sweep.
+	OnSweep func(facts int, took time.Duration, err error)
+
+	// swept has, for each tenant, the updated_at up to which its sessions need no work. It only saves reads.
+	swept     map[graph.Tenant]int64
+	fullSweep time.Time
+}
+
+// Run sweeps until ctx is done. It returns at once if there is no rule.
+func (j *Job) Run(ctx context.Context) {
+	interval := max(j.config.Idle/2, minPause)
+	for pause := interval; len(j.rules) > 0; {
+		start := time.Now()
+		facts, err := j.Sweep(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		j.OnSweep(facts, time.Since(start), err)
+		if txn.HasReason(err, reasonUnavailable) {
+			pause = max(min(2*pause, maxBackoff), interval)
+		} else {
+			pause = interval
+		}
+		if err != nil {
+			j.Logger.Warn("extraction failed", "error", err, "retry_in", pause.String())
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Sweep extracts once from the idle sessions of all active tenants, oldest first. It returns the number of facts that it
+// stored and the last error. It ends early only if the endpoint is unavailable.
+func (j *Job) Sweep(ctx context.Context) (facts int, failure error) {
+	if now := j.Clock(); now.Sub(j.fullSweep) >= fullSweepInterval {
+		j.swept, j.fullSweep = map[graph.Tenant]int64{}, now
+	}
+	tenants, err := j.Tenants()
+	for _, row := range tenants {
+		s := &sweep{Job: j, tenant: row, until: j.Clock().Add(-j.config.Idle).UnixNano()}
+		if err := s.run(txn.ForTenant(ctx, graph.Tenant(row.Id))); err != nil {
+			s.failure = err
+		}
+		facts += s.facts
+		if s.failure != nil {
+			failure = fmt.Errorf("tenant %s: %w", row.Name, s.failure)
+		}
+		if txn.HasReason(s.failure, reasonUnavailable) || ctx.Err() != nil {
+			break
+		}
+	}
+	return facts, errors.Join(err, failure)
+}
+
+// A sweep is one pass over the sessions of a tenant.
+type sweep struct {
+	*Job
+	tenant *logpb.Tenant
+	// until is the updated_at up to which a session is idle. from is the cursor of the scan, and nil at its end.
+	until int64
+	from  *graph.Place
+	facts int
+	// failure is the last error that concerned one session alone.
+	failure error
+}
+
+// A dueSession is idle, matches a rule, and may have new messages.
+type dueSession struct {
+	id        string
+	updated   int64
+	namespace []string
+}
+
+func (s *sweep) run(ctx context.Context) error {
+	settled := s.until
+	for first := true; first || s.from != nil; first = false {
+		due, err := s.scan(ctx)
+		if errors.Is(err, errNotNow) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		for _, d := range due {
+			switch err := s.extract(ctx, d); {
+			case errors.Is(err, errNotNow):
+				return nil
+			case txn.HasReason(err, reasonUnavailable, reasonBudget), ctx.Err() != nil:
+				return err
+			case err == nil, errors.Is(err, graph.NotFound), txn.HasReason(err, graph.ReasonHeld, graph.ReasonSessionArchived):
+			case txn.HasReason(err, reasonInProgress):
+				settled = min(settled, d.updated-1)
+			default:
+				s.failure = fmt.Errorf("session %s: %w", d.id, err)
+				if !refused(err) { // a failed model call has moved updated_at, and any other refusal would recur
+					settled = min(settled, d.updated-1)
+				}
+			}
+		}
+	}
+	s.swept[txn.TenantOf(ctx)] = settled
+	return nil
+}
+
+var errNotNow = errors.New("the tenant is not active, or the cluster's feature level is too low")
+
+// scan returns the due sessions among the next ones.
+func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
+	st, err := s.Graph.OpenCurrentSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	if active, err := isActive(st); err != nil || !active {
+		return nil, cmp.Or(err, errNotNow)
+	}
+	walk, read := graph.Walk{Type: stored.SessionType, OldestFirst: true, From: s.from}, 0
+	s.from = nil
+	for e, err := range st.Graph.Walk(walk) {
+		state, _, stateErr := st.Graph.Session(e.Position)
+		if err = cmp.Or(err, stateErr); err != nil {
+			return nil, err
+		}
+		if state.State != graph.SessionArchived && s.swept[st.Tenant] < state.Updated && state.Updated <= s.until {
+			n, err := stored.Decode(st.Graph.NodeAt(e.Position))
+			metadata, resolveErr := st.Digester().Resolve(st.Graph, n.Node)
+			if err = cmp.Or(err, resolveErr); err != nil {
+				return nil, err
+			}
+			if namespace := ruleFor(s.rules, s.tenant.Name, st, metadata); namespace != nil {
+				due = append(due, dueSession{n.GetId(), state.Updated, namespace})
+			}
+		}
+		read++
+		if read == maxScanSessions {
+			s.from = &e.Place
+			break
+		}
+	}
+	return due, nil
+}
+
+// isActive reports whether the job may work for the tenant of a snapshot.
+func isActive(st *txn.Snapshot) (bool, error) {
+	row, err := st.Snapshot.Tenant(st.Tenant)
+	return row.GetState() < logpb.TenantState_TENANT_STATE_SUSPENDED && st.System().FeatureLevel >= featureLevel, err
+}
+
+// extract reads a session to its end, unless its tenant is suspended meanwhile.
+func (s *sweep) extract(ctx context.Context, d dueSession) error {
+	r := s.newRun(ctx, d.id, d.namespace)
+	r.byJob = true
+	for more := true; more && ctx.Err() == nil; {
+		st, err := s.Graph.OpenCurrentSnapshot(ctx)
+		if err != nil {
+			return err
+		}
+		active, err := isActive(st)
+		st.Close()
+		if err != nil || !active {
+			return cmp.Or(err, errNotNow)
+		}
+		more, err = r.step(ctx, false)
+		s.facts += len(r.reply.Memories)
+		r.reply.Memories, r.reply.Rejected = nil, nil
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
