@@ -21,7 +21,7 @@ func (p *program) newMemoryCommand() *cobra.Command {
   memory-graph memory list -n users
   memory-graph memory delete drink -n users/ada`,
 		p.newMemoryPutCommand(), p.newMemoryGetCommand(), p.newMemoryListCommand(false), p.newMemoryListCommand(true),
-		p.newMemoryNamespacesCommand(), p.newMemoryPinCommand(true), p.newMemoryPinCommand(false), p.newMemoryDeleteCommand())
+		p.newMemoryNamespacesCommand(), p.newMemoryPinCommand(true), p.newMemoryPinCommand(false), p.newMemoryDeleteCommand(), p.newMemoryExtractCommand())
 }
 
 func (c *call) memories() graphgrpc.MemoryServiceClient {

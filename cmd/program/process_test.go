@@ -73,6 +73,7 @@ func TestProcess(t *testing.T) {
 		{"the page about the registry", registryPage},
 		{"an observatory misses nothing", observatoryMissesNothing},
 		{"the page about the observatory", observatoryPage},
+		{"extraction survives a leader kill", extractionSurvivesALeaderKill},
 		{"a vault survives", vaultSurvives},
 		{"the page about the vault", vaultPage},
 	} {

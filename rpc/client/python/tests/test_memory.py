@@ -39,6 +39,12 @@ def test_pinned_memories_and_fill(graph: Client, key: str) -> None:
     assert not graph.put_memory("Eats fish", namespace=key, key="diet", pinned=False)["pinned"]
 
 
+def test_extraction_is_off_without_a_model(graph: Client, key: str) -> None:
+    with pytest.raises(memory_graph.FailedPrecondition) as caught:
+        graph.extract_memories(key, namespace=["users", "{user}"], dry_run=True)
+    assert caught.value.reason == "EXTRACTION_OFF"
+
+
 def test_a_recalled_memory_is_behind_the_answer(graph: Client, model: str, key: str) -> None:
     memory = graph.put_memory("Is allergic to peanuts", namespace=key)
     recall = typed(types.Recall, graph.recall("peanut curry", namespace=key))

@@ -107,11 +107,16 @@ export class Client {
     }
   }
 
+  /** Stores the facts in a session's new user messages, within at least 5 minutes. Call it again while the reply says `more`. */
+  extractMemories(body: Schemas["ExtractMemoriesRequest"], options: CallOptions = {}): Promise<Schemas["ExtractMemoriesResponse"]> {
+    return this.#call("POST", "/v1/memories/extract", { ...options, body }, 300_000) as Promise<Schemas["ExtractMemoriesResponse"]>;
+  }
+
   #method<M extends Method>(method: M): Call<M> {
     return ((route: string, input?: AnyInput) => this.#call(method.toUpperCase(), route, input ?? {})) as Call<M>;
   }
 
-  async #call(method: string, route: string, input: AnyInput): Promise<unknown> {
+  async #call(method: string, route: string, input: AnyInput, minTimeoutMs = 0): Promise<unknown> {
     const { timeoutMs = 30_000, attemptTimeoutMs = 5000 } = this.#options;
     const target = route.replace(/\{(.+?)\}/g, (_, name: string) => segment(name, input.path?.[name]));
     const query = queryString(input.query ?? {});
@@ -125,10 +130,10 @@ export class Client {
       headers.set("Idempotency-Key", crypto.getRandomValues(new Uint32Array(4)).join("-"));
       headers.set("memory-graph-key-life", "retry");
     }
-    const attempts = new Attempts(this.#nodes, timeoutMs, repeatable, input.signal);
+    const attempts = new Attempts(this.#nodes, Math.max(timeoutMs, minTimeoutMs), repeatable, input.signal);
     for (;;) {
       const limitMs = repeatable && this.#nodes.urls.length > 1 ? attemptTimeoutMs * 2 ** attempts.rounds : Infinity;
-      const ms = Math.min(attempts.remainingMs, limitMs, maxServerTimeoutMs);
+      const ms = Math.min(attempts.remainingMs, Math.max(limitMs, minTimeoutMs), maxServerTimeoutMs);
       headers.set("memory-graph-timeout", `${ms}ms`);
       const exchange = new Exchange(input.signal);
       try {

@@ -62,6 +62,10 @@ test("documents, labels and traces are recorded and read", async () => {
   assert.deepEqual(spans.map((s) => [s.name, s.kind]), [["answer", "chain"]]);
 });
 
+test("extraction is off without a model", async () => {
+  await assert.rejects(graph.extractMemories({ session_key: "k", namespace: ["users", "{user}"] }), { reason: "EXTRACTION_OFF" });
+});
+
 test("errors have the status and the field", async () => {
   const invalid = graph.post("/v1/calls", { body: { input: "x", model: "m".repeat(300) } });
   await assert.rejects(invalid, { name: "MemoryGraphError", status: "INVALID_ARGUMENT", field: "model" });

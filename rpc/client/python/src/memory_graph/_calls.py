@@ -1,5 +1,6 @@
 """The unary calls. Each is written once, as the request that it sends, and is a method of both clients."""
 
+import dataclasses
 import functools
 import json
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
@@ -237,6 +238,14 @@ class Calls:
     def list_namespaces(self, /, prefix: Namespace = (), *, suffix: Namespace = (), **fields: Any) -> Request:
         """Return a page of the namespaces that have a memory."""
         return Request("GET", "/v1/namespaces", params={"prefix": _list(prefix), "suffix": _list(suffix), **fields})
+
+    @returns(types.Extraction)
+    def extract_memories(
+        self, /, session_key: str | None = None, *, namespace: Namespace = (), **fields: Any
+    ) -> Request:
+        """Store the facts in a session's new user messages. Call it again while the reply says `more`."""
+        request = _post("/v1/memories/extract", session_key=session_key, namespace=_list(namespace), **fields)
+        return dataclasses.replace(request, min_timeout=300.0)
 
     @returns(types.Recall)
     def recall(

@@ -41,6 +41,8 @@ class Request:
     idempotency_key: str | None = None
     # A put of one memory that gets the latest call of the current run as its source.
     derived: bool = False
+    # The least seconds for the call and for one attempt, if the server is known to take long.
+    min_timeout: float = 0.0
 
 
 class Nodes:
@@ -60,6 +62,7 @@ class Attempts:
 
     def __init__(self, nodes: Nodes, request: Request, timeout: float, attempt_timeout: float) -> None:
         self._nodes, self._request = nodes, request
+        timeout, attempt_timeout = max(timeout, request.min_timeout), max(attempt_timeout, request.min_timeout)
         self._deadline = time.monotonic() + timeout
         self._attempt_timeout = attempt_timeout if len(nodes.urls) > 1 else timeout
         self._content = None if request.body is None else _json.encode(request.body)

@@ -218,6 +218,14 @@ class MemoryPage(Memories):
     warnings: list[str]
 
 
+class Extraction(Memories):
+    rejected: list[dict[str, str]]
+    session_id: str
+    namespace: list[str]
+    more: bool
+    warnings: list[str]
+
+
 class NamespacePage(TypedDict):
     namespaces: list[dict[str, list[str]]]
     next_offset: int
