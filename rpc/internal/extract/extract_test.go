@@ -208,7 +208,7 @@ func TestAFactSupersedesOnlyAnOlderMemoryThatWasShown(t *testing.T) {
 	home := h.put(&pb.PutMemoryRequest{Key: "home", Text: "Lives in Paris"})
 	var filler []string
 	for i := range 2 * maxShown {
-		filler = append(filler, h.put(&pb.PutMemoryRequest{Text: fmt.Sprint("Filler ", i)}).Text)
+		filler = append(filler, h.put(&pb.PutMemoryRequest{Text: fmt.Sprint("Filler ", i), Pinned: new(true)}).Text)
 	}
 	hidden := []*pb.Memory{
 		h.put(&pb.PutMemoryRequest{Namespace: []string{"users", "bob"}, Text: "Bob left Paris"}),

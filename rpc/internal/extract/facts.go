@@ -75,14 +75,18 @@ func (r *run) candidates(ctx context.Context, b *batch) (ids []string, err error
 		query.WriteString(p.Text + "\n")
 	}
 	nearest, err := r.Memories.Recall(ctx, &pb.RecallRequest{
-		Q: query.String(), Namespace: r.reply.Namespace, MemoriesOnly: true, MinRelevance: new(0.0), Limit: maxShown, MaxChars: 100_000,
+		Q: query.String(), Namespace: r.reply.Namespace, MemoriesOnly: true, MinRelevance: new(0.0), Limit: maxCandidates, MaxChars: 100_000,
 	})
 	if refused(err) { // search is off, or a plugin refuses the query
 		r.warn("the model saw the newest memories instead of the nearest: " + err.Error())
 	} else if err != nil {
 		return nil, err
 	}
-	ids = nearest.GetMemoryIds()
+	items := nearest.GetItems() // pinned memories come first, however far they are
+	slices.SortStableFunc(items, func(a, b *pb.RecalledItem) int { return cmp.Compare(b.Relevance, a.Relevance) })
+	for _, item := range items {
+		ids = append(ids, item.Id)
+	}
 	for _, m := range newest.Memories {
 		if !slices.Contains(ids, m.Id) {
 			ids = append(ids, m.Id)
