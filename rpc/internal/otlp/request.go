@@ -37,6 +37,8 @@ type Options struct {
 	WithoutContent bool
 	// Warn, if not nil, is called for each warning and each rejection.
 	Warn func(reason, message string)
+	// withoutThreads is set below feature level 3, so that every node of the cluster picks the same session for a span.
+	withoutThreads bool
 }
 
 // A Request is the translation of an export request, and its outcome.
@@ -159,6 +161,9 @@ func (r *Request) read(raw *tracepb.Span, resource object) reading {
 	s := newSpan(raw, resource)
 	k := s.kind()
 	l := s.link(k)
+	if !r.options.withoutThreads {
+		s.addThread(l)
+	}
 	got := reading{span: s, kind: k, link: l}
 	switch k {
 	case modelSpan:

@@ -18,6 +18,7 @@ import (
 // Graph is what the services need of a [txn.Engine].
 type Graph interface {
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	RequireLevel(ctx context.Context, level uint32, action string) error
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
 	Digester(context.Context) (subject.Digester, error)
 }
@@ -37,7 +38,9 @@ func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTra
 	if err != nil {
 		return nil, err
 	}
-	r, err := FromTraces(req, t.Options, t.Cache.For(tenant))
+	options := t.Options
+	options.withoutThreads = txn.HasReason(t.Graph.RequireLevel(ctx, txn.TraceLevel, action), "FEATURE_LEVEL")
+	r, err := FromTraces(req, options, t.Cache.For(tenant))
 	if err == nil {
 		err = ingest(ctx, t.Graph, r)
 	}

@@ -146,11 +146,19 @@ var (
 // attribute with "session" in its name by default, and as a key the mask would join all conversations.
 func (s *span) identifier(keys []string) string {
 	for _, key := range keys {
-		if id := s.attributes.text(key); id != "" && id != redacted && !strings.HasPrefix(id, "[Scrubbed due to ") {
+		if id := unmasked(s.attributes.text(key)); id != "" {
 			return id
 		}
 	}
 	return ""
+}
+
+// unmasked returns a value, or "" if an SDK masked it.
+func unmasked(value string) string {
+	if value == redacted || strings.HasPrefix(value, "[Scrubbed due to ") {
+		return ""
+	}
+	return value
 }
 
 // scope returns what the span says about the calls at and below it.
