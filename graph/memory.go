@@ -21,7 +21,7 @@ const (
 	maxMemorySources     = 64
 	maxMemorySessions    = 256
 	maxTTLSeconds        = 100 * 365 * 24 * 3600
-	// maxRecalled bounds the memory_ids of a call.
+	// maxRecalled bounds the memory_ids of a call, and the recalled passages of a message.
 	maxRecalled = 100
 )
 
@@ -50,7 +50,7 @@ func MemoryValueKey(m *pb.Memory) []byte {
 }
 
 // ReferenceKey returns the lookup key of the nodes that name an id without an edge: the memories that were derived from
-// that node or session or that supersede it, and the responses that recalled it.
+// that node or session or that supersede it, the responses that recalled it, and the messages that hold it.
 func ReferenceKey(id string) []byte { return plainKey("reference", nil, id) }
 
 // memoryKeys returns the lookup keys that a recording has because it is a memory or names some.
@@ -61,6 +61,9 @@ func memoryKeys(r *pb.Recording) (keys [][]byte) {
 		if m.SupersededBy == "" {
 			keys = append(keys, MemoryValueKey(m))
 		}
+	}
+	for _, passage := range r.GetRecalled() {
+		ids = append(slices.Clip(ids), passage.GetNodeId())
 	}
 	for _, id := range ids {
 		if id != "" {

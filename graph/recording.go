@@ -175,6 +175,9 @@ func (c *checker) recording(n *pb.Node) {
 	if len(r.Call.GetMemoryIds()) > maxRecalled {
 		c.fail("call.memory_ids", "has %d entries, at most %d", len(r.Call.MemoryIds), maxRecalled)
 	}
+	if len(r.Recalled) > maxRecalled {
+		c.fail("recalled", "has %d entries, at most %d", len(r.Recalled), maxRecalled)
+	}
 	messages := 0
 	for _, run := range r.Call.GetContext() {
 		messages += int(run.GetCount())

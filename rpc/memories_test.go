@@ -206,10 +206,12 @@ func TestRecallLeadsToProvenance(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "", "text")
 
 	r.wantProvenance(&pb.ProvenanceRequest{NodeId: recorded.PromptId, Direction: "downstream", RecordedOnly: true}, false,
-		"saw Noted.", "responds_to Noted.", "derived_from u/ada"+fact.Text, "recalled Soup.", "recalled Fruit.")
+		"saw Noted.", "responds_to Noted.", "references Fruit.", "derived_from u/ada"+fact.Text, "recalled Soup.", "recalled Fruit.")
 	r.remember("u/ada/"+fact.Key, "Ada has no allergy", recorded.PromptId)
 	edges := r.provenance(&pb.ProvenanceRequest{NodeId: answer.ResponseId}).Edges
-	if i := slices.IndexFunc(edges, func(e *pb.ProvenanceEdge) bool { return e.ToNodeId == fact.Id }); i < 0 || edges[i].Properties["updated_since"] != "true" || edges[i+1].ToNodeId != recorded.PromptId {
+	i := slices.IndexFunc(edges, func(e *pb.ProvenanceEdge) bool { return e.ToNodeId == fact.Id })
+	derived := slices.ContainsFunc(edges, func(e *pb.ProvenanceEdge) bool { return e.FromNodeId == fact.Id && e.ToNodeId == recorded.PromptId })
+	if i < 0 || edges[i].Properties["updated_since"] != "true" || edges[i].Properties["seen"] != fact.Text || !derived {
 		t.Errorf("upstream of the answer: %v", edges)
 	}
 	r.checkState()

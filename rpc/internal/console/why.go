@@ -40,6 +40,14 @@ func (c *card) Kind() string {
 	return "definitions"
 }
 
+// Seen returns what the model saw of a memory that has been replaced since, or "".
+func (c *card) Seen() string {
+	if c.GetType() != pb.NodeType_NODE_TYPE_MEMORY {
+		return ""
+	}
+	return c.Via.GetProperties()["seen"]
+}
+
 // Label says what the node is.
 func (c *card) Label() string {
 	if c.GetType() == pb.NodeType_NODE_TYPE_MESSAGE {

@@ -28,7 +28,7 @@ func (m *Service) Get(ctx context.Context, req *pb.MemoryRef) (*pb.Memory, error
 
 // BatchGet returns the memories that exist, in the order asked for.
 func (m *Service) BatchGet(ctx context.Context, req *pb.BatchGetMemoriesRequest) (*pb.BatchMemoriesResponse, error) {
-	if err := CheckRefs("refs", req.GetRefs()); err != nil {
+	if err := cmp.Or(CheckRefs("refs", req.GetRefs()), checkSessionKey(req.GetSessionKey())); err != nil {
 		return nil, err
 	}
 	defer m.Graph.TimeRead()()
@@ -54,6 +54,7 @@ func (m *Service) BatchGet(ctx context.Context, req *pb.BatchGetMemoriesRequest)
 		}
 		reply.Memories = append(reply.Memories, found)
 	}
+	m.noteReads(ctx, req.GetSessionKey(), reply.Memories) // this reply has no warnings
 	return reply, nil
 }
 
@@ -61,7 +62,7 @@ func (m *Service) BatchGet(ctx context.Context, req *pb.BatchGetMemoriesRequest)
 func (m *Service) List(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.ListMemoriesResponse, error) {
 	query := &pb.SearchRequest{Q: req.GetQ(), Types: []pb.NodeType{Type}, Limit: min(req.GetLimit(), search.MaxLimit)}
 	selection, err := NewSelection(req, m.Clock())
-	if err = cmp.Or(err, search.Validate(query)); err != nil {
+	if err = cmp.Or(err, search.Validate(query), checkSessionKey(req.GetSessionKey())); err != nil {
 		return nil, err
 	}
 	defer m.Graph.TimeRead()()
@@ -75,10 +76,11 @@ func (m *Service) List(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.Li
 		list = m.searchMemories
 	}
 	request := proto.CloneOf(req)
-	request.Limit, request.PageToken = 0, ""
+	request.Limit, request.PageToken, request.SessionKey = 0, "", ""
 	reply, err := list(ctx, memoryList{selection, request, query, req.GetPageToken()})
 	if err == nil {
 		reply.Warnings = append(reply.Warnings, selection.lookup.Warnings()...)
+		reply.Warnings = append(reply.Warnings, m.noteReads(ctx, req.GetSessionKey(), reply.Memories)...)
 		finish(len(reply.Memories))
 	}
 	return reply, err
@@ -203,6 +205,7 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 		return nil, err
 	}
 	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reply.Warnings, warnings, r.Lookup.Warnings()))))
+	reply.Warnings = append(reply.Warnings, m.noteRecall(ctx, reply)...)
 	finish(len(reply.Items))
 	return reply, nil
 }

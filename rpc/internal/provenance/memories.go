@@ -46,7 +46,7 @@ func recalled(to, response, memory *node) link {
 	return l
 }
 
-// memoryDependents is the inverse of memorySources, newest first.
+// memoryDependents is the inverse of memorySources and recalledInContext, newest first.
 func memoryDependents(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		if !r.spend(rowSteps, nil) {
@@ -59,6 +59,11 @@ func memoryDependents(r *reader, n *node) iter.Seq[link] {
 			other := r.byPosition(at)
 			if other == nil {
 				continue
+			}
+			for l := range readersOfPassage(r, n, other) {
+				if !yield(l) {
+					return
+				}
 			}
 			if n.Type == memoryType && other.call != nil && !yield(recalled(other, other, n)) ||
 				slices.Contains(other.sourceIDs, n.Id) && !yield(link{node: other, relation: "derived_from"}) ||

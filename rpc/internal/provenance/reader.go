@@ -41,6 +41,8 @@ type node struct {
 	entry    *pb.ContextEntry
 	// digest is the lookup key that a document shares with its copies.
 	digest []byte
+	// recalled are the passages of a message that came from memories.
+	recalled []*pb.RecalledPassage
 	// created is the commit timestamp. The rest is of a memory.
 	created, updated int64
 	sourceIDs        []string
@@ -63,12 +65,14 @@ type reader struct {
 	positions map[graph.Position]*node
 	adjacency map[graph.EdgeWalk][]*node
 	contexts  map[graph.Position]*sessionContexts
+	passages  map[*pb.RecalledPassage]string
 }
 
 func newReader(v stored.View) *reader {
 	return &reader{
 		view: v, ids: map[string]*node{}, positions: map[graph.Position]*node{},
 		adjacency: map[graph.EdgeWalk][]*node{}, contexts: map[graph.Position]*sessionContexts{},
+		passages: map[*pb.RecalledPassage]string{},
 	}
 }
 
@@ -95,7 +99,7 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 	n := &node{
 		ProvenanceNode: summarize(full), at: rec.Position, session: rec.Session, time: graph.Time(full),
 		parentID: cmp.Or(full.GetResponse().GetPromptId(), full.GetToolInvocation().GetResponseId()),
-		call:     stored.Call(full), entry: stored.Entry(full),
+		call:     stored.Call(full), entry: stored.Entry(full), recalled: full.GetRecording().GetRecalled(),
 	}
 	n.created = full.CreatedAt.AsTime().UnixNano()
 	if m := stored.Memory(full); m != nil {

@@ -40,6 +40,8 @@ type link struct {
 	properties map[string]string
 	// order is the place of a message in a context, if the links of a context do not come in that order.
 	order int
+	// inherited marks a link that every later call of the conversation has too.
+	inherited bool
 }
 
 // A neighbours function yields the links of a node, the most relevant first.
@@ -50,6 +52,7 @@ type relation struct{ upstream, downstream neighbours }
 // relations are followed in this order, which decides what a truncated reply keeps.
 var relations = []relation{
 	{edgeSources, edgeDependents},
+	{recalledInContext, nil}, // memoryDependents has its inverse
 	{memorySources, memoryDependents},
 	{deletedSources, nil}, // no walk starts at a deleted node
 	{retrievedDocuments, retrievers},
@@ -158,7 +161,7 @@ func (w *walker) expand(n *node) (complete bool) {
 		// Each call of a conversation saw all the messages before it, and each call of a trace has all the documents
 		// before it: listing every such pair would be quadratic.
 		key, known := [2]string{l.node.Id, l.relation}, w.reached[l.node.Id]
-		if known && (l.relation == saw || l.relation == retrieved) && n.Depth > 0 || listed[key] {
+		if known && (l.relation == saw || l.relation == retrieved || l.inherited) && n.Depth > 0 || listed[key] {
 			continue
 		}
 		if w.bytes > maxReplyBytes || !known && (int(n.Depth) == w.depth || len(w.queue) == w.limit) {

@@ -10,9 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -270,25 +267,9 @@ func (c *Context) normalizedInput() string {
 
 // normalized returns a text without white space and JSON escapes, however often it was encoded.
 func normalized(text string) string {
-	var units []uint16
-	escaped := false
-	for i := 0; i < len(text); {
-		r, size := utf8.DecodeRuneInString(text[i:])
-		i += size
-		wasEscaped := escaped
-		escaped = r == '\\'
-		if wasEscaped && r == 'u' && i+4 <= len(text) {
-			if unit, err := strconv.ParseUint(text[i:i+4], 16, 16); err == nil {
-				r, i = rune(unit), i+4
-			}
-		}
-		switch {
-		case r == '\\', unicode.IsSpace(r), wasEscaped && strings.ContainsRune("nrtf", r):
-		case utf16.IsSurrogate(r):
-			units = append(units, uint16(r))
-		default:
-			units = utf16.AppendRune(units, r)
-		}
+	var b strings.Builder
+	for r := range unescaped(text) {
+		b.WriteRune(r)
 	}
-	return string(utf16.Decode(units))
+	return b.String()
 }

@@ -285,6 +285,7 @@ func (p *planner) copyConversation(c *call, previous *pb.Node) (*thread, []*pb.C
 
 // putEntry plans the entry of a message. nodeID is empty if a plugin refused the message.
 func (p *planner) putEntry(m message.Message, digest []byte, parentID, nodeID string) *pb.Node {
+	p.noteNew(m, nodeID)
 	n := p.newNode(entryType)
 	n.Recording.Entry = &pb.ContextEntry{
 		Digest: digest, ParentId: parentID, NodeId: nodeID, Role: string(m.Role),

@@ -59,6 +59,8 @@ type planner struct {
 	// current and result belong to the call being planned.
 	current *session
 	result  *Result
+	// newMessages are those of its messages that are stored for the first time.
+	newMessages []newMessage
 }
 
 type indexed struct{ key, id string }

@@ -48,6 +48,7 @@ func (p *planner) call(reported *Call) error {
 		}
 		p.respond(c, known)
 	}
+	p.linkRecalled(c)
 	for _, e := range executions {
 		p.execute(e, p.responsesOf(id))
 	}
