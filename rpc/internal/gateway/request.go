@@ -109,20 +109,38 @@ func decodeCall(data []byte, req *pb.RecordCallRequest) bool {
 	if !ok {
 		return false
 	}
-	var input, tools []byte
+	var input, tools, shortened []byte
 	for i, m := range members {
 		switch {
 		case m.Name == "input":
 			input, members[i].Value = m.Value, nil
 		case m.Name == "tools" && m.Value[0] == '[':
 			tools, members[i].Value = m.Value, nil
+		case m.Name == "continuation":
+			shortened, members[i].Value = cutMember(m.Value, "input")
 		}
+	}
+	if shortened != nil && input != nil {
+		return false
+	} else if shortened != nil {
+		input = shortened
 	}
 	if protojson.Unmarshal(textfile.QuoteLargeIntegers(rawjson.JoinObject(members)), req) != nil || req.InputJson+req.ToolsJson != "" {
 		return false
 	}
 	req.InputJson, req.ToolsJson = string(input), string(tools)
 	return true
+}
+
+// cutMember returns a member of a JSON object, or nil, and the object without it.
+func cutMember(object []byte, name string) (value, rest []byte) {
+	members, ok := rawjson.SplitObject(object)
+	i := slices.IndexFunc(members, func(m rawjson.Member) bool { return m.Name == name })
+	if !ok || i < 0 {
+		return nil, object
+	}
+	value, members[i].Value = members[i].Value, nil
+	return value, rawjson.JoinObject(members)
 }
 
 // invalidBody turns the error of a decoder into a refusal, unless it is one or nil.

@@ -84,6 +84,8 @@ type Call struct {
 
 	// resent stands for the part of the request that was recognized. Input lacks its messages.
 	resent resent
+	// shortened is set if the request left out the input of an earlier call.
+	shortened *shortened
 	// matchAll matches the input from its first message. Tests compare the result with that of resuming.
 	matchAll bool
 }
@@ -121,6 +123,8 @@ type Result struct {
 	NodeID            string
 	PromptID          string
 	ToolInvocationIDs []string
+	// ContinuationToken lets a later call leave out the input of this one. It may be empty.
+	ContinuationToken string
 	// Refused lists the parts that plugins refused.
 	Refused []Refusal
 	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.

@@ -84,6 +84,8 @@ type Reading struct {
 	contents [][]byte
 	// system is a system prompt that was given outside the request.
 	system []byte
+	// earlierSystem stands for a system prompt that a continuation left out.
+	earlierSystem sentPart
 }
 
 // Complete gives a call what is known of its turns, and adds the others to the cache. Unless no turn is known, the call's

@@ -101,7 +101,7 @@ func namedReplies(turns []*inputMessage) (n uint32) {
 
 // withWholeInput returns a call in whose input every message is parsed.
 func (p *planner) withWholeInput(c *call) *call {
-	if len(c.resent.pieces) == 0 {
+	if len(c.resent.pieces) == 0 || c.shortened != nil { // see checkContinued
 		return c
 	}
 	whole := p.prepare(p.parsed(c.Call))

@@ -15,6 +15,10 @@ import (
 
 // call plans a call. It returns an error, and plans nothing, if the call is refused.
 func (p *planner) call(reported *Call) error {
+	reported = p.expand(reported)
+	if reported == nil {
+		return errContinuationUnknown()
+	}
 	if err := reported.validate(p.snap.Now); err != nil {
 		return err
 	}
@@ -38,8 +42,14 @@ func (p *planner) call(reported *Call) error {
 	if err != nil {
 		return err
 	}
+	if !p.checkContinued(c) {
+		return p.err
+	}
 	p.reindex()
 	id := p.respond(c, known)
+	if !p.checkContinued(c) {
+		return p.err
+	}
 	for c.choice = 1; c.choice < len(replies); c.choice++ {
 		c.output, c.outputDigest = &replies[c.choice], p.message(replies[c.choice])
 		known = p.findCall(c, p.current)
@@ -54,6 +64,7 @@ func (p *planner) call(reported *Call) error {
 	}
 	n := p.node(id)
 	p.result.SessionID, p.result.NodeID = p.current.ID, id
+	p.result.ContinuationToken = p.continuationToken(c, n)
 	p.result.PromptID, p.result.ToolInvocationIDs = n.GetResponse().GetPromptId(), n.GetRecording().GetToolInvocationIds()
 	return nil
 }

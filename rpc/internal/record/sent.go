@@ -32,12 +32,17 @@ type breakpoint struct{ index, ttlSeconds uint32 }
 // sentAfter returns a part with one more item.
 func (d *digester) sentAfter(part sentPart, index int, item []byte) sentPart {
 	item, ttls := withoutBreakpoints(item)
-	part.last = d.chain("sent", nil, item)[:sentDigestBytes]
-	part.digest = d.chain("sent before", part.digest, part.last)[:sentDigestBytes]
+	part = d.sentWith(part, d.chain("sent", nil, item)[:sentDigestBytes])
 	for _, ttl := range ttls {
 		kept := part.breakpoints[max(0, len(part.breakpoints)-maxBreakpoints+1):]
 		part.breakpoints = append(slices.Clip(kept), breakpoint{uint32(index), ttl})
 	}
+	return part
+}
+
+// sentWith returns a part with the digest of one more item.
+func (d *digester) sentWith(part sentPart, last []byte) sentPart {
+	part.digest, part.last = d.chain("sent before", part.digest, last)[:sentDigestBytes], last
 	return part
 }
 
@@ -67,6 +72,11 @@ func (d *digester) sentTurns(split *message.Split, n int, known sentPart) (t sen
 
 func (t *sentTurns) add(d *digester, index int, turn []byte) {
 	t.all = d.sentAfter(t.all, index, turn)
+	t.keep(index)
+}
+
+// keep notes the last item of t.all as the turn at an index.
+func (t *sentTurns) keep(index int) {
 	if index < t.first {
 		t.earlier = t.all.digest
 	} else {
@@ -75,7 +85,7 @@ func (t *sentTurns) add(d *digester, index int, turn []byte) {
 }
 
 func (d *digester) sentRequest(reading Reading, turns sentTurns) *pb.SentRequest {
-	var tools, system sentPart
+	tools, system := sentPart{}, reading.earlierSystem
 	if reading.Tools != nil {
 		tools = reading.Tools.sent
 	}
@@ -97,7 +107,7 @@ func (d *digester) sentRequest(reading Reading, turns sentTurns) *pb.SentRequest
 	add(pb.CacheBreakpoint_PART_SYSTEM, system.breakpoints...)
 	add(pb.CacheBreakpoint_PART_MESSAGES, turns.all.breakpoints...)
 	if control := split.Member("cache_control"); control != nil && len(split.Turns) > 0 { // the provider puts it on the last message
-		add(pb.CacheBreakpoint_PART_MESSAGES, breakpoint{uint32(len(split.Turns) - 1), ttlOf(control)})
+		add(pb.CacheBreakpoint_PART_MESSAGES, breakpoint{uint32(turns.first + len(turns.latest)/sentDigestBytes - 1), ttlOf(control)})
 	}
 	sent.Breakpoints = sent.Breakpoints[max(0, len(sent.Breakpoints)-maxBreakpoints):]
 	return sent

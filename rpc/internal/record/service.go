@@ -40,6 +40,13 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 	if err != nil {
 		return nil, err
 	}
+	if req.GetContinuation() != nil {
+		call, decoded, err := s.Cache.For(tenant).readContinuation(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		return s.record(ctx, call, decoded)
+	}
 	call, outline, err := s.Cache.For(tenant).readRequest(ctx, req)
 	if err != nil {
 		return nil, err
@@ -89,6 +96,7 @@ func (s *Service) record(ctx context.Context, call *Call, req proto.Message) (*p
 	}
 	result := results.Calls[0]
 	reply := &pb.RecordCallResponse{SessionId: result.SessionID, ResponseId: result.NodeID, PromptId: result.PromptID, ToolInvocationIds: result.ToolInvocationIDs}
+	reply.ContinuationToken = result.ContinuationToken
 	for _, refusal := range result.Refused {
 		reply.Refused = append(reply.Refused, &pb.RefusedMessage{Field: refusal.Field, Reason: refusal.Reason})
 	}
