@@ -25,8 +25,8 @@ $(SDK)/typescript/installed: $(NPM_SDK)/package.json $(NPM_SDK)/package-lock.jso
 	touch $@
 
 stage-typescript: $(SDK)/typescript/installed
-	rm -rf $(SDK)/typescript/src $(SDK)/typescript/dist
-	cp -R LICENSE $(addprefix $(NPM_SDK)/,src generate.js tsconfig.json eslint.config.js) $(SDK)/typescript
+	rm -rf $(SDK)/typescript/src $(SDK)/typescript/test $(SDK)/typescript/dist
+	cp -R LICENSE $(addprefix $(NPM_SDK)/,src test generate.js tsconfig.json eslint.config.js) $(SDK)/typescript
 
 check-sdk: check-sdk-python check-sdk-typescript
 
@@ -58,8 +58,9 @@ test-sdk-python: build sdk-python $(SDK)/test/installed
 test-sdk-typescript: build sdk-typescript
 	$(SDK_PROJECT) && cp $(NPM_SDK)/test/* "$$project" && cd "$$project" && echo '{"type": "module"}' >package.json && \
 		$(NPM) install --offline $(SDK)/dist/*.tgz && \
+		ln -s $(addprefix $(SDK)/typescript/node_modules/,openai @anthropic-ai) node_modules && \
 		$(SDK)/typescript/node_modules/.bin/tsc --noEmit --strict --module nodenext --target es2022 types.ts && \
-		$(SDK_RUN) node --test client.test.mjs
+		$(SDK_RUN) node --test *.test.mjs
 
 bench-sdk: build $(SDK)/test/installed ## measure what memory_graph.wrap adds to a model call (ARGS='--calls 1000 --messages 100')
 	$(SDK_RUN) PYTHONPATH=$(PYTHON_SDK)/src $(SDK_PYTHON) $(PYTHON_SDK)/tests/benchmark.py $(ARGS)

@@ -25,6 +25,8 @@ export interface CallOptions {
   idempotencyKey?: string;
   headers?: Record<string, string>;
   signal?: AbortSignal;
+  /** Replaces that of the client for this call. */
+  timeoutMs?: number;
 }
 
 export type EventOptions = NonNullable<paths["/v1/events"]["get"]["parameters"]["query"]> & {
@@ -130,7 +132,7 @@ export class Client {
       headers.set("Idempotency-Key", crypto.getRandomValues(new Uint32Array(4)).join("-"));
       headers.set("memory-graph-key-life", "retry");
     }
-    const attempts = new Attempts(this.#nodes, Math.max(timeoutMs, minTimeoutMs), repeatable, input.signal);
+    const attempts = new Attempts(this.#nodes, input.timeoutMs ?? Math.max(timeoutMs, minTimeoutMs), repeatable, input.signal);
     for (;;) {
       const limitMs = repeatable && this.#nodes.urls.length > 1 ? attemptTimeoutMs * 2 ** attempts.rounds : Infinity;
       const ms = Math.min(attempts.remainingMs, Math.max(limitMs, minTimeoutMs), maxServerTimeoutMs);

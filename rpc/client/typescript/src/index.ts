@@ -1,3 +1,6 @@
 export { Client, type CallOptions, type ClientOptions, type EventOptions, type Schemas } from "./client.js";
 export { MemoryGraphError } from "./error.js";
 export type { components, operations, paths } from "./schema.js";
+export type { RecorderOptions } from "./queue.js";
+export { session, type SessionOptions } from "./session.js";
+export { flush, Recorder, wrap, type WrapOptions } from "./wrap.js";

@@ -1,24 +1,16 @@
 // Runs in a project that has installed the packed package, against the server in MEMORY_GRAPH_BINARY.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
-import { createInterface } from "node:readline";
 import { after, before, test } from "node:test";
 import { Client, MemoryGraphError } from "llm-memory-graph";
+import { apiKey, startServer } from "./servers.mjs";
 
-const apiKey = "0123456789abcdef0123456789abcdef";
 const options = { apiKey, timeoutMs: 120_000 };
 let server, port, graph;
 
 before(async () => {
-  server = spawn(process.env.MEMORY_GRAPH_BINARY, ["dev", "--in-memory", "--grpc-port", "0", "--metrics-port", "0"], {
-    env: { API_KEYS: apiKey },
-    stdio: ["ignore", "pipe", "ignore"],
-  });
-  for await (const line of createInterface(server.stdout)) if ((port = /^ready .*grpc=\S+:(\d+)/.exec(line)?.[1])) break;
-  server.stdout.resume();
-  assert.ok(port, "the server did not start");
+  ({ server, port } = await startServer(process.env.MEMORY_GRAPH_BINARY));
   graph = new Client(`http://127.0.0.1:${port}`, options);
 });
 after(() => server.kill("SIGKILL"));

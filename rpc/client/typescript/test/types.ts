@@ -1,5 +1,5 @@
 // Compiled against the installed package, and not run.
-import { Client, type Schemas } from "llm-memory-graph";
+import { Client, flush, Recorder, type Schemas, session, wrap } from "llm-memory-graph";
 
 const graph = new Client("http://127.0.0.1:1");
 const body: Schemas["RecordCallRequest"] = { input: [{ role: "user", content: "Hi" }], usage: { prompt_tokens: 1 } };
@@ -13,6 +13,10 @@ export const seen: boolean | null | undefined = context.documents?.[0]?.in_conte
 export const trace: Schemas["Trace"] = await graph.get("/v1/traces/{trace_id}", { path: { trace_id: "t" } });
 for await (const event of graph.events({ event_types: ["EVENT_TYPE_NODE_CREATED"] })) event.id?.trim();
 
+const model = wrap({ ask: async () => "text" }, new Recorder(graph, { maxCalls: 1 }), { sessionKey: 7, metadata: { user_id: 1 } });
+export const answer: string = await session({ key: "ticket-42", tags: ["t"] }, () => model.ask());
+export const sent: boolean = await flush();
+
 // @ts-expect-error: no such route
 await graph.get("/v1/nothing");
 // @ts-expect-error: no such field
@@ -22,4 +26,4 @@ await graph.get("/v1/sessions/{session_id}");
 // @ts-expect-error: a stream has no single reply
 await graph.get("/v1/events");
 // @ts-expect-error: no such member of the reply
-(await graph.get("/v1/health")).nothing;
+export const nothing = (await graph.get("/v1/health")).nothing;

@@ -1,0 +1,130 @@
+// One model call in progress. The application's call only collects bytes; they are parsed when the call is sent.
+import { assemble } from "./assemble.js";
+import { isObject, type Json, object, objects, parse, randomHex, wellFormed } from "./json.js";
+import { type Queue, unfinished } from "./queue.js";
+import type { Call } from "./session.js";
+
+export type Kind = "chat" | "compaction" | "embedding";
+
+export interface ModelRequest {
+  kind: Kind;
+  body: string;
+  /** The model that the URL names. */
+  model?: string;
+  fields: Call;
+}
+
+const maxResponseBytes = 64 << 20;
+const maxErrorChars = 4096;
+const hourMs = 3_600_000;
+
+/** Submits its call once: when the response ends, fails, is cancelled or garbage-collected, or at exit. */
+export class Capture {
+  status = 200;
+  readonly #start = new Date();
+  #end = this.#start;
+  #chunks: Uint8Array[] = [];
+  #bytes = 0;
+  #error = "";
+  #exhausted = false;
+
+  constructor(
+    private readonly queue: Queue,
+    private readonly request: ModelRequest,
+  ) {
+    unfinished.add(this);
+  }
+
+  add(chunk: Uint8Array): void {
+    this.#bytes += chunk.length;
+    if (this.#bytes <= maxResponseBytes) this.#chunks.push(chunk);
+  }
+
+  /** The whole response has been read. */
+  complete(): void {
+    if (unfinished.has(this)) this.#exhausted = true;
+    this.finish();
+  }
+
+  /** Without a failure, the application has abandoned the call. */
+  finish(failure?: unknown): void {
+    if (!unfinished.delete(this)) return;
+    this.#end = new Date(Math.max(Date.now(), this.#start.getTime()));
+    if (failure !== undefined) this.#error = describe(failure);
+    const label = `begun at ${this.#start.toISOString()}`;
+    if (this.#bytes > maxResponseBytes) this.queue.drop(label, `the response is larger than ${maxResponseBytes >> 20} MiB`);
+    else this.queue.submit({ label, bytes: this.request.body.length + this.#bytes, build: () => this.#call() });
+  }
+
+  #call(): Call {
+    const { kind, fields, model } = this.request;
+    const decoder = new TextDecoder();
+    const text = this.#chunks.map((chunk) => decoder.decode(chunk, { stream: true })).join("");
+    const input: Json = { model, ...object(parse(this.request.body)) };
+    const call: Call = kind === "embedding" ? this.#embedding(input, text) : { ...fields, input };
+    call.start_time = this.#start.toISOString();
+    call.end_time = this.#end.toISOString();
+    if (isObject(input.prompt)) {
+      // It names a prompt that OpenAI stores, with its variables.
+      call.parameters = { prompt: input.prompt };
+      delete input.prompt;
+    }
+    if (!input.messages) input.input ??= []; // it is optional in the Responses API
+    if (this.status >= 300) return { ...call, error: clip(`HTTP ${this.status}: ${text}`) };
+    if (kind === "embedding") return { ...call, error: clip(this.#error) };
+    const whole = parse(text);
+    const { body, complete, error } = isObject(whole) ? { body: whole, complete: true, error: "" } : assemble(text);
+    if (kind === "compaction" && body) {
+      // The other items repeat the user's messages.
+      body.output = objects(body.output).filter((item) => item.type === "compaction");
+    }
+    if (error || (!complete && (this.#error || this.#exhausted))) {
+      const cause = error || this.#error || "the response ended before it was complete";
+      return { ...call, output: body, error: clip(cause), finish_reason: "error" };
+    }
+    return complete ? { ...call, output: body } : { ...call, output: body ?? "", finish_reason: "abandoned" };
+  }
+
+  /** Returns an embedding call, without its texts and vectors. */
+  #embedding(input: Json, response: string): Call {
+    const { session_key, session_metadata, agent, environment, release, tags } = this.request.fields;
+    const reply = object(parse(response));
+    const { prompt_tokens, total_tokens } = object(reply.usage);
+    const tokens = prompt_tokens || total_tokens;
+    const model = reply.model || input.model;
+    return {
+      ...{ session_key, session_metadata, agent, environment, release, tags },
+      embedding: true,
+      model: typeof model === "string" ? model : undefined,
+      usage: tokens ? { prompt_tokens: tokens } : undefined,
+      trace_id: session_key ? randomHex(16) : sharedTrace(this.#start, session_metadata),
+      span_id: randomHex(8),
+    };
+  }
+}
+
+const sharedTraces = { hour: 0, ids: new Map<string, string>() };
+const maxSharedTraces = 1000;
+
+/** Embedding calls without a session key, as of an indexing job, share a trace and so a session for an hour. */
+function sharedTrace(start: Date, metadata: unknown): string {
+  const hour = Math.floor(start.getTime() / hourMs);
+  if (hour > sharedTraces.hour || sharedTraces.ids.size >= maxSharedTraces) {
+    sharedTraces.hour = hour;
+    sharedTraces.ids.clear();
+  }
+  const name = JSON.stringify(metadata);
+  const id = sharedTraces.ids.get(name) ?? randomHex(16);
+  sharedTraces.ids.set(name, id);
+  return id;
+}
+
+function clip(text: string): string {
+  return wellFormed(text.slice(0, maxErrorChars));
+}
+
+/** Node.js gives the reason of a failed fetch as its cause. */
+function describe(failure: unknown): string {
+  const cause = failure instanceof Error && failure.cause instanceof Error ? ` (${failure.cause.message})` : "";
+  return String(failure) + cause;
+}

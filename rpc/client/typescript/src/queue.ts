@@ -1,0 +1,203 @@
+// The bounded queue from which recorded calls are sent, in order and in the background.
+import type { Client, Schemas } from "./client.js";
+import { Continuations } from "./continuation.js";
+import { MemoryGraphError } from "./error.js";
+import { backgroundTimer, nodeProcess } from "./runtime.js";
+import type { Call } from "./session.js";
+
+export interface RecorderOptions {
+  /** The most calls in the queue. The default is 10,000. */
+  maxCalls?: number;
+  /** The most bytes of their bodies. The default is 128 MiB. */
+  maxBytes?: number;
+  /** How long a process that has nothing else to do waits for a server that is down. The default is 3 s. */
+  exitTimeoutMs?: number;
+  /** Receives the warnings about calls that are not recorded. The default is console.warn. */
+  warn?: (message: string) => void;
+}
+
+interface Entry {
+  label: string;
+  bytes: number;
+  build(): Call;
+}
+
+/** How long one call is retried while the server is unavailable. */
+const retryTimeoutMs = 600_000;
+/** An attempt keeps the process alive, and the pause after it does not. So an attempt is short, unless it is large. */
+const firstAttemptMs = 2000;
+const maxAttemptMs = 8000;
+const minBytesPerMs = 1000;
+const firstPauseMs = 100;
+const maxPauseMs = 2000;
+const warnIntervalMs = 10_000;
+
+/** The model calls that have not ended. At exit each is recorded as far as it got. */
+export const unfinished = new Set<{ finish(): void }>();
+/** The queues that have calls, or have lost some. */
+export const active = new Set<Queue>();
+let hooked = false;
+
+export class Queue {
+  recorded = 0;
+  dropped = 0;
+  readonly #entries: Entry[] = []; // the first is being sent
+  #bytes = 0;
+  readonly #continuations = new Continuations();
+  readonly #warned = new Map<string, number>();
+  readonly #flushes = new Set<() => void>();
+  #attempt?: AbortController;
+  #closing = false;
+
+  constructor(
+    private readonly client: Client,
+    private readonly options: RecorderOptions,
+  ) {
+    if (hooked) return;
+    hooked = true;
+    nodeProcess()?.on?.("beforeExit", () => {
+      for (const call of unfinished) call.finish();
+      for (const queue of active) void queue.#close();
+    });
+    nodeProcess()?.on?.("exit", () => {
+      for (const call of unfinished) call.finish();
+      for (const queue of active) queue.#reportLosses();
+    });
+  }
+
+  submit(entry: Entry): void {
+    const { maxCalls = 10_000, maxBytes = 128 << 20 } = this.options;
+    if (this.#entries.length >= maxCalls || this.#bytes + entry.bytes > maxBytes) {
+      this.drop(entry.label, "the queue is full");
+      return;
+    }
+    active.add(this);
+    this.#bytes += entry.bytes;
+    // The timer lets the application's call return before anything is parsed.
+    if (this.#entries.push(entry) === 1) setTimeout(() => void this.#run());
+  }
+
+  drop(label: string, cause: string, detail = cause): void {
+    active.add(this);
+    this.dropped++;
+    this.#warnRarely(cause, `dropped a call (${label}): ${detail}; ${this.dropped} dropped so far`);
+  }
+
+  flush(timeoutMs: number): Promise<boolean> {
+    return new Promise((resolve) => {
+      const end = (): void => {
+        clearTimeout(timer);
+        this.#flushes.delete(end);
+        resolve(this.#entries.length === 0);
+      };
+      const timer = setTimeout(end, Math.min(timeoutMs, 2 ** 31 - 1));
+      if (this.#entries.length === 0) end();
+      else this.#flushes.add(end);
+    });
+  }
+
+  async #run(): Promise<void> {
+    for (let entry = this.#entries[0]; entry; entry = this.#entries[0]) {
+      try {
+        await this.#deliver(entry);
+      } catch (error) {
+        const cause = error instanceof MemoryGraphError ? error.status : "failure";
+        if (entry === this.#entries[0]) this.drop(entry.label, cause, String(error));
+      }
+      if (entry !== this.#entries[0]) return; // #close has given up
+      this.#entries.shift();
+      this.#bytes -= entry.bytes;
+    }
+    if (this.dropped === 0) active.delete(this);
+    for (const end of this.#flushes) end();
+  }
+
+  async #deliver(entry: Entry): Promise<void> {
+    const call = entry.build();
+    const prepared = await this.#continuations.prepare(call);
+    let shortened = prepared?.shortened;
+    for (;;) {
+      try {
+        const reply = await this.#send(entry, shortened ?? call);
+        this.recorded++;
+        prepared?.remember(reply.continuation_token);
+        for (const { field, reason } of reply.refused ?? []) {
+          this.#warnRarely("refused", `dropped ${field} of a call (${entry.label}): ${reason}`);
+        }
+        return;
+      } catch (error) {
+        if (!(error instanceof MemoryGraphError) || isTransient(error)) throw error;
+        if (shortened) {
+          // The server does not know the earlier call or, if it is of an older release, continuations.
+          prepared?.forget();
+          shortened = undefined;
+        } else if (error.field.startsWith("output") && call.output !== undefined) {
+          this.#warnRarely("output", `dropped the output of a call (${entry.label}): ${error.message}`);
+          call.output = undefined;
+        } else {
+          throw error;
+        }
+      }
+    }
+  }
+
+  /** Sends a request until it is answered. A call has its times, so the server recognizes a repeat. */
+  async #send(entry: Entry, body: Call): Promise<Schemas["RecordCallResponse"]> {
+    const giveUp = performance.now() + retryTimeoutMs;
+    let attemptMs = firstAttemptMs;
+    for (let round = 0; ; round++) {
+      this.#attempt = new AbortController();
+      const timeoutMs = attemptMs + Math.floor(entry.bytes / minBytesPerMs);
+      try {
+        return await this.client.post("/v1/calls", { body, timeoutMs, signal: this.#attempt.signal });
+      } catch (error) {
+        if (!(error instanceof MemoryGraphError) || !isTransient(error) || performance.now() > giveUp) throw error;
+        this.#warnRarely("retry", `cannot record yet, ${this.#entries.length} calls are queued: ${error.message}`);
+        if (error.status === "DEADLINE_EXCEEDED") attemptMs = Math.min(2 * attemptMs, maxAttemptMs);
+        const pauseMs = Math.max(Math.min(firstPauseMs * 2 ** round, maxPauseMs), error.retryAfterMs ?? 0);
+        await new Promise<void>((resolve) => backgroundTimer(resolve, pauseMs));
+        if (entry !== this.#entries[0]) throw error;
+      }
+    }
+  }
+
+  /** The process has nothing else to do. It lives on for as long as calls are sent, and then gives up the rest. */
+  async #close(): Promise<void> {
+    if (this.#closing || this.#entries.length === 0) return;
+    this.#closing = true;
+    let before;
+    do before = this.recorded;
+    while (!(await this.flush(this.options.exitTimeoutMs ?? 3000)) && this.recorded > before);
+    this.#closing = false;
+    this.#reportLosses();
+    this.dropped += this.#entries.splice(0).length;
+    this.#bytes = 0;
+    this.#attempt?.abort();
+  }
+
+  #reportLosses(): void {
+    active.delete(this);
+    const unsent = this.#entries.length;
+    const detail = unsent > 0 ? `, ${unsent} of them unsent at exit, the first ${this.#entries[0]?.label}` : "";
+    if (this.dropped + unsent > 0) this.#warn(`dropped ${this.dropped + unsent} calls in all${detail}`);
+  }
+
+  #warnRarely(cause: string, message: string): void {
+    const now = performance.now();
+    if (now < (this.#warned.get(cause) ?? 0)) return;
+    this.#warned.set(cause, now + warnIntervalMs);
+    this.#warn(message);
+  }
+
+  #warn(message: string): void {
+    try {
+      (this.options.warn ?? console.warn)(`llm-memory-graph: ${message}`);
+    } catch {
+      // Recording must not fail the application, even through its logger.
+    }
+  }
+}
+
+function isTransient(error: MemoryGraphError): boolean {
+  return error.status === "UNAVAILABLE" || error.status === "DEADLINE_EXCEEDED" || error.retryAfterMs !== undefined;
+}

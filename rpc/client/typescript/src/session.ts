@@ -1,0 +1,76 @@
+import type { Schemas } from "./client.js";
+import { repair } from "./json.js";
+import { newStorage, type Storage } from "./runtime.js";
+
+/** The fields of RecordCall. */
+export type Call = Schemas["RecordCallRequest"];
+
+/** What the calls of a wrapped client or of a session are recorded with. */
+export interface Labels {
+  /** Added to the session. `user_id` lets an erasure find it. */
+  metadata?: Record<string, string | number | bigint | boolean | null | undefined>;
+  agent?: string;
+  environment?: string;
+  release?: string;
+  /** Those of nested sessions add up. */
+  tags?: string[];
+}
+
+export interface SessionOptions extends Labels {
+  key?: string | number;
+  /** The recalled items that the prompt has in a format of its own. A recall block needs none. */
+  memoryIds?: string[];
+  /** The documents that were retrieved for the calls. */
+  documents?: (string | Schemas["Document"])[];
+}
+
+let storage: Storage<Call> | undefined;
+
+/**
+ * Runs `body` and returns its result. The calls of wrapped clients that begin in it, or in asynchronous work that it
+ * starts, are recorded in the session. Sessions nest. A generator that `body` returns stays in the session.
+ */
+export function session<T>(options: string | number | SessionOptions, body: () => T): T {
+  const current = (storage ??= newStorage<Call>());
+  if (!current) throw new TypeError("session needs AsyncLocalStorage (Node.js 20.16 or later); pass sessionKey to wrap");
+  const fields = merge(current.getStore() ?? {}, toFields(typeof options === "object" ? options : { key: options }));
+  const result = current.run(fields, body);
+  if (/^\[object (Async)?Generator\]$/.test(Object.prototype.toString.call(result))) {
+    // A generator runs in the context of whoever resumes it, which may be the session of another user.
+    const generator = result as Record<"next" | "return" | "throw", (value: unknown) => unknown>;
+    for (const name of ["next", "return", "throw"] as const) {
+      const resume = generator[name].bind(generator);
+      generator[name] = (value) => current.run(fields, () => resume(value));
+    }
+  }
+  return result;
+}
+
+/** Returns the fields for a call that begins now. */
+export function currentFields(defaults: Call): Call {
+  return merge(defaults, storage?.getStore() ?? {});
+}
+
+/** Returns a copy of the options that are set, as fields. */
+export function toFields(options: SessionOptions & { service?: string }): Call {
+  const { key, metadata, agent, service, environment, release, tags, memoryIds, documents } = options;
+  const entries = Object.entries(metadata ?? {}).filter(([, value]) => value !== null && value !== undefined);
+  const fields: Call = {
+    session_key: key?.toString(),
+    session_metadata: Object.fromEntries(entries.map(([name, value]) => [name, String(value)])),
+    memory_ids: memoryIds,
+    documents: documents?.map((document) => (typeof document === "string" ? { text: document } : document)),
+    ...{ agent, service, environment, release, tags },
+  };
+  return JSON.parse(JSON.stringify(fields, repair)) as Call;
+}
+
+function merge(outer: Call, inner: Call): Call {
+  const tags = [...new Set([...(outer.tags ?? []), ...(inner.tags ?? [])])];
+  return {
+    ...outer,
+    ...inner,
+    session_metadata: { ...outer.session_metadata, ...inner.session_metadata },
+    tags: tags.length > 0 ? tags : undefined,
+  };
+}

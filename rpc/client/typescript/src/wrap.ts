@@ -1,0 +1,112 @@
+// Records an OpenAI or Anthropic client at its fetch function, which every method, helper and copy of it goes through.
+import { Capture, type Kind } from "./capture.js";
+import { Client } from "./client.js";
+import { recordedFetch } from "./fetch.js";
+import { active, Queue, type RecorderOptions } from "./queue.js";
+import { nodeProcess } from "./runtime.js";
+import { type Call, currentFields, type Labels, toFields } from "./session.js";
+
+export interface WrapOptions extends Labels {
+  sessionKey?: string | number;
+  /** The application's name. Calls without a session key join by their history only within one service. */
+  service?: string;
+}
+
+const queues = new WeakMap<Recorder, Queue>();
+
+/** Sends calls in order in the background. A full queue drops the new call, and never blocks. */
+export class Recorder {
+  constructor(client: Client, options: RecorderOptions = {}) {
+    queues.set(this, new Queue(client, options));
+  }
+
+  get recorded(): number {
+    return queues.get(this)!.recorded;
+  }
+
+  get dropped(): number {
+    return queues.get(this)!.dropped;
+  }
+
+  /** Waits until every queued call is sent or dropped. Resolves to false if the time passes first. */
+  flush(timeoutMs = 30_000): Promise<boolean> {
+    return queues.get(this)!.flush(timeoutMs);
+  }
+}
+
+/** Waits until the finished calls of all wrapped clients are sent or dropped. Resolves to false on timeout. */
+export async function flush(timeoutMs = 30_000): Promise<boolean> {
+  return (await Promise.all([...active].map((queue) => queue.flush(timeoutMs)))).every(Boolean);
+}
+
+/** The fetch function that each recording one calls. */
+const originals = new WeakMap<object, typeof fetch>();
+
+/**
+ * Records the model calls of an OpenAI or Anthropic client in the background, and returns the client.
+ *
+ * @param to The cluster: its addresses, a Client or a Recorder. The default is MEMORY_GRAPH_ADDRESS.
+ * @param options They apply to every call, unless a `session` overrides them. Wrapping again replaces them.
+ */
+export function wrap<T extends object>(client: T, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): T {
+  const sdk = client as { fetch?: typeof fetch; fetchWithTimeout?: unknown };
+  if (typeof sdk.fetch !== "function" || typeof sdk.fetchWithTimeout !== "function") {
+    throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk");
+  }
+  const queue = queues.get(recorderOf(to))!;
+  const defaults = toFields({ ...options, key: options.sessionKey });
+  const original = originals.get(sdk.fetch) ?? sdk.fetch;
+  sdk.fetch = (url, init) => {
+    const capture = begin(queue, defaults, url, init);
+    return capture ? recordedFetch(capture, () => original(url, init), init) : original(url, init);
+  };
+  originals.set(sdk.fetch, original);
+  return client;
+}
+
+// One recorder for each cluster, so that an application may wrap a client for each request.
+const byClient = new WeakMap<Client, Recorder>();
+const byAddress = new Map<string, Client>();
+
+function recorderOf(to?: string | string[] | Client | Recorder): Recorder {
+  if (to instanceof Recorder) return to;
+  const client = to instanceof Client ? to : clientOf(to);
+  const recorder = byClient.get(client) ?? new Recorder(client);
+  byClient.set(client, recorder);
+  return recorder;
+}
+
+function clientOf(to?: string | string[]): Client {
+  const env = nodeProcess()?.env ?? {};
+  const { MEMORY_GRAPH_API_KEY: apiKey, MEMORY_GRAPH_TENANT: tenant } = env;
+  const addresses = to ?? (env.MEMORY_GRAPH_ADDRESS || "127.0.0.1:50051");
+  if (typeof addresses !== "string" && !Array.isArray(addresses)) {
+    throw new TypeError("wrap records to addresses, a Client or a Recorder");
+  }
+  // The commands take host:port. Client refuses that where plain HTTP could expose the key, or may not be meant.
+  const mayBePlain = (address: string): boolean =>
+    !address.includes("://") &&
+    !(env.MEMORY_GRAPH_TLS || env.MEMORY_GRAPH_TLS_CA || env.MEMORY_GRAPH_TLS_CERT) &&
+    (!apiKey || /^(localhost|127\.0\.0\.1|\[::1\]):\d+$/.test(address));
+  const listed = (typeof addresses === "string" ? addresses.split(",") : addresses).map((address) => address.trim());
+  const urls = listed.map((address) => (mayBePlain(address) ? `http://${address}` : address));
+  const name = JSON.stringify([urls, apiKey, tenant]);
+  const client = byAddress.get(name) ?? new Client(urls, { apiKey, tenant });
+  byAddress.set(name, client);
+  return client;
+}
+
+const modelCall =
+  /(?:\/chat\/completions|\/responses|\/v1\/messages|(\/embeddings)|(\/responses\/compact)|\/models\/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict)$/;
+
+function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: RequestInit): Capture | undefined {
+  const address = typeof url === "object" && "url" in url ? url.url : String(url);
+  const match = init?.method?.toUpperCase() === "POST" && modelCall.exec(address.replace(/[?#].*/s, ""));
+  if (!match) return undefined;
+  if (typeof init.body !== "string") {
+    queue.drop(`to ${match[0]}`, "its request body is not a string");
+    return undefined;
+  }
+  const kind: Kind = match[1] ? "embedding" : match[2] ? "compaction" : "chat";
+  return new Capture(queue, { kind, body: init.body, model: match[3], fields: currentFields(defaults) });
+}
