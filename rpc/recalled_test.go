@@ -139,6 +139,17 @@ func TestItemsThatAConversationReadAreLinkedIfItsInputHoldsThem(t *testing.T) {
 	r.wantLinks(r.record(obj{"session_key": "late", "input": said.Text, "output": "Noted", "end_time": "2026-03-01T11:00:00Z"}).ResponseId)
 }
 
+func TestAToolResultThatListsAMemoryByItsIDIsLinked(t *testing.T) {
+	r := start(t)
+	tea, old := r.remember("ada/tea", "Likes tea"), r.remember("ada/old", "Lives in Oslo")
+	r.remember("bob/tea", tea.Text)
+	r.remember("ada/old", "Lives in Lisbon")
+	list := fmt.Sprintf(`{"memories": [{"id": %q, "text": %q}, {"id": %q, "text": %q}]}`, old.Id, old.Text, tea.Id, tea.Text)
+	answer := r.turn("k", "q", callsTools("c"), toolResult("c", list), "a:r")
+	r.remember("ada/tea", "Likes coffee")
+	r.wantLinks(answer.ResponseId, "ada/tea=Likes tea")
+}
+
 func TestLinksSurviveMaskingAndKeepNoErasedText(t *testing.T) {
 	f := startForgetful(t)
 	f.remember("old/k", "walrus mail to "+dave)

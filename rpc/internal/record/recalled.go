@@ -5,7 +5,9 @@ package record
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -99,6 +101,9 @@ func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
 		return nil
 	}
 	links = l.find(*text)
+	if m.Role == message.Tool {
+		links = append(links, l.findListed(*text)...)
+	}
 	if len(n.Recording.GetChanged()) > 0 {
 		for _, link := range l.find(m.Text()) {
 			link.Start, link.End, link.TextBytes = 0, 0, 0
@@ -121,11 +126,8 @@ func (l *linker) find(text string) (links []*pb.RecalledPassage) {
 	}
 	f := fold(text)
 	add := func(item readItem, at byteRange, inBlock bool) {
-		at = f.original(at)
-		links = append(links, &pb.RecalledPassage{
-			NodeId: item.ID, Version: item.Version, InBlock: inBlock,
-			Start: uint32(at.Start), End: uint32(at.End), TextBytes: uint32(len(text)),
-		})
+		link := newPassage(item, f.original(at), text)
+		link.InBlock, links = inBlock, append(links, link)
 	}
 	blocks := f.blocks()
 	for _, block := range blocks {
@@ -148,6 +150,43 @@ func (l *linker) find(text string) (links []*pb.RecalledPassage) {
 		}
 	}
 	return links
+}
+
+// listedID matches the id of a memory in the folded JSON of a list, such as the MCP tool list_memories returns.
+var listedID = regexp.MustCompile(`[{,]id:([0-9a-f-]{36}),`)
+
+// listedPrefixBytes is how much of its value must follow the id of a memory. A list may shorten a long one.
+const listedPrefixBytes = 64
+
+// findListed returns the memories that a tool result lists with their id and their present value. An id needs no receipt.
+func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
+	if !strings.Contains(text, `"memories`) {
+		return nil
+	}
+	f := fold(text)
+	matches := listedID.FindAllStringSubmatchIndex(f.text, maxMemoryIDs)
+	for i, match := range matches {
+		memory := stored.Memory(l.node(f.text[match[2]:match[3]]))
+		value, end := graph.MemoryValue(memory), len(f.text)
+		value = fold(value[:min(len(value), maxPassageBytes)]).text
+		if i+1 < len(matches) {
+			end = matches[i+1][0]
+		}
+		offset := strings.Index(f.text[match[1]:end], value[:min(len(value), listedPrefixBytes)])
+		if value == "" || offset < 0 {
+			continue
+		}
+		at := byteRange{match[1] + offset, match[1] + offset}
+		for at.End < end && at.End-at.Start < len(value) && f.text[at.End] == value[at.End-at.Start] {
+			at.End++
+		}
+		links = append(links, newPassage(readItem{ID: memory.Id, Version: memory.UpdatedAt.AsTime().UnixNano()}, f.original(at), text))
+	}
+	return links
+}
+
+func newPassage(item readItem, at byteRange, text string) *pb.RecalledPassage {
+	return &pb.RecalledPassage{NodeId: item.ID, Version: item.Version, Start: uint32(at.Start), End: uint32(at.End), TextBytes: uint32(len(text))}
 }
 
 // choose takes reads that returned the same words, newest first, and returns the one that the call holds, or nil if that
