@@ -27,6 +27,11 @@ func (s *span) call() *record.Call {
 		Usage:        s.usage(reply), Template: s.template(), Metadata: s.metadata(), Cost: s.cost(reply), FirstToken: s.firstToken(),
 		Tools: s.tools(), Parameters: maps.Clone(asked),
 	}
+	for _, tool := range c.Tools {
+		if text, isText := tool.(string); isText && isCutOff(text) {
+			s.warn(cutBySender, "a tool definition is kept as text: %v", errCutOff)
+		}
+	}
 	if reasons := s.finishReasons(); len(reasons) > 0 {
 		c.FinishReason = reasons[0]
 	}
@@ -76,7 +81,11 @@ func (s *span) requested() object {
 func (s *span) tools() (tools []any) {
 	a := s.attributes
 	list := a.value("gen_ai.tool.definitions", "ai.prompt.tools")
-	for _, tool := range asList(s.definition(list)) {
+	listed := s.definition(list)
+	if !isAbsent(listed) && asList(listed) == nil {
+		s.leaveOut("the list of tool definitions", whyNot(listed, errNoList))
+	}
+	for _, tool := range asList(listed) {
 		tools = append(tools, s.definition(tool))
 	}
 	if tools != nil {

@@ -2,12 +2,21 @@ package otlp
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+)
+
+// The members of a document that hold its id and its source.
+var (
+	idMembers     = []string{"id", "id_", "node_id", "doc_id", "document_id"}
+	sourceMembers = []string{"source", "url", "uri", "file_path", "file_name", "filename", "path"}
+	// describingMembers hold no text of the document.
+	describingMembers = slices.Concat(idMembers, sourceMembers, structural, []string{"metadata", "score", "class_name"})
 )
 
 // documents returns what a retriever span returned. The span keeps whatever is not read here.
@@ -22,9 +31,8 @@ func (s *span) documents() (all []*pb.Document) {
 		}
 		v := s.attributes.decoded(key)
 		items = asList(firstValue(asObject(v).decoded("documents", "outputs", "output", "results", "nodes", "matches"), v))
-		if text, isText := v.(string); isText && looksLikeJSON(text) {
-			_, err := decodeJSON(text)
-			s.leaveOut("the documents in "+key, err)
+		if text, isText := v.(string); isText && looksLikeJSON(text) || items == nil && len(asObject(v)) > 0 {
+			s.leaveOut("the list of documents in "+key, whyNot(v, errNoList))
 		}
 	}
 	for _, item := range items {
@@ -53,24 +61,47 @@ func (s *span) document(item any) *pb.Document {
 			o = inner
 		}
 	}
-	metadata, source := o.object("metadata"), []string{"source", "url", "uri", "file_path", "file_name", "filename", "path"}
+	metadata := o.object("metadata")
+	s.checkObject("the metadata of a document", o.value("metadata"))
 	d := &pb.Document{
-		Id: o.text("id", "id_", "node_id", "doc_id", "document_id"), Text: o.text("content", "page_content", "pageContent", "text"),
-		Source: message.JSONText(firstValue(o.value(source...), metadata.value(source...))),
+		Id: o.text(idMembers...), Text: o.text("content", "page_content", "pageContent", "text"),
+		Source: message.JSONText(firstValue(o.value(sourceMembers...), metadata.value(sourceMembers...))),
 	}
 	if text, isText := item.(string); isText && !strings.HasPrefix(text, "<") && s.attributes["openinference.span.kind"] == nil {
 		d.Text = text // OpenInference has only the repr of each object here
 	}
+	if d.Text == "" && hasUnknownText(o) {
+		s.warn(unreadable, "a document has no text in content, page_content or text; the span keeps its other members")
+	}
 	if d.Id+d.Source+d.Text == "" {
 		return nil
 	}
-	score, err := strconv.ParseFloat(message.JSONText(firstValue(outer.value("score"), o.value("score"), metadata.value("score", "relevance_score"))), 64)
-	if err == nil && !math.IsNaN(score) && !math.IsInf(score, 0) {
-		d.Score = &score
-	}
+	d.Score = s.score(firstValue(outer.value("score"), o.value("score"), metadata.value("score", "relevance_score")))
 	if max(len(d.Id), len(d.Source)) > record.MaxDocumentNameBytes || len(d.Text) > record.MaxPartBytes {
 		s.warn(cutByServer, "a document has an id, a source or a text that is too long")
 		d.Id, d.Source, d.Text = clip(d.Id, record.MaxDocumentNameBytes), clip(d.Source, record.MaxDocumentNameBytes), clip(d.Text, record.MaxPartBytes)
 	}
 	return d
+}
+
+// hasUnknownText reports whether a document has a string, at any depth, in a member that is not read.
+func hasUnknownText(document object) bool {
+	for name, v := range document {
+		if _, hasText := (&textSet{}).prune(name, v, 0); hasText && !slices.Contains(describingMembers, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// score returns the score of a document, or nil if it has none or one that is not a finite number.
+func (s *span) score(v any) *float64 {
+	score, err := strconv.ParseFloat(message.JSONText(v), 64)
+	if err == nil && !math.IsNaN(score) && !math.IsInf(score, 0) {
+		return &score
+	}
+	if !isAbsent(v) {
+		s.warn(unreadable, "the score of a document was left out: it is not a number")
+	}
+	return nil
 }

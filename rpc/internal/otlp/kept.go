@@ -4,6 +4,7 @@ package otlp
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -85,7 +86,9 @@ func (s *span) labels(ai bool) record.Labels {
 	for _, key := range []string{"tag.tags", "langfuse.trace.tags", "langfuse.tags", "ai.telemetry.metadata.tags"} {
 		v := s.attributes.decoded(key)
 		list := asList(v)
-		if list == nil && v != nil {
+		if errors.Is(whyNot(v, nil), errCutOff) {
+			s.leaveOut(key, errCutOff)
+		} else if list == nil && v != nil {
 			list = []any{v}
 		}
 		for _, tag := range list {

@@ -164,6 +164,10 @@ func (r *Request) read(raw *tracepb.Span, resource object) reading {
 	if !r.options.withoutThreads {
 		s.addThread(l)
 	}
+	if l.Kind != "" {
+		s.dropCredentials(s.attributes, k == modelSpan)
+		s.checkValues(raw, k)
+	}
 	got := reading{span: s, kind: k, link: l}
 	switch k {
 	case modelSpan:

@@ -46,7 +46,8 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 	a := maps.Clone(s.attributes)
 	var events []any
 	for _, e := range raw.GetEvents() {
-		events = append(events, map[string]any{"event.name": e.GetName(), "attributes": map[string]any(attributesOf(e.GetAttributes(), 0))})
+		attributes := s.dropCredentials(attributesOf(e.GetAttributes(), 0), c != nil)
+		events = append(events, map[string]any{"event.name": e.GetName(), "attributes": map[string]any(attributes)})
 	}
 	if events != nil {
 		a[eventsKey] = events
@@ -55,7 +56,7 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 	for _, l := range raw.GetLinks() {
 		links = append(links, map[string]any{
 			"trace_id": hex.EncodeToString(l.GetTraceId()), "span_id": hex.EncodeToString(l.GetSpanId()),
-			"attributes": map[string]any(attributesOf(l.GetAttributes(), 0)),
+			"attributes": map[string]any(s.dropCredentials(attributesOf(l.GetAttributes(), 0), false)),
 		})
 	}
 	if links != nil {

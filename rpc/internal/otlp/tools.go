@@ -57,9 +57,6 @@ func (s *span) execution() *record.Execution {
 	if text, _ := result.(string); isCutOff(e.Arguments) || isCutOff(text) {
 		s.warn(cutBySender, "the tool's arguments or result are cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
 	}
-	if s.truncated {
-		s.warn(cutBySender, "the SDK dropped attributes; raise OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT")
-	}
 	if result != nil {
 		e.Result = new(resultText(result))
 	}

@@ -136,7 +136,7 @@ func (s *span) cost(r reply) *float64 {
 	if n, _ := a.amount("gen_ai.usage.cost", "operation.cost", "gen_ai.cost.total_cost"); n > 0 {
 		return &n
 	}
-	for _, details := range []object{a.object("langfuse.observation.cost_details"), a.below("llm.cost.")} {
+	for _, details := range []object{a.object(costDetailsKey), a.below("llm.cost.")} {
 		if n, ok := details.amount("total"); ok {
 			return &n
 		}
@@ -173,7 +173,7 @@ func (s *span) firstToken() time.Duration {
 		seconds, ok = ms/1000, true
 	}
 	at := s.firstChunk
-	if t, err := time.Parse(time.RFC3339Nano, unquote(a.text("langfuse.observation.completion_start_time"))); err == nil {
+	if t, err := time.Parse(time.RFC3339Nano, unquote(a.text(firstTokenKey))); err == nil {
 		at = t
 	}
 	if !ok && !at.IsZero() && !s.start.IsZero() {

@@ -23,11 +23,13 @@ const (
 	incomplete = "incomplete"
 	// refused: the span is invalid or erased, or a plugin refused a part of it.
 	refused = "refused"
+	// credential: an attribute held a credential, which is not stored.
+	credential = "credential"
 )
 
 // Reasons lists the reasons of warnings.
 func Reasons() []string {
-	return []string{unreadable, cutBySender, cutByServer, tokens, incomplete, refused}
+	return []string{unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential}
 }
 
 // maxWarnings bounds the warnings of a span.
