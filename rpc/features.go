@@ -132,7 +132,7 @@ func (s *Server) expire(ctx context.Context) error {
 
 // derivedConsumers returns the derived data that this node maintains. It deletes any other.
 func (s *Server) derivedConsumers() []derived.Consumer {
-	consumers := []derived.Consumer{memory.Consumer(), usage.Consumer(s.cfg.UsageMetadataKeys)}
+	consumers := []derived.Consumer{memory.Consumer(), usage.Consumer(s.cfg.UsageMetadataKeys), checkpoint.Consumer()}
 	if s.embedding != nil {
 		consumers = append(consumers, s.embedding.Consumer())
 	}

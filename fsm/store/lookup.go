@@ -37,8 +37,29 @@ func lookupRows(t graph.Tenant, r graph.NodeRecord, n *pb.Node) [][]byte {
 
 // Lookup implements [graph.LookupView].
 func (v *View) Lookup(session graph.Position, prefix []byte) iter.Seq2[graph.Position, error] {
+	return v.lookupRange(prefixRange(lookupPrefix(v.tenant, session, prefix)), false)
+}
+
+// LookupFrom is Lookup across sessions that begins at a key with the prefix.
+func (v *View) LookupFrom(prefix, key []byte) iter.Seq2[graph.Position, error] {
+	r := prefixRange(lookupPrefix(v.tenant, 0, prefix))
+	r.lower = lookupPrefix(v.tenant, 0, key)
+	return v.lookupRange(r, false)
+}
+
+// LookupBackward is Lookup across sessions in reverse: by descending key, and then oldest first. If key is not nil, it
+// continues after the node with that key and position.
+func (v *View) LookupBackward(prefix, key []byte, after graph.Position) iter.Seq2[graph.Position, error] {
+	r := prefixRange(lookupPrefix(v.tenant, 0, prefix))
+	if key != nil {
+		r.upper = be64(lookupPrefix(v.tenant, 0, key), ^uint64(after))
+	}
+	return v.lookupRange(r, true)
+}
+
+func (v *View) lookupRange(r keyRange, reverse bool) iter.Seq2[graph.Position, error] {
 	return func(yield func(graph.Position, error) bool) {
-		err := scan(v.rows, prefixRange(lookupPrefix(v.tenant, session, prefix)), func(key, _ []byte) (bool, error) {
+		err := scanIn(v.rows, r, reverse, func(key, _ []byte) (bool, error) {
 			if len(key) != lookupRowBytes {
 				return false, errNoKey
 			}

@@ -8,7 +8,12 @@ import (
 
 // scan calls fn with the rows of a range until it returns false or an error, which is returned with the key.
 func scan(rows reader, r keyRange, fn func(key, value []byte) (more bool, err error)) error {
-	c, err := rows.open(r, false)
+	return scanIn(rows, r, false, fn)
+}
+
+// scanIn is scan in either direction.
+func scanIn(rows reader, r keyRange, reverse bool, fn func(key, value []byte) (more bool, err error)) error {
+	c, err := rows.open(r, reverse)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
@@ -29,8 +31,8 @@ func (a listed) compare(b listed) int {
 	return cmp.Or(strings.Compare(b.ID, a.ID), strings.Compare(a.Session, b.Session), strings.Compare(a.Namespace, b.Namespace))
 }
 
-// list returns a page of checkpoints with the records of their tasks.
-func list(snap *txn.Snapshot, req *pb.ListCheckpointsRequest) (*pb.ListCheckpointsResponse, error) {
+// list returns a page of checkpoints with the records of their tasks. rows are those of the [Consumer], or nil.
+func list(snap *txn.Snapshot, rows *derived.Tx, req *pb.ListCheckpointsRequest) (*pb.ListCheckpointsResponse, error) {
 	if req.Limit < 0 || req.Limit > maxItems {
 		return nil, graph.Invalidf("limit", "is %d, must be 0 to %d", req.Limit, maxItems)
 	}
@@ -51,7 +53,7 @@ func list(snap *txn.Snapshot, req *pb.ListCheckpointsRequest) (*pb.ListCheckpoin
 		reply.Generation = record.Generation(t.Session)
 	}
 	limit, bytes := int(cmp.Or(req.Limit, 100)), 0
-	for i, c := range t.selectCheckpoints(req, after, limit+1) {
+	for i, c := range t.selectCheckpoints(rows, req, after, limit+1) {
 		if i == limit || bytes > pageBytes {
 			text, err := json.Marshal(after)
 			reply.NextPageToken = pages.SignBytes(text)
@@ -70,14 +72,23 @@ func list(snap *txn.Snapshot, req *pb.ListCheckpointsRequest) (*pb.ListCheckpoin
 }
 
 // selectCheckpoints returns, in order, the first most checkpoints that match a request and come after a place.
-func (t threadView) selectCheckpoints(req *pb.ListCheckpointsRequest, after listed, most int) (found []listed) {
-	nodes, ranked := t.candidates(req)
+func (t threadView) selectCheckpoints(rows *derived.Tx, req *pb.ListCheckpointsRequest, after listed, most int) (found []listed) {
+	highest := uint64(math.MaxUint64)
+	for _, id := range []string{req.CheckpointId, req.Before, after.ID} {
+		if id != "" {
+			highest = min(highest, rank(id))
+		}
+	}
+	nodes, ranked := t.candidates(rows, req, highest)
 	first := func() []listed {
 		slices.SortFunc(found, listed.compare)
 		return found[:min(len(found), most)]
 	}
 	for n := range nodes {
 		r := stored.Checkpoint(n)
+		if ranked && r != nil && rank(r.CheckpointId) < rank(req.CheckpointId) {
+			break
+		}
 		if r == nil || r.TaskId != "" || req.Namespace != nil && r.Namespace != *req.Namespace || t.sessionID != "" && n.SessionId != t.sessionID {
 			continue
 		}
@@ -96,17 +107,19 @@ func (t threadView) selectCheckpoints(req *pb.ListCheckpointsRequest, after list
 	return first()
 }
 
-// candidates returns nodes among which are the checkpoints of a request. ranked means that they come by descending rank.
-func (t threadView) candidates(req *pb.ListCheckpointsRequest) (nodes iter.Seq[*pb.Node], ranked bool) {
+// candidates returns nodes among which are the checkpoints of a request, none of which has a rank above highest. ranked
+// means that they come by descending rank.
+func (t threadView) candidates(rows *derived.Tx, req *pb.ListCheckpointsRequest, highest uint64) (nodes iter.Seq[*pb.Node], ranked bool) {
 	switch {
-	case t.sessionID == "":
-		return t.walk(0, stored.CheckpointType), false
-	case req.Namespace == nil:
+	case rows != nil:
+		return t.each(stored.At(t.view, byRank(rows, t.Position, highest))), true
+	case t.sessionID == "" || req.Namespace == nil:
 		return t.walk(t.Position, stored.CheckpointType), false
 	case req.CheckpointId != "":
 		return t.withPrefix(t.taskKey(&pb.CheckpointRecord{Namespace: *req.Namespace, CheckpointId: req.CheckpointId})), false
 	}
-	return t.withPrefix(t.orderKey(*req.Namespace, "")[:namespacePrefixBytes]), true
+	from := t.orderKey(*req.Namespace, highest)
+	return t.each(stored.At(t.view, t.view.LookupFrom(from[:namespacePrefixBytes], from))), true
 }
 
 // getBlobs returns blobs of a thread and, as far as they fit into a page, those that they need.

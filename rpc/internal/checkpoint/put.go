@@ -117,9 +117,9 @@ func (t *threadWriter) putRecord(r *pb.CheckpointRecord) error {
 	if r.TaskId != "" {
 		r.Sequence++
 	} else if r.RunId != "" {
-		keys = append(keys, t.orderKey(r.Namespace, r.CheckpointId), runKey(r.RunId))
+		keys = append(keys, t.orderKey(r.Namespace, rank(r.CheckpointId)), runKey(r.RunId))
 	} else {
-		keys = append(keys, t.orderKey(r.Namespace, r.CheckpointId))
+		keys = append(keys, t.orderKey(r.Namespace, rank(r.CheckpointId)))
 	}
 	n := t.newNode(stored.CheckpointType, &pb.Recording{Checkpoint: r, Keys: keys})
 	switch {

@@ -5,11 +5,14 @@ package checkpoint
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
 )
@@ -18,6 +21,7 @@ import (
 type Graph interface {
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
 	BeginRead(context.Context) (*txn.Snapshot, error)
+	BeginDerivedRead(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
 }
 
 // Service implements CheckpointService.
@@ -76,12 +80,21 @@ func inThread(t *txn.Txn, thread string, plan func(*txn.Snapshot) (*txn.Plan, er
 
 // List returns a page of checkpoints.
 func (s *Service) List(ctx context.Context, req *pb.ListCheckpointsRequest) (*pb.ListCheckpointsResponse, error) {
+	if req.Thread == "" || req.Namespace == nil {
+		// While the index is being built, a scan gives the same answer.
+		if snap, rows, err := s.Graph.BeginDerivedRead(ctx, Name); err == nil {
+			defer rows.Close()
+			return list(snap, rows.Tx, req)
+		} else if !errors.Is(err, derived.ErrBehind) && !errors.Is(err, graph.Precondition) {
+			return nil, err
+		}
+	}
 	snap, err := s.Graph.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer snap.Close()
-	return list(snap, req)
+	return list(snap, nil, req)
 }
 
 // GetBlobs returns blobs and those that they need.

@@ -22,7 +22,7 @@ type rig struct {
 }
 
 func start(t *testing.T) *rig {
-	g := txntest.New(t)
+	g := txntest.New(t, checkpoint.Consumer())
 	return &rig{Graph: g, t: t, service: &checkpoint.Service{Graph: g}}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -52,7 +53,7 @@ func (t threadView) add(w *logpb.RecordWrite) *txn.Step {
 
 // A reader reads nodes. After the first error it returns nothing, and keeps that error.
 type reader struct {
-	view stored.View
+	view *store.View
 	err  error
 }
 
@@ -96,8 +97,8 @@ func (t threadView) taskKey(r *pb.CheckpointRecord) []byte {
 }
 
 // orderKey sorts the checkpoints of a namespace by descending rank.
-func (t threadView) orderKey(namespace, id string) []byte {
-	return binary.BigEndian.AppendUint64(stored.PlainKey("namespace", t.sessionID, namespace)[:namespacePrefixBytes], ^rank(id))
+func (t threadView) orderKey(namespace string, rank uint64) []byte {
+	return binary.BigEndian.AppendUint64(stored.PlainKey("namespace", t.sessionID, namespace)[:namespacePrefixBytes], ^rank)
 }
 
 // rank maps ids to numbers so that a greater id never has a smaller rank. For a UUID it is the first 16 digits, which in

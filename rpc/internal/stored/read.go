@@ -46,9 +46,12 @@ func Walk(v graph.View, w graph.Walk) iter.Seq2[Node, error] {
 }
 
 // Lookup yields the nodes with a lookup key that has a prefix, by key and then newest first. It stops after an error.
-func Lookup(v View, prefix []byte) iter.Seq2[Node, error] {
+func Lookup(v View, prefix []byte) iter.Seq2[Node, error] { return At(v, v.Lookup(0, prefix)) }
+
+// At yields the nodes at some positions, without those that are absent. It stops after an error.
+func At(v graph.View, positions iter.Seq2[graph.Position, error]) iter.Seq2[Node, error] {
 	return func(yield func(Node, error) bool) {
-		for at, err := range v.Lookup(0, prefix) {
+		for at, err := range positions {
 			var n Node
 			if err == nil {
 				n, err = Decode(v.NodeAt(at))
