@@ -21,6 +21,9 @@ const Name = "usage"
 // maxMetadataKeys bounds the rollups that one call updates.
 const maxMetadataKeys = 8
 
+// userKey is the session metadata key that has rollups without being configured.
+const userKey = "user_id"
+
 // CheckMetadataKeys validates the argument of Consumer.
 func CheckMetadataKeys(keys []string) error {
 	if len(keys) > maxMetadataKeys || slices.ContainsFunc(keys, func(k string) bool { return k == "" || len(k) > graph.MaxNameBytes }) {
@@ -30,9 +33,9 @@ func CheckMetadataKeys(keys []string) error {
 }
 
 // Consumer returns the consumer that keeps the rows. metadataKeys are the session metadata keys that get rollups of their
-// own; another set rebuilds the rows.
+// own, besides user_id; another set rebuilds the rows.
 func Consumer(metadataKeys []string) derived.Consumer {
-	keys := slices.Compact(slices.Sorted(slices.Values(metadataKeys)))
+	keys := slices.Compact(slices.Sorted(slices.Values(append([]string{userKey}, metadataKeys...))))
 	layout := []byte{format}
 	for _, key := range keys {
 		layout = appendText(layout, key)

@@ -66,7 +66,9 @@ func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error)
 	scans := q.sessionID != "" || slices.Contains(q.groupBy, "session") || len(q.metadataKeys) > 1
 	if len(q.metadataKeys) == 1 {
 		a.rollupKey = q.metadataKeys[0]
-		scans = scans || !slices.Contains(r.MetadataKeys, a.rollupKey)
+		// The sessions of one user are fewer rows than the rollups of all users.
+		_, filtered := q.req.Metadata[a.rollupKey]
+		scans = scans || !slices.Contains(r.MetadataKeys, a.rollupKey) && (a.rollupKey != userKey || filtered)
 	}
 	var err error
 	if scans {
