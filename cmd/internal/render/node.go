@@ -46,7 +46,7 @@ func KeyValues(m map[string]string) string {
 // nodeTime returns the timestamp in a node's record, or else the node's creation time.
 func nodeTime(n *pb.Node) *timestamppb.Timestamp {
 	return cmp.Or(n.GetPrompt().GetTimestamp(), n.GetResponse().GetTimestamp(), n.GetToolInvocation().GetTimestamp(),
-		n.GetCreatedAt())
+		n.GetRecording().GetDocument().GetRetrievedAt(), n.GetCreatedAt())
 }
 
 // summary returns the main content of a node as one string.

@@ -65,7 +65,7 @@ func newHit(v *visit, h *pb.SearchHit) hit {
 	case n.GetToolInvocation() != nil:
 		e.Kind, e.Name, e.Status = kindTool, n.GetToolInvocation().GetToolName(), n.GetToolInvocation().GetStatus()
 	}
-	e.Time = v.When(cmp.Or(timeOf(n), n.GetCreatedAt()))
+	e.Time = v.When(cmp.Or(timeOf(n), n.GetRecording().GetDocument().GetRetrievedAt(), n.GetCreatedAt()))
 	var signals []signal
 	for name, value := range h.GetSignals() {
 		signals = append(signals, signal{name, signalMeanings[name], ratio(value, h.GetScore())})

@@ -23,7 +23,7 @@ const Name = "search"
 
 // formatVersion must rise when a row format changes, or a node yields other terms. A removal analyzes the old text again,
 // and would otherwise leave terms behind.
-const formatVersion = 6
+const formatVersion = 7
 
 // Consumer returns the consumer that maintains the index, for steps of up to stepBytes of nodes.
 func Consumer(stepBytes int) derived.Consumer {
@@ -176,7 +176,7 @@ func (w *writer) terms(all []occurrence, doc int, n *pb.Node) (_ []occurrence, l
 
 // analyze appends a node's terms to w.occurrences, and returns its document.
 func (w *writer) analyze(rec graph.NodeRecord, doc int, n *pb.Node) (d document, err error) {
-	d = document{position: rec.Position, session: rec.Session, time: graph.Time(n), nodeType: n.Type}
+	d = document{position: rec.Position, session: rec.Session, time: stored.Time(n), nodeType: n.Type}
 	d.speaker = speakerHash(w.analyzer.name(nameOf(n)))
 	if w.occurrences, d.length, err = w.terms(w.occurrences, doc, n); err != nil {
 		return d, err

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -84,3 +85,11 @@ func TraceID(n *pb.Node) string {
 
 // Span returns the span in a node, or nil.
 func Span(n *pb.Node) *pb.StoredSpan { return n.GetRecording().GetSpan() }
+
+// Time is [graph.Time], but dates a document by its first retrieval.
+func Time(n *pb.Node) int64 {
+	if at := n.GetRecording().GetDocument().GetRetrievedAt(); at != nil {
+		return at.AsTime().UnixNano()
+	}
+	return graph.Time(n)
+}

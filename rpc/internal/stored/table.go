@@ -114,7 +114,9 @@ var kinds = []*Kind{{
 	Type: DocumentType, Owner: Session, Subjects: OfSession, Screening: EachText,
 	Text:     paths("recording.text recording.document.{id,source}"),
 	Opaque:   paths("recording.keys"),
-	Searched: []NamedText{{"content", "recording.text"}, {"source", "recording.document.source"}}, SearchedOnRequest: true,
+	Searched: []NamedText{{"content", "recording.text"}, {"source", "recording.document.source"}, {"id", "recording.document.id"}},
+
+	SearchedOnRequest: true,
 }, {
 	Type: ExtractionType, Owner: Session, Subjects: OfSession, Screening: EachText,
 	Identifiers: paths("recording.extraction.{messages.prompt_id,call_id}"),
