@@ -44,6 +44,11 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 	if err := c.checkNoHold(rec.Session); err != nil {
 		return err
 	}
+	if n.Type == span {
+		if err := c.checkNoSharer(rec, n.Id); err != nil {
+			return err
+		}
+	}
 	if n.Type == prompt {
 		if err := c.closeChain(rec); err != nil {
 			return err

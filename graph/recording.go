@@ -72,6 +72,40 @@ func EntryKey(digest []byte, parentID string) []byte {
 	return slices.Concat(digest[:LookupKeyBytes/2], parent[:LookupKeyBytes/2])
 }
 
+// SharersKey returns the lookup key of the spans that share text with the span in a node.
+func SharersKey(nodeID string) []byte {
+	sum := sha256.Sum256([]byte("sharers of " + nodeID))
+	return sum[:LookupKeyBytes]
+}
+
+// checkNoSharer refuses the deletion of a span whose text a later one needs.
+func (c *Change) checkNoSharer(base NodeRecord, id string) error {
+	index, ok := c.Tx.(LookupView)
+	if !ok {
+		return nil
+	}
+	for at, err := range index.Lookup(0, SharersKey(id)) {
+		if err != nil {
+			return err
+		}
+		rec, found, err := c.Tx.NodeAt(at)
+		if err != nil {
+			return err
+		}
+		if !found || rec.Session != base.Session {
+			continue
+		}
+		n, err := rec.Node()
+		if err != nil {
+			return err
+		}
+		if n.GetRecording().GetSpan().GetShared().GetBaseId() == id {
+			return invalid("node_id", "%s is a span whose text the span %s repeats: delete that first, or the session", id, n.Id)
+		}
+	}
+	return nil
+}
+
 // LookupKeys returns the keys under which a node is indexed. inSession means that they are scoped to its session.
 func LookupKeys(n *pb.Node) (keys [][]byte, inSession bool) {
 	r := n.GetRecording()

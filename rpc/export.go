@@ -47,6 +47,7 @@ func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStream
 		return err
 	}
 	ex.hasMemory, ex.digester = exportedMemories(req, matcher), new(st.Digester())
+	ex.spans = &stored.SpanReader{Read: stored.In(st.Graph)}
 	if len(ids) > 0 || req.GetUpdatedSince() != nil || req.GetMetadataKey() != "" {
 		if err := ex.choose(ids, func(at graph.Position) (bool, error) { return isSelected(st, at, req, matcher) }); err != nil {
 			return err
@@ -108,8 +109,9 @@ type export struct {
 	crossing bool
 	// hasMemory selects the memories of the export. It is nil if there are none.
 	hasMemory func(*pb.Node) bool
-	// digester is nil for an archive, which is verbatim.
+	// digester and spans are nil for an archive, which is verbatim.
 	digester *subject.Digester
+	spans    *stored.SpanReader
 
 	message pb.ExportResponse
 	size    int
@@ -380,6 +382,9 @@ func (ex *export) node(at graph.Position) error {
 	n, err := graph.Present(ex.view, rec)
 	if err == nil && ex.digester != nil {
 		err = ex.describeSubjects(*ex.digester, stored.Node{Node: n, Record: rec})
+	}
+	if err == nil && ex.spans != nil {
+		_, err = ex.spans.Unshare(n)
 	}
 	if err != nil {
 		return err

@@ -148,14 +148,19 @@ func (s *Server) prepareImport(ctx context.Context, w *txn.Write, c *logpb.Comma
 	if op := c.GetImport(); len(op.Nodes) == 1 && stored.HasLongText(op.Nodes[0]) {
 		return func() (fsm.Result, error) { return s.proposeLongImport(ctx, w, op.Nodes[0], verbatim) }, nil
 	}
+	var screened bool
+	var err error
 	if !verbatim {
-		active, err := s.engine.HasActivePlugins(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if active {
-			return func() (fsm.Result, error) { return proposeImport(ctx, w, c) }, nil
-		}
+		screened, err = s.engine.HasActivePlugins(ctx)
+	}
+	if err == nil && screened {
+		err = refuseSharedSpans(c.GetImport().Nodes)
+	}
+	if err == nil {
+		err = s.matchStoredSpans(ctx, c.GetImport().Nodes)
+	}
+	if err != nil || screened {
+		return func() (fsm.Result, error) { return proposeImport(ctx, w, c) }, err
 	}
 	if err := w.AddSubjectDigests(ctx, c, txn.SentMetadata(c)); err != nil {
 		return nil, err

@@ -46,16 +46,12 @@ trace, its duration, its id, and any error and warnings. --span shows the input,
 
 // readTrace returns all pages of a trace as one.
 func readTrace(ctx context.Context, traces graphgrpc.TraceServiceClient, req *pb.GetTraceRequest) (*pb.Trace, error) {
-	var spans []*pb.Span
-	for {
-		page, err := traces.GetTrace(ctx, req)
-		if err != nil {
-			return nil, err
-		}
-		spans, req.PageToken = append(spans, page.Spans...), page.NextPageToken
-		if req.PageToken == "" {
-			page.Spans = spans
-			return page, nil
-		}
+	trace, err := traces.GetTrace(ctx, req)
+	for err == nil && trace.NextPageToken != "" {
+		req.PageToken = trace.NextPageToken
+		var page *pb.Trace
+		page, err = traces.GetTrace(ctx, req)
+		trace.Spans, trace.NextPageToken = append(trace.Spans, page.GetSpans()...), page.GetNextPageToken()
 	}
+	return trace, err
 }

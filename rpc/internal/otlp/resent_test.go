@@ -15,8 +15,10 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn/txntest"
 )
 
@@ -34,6 +36,11 @@ func ingestAll(t *testing.T, requests []*export, cache *record.Cache) []string {
 	return append(g.Writes(func(n *pb.Node) {
 		if n.GetRecording().GetDocument() != nil || n.GetRecording().GetPending() != nil { // a key has a generated id, and a seal a nonce
 			n.Recording.Keys, n.Recording.Pending = nil, nil
+		}
+		if s := stored.Span(n); s != nil { // so have the keys by which spans share text
+			n.Recording.Keys = slices.DeleteFunc(n.Recording.Keys, func(key []byte) bool {
+				return slices.Equal(key, stored.PlainKey("spans with state", n.SessionId)) || slices.Equal(key, graph.SharersKey(s.Shared.GetBaseId()))
+			})
 		}
 	}), replies...)
 }

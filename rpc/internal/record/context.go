@@ -177,11 +177,14 @@ type Context struct {
 	Response *pb.Node
 	// Complete is false if the call's input, or the beginning of it, was never recorded.
 	Complete bool
-	entries  []*pb.ContextEntry
+	// entries has one element for each message; those that were not loaded are nil.
+	entries []*pb.ContextEntry
+	// waypoints and reached have ids of entries by their index: those of the page token, and those that were read.
+	waypoints, reached map[int]string
 }
 
 // FindNode returns the node with an id or, if there is none, the newest response with that call id, or the
-// last of the trace with that id; or nil.
+// last of the trace with that id; or nil. A trace without a call is an error.
 func FindNode(v stored.View, id string) (*pb.Node, error) {
 	r := newReader(v)
 	n := r.node(id)
@@ -193,18 +196,27 @@ func FindNode(v stored.View, id string) (*pb.Node, error) {
 			}
 		}
 	}
-	if n == nil && r.err == nil {
-		n, r.err = Trace{v, id}.LastResponse()
-	}
-	if lower := strings.ToLower(id); n == nil && r.err == nil && lower != id {
-		n, r.err = Trace{v, lower}.LastResponse()
+	for _, traceID := range slices.Compact([]string{id, strings.ToLower(id)}) {
+		if n == nil && r.err == nil {
+			n, r.err = Trace{v, traceID}.lastCall()
+		}
 	}
 	return n, r.err
 }
 
 // ReadContext returns the context of the response with an id or, if there is none, of the newest with that call id.
 func ReadContext(v stored.View, id string) (*Context, error) {
-	c := &Context{reader: newReader(v)}
+	c, err := openContext(v, id)
+	if err != nil {
+		return nil, err
+	}
+	c.load(0, c.Len())
+	return c, c.err
+}
+
+// openContext is ReadContext, but loads no entries.
+func openContext(v stored.View, id string) (*Context, error) {
+	c := &Context{reader: newReader(v), reached: map[int]string{}}
 	c.Response, c.err = FindNode(v, id)
 	switch {
 	case c.err != nil:
@@ -216,18 +228,11 @@ func ReadContext(v stored.View, id string) (*Context, error) {
 	}
 	call := c.Response.GetRecording().GetCall()
 	c.Complete = len(call.GetContext()) > 0 && !call.Partial
+	c.entries = make([]*pb.ContextEntry, contextLength(call))
 	if promptID := c.Response.GetResponse().PromptId; len(call.GetContext()) == 0 && promptID != "" {
 		c.entries = []*pb.ContextEntry{{Role: string(message.User), NodeId: promptID}}
 	}
-	for _, run := range call.GetContext() {
-		start, next := len(c.entries), run.LastEntryId
-		for range run.Count {
-			e := stored.Entry(c.read(v.NodeByID(next)))
-			c.entries, next = append(c.entries, e), e.GetParentId()
-		}
-		slices.Reverse(c.entries[start:])
-	}
-	return c, c.err
+	return c, nil
 }
 
 // Len returns the number of messages.

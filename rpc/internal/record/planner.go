@@ -51,6 +51,8 @@ type planner struct {
 	bytes int
 	// settings has the latest tool definitions and parameters, by their role.
 	settings map[message.Role]setting
+	// spans is nil until spanTexts is called.
+	spans *stored.SpanReader
 
 	// keys and sessions are what the plan read, and become its conditions.
 	keys     map[string]graph.Position

@@ -125,19 +125,24 @@ func (s *Service) GetContext(ctx context.Context, req *pb.GetContextRequest) (*p
 		return nil, err
 	}
 	defer st.Close()
-	seen, err := ReadContext(st.Graph, req.GetResponseId())
+	seen, err := openContext(st.Graph, req.GetResponseId())
 	if err != nil {
 		return nil, err
 	}
 	pages := st.PageTokens(&pb.GetContextRequest{ResponseId: seen.Response.Id})
-	first, err := pages.Index(req.GetPageToken(), seen.Len())
+	first, err := seen.resume(pages, req.GetPageToken())
 	if err != nil {
 		return nil, err
+	}
+	if first == 0 || size == 0 { // the first page needs the whole input for its documents
+		seen.load(first, seen.Len())
+	} else {
+		seen.load(first, first+size)
 	}
 	page := &contextPage{ctx: ctx, view: st.Graph, seen: seen, size: size}
 	reply, next, err := page.read(first)
 	if err == nil && next <= seen.Len() {
-		reply.NextPageToken = pages.Sign(uint64(next), 0)
+		reply.NextPageToken = seen.token(pages, next)
 	}
 	return reply, err
 }

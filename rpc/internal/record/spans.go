@@ -4,6 +4,7 @@ package record
 
 import (
 	"cmp"
+	"encoding/binary"
 	"maps"
 	"slices"
 	"strings"
@@ -140,6 +141,7 @@ func (p *planner) putSpan(s *Span) *pb.Node {
 		kept.TokenUsage = nil
 	}
 	n.Recording.Keys = spanKeys(kept)
+	p.shareText(n)
 	p.put(n, "")
 	return n
 }
@@ -199,20 +201,28 @@ func (p *planner) moveSpan(old *pb.Node, c *call) {
 	if p.current == nil || !p.current.active {
 		return
 	}
+	whole := proto.CloneOf(old)
+	_, _ = p.spanTexts().Unshare(whole) // p keeps the error
 	n := p.newNode(stored.SpanType)
-	n.Recording = proto.CloneOf(old.Recording)
+	n.Recording = whole.Recording
 	for _, use := range n.Recording.Span.Documents {
 		use.NodeId = p.copyDocument(p.node(use.NodeId))
 	}
+	n.Recording.Keys = spanKeys(n.Recording.Span)
+	p.shareText(n)
 	p.put(n, "")
 	p.current = from
+	p.detachSharers(old)
 	p.delete(old.Id)
 	p.deleteUnusedDocuments(stored.Span(old).Documents)
 }
 
 // spanKeys returns the lookup keys of a span.
 func spanKeys(s *pb.StoredSpan) [][]byte {
-	keys := [][]byte{keptKey(s.TraceId, s.SpanId), spansKey(s.TraceId), belowKey(s.TraceId, s.ParentSpanId)}
+	keys := [][]byte{
+		keptKey(s.TraceId, s.SpanId), spansKey(s.TraceId), belowKey(s.TraceId, s.ParentSpanId),
+		startKey(s.TraceId, s.StartTime.AsTime().UnixNano()),
+	}
 	if len(s.Documents) > 0 {
 		keys = append(keys, retrievalsKey(s.TraceId))
 	}
@@ -227,6 +237,15 @@ func keptKey(traceID, spanID string) []byte { return stored.PlainKey("kept span"
 // spansKey begins like the key of the trace's responses, so that the mark of an erased trace finds both.
 func spansKey(traceID string) []byte {
 	return slices.Concat(TraceMark(traceID), stored.PlainKey("spans", traceID)[:graph.LookupKeyBytes-MarkBytes])
+}
+
+// startPrefixBytes is the length of the prefix that the start keys of a trace share. Readers compare the trace id too.
+const startPrefixBytes = 8
+
+// startKey sorts the spans of a trace by descending start.
+func startKey(traceID string, start int64) []byte {
+	prefix := stored.PlainKey("spans by start", traceID)[:startPrefixBytes]
+	return binary.BigEndian.AppendUint64(prefix, ^uint64(max(start, 0)))
 }
 
 func belowKey(traceID, parentID string) []byte {

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
@@ -34,6 +35,40 @@ func (t Trace) Spans(id string) iter.Seq2[stored.Node, error] {
 	return stored.Lookup(t.View, keptKey(t.ID, id))
 }
 
+// SpansByStart yields the spans of a trace by their start and then their arrival, after a place unless that is nil. A
+// span that was sent again while its session was archived is stored twice, and yielded once.
+func SpansByStart(v *store.View, traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
+	prefix := startKey(traceID, 0)[:startPrefixBytes]
+	positions := v.LookupBackward(prefix, nil, 0)
+	if after != nil {
+		positions = v.LookupBackward(prefix, startKey(traceID, after.Time), after.Position)
+	}
+	return func(yield func(stored.Node, error) bool) {
+		for n, err := range stored.At(v, positions) {
+			wanted := err == nil && stored.Span(n.Node).GetTraceId() == traceID
+			if wanted {
+				wanted, err = isNewestCopy(v, n)
+			}
+			if (wanted || err != nil) && (!yield(n, err) || err != nil) {
+				return
+			}
+		}
+	}
+}
+
+func isNewestCopy(v stored.View, span stored.Node) (bool, error) {
+	s := stored.Span(span.Node)
+	for at, err := range v.Lookup(0, keptKey(s.TraceId, s.SpanId)) {
+		if err != nil || at == span.Record.Position {
+			return err == nil, err
+		}
+		if _, found, err := v.NodeAt(at); found || err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
 // Below yields the spans directly below one, or the roots if its id is empty.
 func (t Trace) Below(id string) iter.Seq2[stored.Node, error] {
 	return stored.Lookup(t.View, belowKey(t.ID, id))
@@ -62,6 +97,22 @@ func (t Trace) LastResponse() (last *pb.Node, err error) {
 		seen++
 	}
 	return last, nil
+}
+
+// lastCall is LastResponse, but returns an error for a trace that has spans and no response.
+func (t Trace) lastCall() (*pb.Node, error) {
+	n, err := t.LastResponse()
+	if n != nil || err != nil {
+		return n, err
+	}
+	span, err := first(t.Spans(""))
+	if span == nil {
+		return nil, err
+	}
+	return nil, &graph.Error{
+		Kind: graph.NotFound, Reason: "TRACE_WITHOUT_CALL", ResourceType: "trace", ResourceName: t.ID,
+		Message: "trace " + t.ID + " has no model call",
+	}
 }
 
 // NodesOf returns the ids of the nodes that a span became, and among them that of its first response.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -32,7 +33,11 @@ type Service struct {
 	Graph Graph
 }
 
-const maxPageSize = 10_000
+const (
+	maxPageSize = 10_000
+	// summarizedSpans is how many spans the first page reads for the session and the labels, even if it returns fewer.
+	summarizedSpans = 1000
+)
 
 // GetTrace returns the spans of a trace.
 func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Trace, error) {
@@ -49,97 +54,115 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 		return nil, err
 	}
 	defer st.Close()
-	t := record.Trace{View: st.Graph, ID: req.TraceId}
-	reply, all, err := summarize(t, req.SpanId)
-	if err == nil && len(all) == 0 {
-		t.ID = strings.ToLower(t.ID)
-		reply, all, err = summarize(t, strings.ToLower(req.SpanId))
-	}
+	t, span, err := find(st.Graph, req.TraceId, req.SpanId)
 	if err != nil {
 		return nil, err
 	}
-	if len(all) == 0 {
-		return nil, stored.NotFound("trace", "Trace", strings.TrimSuffix(req.TraceId+"/"+req.SpanId[:min(len(req.SpanId), graph.MaxNameBytes)], "/"))
-	}
-	pages := st.PageTokens(&pb.GetTraceRequest{TraceId: t.ID, SpanId: req.SpanId})
-	after, err := pages.Cursor(req.GetPageToken())
+	tokens := st.PageTokens(&pb.GetTraceRequest{TraceId: t.ID, SpanId: req.SpanId})
+	after, err := tokens.Cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
-	if after != nil {
-		all = slices.DeleteFunc(all, func(p graph.Place) bool { return comparePlaces(p, *after) <= 0 })
+	spans := record.SpansByStart(st.Graph, t.ID, after)
+	if req.SpanId != "" {
+		spans = func(yield func(stored.Node, error) bool) { yield(stored.Node{Node: span}, nil) }
 	}
-	if err := fill(ctx, t, reply, all, size, !req.WithoutContent); err != nil {
+	p := &page{ctx: ctx, trace: t, size: size, reply: &pb.Trace{TraceId: t.ID}}
+	if !req.WithoutContent {
+		p.texts = &stored.SpanReader{Read: stored.In(st.Graph)}
+	}
+	if err := p.read(spans, after == nil); err != nil {
 		return nil, err
 	}
-	if n := len(reply.Spans); n < len(all) {
-		reply.NextPageToken = pages.Token(&all[n-1])
+	if p.full {
+		p.reply.NextPageToken = tokens.Token(&p.last)
 	}
-	return reply, nil
+	return p.reply, nil
 }
 
-func comparePlaces(a, b graph.Place) int {
-	return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Position, b.Position))
+// find returns a trace and one of its spans, that with an id unless it is empty. Hex digits may be in either case.
+func find(v stored.View, traceID, spanID string) (record.Trace, *pb.Node, error) {
+	missing := stored.NotFound("trace", "Trace", traceID)
+	for _, id := range slices.Compact([]string{traceID, strings.ToLower(traceID)}) {
+		t := record.Trace{View: v, ID: id}
+		for _, wanted := range slices.Compact([]string{spanID, strings.ToLower(spanID)}) {
+			for n, err := range t.Spans(wanted) {
+				return t, n.Node, err
+			}
+		}
+		for _, err := range t.Spans("") {
+			missing = cmp.Or(err, stored.NotFound("span", "Span", id+"/"+strings.ToValidUTF8(spanID[:min(len(spanID), graph.MaxNameBytes)], "")))
+			break
+		}
+	}
+	return record.Trace{}, nil, missing
 }
 
-// summarize returns a trace without its spans, and their places by start time. spanID, if not empty, selects one span.
-func summarize(t record.Trace, spanID string) (*pb.Trace, []graph.Place, error) {
-	type entry struct {
-		graph.Place
-		sessionID string
-		labels    record.Labels
-		isCall    bool
-	}
-	var entries []entry
-	seen := map[string]bool{} // a span that was sent again while its session was archived is there twice
-	for n, err := range t.Spans(spanID) {
-		if err != nil {
-			return nil, nil, err
-		}
-		if s := stored.Span(n.Node); s != nil && !seen[s.SpanId] {
-			seen[s.SpanId] = true
-			place := graph.Place{Time: s.StartTime.AsTime().UnixNano(), Position: n.Record.Position}
-			entries = append(entries, entry{place, n.SessionId, record.LabelsOf(s.Labels), s.Kind == "llm"})
-		}
-	}
-	slices.SortFunc(entries, func(a, b entry) int { return comparePlaces(a.Place, b.Place) })
-	reply, places, labels := &pb.Trace{TraceId: t.ID}, make([]graph.Place, len(entries)), record.Labels{}
-	for i, e := range entries {
-		places[i], labels = e.Place, labels.Or(e.labels)
-	}
-	if len(entries) > 0 {
-		reply.SessionId = entries[max(0, slices.IndexFunc(entries, func(e entry) bool { return e.isCall }))].sessionID
-	}
-	reply.Environment, reply.Release, reply.Tags = labels.Environment, labels.Release, labels.Tags
-	return reply, places, nil
+// A page builds one reply of GetTrace.
+type page struct {
+	ctx   context.Context
+	trace record.Trace
+	// texts is nil if the spans are returned without their content.
+	texts *stored.SpanReader
+	// size is the page size, 0 for as many as fit. bytes is the size of the reply so far.
+	size, bytes int
+	reply       *pb.Trace
+	// full says that a span did not fit, and last is the place of the one before it.
+	full bool
+	last graph.Place
+	// hasCall says that the session of the reply is that of a call.
+	hasCall bool
 }
 
-// fill adds the first of some spans to a reply: as many as size asks for and as fit, and at least one.
-func fill(ctx context.Context, t record.Trace, reply *pb.Trace, places []graph.Place, size int, withContent bool) error {
-	bytes, most := 0, graph.MaxContextBytes-txn.MaxPageBytes
-	if size > 0 {
-		places, most = places[:min(len(places), size)], txn.MaxPageBytes
-	}
-	for _, place := range places {
-		n, err := stored.Decode(t.View.NodeAt(place.Position))
-		if err != nil {
+// read fills the page. The first page also gets the session and the labels.
+func (p *page) read(spans iter.Seq2[stored.Node, error], isFirst bool) error {
+	count := 0
+	for n, err := range spans {
+		if err == nil && !p.full {
+			err = p.add(n)
+		}
+		if err != nil || p.full && (!isFirst || count >= summarizedSpans) {
 			return err
 		}
-		span, err := present(t, n.Node, withContent)
-		bytes += proto.Size(span) + txn.EntryOverhead
-		if err != nil || bytes > most && len(reply.Spans) > 0 {
-			return err
+		if isFirst {
+			p.summarize(n.Node)
 		}
-		if err := txn.CallOf(ctx).ReserveReply(bytes); err != nil {
-			return err
-		}
-		reply.Spans = append(reply.Spans, span)
+		count++
 	}
 	return nil
 }
 
+func (p *page) summarize(n *pb.Node) {
+	s, r := stored.Span(n), p.reply
+	if r.SessionId == "" || s.Kind == "llm" && !p.hasCall {
+		r.SessionId, p.hasCall = n.SessionId, s.Kind == "llm"
+	}
+	labels := record.Labels{Environment: r.Environment, Release: r.Release, Tags: r.Tags}.Or(record.LabelsOf(s.Labels))
+	r.Environment, r.Release, r.Tags = labels.Environment, labels.Release, labels.Tags
+}
+
+// add adds a span to the reply, or finds the page full. The first span always fits.
+func (p *page) add(n stored.Node) error {
+	most := graph.MaxContextBytes - txn.MaxPageBytes
+	if p.size > 0 {
+		most, p.full = txn.MaxPageBytes, len(p.reply.Spans) == p.size
+	}
+	if p.full {
+		return nil
+	}
+	span, err := p.present(n.Node)
+	p.bytes += proto.Size(span) + txn.EntryOverhead
+	p.full = p.bytes > most && len(p.reply.Spans) > 0
+	if err != nil || p.full {
+		return err
+	}
+	p.reply.Spans = append(p.reply.Spans, span)
+	p.last = graph.Place{Time: span.StartTime.AsTime().UnixNano(), Position: n.Record.Position}
+	return txn.CallOf(p.ctx).ReserveReply(p.bytes)
+}
+
 // present returns a span as callers see it.
-func present(t record.Trace, n *pb.Node, withContent bool) (span *pb.Span, err error) {
+func (p *page) present(n *pb.Node) (span *pb.Span, err error) {
 	s := stored.Span(n)
 	span = &pb.Span{
 		SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, Name: s.Name, Kind: s.Kind, StartTime: s.StartTime, EndTime: s.EndTime, SessionId: n.SessionId,
@@ -150,10 +173,17 @@ func present(t record.Trace, n *pb.Node, withContent bool) (span *pb.Span, err e
 	for _, w := range s.Warnings {
 		span.Warnings = append(span.Warnings, w.Reason+": "+w.Message)
 	}
-	if withContent {
-		span.Input, span.Output, span.Attributes = s.Input, s.Output, attributes(s)
+	if p.texts != nil {
+		text, whole, err := p.texts.Text(n)
+		if err != nil {
+			return nil, err
+		}
+		if !whole {
+			span.Warnings = append(span.Warnings, "incomplete: the span lacks the text that it shares with one that is missing")
+		}
+		span.Input, span.Output, span.Attributes = text.Input, text.Output, attributes(s)
 	}
-	span.NodeIds, span.ResponseId, err = t.NodesOf(s)
+	span.NodeIds, span.ResponseId, err = p.trace.NodesOf(s)
 	return span, err
 }
 
