@@ -57,7 +57,12 @@ func (a *applier) updatePrices(u *logpb.UpdatePrices) error {
 	row.Prices, row.Defaults, row.Currency = table, *cmp.Or(u.Defaults, &row.Defaults), *cmp.Or(u.Currency, &row.Currency)
 	switch {
 	case row.Defaults == "on" && row.Currency != "" && row.Currency != "USD":
-		return graph.Invalidf("defaults", "cannot be on while the currency is %s: the list prices are in USD", row.Currency)
+		field := "defaults"
+		if u.Defaults == nil {
+			field = "currency"
+		}
+		return &graph.Error{Kind: graph.Invalid, Field: field, Reason: "PRICE_CURRENCY", Message: fmt.Sprintf(
+			"%s: the list prices are in USD, and cannot be on with the currency %s", field, row.Currency)}
 	case proto.Size(row) > maxPriceBytes:
 		return &graph.Error{Kind: graph.Exhausted, Reason: "PRICES", Message: fmt.Sprintf("a price table holds at most %d bytes", maxPriceBytes)}
 	}

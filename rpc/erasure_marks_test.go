@@ -86,7 +86,7 @@ func TestSubjectsBeyondTheLimitsAreReported(t *testing.T) {
 		f.rememberAbout(strconv.Itoa(i), "shared/note", "text")
 	}
 	_, err := f.Erase(f.ctx(), eraseUser("257"))
-	wantRefusal(t, err, codes.NotFound, "SUBJECT_MASKED", "2 sessions cannot be matched")
+	wantRefusal(t, err, codes.NotFound, "SUBJECT_MASKED", "2 sessions or memories cannot be matched")
 	if r := f.eraseNow(eraseUser("3")); len(r.Sessions) != 1 || r.Memories != 1 || r.Unmatched != nil {
 		t.Errorf("a subject within the limits: %+v", r)
 	}

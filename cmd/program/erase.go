@@ -299,12 +299,12 @@ func countIfAny(n int64) string {
 	return fmt.Sprint(n)
 }
 
-// unmatchedText is the table field for the sessions that an erasure could not compare with its subject.
+// unmatchedText is the table field for the sessions and memories that an erasure could not compare with its subject.
 func unmatchedText(e *pb.Erasure) string {
 	if e.GetSessionsUnmatched() == 0 {
 		return ""
 	}
-	return fmt.Sprintf("sessions with a masked value for the key %q: %d", e.GetUnmatchedKey(), e.GetSessionsUnmatched())
+	return fmt.Sprintf("sessions or memories with a masked value for the key %q: %d", e.GetUnmatchedKey(), e.GetSessionsUnmatched())
 }
 
 func isSubject(r erasure.Receipt, subject string) bool {

@@ -123,7 +123,11 @@ func reasonAdvice(reason string) string {
 	case "ERASURE_REPLAY":
 		return "try again later, or serve without those receipts: memory-graph cluster jobs off erasure-replay (docs/BACKUP.md)"
 	case "SUBJECT_MASKED":
-		return "list the sessions with: memory-graph session list; erase one with: memory-graph erase session SESSION"
+		return "review them with: memory-graph session list, and: memory-graph memory list; erase a session with: memory-graph erase session SESSION"
+	case "TRACE_WITHOUT_CALL":
+		return "see its spans with: memory-graph trace ID"
+	case "PRICE_CURRENCY":
+		return "for another currency, first run: memory-graph price defaults off; for the list prices: memory-graph price currency USD"
 	case "NODE_REMOVED":
 		return "use another node with --address; this one can be stopped"
 	case "PLUGIN_MISSING", "PLUGIN_NOT_STARTED":
@@ -187,6 +191,15 @@ func advice(s *status.Status) string {
 		}
 		return "the call timed out; raise --timeout, or check the server with: memory-graph health"
 	case codes.NotFound:
+		if isAbout(s, "trace") {
+			return "a trace is kept only once it has an AI span, such as a model call; other spans expire after an hour (docs/OTLP.md)"
+		}
+		if isAbout(s, "span") {
+			return "list the spans of the trace with: memory-graph trace ID"
+		}
+		if isAbout(s, "price") {
+			return "only your own prices can be removed; see them with: memory-graph price list; turn off the list prices with: memory-graph price defaults off"
+		}
 		if isAbout(s, "key") {
 			return "list the keys with: memory-graph key list"
 		}

@@ -63,6 +63,8 @@ func priceSettings(table *pb.PriceTable) string {
 	switch {
 	case date == "": // a server of an earlier release
 		return ""
+	case table.GetDefaultsApply() && table.GetDefaults() == "auto":
+		return "The list prices of " + date + ", in USD, apply until you set a price; keep them with: memory-graph price defaults on\n"
 	case table.GetDefaultsApply():
 		return "The list prices of " + date + ", in USD, apply to every model that you have not priced; see: memory-graph price list --defaults\n"
 	case currency == "":

@@ -66,7 +66,7 @@ func (d *traceDrawer) drawSpan(s *pb.Span, branch, below string, depth int) {
 		d.lines = append(d.lines, d.line(trunk+"error: ", oneLine(s.Error), ""))
 	}
 	for _, warning := range s.Warnings {
-		d.lines = append(d.lines, d.line(trunk+"warning: ", oneLine(warning), ""))
+		d.block(trunk, "warning: ", oneLine(warning)) // whole, because it ends with the remedy
 	}
 	for i, child := range children {
 		fork, further := "├─ ", "│  "

@@ -189,6 +189,9 @@ func unpricedNote(reply *pb.UsageResponse) string {
 		note += "No price for: " + Truncate(oneLine(strings.Join(models, ", ")), 300) + "\n" +
 			"Set one with: memory-graph price set MODEL INPUT_PRICE OUTPUT_PRICE\n"
 	}
+	if len(models) > 0 && reply.GetDefaultPricesDate() == "" && cmp.Or(reply.GetCurrency(), "USD") == "USD" {
+		note += "If the list prices are off, add them with: memory-graph price defaults on\n"
+	}
 	return note
 }
 

@@ -51,14 +51,14 @@ type Unmatched struct {
 	Warning string `json:"warning"`
 }
 
-// NewUnmatched returns the report for a number of sessions and a metadata key.
+// NewUnmatched returns the report for a number of sessions and memories, and a metadata key.
 func NewUnmatched(key string, sessions int64) *Unmatched {
-	count := fmt.Sprintf("%d sessions", sessions)
+	count := fmt.Sprintf("%d sessions or memories", sessions)
 	if sessions == 1 {
-		count = "1 session"
+		count = "1 session or memory"
 	}
 	return &Unmatched{key, sessions, fmt.Sprintf("%s cannot be matched and may belong to the subject: the value of the metadata key %q "+
-		"was masked, or may have been, or was one of too many, and no digest of the original was kept. The count includes memories. "+
+		"was masked, or may have been, or was one of too many, and no digest of the original was kept. "+
 		"Review such records and select them by id", count, key)}
 }
 

@@ -66,7 +66,7 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, key, value string) error {
 	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
 	if matcher.Unmatched > 0 {
 		p.draft.Unmatched = erasure.NewUnmatched(key, matcher.Unmatched)
-		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "no session matches, but "+p.draft.Unmatched.Warning
+		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "nothing matches, but "+p.draft.Unmatched.Warning
 	}
 	if len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted {
 		return refusal
