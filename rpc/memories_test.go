@@ -254,6 +254,16 @@ func TestRecallWithVectors(t *testing.T) {
 	r.checkState() // its vector is gone too
 }
 
+func TestRecallHasASimilarityFloorOfItsOwn(t *testing.T) {
+	const text = "one old dog sleeps under our kitchen table" // 0.35 from "puppy"
+	r := start(t, newFakeEmbedder(t).model("a"), func(c *Config) { c.Embedding.MinRecallSimilarity = 0.3 })
+	r.runEmbedding()
+	r.remember("n/", text)
+	r.awaitVectors("a", 1, 0)
+	r.wantRecalled(&pb.RecallRequest{Q: "puppy"}, "memory: "+text)
+	r.wantMemories(&pb.ListMemoriesRequest{Q: "puppy"})
+}
+
 func TestRecallKeepsItsBudget(t *testing.T) {
 	r := start(t)
 	for i := range 30 {

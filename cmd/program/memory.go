@@ -89,7 +89,7 @@ a value that the namespace has already is not stored again.`,
 			f.StringVar(&req.Supersedes, "supersedes", "", "id of the memory that it corrects")
 			f.StringVar(&expires, "expires", "", "lifetime such as 12h or 90d, or a time (default: never)")
 			f.BoolVar(&ifAbsent, "if-absent", false, "fail if the key exists")
-			f.BoolFunc("pinned", "recall it for every query; without the flag, a memory that is replaced stays as it was", func(text string) error {
+			f.BoolFunc("pinned", "recall it for every query; if not given, a replaced memory keeps its setting", func(text string) error {
 				pinned, err := strconv.ParseBool(text)
 				req.Pinned = &pinned
 				return err

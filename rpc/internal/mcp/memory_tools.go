@@ -150,7 +150,9 @@ func (c *Client) listMemories(ctx context.Context, in listInput) (memoryPage, er
 	share := replyBytes/max(len(page.GetMemories()), 1) - framingBytes
 	out := memoryPage{Memories: []listedMemory{}, NextPageToken: page.GetNextPageToken(), Warnings: page.GetWarnings()}
 	for _, m := range page.GetMemories() {
-		listed := listedMemory{ID: m.Id, Kind: kindOf(m.Namespace), Time: timeOf(m.UpdatedAt), Text: clip(m.Text+m.Json, share), Pinned: m.Pinned}
+		listed := listedMemory{
+			ID: m.Id, Kind: kindOf(m.Namespace), Time: timeOf(m.UpdatedAt), Text: clip(m.Text+m.Json, share), Pinned: m.Pinned,
+		}
 		if m.Key != m.Id {
 			listed.Key = clip(m.Key, labelBytes)
 		}

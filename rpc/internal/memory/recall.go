@@ -102,7 +102,8 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	}
 	accept := search.Both(r.Narrow, func(n *pb.Node) bool { return r.inScope(n, filter) })
 	wanted := min(3*limit, maxItems) // some will be irrelevant, repeated or too long
-	hits, err := r.Search(&pb.SearchRequest{Types: []pb.NodeType{Type}, Limit: wanted}, search.Options{Memories: scope, Question: r.Question, Accept: accept})
+	options := search.Options{Memories: scope, Question: r.Question, Accept: accept}
+	hits, err := r.Search(&pb.SearchRequest{Types: []pb.NodeType{Type}, Limit: wanted}, options)
 	if err != nil {
 		return nil, err
 	}
@@ -148,12 +149,12 @@ func (r *Recaller) inScope(n *pb.Node, f search.MemoryFilter) bool {
 
 // addPinned adds the scope's pinned memories: the relevant ones, and then the others, newest first. It reports whether the
 // block has them all, whole.
-func (r *Recaller) addPinned(b *block, relevant []candidate, scope *search.Memories, accept func(*pb.Node) bool) (complete bool, err error) {
+func (r *Recaller) addPinned(b *block, relevant []candidate, scope *search.Memories, accept func(*pb.Node) bool) (bool, error) {
 	pinned, err := scope.Pinned()
 	if err != nil {
 		return false, err
 	}
-	complete = true
+	complete := true
 	for _, c := range relevant {
 		if c.Pinned && !b.add(c, b.left) {
 			complete = false
@@ -226,7 +227,8 @@ func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.Search
 		}
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
-	hits, err := r.Search(&pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, Limit: limit}, search.Options{Accept: search.Both(r.Narrow, accept)})
+	options := search.Options{Accept: search.Both(r.Narrow, accept)}
+	hits, err := r.Search(&pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, Limit: limit}, options)
 	return hits, cmp.Or(err, failed)
 }
 
@@ -288,7 +290,9 @@ func (r *Recaller) memoryItem(n *pb.Node) *pb.RecalledItem {
 
 func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err error) {
 	n := hit.Node
-	c = candidate{&pb.RecalledItem{Id: n.Id, Kind: "assistant", Text: textOf(n), SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n))}, hit.Snippet}
+	c = candidate{&pb.RecalledItem{
+		Id: n.Id, Kind: "assistant", Text: textOf(n), SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n)),
+	}, hit.Snippet}
 	if n.GetPrompt() != nil {
 		c.Kind = "user"
 		if c.Text, err = r.ownText(n, at); err != nil {

@@ -48,7 +48,8 @@ var generalWords = sync.OnceValue(func() map[term]bool {
 })
 
 // articles are the most frequent of the function words that are also English words, names or abbreviations.
-var articles = strings.Fields("au aux com con da das de del dem den des di die du el em en er es et il im je la las le les los ne par per se sur un van")
+var articles = strings.Fields(`au aux com con da das de del dem den des di die du el em en er es et il im je la las le les
+	los ne par per se sur un van`)
 
 // contentWords returns those of a text in their order, with repetitions.
 func (a *analyzer) contentWords(q *query) (all []contentWord) {
