@@ -46,7 +46,8 @@ func (c conversation) load(b *testing.B, s *server) map[string]string {
 		p := &pb.PromptNode{SessionId: session, Content: t.Text, Timestamp: timestamppb.New(at)}
 		n := &pb.Node{NodeData: &pb.Node_Prompt{Prompt: p}}
 		if t.Assistant {
-			n.NodeData = &pb.Node_Response{Response: &pb.ResponseNode{PromptId: prompt, Content: t.Text, Timestamp: p.Timestamp}}
+			r := &pb.ResponseNode{PromptId: prompt, Content: t.Text, Timestamp: p.Timestamp, TokenUsage: &pb.TokenUsage{}}
+			n.NodeData = &pb.Node_Response{Response: r}
 		} else if t.Speaker != "" {
 			p.Metadata = &pb.PromptMetadata{Custom: map[string]string{"name": t.Speaker}}
 		}
