@@ -71,6 +71,7 @@ func TestFragmentsPrefixesAndFormsAreFound(t *testing.T) {
 		"0196fd1e-4":    {"run [0196fd1e-4a2b-7c3d-8e4f-0123456789ab]"},
 		"9xYzAb3*":      {"reply chatcmpl-[9xYzAb3dEf7gH1jK]"},
 		"runni*":        {"he is [running]"},
+		"running*":      {"he is [running]"},
 		"REFUN*":        {"[refunded]"},
 		"ref* -refun*":  {"[refuse]"},
 		"**refun**":     nil,

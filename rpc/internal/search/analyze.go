@@ -277,6 +277,23 @@ func isASCII(s string) bool {
 	return true
 }
 
+// byteTraits replaces branches, which the CPU mispredicts in ids and base64. letter and digit are 0 or 1.
+var byteTraits = func() (table [256]struct {
+	lower, letter, digit byte
+	joins                bool
+}) {
+	for i := range table {
+		b, t := byte(i), &table[i]
+		t.lower, t.joins = b, strings.IndexByte("_-.@", b) >= 0
+		if (b|0x20)-'a' < 26 {
+			t.lower, t.letter = b|0x20, 1
+		} else if isDigit(b) {
+			t.digit = 1
+		}
+	}
+	return table
+}()
+
 func isDigit(b byte) bool { return b-'0' < 10 }
 
 // fold removes case, width and accents. It drops the separators of an identifier, so get_weather is getWeather, except
@@ -287,12 +304,8 @@ func (a *analyzer) fold(word string) []byte {
 	}
 	a.folded = a.folded[:0]
 	for i := range len(word) {
-		b := word[i]
-		if b-'A' < 26 {
-			b += 'a' - 'A'
-		}
-		separates := b == '_' || b == '-' || b == '.' || b == '@'
-		if !separates || i > 0 && i+1 < len(word) && isDigit(word[i-1]) && isDigit(word[i+1]) {
+		b := byteTraits[word[i]].lower
+		if !byteTraits[b].joins || i > 0 && i+1 < len(word) && isDigit(word[i-1]) && isDigit(word[i+1]) {
 			a.folded = append(a.folded, b)
 		}
 	}
@@ -303,11 +316,7 @@ func (a *analyzer) fold(word string) []byte {
 func (a *analyzer) termOf(word string) (term, traits) {
 	folded, letters, digits := a.fold(word), 0, 0
 	for _, b := range folded {
-		if b-'a' < 26 {
-			letters++
-		} else if isDigit(b) {
-			digits++
-		}
+		letters, digits = letters+int(byteTraits[b].letter), digits+int(byteTraits[b].digit)
 	}
 	switch {
 	case digits > 0 && digits < len(word):
@@ -342,12 +351,12 @@ func (a *analyzer) allTerms(text string, emit func(token)) {
 		if t.span > 2 || t.traits&mixedTrait != 0 && t.end > joinedUntil {
 			a.fragments(text, t, emit)
 		}
+		if t.end > joinedUntil {
+			d.add(text, t)
+		}
 		if t.span > 0 {
 			joinedUntil = t.end
 			return
-		}
-		if t.end > joinedUntil {
-			d.add(text, t)
 		}
 		if step := pathTerm(text, before, t); step != 0 {
 			emit(token{term: step, start: before.start, end: t.end, span: extraSpan})

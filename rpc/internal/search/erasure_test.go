@@ -31,9 +31,14 @@ func TestNoTermOfAnErasedTextIsInAnyFile(t *testing.T) {
 	hits := func(q string) int {
 		return len(must(search.Search(ctx, &pb.SearchRequest{Q: q, MatchesOnly: true})).Hits)
 	}
+	const title = "Rechnungen für W2378156 und kunden/quokka" // has a stem, a fragment and a step of a path
 	var last *pb.PromptNode
 	for _, user := range []string{"other", "erasedperson"} {
-		session := must(graph.CreateSession(ctx, &pb.CreateSessionRequest{Metadata: map[string]string{"user": user}}))
+		metadata := map[string]string{"user": user}
+		if user != "other" {
+			metadata["title"] = title
+		}
+		session := must(graph.CreateSession(ctx, &pb.CreateSessionRequest{Metadata: metadata}))
 		for range 4 { // each search makes a segment, and they merge
 			last = must(graph.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: session.Id, Content: "shared " + user + "word"}))
 			hits("shared")
@@ -50,6 +55,9 @@ func TestNoTermOfAnErasedTextIsInAnyFile(t *testing.T) {
 	for _, t := range []term{a.name("erasedpersonword"), label("metadata", "user", "erasedperson"), a.name("Quokkaspeaker")} {
 		canaries = append(canaries, string(binary.BigEndian.AppendUint64(nil, uint64(t))[:termBytes]))
 	}
+	a.allTerms(title, func(t token) {
+		canaries = append(canaries, string(binary.BigEndian.AppendUint64(nil, uint64(t.term))[:termBytes]))
+	})
 	found := must(remains.Find(ctx, node.DataDir(), canaries))
 	if len(found) != len(canaries) {
 		t.Fatalf("before the erasure the files have %q, want every canary", found)

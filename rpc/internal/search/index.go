@@ -249,34 +249,43 @@ func (w *writer) add(created []*store.NodeVersion) error {
 // sortOccurrences sorts by term, and keeps the order of documents. A radix sort of the high bits reads memory in order,
 // where a hash table of the terms would miss the CPU's cache for most tokens.
 func (w *writer) sortOccurrences() {
-	const digitBits, sortedBits = 8, 24
+	const sortedBits, fewOccurrences = 24, 48
 	w.spare = slices.Grow(w.spare[:0], len(w.occurrences))[:len(w.occurrences)]
-	for shift := 64 - sortedBits; shift < 64; shift += digitBits {
-		var next [1 << digitBits]int
-		for _, o := range w.occurrences {
+	w.occurrences, w.spare = radixSort(w.occurrences, w.spare, 64-sortedBits, 64)
+	for rest := w.occurrences; len(rest) > 0; {
+		n, mixed := 1, false
+		for ; n < len(rest) && (rest[n].term^rest[0].term)>>(64-sortedBits) == 0; n++ {
+			mixed = mixed || rest[n].term != rest[0].term
+		}
+		if mixed && n > fewOccurrences { // words with one beginning
+			sorted, _ := radixSort(rest[:n], w.spare[:n], 64-8*termBytes, 64-sortedBits)
+			copy(rest, sorted)
+		} else if mixed {
+			slices.SortStableFunc(rest[:n], func(a, b occurrence) int { return cmp.Compare(a.term, b.term) })
+		}
+		rest = rest[n:]
+	}
+}
+
+// radixSort sorts stably by the bits [from, to) of the terms. It returns the two buffers, the sorted one first.
+func radixSort(sorted, spare []occurrence, from, to int) (_, _ []occurrence) {
+	for shift := from; shift < to; shift += 8 {
+		var next [256]int
+		for _, o := range sorted {
 			next[byte(o.term>>shift)]++
 		}
 		start := 0
 		for digit, count := range next {
 			next[digit], start = start, start+count
 		}
-		for _, o := range w.occurrences {
+		for _, o := range sorted {
 			digit := byte(o.term >> shift)
-			w.spare[next[digit]] = o
+			spare[next[digit]] = o
 			next[digit]++
 		}
-		w.occurrences, w.spare = w.spare, w.occurrences
+		sorted, spare = spare, sorted
 	}
-	for rest := w.occurrences; len(rest) > 0; {
-		n, mixed := 1, false
-		for ; n < len(rest) && (rest[n].term^rest[0].term)>>(64-sortedBits) == 0; n++ {
-			mixed = mixed || rest[n].term != rest[0].term
-		}
-		if mixed {
-			slices.SortFunc(rest[:n], func(a, b occurrence) int { return cmp.Or(cmp.Compare(a.term, b.term), int(a.doc-b.doc)) })
-		}
-		rest = rest[n:]
-	}
+	return sorted, spare
 }
 
 // invert turns sorted occurrences into encoded lists.

@@ -45,7 +45,7 @@ var languages = []language{
 	{"de", nil, snowball(german.Stem)}, {"nl", nil, snowball(dutch.Stem)}, {"fr", nil, snowball(french.Stem)},
 	{"es", nil, snowball(spanish.Stem)}, {"pt", nil, snowball(portuguese.Stem)}, {"it", nil, snowball(italian.Stem)},
 	{"sv", nil, snowball(swedish.Stem)}, {"da", nil, snowball(danish.Stem)}, {"no", nil, snowball(norwegian.Stem)},
-	{"fi", nil, snowball(finnish.Stem)}, {"hu", nil, snowball(hungarian.Stem)}, {"ro", nil, snowball(romanian.Stem)},
+	{"fi", nil, snowball(finnish.Stem)}, {"hu", nil, snowball(hungarian.Stem)}, {"ro", nil, stemRomanian},
 	{"tr", nil, snowball(turkish.Stem)},
 	{"pl", nil, affixes("", "ami ach ego emu ych ich ymi owi iem iom ow om em ej ym ie ia iu a e i o u y", 1)},
 	{"cs", nil, affixes("", "ami ach ich ych ech eho emu ymi ovi ove ou em um am ym a e i o u y", 1)},
@@ -73,6 +73,7 @@ const (
 const (
 	guessedLanguages = 7
 	maxGuessedWords  = 12
+	maxFunctionWord  = len("themselves")
 	// A shorter stem than minStem characters is not used. A guessed one must be longer, or "care" would find "cars".
 	minStem        = 3
 	minGuessedStem = 5
@@ -89,7 +90,11 @@ func snowball(stem func(*snowballstem.Env) bool) func(string) string {
 // stemCyrillic is the Russian stemmer. With these letters replaced it also removes most Ukrainian endings.
 func stemCyrillic(word string) string { return snowball(russian.Stem)(russianLetters.Replace(word)) }
 
+// stemRomanian accepts the comma below of today's spelling. This version of the stemmer knows only the cedilla.
+func stemRomanian(word string) string { return snowball(romanian.Stem)(cedillas.Replace(word)) }
+
 var (
+	cedillas       = strings.NewReplacer("ș", "ş", "ț", "ţ")
 	russianLetters = strings.NewReplacer("ё", "е", "ів", "ов", "і", "и", "ї", "и", "є", "е", "\u0301", "")
 	finalLetters   = strings.NewReplacer("ך", "כ", "ם", "מ", "ן", "נ", "ף", "פ", "ץ", "צ")
 )
@@ -162,10 +167,13 @@ func IsFunctionWord(word string) bool { return functionTraits(word)&(stopTrait|f
 
 // functionTraits returns the traits that say whether a word is a function word, and of which kind of language.
 func functionTraits(word string) traits {
+	if len(word) > maxFunctionWord && isASCII(word) {
+		return 0
+	}
 	word = spelling(word)
 	set := functionWords()[word]
 	first, size := utf8.DecodeRuneInString(word)
-	if unicode.Is(unicode.Han, first) && len(word) == 2*size {
+	if size > 1 && len(word) == 2*size && unicode.Is(unicode.Han, first) {
 		set |= functionWords()[word[:size]] & functionWords()[word[size:]]
 	}
 	switch {
@@ -196,13 +204,18 @@ type detector struct {
 	// those that are function words of each other language and not of English.
 	words, english int
 	counts         [32]int
+	// codes counts the identifiers and the words with digits.
+	codes int
 	// otherScript is set if a word of another script has a stemmer.
 	otherScript bool
 }
 
-// add counts a word that is not part of an identifier.
+// add counts an identifier, or a word that is not part of one.
 func (d *detector) add(text string, t token) {
 	switch {
+	case t.character:
+	case t.span > 0 || t.traits&mixedTrait != 0:
+		d.codes++
 	case t.traits&scriptTrait != 0:
 		d.otherScript = true
 	case t.traits&latinTrait != 0:
@@ -234,10 +247,10 @@ func (d *detector) languages(minWords int) (set languageSet) {
 }
 
 // stemming returns the languages in which the Latin words of a text are stemmed. One function word may be chance, so a
-// short text is then also stemmed by guess, unless it is JSON.
+// short text is then also stemmed by guess, unless it is JSON or mostly codes.
 func (d *detector) stemming(text string) languageSet {
 	set := d.languages(1)
-	if d.words > 0 && d.words <= maxGuessedWords && d.english == 0 && d.languages(2) == 0 && text[0] != '{' {
+	if d.words > d.codes && d.words <= maxGuessedWords && d.english == 0 && d.languages(2) == 0 && text[0] != '{' {
 		set |= guessed
 	}
 	return set

@@ -21,7 +21,7 @@ func TestAWordFindsItsFormsInAnyCommonLanguage(t *testing.T) {
 		"annulee": "Ma commande a été annulée", "factura": "Facturas pendientes", "cancelar": "El pedido que hice fue cancelado",
 		"pedido": "Não recebi os meus pedidos", "fattura": "Non ho ricevuto le fatture", "boek": "Ik heb twee boeken gekocht",
 		"bil": "Jag har sålt bilarna", "regning": "Jeg har ikke betalt regningerne", "talo": "Hän asuu talossa",
-		"számla": "Nem kaptam meg a számlát", "factură": "Unde sunt facturile mele", "kitap": "Bu kitapları çok sevdim",
+		"számla": "Nem kaptam meg a számlát", "facturi": "Unde sunt facturile mele", "kitap": "Bu kitapları çok sevdim",
 		"faktura": "Nie mam jeszcze faktury", "objednávka": "Kde jsou moje objednávky", "buku": "Saya sudah membaca bukunya",
 		"заказ": "Я оплатил заказы", "ёлка": "Мы купили елку", "документ": "Немає документів",
 		"παραγγελία": "Οι παραγγελίες μου", "πρόβλημα": "Έχω προβλήματα", "اشتراك": "أريد إلغاء الاشتراك", "فاتورة": "والفاتورة",

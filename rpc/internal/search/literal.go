@@ -20,6 +20,8 @@ const (
 	maxExactReads = 256
 	// minDigits is the length from which the digits within a word are a term.
 	minDigits = 3
+	// An identifier with more than maxAlternations is a hash or base64, and has no fragments.
+	maxAlternations = 4
 )
 
 // fragments emits the pieces of an identifier that are neither the whole nor a part: get_weather in self.get_weather,
@@ -29,6 +31,9 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 		if end-start < of.end-of.start {
 			emit(token{term: a.token(text, start, end).term, start: start, end: end, span: extraSpan})
 		}
+	}
+	if alternations(text[of.start:of.end]) > maxAlternations {
+		return
 	}
 	for start, i, joined := of.start, of.start, false; of.span > 2 && i <= of.end; i++ {
 		if i < of.end && text[i] != '.' && text[i] != '@' {
@@ -40,7 +45,7 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 		}
 		start, joined = i+1, false
 	}
-	if of.traits&mixedTrait == 0 || of.end-of.start > maxIdentifier || alternations(text[of.start:of.end]) > 4 {
+	if of.traits&mixedTrait == 0 || of.end-of.start > maxIdentifier {
 		return
 	}
 	isLetter := func(i int) bool { return i >= of.start && i < of.end && (text[i]|0x20)-'a' < 26 }
@@ -66,12 +71,11 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 	}
 }
 
-// alternations counts the places where a letter meets a digit. A hash has many, and its runs of digits mean nothing.
+// alternations counts the places where a letter meets a digit.
 func alternations(word string) (n int) {
 	for i := 1; i < len(word); i++ {
-		if isDigit(word[i]) && (word[i-1]|0x20)-'a' < 26 || isDigit(word[i-1]) && (word[i]|0x20)-'a' < 26 {
-			n++
-		}
+		before, at := byteTraits[word[i-1]], byteTraits[word[i]]
+		n += int(before.letter&at.digit | before.digit&at.letter)
 	}
 	return n
 }
@@ -101,7 +105,7 @@ func (q *query) addLiteral(a *analyzer, words phrase) {
 		words = words[:n-1]
 	}
 	text := q.text[words[0].start:words[len(words)-1].end]
-	if len(q.literals) == maxWords || len(text) > maxLiteralBytes || strings.ContainsAny(text, " \t\n") {
+	if len(text) > maxLiteralBytes || strings.ContainsAny(text, " \t\n") {
 		return
 	}
 	l, parts, before := literal{text: lowerASCII(text), words: words}, 0, token{}
@@ -124,9 +128,7 @@ func (q *query) addLiteral(a *analyzer, words phrase) {
 func lowerASCII(text string) string {
 	b := []byte(text)
 	for i, c := range b {
-		if c-'A' < 26 {
-			b[i] += 'a' - 'A'
-		}
+		b[i] = byteTraits[c].lower
 	}
 	return string(b)
 }
@@ -155,7 +157,7 @@ func (l literal) index(text string) int {
 }
 
 func (l literal) in(fields []field) bool {
-	return slices.ContainsFunc(fields, func(f field) bool { return l.index(lowerASCII(f.text)) >= 0 })
+	return slices.ContainsFunc(fields, func(f field) bool { return l.index(f.text) >= 0 || l.index(lowerASCII(f.text)) >= 0 })
 }
 
 // postingsOfLiteral returns the documents that may have a literal.

@@ -37,7 +37,7 @@ func (s *searcher) prepareByTime() (pool map[ref]*candidate, scale float64, err 
 	}
 	pool = map[ref]*candidate{}
 	for _, r := range refs {
-		c := &candidate{signals: map[string]float64{}, signaled: true}
+		c := &candidate{signaled: true}
 		if c.document, err = s.document(r); err != nil {
 			return nil, 0, err
 		}

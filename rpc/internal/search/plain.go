@@ -36,9 +36,12 @@ func withoutTerminalCodes(text, lead string) string {
 			break
 		}
 		at += i
-		code := terminalCode.FindString(text[at:min(len(text), at+2048)])
+		code, rest := "", strings.TrimLeft(text[at:], lead)
+		if rest != "" && strings.IndexByte("[](ux0", rest[0]) >= 0 { // most backslashes need no further look
+			code = terminalCode.FindString(text[at:min(len(text), at+2048)])
+		}
 		if code == "" {
-			at = len(text) - len(strings.TrimLeft(text[at:], lead))
+			at = len(text) - len(rest)
 			continue
 		}
 		out.WriteString(text[copied:at])
@@ -62,28 +65,33 @@ func unescapeStrings(text string, depth int) string {
 	}
 	var out strings.Builder
 	out.Grow(len(text))
-	opens := true // whether a quote here would begin a literal
-	for i := 0; i < len(text); {
+	copied := 0
+	for i := 0; i < len(text); i++ {
 		switch b := text[i]; {
-		case (b == '"' || b == '\'') && (opens || b == '\'' && i > 0 && text[i-1] == 'b' && (i == 1 || text[i-2]-'a' >= 26)):
+		case (b == '"' || b == '\'') && opensLiteral(text[:i]):
 			end := literalEnd(text, i)
-			out.WriteByte(b)
-			out.WriteString(unescapeStrings(unescape(text[i+1:end]), depth-1))
-			i, opens = end, false
-			if i < len(text) && text[i] == b {
-				out.WriteByte(b)
-				i++
+			if literal := text[i+1 : end]; strings.Contains(literal, `\`) {
+				out.WriteString(text[copied : i+1])
+				out.WriteString(unescapeStrings(unescape(literal), depth-1))
+				copied = end
 			}
-		case strings.HasPrefix(text[i:], `\u`):
-			r, size := unicodeEscape(text[i:])
-			out.WriteRune(r)
-			i, opens = i+size, false
-		default:
-			out.WriteByte(b)
-			i, opens = i+1, strings.IndexByte("{[(,:=\n", b) >= 0 || opens && (b == ' ' || b == '\t')
+			i = end
+		case b == '\\':
+			if r, size := unicodeEscape(text[i:]); size > 1 {
+				out.WriteString(text[copied:i])
+				out.WriteRune(r)
+				copied, i = i+size, i+size-1
+			}
 		}
 	}
+	out.WriteString(text[copied:])
 	return out.String()
+}
+
+// opensLiteral reports whether a quote after a text begins a literal, and is no apostrophe or quotation in prose.
+func opensLiteral(before string) bool {
+	before = strings.TrimRight(strings.TrimSuffix(before, "b"), " \t") // b marks Python's bytes
+	return before == "" || strings.IndexByte("{[(,:=\n", before[len(before)-1]) >= 0
 }
 
 // literalEnd returns the position of the quote that closes the one at start, or else the end of the line.
@@ -107,8 +115,10 @@ func unescape(literal string) string {
 	}
 	out := append(make([]byte, 0, len(literal)), literal[:first]...)
 	for rest := literal[first:]; rest != ""; {
-		if rest[0] != '\\' || len(rest) == 1 {
-			out, rest = append(out, rest[0]), rest[1:]
+		if n := strings.IndexByte(rest, '\\'); n > 0 {
+			out, rest = append(out, rest[:n]...), rest[n:]
+		} else if n < 0 || len(rest) == 1 {
+			out, rest = append(out, rest...), ""
 		} else if i := strings.IndexByte(`ntrbf"'/\`, rest[1]); i >= 0 {
 			out, rest = append(out, "\n\t\r\b\f\"'/\\"[i]), rest[2:]
 		} else if r, size := unicodeEscape(rest); size > 1 {

@@ -21,8 +21,8 @@ const (
 type prefix struct {
 	// written is the word of the query, and folded the same as analyzer.fold returns it.
 	written, folded string
-	// fallback is set if the prefix counts only when no node has the word itself.
-	fallback bool
+	// starred is set if only the beginning counts, and fallback if it counts only when no node has the word itself.
+	starred, fallback bool
 }
 
 func isHex(word string) bool {
@@ -49,7 +49,7 @@ func (a *analyzer) prefixOf(q *query, w word) *prefix {
 	if w.character || len(written) > maxIdentifier || !starred && !looksLikeID(written) {
 		return nil
 	}
-	p := &prefix{written: written, folded: string(a.fold(written))}
+	p := &prefix{written: written, folded: string(a.fold(written)), starred: starred}
 	if utf8.RuneCountInString(p.folded) < minPrefix {
 		q.shortPrefix = true
 		return nil
@@ -162,7 +162,7 @@ func (s *searcher) postingsWithPrefix(w word) ([]*postings, error) {
 		return either, err
 	}
 	longer, err := s.postingsOfPrefix(w.prefix)
-	if err != nil || longer.docs == 0 {
+	if err != nil || longer.docs == 0 && !w.prefix.starred {
 		return either, err
 	}
 	if !slices.Contains(s.prefixes, w.prefix) {

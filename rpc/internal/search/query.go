@@ -53,6 +53,9 @@ type query struct {
 // maxPhraseWords bounds the part of a phrase that is compared, and so the work for each token of a text.
 const maxPhraseWords = 64
 
+// maxExamined bounds the words of a query that may be literals or prefixes, or have stems in other languages.
+const maxExamined = 256
+
 const quotes = `"“”„`
 
 func (a *analyzer) parse(text string) *query {
@@ -86,14 +89,16 @@ func (a *analyzer) parse(text string) *query {
 			}
 			q.excluded = append(q.excluded, sequence)
 		default:
-			for i := 0; i < len(words) && !quoted && prefixes < maxPrefixes; i++ {
+			for i := 0; i < len(words) && !quoted && prefixes < maxPrefixes && clauses < maxExamined; i++ {
 				words[i].prefix = a.prefixOf(q, words[i])
 				if words[i].prefix != nil {
 					words[i].stop, prefixes = false, prefixes+1
 				}
 			}
 			q.add(words, sequence, quoted && !q.asks)
-			q.addLiteral(a, sequence)
+			if clauses < maxExamined {
+				q.addLiteral(a, sequence)
+			}
 			clauses++
 			a.tokens(text[start:end], func(t token) {
 				t.start, t.end = t.start+start, t.end+start
@@ -117,12 +122,10 @@ func (a *analyzer) selectWords(q *query) {
 	if slices.ContainsFunc(q.words, func(w word) bool { return !w.stop }) {
 		q.words = slices.DeleteFunc(q.words, func(w word) bool { return w.stop })
 	}
-	seen := map[term]bool{}
-	for i := 0; i < len(q.words) && len(seen) < maxWords; i++ {
-		if w := &q.words[i]; w.span == 0 {
+	for i := range min(len(q.words), maxExamined) {
+		if w := &q.words[i]; w.span == 0 && w.prefix == nil {
 			w.stems = a.stems(nil, q.text[w.start:w.end], w.traits, ^languageSet(0))
 		}
-		seen[q.words[i].term] = true
 	}
 }
 

@@ -27,8 +27,10 @@ var neighborWeights = [...]float64{0.25, 0.5, 1, 0.25, 0.125}
 const neighborWords = 40
 
 const (
-	// seeds is how many of the best matches by words are ranked with the graph.
-	seeds = 64
+	// seeds is how many of the best matches by words are ranked with the graph. Reading their sessions is most of the
+	// cost of a search.
+	seeds      = 48
+	datedSeeds = 32
 	// A session of up to maxWholeSession nodes is scored as a whole; of a longer one, window turns on each side of a seed.
 	maxWholeSession = 256
 	window          = 16
@@ -112,7 +114,6 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 	}
 	scale = max(scale, math.SmallestNonzeroFloat64)
 	for _, c := range pool {
-		c.signals = map[string]float64{}
 		for i, signal := range signals {
 			c.add(signal.Name, signal.Weight*extra[i].Matches[c.position])
 		}
@@ -141,6 +142,9 @@ func (s *searcher) rank(best []match, signals []Signal) (pool map[ref]*candidate
 // add ignores a share that is negative or not a number.
 func (c *candidate) add(signal string, share float64) {
 	if share > 0 {
+		if c.signals == nil {
+			c.signals = map[string]float64{}
+		}
 		c.signals[signal] = share
 		c.score += share
 	}
@@ -161,7 +165,7 @@ func (s *searcher) addSpeaker(c *candidate) error {
 // may not rank among the seeds: those of the signals, and the best matches at the dates that the query names.
 func (s *searcher) furtherCandidates(dates []date, signals []Signal) (scores []Scores, refs []ref, err error) {
 	if len(dates) > 0 {
-		dated, err := s.top(seeds/2, func(d document) bool { return dateMatch(dates, d.time) > 0 })
+		dated, err := s.top(datedSeeds, func(d document) bool { return dateMatch(dates, d.time) > 0 })
 		if err != nil {
 			return nil, nil, err
 		}

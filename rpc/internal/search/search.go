@@ -36,8 +36,8 @@ type Options struct {
 	Effort *Effort
 }
 
-// maxCandidates bounds the matches that one search considers, and so the nodes that it reads to check phrases.
-const maxCandidates = 32768
+// A search retrieves firstRound matches, and eight times as many as long as it needs more, up to maxCandidates.
+const firstRound, maxCandidates = 64, 32768
 
 // hitsPerSession bounds the hits of a session in a grouped reply.
 const hitsPerSession = 3
@@ -130,10 +130,10 @@ func (s *searcher) eachResult(visit func(*candidate) error, enough func() bool) 
 		signals = append(slices.Clip(signals), s.exactSignal())
 	}
 	visited := 0
-	for k := seeds; k <= maxCandidates && !enough(); k *= 8 {
+	for k := firstRound; k <= maxCandidates && !enough(); k *= 8 {
 		best, err := next(k)
 		if err == nil && pool == nil {
-			pool, scale, err = s.rank(best, signals)
+			pool, scale, err = s.rank(best[:min(len(best), seeds)], signals)
 		}
 		if err != nil {
 			return false, err

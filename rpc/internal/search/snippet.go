@@ -44,9 +44,16 @@ func (s *searcher) highlightsOf(text string) (all []highlight) {
 			prefixes = append(prefixes, p)
 		}
 	}
+	var possible [1 << 10]bool // saves most look-ups in the map
+	slot := func(t term) int { return int(t>>8) % len(possible) }
+	for t := range byTerm {
+		possible[slot(t)] = true
+	}
 	s.analyzer.allTerms(text, func(t token) {
-		if h, ok := byTerm[t.term]; ok && (!t.stop || s.query.words[0].stop) {
-			all = append(all, highlight{t.start, t.end, h.id, h.weight})
+		if possible[slot(t.term)] && (!t.stop || s.query.words[0].stop) {
+			if h, ok := byTerm[t.term]; ok {
+				all = append(all, highlight{t.start, t.end, h.id, h.weight})
+			}
 		}
 		for _, p := range prefixes {
 			if end := p.prefix.end(s.analyzer, text, t); end > 0 {

@@ -4,6 +4,7 @@ package search
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -81,12 +82,18 @@ func (s *searcher) confirms(c *candidate, fields []field) bool {
 	if len(s.prefixes) == 0 || c.signals["words"] == 0 {
 		return true
 	}
-	terms := map[term]bool{}
-	for _, f := range fields {
-		s.analyzer.allTerms(f.text, func(t token) { terms[t.term] = true })
-	}
+	terms := sync.OnceValue(func() map[term]bool {
+		all := map[term]bool{}
+		for _, f := range fields {
+			s.analyzer.allTerms(f.text, func(t token) { all[t.term] = true })
+		}
+		return all
+	})
 	has := func(w word) bool {
-		return w.in(terms) || slices.Contains(s.prefixes, w.prefix) && w.prefix.in(s.analyzer, fields)
+		if !slices.Contains(s.prefixes, w.prefix) {
+			return w.in(terms())
+		}
+		return w.prefix.in(s.analyzer, fields) || !w.prefix.starred && w.in(terms())
 	}
 	if byTime(s.request.OrderBy) {
 		return !slices.ContainsFunc(s.query.words, func(w word) bool { return slices.Contains(s.prefixes, w.prefix) && !has(w) })
