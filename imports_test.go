@@ -113,7 +113,7 @@ var layers = []layer{
 	{dir: "rpc/internal/search", dirs: feature("rpc/internal/record"), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/usage", dirs: feature(), modules: []string{protobuf}},
 	{dir: "rpc/internal/rawjson"},
-	{dir: "rpc/internal/memory", dirs: feature("rpc/internal/rawjson", "rpc/internal/search"), modules: []string{protobuf}},
+	{dir: "rpc/internal/memory", dirs: feature("rpc/internal/rawjson", "rpc/internal/record", "rpc/internal/search"), modules: []string{protobuf}},
 	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}, modules: []string{xtext}},
 	{dir: "rpc/internal/record", dirs: feature("rpc/internal/message", "rpc/internal/rawjson"), modules: []string{protobuf}},
 	{dir: "rpc/internal/otlp", dirs: feature("rpc/internal/record", "rpc/internal/message", "rpc/internal/rawjson"), modules: []string{protobuf, otelProto}},
