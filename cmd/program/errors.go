@@ -168,6 +168,12 @@ func reasonAdvice(reason string) string {
 		return "give the command a key with --encryption-key-file (docs/ENCRYPTION.md)"
 	case "REGISTRY_UNAVAILABLE":
 		return "the server cannot reach its registry; see: memory-graph registry status"
+	case "EXTRACTION_OFF", "EXTRACTION_UNAVAILABLE", "EXTRACTION_BUDGET":
+		return "check the server's --extraction flags (docs/EXTRACTION.md)"
+	case "EXTRACTION_FAILED":
+		return "see what the model was sent and answered with: memory-graph context CALL_ID"
+	case "EXTRACTION_IN_PROGRESS":
+		return "repeat the command later; it reads only what is left"
 	case "NO_LEADER":
 		return "check the voters with: memory-graph cluster health"
 	}

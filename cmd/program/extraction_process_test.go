@@ -82,7 +82,7 @@ func extractionSurvivesALeaderKill(t *testing.T, binary string) {
 
 	say("no rule", sessions, "")
 	preview, out := mustAt(t, all, "memory", "extract", "no rule", "-n", "boats", "--dry-run"), mustAt(t, all, "memory", "extract", "no rule", "-n", "boats")
-	if !strings.Contains(preview, "1 accepted for boats, 1 rejected; dry run") || !strings.Contains(out, "1 stored for boats") || !strings.Contains(out, "quote_not_found") {
+	if !strings.Contains(preview, "1 accepted for boats, 1 rejected; dry run") || !strings.Contains(out, "\n1 stored for boats") || !strings.Contains(out, "quote_not_found") {
 		t.Errorf("on request:\n%s\n%s", preview, out)
 	}
 }

@@ -29,5 +29,5 @@ func Extracted(r *pb.ExtractMemoriesResponse, dryRun bool) string {
 	if len(rows) == 0 {
 		return text
 	}
-	return Table([]string{"outcome", "fact", "quote", "id"}, rows) + text
+	return Table([]string{"outcome", "fact", "quote", "id"}, rows) + "\n" + text
 }

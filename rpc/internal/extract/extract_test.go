@@ -189,7 +189,7 @@ func TestOnlyAUsersOwnWordsAreSentOrQuoted(t *testing.T) {
 		input = append(input, obj{"role": "assistant", "content": "zebra assistant"}, m)
 	}
 	h.record(obj{"input": input, "output": "zebra output", "memory_ids": []string{pasted.Id}})
-	quotes := strings.Split("own one,own two,own three,own four,own five,,ow,zebra system,zebra recalled,zebra unclosed,zebra assistant,"+
+	quotes := strings.Split("own one,“own two.”,own three,own four,own five,,ow,zebra system,zebra recalled,zebra unclosed,zebra assistant,"+
 		"zebra result,zebra unknown,zebra critic,zebra tagged,zebra injected,zebra cut,zebra react,zebra flat,zebra echoed,zebra in a,zebra output", ",")
 	var facts []testFact
 	for _, quote := range quotes {
@@ -197,7 +197,7 @@ func TestOnlyAUsersOwnWordsAreSentOrQuoted(t *testing.T) {
 	}
 	h.model.Answer(http.StatusOK, extracttest.Facts(facts...))
 	h.wantRejected(h.extract(), slices.Repeat([]string{"quote_not_found"}, len(quotes)-5)...)
-	h.want(1, pasted.Text, "fact own one", "fact own two", "fact own three", "fact own four", "fact own five")
+	h.want(1, pasted.Text, "fact own one", "fact “own two.”", "fact own three", "fact own four", "fact own five")
 	if body := h.model.Requests()[0].Body; strings.Contains(body, "zebra") {
 		t.Errorf("the model was sent %s", body)
 	}
@@ -317,6 +317,11 @@ func TestInvalidOutputChangesNothing(t *testing.T) {
 		h.wantFailure(graph.Precondition, reasonFailed)
 	}
 	h.want(len(outputs))
+	for i, r := range h.model.Requests() {
+		if strings.Contains(r.Body, `"temperature":0`) != (i == 0) {
+			t.Errorf("only the first call should be greedy, but call %d is %s", i, r.Body)
+		}
+	}
 	h.model.Script(extracttest.Echo)
 	if reply := h.extract(); len(reply.Warnings) > 0 {
 		t.Errorf("warnings: %q", reply.Warnings)

@@ -91,7 +91,9 @@ type answer struct {
 	usage *message.Usage
 }
 
-func (m *model) complete(ctx context.Context, input string) (answer, error) {
+// complete makes one call. A retry has the endpoint's own temperature: at 0, a model that repeats itself without end would
+// do so again.
+func (m *model) complete(ctx context.Context, input string, retry bool) (answer, error) {
 	request := map[string]any{
 		"model": m.name, "response_format": json.RawMessage(responseFormat),
 		"messages": []map[string]string{{"role": "system", "content": instructions}, {"role": "user", "content": input}},
@@ -100,7 +102,10 @@ func (m *model) complete(ctx context.Context, input string) (answer, error) {
 	if reasoning {
 		request["max_completion_tokens"] = maxOutputTokens
 	} else { // Ollama knows only this name
-		request["max_tokens"], request["temperature"] = maxOutputTokens, 0
+		request["max_tokens"] = maxOutputTokens
+	}
+	if !reasoning && !retry {
+		request["temperature"] = 0
 	}
 	var reply struct {
 		Choices []struct {
@@ -113,7 +118,7 @@ func (m *model) complete(ctx context.Context, input string) (answer, error) {
 	if s, ok := errors.AsType[*outbound.StatusError](err); ok && s.Status == http.StatusBadRequest && !reasoning &&
 		(strings.Contains(s.Text, "'max_completion_tokens'") || strings.Contains(s.Text, "'temperature'")) {
 		m.reasoning.Store(true)
-		return m.complete(ctx, input)
+		return m.complete(ctx, input, retry)
 	}
 	var a answer
 	a.usage, _ = message.ParseUsage(reply.Usage) // without counts, the estimate is charged

@@ -164,7 +164,7 @@ func (a *attempt) ask(ctx context.Context) error {
 	defer cancel()
 	defer context.AfterFunc(a.stop, cancel)()
 	start := a.Clock()
-	answer, err := a.model.complete(ctx, text)
+	answer, err := a.model.complete(ctx, text, a.Failures > 1) // the claim has counted this call
 	status, isStatus := errors.AsType[*outbound.StatusError](err)
 	switch u := answer.usage; {
 	case u != nil && u.Prompt+u.Completion > 0:

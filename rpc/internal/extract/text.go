@@ -94,11 +94,11 @@ const minQuoteBytes = 4
 
 // quoted returns the last passage that has a quote, or nil.
 func quoted(passages []passage, quote string) *passage {
-	quote = normalize(quote)
+	quote = strings.Trim(normalize(quote), `"'. `) // models add quotation marks and a full stop
 	letters := strings.FieldsFunc(quote, func(r rune) bool { return !unicode.In(r, unicode.Letter, unicode.Digit) })
 	long := len(strings.Join(letters, "")) >= minQuoteBytes
 	for i := len(passages) - 1; i >= 0; i-- {
-		if text := normalize(passages[i].Text); text == quote || long && strings.Contains(text, quote) {
+		if text := normalize(passages[i].Text); quote != "" && strings.Trim(text, `"'. `) == quote || long && strings.Contains(text, quote) {
 			return &passages[i]
 		}
 	}
