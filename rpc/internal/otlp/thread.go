@@ -42,7 +42,8 @@ func (s *span) threadScope() scope {
 	}
 	switch {
 	case thread != "":
-		return scope{Session: thread, User: clip(entry("user_id"), graph.MaxNameBytes), Agent: clip(entry("lc_agent_name"), graph.MaxNameBytes)}
+		user, agent := entry("user_id"), entry("lc_agent_name")
+		return scope{Session: thread, User: clip(user, graph.MaxNameBytes), Agent: clip(agent, graph.MaxNameBytes)}
 	case a["logfire.span_type"] != nil && a["turn"] != nil:
 		return scope{Agent: a.name("agent_name")}
 	}

@@ -39,17 +39,19 @@ func errContinuationUnknown() error {
 
 // readContinuation translates a request that has a continuation. Its input may be in input_json instead, which no server
 // without continuations reads either.
-func (r *Recognizer) readContinuation(ctx context.Context, req *pb.RecordCallRequest) (c *Call, decoded *pb.RecordCallRequest, err error) {
+func (r *Recognizer) readContinuation(ctx context.Context, req *pb.RecordCallRequest) (*Call, *pb.RecordCallRequest, error) {
 	next := req.Continuation
 	if _, isNull := req.Input.GetKind().(*structpb.Value_NullValue); req.Input != nil && !isNull {
 		return nil, nil, graph.Invalidf("input", "must be absent with a continuation")
 	}
 	short := shallowCopy(req)
-	short.Input, short.Continuation = next.Input, &pb.Continuation{Token: next.Token, SameSystem: next.SameSystem, SameTools: next.SameTools}
-	decoded, err = decodeTexts(ctx, short)
-	if err == nil {
-		c, err = FromRequest(decoded)
+	short.Input = next.Input
+	short.Continuation = &pb.Continuation{Token: next.Token, SameSystem: next.SameSystem, SameTools: next.SameTools}
+	decoded, err := decodeTexts(ctx, short)
+	if err != nil {
+		return nil, nil, err
 	}
+	c, err := FromRequest(decoded)
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -64,7 +66,8 @@ func (r *Recognizer) readContinuation(ctx context.Context, req *pb.RecordCallReq
 	}
 	q := r.takeApart(ctx, short)
 	c.shortened = &shortened{
-		Recognizer: r, token: next.Token, sameSystem: next.SameSystem, sameTools: next.SameTools, reading: Reading{Split: q.split, Tools: q.tools},
+		Recognizer: r, token: next.Token, sameSystem: next.SameSystem, sameTools: next.SameTools,
+		reading: Reading{Split: q.split, Tools: q.tools},
 	}
 	if req.System != nil {
 		c.shortened.reading.system = graph.Encode(req.System)
@@ -227,7 +230,8 @@ func (s *shortened) sentSince(before *pb.SentRequest, input []message.Message) *
 	index := int(before.EarlierCount)
 	count := index + len(before.Latest)/sentDigestBytes
 	turns := sentTurns{all: sentPart{digest: before.Earlier, breakpoints: breakpointsOf(pb.CacheBreakpoint_PART_MESSAGES)}}
-	if n := len(turns.all.breakpoints); n > 0 && split.Member("cache_control") != nil && int(turns.all.breakpoints[n-1].index) == count-1 {
+	n := len(turns.all.breakpoints)
+	if n > 0 && split.Member("cache_control") != nil && int(turns.all.breakpoints[n-1].index) == count-1 {
 		turns.all.breakpoints = turns.all.breakpoints[:n-1] // the provider moves it to the last message
 	}
 	lastReply := index
@@ -245,7 +249,8 @@ func (s *shortened) sentSince(before *pb.SentRequest, input []message.Message) *
 	}
 	reading := s.reading
 	if s.sameTools {
-		reading.Tools = &Tools{piece: &piece{sent: sentPart{digest: before.Tools, breakpoints: breakpointsOf(pb.CacheBreakpoint_PART_TOOLS)}}}
+		tools := sentPart{digest: before.Tools, breakpoints: breakpointsOf(pb.CacheBreakpoint_PART_TOOLS)}
+		reading.Tools = &Tools{piece: &piece{sent: tools}}
 	}
 	if s.sameSystem {
 		reading.earlierSystem = sentPart{digest: before.System, breakpoints: breakpointsOf(pb.CacheBreakpoint_PART_SYSTEM)}

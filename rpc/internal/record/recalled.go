@@ -186,7 +186,9 @@ func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
 }
 
 func newPassage(item readItem, at byteRange, text string) *pb.RecalledPassage {
-	return &pb.RecalledPassage{NodeId: item.ID, Version: item.Version, Start: uint32(at.Start), End: uint32(at.End), TextBytes: uint32(len(text))}
+	return &pb.RecalledPassage{
+		NodeId: item.ID, Version: item.Version, Start: uint32(at.Start), End: uint32(at.End), TextBytes: uint32(len(text)),
+	}
 }
 
 // choose takes reads that returned the same words, newest first, and returns the one that the call holds, or nil if that
