@@ -3,6 +3,7 @@ package rpc
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -31,12 +32,13 @@ func TestWhatOccursWholeRanksFirstAndIsShown(t *testing.T) {
 	r := start(t)
 	log := strings.Repeat("compiled a unit without warnings\n", 200)
 	url := "https://api.example.com/v2/orders?" + strings.Repeat("expand=lines&", 15) + "page=7"
-	for whole, around := range map[string]string{
+	texts := map[string]string{
 		"services/billing/src/main.go": "panic in /home/ci/%s:42", `C:\new\table.txt`: "cannot open %s", url: "GET %s failed",
 		"max_retry_count": "self.%s = 3", "std::vector::push_back": "in %s()", "10.0.0.1": "dial %s:443", "fetchUserName": "api.%s()",
-	} {
+	}
+	for _, whole := range slices.Sorted(maps.Keys(texts)) {
 		scattered := strings.FieldsFunc(strings.ReplaceAll(whole, "UserName", ".user.name"), func(r rune) bool { return strings.ContainsRune(`/\.:_?&=`, r) })
-		r.addTexts([]string{log + fmt.Sprintf(around, whole) + "\n" + log})
+		r.addTexts([]string{log + fmt.Sprintf(texts[whole], whole) + "\n" + log})
 		r.addTexts(append(slices.Repeat([]string{strings.Join(scattered, " ")}, 300), whole+"5", "9"+whole))
 		for _, q := range []string{whole, "why does `" + whole + "` fail?"} {
 			first := must[*pb.SearchResponse](t)(r.trySearch(&pb.SearchRequest{Q: q})).Hits[0]

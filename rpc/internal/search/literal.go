@@ -80,10 +80,10 @@ func alternations(word string) (n int) {
 	return n
 }
 
-// pathTerm returns the term of two parts with a slash between them, or 0. These terms select the few nodes that may have
-// a path from the many that have its words.
+// pathTerm returns the term of two parts with a slash or :: between them, or 0. These terms select the few nodes that
+// may have a path from the many that have its words.
 func pathTerm(text string, before, after token) term {
-	if before.end == 0 || after.start != before.end+1 || text[before.end] != '/' && text[before.end] != '\\' {
+	if gap := text[before.end:after.start]; before.end == 0 || gap != "/" && gap != `\` && gap != "::" {
 		return 0
 	}
 	return term(mix(uint64(before.term)*fnvPrime+uint64(after.term))) & termMask
@@ -160,8 +160,9 @@ func (l literal) in(fields []field) bool {
 	return slices.ContainsFunc(fields, func(f field) bool { return l.index(f.text) >= 0 || l.index(lowerASCII(f.text)) >= 0 })
 }
 
-// postingsOfLiteral returns the documents that may have a literal.
-func (x *index) postingsOfLiteral(l literal) (*postings, error) {
+// postingsOfLiteral returns the documents that may have a literal: with its identifiers whole or, if byParts, also
+// within longer ones.
+func (x *index) postingsOfLiteral(l literal, byParts bool) (*postings, error) {
 	return x.readPostings(nil, func(s *segment) (list, error) {
 		common, err := x.commonList(s, l.path[:min(len(l.path), maxConditions)])
 		for i, w := range l.words[:min(len(l.words), maxConditions)] {
@@ -169,7 +170,7 @@ func (x *index) postingsOfLiteral(l literal) (*postings, error) {
 				break
 			}
 			var whole, parts list
-			if whole, err = x.list(s, w.term); err == nil {
+			if whole, err = x.list(s, w.term); err == nil && byParts {
 				parts, err = x.commonList(s, w.parts)
 			}
 			if either := unite([]list{whole, parts}); i+len(l.path) > 0 {
@@ -203,31 +204,41 @@ func (s *searcher) exactSignal() Signal {
 	}}
 }
 
-// nodesWith reads the best of the nodes that may have a literal, and returns those that do.
+// nodesWith reads the best of the nodes that may have a literal, and returns those that do. Those with its identifiers
+// whole come first, because many more have their parts.
 func (s *searcher) nodesWith(l literal) (found []graph.Position, err error) {
-	possible, err := s.postingsOfLiteral(l)
-	if err != nil || possible.docs == 0 {
-		return nil, err
-	}
-	narrowed := *s
-	narrowed.filter = s.requiring([]*postings{possible})
-	best, err := narrowed.top(maxExactReads, nil)
-	if err != nil {
-		return nil, err
-	}
-	for spent := 0; len(best) > 0 && len(found) < MaxLimit && spent < maxRejected; best = best[1:] {
-		d, err := s.document(best[0].ref)
+	read, spent := map[ref]bool{}, 0
+	for _, byParts := range []bool{false, true} {
+		if byParts && (len(found) == MaxLimit || !slices.ContainsFunc(l.words, func(w word) bool { return len(w.parts) > 0 })) {
+			break
+		}
+		possible, err := s.postingsOfLiteral(l, byParts)
 		if err != nil {
 			return nil, err
 		}
-		_, fields, err := s.readTexts(d.position)
+		narrowed := *s
+		narrowed.filter = s.requiring([]*postings{possible})
+		best, err := narrowed.top(maxExactReads, nil)
 		if err != nil {
 			return nil, err
 		}
-		if l.in(fields) {
-			found = append(found, d.position)
+		for _, m := range best {
+			if read[m.ref] || len(read) == maxExactReads || len(found) == MaxLimit || spent >= maxRejected {
+				continue
+			}
+			d, err := s.document(m.ref)
+			if err != nil {
+				return nil, err
+			}
+			_, fields, err := s.readTexts(d.position)
+			if err != nil {
+				return nil, err
+			}
+			if l.in(fields) {
+				found = append(found, d.position)
+			}
+			read[m.ref], spent = true, spent+readCost(fields)
 		}
-		spent += readCost(fields)
 	}
 	return found, nil
 }

@@ -54,7 +54,7 @@ func (s *searcher) prepareByTime() (pool map[ref]*candidate, scale float64, err 
 	conditions := slices.Collect(maps.Values(s.byWord))
 	for _, l := range s.query.literals {
 		if len(l.words) > 1 { // a path or a URL
-			possible, err := s.postingsOfLiteral(l)
+			possible, err := s.postingsOfLiteral(l, true)
 			if err != nil {
 				return nil, 0, err
 			}
