@@ -59,7 +59,8 @@ func fieldsOf(v graph.View, n *pb.Node) (fields []field, err error) {
 		}
 	}
 	for i := range fields {
-		fields[i].text = graph.WithoutRecalled(plainText(fields[i].text)) // that text is found at its source
+		// Recalled text is found at its source. An escaped end tag inside a block must not end it, and a whole block may be escaped.
+		fields[i].text = graph.WithoutRecalled(plainText(graph.WithoutRecalled(fields[i].text)))
 	}
 	return fields, nil
 }
