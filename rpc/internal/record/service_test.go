@@ -178,3 +178,18 @@ func TestAMisspelledTokenCountIsRefused(t *testing.T) {
 	r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "completion_tokens": 0, "citation_tokens": 2}})
 	r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "total_tokens": 3}})
 }
+
+func TestACallWithoutAKeyJoinsNoSessionOfAnotherUser(t *testing.T) {
+	r := start(t)
+	call := func(user string, texts ...any) string {
+		all := say(texts...)
+		return r.record(obj{"session_metadata": obj{"user": user}, "input": all[:len(all)-1], "output": all[len(all)-1:]}).SessionId
+	}
+	ada := call("ada", "hello", "a:Hi!")
+	if bob := call("bob", "hello", "a:Hi!", "I am Bob", "a:Noted."); bob == ada {
+		t.Error("Bob's call is in Ada's session")
+	}
+	if next := call("ada", "hello", "a:Hi!", "I am Ada", "a:Noted."); next != ada {
+		t.Error("Ada's second call is not in her session")
+	}
+}

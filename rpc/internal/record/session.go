@@ -193,7 +193,8 @@ func (p *planner) relatedByHistory(c *call) *session {
 // recentSessions returns up to two sessions that have a response with a key within joinWindow of the call.
 func (p *planner) recentSessions(key []byte, c *call) (ids []string) {
 	for n := range p.lookup(key, maxCandidates) {
-		if p.timeOf(n).Sub(firstTime(c.Start, c.End, p.snap.Now)).Abs() <= joinWindow && !slices.Contains(ids, n.SessionId) {
+		isRecent := p.timeOf(n).Sub(firstTime(c.Start, c.End, p.snap.Now)).Abs() <= joinWindow
+		if isRecent && !slices.Contains(ids, n.SessionId) && !p.namesOtherUser(n.SessionId, c) {
 			ids = append(ids, n.SessionId)
 			if len(ids) == 2 {
 				break
@@ -201,6 +202,23 @@ func (p *planner) recentSessions(key []byte, c *call) (ids []string) {
 		}
 	}
 	return ids
+}
+
+// namesOtherUser reports whether a session and a call each name a user, and not the same. Two users can have the same
+// history, such as a greeting.
+func (p *planner) namesOtherUser(sessionID string, c *call) bool {
+	if !p.keepsTraces() || p.session(sessionID) == nil {
+		return false
+	}
+	metadata := p.node(sessionID).GetSession().GetMetadata()
+	return slices.ContainsFunc(userKeys, func(key string) bool {
+		user := c.SessionMetadata[key]
+		if user == "" || metadata[key] == "" || metadata[key] == user {
+			return false
+		}
+		subjects := p.session(sessionID).subjects // it has the digest of a user that a plugin masked
+		return p.snap.Digester().Add(subjects, map[string]string{key: user}, metadata) != subjects
+	})
 }
 
 // createSession plans a new session. One that continues a closed or archived session inherits its key and metadata, so
