@@ -6,8 +6,10 @@
 RACETEST = CGO_ENABLED=1 $(GOTEST) -short -race -tags pebblegozstd
 
 # The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
+# The tests of the other features make one call at a time; those of rpc call them concurrently.
 CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
-	rpc rpc/(backups|client|internal/.*|load|nodeapi|plugin|plugin/fleet|telemetry) \
+	rpc rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
+	rpc/internal/(admission|audit|auth|console|derived|embedding|erase|extract|gateway|mcp|portmux|tenancy|tlsconfig|txn) \
 	rpc/integration/(depot|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
 CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
 
