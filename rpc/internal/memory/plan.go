@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -241,6 +242,19 @@ func (p *planner) inherit(n, old *pb.Node) {
 	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, old.GetRecording().GetSubjectDigests(), dropped)
 }
 
+// inheritMetadata gives each successor that names no metadata that of its predecessor, so that it stays with the same
+// user. It runs before the plugins, which may have been enabled since the predecessor was stored.
+func (b *Batch) inheritMetadata(state *txn.Snapshot) error {
+	p := &planner{Snapshot: state, plan: &txn.Plan{}}
+	for _, put := range b.Puts {
+		if put.inherits() {
+			_, put.predecessor = p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
+			put.Metadata = stored.SuccessorMetadata(put.predecessor)
+		}
+	}
+	return p.err
+}
+
 // supersede plans the end of the memory that a put supersedes, and returns it.
 func (p *planner) supersede(put *Put, successor string) *pb.Node {
 	s, m := p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
@@ -249,6 +263,8 @@ func (p *planner) supersede(put *Put, successor string) *pb.Node {
 		p.ok(NotFound(put.Supersedes))
 	case m.SupersededBy != "":
 		p.ok(changed(put.Path+"supersedes", "the memory is superseded already, by "+m.SupersededBy))
+	case put.predecessor != nil && !maps.Equal(put.predecessor.Metadata, m.Metadata):
+		p.ok(changed(put.Path+"supersedes", "the memory got other metadata in the meantime"))
 	default:
 		m.SupersededBy, m.Version = successor, 0
 		p.replace(s.Node, put.Path)

@@ -38,7 +38,12 @@ type Put struct {
 	pinned *bool
 	// sent is the metadata of the request.
 	sent map[string]string
+	// predecessor is the superseded memory as it was when the put took its metadata, or nil.
+	predecessor *pb.Memory
 }
+
+// inherits reports whether a put takes the metadata of the memory that it supersedes.
+func (p *Put) inherits() bool { return p.Supersedes != "" && len(p.sent) == 0 }
 
 // A Batch is a valid request to change memories.
 type Batch struct {
@@ -46,6 +51,9 @@ type Batch struct {
 	deletes, refreshes, checks []*pb.MemoryRef
 	pins, unpins               []*pb.MemoryRef
 }
+
+// Pin adds a memory to those that the batch pins.
+func (b *Batch) Pin(id string) { b.pins = append(b.pins, &pb.MemoryRef{Id: id}) }
 
 func element(list string, i int) string { return list + "[" + strconv.Itoa(i) + "]." }
 

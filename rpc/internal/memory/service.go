@@ -2,6 +2,7 @@ package memory
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -82,6 +83,11 @@ func commit(t *txn.Txn, b *Batch, ifNothing error) (none fsm.Result, err error) 
 	}
 	if b.addsPins() {
 		if err := t.RequireLevel(txn.TraceLevel, "pinning a memory"); err != nil {
+			return none, err
+		}
+	}
+	if slices.ContainsFunc(b.Puts, (*Put).inherits) {
+		if err := t.View(b.inheritMetadata); err != nil {
 			return none, err
 		}
 	}

@@ -3,6 +3,7 @@ package memory_test
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -154,5 +155,23 @@ func TestMemoriesExpire(t *testing.T) {
 	r.wantMemories(&pb.ListMemoriesRequest{}, "b/refreshed", "new")
 	if err := r.service.Expire(t.Context()); err != nil || r.Count(memory.Type) != 2 {
 		t.Errorf("after the expiry: %d memories, %v", r.Count(memory.Type), err)
+	}
+}
+
+func TestASuccessorWithoutMetadataInheritsIt(t *testing.T) {
+	r := start(t)
+	ada, bob := map[string]string{"user": "ada"}, map[string]string{"user": "bob"}
+	put := func(text, supersedes string, metadata map[string]string) *pb.Memory {
+		return r.putMemory(&pb.PutMemoryRequest{Namespace: []string{"team"}, Text: text, Supersedes: supersedes, Metadata: metadata})
+	}
+	old := put("Salary is 50k", "", map[string]string{"user": "ada", "quote": "I earn 50k", "extracted_by": "m"})
+	next := put("Salary is 60k", old.Id, nil)
+	if !maps.Equal(next.Metadata, ada) {
+		t.Errorf("the successor has the metadata %v", next.Metadata)
+	}
+	r.wantRecalled(&pb.RecallRequest{Q: "salary", Metadata: ada}, "Salary is 60k")
+	r.wantRecalled(&pb.RecallRequest{Q: "salary", Namespace: old.Namespace, Metadata: bob})
+	if named := put("Salary is 70k", next.Id, map[string]string{"app": "hr"}); len(named.Metadata) != 1 || named.Metadata["app"] != "hr" {
+		t.Errorf("a successor with metadata of its own has %v", named.Metadata)
 	}
 }

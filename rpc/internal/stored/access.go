@@ -2,6 +2,7 @@ package stored
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -24,6 +25,23 @@ const UnknownModel = "unknown"
 
 // ExtractionService is the service and the agent of the model calls that extract memories.
 const ExtractionService = "memory-extraction"
+
+// The metadata that extraction gives a memory.
+const (
+	QuoteMetadata       = "quote"
+	ExtractedByMetadata = "extracted_by"
+)
+
+// SuccessorMetadata returns the metadata that a memory passes on to one that supersedes it. The entries of extraction are
+// left out, because they describe the old text.
+func SuccessorMetadata(m *pb.Memory) map[string]string {
+	metadata := maps.Clone(m.GetMetadata())
+	if metadata[ExtractedByMetadata] != "" {
+		delete(metadata, ExtractedByMetadata)
+		delete(metadata, QuoteMetadata)
+	}
+	return metadata
+}
 
 // Speaker returns the name of the speaker of a prompt or a response, or "".
 func Speaker(n *pb.Node) string {
