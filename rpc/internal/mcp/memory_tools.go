@@ -14,6 +14,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
 )
 
 // Bounds that keep the results within replyBytes.
@@ -43,7 +44,7 @@ func (s *server) addMemoryTools() {
 type rememberInput struct {
 	Text       string            `json:"text"`
 	Key        string            `json:"key,omitempty" jsonschema:"a name for the memory; it replaces the memory with this key"`
-	Supersedes string            `json:"supersedes,omitempty" jsonschema:"id of a memory that this one corrects"`
+	Supersedes string            `json:"supersedes,omitempty" jsonschema:"id of a memory that this one corrects; its key and metadata are the defaults"`
 	SourceIDs  []string          `json:"source_ids,omitempty" jsonschema:"ids of the turns, sessions or memories that it comes from"`
 	Metadata   map[string]string `json:"metadata,omitempty"`
 	TTLSeconds float64           `json:"ttl_seconds,omitempty" jsonschema:"delete it after this time"`
@@ -63,6 +64,18 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 	}
 	if memoryID(in.Supersedes) != in.Supersedes {
 		return remembered{}, errors.New("supersedes names an observation: forget it, and add the new one with add_observations")
+	}
+	if in.Supersedes != "" {
+		old, err := c.memories().Get(ctx, &pb.MemoryRef{Id: in.Supersedes})
+		if err != nil {
+			return remembered{}, err
+		}
+		if in.Key == "" && old.Key != old.Id && slices.Equal(old.Namespace, c.Namespace) {
+			in.Key = old.Key
+		}
+		if len(in.Metadata) == 0 && len(c.Metadata) > 0 { // without any metadata, the server inherits it
+			in.Metadata = stored.SuccessorMetadata(old)
+		}
 	}
 	m, err := c.memories().Put(ctx, &pb.PutMemoryRequest{
 		Namespace: c.Namespace, Key: in.Key, Text: in.Text, Supersedes: in.Supersedes, SourceIds: in.SourceIDs,
@@ -186,7 +199,7 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 	if out.SessionID, err = c.findSession(ctx, in.Session); err != nil {
 		return out, err
 	}
-	// The session's own node is among the results, so a page may be one turn short.
+	// The session's own node and the calls of extraction are among the results, so a page may be short.
 	page, err := graphgrpc.NewMemoryGraphServiceClient(c.Conn).Query(ctx, &pb.QueryRequest{
 		SessionId: &out.SessionID, Limit: min(cmp.Or(in.Limit, defaultTurns), maxTurns), PageToken: in.PageToken, SkipTotal: true,
 	})
@@ -199,7 +212,7 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 	for _, n := range slices.Backward(page.Nodes) {
 		if p := n.GetPrompt(); p != nil {
 			out.Turns = append(out.Turns, turn{ID: n.Id, Role: "user", Time: timeOf(p.Timestamp), Text: clip(p.Content, share)})
-		} else if r := n.GetResponse(); r != nil {
+		} else if r := n.GetResponse(); r != nil && stored.Call(n).GetService() != stored.ExtractionService {
 			out.Turns = append(out.Turns, turn{ID: n.Id, Role: "assistant", Time: timeOf(r.Timestamp), Text: clip(r.Content, share)})
 		} else if t := n.GetToolInvocation(); t != nil {
 			out.Turns = append(out.Turns, turn{
