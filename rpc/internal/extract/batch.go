@@ -36,6 +36,8 @@ type session struct {
 	stored.Node
 	guard    *txn.Guard
 	metadata subject.Resolved
+	// digests is graph.SessionRecord.SubjectDigests.
+	digests string
 }
 
 func readSession(st *txn.Snapshot, id string) (*session, error) {
@@ -53,7 +55,7 @@ func readSession(st *txn.Snapshot, id string) (*session, error) {
 	case archive.GetHold() != nil:
 		refusal.Reason, refusal.Message = graph.ReasonHeld, "the session is under a legal hold, so extraction cannot store its progress"
 	default:
-		return &session{n, &txn.Guard{ID: id, Guarded: true, Updated: state.Updated}, metadata}, cmp.Or(stateErr, archiveErr, err)
+		return &session{n, &txn.Guard{ID: id, Guarded: true, Updated: state.Updated}, metadata, state.SubjectDigests}, cmp.Or(stateErr, archiveErr, err)
 	}
 	return nil, refusal
 }

@@ -517,7 +517,7 @@ func TestTheJobTakesIdleSessionsByTheFirstMatchingRule(t *testing.T) {
 	txntest.Must(j.Sweep(t.Context()))(t)
 	h.want(0)
 	txntest.Must(h.sweep(j))(t)
-	h.record(obj{"session_key": "I row", "input": "I swim", "output": "ok"})
+	h.record(obj{"session_key": "I row", "input": "I swim", "output": "ok", "session_metadata": obj{"user": "bob"}})
 	txntest.Must(h.sweep(j))(t)
 	commands := len(h.Commands)
 	txntest.Must(h.sweep(j))(t)

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/memory"
@@ -31,12 +29,6 @@ const (
 	maxShown, maxShownBytes, maxCandidates = 20, 4000, 100
 	// Limits of the session metadata that a memory gets. They leave space for the entries of extraction and of plugins.
 	maxCopiedEntries, maxCopiedBytes = 40, 6 << 10
-)
-
-// The metadata that extraction gives a memory.
-const (
-	quoteMetadata = "quote"
-	modelMetadata = "extracted_by"
 )
 
 // userKeys are the metadata keys that conventionally name a session's user.
@@ -139,6 +131,8 @@ type proposal struct {
 	put      *memory.Put
 	source   *pb.Node
 	rejected *pb.RejectedFact
+	// message is the index of its passage in the batch.
+	message int
 }
 
 func (f fact) reject(reason, message string) *pb.RejectedFact {
@@ -168,7 +162,7 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 	}
 	var originals [][]byte
 	m.Metadata, originals = copyMetadata(s.metadata)
-	m.Metadata[quoteMetadata], m.Metadata[modelMetadata] = f.Quote[:cutAt(f.Quote, maxFactBytes)], r.model.name
+	m.Metadata[stored.QuoteMetadata], m.Metadata[stored.ExtractedByMetadata] = f.Quote[:cutAt(f.Quote, maxFactBytes)], r.model.name
 	changed, err := t.ScreenMemory(m, "")
 	if err == nil {
 		err = graph.CheckMemory(m)
@@ -178,6 +172,7 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 		return p, nil
 	}
 	p.put, p.source = &memory.Put{Memory: m, SubjectDigests: append(originals, changed...)}, source.prompt
+	p.message = slices.IndexFunc(b.passages, func(other passage) bool { return other.prompt == source.prompt })
 	return p, err
 }
 
@@ -197,62 +192,4 @@ func copyMetadata(from subject.Resolved) (metadata map[string]string, originals 
 		}
 	}
 	return metadata, originals
-}
-
-// An outcome is the facts of a batch as one plan has sorted them.
-type outcome struct {
-	puts     []*memory.Put
-	rejected []*pb.RejectedFact
-}
-
-// planFacts checks the proposals against the current state, and plans the memories of those that pass.
-func (r *run) planFacts(st *txn.Snapshot, s *session, proposals []proposal) (o outcome, plan *txn.Plan, err error) {
-	for _, p := range proposals {
-		if p.rejected == nil {
-			p.put = &memory.Put{Memory: proto.CloneOf(p.put.Memory), SubjectDigests: p.put.SubjectDigests}
-			if p.rejected, err = r.check(st, s, p, o.puts); err != nil {
-				return o, nil, err
-			}
-		}
-		if p.rejected != nil {
-			o.rejected = append(o.rejected, p.rejected)
-		} else {
-			o.puts = append(o.puts, p.put)
-		}
-	}
-	plan, err = memory.Plan(st, &memory.Batch{Puts: o.puts})
-	for _, put := range o.puts {
-		err = cmp.Or(err, watchKey(st, plan, graph.MemoryValueKey(put.Memory)))
-	}
-	return o, plan, err
-}
-
-// check returns why a proposal is rejected, or completes its put. accepted are the earlier puts of its batch.
-func (r *run) check(st *txn.Snapshot, s *session, p proposal, accepted []*memory.Put) (*pb.RejectedFact, error) {
-	source, err := stored.Decode(st.Graph.NodeByID(p.source.Id))
-	if err != nil || source.GetPrompt().GetContent() != p.source.GetPrompt().GetContent() {
-		return p.reject("quote_not_found", "its message was changed or deleted in the meantime"), err
-	}
-	if slices.ContainsFunc(accepted, func(other *memory.Put) bool { return normalize(other.Text) == normalize(p.put.Text) }) {
-		return p.reject("known", "it repeats another fact"), nil
-	}
-	for n, err := range stored.Lookup(st.Graph, graph.MemoryValueKey(p.put.Memory)) {
-		if err != nil || r.inScope(st, s, n.Node) {
-			return p.reject("known", "memory "+n.GetId()+" has this text"), err
-		}
-	}
-	n, err := stored.Decode(st.Graph.NodeByID(p.Supersedes))
-	taken := slices.ContainsFunc(accepted, func(other *memory.Put) bool { return other.Supersedes == p.Supersedes })
-	if err != nil || taken || !r.inScope(st, s, n.Node) { // it supersedes nothing, or what is no longer current
-		return nil, err
-	}
-	old := stored.Memory(n.Node)
-	if old.UpdatedAt.AsTime().After(p.put.UpdatedAt.AsTime()) {
-		return p.reject("outdated", "its message is older than memory "+old.Id+", which it would supersede"), nil
-	}
-	p.put.Supersedes, p.put.Pinned = old.Id, p.Pinned || old.Pinned
-	if old.Key != old.Id { // the application reads it by that key
-		p.put.Key = old.Key
-	}
-	return nil, nil
 }

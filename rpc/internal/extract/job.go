@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -34,6 +35,8 @@ type Job struct {
 	// swept has, for each tenant, the updated_at up to which its sessions need no work. It only saves reads.
 	swept     map[graph.Tenant]int64
 	fullSweep time.Time
+	// exhausted has the tenants whose budget was reported as used up. They are skipped for as long as it is.
+	exhausted map[graph.Tenant]bool
 }
 
 // Run sweeps until ctx is done. It returns at once if there is no rule.
@@ -66,23 +69,34 @@ func (j *Job) Run(ctx context.Context) {
 // stored and the last error. It ends early only if the endpoint is unavailable.
 func (j *Job) Sweep(ctx context.Context) (facts int, failure error) {
 	if now := j.Clock(); now.Sub(j.fullSweep) >= fullSweepInterval {
-		j.swept, j.fullSweep = map[graph.Tenant]int64{}, now
+		j.swept, j.exhausted, j.fullSweep = map[graph.Tenant]int64{}, map[graph.Tenant]bool{}, now
 	}
 	tenants, err := j.Tenants()
 	for _, row := range tenants {
 		s := &sweep{Job: j, tenant: row, until: j.Clock().Add(-j.config.Idle).UnixNano()}
 		if err := s.run(txn.ForTenant(ctx, graph.Tenant(row.Id))); err != nil {
-			s.failure = err
+			s.fail(&s.failure, err)
+		}
+		if txn.HasReason(s.failure, reasonBudget) {
+			j.exhausted[graph.Tenant(row.Id)] = true
 		}
 		facts += s.facts
 		if s.failure != nil {
-			failure = fmt.Errorf("tenant %s: %w", row.Name, s.failure)
+			j.fail(&failure, fmt.Errorf("tenant %s: %w", row.Name, s.failure))
 		}
 		if txn.HasReason(s.failure, reasonUnavailable) || ctx.Err() != nil {
 			break
 		}
 	}
 	return facts, errors.Join(err, failure)
+}
+
+// fail replaces the last failure. It logs the one before, which may never be reported again.
+func (j *Job) fail(last *error, err error) {
+	if *last != nil {
+		j.Logger.Warn("extraction failed", "error", *last)
+	}
+	*last = err
 }
 
 // A sweep is one pass over the sessions of a tenant.
@@ -123,7 +137,7 @@ func (s *sweep) run(ctx context.Context) error {
 			case txn.HasReason(err, reasonInProgress):
 				settled = min(settled, d.updated-1)
 			default:
-				s.failure = fmt.Errorf("session %s: %w", d.id, err)
+				s.fail(&s.failure, fmt.Errorf("session %s: %w", d.id, err))
 				if !refused(err) { // a failed model call has moved updated_at, and any other refusal would recur
 					settled = min(settled, d.updated-1)
 				}
@@ -134,7 +148,7 @@ func (s *sweep) run(ctx context.Context) error {
 	return nil
 }
 
-var errNotNow = errors.New("the tenant is not active, or the cluster's feature level is too low")
+var errNotNow = errors.New("the tenant is not active or has no tokens left, or the cluster's feature level is too low")
 
 // scan returns the due sessions among the next ones.
 func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
@@ -145,6 +159,13 @@ func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
 	defer st.Close()
 	if active, err := isActive(st); err != nil || !active {
 		return nil, cmp.Or(err, errNotNow)
+	}
+	if s.exhausted[st.Tenant] {
+		st.Now = s.Clock()
+		if b, err := readBudget(st); err != nil || b.check(s.config.DailyTokens) != nil {
+			return nil, cmp.Or(err, errNotNow)
+		}
+		delete(s.exhausted, st.Tenant)
 	}
 	walk, read := graph.Walk{Type: stored.SessionType, OldestFirst: true, From: s.from}, 0
 	s.from = nil
@@ -182,6 +203,11 @@ func isActive(st *txn.Snapshot) (bool, error) {
 func (s *sweep) extract(ctx context.Context, d dueSession) error {
 	r := s.newRun(ctx, d.id, d.namespace)
 	r.byJob = true
+	defer func() {
+		if len(r.reply.Warnings) > 0 {
+			s.Logger.Warn("extraction has warnings", "session", d.id, "warnings", strings.Join(r.reply.Warnings, "; "))
+		}
+	}()
 	for more := true; more && ctx.Err() == nil; {
 		st, err := s.Graph.OpenCurrentSnapshot(ctx)
 		if err != nil {

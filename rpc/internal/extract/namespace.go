@@ -43,6 +43,23 @@ func ruleFor(rules []rule, tenant string, st *txn.Snapshot, metadata subject.Res
 	return nil
 }
 
+// checkOneUser refuses a session that has several values for a placeholder. It keeps only the first, and a message does
+// not say whose it is, so facts would be filed under the wrong user.
+func (r *run) checkOneUser(st *txn.Snapshot, s *session) error {
+	for i, element := range r.template {
+		if key, ok := placeholder(element); ok && st.Digester().HasSeveral(s.metadata, s.digests, key) {
+			return graph.Invalidf(fmt.Sprintf("namespace[%d]", i), "names the metadata %q, of which the session has several values, "+
+				"so facts could be filed under the wrong one: record each in a session of its own, or name a shared namespace", key)
+		}
+	}
+	for _, key := range userKeys {
+		if st.Digester().HasSeveral(s.metadata, s.digests, key) {
+			r.warn(fmt.Sprintf("the session has several values of %q, and all its facts get the first in their metadata", key))
+		}
+	}
+	return nil
+}
+
 // fillNamespace replaces the placeholders of a namespace with the session's metadata. Masked values look alike, so the
 // digest of the original stands for one. It also stands for a value from before masking was enabled.
 func fillNamespace(t *txn.Txn, st *txn.Snapshot, s *session, template []string) (namespace []string, err error) {

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -124,6 +123,9 @@ type attempt struct {
 
 // read selects the batch, and finds the answer that a dry run or an interrupted attempt has recorded for it.
 func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
+	if err := a.checkOneUser(st, s); err != nil { // at every step, because a second user may join
+		return err
+	}
 	if a.reply.Namespace == nil {
 		if a.reply.Namespace, err = fillNamespace(a.t, st, s, a.template); err != nil {
 			return err
@@ -322,6 +324,9 @@ func (a *attempt) commit() error {
 		return err
 	}
 	a.reply.Rejected, a.reply.Warnings = append(a.reply.Rejected, o.rejected...), append(a.reply.Warnings, a.skipped...)
+	for _, warning := range o.warnings {
+		a.warn(warning)
+	}
 	if a.dryRun {
 		for _, put := range o.puts {
 			put.Id, put.Key = "", ""
@@ -336,9 +341,6 @@ func (a *attempt) commit() error {
 	a.Count(eventFactStored, len(o.puts))
 	a.Count(eventFactRejected, len(o.rejected))
 	a.Count(eventMessageSkipped, len(a.skipped))
-	if len(a.skipped) > 0 {
-		a.Logger.Warn("extraction did not read all of a session", "session", a.reply.SessionId, "why", strings.Join(a.skipped, "; "))
-	}
 	return nil
 }
 

@@ -220,3 +220,11 @@ func (d Digester) Sought(key, value string) []string {
 	known, unknown := d.Aliases(key, value)
 	return append(unknown, value, known)
 }
+
+// HasSeveral reports whether a session was sent more than one value under a key. digests is their stored form. A
+// value that a plugin replaced by anything but a known placeholder cannot be told from a second one, and counts as such.
+func (d Digester) HasSeveral(metadata Resolved, digests, key string) bool {
+	value, _, masked := Split(metadata[key])
+	others := len(d.candidates(slices.Collect(Each(digests)), key, value))
+	return others > 1 || others == 1 && !masked && value != ""
+}

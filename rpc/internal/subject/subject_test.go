@@ -3,6 +3,7 @@ package subject
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 )
 
@@ -18,6 +19,19 @@ func TestKeyedDigestsAreStableAndSeparate(t *testing.T) {
 	} {
 		if bytes.Equal(sum, other) {
 			t.Errorf("the digest does not depend on the %s", name)
+		}
+	}
+}
+
+func TestSeveralValuesOfAKey(t *testing.T) {
+	d := Digester{Tenant: 1}
+	for _, kept := range []string{"ann@example.com", "[mail]"} {
+		metadata, digests := map[string]string{"user": kept}, ""
+		for i, sent := range []string{"ann@example.com", "ann@example.com", "ben@example.com"} {
+			digests = d.Add(digests, map[string]string{"user": sent, "turn": fmt.Sprint(i)}, metadata)
+			if got := d.HasSeveral(d.resolve(metadata, slices.Collect(Each(digests))), digests, "user"); got != (i == 2) {
+				t.Errorf("stored as %s, after call %d: %v", kept, i, got)
+			}
 		}
 	}
 }
