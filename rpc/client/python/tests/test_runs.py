@@ -2,7 +2,9 @@
 
 import asyncio
 import contextvars
+import uuid
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import agents
 import openai
@@ -86,6 +88,33 @@ def test_concurrent_threads_get_their_calls_user_and_agent(provider, aio, obedie
         session = summary(graph, one)
         assert session["metadata"] == {"session_key": one, "user": one, "app": "shop"}
         assert (session["usage"]["calls"], session["first_prompt"], session["agents"]) == (1, one, ["billing"])
+
+
+def test_the_ids_of_a_graph_become_text(llm, url, graph, key):
+    user = uuid.uuid4()
+    app = one_node(chat_node(llm), checkpointer=MemoryGraphSaver(url, metadata={"shop": 7}))
+    app.invoke({"messages": "Hi"}, thread(key, user_id=user, session_metadata={"user": 42, "team": None}))
+    assert summary(graph, key)["metadata"] == {"session_key": key, "user_id": str(user), "user": "42", "shop": "7"}
+    MemoryGraphStore(url, metadata={"user_id": user}).put((key,), "item", {"n": 1})
+    assert graph.list_memories(key)["memories"][0]["metadata"] == {"user_id": str(user)}
+
+    one_node(chat_node(llm)).invoke({"messages": "Without a thread"}, {"configurable": {"user_id": user}})
+    assert memory_graph.flush(120)
+    assert len(graph.list_sessions(metadata={"user_id": str(user)})["sessions"]) == 2
+
+
+@pytest.mark.parametrize("context", [dict, SimpleNamespace, lambda **values: agents.RunContextWrapper(values)])
+def test_the_ids_of_an_agent_become_text(context, agent, url, graph, key):
+    user, clerk = uuid.uuid4(), agent("clerk")
+
+    async def main():
+        session = MemoryGraphSession(key, url, metadata={"shop": 7})
+        await agents.Runner.run(clerk, "Hi", session=session, context=context(user_id=user))
+        await agents.Runner.run(clerk, "Without a session", context=context(user_id=user))
+
+    asyncio.run(main())
+    assert summary(graph, key)["metadata"] == {"session_key": key, "user_id": str(user), "shop": "7"}
+    assert len(graph.list_sessions(metadata={"user_id": str(user)})["sessions"]) == 2
 
 
 def test_a_stated_session_wins_and_a_late_call_has_none(llm, graph, key):

@@ -5,7 +5,7 @@ Its tracing cannot serve: applications switch that off, or replace its processor
 
 import functools
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Any
@@ -101,6 +101,14 @@ def _session_fields(session: Any) -> _scope.Fields:
     return {}
 
 
+def _user_fields(context: Any) -> _scope.Fields:
+    """Return the `user_id` of the application's context as metadata."""
+    if isinstance(context, agents.RunContextWrapper):
+        context = context.context
+    user = context.get("user_id") if isinstance(context, Mapping) else getattr(context, "user_id", None)
+    return _scope.fields(None, {"user_id": None if callable(user) else user})
+
+
 @contextmanager
 def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
     """Make a new run current, and add its hooks to the runner's options."""
@@ -113,6 +121,9 @@ def _observing(options: dict[str, Any]) -> Iterator[_run.Run]:
             run.fields = _session_fields(options["session"])
         if isinstance(hooks := options.get("hooks") or agents.RunHooks(), RunHooksBase):  # else the SDK raises
             options["hooks"] = _Hooks(observer, hooks)
+        if options.get("session") is not None or "session_key" not in run.fields:  # not in another run's session
+            user = _user_fields(options.get("context"))
+            run.fields = _scope.merge(user, run.fields) if "session_key" in run.fields else user or run.fields
     tokens = _run.agents_run.set(run), _observer.set(observer)
     try:
         with _blocks.pinned():

@@ -176,11 +176,10 @@ def _thread_id(config: Any) -> str | None:
 
 
 def _thread_fields(config: Any) -> Fields:
-    values = config["configurable"]
+    values = config.get("configurable") or {}
     of_saver = getattr(values.get("__pregel_checkpointer"), "_session_metadata", {})
-    user = values.get("user_id")
-    metadata = {"user_id": user if isinstance(user, str | int) else None, **of_saver}
-    return _scope.fields(_thread_id(config), metadata | dict(values.get("session_metadata") or {}))
+    metadata = {"user_id": values.get("user_id"), **of_saver, **_scope.stored_metadata(values.get("session_metadata"))}
+    return _scope.fields(_thread_id(config), metadata)
 
 
 def _agent_name(config: Any, observed: Observed) -> str | None:
@@ -205,9 +204,10 @@ def current() -> Run | None:
         run.trails = outer.trails
         if thread in (None, _thread_id(outer.config)):  # a chain or graph that a tool of the agent runs
             run.fields, run.agent = outer.fields, (config.get("metadata") or {}).get("lc_agent_name") or outer.agent
+            if "session_key" not in outer.fields:
+                run.fields = _thread_fields(config) or outer.fields
             return run
-    if thread:
-        run.fields = _thread_fields(config)
+    run.fields = _thread_fields(config)
     return run
 
 
@@ -218,7 +218,7 @@ def call_fields(defaults: Fields, run: Run | None) -> Fields:
     if run is None:
         return stated
     key = run.fields.get("session_key")
-    if key and stated.get("session_key", key) == key:
+    if run.fields and stated.get("session_key", key) == key:
         stated = _scope.merge(_scope.merge(defaults, run.fields), block.fields if block else None)
     implied = {"agent": run.agent, "handoffs": dict(run.handoffs or {}), "documents": run.trail().documents()}
     return {name: value for name, value in implied.items() if value} | stated

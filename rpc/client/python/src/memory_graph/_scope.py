@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Iterable, Mapping
+from datetime import datetime
 from numbers import Real
 from typing import Any, Protocol
 
@@ -23,9 +24,16 @@ def fields(key: object, metadata: Mapping[str, object] | None, **others: object)
     result: Fields = {name: value for name, value in others.items() if value is not None}
     if key is not None:
         result["session_key"] = str(key)
-    if metadata:
-        result["session_metadata"] = {str(name): str(value) for name, value in metadata.items() if value is not None}
+    texts = {str(name): str(value) for name, value in (metadata or {}).items() if value is not None}
+    if texts:
+        result["session_metadata"] = texts
     return result
+
+
+def stored_metadata(metadata: Mapping[str, object] | None) -> Fields:
+    """Convert metadata as `fields` does, except for the values that the JSON encoder sends as text."""
+    given = {str(name): value for name, value in (metadata or {}).items() if value is not None}
+    return {name: value if isinstance(value, str | bytes | datetime) else str(value) for name, value in given.items()}
 
 
 def labels(environment: object, release: object, tags: str | Iterable[str] | None) -> Fields:

@@ -17,7 +17,7 @@ import uuid
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from . import _frameworks
+from . import _frameworks, _scope
 from ._client import AsyncClient
 from ._errors import Aborted, InvalidArgument, NotFound, ResourceExhausted
 from .types import Json
@@ -89,7 +89,7 @@ class MemoryGraphSession:
         session_id: str,
         url: str | Sequence[str] | AsyncClient | None = None,
         *,
-        metadata: Mapping[str, str] | None = None,
+        metadata: Mapping[str, object] | None = None,
         session_settings: "SessionSettings | Mapping[str, Any] | None" = None,
     ) -> None:
         if not session_id:
@@ -101,7 +101,7 @@ class MemoryGraphSession:
         self.session_id = session_id
         self.session_settings: SessionSettings | None = session_settings
         self.client = url if isinstance(url, AsyncClient) else _shared_client(url)
-        self._session_metadata = dict(metadata or {})  # wrapped clients read it when a run begins
+        self._session_metadata = _scope.stored_metadata(metadata)  # wrapped clients read it when a run begins
         self._metadata = {"session_key": session_id, **self._session_metadata}
         self._namespace = ["openai-agents", session_id]
         if len(session_id.encode()) > _MAX_ELEMENT_BYTES or "\0" in session_id:

@@ -20,7 +20,7 @@ from langgraph.checkpoint.base import (
 )
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
-from .. import _frameworks
+from .. import _frameworks, _scope
 from .._calls import _post
 from .._errors import FailedPrecondition
 from ..types import Json
@@ -97,13 +97,13 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         self,
         url: Url = None,
         *,
-        metadata: Mapping[str, str] | None = None,
+        metadata: Mapping[str, object] | None = None,
         serde: SerializerProtocol | None = None,
         cache_bytes: int = 256 << 20,
     ) -> None:
         super().__init__(serde=serde)
         self._connection = Connection(url)
-        self._session_metadata = dict(metadata or {})  # wrapped clients read it from the config of a node
+        self._session_metadata = _scope.stored_metadata(metadata)  # wrapped clients read it from a node's config
         self._cache = _records.Cache(cache_bytes)
         self._runs = Runs()
         _frameworks.observe()
@@ -121,7 +121,7 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         values = config["configurable"]
         return {
             "thread": _thread(values.get("thread_id")),
-            "session_metadata": self._session_metadata | dict(values.get("session_metadata") or {}),
+            "session_metadata": self._session_metadata | _scope.stored_metadata(values.get("session_metadata")),
             "continues_from": _time_of(values.get("checkpoint_id")),
         }
 

@@ -21,7 +21,7 @@ from langgraph.store.base import (
     TTLConfig,
 )
 
-from .. import _run
+from .. import _run, _scope
 from .._calls import _post
 from .._client import unless_sources_refused
 from .._errors import InvalidArgument, MemoryGraphError, ResourceExhausted
@@ -154,7 +154,7 @@ class MemoryGraphStore(BaseStore):
         self,
         url: Url = None,
         *,
-        metadata: Mapping[str, str] | Callable[[Namespace], Mapping[str, str]] | None = None,
+        metadata: Mapping[str, object] | Callable[[Namespace], Mapping[str, object]] | None = None,
         ttl: TTLConfig | None = None,
         link_sources: bool = True,
     ) -> None:
@@ -215,6 +215,6 @@ class MemoryGraphStore(BaseStore):
             raise ValueError("key must not be empty")
         if op.ttl is not None and op.ttl <= 0:
             raise ValueError(f"ttl is {op.ttl}, must be a positive number of minutes or None")
-        metadata = self._metadata(op.namespace) if callable(self._metadata) else self._metadata
+        metadata = _scope.stored_metadata(self._metadata(op.namespace) if callable(self._metadata) else self._metadata)
         value = encode(dict(op.value)).decode()
-        return "puts", entry | {"json": value, "metadata": metadata or {}, "ttl_seconds": 60 * (op.ttl or 0)}
+        return "puts", entry | {"json": value, "metadata": metadata, "ttl_seconds": 60 * (op.ttl or 0)}
