@@ -194,6 +194,19 @@ def test_a_block_in_a_fixture_or_a_decorator(block):
     assert (call(), of("bob")(call)(), call()) == ("ada", "bob", "ada")
 
 
+def test_a_block_with_another_key_inherits_only_labels():
+    private = {"session_metadata": {"user": "ada"}, "documents": [{"text": "Diary"}], "memory_ids": ["m"]}
+    with session("ada", metadata={"user": "ada"}, documents="Diary", memory_ids=["m"], agent="clerk", tags="a"):
+        for key, expected in ((None, private), ("ada", private), ("bob", {})):
+            with session(key):
+                assert call() == (key or "ada")
+            assert {name: submitted.fields[name] for name in private if submitted.fields.get(name)} == expected
+            assert (submitted.fields["agent"], submitted.fields["tags"]) == ("clerk", ["a"])
+    with session(metadata={"user": "ada"}), session("ada"):
+        call()
+    assert submitted.fields["session_metadata"] == {"user": "ada"}
+
+
 def test_a_block_that_ends_in_another_context_ends_in_its_own():
     stack = ExitStack()
     (lambda: stack.enter_context(of("ada")))()

@@ -33,7 +33,7 @@ let storage: Storage<Call> | undefined;
 export function session<T>(options: string | number | SessionOptions, body: () => T): T {
   const current = (storage ??= newStorage<Call>());
   if (!current) throw new TypeError("session needs AsyncLocalStorage (Node.js 20.16 or later); pass sessionKey to wrap");
-  const fields = merge(current.getStore() ?? {}, toFields(typeof options === "object" ? options : { key: options }));
+  const fields = nest(current.getStore() ?? {}, toFields(typeof options === "object" ? options : { key: options }));
   const result = current.run(fields, body);
   if (/^\[object (Async)?Generator\]$/.test(Object.prototype.toString.call(result))) {
     // A generator runs in the context of whoever resumes it, which may be the session of another user.
@@ -63,6 +63,12 @@ export function toFields(options: SessionOptions & { service?: string }): Call {
     ...{ agent, service, environment, release, tags },
   };
   return JSON.parse(JSON.stringify(fields, repair)) as Call;
+}
+
+/** Returns the fields of a session inside another. A session with a different key may be another user's. */
+function nest(outer: Call, inner: Call): Call {
+  if (outer.session_key === undefined || (inner.session_key ?? outer.session_key) === outer.session_key) return merge(outer, inner);
+  return merge({ ...outer, session_metadata: undefined, documents: undefined, memory_ids: undefined }, inner);
 }
 
 function merge(outer: Call, inner: Call): Call {

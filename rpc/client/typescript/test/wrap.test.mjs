@@ -118,6 +118,17 @@ test("concurrent sessions, their generators and copies of a client keep their ca
   assert.throws(() => wrap({}, graph), TypeError);
 });
 
+test("a session inside one with another key inherits neither its user nor its documents", async () => {
+  const ask = () => openai.chat.completions.create({ model: "m", messages });
+  await session({ key: "outer", metadata: { user: "ada" }, documents: ["Diary"], tags: ["nested"] }, async () => {
+    await session({ agent: "clerk" }, ask);
+    await session({ key: "inner", metadata: { user_id: "bob" } }, ask);
+  });
+  const [outer, inner] = [await summary("outer"), await summary("inner")];
+  assert.deepEqual([outer.metadata.user, inner.metadata, inner.tags], ["ada", { session_key: "inner", user_id: "bob" }, ["nested"]]);
+  assert.deepEqual([(await recorded("outer"))[0].documents.length, (await recorded("inner"))[0].documents.length], [1, 0]);
+});
+
 test("a continued call sends only what is new, and everything if the server does not know the rest", async () => {
   const sent = [];
   let loseReply = false;

@@ -32,7 +32,7 @@ class Block:
     """One `with session(…)`. Its fields include those of the blocks around it."""
 
     def __init__(self, fields: _scope.Fields, outer: "Block | None", generator: FrameType | None = None) -> None:
-        self.fields: _scope.Fields = _scope.merge(outer.fields if outer else {}, fields)
+        self.fields: _scope.Fields = _scope.nest(outer.fields if outer else {}, fields)
         self.outer, self.generator, self.in_generator = outer, generator, generator is not None
         self.thread = threading.get_ident()
         self.revoked = False  # copies of the context no longer have it

@@ -10,6 +10,7 @@ from .types import ContextDocument, Document
 
 Fields = dict[str, Any]
 _SOURCE_NAMES = ("source", "url", "uri", "file_path", "file_name", "filename", "path")  # as in OTLP ingestion
+_OF_ONE_SESSION = ("session_metadata", "documents", "memory_ids")
 
 
 class LangChainDocument(Protocol):
@@ -80,6 +81,13 @@ def _document(item: object) -> Fields:
         raise ValueError(f"a document has id, source, text and score, not {', '.join(sorted(map(str, unknown)))}")
     kinds = {"id": str, "source": str, "text": str, "score": float}
     return {name: kind(item[name]) for name, kind in kinds.items() if item.get(name) is not None}
+
+
+def nest(outer: Fields, inner: Fields) -> Fields:
+    """Return the fields of a block inside another. A block with a different key may be another user's."""
+    if "session_key" in outer and inner.get("session_key", outer["session_key"]) != outer["session_key"]:
+        outer = {name: value for name, value in outer.items() if name not in _OF_ONE_SESSION}
+    return merge(outer, inner)
 
 
 def merge(outer: Fields, inner: Fields | None) -> Fields:
