@@ -28,22 +28,31 @@ let storage: Storage<Call> | undefined;
 
 /**
  * Runs `body` and returns its result. The calls of wrapped clients that begin in it, or in asynchronous work that it
- * starts, are recorded in the session. Sessions nest. A generator that `body` returns stays in the session.
+ * starts, are recorded in the session. Sessions nest. A generator or other iterator that `body` returns or resolves
+ * to stays in the session.
  */
 export function session<T>(options: string | number | SessionOptions, body: () => T): T {
   const current = (storage ??= newStorage<Call>());
   if (!current) throw new TypeError("session needs AsyncLocalStorage (Node.js 20.16 or later); pass sessionKey to wrap");
   const fields = nest(current.getStore() ?? {}, toFields(typeof options === "object" ? options : { key: options }));
   const result = current.run(fields, body);
-  if (/^\[object (Async)?Generator\]$/.test(Object.prototype.toString.call(result))) {
-    // A generator runs in the context of whoever resumes it, which may be the session of another user.
-    const generator = result as Record<"next" | "return" | "throw", (value: unknown) => unknown>;
-    for (const name of ["next", "return", "throw"] as const) {
-      const resume = generator[name].bind(generator);
-      generator[name] = (value) => current.run(fields, () => resume(value));
-    }
+  const keep = <V>(value: V): V => bindIterator(value, (step) => current.run(fields, step));
+  // Not a subclass: `then` makes the promise of a provider's SDK read its response.
+  if (!(result instanceof Promise) || result.constructor !== Promise) return keep(result);
+  return Object.assign(result.then(keep), Object.fromEntries(Object.entries(result))) as T;
+}
+
+/** Makes an iterator take its steps in `run`. Otherwise they run in its consumer's session, which may be another user's. */
+function bindIterator<T>(value: T, run: (step: () => unknown) => unknown): T {
+  if (typeof value !== "object" || value === null || !("next" in value)) return value;
+  if (!(Symbol.iterator in value || Symbol.asyncIterator in value)) return value;
+  for (const name of ["next", "return", "throw"]) {
+    const method: unknown = Reflect.get(value, name);
+    if (typeof method !== "function") continue;
+    const bound = (...args: unknown[]) => run(() => Reflect.apply(method, value, args));
+    Reflect.defineProperty(value, name, { value: bound, configurable: true, writable: true });
   }
-  return result;
+  return value;
 }
 
 /** Returns the fields for a call that begins now. */

@@ -118,6 +118,22 @@ test("concurrent sessions, their generators and copies of a client keep their ca
   assert.throws(() => wrap({}, graph), TypeError);
 });
 
+test("an iterator keeps the session that returns it or resolves to it", async () => {
+  const ask = () => openai.chat.completions.create({ model: "m", messages });
+  async function* generate() {
+    yield await ask();
+  }
+  const iterator = () => ({ next: async () => ({ value: await ask() }), [Symbol.asyncIterator]() { return this; } });
+  for (const body of [async () => generate(), () => Promise.resolve().then(generate), iterator, async () => iterator()]) {
+    const stream = await session("producer", body);
+    await session("consumer", () => drain(stream, 1));
+  }
+  assert.equal((await recorded("producer")).length, 4);
+  assert.equal((await (await session("raw", ask).asResponse()).json()).model, "m");
+  assert.equal(session("own", () => Object.assign(Promise.resolve(), { child: 1 })).child, 1);
+  await assert.rejects(session("rejected", () => Promise.reject(new RangeError())), RangeError);
+});
+
 test("a session inside one with another key inherits neither its user nor its documents", async () => {
   const ask = () => openai.chat.completions.create({ model: "m", messages });
   await session({ key: "outer", metadata: { user: "ada" }, documents: ["Diary"], tags: ["nested"] }, async () => {
