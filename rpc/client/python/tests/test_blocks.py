@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import gc
+import inspect
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, contextmanager
@@ -192,6 +193,64 @@ def block():
 
 def test_a_block_in_a_fixture_or_a_decorator(block):
     assert (call(), of("bob")(call)(), call()) == ("ada", "bob", "ada")
+
+
+def test_a_decorated_generator():
+    last = []
+
+    def echo():
+        try:
+            yield (yield call()), call()
+        except KeyError:
+            return call()
+        finally:
+            last.append(call())
+
+    assert inspect.isgeneratorfunction(of("ada")(echo))
+    closed, failed = of("ada")(echo)(), of("eve")(lambda: echo())()
+    with of("bob"):
+        assert [next(closed), next(failed), call(), closed.send(1)] == ["ada", "eve", "bob", (1, "ada")]
+        closed.close()
+        with pytest.raises(StopIteration, match="eve"):
+            failed.throw(KeyError())
+    assert (last, call()) == (["ada", "eve"], None)
+    with contextmanager(session(agent="clerk")(wrapper.__wrapped__))("ada"):
+        assert call() == "ada"
+
+
+def test_decorated_coroutines_and_async_generators(caplog):
+    last, unfinished = [], []
+
+    @of("ada")
+    async def echo():
+        try:
+            yield (yield await acall()), await in_task()
+        finally:
+            last.append(await acall())
+
+    async def main():
+        calls = of("ada")(acall)(), of("eve")(lambda: acall())(), acall()
+        assert await asyncio.gather(*calls) == ["ada", "eve", None]
+        unfinished.extend([closed := echo(), echo()])
+        with of("bob"):
+            assert [await anext(closed), call(), await closed.asend(1)] == ["ada", "bob", (1, "ada")]
+            await closed.aclose()
+            assert [item async for item in echo()] == ["ada", (None, "ada")]
+        await anext(unfinished[1])
+
+    assert inspect.isasyncgenfunction(echo) and inspect.iscoroutinefunction(of("ada")(acall))
+    asyncio.run(main())
+    assert (last, caplog.records, memory_graph._blocks._in_generators) == (["ada"] * 3, [], {})
+
+
+def test_a_block_is_entered_once():
+    block = of("ada")
+    with block:
+        with pytest.raises(RuntimeError, match="only once"), block:
+            pass
+        assert call() == "ada"
+    with pytest.raises(RuntimeError, match="only once"), block:
+        pass
 
 
 def test_a_block_with_another_key_inherits_only_labels():

@@ -13,19 +13,20 @@ import dis
 import inspect
 import sys
 import threading
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar, Token
 from types import FrameType
-from typing import Any
+from typing import Any, TypeVar
 
-from . import _langchain_state, _scope
+from . import _decorate, _langchain_state, _scope
 
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _ENTER = ("__enter__", "__aenter__")
 _FIXTURE_MODULES = ("_pytest.", "pytest_asyncio.")
 _RESUME, _SEND = dis.opmap["RESUME"], dis.opmap["SEND"]
 _AFTER_AWAIT = 3  # the low two bits of the argument of RESUME
+_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class Block:
@@ -73,7 +74,7 @@ def _is_in_yield_from(frame: FrameType) -> bool:
 def _is_context_manager(generator: FrameType) -> bool:
     """Report whether the `yield` of a generator stands for the body of a `with` statement or of a test."""
     driver = generator.f_back
-    while driver and _is_in_yield_from(driver):
+    while driver and (_is_in_yield_from(driver) or driver.f_globals is vars(_decorate)):
         driver = driver.f_back
     if driver is None:
         return False
@@ -188,6 +189,35 @@ def _close(block: Block, token: Token[tuple[Block, ...]]) -> None:
 
 
 @contextmanager
+def _block(fields: Callable[[], _scope.Fields]) -> Iterator[None]:
+    block = Block(fields(), current(), _owning_generator(sys._getframe(1)))
+    token = _open(block)
+    try:
+        yield
+    finally:
+        _close(block, token)
+
+
+class _Session:
+    """A context manager for one use, or a decorator."""
+
+    def __init__(self, fields: Callable[[], _scope.Fields]) -> None:
+        self._fields, self._manager = fields, _block(fields)
+        self._used = threading.Lock()
+
+    def __enter__(self) -> None:
+        if not self._used.acquire(blocking=False):  # __exit__ could not tell which of several blocks ends
+            raise RuntimeError("the result of session() can be entered only once; call session() for each `with`")
+        self._manager.__enter__()
+
+    def __exit__(self, *error: Any) -> None:
+        self._manager.__exit__(*error)
+
+    def __call__(self, function: _Function) -> _Function:
+        decorated: _Function = _decorate.decorate(function, lambda: _block(self._fields))
+        return decorated
+
+
 def session(
     key: object = None,
     *,
@@ -198,19 +228,19 @@ def session(
     environment: str | None = None,
     release: str | None = None,
     tags: str | Iterable[str] | None = None,
-) -> Iterator[None]:
+) -> _Session:
     """Record the calls of wrapped clients that begin in this block in the session with this key.
 
     `metadata` is added to the session, `agent` names the caller, and `memory_ids` are those of a recall whose text is
     in the prompt. `documents` are those that were retrieved for the calls. Blocks nest, and their `tags` add up. Tasks
     that the block creates inherit it, but threads do not. In a generator it applies to the generator's code only.
+    It also decorates functions, coroutine functions and generators. A block that changes the key inherits no
+    `metadata`, `memory_ids` or `documents`.
     """
-    ids = None if memory_ids is None else list(memory_ids)
-    others = _scope.labels(environment, release, tags) | {"documents": _scope.copy_documents(documents)}
-    fields = _scope.fields(key, metadata, agent=agent, memory_ids=ids, **others)
-    block = Block(fields, current(), _owning_generator(sys._getframe(1)))
-    token = _open(block)
-    try:
-        yield
-    finally:
-        _close(block, token)
+
+    def fields() -> _scope.Fields:
+        ids = None if memory_ids is None else list(memory_ids)
+        others = _scope.labels(environment, release, tags) | {"documents": _scope.copy_documents(documents)}
+        return _scope.fields(key, metadata, agent=agent, memory_ids=ids, **others)
+
+    return _Session(fields)
