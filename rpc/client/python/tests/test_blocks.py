@@ -107,6 +107,22 @@ def test_the_consumer_stays_outside_while_another_task_advances_the_generator():
     asyncio.run(main())
 
 
+def test_a_thread_in_a_task_of_its_own_gets_the_block_of_its_creator():
+    def step():
+        return asyncio.create_task(asyncio.to_thread(call))
+
+    async def main():
+        ada = astream("ada", step)
+        await anext(ada)
+        assert await asyncio.gather(anext(ada), step()) == ["ada", None]
+        eve = astream("eve", step)
+        with of("bob"):
+            for _ in range(2):
+                assert await asyncio.gather(anext(eve), step()) == ["eve", "bob"]
+
+    asyncio.run(main())
+
+
 def test_a_task_keeps_the_block_while_its_generator_is_suspended_and_after_it():
     async def start(go):
         async def later():
