@@ -164,13 +164,21 @@ func (s *searcher) useClues(q *Question) {
 	}
 }
 
+// termsOf returns the terms of texts, without the function words of each text's own language, which a question may be
+// too short to show. One with a capital stays, because it may be a name.
 func termsOf(texts ...string) map[term]bool {
 	a, has := analyzers.Get().(*analyzer), map[term]bool{}
 	defer analyzers.Put(a)
 	for _, text := range texts {
-		if text != "" {
-			a.allTerms(plainText(text), func(t token) { has[t.term] = true })
-		}
+		text = plainText(text)
+		var d detector
+		a.tokens(text, func(t token) { d.add(text, t) })
+		own := d.languages(1)
+		a.allTerms(text, func(t token) {
+			if own == 0 || functionWords()[text[t.start:t.end]]&own == 0 {
+				has[t.term] = true
+			}
+		})
 	}
 	return has
 }
