@@ -69,11 +69,22 @@ type searcher struct {
 
 // Search answers a validated request. next is the offset of the next page, or 0 if there is none.
 func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o Options) (reply *pb.SearchResponse, next int, err error) {
-	view := rows.Snapshot.View(rows.Tenant)
-	view.Watch(ctx.Err)
-	s := &searcher{ctx: ctx, view: view, request: req, options: o, analyzer: analyzers.Get().(*analyzer)}
-	defer analyzers.Put(s.analyzer)
-	s.query = s.analyzer.parse(req.Q)
+	a := analyzers.Get().(*analyzer)
+	defer analyzers.Put(a)
+	s := &searcher{ctx: ctx, request: req, options: o, analyzer: a, query: a.parse(req.Q)}
+	reply, next, err = s.run(rows)
+	if err != nil || o.Offset > 0 || !isEmpty(reply) {
+		return reply, next, err
+	}
+	reasons, err := s.explainEmpty(rows)
+	reply.Warnings = append(reply.Warnings, reasons...)
+	return reply, next, err
+}
+
+func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next int, err error) {
+	view, req, o := rows.Snapshot.View(rows.Tenant), s.request, s.options
+	view.Watch(s.ctx.Err)
+	s.view = view
 	x, err := openIndex(rows.Tx)
 	if err != nil || len(s.query.words) == 0 {
 		return &pb.SearchResponse{}, 0, err
