@@ -3,6 +3,7 @@ package search
 // This file finds what is pasted rather than typed: paths, URLs, identifiers, and the numbers within them.
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -20,12 +21,14 @@ const (
 	maxExactReads = 256
 	// minDigits is the length from which the digits within a word are a term.
 	minDigits = 3
+	// minNameLetters is the length from which the letters before a number are a term.
+	minNameLetters = 3
 	// An identifier with more than maxAlternations is a hash or base64, and has no fragments.
 	maxAlternations = 4
 )
 
 // fragments emits the pieces of an identifier that are neither the whole nor a part: get_weather in self.get_weather,
-// 2378156 in W2378156, and 1.2.3 and 1.2 in v1.2.3.
+// 2378156 in W2378156, 1.2.3 and 1.2 in v1.2.3, and python in python3.11.
 func (a *analyzer) fragments(text string, of token, emit func(token)) {
 	add := func(start, end int) {
 		if end-start < of.end-of.start {
@@ -59,6 +62,13 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 			if i-from >= minDigits && (isLetter(from-1) || isLetter(i)) {
 				add(from, i)
 			}
+			name := from
+			for isLetter(name - 1) {
+				name--
+			}
+			if from-name >= minNameLetters && !isLetter(i) && (name == of.start || !isDigit(text[name-1])) {
+				emit(token{term: numbered(a.token(text, name, from).term), start: name, end: from, span: extraSpan})
+			}
 			groups++
 			last := i+1 >= of.end || text[i] != '.' && text[i] != '-' || !isDigit(text[i+1])
 			if groups == 2 || groups > 2 && last {
@@ -69,6 +79,23 @@ func (a *analyzer) fragments(text string, of token, emit func(token)) {
 			}
 		}
 	}
+}
+
+// numbered returns the term of a word that a number follows. It differs from the word's own, so that -python does not
+// exclude python3.
+func numbered(t term) term { return t ^ 1<<(64-8*termBytes) }
+
+var version = regexp.MustCompile(`^[vV]\d+(\.\d+)+$`)
+
+// versionTerms returns the further terms that match a word of a query: python3 for python, and 1.2.3 for v1.2.3.
+func (a *analyzer) versionTerms(text string, w word) []term {
+	switch {
+	case w.traits&latinTrait != 0 && !w.stop && w.end-w.start >= minNameLetters:
+		return []term{numbered(w.term)}
+	case w.traits&mixedTrait != 0 && version.MatchString(text[w.start:w.end]):
+		return []term{a.token(text, w.start+1, w.end).term}
+	}
+	return nil
 }
 
 // alternations counts the places where a letter meets a digit.
@@ -97,6 +124,23 @@ type literal struct {
 	path  []term
 	// technical is false for what prose has too, such as "follow-up" and "and/or".
 	technical bool
+	// loose accepts it within anything but a longer number. open accepts whatever follows it.
+	loose, open bool
+}
+
+// literalOf returns the literal from the first of some words to the last, and the number of its parts.
+func (q *query) literalOf(a *analyzer, words phrase) (l literal, parts int) {
+	text, before := q.text[words[0].start:words[len(words)-1].end], token{}
+	l = literal{text: lowerASCII(text), words: words}
+	a.tokens(text, func(t token) {
+		if t.span == 0 {
+			if pair := pathTerm(text, before, t); pair != 0 {
+				l.path = append(l.path, pair)
+			}
+			before, parts = t, parts+1
+		}
+	})
+	return l, parts
 }
 
 // addLiteral adds a clause without spaces, if it is more than one plain word.
@@ -108,15 +152,7 @@ func (q *query) addLiteral(a *analyzer, words phrase) {
 	if len(text) > maxLiteralBytes || strings.ContainsAny(text, " \t\n") {
 		return
 	}
-	l, parts, before := literal{text: lowerASCII(text), words: words}, 0, token{}
-	a.tokens(text, func(t token) {
-		if t.span == 0 {
-			if pair := pathTerm(text, before, t); pair != 0 {
-				l.path = append(l.path, pair)
-			}
-			before, parts = t, parts+1
-		}
-	})
+	l, parts := q.literalOf(a, words)
 	camelCase := len(words) == 1 && parts > 1 && text[0]-'a' < 26 && text[1]-'a' < 26 && !strings.ContainsAny(text, "-.")
 	l.technical = camelCase || looksLikeID(text) || strings.ContainsAny(text, `_@\`) || strings.Contains(text, "::") ||
 		parts > 2 && strings.ContainsAny(text, "/.")
@@ -138,6 +174,9 @@ func lowerASCII(text string) string {
 func (l literal) index(text string) int {
 	continues := func(inner byte, outer int) bool {
 		c, _ := classAt(text, outer)
+		if l.loose {
+			return c == digit && isDigit(inner)
+		}
 		return outer < len(text) && text[outer] == '_' || c.inWord() && (c == digit || !isDigit(inner))
 	}
 	last := l.text[len(l.text)-1]
@@ -148,8 +187,8 @@ func (l literal) index(text string) int {
 		}
 		start, end := from+i, from+i+len(l.text)
 		_, size := utf8.DecodeLastRuneInString(text[:start])
-		if (start == 0 || !continues(l.text[0], start-size)) && !continues(last, end) &&
-			!(isDigit(last) && end+1 < len(text) && text[end] == '.' && isDigit(text[end+1])) {
+		longerVersion := !l.loose && isDigit(last) && end+1 < len(text) && text[end] == '.' && isDigit(text[end+1])
+		if (start == 0 || !continues(l.text[0], start-size)) && (l.open || !continues(last, end) && !longerVersion) {
 			return start
 		}
 		from = start + max(1, len(l.text)/8) // so that a repetitive text takes linear time

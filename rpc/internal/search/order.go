@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // The values of order_by besides the default.
@@ -51,21 +52,72 @@ func (s *searcher) prepareByTime() (pool map[ref]*candidate, scale float64, err 
 			pool[r] = c
 		}
 	}
-	conditions := slices.Collect(maps.Values(s.byWord))
-	for _, l := range s.query.literals {
-		if len(l.words) > 1 { // a path or a URL
-			possible, err := s.postingsOfLiteral(l, true)
-			if err != nil {
-				return nil, 0, err
-			}
-			conditions, s.requiredLiterals = append(conditions, []*postings{possible}), append(s.requiredLiterals, l)
-		}
+	conditions, err := s.conditionsByTime()
+	if err != nil {
+		return nil, 0, err
 	}
 	s.filter = s.requiring(conditions...)
 	for _, t := range s.terms {
 		scale += t.weight * (k1 + 1)
 	}
 	return pool, scale, nil
+}
+
+// maxCompounds bounds the literals that are required in order of time. Of further ones only the words are.
+const maxCompounds = 16
+
+// selectCompounds chooses among all literals. One with a star inside is a pattern, of which only the words are required.
+func (q *query) selectCompounds(prose bool) {
+	for _, l := range q.literals {
+		if len(l.words) > 1 && len(q.compounds) < maxCompounds && !strings.Contains(l.text, "*") &&
+			(!prose || l.technical || len(q.touchingNumbers(l)) > 0) {
+			q.compounds = append(q.compounds, l)
+		}
+	}
+}
+
+// touchingNumbers returns the short numbers at the ends of a time or a date. In a text they may touch a letter, as 11 and
+// 33 do in 09T11:22:33Z, and are then no terms.
+func (q *query) touchingNumbers(l literal) (numbers []word) {
+	for _, ends := range [][2]int{{0, 0}, {len(l.words) - 1, len(l.words) - 2}} {
+		w, left, right := l.words[ends[0]], l.words[ends[1]], l.words[ends[1]+1]
+		if w.end-w.start <= minDigits && isDigit(q.text[left.end-1]) && isDigit(q.text[right.start]) {
+			numbers = append(numbers, w)
+		}
+	}
+	return numbers
+}
+
+// conditionsByTime returns what the index can require of a hit, and sets requiredLiterals. A compound may begin or end
+// within a word of the text, so the terms of such an end are not required.
+func (s *searcher) conditionsByTime() (conditions [][]*postings, err error) {
+	q, words := s.query, maps.Clone(s.byWord)
+	for _, l := range q.compounds {
+		last, whole := l.words[len(l.words)-1], l.words
+		l.loose = true
+		l.open = slices.ContainsFunc(q.words, func(w word) bool { return w.start == last.start && w.prefix != nil })
+		s.requiredLiterals = append(s.requiredLiterals, l)
+		numbers := q.touchingNumbers(l)
+		for _, w := range numbers {
+			delete(words, w.term)
+		}
+		if isDigit(l.text[0]) || len(numbers) > 0 && numbers[0].start == whole[0].start {
+			whole = whole[1:]
+		}
+		if l.open || isDigit(q.text[last.start]) {
+			whole = whole[:len(whole)-1]
+		}
+		if len(whole) == 0 {
+			continue
+		}
+		inner, _ := q.literalOf(s.analyzer, whole)
+		possible, err := s.postingsOfLiteral(inner, true)
+		if err != nil {
+			return nil, err
+		}
+		conditions = append(conditions, []*postings{possible})
+	}
+	return slices.AppendSeq(conditions, maps.Values(words)), nil
 }
 
 // first is top in order of time. It skips the segments whose times cannot enter the result.

@@ -16,7 +16,7 @@ import (
 type word struct {
 	token
 	parts []term
-	// stems are its terms in the languages other than English, any of which matches too.
+	// stems are its terms in the languages other than English and its versionTerms, any of which matches too.
 	stems []term
 	// prefix is not nil if longer words match too.
 	prefix *prefix
@@ -46,6 +46,8 @@ type query struct {
 	bigrams []term
 	// literals are the paths, URLs and identifiers.
 	literals []literal
+	// compounds are the literals of several words that a hit in order of time must have.
+	compounds []literal
 	// shortPrefix is set if a star follows a word that is too short to be a prefix.
 	shortPrefix bool
 }
@@ -108,7 +110,9 @@ func (a *analyzer) parse(text string) *query {
 			})
 		}
 	}
-	if q.asks || clauses >= questionWords {
+	prose := q.asks || clauses >= questionWords
+	q.selectCompounds(prose)
+	if prose {
 		q.literals = slices.DeleteFunc(q.literals, func(l literal) bool { return !l.technical })
 	}
 	q.literals = q.literals[:min(len(q.literals), maxLiterals)]
@@ -123,8 +127,13 @@ func (a *analyzer) selectWords(q *query) {
 		q.words = slices.DeleteFunc(q.words, func(w word) bool { return w.stop })
 	}
 	for i := range min(len(q.words), maxExamined) {
-		if w := &q.words[i]; w.span == 0 && w.prefix == nil {
-			w.stems = a.stems(nil, q.text[w.start:w.end], w.traits, ^languageSet(0))
+		w := &q.words[i]
+		if w.prefix != nil {
+			continue
+		}
+		w.stems = a.versionTerms(q.text, *w)
+		if w.span == 0 {
+			w.stems = a.stems(w.stems, q.text[w.start:w.end], w.traits, ^languageSet(0))
 		}
 	}
 }
