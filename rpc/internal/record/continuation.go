@@ -78,8 +78,24 @@ func (r *Recognizer) readContinuation(ctx context.Context, req *pb.RecordCallReq
 // continuationToken returns the token for the input of a call, or "" if the context of its response is not exactly that
 // input. A reply at its end could merge with the first message of the next input.
 func (p *planner) continuationToken(c *call, response *pb.Node) string {
+	if !p.keepsTraces() {
+		return ""
+	}
+	return tokenFor(c, response)
+}
+
+// replayedToken is continuationToken for a retry that is answered without a plan. A shortened call gets none.
+func replayedToken(c *Call, response *pb.Node) string {
+	if c.shortened != nil {
+		return ""
+	}
+	digests := &planner{digester: newDigester(c.resent.key), key: c.resent.key}
+	return tokenFor(digests.prepare(c), response)
+}
+
+func tokenFor(c *call, response *pb.Node) string {
 	recorded := stored.Call(response)
-	if !p.keepsTraces() || len(c.turns) == 0 || c.turns[len(c.turns)-1].isReply() || c.PreviousCallID != "" ||
+	if len(c.turns) == 0 || c.turns[len(c.turns)-1].isReply() || c.PreviousCallID != "" ||
 		recorded.GetPartial() || contextLength(recorded) != len(c.input) || !bytes.Equal(recorded.GetInputDigest(), c.inputDigest) {
 		return ""
 	}

@@ -92,7 +92,11 @@ func (s *Service) record(ctx context.Context, call *Call, req proto.Message) (*p
 	case err != nil:
 		return nil, err
 	case t.Replayed != nil:
-		return replayedCall(txn.FirstNode(*t.Replayed)), nil
+		reply := replayedCall(txn.FirstNode(*t.Replayed))
+		if s.Graph.FeatureLevel() >= txn.TraceLevel {
+			reply.ContinuationToken = replayedToken(call, txn.FirstNode(*t.Replayed))
+		}
+		return reply, nil
 	}
 	result := results.Calls[0]
 	reply := &pb.RecordCallResponse{SessionId: result.SessionID, ResponseId: result.NodeID, PromptId: result.PromptID, ToolInvocationIds: result.ToolInvocationIDs}
