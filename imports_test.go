@@ -161,7 +161,7 @@ var layers = []layer{
 		},
 	},
 	// So is the MCP server.
-	{dir: "rpc/internal/mcp", dirs: []string{"proto", "rpc/internal/mask"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, jsonSchema, mcpSDK}},
+	{dir: "rpc/internal/mcp", dirs: []string{"proto", "rpc/internal/mask", "rpc/internal/stored"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, jsonSchema, mcpSDK}},
 	// A client that takes backups and restores data directories from them.
 	{dir: "rpc/backups", dirs: []string{"rpc/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
 	// Archive formats and storage clients, which do not depend on the graph.
@@ -227,7 +227,7 @@ var (
 		// Certificates for tests.
 		"rpc/internal/portmux": {"jepsen"},
 		"rpc/internal/search":  {"jepsen"},
-		"rpc/internal/mcp":     {"jepsen"},
+		"rpc/internal/mcp":     {"jepsen", "rpc/internal/extract/extracttest"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
 		// The example plugins are tested in a host, on real conversations.

@@ -27,6 +27,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".RecordCallResponse":              "reply of CallService.RecordCall",
 	apiPackage + ".Continuation":                    "what is new in the input of a call",
 	apiPackage + ".RecalledPassage":                 "a memory in the text of a message",
+	apiPackage + ".SentRequest":                     "digests of a request as it was sent",
+	apiPackage + ".CacheBreakpoint":                 "a cache breakpoint of a request",
 	apiPackage + ".CallTemplate":                    "the template of a recorded call",
 	apiPackage + ".ToolExecution":                   "a tool run in a recorded call",
 	apiPackage + ".RefusedMessage":                  "a message of a call that a plugin refused",
