@@ -164,7 +164,8 @@ func unicodeEscape(text string) (r rune, size int) {
 		}
 		return -1
 	}
-	if r = unit(text); r < 0 {
+	r = unit(text)
+	if r < 0 {
 		return '\\', 1
 	}
 	if pair := utf16.DecodeRune(r, unit(text[length:])); pair != utf8.RuneError {

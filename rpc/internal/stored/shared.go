@@ -124,7 +124,8 @@ func (r *SpanReader) Text(n *pb.Node) (text SpanText, whole bool, err error) {
 	var chain []*pb.StoredSpan
 	for next := n; ; {
 		var cached bool
-		if text, cached = r.cache[next.Id]; cached {
+		text, cached = r.cache[next.Id]
+		if cached {
 			break
 		}
 		chain = append(chain, Span(next))
@@ -137,7 +138,8 @@ func (r *SpanReader) Text(n *pb.Node) (text SpanText, whole bool, err error) {
 			return rest, false, err
 		}
 	}
-	if text, whole = restore(text, chain); !whole {
+	text, whole = restore(text, chain)
+	if !whole {
 		return rest, false, nil
 	}
 	r.bytes += text.Len()
