@@ -138,7 +138,7 @@ func TestTheCacheChangesNoGeneratedTrace(t *testing.T) {
 			case 3:
 				round[1]["content"] = redacted
 			case 4:
-				round[1] = chat{"role": "nobody"}
+				round[1] = chat{"role": "unknown"}
 			case 5:
 				key = fmt.Sprint("fork ", i)
 			case 6:

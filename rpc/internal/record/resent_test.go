@@ -358,7 +358,7 @@ func TestAnErrorNamesItsPlaceInTheWholeInput(t *testing.T) {
 	r.service.Cache = record.NewCache(1 << 20)
 	txntest.Must(r.service.RecordCall(t.Context(), asText(t, agentCall(10))))(t)
 	for field, change := range map[string][2]string{
-		"input.messages[11].role": {"\"content\": \"result 4\",\n   \"role\": \"tool\"", `"role": "nobody"`},
+		"input.messages[11].role": {"\"content\": \"result 4\",\n   \"role\": \"tool\"", `"role": "unknown"`},
 		"input[11].tool_call_id":  {`"tool_call_id": "t4"`, `"tool_call_id": "` + strings.Repeat("x", 300) + `"`},
 		"input":                   {`"result 4"`, `result`},
 	} {
