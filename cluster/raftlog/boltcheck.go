@@ -58,9 +58,27 @@ func checkFile(path string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
+	err = preload(f, int64(meta.highWater)*int64(meta.pageSize))
+	if err != nil {
+		return fmt.Errorf("read raft file: %w", err)
+	}
 	c := &boltChecker{file: f, meta: meta, seen: make([]bool, meta.highWater)}
 	if err := c.check(); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+// preload reads the start of a file in order, to bring it into the page cache. bbolt turns read-ahead off for its memory
+// map, so after a restart of the machine [Logs.Verify] would wait for the disk once for every page.
+func preload(file io.ReaderAt, bytes int64) error {
+	const block = 1 << 20
+	buffer := make([]byte, min(block, bytes))
+	for at := int64(0); at < bytes; at += block {
+		_, err := file.ReadAt(buffer[:min(block, bytes-at)], at)
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
