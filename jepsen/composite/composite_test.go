@@ -295,3 +295,45 @@ func TestSomebodyAlwaysWrites(t *testing.T) {
 		}
 	})
 }
+
+// slowNode takes a second for each prompt.
+type slowNode struct{ cutOff }
+
+func (n slowNode) AddPrompt(ctx context.Context, r *pb.AddPromptRequest, o ...grpc.CallOption) (*pb.PromptNode, error) {
+	time.Sleep(time.Second)
+	return n.cutOff.AddPrompt(ctx, r, o...)
+}
+
+func TestClientsResendIndeterminateWritesConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := []string{"a", "b", "c"} // this workload has one client for each
+		var writes atomic.Int64
+		var down atomic.Bool
+		load, err := composite.Open(t.Context(), composite.Config{
+			To: func(string) (graphgrpc.MemoryGraphServiceClient, error) {
+				return slowNode{cutOff{alone: down.Load(), writes: &writes}}, nil
+			},
+			Addresses: func() []string { return nodes },
+			History:   history.NewRecorder(io.Discard, func() time.Duration { return 0 }),
+			Pace:      time.Millisecond, Workloads: []string{"set"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		down.Store(true)
+		stop := load.Start(t.Context())
+		time.Sleep(time.Minute)
+		err = stop()
+		if err != nil {
+			t.Fatal(err)
+		}
+		down.Store(false)
+		writes.Store(0)
+		began := time.Now()
+		err = load.Verify(t.Context())
+		took, sequential := time.Since(began), time.Duration(writes.Load())*time.Second
+		if err != nil || writes.Load() == 0 || took > sequential/2 {
+			t.Errorf("%d writes of a second each took %v: %v", writes.Load(), took, err)
+		}
+	})
+}

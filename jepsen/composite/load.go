@@ -212,14 +212,13 @@ func (l *Load) Start(ctx context.Context) (stop func() error) {
 	})
 }
 
-// Verify has every node tell everything, when nobody writes any more and the cluster is whole. Whether it is right is for the checkers.
+// Verify records the final reads of every node, for the checkers. The load must be stopped and the cluster healed.
 func (l *Load) Verify(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, verifyWithin)
 	defer cancel()
-	for _, c := range l.workers {
-		if err := c.decide(ctx); err != nil {
-			return err
-		}
+	err := l.decide(ctx)
+	if err != nil {
+		return err
 	}
 	l.Close()
 	var before kind
@@ -235,6 +234,17 @@ func (l *Load) Verify(ctx context.Context) error {
 		}
 	}
 	return l.Failed()
+}
+
+// decide resends all indeterminate writes. The clients do so concurrently, because long outages leave thousands of them.
+func (l *Load) decide(ctx context.Context) error {
+	errs := make([]error, len(l.workers))
+	var deciding sync.WaitGroup
+	for i, c := range l.workers {
+		deciding.Go(func() { errs[i] = c.decide(ctx) })
+	}
+	deciding.Wait()
+	return cmp.Or(errs...)
 }
 
 // Close ends the watchers, which go on when the clients rest.
