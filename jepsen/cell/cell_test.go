@@ -6,10 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -165,6 +168,37 @@ func TestASeries(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(dir, "..", "RESULTS.md")); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestACellWithFUSEDisksRunsAlone(t *testing.T) {
+	var running, overlaps atomic.Int64
+	shared := make(chan struct{})
+	s := &Series{Together: 3, Out: io.Discard, Run: func(_ context.Context, c Config) (Report, error) {
+		running.Add(1)
+		defer running.Add(-1)
+		switch c.Seed {
+		case 1: // these two cells wait for each other, so they must overlap
+			shared <- struct{}{}
+		case 2:
+			<-shared
+		}
+		for range 100 {
+			runtime.Gosched()
+			if c.Fault.Needs.Has(faults.Power) && running.Load() > 1 {
+				overlaps.Add(1)
+			}
+		}
+		return Report{}, nil
+	}}
+	_, _, err := s.All(t.Context(), slices.Values([]Config{{Seed: 1}, {Seed: 2}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	mixed := slices.Repeat([]Config{{}, {Fault: faults.Fault{Needs: faults.Power}}, {}}, 100)
+	did, _, err := s.All(t.Context(), slices.Values(mixed))
+	if err != nil || len(did.Cells) != len(mixed) || overlaps.Load() > 0 {
+		t.Errorf("%d of %d cells ran, with %d overlaps: %v", len(did.Cells), len(mixed), overlaps.Load(), err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faults"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/ledger"
 )
 
@@ -25,6 +26,8 @@ type Series struct {
 	// Run is the function Run.
 	Run func(context.Context, Config) (Report, error)
 
+	// machine is locked for reading by a cell that shares the machine, and for writing by one that runs alone.
+	machine sync.RWMutex
 	mu      sync.Mutex
 	did     ledger.Run
 	passed  bool
@@ -67,21 +70,30 @@ func (s *Series) take(next func() (Config, bool)) (config Config, more bool) {
 	return config, more
 }
 
-// one runs a cell and enters it.
+// one runs a cell and records its result.
+//
+// A cell with FUSE disks runs alone. This process answers each of their reads and writes, and a restart makes thousands
+// in sequence: behind the clients of other cells, that takes longer than writes may take to resume.
 func (s *Series) one(ctx context.Context, config Config) error {
+	machine := s.machine.RLocker()
+	if config.Fault.Needs.Has(faults.Power) {
+		machine = &s.machine
+	}
+	machine.Lock()
+	defer machine.Unlock()
 	began := time.Now()
 	report, err := s.Run(ctx, config)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.Until = began // the others end theirs
+		s.Until = began // stops the other workers after their current cells
 		return fmt.Errorf("under %s, seed %d: %w", config.Fault.Name, config.Seed, err)
 	}
 	s.slowest = max(s.slowest, time.Since(began))
 	s.passed = s.passed && !report.Wrong()
 	s.did.Cells, s.did.Ended = append(s.did.Cells, report.Cell), time.Now().UTC().Truncate(time.Second)
 	if _, err := fmt.Fprintf(s.Out, "%-26s seed %-4d %v%s\n", config.Fault.Name, config.Seed, report, s.gaps(report.Cell)); err != nil {
-		return fmt.Errorf("tell of a cell: %w", err)
+		return fmt.Errorf("print the result of a cell: %w", err)
 	}
 	return s.enter(s.did)
 }
