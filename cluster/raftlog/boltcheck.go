@@ -58,10 +58,7 @@ func checkFile(path string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	err = preload(f, int64(meta.highWater)*int64(meta.pageSize))
-	if err != nil {
-		return fmt.Errorf("read raft file: %w", err)
-	}
+	preload(f, int64(meta.highWater)*int64(meta.pageSize))
 	c := &boltChecker{file: f, meta: meta, seen: make([]bool, meta.highWater)}
 	if err := c.check(); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
@@ -71,16 +68,17 @@ func checkFile(path string) error {
 
 // preload reads the start of a file in order, to bring it into the page cache. bbolt turns read-ahead off for its memory
 // map, so after a restart of the machine [Logs.Verify] would wait for the disk once for every page.
-func preload(file io.ReaderAt, bytes int64) error {
+//
+// It stops at a read error without reporting it. The page may be free, and if it is in use, its own read fails later.
+func preload(file io.ReaderAt, bytes int64) {
 	const block = 1 << 20
 	buffer := make([]byte, min(block, bytes))
 	for at := int64(0); at < bytes; at += block {
 		_, err := file.ReadAt(buffer[:min(block, bytes-at)], at)
 		if err != nil {
-			return err
+			return
 		}
 	}
-	return nil
 }
 
 // A boltChecker walks one file.
