@@ -96,40 +96,40 @@ var layers = []layer{
 		dir: "rpc", dirs: []string{"rpc", "cluster", "fsm", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid, otelProto, xtime},
 	},
-	{dir: "rpc/internal/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
-	{dir: "rpc/internal/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
-	{dir: "rpc/internal/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
-	{dir: "rpc/internal/mask"},
-	{dir: "rpc/internal/jobfailure", dirs: []string{"rpc/integration/outbound", "graph"}, modules: []string{minioS3}},
-	{dir: "rpc/internal/subject", dirs: []string{"rpc/internal/mask", "rpc/internal/stored", "rpc/plugin/sdk", "graph", "proto"}},
+	{dir: "rpc/internal/infra/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
+	{dir: "rpc/internal/infra/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
+	{dir: "rpc/internal/datapath/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
+	{dir: "rpc/internal/infra/mask"},
+	{dir: "rpc/internal/infra/jobfailure", dirs: []string{"rpc/integration/outbound", "graph"}, modules: []string{minioS3}},
+	{dir: "rpc/internal/datapath/subject", dirs: []string{"rpc/internal/infra/mask", "rpc/internal/datapath/stored", "rpc/plugin/sdk", "graph", "proto"}},
 	// The read and write path knows no feature.
 	{
-		dir:     "rpc/internal/txn",
-		dirs:    feature("rpc/internal/admission", "rpc/internal/auth", "rpc/internal/tenancy", "rpc/internal/tenantctx", "rpc/plugin", "rpc/telemetry", "cluster/jobs"),
+		dir:     "rpc/internal/datapath/txn",
+		dirs:    feature("rpc/internal/infra/admission", "rpc/internal/infra/auth", "rpc/internal/infra/tenancy", "rpc/internal/infra/tenantctx", "rpc/plugin", "rpc/telemetry", "cluster/jobs"),
 		modules: []string{protobuf, grpcModule, hclog, uuid},
 	},
-	{dir: "rpc/internal/checkpoint", dirs: feature("rpc/internal/record"), modules: []string{protobuf}},
-	{dir: "rpc/internal/trace", dirs: feature("rpc/internal/record"), modules: []string{protobuf}},
-	{dir: "rpc/internal/provenance", dirs: feature("rpc/internal/record", "rpc/internal/message"), modules: []string{protobuf}},
-	{dir: "rpc/internal/erase", dirs: feature("rpc/integration/erasure", "rpc/internal/auth", "rpc/internal/memory", "rpc/internal/record", "rpc/internal/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
-	{dir: "rpc/internal/search", dirs: feature("rpc/internal/record"), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
-	{dir: "rpc/internal/promptcache", dirs: feature("rpc/internal/message", "rpc/internal/record", "rpc/internal/textdiff")},
-	{dir: "rpc/internal/usage", dirs: feature("rpc/internal/promptcache", "rpc/internal/record"), modules: []string{protobuf}},
-	{dir: "rpc/internal/rawjson"},
-	{dir: "rpc/internal/memory", dirs: feature("rpc/internal/quarantine", "rpc/internal/rawjson", "rpc/internal/record", "rpc/internal/search"), modules: []string{protobuf}},
-	{dir: "rpc/internal/message", dirs: []string{"rpc/internal/rawjson"}, modules: []string{xtext}},
-	{dir: "rpc/internal/record", dirs: feature("rpc/internal/message", "rpc/internal/rawjson"), modules: []string{protobuf}},
-	{dir: "rpc/internal/otlp", dirs: feature("rpc/internal/langfuse/legacy", "rpc/internal/score", "rpc/internal/record", "rpc/internal/message", "rpc/internal/rawjson"), modules: []string{protobuf, otelProto}},
-	{dir: "rpc/internal/textdiff", modules: []string{udiff}},
-	{dir: "rpc/internal/score", dirs: feature("rpc/internal/provenance", "rpc/internal/record"), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/quarantine", dirs: feature("rpc/internal/provenance", "rpc/internal/record"), modules: []string{protobuf, uuid}},
+	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/feature/trace", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/feature/provenance", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/message"), modules: []string{protobuf}},
+	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/integration/erasure", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
+	{dir: "rpc/internal/feature/search", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
+	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
+	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/promptcache", "rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/infra/rawjson"},
+	{dir: "rpc/internal/feature/memory", dirs: feature("rpc/internal/feature/quarantine", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/feature/search"), modules: []string{protobuf}},
+	{dir: "rpc/internal/infra/message", dirs: []string{"rpc/internal/infra/rawjson"}, modules: []string{xtext}},
+	{dir: "rpc/internal/datapath/record", dirs: feature("rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf}},
+	{dir: "rpc/internal/protocol/otlp", dirs: feature("rpc/internal/protocol/langfuse/legacy", "rpc/internal/feature/score", "rpc/internal/datapath/record", "rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf, otelProto}},
+	{dir: "rpc/internal/infra/textdiff", modules: []string{udiff}},
+	{dir: "rpc/internal/feature/score", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
+	{dir: "rpc/internal/feature/quarantine", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
 	{
-		dir: "rpc/internal/dataset", dirs: feature("rpc/internal/message", "rpc/internal/record", "rpc/internal/score", "rpc/internal/usage"),
+		dir: "rpc/internal/feature/dataset", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/feature/score", "rpc/internal/feature/usage"),
 		modules: []string{protobuf, otelProto},
 	},
-	{dir: "rpc/internal/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/ingest", dirs: feature("rpc/internal/otlp", "rpc/internal/record"), modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/ingest", "rpc/internal/mcp", "rpc/internal/txn", "rpc/internal/langfuse/legacy", "rpc/internal/message", "rpc/internal/otlp", "rpc/internal/rawjson", "rpc/internal/record", "rpc/internal/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
+	{dir: "rpc/internal/feature/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
+	{dir: "rpc/internal/protocol/ingest", dirs: feature("rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/protocol/ingest", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{
@@ -147,26 +147,26 @@ var layers = []layer{
 	{dir: "rpc/plugin/examples", dirs: []string{"rpc/plugin/sdk", "rpc/plugin/examples"}},
 	// Clients of external services, and small reference servers. They learn of the graph through its events.
 	{
-		dir: "rpc/internal/auth", dirs: []string{"rpc/integration/outbound", "graph", "proto"},
+		dir: "rpc/internal/infra/auth", dirs: []string{"rpc/integration/outbound", "graph", "proto"},
 		modules: []string{hclog, "github.com/coreos/go-oidc/v3", "golang.org/x/time"},
 	},
-	{dir: "rpc/integration", dirs: []string{"rpc/integration", "rpc/internal/tenantctx", "graph", "proto"}, modules: []string{hclog, bbolt}},
+	{dir: "rpc/integration", dirs: []string{"rpc/integration", "rpc/internal/infra/tenantctx", "graph", "proto"}, modules: []string{hclog, bbolt}},
 	{dir: "rpc/integration/inbound", modules: []string{hclog, prometheus}},
 	// It writes events as log records of OpenTelemetry, and knows no graph.
 	{dir: "rpc/integration/observatory", dirs: []string{"rpc/integration", "proto"}, modules: []string{protobuf, hclog, otelProto}},
 	// Generic outbound HTTP: it depends on no particular service and not on the graph.
 	{dir: "rpc/integration/outbound", modules: []string{breaker}},
 	// The public client depends on the API definition, not on the server.
-	{dir: "rpc/client", dirs: []string{"rpc/client", "rpc/internal/tlsconfig", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
-	{dir: "rpc/internal/tlsconfig"},
-	{dir: "rpc/internal/portmux", modules: []string{grpcModule, xnet}},
+	{dir: "rpc/client", dirs: []string{"rpc/client", "rpc/internal/infra/tlsconfig", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
+	{dir: "rpc/internal/infra/tlsconfig"},
+	{dir: "rpc/internal/infra/portmux", modules: []string{grpcModule, xnet}},
 	{
-		dir: "rpc/internal/gateway", dirs: []string{"rpc/internal/admission", "rpc/internal/rawjson", "graph", "proto"},
+		dir: "rpc/internal/protocol/gateway", dirs: []string{"rpc/internal/infra/admission", "rpc/internal/infra/rawjson", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/swaggest/swgui"},
 	},
 	// The console is a client of the API: it reads no store.
 	{
-		dir: "rpc/internal/console", dirs: []string{"rpc/internal/message", "rpc/internal/stored", "rpc/internal/textdiff", "proto"},
+		dir: "rpc/internal/protocol/console", dirs: []string{"rpc/internal/infra/message", "rpc/internal/datapath/stored", "rpc/internal/infra/textdiff", "proto"},
 		modules: []string{
 			protobuf, grpcModule, hclog, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/coreos/go-oidc/v3", "golang.org/x/oauth2",
 			"github.com/yuin/goldmark", "github.com/alecthomas/chroma/v2", "github.com/dustin/go-humanize",
@@ -174,11 +174,11 @@ var layers = []layer{
 	},
 	// So is Langfuse's API. Its translation of events into spans is shared with the importer.
 	{
-		dir: "rpc/internal/langfuse", dirs: []string{"rpc/internal/langfuse", "rpc/internal/gateway", "rpc/internal/message", "rpc/internal/stored", "graph", "proto"},
+		dir: "rpc/internal/protocol/langfuse", dirs: []string{"rpc/internal/protocol/langfuse", "rpc/internal/protocol/gateway", "rpc/internal/infra/message", "rpc/internal/datapath/stored", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, uuid, otelProto},
 	},
 	// So is the MCP server.
-	{dir: "rpc/internal/mcp", dirs: []string{"proto", "rpc/internal/mask", "rpc/internal/stored"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, jsonSchema, mcpSDK}},
+	{dir: "rpc/internal/protocol/mcp", dirs: []string{"proto", "rpc/internal/infra/mask", "rpc/internal/datapath/stored"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, jsonSchema, mcpSDK}},
 	// A client that takes backups and restores data directories from them.
 	{dir: "rpc/backups", dirs: []string{"rpc/backups", "cluster", "fsm", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
 	// Archive formats and storage clients, which do not depend on the graph.
@@ -187,9 +187,9 @@ var layers = []layer{
 		dir: "rpc/integration/archive", dirs: []string{"rpc/integration/archive", "rpc/integration/jsonstream"},
 		modules: []string{compress, tink}, forbidden: []string{"os", "net", "net/http"},
 	},
-	{dir: "rpc/integration/erasure", dirs: []string{"rpc/integration/erasure", "rpc/internal/tenantctx", "graph", "proto"}, modules: []string{protobuf, hclog}},
+	{dir: "rpc/integration/erasure", dirs: []string{"rpc/integration/erasure", "rpc/internal/infra/tenantctx", "graph", "proto"}, modules: []string{protobuf, hclog}},
 	{
-		dir: "rpc/integration/archival", dirs: []string{"rpc/integration", "rpc/internal/tenantctx", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
+		dir: "rpc/integration/archival", dirs: []string{"rpc/integration", "rpc/internal/infra/tenantctx", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
 		forbidden: []string{"net", "net/http"},
 	},
 	{dir: "rpc/integration/shelf", dirs: []string{"rpc/integration/shelf"}, forbidden: []string{"net", "net/http"}},
@@ -242,14 +242,14 @@ var (
 		"rpc":            {"jepsen"},
 		"rpc/backups":    {"rpc"},
 		// Certificates for tests.
-		"rpc/internal/portmux": {"jepsen"},
-		"rpc/internal/search":  {"jepsen"},
-		"rpc/internal/mcp":     {"jepsen", "rpc/internal/extract/extracttest"},
+		"rpc/internal/infra/portmux":  {"jepsen"},
+		"rpc/internal/feature/search": {"jepsen"},
+		"rpc/internal/protocol/mcp":   {"jepsen", "rpc/internal/feature/extract/extracttest"},
 		// The features that produce their input.
-		"rpc/internal/prompt":      {"rpc/internal/record"},
-		"rpc/internal/promptcache": {"rpc/internal/otlp", "rpc/internal/usage"},
-		"rpc/internal/score":       {"rpc/internal/memory"},
-		"rpc/internal/quarantine":  {"rpc/internal/memory", "rpc/internal/search"},
+		"rpc/internal/feature/prompt":      {"rpc/internal/datapath/record"},
+		"rpc/internal/feature/promptcache": {"rpc/internal/protocol/otlp", "rpc/internal/feature/usage"},
+		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
+		"rpc/internal/feature/quarantine":  {"rpc/internal/feature/memory", "rpc/internal/feature/search"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
 		// The example plugins are tested in a host, on real conversations.
@@ -260,22 +260,22 @@ var (
 		".":                   {"proto"},
 	}
 	blackBoxModules = map[string][]string{
-		"rpc":                      {promCommon, xnet, "github.com/oauth2-proxy/mockoidc"},
-		"rpc/internal/promptcache": {otelProto},
-		"rpc/load":                 {grpcModule},
-		"rpc/plugin/examples":      {grpcModule},
-		"rpc/integration/vault":    {gofakes3},
-		"rpc/internal/auth":        {"github.com/golang-jwt/jwt/v5", "github.com/oauth2-proxy/mockoidc"},
-		"rpc/integration/depot":    {gofakes3},
-		"cmd":                      {promCommon, googleRPC, uuid, gofakes3},
-		"jepsen":                   {promModel, promCommon, otelProto},
-		".":                        {grpcModule},
+		"rpc":                              {promCommon, xnet, "github.com/oauth2-proxy/mockoidc"},
+		"rpc/internal/feature/promptcache": {otelProto},
+		"rpc/load":                         {grpcModule},
+		"rpc/plugin/examples":              {grpcModule},
+		"rpc/integration/vault":            {gofakes3},
+		"rpc/internal/infra/auth":          {"github.com/golang-jwt/jwt/v5", "github.com/oauth2-proxy/mockoidc"},
+		"rpc/integration/depot":            {gofakes3},
+		"cmd":                              {promCommon, googleRPC, uuid, gofakes3},
+		"jepsen":                           {promModel, promCommon, otelProto},
+		".":                                {grpcModule},
 	}
 )
 
 // feature returns what the package of any feature may import, and more.
 func feature(more ...string) []string {
-	return append(more, "rpc/internal/txn", "rpc/internal/stored", "rpc/internal/subject", "rpc/internal/mask", "rpc/internal/derived", "fsm", "graph", "proto")
+	return append(more, "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/infra/derived", "fsm", "graph", "proto")
 }
 
 func layerOf(dir string) layer {

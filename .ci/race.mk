@@ -10,7 +10,8 @@ RACETEST = CGO_ENABLED=1 $(GOTEST) -short -race -tags pebblegozstd -gcflags=all=
 # The tests of the other features make one call at a time; those of rpc call them concurrently.
 CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
 	rpc rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
-	rpc/internal/(admission|audit|auth|console|derived|embedding|erase|extract|gateway|mcp|portmux|tenancy|tlsconfig|txn) \
+	rpc/internal/infra/(admission|auth|derived|portmux|tenancy|tlsconfig) rpc/internal/datapath/(audit|txn) \
+	rpc/internal/feature/(embedding|erase|extract) rpc/internal/protocol/(console|gateway|mcp) \
 	rpc/integration/(depot|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
 CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
 

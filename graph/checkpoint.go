@@ -9,7 +9,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Checkpoints and their blobs are hidden members of a session. See rpc/internal/record/DESIGN.md.
+// Checkpoints and their blobs are hidden members of a session. See rpc/internal/datapath/record/DESIGN.md.
 
 // Limits of a checkpoint record and of a blob.
 const (

@@ -12,7 +12,7 @@ import (
 )
 
 // A memory is a hidden node outside any session. It has no edges: it names its sources by id, a response names the
-// memories that it recalled, and the lookup index has the reverse of both. See rpc/internal/memory/DESIGN.md.
+// memories that it recalled, and the lookup index has the reverse of both. See rpc/internal/feature/memory/DESIGN.md.
 
 // Limits of a memory.
 const (

@@ -64,7 +64,7 @@ func TestConsoleBelowABasePath(t *testing.T) {
 		w.submit("t/default/memories", "text", "Ada likes tea.").want(200, "Ada likes tea.")
 
 		visited := w.crawl("", "/ui", "/ui//usage", "/ui/signin", "/ui/missing", "/ui/search?q=see", "/project/default/traces/t")
-		routes := regexp.MustCompile(`"GET ([a-z][^"]*)":`).FindAllSubmatch(must[[]byte](t)(os.ReadFile("internal/console/console.go")), -1)
+		routes := regexp.MustCompile(`"GET ([a-z][^"]*)":`).FindAllSubmatch(must[[]byte](t)(os.ReadFile("internal/protocol/console/console.go")), -1)
 		if len(routes) < 25 {
 			t.Fatalf("found only %d routes", len(routes))
 		}

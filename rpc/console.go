@@ -3,9 +3,9 @@ package rpc
 import (
 	"errors"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/console"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/console"
 )
 
 // ConsoleConfig configures the web console at /ui/. The zero value serves it, with sign-in by key.

@@ -84,7 +84,7 @@ func TestEveryReasonIsDocumented(t *testing.T) {
 	text := read(t, "..", "docs", "ERRORS.md")
 	reason := regexp.MustCompile(`(?:Reason: |Reason\w+ += |codes\.\w+, |precondition\()"([A-Z][A-Z_]+)"`)
 	seen := 0
-	for _, pattern := range []string{"*.go", "internal/*/*.go", "../graph/*.go", "../fsm/*.go"} {
+	for _, pattern := range []string{"*.go", "internal/*/*/*.go", "../graph/*.go", "../fsm/*.go"} {
 		names, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/embedding"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
 )
 
 // EmbeddingConfig describes the OpenAI-compatible endpoint that computes vectors for search.

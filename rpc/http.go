@@ -14,9 +14,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/admission"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/portmux"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/portmux"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
 )
 
 // http2ReceiveBuffer bounds the bytes that an HTTP/2 connection may send before a handler has read and counted them.

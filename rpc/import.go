@@ -17,11 +17,11 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/ingest"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/otlp"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
 // transferService implements GraphTransferService.

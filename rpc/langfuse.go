@@ -1,8 +1,8 @@
 package rpc
 
 import (
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/auth"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/langfuse"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse"
 )
 
 // mountLangfuse serves Langfuse's public API through the gateway.

@@ -1,6 +1,6 @@
 package rpc
 
-import "github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+import "github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 
 // Log is the replicated log, as the server needs it: Propose appends a command and waits until this node has applied it,
 // Barrier waits for a read index, and Ready reports whether this node can serve.

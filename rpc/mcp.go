@@ -8,8 +8,8 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/gateway"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/mcp"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/mcp"
 )
 
 // mountMCP serves the Model Context Protocol through the gateway. Even a message that makes no call needs a credential,

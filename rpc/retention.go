@@ -16,9 +16,9 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenancy"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
 
 var _ archival.Sessions = Archives{}

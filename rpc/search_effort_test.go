@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/search"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
 func TestAPhraseOfCommonWordsReadsABoundedNumberOfNodes(t *testing.T) {

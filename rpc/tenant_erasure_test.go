@@ -17,7 +17,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/erase"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
 )
 
 // forgetfulTwin is twin with ErasureService.

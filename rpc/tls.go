@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tlsconfig"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tlsconfig"
 )
 
 const (

@@ -1,7 +1,7 @@
 # Checks of the HTTP API with outside tools. They are installed into bin/openapi.
 
 OPENAPI_TOOLS := $(BIN)/openapi
-REDOC_PACKAGE := $(shell grep -o 'redoc@[0-9.]*' rpc/internal/gateway/reference.go)
+REDOC_PACKAGE := $(shell grep -o 'redoc@[0-9.]*' rpc/internal/protocol/gateway/reference.go)
 REDOC_BUNDLE  := $(OPENAPI_TOOLS)/$(REDOC_PACKAGE)/package/bundles/redoc.standalone.js
 
 .PHONY: test-openapi

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tlsconfig"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tlsconfig"
 )
 
 // TLSFiles names the PEM files of a client. All are optional.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // bfcl reads multi-turn tasks of the Berkeley Function-Calling Leaderboard. They stand in files that need each other:

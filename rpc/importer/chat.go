@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // A chatFormat reads conversations by their shape. All its rows in formatTable are this one reader: the name says only

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // This file finds a conversation in an item: its messages or its prompt, and the answers beside them.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // copilotCLI reads the event log of GitHub Copilot CLI: {type, data, id, timestamp} on each line.

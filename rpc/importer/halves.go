@@ -3,7 +3,7 @@ package importer
 import (
 	"encoding/json"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // This file joins a request with the answer that follows it as a value of its own, or as the chunks of a stream.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // inspectAI reads evaluation logs of Inspect: samples with their messages, and the events in which they came about. Each

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // This file joins rows that refer to each other: by a request id, by the id of an earlier response, or as states of a thread.

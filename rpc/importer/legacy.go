@@ -13,7 +13,7 @@ import (
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/otlp"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
 // Release fab1516 derived the id of a session without a key from a mapping version, the SHA-256 of the file and the

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // partLabels lists the parts that are neither text, reasoning nor tool use, as "2:image_url".

@@ -13,7 +13,7 @@ import (
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/otlp"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
 // spanFormat marks a format that yields only spans. The preview checks those.

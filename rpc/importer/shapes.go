@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // usualKeys maps other spellings and names of a member, as plainKey gives them, to the name that the readers use.

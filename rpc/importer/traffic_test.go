@@ -10,11 +10,11 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/ingest"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/otlp"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
 // newEngine returns a graph in memory whose clock is after every sample.

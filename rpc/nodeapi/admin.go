@@ -8,7 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/jobfailure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 )
 
 // A JobRunner reports and changes the state of the leader's jobs. [jobs.Runner] is one.

@@ -15,7 +15,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/jobfailure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 )
 
 // localAdmin serves ClusterService from this node alone. On a follower it refuses leader-only requests with NoLeader.

@@ -6,7 +6,7 @@ CONSOLE_CHECK  = $(CONSOLE_TOOLS)/bin/python jepsen/internal/console/check.py --
 .PHONY: test-console screenshot bench-console test-sso
 test-console: build $(CONSOLE_TOOLS)/installed ## drive the console in a browser: sign-in, pages, live updates, tenants, hostile text, WCAG AA (needs Python 3, npm and chromium)
 	$(CONSOLE_TOOLS)/bin/mypy --strict --cache-dir $(CONSOLE_TOOLS)/mypy jepsen/internal/console
-	$(CONSOLE_TOOLS)/node_modules/.bin/tsc --noEmit --allowJs --strict --target es2023 rpc/internal/console/static/console.js
+	$(CONSOLE_TOOLS)/node_modules/.bin/tsc --noEmit --allowJs --strict --target es2023 rpc/internal/protocol/console/static/console.js
 	$(CONSOLE_CHECK) --axe $(CONSOLE_TOOLS)/node_modules/axe-core/axe.min.js $(ARGS)
 
 GLEWLWYD_DIR := $(BIN)/glewlwyd

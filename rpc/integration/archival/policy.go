@@ -8,7 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
 
 // Reserved vault policies. No retention policy of a session can have these names.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
 
 // A multiTenant is a Graph or Sessions with several tenants. The context of each call then selects the tenant.

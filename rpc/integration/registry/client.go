@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/tenantctx"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
 
 // Session is a session as a registry knows it.

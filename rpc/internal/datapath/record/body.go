@@ -1,0 +1,134 @@
+package record
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+const (
+	contentField    = "content"
+	parametersField = "parameters"
+	resultField     = "result"
+	partsField      = stored.PartsField
+)
+
+// A layout is what a message has besides the text in its node. Its JSON is the attachment "parts".
+type layout struct {
+	Parts    []layoutPart `json:"parts,omitempty"`
+	Handoffs []handoff    `json:"handoffs,omitempty"`
+	screened *message.Screened
+}
+
+// A layoutPart of kind text has only the Length of its share of the node's text, so the text is stored once.
+type layoutPart struct {
+	message.Part
+	Length int `json:"length,omitempty"`
+}
+
+// A handoff is a tool call without an invocation. Index is its place among the message's tool calls.
+type handoff struct {
+	message.ToolCall
+	Index int `json:"index"`
+}
+
+// layoutOf returns the layout of a message, or nil if its text says everything.
+func layoutOf(m message.Message) *layout {
+	l := &layout{screened: m.Screened}
+	for i, c := range m.ToolCalls {
+		if c.Handoff != "" {
+			l.Handoffs = append(l.Handoffs, handoff{c, i})
+		}
+	}
+	onlyText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text || len(m.Parts) == 0 && !m.Role.IsPrompt()
+	if onlyText && len(l.Handoffs) == 0 && l.screened == nil {
+		return nil
+	}
+	for _, p := range m.Parts {
+		if p.Kind == message.Text {
+			l.Parts = append(l.Parts, layoutPart{message.Part{Kind: message.Text}, len(p.Text)})
+		} else {
+			l.Parts = append(l.Parts, layoutPart{Part: p})
+		}
+	}
+	return l
+}
+
+func (l *layout) encode() string {
+	if l == nil {
+		return ""
+	}
+	return message.JSONText(l)
+}
+
+// parts puts the text of a node back into its parts. If the text was changed so that the lengths no longer fit, the
+// first text part gets all of it.
+func (l *layout) parts(text string) []message.Part {
+	var pieces []string
+	rest, fits := text+"\n", true
+	for _, p := range l.Parts {
+		if p.Kind != message.Text {
+			continue
+		}
+		fits = fits && p.Length >= 0 && p.Length < len(rest) && rest[p.Length] == '\n'
+		if fits {
+			pieces, rest = append(pieces, rest[:p.Length]), rest[p.Length+1:]
+		}
+	}
+	if !fits || rest != "" {
+		pieces = []string{text}
+	}
+	var parts []message.Part
+	for _, p := range l.Parts {
+		if p.Kind == message.Text {
+			if len(pieces) == 0 {
+				continue
+			}
+			p.Text, pieces = pieces[0], pieces[1:]
+		}
+		parts = append(parts, p.Part)
+	}
+	return parts
+}
+
+// promptText returns the content of a message's prompt, which must not be empty: its text, or what kinds of parts it has.
+func promptText(m message.Message) string {
+	if text := m.Text(); text != "" {
+		return text
+	}
+	var kinds []string
+	for _, p := range m.Parts {
+		if !slices.Contains(kinds, string(p.Kind)) {
+			kinds = append(kinds, string(p.Kind))
+		}
+	}
+	if len(kinds) == 0 {
+		return "[empty]"
+	}
+	return "[" + strings.Join(kinds, ", ") + "]"
+}
+
+func dropAttachment(n *pb.Node, field string) {
+	n.Recording.Attachments = slices.DeleteFunc(n.Recording.Attachments, func(a *pb.Attachment) bool { return a.Field == field })
+}
+
+// text returns the whole of a node's text.
+func (r *reader) text(n *pb.Node, field string) string {
+	text, err := stored.In(r.view).Text(n, field)
+	r.ok(err)
+	return text
+}
+
+// layout returns the layout of a stored node, or nil.
+func (r *reader) layout(n *pb.Node) *layout {
+	l := &layout{}
+	text, err := stored.In(r.view).Attachment(n, partsField)
+	if !r.ok(err) || text == "" || json.Unmarshal([]byte(text), l) != nil {
+		return nil
+	}
+	return l
+}

@@ -1,0 +1,143 @@
+// Package record turns whole model calls into the few writes that are new in them, and reads a call's context back.
+//
+// It plans against a snapshot and returns writes that carry what they read as preconditions, so matching is not part
+// of the replicated state machine. Package txn commits the plans. See DESIGN.md.
+package record
+
+import (
+	"time"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// A Batch is calls and tool executions in any order, of any sessions. The executions are matched after the calls.
+type Batch struct {
+	Calls      []*Call
+	Executions []*Execution
+	// Spans are planned last, in their order.
+	Spans []*Span
+}
+
+// Results has one entry for each call, execution and span of a batch.
+type Results struct {
+	Calls, Executions, Spans []Result
+}
+
+// A Call is one report of a model call. Any field may be missing: a later report with the same CallID, or the same
+// TraceID and SpanID, completes it. Strings must be valid UTF-8.
+type Call struct {
+	// SessionKey or SessionID selects the session. With neither, the call joins one by its ids, trace or history.
+	SessionKey, SessionID string
+	SessionMetadata       map[string]string
+	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
+	CallID, PreviousCallID string
+	// TraceID and SpanID are in hex.
+	Service, TraceID, SpanID string
+	// ParentSpanID lets a model span and the model span directly above it count as one call, if they agree.
+	ParentSpanID string
+	// SharedSpan says that the span may be around several calls, such as a failed attempt and its retry.
+	SharedSpan bool
+	// Amendment marks a report that only completes a known call, and is otherwise ignored.
+	Amendment bool
+	// Update, if not nil, lets the report replace what earlier ones said. The batch must have its span too.
+	Update *Update
+	// Aside marks a call that the server makes about the session with SessionID, and that needs a CallID. It is no part of the
+	// conversation: its input is stored as hidden messages, and its response has no prompt.
+	Aside bool
+	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
+	IgnoreTrace bool
+	// Assembled marks an input that was put together from log records, of which some may still be missing.
+	Assembled bool
+	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).
+	Input, Output []message.Message
+	// Usage is nil if the report has none. Of several reports the highest counts are kept.
+	Usage               *message.Usage
+	Model, FinishReason string
+	Error               string
+	// Start and End are zero if unknown.
+	Start, End time.Time
+	Agent      string
+	Template   *Template
+	// Tools and Parameters are decoded JSON.
+	Tools      []any
+	Parameters map[string]any
+	// Metadata becomes custom metadata of the response.
+	Metadata  map[string]string
+	MemoryIDs []string
+	// Executions are runs of the tools that this call's input or output names.
+	Executions []*Execution
+	// usageProblem describes the token counts that Usage does not account for.
+	usageProblem string
+	// Incomplete marks an input that lacks something that the model saw.
+	Incomplete bool
+
+	// The fields below are stored from feature level 3 on. Of several reports the first value is kept.
+	Labels    Labels
+	Documents []*pb.Document
+	// FirstToken is the time from Start to the first token, 0 if unknown.
+	FirstToken time.Duration
+	// PromptName and PromptVersion name a managed prompt.
+	PromptName, PromptVersion string
+	// Cost is what the application says that the call cost in USD, or nil.
+	Cost        *float64
+	ServiceTier string
+	sent        *pb.SentRequest
+
+	// resent stands for the part of the request that was recognized. Input lacks its messages.
+	resent resent
+	// shortened is set if the request left out the input of an earlier call.
+	shortened *shortened
+	// matchAll matches the input from its first message. Tests compare the result with that of resuming.
+	matchAll bool
+}
+
+// A Template is an existing template (ID), or one that is created on first use.
+type Template struct {
+	ID, Name, Version, Text string
+	Variables               map[string]string
+}
+
+// An Execution is one run of a tool. It completes the invocation with the same ToolCallID or, if either lacks one, the
+// first of that Name that has no execution yet, preferring equal Arguments.
+type Execution struct {
+	// TraceID and SessionKey say where to look: among the responses of the trace, then the latest of the session.
+	// An execution within a Call needs neither.
+	SessionKey, TraceID, SpanID string
+	ToolCallID, Name, Arguments string
+	// Result is nil if unknown. A result in a later call's input replaces it, because that is what the model saw.
+	Result     *string
+	Failed     bool
+	Error      string
+	Start, End time.Time
+	// Echo marks what a message says of a run, as opposed to a report of the run itself. It is never a retry.
+	Echo bool `json:",omitempty"`
+	// Create adds an invocation to the trace's latest response if no tool call matches, as when content is not captured.
+	Create bool
+}
+
+// Result is what became of one call, execution or span.
+type Result struct {
+	// Err refuses this item alone, and would do so again. Nothing of it was stored.
+	Err       error
+	SessionID string
+	// NodeID is the response, the tool invocation or the span. It is empty for an execution that matches nothing yet.
+	NodeID            string
+	PromptID          string
+	ToolInvocationIDs []string
+	// ContinuationToken lets a later call leave out the input of this one. It may be empty.
+	ContinuationToken string
+	// Refused lists the parts that plugins refused.
+	Refused []Refusal
+	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
+	Merge *Merge
+	// erasedSessionID is set beside Err if the call's key or subject was erased, and an earlier report of the call, which
+	// lacked it, is in this session.
+	erasedSessionID string
+}
+
+// A Refusal is a plugin's refusal of a part of a call.
+type Refusal struct{ Field, Reason string }
+
+// A Merge names a session without a key, and the session that it belongs to.
+type Merge struct{ From, Into string }

@@ -1,0 +1,185 @@
+package record
+
+// This file refuses the reports of what was erased in the last 24 hours. An erasure leaves marks of the keys of its
+// sessions, of its subject, and of the ids of its sessions, calls and traces.
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// MarkBytes is the length of a mark. Receipts list marks, so it may not change. The mark of an id is the beginning of
+// its lookup key, by which a restored graph finds the records with that id.
+const MarkBytes = 8
+
+// ReasonErased refuses a write that would bring back erased data.
+const ReasonErased = "SESSION_ERASED"
+
+// CallMark returns the mark of a call id.
+func CallMark(callID string) []byte { return callKey(callID, 0)[:MarkBytes] }
+
+// TraceMark returns the mark of a trace.
+func TraceMark(traceID string) []byte { return traceKey(traceID)[:MarkBytes] }
+
+// NodeMark returns the mark of the id of a session or response, by which a score may name it.
+func NodeMark(id string) []byte {
+	return stored.PlainKey("erased node", strings.ToLower(id))[:MarkBytes]
+}
+
+// SubjectMark returns the mark of a metadata entry.
+func SubjectMark(d subject.Digester, key, value string) []byte {
+	return d.Sum("erased subject", key, value)[:MarkBytes]
+}
+
+// SpanMark returns the mark of the span of a response, or nil.
+func SpanMark(n *pb.Node) []byte {
+	c := n.GetRecording().GetCall()
+	if c.GetSpanId() == "" {
+		return nil
+	}
+	return choiceKey(c.TraceId, c.SpanId, int(c.Choice))[:MarkBytes]
+}
+
+// Marks returns the marks by which a later report of a response, a tool invocation or a span is recognized.
+func Marks(n *pb.Node) (marks [][]byte) {
+	c, keys := n.GetRecording().GetCall(), n.GetRecording().GetKeys()
+	if id := stored.TraceID(n); id != "" {
+		marks = append(marks, TraceMark(id))
+	}
+	if c.GetSpanId() != "" {
+		marks = append(marks, SpanMark(n))
+	}
+	if c.GetCallId() != "" {
+		marks = append(marks, CallMark(c.CallId))
+	}
+	if c != nil && c.SpanId+c.CallId == "" && len(keys) > 0 && len(keys[0]) > MarkBytes { // the key of its content
+		marks = append(marks, keys[0][:MarkBytes])
+	}
+	return marks
+}
+
+// checkErased refuses a report that has a key that was erased after its date. The zero date is before every erasure.
+func (p *planner) checkErased(key []byte, date time.Time, field, what string) error {
+	if possible, err := p.txn.MayBeErased(); !p.ok(err) || !possible {
+		return nil
+	}
+	at, err := p.snap.ErasedAt(key)
+	if !p.ok(err) || !date.Before(at) {
+		return nil
+	}
+	message := fmt.Sprintf("%s was erased at %s", what, at.UTC().Format(time.RFC3339))
+	if !date.IsZero() {
+		message += ", and the report is dated before that"
+	}
+	return &graph.Error{Kind: graph.Precondition, Reason: ReasonErased, Field: field, Message: message}
+}
+
+// checkErasedKey refuses a report that is dated before the erasure of its session key. One without a date is new.
+func (p *planner) checkErasedKey(keys [][]byte, date time.Time) error {
+	if len(keys) == 0 || date.IsZero() {
+		return nil
+	}
+	const what = "the session with this key"
+	return cmp.Or(p.checkErased(keys[0], date, "session_key", what), p.checkErased(keys[1], date, "session_key", what))
+}
+
+func (p *planner) checkErasedTrace(traceID string, date time.Time) error {
+	if traceID == "" {
+		return nil
+	}
+	return p.checkErased(TraceMark(traceID), date, "trace_id", "a session of this trace")
+}
+
+// checkErasedSubject refuses a call that is dated before the erasure of a subject in its session metadata.
+func (p *planner) checkErasedSubject(c *call, date time.Time) error {
+	for key, value := range c.SessionMetadata {
+		if date.IsZero() {
+			break
+		}
+		if err := p.checkErased(SubjectMark(p.snap.Digester(), key, value), date, "session_metadata", "a subject of the session"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkErasedCall refuses a call that an erasure would have removed, had it arrived in time. If an earlier report of
+// it was stored without the erased key or subject, the result names that session.
+func (p *planner) checkErasedCall(c *call) error {
+	if possible, err := p.txn.MayBeErased(); !p.ok(err) || !possible {
+		return nil
+	}
+	date := firstTime(c.Start, c.End)
+	byKey, bySubject := p.checkErasedKey(c.sessionKeys, date), p.checkErasedSubject(c, date)
+	if byKey != nil || bySubject != nil {
+		if id := p.findCall(c, nil).GetSessionId(); id != "" && (bySubject != nil || !p.isKeyed(id)) {
+			p.result.erasedSessionID = id
+		}
+		return cmp.Or(byKey, bySubject)
+	}
+	// Without a span, an id or a date, a call cannot be distinguished from a new one with the same content.
+	exact, byID := p.identityKeys(c)
+	if exact != nil && (c.SpanID != "" || !date.IsZero()) {
+		if err := p.checkErased(exact[:MarkBytes], date, "", "this call"); err != nil {
+			return err
+		}
+	}
+	// A trace may hold several conversations, and some model servers reuse ids, so these do not count for another session.
+	if c.SessionID != "" || c.SessionKey != "" && p.checkErased(c.sessionKeys[0], time.Time{}, "", "") == nil {
+		return nil
+	}
+	if byID != nil {
+		if err := p.checkErased(byID[:MarkBytes], date, "call_id", "the call with this id"); err != nil {
+			return err
+		}
+	}
+	return p.checkErasedTrace(c.TraceID, date)
+}
+
+// checkErasedTarget refuses a placed score of something erased. A score starts no session, so one that would wait for an
+// erased session key is refused whatever its date: it must not attach to the next user of that key.
+func (p *planner) checkErasedTarget(n *pb.Node, sessionKeys [][]byte) error {
+	s := n.Recording.GetScore()
+	if n.SessionId != "" {
+		return p.checkErasedKey(sessionKeys, s.Timestamp.AsTime())
+	}
+	var undated time.Time
+	switch ids := n.Recording.GetOrigin().GetSessionIds(); {
+	case s.TraceId != "":
+		return p.checkErasedTrace(s.TraceId, undated)
+	case len(ids) > 0:
+		return p.checkErased(NodeMark(ids[0]), undated, "session_id", "this session")
+	case len(sessionKeys) > 0:
+		const what = "the session with this key"
+		return cmp.Or(p.checkErased(sessionKeys[0], undated, "session_key", what), p.checkErased(sessionKeys[1], undated, "session_key", what))
+	case s.CallId != "":
+		return p.checkErased(CallMark(s.CallId), undated, "call_id", "the call with this id")
+	case s.ResponseId != "":
+		const what = "this response"
+		return cmp.Or(p.checkErased(NodeMark(s.ResponseId), undated, "response_id", what), p.checkErased(CallMark(s.ResponseId), undated, "response_id", what))
+	}
+	return nil
+}
+
+// IsAnonymous reports whether the recorder made a session for calls that said nothing of whose they are.
+func IsAnonymous(snap *txn.Snapshot, session stored.Node) (bool, error) {
+	state, _, err := snap.Graph.Session(session.Record.Position)
+	if r := session.GetRecording(); r.GetKeyId() == nil || len(r.SessionKeys) > 0 || len(state.SubjectDigests) > 1 {
+		return false, err
+	}
+	// Any entry may name a person: one that a plugin added cannot be distinguished from one that RecordCall sent.
+	for key := range session.GetSession().GetMetadata() {
+		if key != PreviousSessionMetadata {
+			return false, err
+		}
+	}
+	return true, err
+}

@@ -1,0 +1,238 @@
+package record
+
+// This file links a message that is stored for the first time to the memories that it holds. The links are a field of
+// the message's node, so every call that has the message in its context inherits them.
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// userKeys are the metadata keys that name the user of a session or a memory.
+var userKeys = []string{UserMetadata, "user"}
+
+// A newMessage is an input message as it was sent, and the node that is planned for it.
+type newMessage struct {
+	message.Message
+	nodeID string
+}
+
+// noteNew keeps a message for linkRecalled. A model cannot recall its own reply.
+func (p *planner) noteNew(m message.Message, nodeID string) {
+	if p.pending[nodeID] != nil && m.Role != message.Assistant && m.Role != toolsRole && m.Role != parametersRole {
+		p.newMessages = append(p.newMessages, newMessage{m, nodeID})
+	}
+}
+
+// A linker finds the memories in the new messages of a call.
+type linker struct {
+	*planner
+	c *call
+	// read has the items that the call's conversation has read, by the digest of a fingerprint, newest first.
+	read         map[string][][]readItem
+	fingerprints []fingerprint
+}
+
+// linkRecalled gives the new messages of a call their links.
+func (p *planner) linkRecalled(c *call) {
+	messages := p.newMessages
+	p.newMessages = nil
+	if len(messages) == 0 || !p.keepsTraces() {
+		return
+	}
+	l := &linker{planner: p, c: c}
+	l.loadReads()
+	for _, m := range messages {
+		if links := l.linksOf(m); len(links) > 0 {
+			if n := p.edit(p.node(m.nodeID)); n != nil {
+				n.Recording.Recalled = links
+				p.put(n, "")
+			}
+		}
+	}
+}
+
+// loadReads loads what the conversation has read. A memory that was put after the call may quote its input, but was not
+// recalled for it.
+func (l *linker) loadReads() {
+	keys := l.c.sessionKeys
+	if len(keys) == 0 {
+		keys = l.node(l.current.ID).GetRecording().GetSessionKeys()
+	}
+	if len(keys) == 0 {
+		return
+	}
+	end := firstTime(l.c.End, l.snap.Now).UnixNano()
+	l.read = map[string][][]readItem{}
+	for _, r := range l.receipts(readsName(keys[0])) {
+		for _, item := range r.Items {
+			for _, f := range item.Fingerprints {
+				if item.Version <= end {
+					l.read[string(f.Digest)] = append(l.read[string(f.Digest)], []readItem{item})
+					l.fingerprints = append(l.fingerprints, f)
+				}
+			}
+		}
+	}
+}
+
+// StoredTextField returns the name of the text of a node to which its recalled passages refer.
+func StoredTextField(n *pb.Node) string {
+	if n.GetToolInvocation() != nil {
+		return resultField
+	}
+	return contentField
+}
+
+// linksOf returns the links of a message. Passages are located in the stored text. If plugins changed that, the text as
+// it was sent may show further memories, whose passages are then unknown.
+func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
+	n := l.node(m.nodeID)
+	text := graph.TextField(n, StoredTextField(n))
+	if text == nil {
+		return nil
+	}
+	links = l.find(*text)
+	if m.Role == message.Tool {
+		links = append(links, l.findListed(*text)...)
+	}
+	if len(n.Recording.GetChanged()) > 0 {
+		for _, link := range l.find(m.Text()) {
+			link.Start, link.End, link.TextBytes = 0, 0, 0
+			links = append(links, link)
+		}
+	}
+	seen := map[string]bool{}
+	links = slices.DeleteFunc(links, func(link *pb.RecalledPassage) bool {
+		repeated := seen[link.NodeId]
+		seen[link.NodeId] = true
+		return repeated || l.node(link.NodeId) == nil
+	})
+	return links[:min(len(links), maxMemoryIDs)]
+}
+
+// find returns the items of the recall blocks in a text, and then the other items that the conversation has read.
+func (l *linker) find(text string) (links []*pb.RecalledPassage) {
+	if len(l.fingerprints) == 0 && !mayHaveBlock(text) {
+		return nil
+	}
+	f := fold(text)
+	add := func(item readItem, at byteRange, inBlock bool) {
+		link := newPassage(item, f.original(at), text)
+		link.InBlock, links = inBlock, append(links, link)
+	}
+	blocks := f.blocks()
+	for _, block := range blocks {
+		var reads [][]readItem
+		for _, r := range l.receipts(l.blockName(f.text[block.Start:block.End])) {
+			reads = append(reads, r.Items)
+		}
+		for _, item := range l.choose(reads) {
+			add(item, byteRange{block.Start + item.Text.Start, block.Start + item.Text.End}, true)
+		}
+	}
+	seen := map[string]bool{}
+	for digest, at := range l.findPassages(f, l.fingerprints) {
+		if seen[digest] || slices.ContainsFunc(blocks, func(b byteRange) bool { return b.Start <= at.Start && at.Start < b.End }) {
+			continue
+		}
+		seen[digest] = true
+		for _, item := range l.choose(l.read[digest]) {
+			add(item, at, false)
+		}
+	}
+	return links
+}
+
+// listedID matches the id of a memory in the folded JSON of a list, such as the MCP tool list_memories returns.
+var listedID = regexp.MustCompile(`[{,]id:([0-9a-f-]{36}),`)
+
+// listedPrefixBytes is how much of its value must follow the id of a memory. A list may shorten a long one.
+const listedPrefixBytes = 64
+
+// findListed returns the memories that a tool result lists with their id and their present value. An id needs no receipt.
+func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
+	if !strings.Contains(text, `"memories`) {
+		return nil
+	}
+	f := fold(text)
+	matches := listedID.FindAllStringSubmatchIndex(f.text, maxMemoryIDs)
+	for i, match := range matches {
+		memory := stored.Memory(l.node(f.text[match[2]:match[3]]))
+		value, end := graph.MemoryValue(memory), len(f.text)
+		value = fold(value[:min(len(value), maxPassageBytes)]).text
+		if i+1 < len(matches) {
+			end = matches[i+1][0]
+		}
+		offset := strings.Index(f.text[match[1]:end], value[:min(len(value), listedPrefixBytes)])
+		if value == "" || offset < 0 {
+			continue
+		}
+		at := byteRange{match[1] + offset, match[1] + offset}
+		for at.End < end && at.End-at.Start < len(value) && f.text[at.End] == value[at.End-at.Start] {
+			at.End++
+		}
+		links = append(links, newPassage(readItem{ID: memory.Id, Version: memory.UpdatedAt.AsTime().UnixNano()}, f.original(at), text))
+	}
+	return links
+}
+
+func newPassage(item readItem, at byteRange, text string) *pb.RecalledPassage {
+	return &pb.RecalledPassage{
+		NodeId: item.ID, Version: item.Version, Start: uint32(at.Start), End: uint32(at.End), TextBytes: uint32(len(text)),
+	}
+}
+
+// choose takes reads that returned the same words, newest first, and returns the one that the call holds, or nil if that
+// is in doubt. If they returned different memories, only the call's user can decide.
+func (l *linker) choose(reads [][]readItem) []readItem {
+	var distinct, own [][]readItem
+	for _, read := range reads {
+		if !slices.ContainsFunc(distinct, func(other []readItem) bool {
+			return slices.EqualFunc(read, other, func(a, b readItem) bool { return a.ID == b.ID })
+		}) {
+			distinct = append(distinct, read)
+		}
+	}
+	alone := len(distinct) == 1 && len(reads) < maxReceipts
+	for _, read := range distinct {
+		if mine, foreign := l.owner(read); !foreign && (mine || alone) {
+			own = append(own, read)
+		}
+	}
+	if len(own) != 1 {
+		return nil
+	}
+	return own[0]
+}
+
+// owner reports whether one of some items names the call's user, and whether one names another under the same key.
+func (l *linker) owner(items []readItem) (mine, foreign bool) {
+	lookup, session := l.snap.NewLookup(), l.node(l.current.ID).GetSession().GetMetadata()
+	for _, key := range userKeys {
+		user := cmp.Or(l.c.SessionMetadata[key], session[key])
+		if user == "" || mask.In(user) {
+			continue
+		}
+		for _, item := range items {
+			n := l.node(item.ID)
+			if n.GetSessionId() != "" {
+				n = l.node(n.SessionId)
+			}
+			metadata, err := lookup.Resolve(l.view, n)
+			l.ok(err)
+			names := func(key string) bool { return lookup.Has(metadata, map[string]string{key: user}) }
+			mine = mine || slices.ContainsFunc(userKeys, names) || slices.Contains(stored.Memory(n).GetNamespace(), user)
+			foreign = foreign || metadata[key] != "" && !names(key)
+		}
+	}
+	return mine, foreign
+}

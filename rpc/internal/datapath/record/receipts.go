@@ -1,0 +1,163 @@
+package record
+
+// This file remembers for PendingTTL which memories a read returned, so that any node can link a later call to exactly
+// those. Equal words alone would not distinguish the memories of two users, or two versions. A receipt holds no text.
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// maxReceipts bounds the receipts of one block or one session key that are read, newest first.
+const maxReceipts = 32
+
+// A receipt is the data of a pending node. It is stored under the name of its block or of its session key.
+type receipt struct {
+	Items []readItem `json:"read"`
+	// fresh is true in the first half of its life, during which the same read is not stored again.
+	fresh bool
+}
+
+// A readItem is a memory or a turn that a read returned.
+type readItem struct {
+	ID      string
+	Version int64 `json:",omitempty"`
+	// Text is its place in the folded block. An item of another read has Fingerprints instead.
+	Text         byteRange     `json:",omitzero"`
+	Fingerprints []fingerprint `json:",omitempty"`
+}
+
+func sameVersion(a, b readItem) bool { return a.ID == b.ID && a.Version == b.Version }
+
+// The names of receipts take the place of a trace id, and are not valid UTF-8 as that is.
+func (d *digester) blockName(folded string) string {
+	return "\xffblock" + string(d.sum("block", folded))
+}
+
+func readsName(sessionKey []byte) string { return "\xffreads" + string(sessionKey) }
+
+// NoteRecall stores the receipt of a reply of Recall. Below feature level 3 it does nothing.
+func NoteRecall(t *txn.Txn, reply *pb.RecallResponse) error {
+	block, places := fold(reply.Text), itemTexts(reply.Text)
+	items := make([]readItem, len(reply.Items))
+	for i, item := range reply.Items {
+		items[i].ID = item.Id
+		if item.SessionId == "" {
+			items[i].Version = item.Timestamp.AsTime().UnixNano()
+		}
+		if len(places) == len(items) {
+			items[i].Text = block.folded(places[i])
+		}
+	}
+	return runPlan(t, func(p *planner) {
+		name := p.blockName(block.text)
+		if !slices.ContainsFunc(p.receipts(name), func(r receipt) bool { return r.fresh && slices.EqualFunc(r.Items, items, sameVersion) }) {
+			p.putReceipt(name, "", items)
+		}
+	})
+}
+
+// itemTexts returns where the text of each item is in a block. Only the heading of an item begins a line with a bracket.
+func itemTexts(block string) (all []byteRange) {
+	at := 0
+	for line := range strings.Lines(strings.TrimSuffix(block, graph.RecalledClose)) {
+		if heading, _, found := strings.Cut(line, "] "); found && line[0] == '[' {
+			all = append(all, byteRange{Start: at + len(heading) + len("] ")})
+		}
+		at += len(line)
+		if len(all) > 0 {
+			all[len(all)-1].End = at
+		}
+	}
+	return all
+}
+
+// NoteReads stores the receipt of memories that a conversation has read. Below feature level 3 it does nothing.
+func NoteReads(t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
+	return runPlan(t, func(p *planner) {
+		name, noted := readsName(p.sessionKeys(sessionKey)[0]), map[string]int64{}
+		for _, r := range p.receipts(name) {
+			for _, item := range r.Items {
+				if r.fresh {
+					noted[item.ID] = max(noted[item.ID], item.Version)
+				}
+			}
+		}
+		var items []readItem
+		for _, m := range memories[:min(len(memories), maxMemoryIDs)] {
+			item := readItem{ID: m.Id, Version: m.UpdatedAt.AsTime().UnixNano()}
+			if noted[item.ID] == item.Version {
+				continue
+			}
+			item.Fingerprints = p.fingerprints(graph.MemoryValue(m), mainString(m.Json))
+			if len(item.Fingerprints) > 0 {
+				items = append(items, item)
+			}
+		}
+		p.putReceipt(name, sessionKey, items)
+	})
+}
+
+// mainString returns the string of a JSON value that an application most likely shows to a model: the longest that has
+// several words or, if there is none, the longest.
+func mainString(text string) (best string) {
+	var visit func(v any)
+	visit = func(v any) {
+		switch v := v.(type) {
+		case string:
+			words, bestWords := strings.Contains(v, " "), strings.Contains(best, " ")
+			if words && !bestWords || words == bestWords && len(v) > len(best) {
+				best = v
+			}
+		case []any:
+			for _, element := range v {
+				visit(element)
+			}
+		case map[string]any:
+			for _, key := range slices.Sorted(maps.Keys(v)) {
+				visit(v[key])
+			}
+		}
+	}
+	var value any
+	if json.Unmarshal([]byte(text), &value) == nil {
+		visit(value)
+	}
+	return best
+}
+
+// putReceipt plans a receipt. It leaves half of a tenant's pending nodes to traces, which lose data without them.
+func (p *planner) putReceipt(name, sessionKey string, items []readItem) {
+	if len(items) == 0 || !p.keepsTraces() {
+		return
+	}
+	total, err := p.view.CountNodes(0, pendingType)
+	if p.ok(err) && total >= MaxPendingOfTenant/2 {
+		p.ok(&graph.Error{Kind: graph.Exhausted, Message: "the tenant has too many recent reads and pending parts of traces"})
+	}
+	data, err := json.Marshal(receipt{Items: items})
+	if p.ok(err) {
+		p.putPending(p.sealer(), &Pending{TraceID: name, SessionKeys: []string{sessionKey}, Data: data})
+	}
+}
+
+// receipts returns the newest receipts with a name, newest first. Each is one node, because it has few items.
+func (p *planner) receipts(name string) (all []receipt) {
+	for _, at := range p.positions(0, graph.PendingKey(traceKey(name)), maxReceipts) {
+		n := p.nodeAt(at)
+		if n.GetType() != pendingType {
+			continue
+		}
+		r := receipt{fresh: p.snap.Now.Sub(p.timeOf(n)) < PendingTTL/2}
+		if json.Unmarshal(p.unseal(p.sealer(), []*pb.Node{n})[0].Data, &r) == nil {
+			all = append(all, r)
+		}
+	}
+	return all
+}

@@ -1,0 +1,136 @@
+package record
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// A plan is committed once it has this many bytes or writes. A single call may exceed both.
+const (
+	planBytes  = 1 << 20
+	planWrites = 2000
+)
+
+// Run stores a batch. It is the one entry point of RecordCall and of OTLP ingestion, and returns when all that it stored
+// is committed. An error concerns the whole batch, of which a part may be stored; sending the batch again is safe.
+func Run(t *txn.Txn, b Batch) (Results, error) {
+	unlock, err := t.Lock(b.conversations()...)
+	if err != nil {
+		return Results{}, err
+	}
+	defer unlock()
+	results := make([]Result, len(b.Calls)+len(b.Executions)+len(b.Spans))
+	for order := b.order(); len(order) > 0; {
+		done := 0
+		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
+			p := newPlanner(t, snap)
+			for done = 0; done < len(order) && p.err == nil && p.bytes < planBytes && len(p.writes) < planWrites; done++ {
+				p.batchItem(b, order[done], &results[order[done]])
+			}
+			plan := p.plan()
+			plan.Final = done == len(order)
+			if len(results) == 1 {
+				plan.ResultID = results[0].NodeID
+			}
+			return plan, p.err
+		})
+		if err != nil {
+			return Results{}, err
+		}
+		order = order[done:]
+	}
+	for _, result := range results {
+		if result.erasedSessionID == "" {
+			continue
+		}
+		if err := t.EraseSession(result.erasedSessionID); err != nil {
+			return Results{}, err
+		}
+	}
+	_ = b.attachScores(t) // the batch is stored whatever happens to them, and score.Expire tries again
+	calls, executions := len(b.Calls), len(b.Calls)+len(b.Executions)
+	return Results{Calls: results[:calls], Executions: results[calls:executions], Spans: results[executions:]}, nil
+}
+
+// conversations names the sessions that a batch is likely to write to.
+func (b Batch) conversations() (names []string) {
+	for _, c := range b.Calls {
+		names = append(names, cmp.Or(c.SessionKey, c.SessionID, c.TraceID, c.CallID))
+	}
+	for _, e := range b.Executions {
+		names = append(names, cmp.Or(e.SessionKey, e.TraceID))
+	}
+	for _, s := range b.Spans {
+		names = append(names, cmp.Or(s.SessionKey, s.TraceId))
+	}
+	return names
+}
+
+// order returns the indexes of the calls, and then those of the executions and the spans, in the order to plan them in.
+func (b Batch) order() []int {
+	order := make([]int, len(b.Calls)+len(b.Executions)+len(b.Spans))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order[:len(b.Calls)], func(i, j int) int { return compareCalls(b.Calls[i], b.Calls[j]) })
+	innerSpansFirst(b.Calls, order[:len(b.Calls)])
+	slices.SortStableFunc(order[len(b.Calls):len(b.Calls)+len(b.Executions)], func(i, j int) int {
+		return b.Executions[i-len(b.Calls)].Start.Compare(b.Executions[j-len(b.Calls)].Start)
+	})
+	return order
+}
+
+// compareCalls orders calls as they were probably made. A call then follows the one that it continues, and seldom has to
+// fill in a response that a later one implied.
+func compareCalls(a, b *Call) int {
+	length := func(c *Call) int {
+		if c.PreviousCallID != "" {
+			return MaxMessages + 1
+		}
+		return c.inputLength()
+	}
+	return cmp.Or(a.Start.Compare(b.Start), cmp.Compare(length(a), length(b)))
+}
+
+// batchItem plans the item at an index of [Batch.order].
+func (p *planner) batchItem(b Batch, i int, result *Result) {
+	*result, p.result = Result{}, result
+	switch spans := len(b.Calls) + len(b.Executions); {
+	case i < len(b.Calls):
+		result.Err = p.call(b.Calls[i])
+	case i < spans:
+		result.Err = p.execution(b.Executions[i-len(b.Calls)])
+	default:
+		result.Err = p.span(b.Spans[i-spans])
+	}
+}
+
+// plan returns what has been planned, with what was read as its conditions.
+func (p *planner) plan() *txn.Plan {
+	plan := &txn.Plan{Steps: p.writes}
+	for _, key := range slices.Sorted(maps.Keys(p.keys)) {
+		plan.Keys = append(plan.Keys, &logpb.KeyCondition{Key: []byte(key), Newest: uint64(p.keys[key])})
+	}
+	for _, id := range slices.Sorted(maps.Keys(p.sessions)) {
+		plan.Sessions = append(plan.Sessions, &p.sessions[id].Guard)
+	}
+	return plan
+}
+
+// runPlan commits a plan that is no part of a batch. It does nothing if apply refuses to change the sessions.
+func runPlan(t *txn.Txn, plan func(*planner)) error {
+	_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
+		p := newPlanner(t, snap)
+		plan(p)
+		return p.plan(), p.err
+	})
+	if txn.HasReason(err, graph.ReasonNotRearranged, graph.ReasonHeld) {
+		return nil
+	}
+	return err
+}

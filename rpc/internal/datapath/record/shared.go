@@ -1,0 +1,80 @@
+package record
+
+// This file chooses the earlier span whose text a span shares. Both are in one session, so they are erased, archived and
+// merged together, and plugins have seen both texts whole.
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+const (
+	// A span shares its text if it has at least minSharedBytes of it, and would also fit into a node whole.
+	minSharedBytes = 512
+	maxSharedBytes = 900_000
+	// maxBases is how many of a session's newest spans are tried as the base.
+	maxBases = 4
+)
+
+// basesKey finds the spans of a session that others may share text with.
+func basesKey(sessionID string) []byte { return stored.PlainKey("spans with state", sessionID) }
+
+func (p *planner) spanTexts() *stored.SpanReader {
+	if p.spans == nil {
+		p.spans = &stored.SpanReader{Read: func(id string) (*pb.Node, error) { return p.node(id), nil }} // p keeps the error
+	}
+	return p.spans
+}
+
+// shareText replaces what a new span repeats by copies. Only the kinds that carry an agent's state take part, so
+// that a long tool result does not displace the bases.
+func (p *planner) shareText(n *pb.Node) {
+	s := n.Recording.Span
+	text := stored.SpanText{Input: s.Input, Output: s.Output}
+	if s.Shared != nil || !slices.Contains([]string{"chain", "agent", "other"}, s.Kind) ||
+		text.Len() < minSharedBytes || proto.Size(s) > maxSharedBytes {
+		return
+	}
+	var rest stored.SpanText
+	var shared *pb.SharedText
+	tried := 0
+	for base := range p.lookup(basesKey(n.SessionId), maxBases) {
+		depth := stored.Span(base).GetShared().GetDepth() + 1
+		if tried == maxBases || depth > stored.MaxSharedDepth || shared != nil && rest.Len() < text.Len()/8 {
+			break
+		}
+		tried++
+		if baseText, whole, _ := p.spanTexts().Text(base); whole && base.SessionId == n.SessionId && stored.Span(base) != nil {
+			if left, copies := text.Share(baseText); left.Len() < text.Len()*2/3 && (shared == nil || left.Len() < rest.Len()) {
+				rest, shared = left, copies
+				shared.BaseId, shared.Depth = base.Id, depth
+			}
+		}
+	}
+	if shared == nil {
+		rest, shared = text.Share(stored.SpanText{})
+	}
+	if rest.Len() < text.Len() {
+		s.Input, s.Output, s.Shared = rest.Input, rest.Output, shared
+	}
+	if baseID := s.Shared.GetBaseId(); baseID != "" {
+		addKey(n, graph.SharersKey(baseID))
+	}
+	addKey(n, basesKey(n.SessionId))
+}
+
+// detachSharers gives the spans that are based on one their whole text, so that it can leave the current session.
+func (p *planner) detachSharers(base *pb.Node) {
+	for _, sharer := range slices.Collect(p.lookup(graph.SharersKey(base.Id), maxCandidates)) {
+		if n := p.edit(sharer); n != nil && n.SessionId == base.SessionId {
+			_, _ = p.spanTexts().Unshare(n) // p keeps the error
+			n.Recording.Keys = append(spanKeys(n.Recording.Span), basesKey(n.SessionId))
+			p.put(n, "")
+		}
+	}
+}

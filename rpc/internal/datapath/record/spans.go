@@ -1,0 +1,303 @@
+package record
+
+// This file keeps spans. A span is a hidden member of a session: that of its call, of its session key, or else of its trace.
+
+import (
+	"cmp"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// A Span is a span to keep. It needs feature level 3.
+type Span struct {
+	// StoredSpan must fit into a node. Its documents are set when it is planned.
+	*pb.StoredSpan
+	Documents []*pb.Document
+	// SessionKey and User are the span's own, or those of an ancestor.
+	SessionKey, User string
+	// SessionMetadata is added to the session of a span without a User.
+	SessionMetadata map[string]string
+	// Unattributed marks a span without a key in a trace that has one. It may belong to another conversation.
+	Unattributed bool
+	// OfCall marks the span of a call in the same batch. It is not kept if that is refused.
+	OfCall bool
+	// Move marks a span that is kept already and only names its ids. It moves to the session of its key.
+	Move bool
+	// Update, if not nil, merges the span into the one that is kept.
+	Update *Update
+}
+
+// span plans a span. The result has no node if the span is no AI span and its trace has no session yet.
+func (p *planner) span(s *Span) error {
+	c := &call{Call: &Call{SessionKey: s.SessionKey, TraceID: s.TraceId, Start: timeOrZero(s.StartTime), End: timeOrZero(s.EndTime)}}
+	c.sessionKeys, c.SessionMetadata = p.sessionKeys(s.SessionKey), s.SessionMetadata
+	if s.User != "" && !s.Unattributed {
+		c.SessionMetadata = map[string]string{UserMetadata: s.User}
+	}
+	known := p.newest(keptKey(s.TraceId, s.SpanId))
+	if s.Move {
+		p.moveSpan(known, c)
+		return nil
+	}
+	v := validator{}
+	v.text("session_key", s.SessionKey, maxSessionKeyBytes)
+	if v.err != nil {
+		return v.err
+	}
+	loose := p.looseSession(s.TraceId)
+	if err := p.checkErasedCall(c); err != nil {
+		if loose != nil && s.SessionKey+s.User != "" {
+			p.result.erasedSessionID = loose.ID
+		}
+		return err
+	}
+	if s.Update != nil {
+		if err := p.checkErasedUpdate(s.TraceId, s.SpanId, c.Start); err != nil {
+			return err
+		}
+	}
+	updates := s.Update != nil && known != nil
+	if err := p.routeSpan(s, c, loose); err != nil || p.current == nil && !updates {
+		return err
+	}
+	if loose != nil && p.current != nil && loose != p.current && p.current.active {
+		p.result.Merge = &Merge{From: loose.ID, Into: p.current.ID}
+	}
+	if known == nil {
+		known = p.putSpan(s)
+	}
+	p.result.SessionID, p.result.NodeID = known.SessionId, known.Id
+	if updates {
+		return p.updateSpan(known, s)
+	}
+	return nil
+}
+
+// looseSession returns the session of a trace's spans if it has neither a key nor a call. Those spans came first.
+func (p *planner) looseSession(traceID string) *session {
+	if traceID == "" || !p.keepsTraces() {
+		return nil
+	}
+	s := p.sessionOfSpans(traceID)
+	if s == nil || !s.active || s.hasCall || p.isKeyed(s.ID) {
+		return nil
+	}
+	if s.position != 0 {
+		responses, err := p.view.CountNodes(s.position, responseType)
+		s.hasCall = !p.ok(err) || responses > 0
+	}
+	if s.hasCall {
+		return nil
+	}
+	return s
+}
+
+// sessionOfSpans returns the session of a trace's newest span, or else of a file that was uploaded for it, or nil.
+func (p *planner) sessionOfSpans(traceID string) *session {
+	n := p.newest(spansKey(traceID))
+	if n == nil {
+		n = p.newest(traceMediaKey(traceID))
+	}
+	return p.session(n.GetSessionId())
+}
+
+// sessionOfTrace returns the session of a trace's newest call, or else of its spans, or nil.
+func (p *planner) sessionOfTrace(traceID string) *session {
+	return cmp.Or(p.session(p.newest(traceKey(traceID)).GetSessionId()), p.sessionOfSpans(traceID))
+}
+
+func (p *planner) keepsTraces() bool { return p.snap.System().FeatureLevel >= txn.TraceLevel }
+
+// hasSessionKey reports whether a session, which may be nil, has the key of a call.
+func (p *planner) hasSessionKey(s *session, c *call) bool {
+	return s != nil && slices.ContainsFunc(c.sessionKeys, func(key []byte) bool { return hasKey(p.node(s.ID), key) })
+}
+
+// routeSpan sets the current session for a span, or nil if the span is not kept. A closed session takes the late spans
+// of its traces.
+func (p *planner) routeSpan(s *Span, c *call, loose *session) error {
+	p.current = p.session(p.newest(choiceKey(s.TraceId, s.SpanId, 0)).GetSessionId())
+	if p.current != nil || s.OfCall {
+		return nil
+	}
+	ofTrace := p.sessionOfTrace(s.TraceId)
+	if ofTrace == nil && s.Kind == "" {
+		return nil
+	}
+	p.current = ofTrace
+	if s.SessionKey != "" && !p.hasSessionKey(ofTrace, c) {
+		p.current = cmp.Or(p.sessionByKey(c.sessionKeys), loose)
+	}
+	if p.current == nil || p.current != ofTrace && !p.current.active {
+		return p.createSession(c, p.current)
+	}
+	return p.annotate(c, p.current == loose)
+}
+
+// putSpan plans a new span in the current session.
+func (p *planner) putSpan(s *Span) *pb.Node {
+	n := p.newSpan(s)
+	if s.Update != nil {
+		s.Update.stamp(n.Recording.Span)
+	}
+	n.Recording.Keys = spanKeys(n.Recording.Span)
+	if s.Update == nil || s.StartTime != nil && s.EndTime != nil { // otherwise another update is likely
+		p.shareText(n)
+	}
+	p.put(n, "")
+	return n
+}
+
+// newSpan returns the node of a span, and plans its documents. If a plugin refuses one of its texts, it has none.
+func (p *planner) newSpan(s *Span) *pb.Node {
+	n := p.newNode(stored.SpanType)
+	n.Recording.Span = proto.CloneOf(s.StoredSpan)
+	p.hideMaskedScope(n.Recording.Span, s)
+	if !p.screenFiles(n) || !p.screen(n, nil, "span") {
+		n.Recording.Span = &pb.StoredSpan{
+			TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, ScopeSpanId: s.ScopeSpanId, Kind: s.Kind,
+			StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, TokenUsage: s.TokenUsage, NoContent: s.NoContent,
+		}
+	}
+	kept := n.Recording.Span
+	kept.Documents = p.storeDocuments(s.Documents, firstTime(timeOrZero(s.EndTime), p.snap.Now))
+	if len(p.result.Refused) > 0 {
+		kept.Warnings = append(kept.Warnings, &pb.Warning{Reason: "refused", Message: "a plugin refused a text of the span or of its documents"})
+	}
+	if p.repeatsNested(kept) {
+		kept.TokenUsage = nil
+	}
+	return n
+}
+
+// hideMaskedScope removes the attributes that repeat a session key or a user which the session does not store as it was
+// sent. A plugin may mask those only as session metadata.
+func (p *planner) hideMaskedScope(kept *pb.StoredSpan, s *Span) {
+	metadata := p.node(p.current.ID).GetSession().GetMetadata()
+	for key, sent := range map[string]string{SessionKeyMetadata: s.SessionKey, UserMetadata: s.User} {
+		if p.txn.HasPlugins() && sent != "" && metadata[key] != sent {
+			maps.DeleteFunc(kept.Attributes, func(_, value string) bool { return value == sent })
+		}
+	}
+}
+
+// screenFiles passes the encoded text files in the content of a span to the plugins. A session that must have no binary
+// data loses each value that has some.
+func (p *planner) screenFiles(n *pb.Node) (ok bool) {
+	if !p.txn.HasPlugins() {
+		return true
+	}
+	ok = true
+	for _, field := range []string{"input", "output", "attributes"} {
+		_ = stored.EditValues(n, "recording.span."+field, func(text *string) error { // it returns no error
+			edit := func(file *string) { ok = ok && p.screenText(n, string(message.File), "span", file) }
+			if message.EditEmbedded(text, edit) && !p.acceptsBinary("span") {
+				*text = ""
+			}
+			return nil
+		})
+	}
+	return ok
+}
+
+// repeatsNested reports whether the span directly above or below an embedding or reranking call counts the same call.
+func (p *planner) repeatsNested(s *pb.StoredSpan) bool {
+	if s.TokenUsage.GetTotalTokens() == 0 {
+		return false
+	}
+	same := func(n *pb.Node) bool {
+		other := stored.Span(n)
+		sameModel := strings.Contains(other.GetModel(), s.Model) || strings.Contains(s.Model, other.GetModel()) // one may name the provider
+		return other.GetKind() == s.Kind && sameModel && proto.Equal(other.GetTokenUsage(), s.TokenUsage)
+	}
+	return same(p.newest(keptKey(s.TraceId, s.ParentSpanId))) ||
+		slices.ContainsFunc(slices.Collect(p.lookup(belowKey(s.TraceId, s.SpanId), maxCandidates)), same)
+}
+
+// moveSpan moves a span to the session of a key. In a trace with several conversations it may have arrived before the
+// ancestor that says which it belongs to, and the erasure of a user must find the user's texts.
+func (p *planner) moveSpan(old *pb.Node, c *call) {
+	from := p.session(old.GetSessionId())
+	if p.hasSessionKey(from, c) || !from.rearrangeable() {
+		return
+	}
+	p.current = p.sessionByKey(c.sessionKeys)
+	if p.current == nil || !p.current.active {
+		return
+	}
+	whole := proto.CloneOf(old)
+	_, _ = p.spanTexts().Unshare(whole) // p keeps the error
+	n := p.newNode(stored.SpanType)
+	n.Recording = whole.Recording
+	for _, use := range n.Recording.Span.Documents {
+		use.NodeId = p.copyDocument(p.node(use.NodeId))
+	}
+	n.Recording.Keys = spanKeys(n.Recording.Span)
+	p.shareText(n)
+	p.put(n, "")
+	p.current = from
+	p.detachSharers(old)
+	p.delete(old.Id)
+	p.deleteUnusedDocuments(stored.Span(old).Documents)
+}
+
+// spanKeys returns the lookup keys of a span.
+func spanKeys(s *pb.StoredSpan) [][]byte {
+	keys := [][]byte{
+		keptKey(s.TraceId, s.SpanId), spansKey(s.TraceId), belowKey(s.TraceId, s.ParentSpanId),
+		startKey(s.TraceId, s.StartTime.AsTime().UnixNano()),
+	}
+	if len(s.Documents) > 0 {
+		keys = append(keys, retrievalsKey(s.TraceId))
+	}
+	if s.FieldTimes != nil || s.Attributes[observation+"type"] != "" {
+		keys = append(keys, ObservationKey(s.SpanId))
+	}
+	if s.NoContent {
+		keys = append(keys, noContentKey(s.TraceId))
+	}
+	return keys
+}
+
+func keptKey(traceID, spanID string) []byte { return stored.PlainKey("kept span", traceID, spanID) }
+
+// spansKey begins like the key of the trace's responses, so that the mark of an erased trace finds both.
+func spansKey(traceID string) []byte {
+	return slices.Concat(TraceMark(traceID), stored.PlainKey("spans", traceID)[:graph.LookupKeyBytes-MarkBytes])
+}
+
+// startPrefixBytes is the length of the prefix that the start keys of a trace share. Readers compare the trace id too.
+const startPrefixBytes = 8
+
+// startKey sorts the spans of a trace by descending start.
+func startKey(traceID string, start int64) []byte {
+	prefix := stored.PlainKey("spans by start", traceID)[:startPrefixBytes]
+	return binary.BigEndian.AppendUint64(prefix, ^uint64(max(start, 0)))
+}
+
+func belowKey(traceID, parentID string) []byte {
+	return stored.PlainKey("spans below", traceID, parentID)
+}
+
+func retrievalsKey(traceID string) []byte { return stored.PlainKey("retrievals", traceID) }
+
+func noContentKey(traceID string) []byte { return stored.PlainKey("calls without content", traceID) }
+
+func timeOrZero(t *timestamppb.Timestamp) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.AsTime()
+}

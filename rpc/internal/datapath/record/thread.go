@@ -1,0 +1,179 @@
+package record
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// A Thread is the one session, of those with a session key, that has the checkpoints.
+type Thread struct {
+	// Guard has the id of the session, and is nil for a thread without one. Position is 0 until the session is stored.
+	Guard    *txn.Guard
+	Position graph.Position
+	Held     bool
+	// Session is the node of the session as the plan leaves it, or nil.
+	Session *pb.Node
+	// Plan has the conditions under which this is the session, and the writes that make it so.
+	Plan *txn.Plan
+	// subjects is graph.SessionRecord.SubjectDigests.
+	subjects string
+}
+
+// FindThread returns the session of a thread, if it has one.
+func FindThread(snap *txn.Snapshot, name string) (Thread, error) {
+	p := newPlanner(nil, snap)
+	return p.thread(p.openThread(name))
+}
+
+// RouteThread returns the session of the thread of a request, and plans to create it or to add to its metadata. It
+// fails if the session's retention policy allows no checkpoints.
+func RouteThread(t *txn.Txn, snap *txn.Snapshot, req *pb.PutCheckpointsRequest) (Thread, error) {
+	p := newPlanner(t, snap)
+	err := p.routeThread(req)
+	if err == nil && p.err == nil {
+		err = cmp.Or(snap.RefuseUnscreened(p.node(p.current.ID).GetSession(), "checkpoints"))
+	}
+	return p.thread(err)
+}
+
+func (p *planner) thread(err error) (Thread, error) {
+	t := Thread{Plan: p.plan()}
+	if s := p.current; s != nil {
+		t.Guard, t.Position, t.Held = &s.Guard, s.position, s.held
+		t.Session, t.subjects = p.node(s.ID), s.subjects
+	}
+	return t, cmp.Or(p.err, err)
+}
+
+// CheckThreadRequest validates what [RouteThread] uses of a request.
+func CheckThreadRequest(req *pb.PutCheckpointsRequest) error {
+	if _, has := req.SessionMetadata[SessionKeyMetadata]; has {
+		return graph.Invalidf("session_metadata", "must not have the key %s, which is the thread", SessionKeyMetadata)
+	}
+	v := &validator{}
+	v.text("source_thread", req.SourceThread, maxSessionKeyBytes)
+	v.metadata("session_metadata", req.SessionMetadata)
+	return cmp.Or(CheckThread(req.Thread), v.err, graph.CheckTime("continues_from", req.ContinuesFrom))
+}
+
+// threadKeys returns the lookup keys that mark the one session, of those with a session key, that has the checkpoints.
+// They are on the session node, so an archived thread is not mistaken for an empty one.
+func threadKeys(sessionKeys [][]byte) (keys [][]byte) {
+	for _, key := range sessionKeys {
+		keys = append(keys, stored.PlainKey("thread", string(key)))
+	}
+	return keys
+}
+
+// AdoptThread gives an imported session whose session key is masked this cluster's lookup keys for its thread, unless a
+// session has them already.
+func AdoptThread(snap *txn.Snapshot, session *pb.Node, name string) error {
+	p, r := newPlanner(nil, snap), session.Recording
+	keyed := p.sessionKeys(name)[:1]
+	if p.threadSession(name) == nil && !hasKey(session, keyed[0]) && len(r.SessionKeys) < graph.MaxLookupKeys {
+		r.SessionKeys = append(r.SessionKeys, keyed[0])
+		addKey(session, threadKeys(keyed)[0])
+	}
+	return cmp.Or(CheckThread(name), p.err)
+}
+
+// CheckThread validates the name of a thread.
+func CheckThread(name string) error {
+	if name == "" || len(name) > maxSessionKeyBytes {
+		return graph.Invalidf("thread", "is %d bytes, must be 1 to %d", len(name), maxSessionKeyBytes)
+	}
+	return nil
+}
+
+// threadSession returns the session with the checkpoints of a thread, or nil.
+func (p *planner) threadSession(name string) *session {
+	for _, key := range threadKeys(p.sessionKeys(name)) {
+		if n := p.newest(key); n != nil {
+			return p.session(n.Id)
+		}
+	}
+	return nil
+}
+
+// openThread makes the session of a thread the current one. That is nil for a thread without a session.
+func (p *planner) openThread(name string) error {
+	if err := CheckThread(name); err != nil {
+		return err
+	}
+	p.current = p.threadSession(name)
+	if s := p.current; s != nil && !s.Guarded {
+		return &graph.Error{
+			Kind: graph.Precondition, Reason: graph.ReasonSessionArchived, ResourceType: "session", ResourceName: s.ID,
+			Message: fmt.Sprintf("the session of the thread is archived: `memory-graph archive restore %s` brings its checkpoints back", s.ID),
+		}
+	}
+	return p.err
+}
+
+// routeThread makes the session of a thread the current one. A new thread gets the session that a call with its name
+// as the session key would.
+func (p *planner) routeThread(req *pb.PutCheckpointsRequest) error {
+	c := &call{Call: &Call{SessionKey: req.Thread, SessionMetadata: map[string]string{}}, sessionKeys: p.sessionKeys(req.Thread)}
+	if req.ContinuesFrom != nil {
+		if err := p.checkErasedKey(c.sessionKeys, req.ContinuesFrom.AsTime()); err != nil {
+			return graph.Moved(err, "session_key", "thread")
+		}
+	}
+	err := p.openThread(req.Thread)
+	if err != nil {
+		return err
+	}
+	isNew := p.current == nil
+	maps.Copy(c.SessionMetadata, req.SessionMetadata)
+	source := p.threadSession(req.SourceThread)
+	if source != nil {
+		addMissing(c.SessionMetadata, p.copiedMetadata(source))
+	}
+	if !isNew && source == nil {
+		return p.annotate(c, false)
+	}
+	if isNew {
+		p.current = p.sessionByKey(c.sessionKeys)
+	}
+	if s := p.current; isNew && (s == nil || !s.active || s.held) { // the node of a held session cannot be marked
+		err = p.createSession(c, s)
+	} else {
+		err = p.annotate(c, false)
+	}
+	if err == nil {
+		p.markThread(source)
+	}
+	return err
+}
+
+// markThread gives the current session its thread keys, and the subject digests of the source of a copy: the erasure of
+// a subject must find the copy too.
+func (p *planner) markThread(source *session) {
+	s := p.current
+	n := p.edit(p.node(s.ID))
+	if n == nil {
+		return
+	}
+	for _, key := range threadKeys(n.Recording.SessionKeys) {
+		addKey(n, key)
+	}
+	if source != nil {
+		s.subjects = p.withOtherSubjects(subject.Join(s.subjects, source.subjects), p.copiedMetadata(source), n.GetSession().GetMetadata())
+	}
+	p.put(n, "").SubjectDigests = []byte(s.subjects)
+}
+
+// copiedMetadata returns the metadata of a thread without the entries that identify it.
+func (p *planner) copiedMetadata(source *session) map[string]string {
+	metadata := maps.Clone(p.node(source.ID).GetSession().GetMetadata())
+	delete(metadata, SessionKeyMetadata)
+	delete(metadata, PreviousSessionMetadata)
+	return metadata
+}

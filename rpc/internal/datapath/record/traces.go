@@ -1,0 +1,154 @@
+package record
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// A Trace reads the records of one trace. Its lists are newest first.
+type Trace struct {
+	View stored.View
+	ID   string
+}
+
+// Exists reports whether a session has a span or a call of the trace.
+func (t Trace) Exists() (bool, error) {
+	n, err := first(stored.Lookup(t.View, TraceMark(t.ID)))
+	return n != nil, err
+}
+
+// Span returns the node of a span, or nil.
+func (t Trace) Span(id string) (*pb.Node, error) {
+	return first(stored.Lookup(t.View, keptKey(t.ID, id)))
+}
+
+// Spans yields the spans with an id, or all spans if it is empty.
+func (t Trace) Spans(id string) iter.Seq2[stored.Node, error] {
+	if id == "" {
+		return stored.Lookup(t.View, spansKey(t.ID))
+	}
+	return stored.Lookup(t.View, keptKey(t.ID, id))
+}
+
+// SpansByStart yields the spans of a trace by their start and then their arrival, after a place unless that is nil. A
+// span that was sent again while its session was archived is stored twice, and yielded once.
+func SpansByStart(v *store.View, traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
+	prefix := startKey(traceID, 0)[:startPrefixBytes]
+	positions := v.LookupBackward(prefix, nil, 0)
+	if after != nil {
+		positions = v.LookupBackward(prefix, startKey(traceID, after.Time), after.Position)
+	}
+	return func(yield func(stored.Node, error) bool) {
+		for n, err := range stored.At(v, positions) {
+			wanted := err == nil && stored.Span(n.Node).GetTraceId() == traceID
+			if wanted {
+				wanted, err = isNewestCopy(v, n)
+			}
+			if (wanted || err != nil) && (!yield(n, err) || err != nil) {
+				return
+			}
+		}
+	}
+}
+
+func isNewestCopy(v stored.View, span stored.Node) (bool, error) {
+	s := stored.Span(span.Node)
+	for at, err := range v.Lookup(0, keptKey(s.TraceId, s.SpanId)) {
+		if err != nil || at == span.Record.Position {
+			return err == nil, err
+		}
+		if _, found, err := v.NodeAt(at); found || err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// Below yields the spans directly below one, or the roots if its id is empty.
+func (t Trace) Below(id string) iter.Seq2[stored.Node, error] {
+	return stored.Lookup(t.View, belowKey(t.ID, id))
+}
+
+// CallsWithoutContent yields the model spans that carry no messages.
+func (t Trace) CallsWithoutContent() iter.Seq2[stored.Node, error] {
+	return stored.Lookup(t.View, noContentKey(t.ID))
+}
+
+// Responses yields the responses of the calls.
+func (t Trace) Responses() iter.Seq2[stored.Node, error] {
+	return stored.Lookup(t.View, traceKey(t.ID))
+}
+
+// LastResponse returns the response that ended last, of the newest ones, or nil.
+func (t Trace) LastResponse() (last *pb.Node, err error) {
+	seen := 0
+	for n, err := range t.Responses() {
+		if err != nil || seen == maxTraceResponses {
+			return last, err
+		}
+		if last == nil || graph.Time(n.Node) > graph.Time(last) {
+			last = n.Node
+		}
+		seen++
+	}
+	return last, nil
+}
+
+// lastCall is LastResponse, but returns an error for a trace that has spans and no response.
+func (t Trace) lastCall() (*pb.Node, error) {
+	n, err := t.LastResponse()
+	if n != nil || err != nil {
+		return n, err
+	}
+	span, err := first(t.Spans(""))
+	if span == nil {
+		return nil, err
+	}
+	return nil, &graph.Error{
+		Kind: graph.NotFound, Reason: "TRACE_WITHOUT_CALL", ResourceType: "trace", ResourceName: t.ID,
+		Message: "trace " + t.ID + " has no model call",
+	}
+}
+
+// NodesOf returns the ids of the nodes that a span became, and among them that of its first response.
+func (t Trace) NodesOf(s *pb.StoredSpan) (ids []string, responseID string, err error) {
+	for choice := 0; s.Kind == "llm" && choice < maxOutputs; choice++ {
+		n, err := first(stored.Lookup(t.View, choiceKey(t.ID, s.SpanId, choice)))
+		if err != nil {
+			return nil, "", err
+		}
+		if n == nil {
+			break
+		}
+		if choice == 0 {
+			responseID, ids = n.Id, append(ids, n.GetResponse().GetPromptId())
+		}
+		ids = append(append(ids, n.Id), n.Recording.ToolInvocationIds...)
+	}
+	if s.Kind == "tool" {
+		var tool *pb.Node
+		tool, err = first(stored.Lookup(t.View, executionKey(t.ID, s.SpanId)))
+		ids = append(ids, tool.GetId())
+	}
+	for _, use := range s.Documents {
+		ids = append(ids, use.NodeId)
+	}
+	return slices.DeleteFunc(ids, func(id string) bool { return id == "" }), responseID, err
+}
+
+func executionKey(traceID, spanID string) []byte {
+	return stored.PlainKey("execution", traceID, spanID)
+}
+
+// first returns the first of some nodes, or nil.
+func first(nodes iter.Seq2[stored.Node, error]) (*pb.Node, error) {
+	for n, err := range nodes {
+		return n.Node, err
+	}
+	return nil, nil
+}

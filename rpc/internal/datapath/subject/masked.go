@@ -1,0 +1,229 @@
+package subject
+
+// This file lets a filter find a masked metadata entry by the value that the client sent, as if no plugin had changed it.
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+// separator follows a masked value in resolved metadata. No string of the API has this byte.
+const separator = "\xff"
+
+// Resolved is metadata in which each masked value is followed by the separator and, if it is known, by the digest of its
+// original. Values that mask alike therefore differ in it. It must not reach a caller.
+type Resolved map[string]string
+
+// Split returns the parts of a resolved value. digest is empty unless the value is masked and its original is known.
+func Split(resolved string) (value, digest string, masked bool) {
+	return strings.Cut(resolved, separator)
+}
+
+// Resolve returns the metadata of a session or a memory.
+func (d Digester) Resolve(v graph.View, n *pb.Node) (Resolved, error) {
+	metadata := metadataOf(n)
+	if !HasMasked(metadata) {
+		return metadata, nil
+	}
+	if n.GetSession() == nil {
+		return d.resolve(metadata, d.originals(n)), nil
+	}
+	digests, err := sessionDigests(v, n.Id)
+	return d.resolve(metadata, digests), err
+}
+
+// ResolveMemory is Resolve for a memory, which needs no read.
+func (d Digester) ResolveMemory(n *pb.Node) Resolved {
+	resolved, _ := d.Resolve(nil, n)
+	return resolved
+}
+
+// Unknown returns a resolved value for which there is no digest.
+func Unknown(masked string) string { return masked + separator }
+
+func metadataOf(n *pb.Node) map[string]string {
+	if s := n.GetSession(); s != nil {
+		return s.Metadata
+	}
+	return graph.OriginOf(n).GetMetadata()
+}
+
+// HasMasked reports whether a value of the metadata has a placeholder.
+func HasMasked(metadata map[string]string) bool {
+	for _, value := range metadata {
+		if mask.In(value) {
+			return true
+		}
+	}
+	return false
+}
+
+func sessionDigests(v graph.View, id string) ([]string, error) {
+	rec, found, err := v.NodeByID(id)
+	if err != nil || !found {
+		return nil, err
+	}
+	state, _, err := v.Session(rec.Position)
+	return slices.Collect(Each(state.SubjectDigests)), err
+}
+
+// resolve takes the first digest of a key for that of the original, because a key keeps its first value.
+func (d Digester) resolve(metadata map[string]string, digests []string) Resolved {
+	resolved := maps.Clone(metadata)
+	for key, value := range metadata {
+		if !mask.In(value) {
+			continue
+		}
+		resolved[key] = Unknown(value)
+		if found := d.candidates(digests, key, value); len(found) > 0 && found[0] != lostMark(keyOf(found[0])) {
+			resolved[key] += found[0]
+		}
+	}
+	return resolved
+}
+
+// candidates returns the digests that may be that of the original of a masked entry.
+func (d Digester) candidates(digests []string, key, masked string) (found []string) {
+	own := d.Digest(key, masked)
+	for _, digest := range digests {
+		if keyOf(digest) == keyOf(own) && digest != own {
+			found = append(found, digest)
+		}
+	}
+	return found
+}
+
+// The subject digests of a memory have no order, and include those of its sources and earlier versions. So one more
+// element repeats those of its present metadata: this tag, and then the stored form. It is no field of its own because
+// nodes of release 6c8e0beb would not store that.
+const originalsTag = "\xff\xff\xff\xff\xff\xff\xff\xff"
+
+func isOriginals(element []byte) bool { return bytes.HasPrefix(element, []byte(originalsTag)) }
+
+// originals returns the digests of the originals of a memory's masked entries. If it does not say which they are, a key
+// with one digest leaves no doubt.
+func (d Digester) originals(n *pb.Node) (digests []string) {
+	all := n.GetRecording().GetSubjectDigests()
+	if i := slices.IndexFunc(all, isOriginals); i >= 0 {
+		return slices.Collect(Each(string(all[i][len(originalsTag):])))
+	}
+	for key, value := range metadataOf(n) {
+		if found := d.candidates(asStrings(all), key, value); len(found) == 1 {
+			digests = append(digests, found[0])
+		}
+	}
+	return digests
+}
+
+// SetOriginals records in a memory which digests are those of its masked entries. changed has those of the entries that
+// plugins changed. A masked value that the caller passed back keeps its original in the earlier versions, which may be nil.
+func (d Digester) SetOriginals(n *pb.Node, changed [][]byte, earlier ...*pb.Node) {
+	r, metadata := n.Recording, metadataOf(n)
+	r.SubjectDigests = slices.DeleteFunc(r.SubjectDigests, isOriginals)
+	if !HasMasked(metadata) {
+		return
+	}
+	element := append(append([]byte(originalsTag), format), bytes.Join(changed, nil)...)
+	for _, old := range earlier {
+		resolved := d.ResolveMemory(old)
+		for _, key := range slices.Sorted(maps.Keys(resolved)) {
+			value, digest, _ := Split(resolved[key])
+			if value == metadata[key] && !slices.ContainsFunc(changed, func(c []byte) bool { return keyOf(string(c)) == keyOf(digest) }) {
+				element = append(element, digest...)
+			}
+		}
+	}
+	r.SubjectDigests = append(r.SubjectDigests, element)
+}
+
+// A Lookup compares metadata with the filters of one call, and remembers where it could not.
+type Lookup struct {
+	Digester
+	undecided map[string]bool
+}
+
+// Has reports whether metadata has all the wanted entries, as they are stored or as they were sent.
+func (l *Lookup) Has(metadata Resolved, wanted map[string]string) bool {
+	var undecided []string
+	for key, want := range wanted {
+		resolved, has := metadata[key]
+		switch value, digest, _ := Split(resolved); {
+		case has && value == want, digest != "" && digest == l.Digest(key, want):
+		case digest == "" && mask.Fits(value, want):
+			undecided = append(undecided, key)
+		default:
+			return false
+		}
+	}
+	for _, key := range undecided {
+		l.Undecided(key)
+	}
+	return len(undecided) == 0
+}
+
+// Undecided notes that the original of a masked value under a key is needed, but unknown.
+func (l *Lookup) Undecided(key string) {
+	if l.undecided == nil {
+		l.undecided = map[string]bool{}
+	}
+	l.undecided[key] = true
+}
+
+// IsUndecided reports whether the call has a warning about a key.
+func (l *Lookup) IsUndecided(key string) bool { return l.undecided[key] }
+
+// Warnings returns what the reply must say.
+func (l *Lookup) Warnings() (all []string) {
+	for _, key := range slices.Sorted(maps.Keys(l.undecided)) {
+		all = append(all, fmt.Sprintf("some records cannot be matched by %q: the value is masked and its original is unknown, "+
+			"as after an import; select them by the masked value or by id", key))
+	}
+	return all
+}
+
+// Alias returns a second value under which an index lists a resolved value, if that is masked.
+func Alias(resolved string) (alias string, masked bool) {
+	value, digest, masked := Split(resolved)
+	if masked && digest == "" {
+		digest = mask.HintOf(value)
+	}
+	return separator + digest, masked
+}
+
+// Aliases returns the alias of the masked forms of an entry, and those of the unknown values that may be such a form.
+func (d Digester) Aliases(key, value string) (known string, unknown []string) {
+	for _, hint := range mask.Hints(value) {
+		unknown = append(unknown, separator+hint)
+	}
+	return separator + d.Digest(key, value), unknown
+}
+
+// Listed returns the values under which an index lists a resolved value: itself as it is stored, and its alias.
+func Listed(resolved string) []string {
+	value, _, _ := Split(resolved)
+	if alias, masked := Alias(resolved); masked {
+		return []string{value, alias}
+	}
+	return []string{value}
+}
+
+// Sought returns the values of [Listed] under which an index has all that [Lookup.Has] accepts, or warns about, for an entry.
+func (d Digester) Sought(key, value string) []string {
+	known, unknown := d.Aliases(key, value)
+	return append(unknown, value, known)
+}
+
+// HasSeveral reports whether a session was sent more than one value under a key. digests is their stored form. A
+// value that a plugin replaced by anything but a known placeholder cannot be told from a second one, and counts as such.
+func (d Digester) HasSeveral(metadata Resolved, digests, key string) bool {
+	value, _, masked := Split(metadata[key])
+	others := len(d.candidates(slices.Collect(Each(digests)), key, value))
+	return others > 1 || others == 1 && !masked && value != ""
+}

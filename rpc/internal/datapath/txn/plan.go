@@ -1,0 +1,198 @@
+package txn
+
+import (
+	"cmp"
+	"errors"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// A Plan is writes, and the conditions under which they are right.
+type Plan struct {
+	Steps []*Step
+	// Keys and Nodes are conditions of the first command, and Sessions of every command.
+	Keys     []*logpb.KeyCondition
+	Nodes    []*logpb.NodeCondition
+	Sessions []*Guard
+	// Final marks the plan that completes the request. Its last command carries the caller's idempotency key.
+	Final bool
+	// ResultID or ResultIDs name the nodes that the result returns, also to a retry.
+	ResultID  string
+	ResultIDs []string
+	// ResultOnly marks a plan that only names the result of earlier plans, which plugins have seen.
+	ResultOnly bool
+	// Atomic keeps the plan in one command, which is committed even if it has only conditions.
+	Atomic bool
+	// ShowDeletes passes the deletions to plugins, because the caller asked for them.
+	ShowDeletes bool
+}
+
+// A Step is one write of a plan.
+type Step struct {
+	*logpb.RecordWrite
+	// Session is the session whose updated_at the write moves, or nil.
+	Session *Guard
+	// Parts, if not empty, replaces the node's attachment of that name.
+	Parts string
+	// Continued marks a write that should be in the same command as the one before it.
+	Continued bool
+}
+
+// A Guard makes a plan depend on the updated_at of a session.
+type Guard struct {
+	ID string
+	// Guarded is false for a session that is archived, or that the plan has not created yet.
+	Guarded bool
+	Updated int64
+}
+
+// Create returns the write that stores a new node.
+func Create(n *pb.Node) *logpb.RecordWrite {
+	return &logpb.RecordWrite{Operation: &logpb.RecordWrite_Create{Create: n}}
+}
+
+// Replace returns the write that stores a new version of a node.
+func Replace(n *pb.Node) *logpb.RecordWrite {
+	return &logpb.RecordWrite{Operation: &logpb.RecordWrite_Replace{Replace: n}}
+}
+
+// Delete returns the write that deletes a node.
+func Delete(id string) *logpb.RecordWrite {
+	return &logpb.RecordWrite{Operation: &logpb.RecordWrite_Delete{Delete: id}}
+}
+
+// WriteRecords returns the command for some writes.
+func WriteRecords(records *logpb.WriteRecords) *logpb.Command {
+	return &logpb.Command{Operation: &logpb.Command_WriteRecords{WriteRecords: records}}
+}
+
+// A command ends at the next step that is not continued once it has commandBytes or commandSteps, and anywhere before it
+// exceeds MaxCommandBytes.
+const (
+	commandBytes    = 2 << 20
+	commandSteps    = 4000
+	MaxCommandBytes = graph.MaxRequestBytes - 256<<10
+)
+
+// commit proposes a plan, in several commands if it is large. If one fails, the earlier ones stay: they hold whole
+// messages, which the next attempt finds, and chunks whose owner is missing, which commit deletes.
+func (t *Txn) commit(p *Plan) (result fsm.Result, err error) {
+	remembered := t.keyed != nil && t.keyed.longLived && p.ResultID != ""
+	if len(p.Steps) == 0 && !p.Atomic && !remembered {
+		return result, nil
+	}
+	if err := t.hooks.beforeDeletes(p); err != nil {
+		return result, err
+	}
+	steps, command := withChunks(p.Steps), &logpb.WriteRecords{Keys: p.Keys, Nodes: p.Nodes}
+	var orphans []*logpb.RecordWrite
+	for {
+		some := p.fill(command, steps)
+		steps = steps[len(some):]
+		result, err = t.commitCommand(p, command, p.Final && len(steps) == 0)
+		var refusal *graph.Error
+		if len(orphans) > 0 && errors.As(err, &refusal) { // after any other error the command may still commit
+			_, _ = t.commitCommand(&Plan{}, &logpb.WriteRecords{Writes: orphans}, false) // else they go with their session
+		}
+		if err != nil || len(steps) == 0 {
+			return result, err
+		}
+		for _, s := range some {
+			if s.Session != nil {
+				s.Session.Guarded, s.Session.Updated = true, result.Instant
+			}
+			if n := s.GetCreate(); n.GetType() == stored.ChunkType {
+				orphans = append(orphans, Delete(n.Id))
+			} else {
+				orphans = nil // chunks come directly before their owner
+			}
+		}
+		command = &logpb.WriteRecords{}
+	}
+}
+
+// fill adds the session conditions and the first steps to a command, and returns those steps.
+func (p *Plan) fill(command *logpb.WriteRecords, steps []*Step) []*Step {
+	for _, s := range p.Sessions {
+		if s.Guarded {
+			command.Sessions = append(command.Sessions, &logpb.SessionCondition{Id: s.ID, Updated: s.Updated})
+		}
+	}
+	size := proto.Size(command)
+	for i, s := range steps {
+		full := size >= commandBytes || i >= commandSteps
+		size += proto.Size(s.RecordWrite) + EntryOverhead
+		if i > 0 && !p.Atomic && (full && !s.Continued || size > MaxCommandBytes) {
+			return steps[:i]
+		}
+		command.Writes = append(command.Writes, s.RecordWrite)
+	}
+	command.ResultId, command.ResultIds = p.ResultID, p.ResultIDs
+	return steps
+}
+
+// commitCommand commits one command of a plan, and runs the after-hooks. final gives it the idempotency key.
+func (t *Txn) commitCommand(p *Plan, records *logpb.WriteRecords, final bool) (fsm.Result, error) {
+	w := t.keyed
+	if !final || w == nil {
+		w = t.engine.NewUnkeyedWrite(t.ctx)
+	}
+	c := WriteRecords(records)
+	encoded, err := w.Encode(t.ctx, c)
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	result, err := w.commit(t.ctx, c, encoded)
+	if err == nil {
+		CallOf(t.ctx).committed.Store(true)
+	}
+	var gone *graph.Error
+	switch {
+	case errors.As(err, &gone) && gone.Kind == graph.NotFound && gone.ResourceType == "session": // from checkReferences
+		return result, &graph.Error{Kind: graph.Stale, Reason: graph.ReasonPlanStale, Message: gone.Message}
+	case err != nil:
+	case !result.Replayed:
+		t.hooks.afterCommit(p, records, result, len(encoded))
+		if t.Totals != nil {
+			created, _ := listedNodes(records)
+			t.Totals.Nodes += int64(len(created))
+			t.Totals.Edges += int64(result.EdgesCreated)
+		}
+	case w == t.keyed:
+		t.Replayed = &result
+	}
+	return result, err
+}
+
+// withChunks returns the steps with long texts and other parts moved into chunks, each before its owner.
+func withChunks(steps []*Step) []*Step {
+	all := make([]*Step, 0, len(steps))
+	for _, s := range steps {
+		if n := cmp.Or(s.GetCreate(), s.GetReplace()); n != nil {
+			for _, chunk := range stored.Attach(n, s.Parts, NewID) {
+				all = append(all, &Step{RecordWrite: Create(chunk), Session: s.Session, Continued: s.Continued})
+				s.Continued = true
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// listedNodes returns the nodes that a command creates or replaces, without hidden ones.
+func listedNodes(w *logpb.WriteRecords) (created, replaced []*pb.Node) {
+	for _, write := range w.GetWrites() {
+		if n := write.GetCreate(); n != nil && !graph.Hidden(n.Type) {
+			created = append(created, n)
+		} else if n := write.GetReplace(); n != nil && !graph.Hidden(n.Type) {
+			replaced = append(replaced, n)
+		}
+	}
+	return created, replaced
+}

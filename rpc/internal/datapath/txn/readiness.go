@@ -1,0 +1,155 @@
+package txn
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+)
+
+// AtLevel2 reports whether this node has applied feature level 2. The level never falls, but a node that lags may not
+// have seen it rise.
+func (e *Engine) AtLevel2() bool { return e.Machine.Store().System().FeatureLevel >= 2 }
+
+// RequireLevel2 is [Engine.RequireLevel] for feature level 2.
+func (e *Engine) RequireLevel2(ctx context.Context, action string) error {
+	return e.RequireLevel(ctx, 2, action)
+}
+
+// TraceLevel is the feature level of spans, documents, and the labels, times and cost of a call.
+const TraceLevel = 3
+
+// RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
+// node may lag, so it waits for a read index before it refuses.
+func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {
+	if e.Machine.Store().System().FeatureLevel >= level {
+		return nil
+	}
+	err := e.Barrier(ctx)
+	now := e.Machine.Store().System().FeatureLevel
+	if err != nil || now >= level {
+		return err
+	}
+	return &graph.Error{Kind: graph.Precondition, Reason: "FEATURE_LEVEL", Message: fmt.Sprintf(
+		"%s needs feature level %d, and this cluster is at level %d: upgrade every node, then run `memory-graph cluster finalize`",
+		action, level, now)}
+}
+
+// checkNodeFields refuses a command whose nodes have fields of a feature level that the cluster has not reached. A node
+// of an earlier release would drop them, and diverge.
+func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
+	level := uint32(1)
+	for _, nodes := range [][]*pb.Node{c.GetCreateNodes().GetNodes(), c.GetImport().GetNodes(), {c.GetUpdateNode().GetNode()}} {
+		for _, n := range nodes {
+			level = max(level, levelOf(n))
+		}
+	}
+	switch level {
+	case TraceLevel:
+		return e.RequireLevel(ctx, level, "storing spans, documents, pinned memories, or the labels, start time or cost of a call,")
+	case 2:
+		return e.RequireLevel(ctx, level, "storing recorded calls, or counts of cached or reasoning tokens,")
+	}
+	return nil
+}
+
+// levelOf returns the lowest feature level that can store a node.
+func levelOf(n *pb.Node) uint32 {
+	r, u := n.GetRecording(), n.GetResponse().GetTokenUsage()
+	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
+	switch {
+	case r.GetMemory().GetPinned(), len(r.GetRecalled()) > 0, r.GetPromptVersion() != nil:
+		return TraceLevel
+	case r.GetSpan() != nil, r.GetDocument() != nil, r.GetKind() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,
+		c.TimeToFirstTokenMs != nil, c.Cost != nil, c.Sent != nil, c.NamedReplies > 0, c.PromptName+c.PromptVersion+c.ServiceTier != "":
+		return TraceLevel
+	case r != nil, u.GetCachedTokens()|u.GetCacheCreationTokens()|u.GetReasoningTokens() != 0:
+		return 2
+	}
+	return 1
+}
+
+// Digester returns the digester of the call's tenant, for work that precedes a snapshot.
+func (e *Engine) Digester(ctx context.Context) (subject.Digester, error) {
+	err := e.AwaitBootstrap(ctx)
+	return subject.Digester{Key: e.Machine.Store().System().Key, Tenant: TenantOf(ctx)}, err
+}
+
+// FeatureLevel returns the cluster's feature level as far as this node has applied the log.
+func (e *Engine) FeatureLevel() uint32 { return e.Machine.Store().System().FeatureLevel }
+
+// AwaitBootstrap waits until this node has applied the bootstrap command, which holds the cluster's id and key. Every
+// read and write begins here, so on a restored cluster it also holds calls until known erasures are applied.
+func (e *Engine) AwaitBootstrap(ctx context.Context) error {
+	for {
+		changed := e.Machine.Changed()
+		if e.Machine.Store().System().ClusterID != "" {
+			return e.awaitErasureReplay(ctx)
+		}
+		select {
+		case <-changed:
+		case <-e.Stop.Done():
+			return ErrStopping
+		case <-ctx.Done():
+			if why := e.Log.Ready(); why != nil {
+				return fmt.Errorf("%w: %w", why, ctx.Err())
+			}
+			return ctx.Err()
+		}
+	}
+}
+
+// ErrStopping ends calls when the server shuts down.
+var ErrStopping error = &LogError{Kind: Stopping, NotProposed: true, Err: errors.New("this node is shutting down")}
+
+// ErrErasureReplay refuses a call that waited in vain for the replay of erasures.
+var ErrErasureReplay = errors.New("this cluster was restored from a backup and serves once it has applied the erasure receipts at --backup-to; " +
+	"if that takes long, see the leader's log")
+
+// ErasureReplayPending reports whether this node must still hold calls. The replay never starts again once it has ended.
+func (e *Engine) ErasureReplayPending() bool {
+	if !e.AwaitErasureReplay || e.replayed.Load() {
+		return false
+	}
+	rows := e.Machine.Store()
+	if rows.System().ClusterID == "" {
+		return false // a joining node has no state yet; AwaitBootstrap asks again when it has
+	}
+	pending := jobs.ErasureReplayPending(rows)
+	if !pending {
+		e.replayed.Store(true)
+	}
+	return pending
+}
+
+// awaitErasureReplay holds a call that uses the graph until the replay has ended, for at most Config.LeaderTimeout. The
+// server's own work is not held: the replay is part of it.
+func (e *Engine) awaitErasureReplay(ctx context.Context) error {
+	if !e.ErasureReplayPending() || !CallOf(ctx).NeedsState {
+		return nil
+	}
+	timeout := time.NewTimer(e.LeaderTimeout)
+	defer timeout.Stop()
+	for {
+		changed := e.Machine.Changed()
+		if !e.ErasureReplayPending() {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-e.Stop.Done():
+			return ErrStopping
+		case <-timeout.C:
+			return ErrErasureReplay
+		case <-ctx.Done():
+			return ErrErasureReplay
+		}
+	}
+}

@@ -1,0 +1,250 @@
+package txn
+
+// This file keeps writes to erased sessions out of the Raft log. Apply refuses such a write, but by then its text is on
+// the disk of every node, in an entry that the erasure's purge may not cover.
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"sync/atomic"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
+)
+
+// A reference is a node that a command needs, with the names that apply uses when it is missing.
+type reference struct{ resource, label, id string }
+
+// references yields the nodes that a command with caller-supplied text needs and does not create itself.
+func references(c *logpb.Command) iter.Seq[reference] {
+	return func(yield func(reference) bool) {
+		var nodes []*pb.Node
+		var edges []*pb.Edge
+		switch op := c.Operation.(type) {
+		case *logpb.Command_CreateNodes:
+			nodes = op.CreateNodes.Nodes
+		case *logpb.Command_Instantiate:
+			nodes = []*pb.Node{op.Instantiate.Prompt}
+		case *logpb.Command_CreateEdge:
+			edges = []*pb.Edge{op.CreateEdge.Edge}
+		case *logpb.Command_UpdateNode:
+			if op.UpdateNode.Node.GetSession() == nil { // apply refuses that as invalid
+				yield(reference{"node", "Node", op.UpdateNode.Node.GetId()})
+			}
+		case *logpb.Command_WriteRecords:
+			for _, s := range op.WriteRecords.Sessions {
+				if !yield(reference{"session", "Session", s.Id}) {
+					return
+				}
+			}
+			for _, n := range op.WriteRecords.Nodes {
+				if len(n.Digest) == 0 && !yield(reference{"node", "Node", n.Id}) { // the source of a memory
+					return
+				}
+			}
+		case *logpb.Command_Import:
+			if id := op.Import.RestoredSession; id != "" {
+				yield(reference{"session", "Session", id})
+				return
+			}
+			nodes, edges = op.Import.Nodes, op.Import.Edges
+		}
+		seen := map[string]bool{"": true}
+		need := func(r reference) bool {
+			first := !seen[r.id]
+			seen[r.id] = true
+			return !first || yield(r)
+		}
+		for _, n := range nodes {
+			if !need(parentOf(n, c.GetImport() != nil)) {
+				return
+			}
+			seen[n.GetId()] = true
+		}
+		for _, e := range edges {
+			if !need(reference{"node", "Node", e.GetFromNodeId()}) || !need(reference{"node", "Node", e.GetToNodeId()}) {
+				return
+			}
+		}
+	}
+}
+
+// parentOf returns the node through which a new node belongs to a session, or the zero reference. An imported node may
+// name its session and have no parent.
+func parentOf(n *pb.Node, imported bool) reference {
+	switch {
+	case n.GetPrompt() != nil:
+		return reference{"session", "Session", n.GetPrompt().SessionId}
+	case graph.Hidden(n.GetType()):
+		return reference{"session", "Session", n.SessionId}
+	case n.GetResponse() == nil && n.GetToolInvocation() == nil:
+		return reference{}
+	case imported && n.SessionId != "":
+		return reference{"session", "Session", n.SessionId}
+	case n.GetResponse() != nil:
+		return reference{"prompt", "Prompt", n.GetResponse().PromptId}
+	default:
+		return reference{"response", "Response", n.GetToolInvocation().ResponseId}
+	}
+}
+
+// erasureHistory caches whether a store has ever recorded an erasure. One that has always keeps a record.
+type erasureHistory struct {
+	found atomic.Bool
+	// emptyAt is 1 plus the store's ErasuresVersion when it was last seen without erasures.
+	emptyAt atomic.Uint64
+}
+
+func (h *erasureHistory) exists(s *store.Store) (bool, error) {
+	if h.found.Load() {
+		return true, nil
+	}
+	version := s.ErasuresVersion() + 1
+	if h.emptyAt.Load() == version {
+		return false, nil
+	}
+	all, err := ErasuresIn(s)
+	if len(all) > 0 {
+		h.found.Store(true)
+	} else if err == nil {
+		h.emptyAt.Store(version)
+	}
+	return len(all) > 0, err
+}
+
+// checkReferences refuses a command that refers to a missing node, with the error that apply would return. If done is
+// true, the caller returns the result without proposing the command. A cluster that has never erased anything skips the
+// lookups.
+func (w *Write) checkReferences(ctx context.Context, c *logpb.Command) (stored fsm.Result, done bool, err error) {
+	e := w.engine
+	if erased, err := e.erasureHistory.exists(e.Machine.Store()); err != nil || !erased {
+		return stored, err != nil, err
+	}
+	if _, err := w.findMissing(c); !errors.Is(err, graph.NotFound) {
+		return stored, err != nil, err
+	}
+	// This node may be behind: the node may exist already, or an earlier attempt of this request may have succeeded.
+	if err := e.Barrier(ctx); err != nil {
+		return stored, true, err
+	}
+	revision, missing := w.findMissing(c)
+	if missing == nil {
+		return stored, false, nil
+	}
+	if stored, ok, err := w.LookupResult(ctx); err != nil || ok {
+		return stored, true, err
+	}
+	var refusal *graph.Error
+	if w.keyed && e.AtLevel2() && errors.As(missing, &refusal) {
+		stored, err = w.storeRefusal(ctx, refusal)
+		return stored, true, err
+	}
+	CallOf(ctx).SetRevision(revision)
+	return fsm.Result{Revision: revision, Err: missing}, true, missing
+}
+
+// storeRefusal commits a refusal in place of the write, so that every attempt with its idempotency key gets the same
+// result, even if the missing node is created later.
+func (w *Write) storeRefusal(ctx context.Context, refusal *graph.Error) (fsm.Result, error) {
+	c := &logpb.Command{Operation: &logpb.Command_RefuseMissing{RefuseMissing: &logpb.RefuseMissing{
+		Message: refusal.Message, ResourceType: refusal.ResourceType, ResourceName: refusal.ResourceName,
+	}}}
+	encoded, err := w.Encode(ctx, c)
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	return w.commit(ctx, c, encoded)
+}
+
+// findMissing returns a NotFound refusal if this node's state lacks a node that the command refers to.
+func (w *Write) findMissing(c *logpb.Command) (graph.Revision, error) {
+	snap := w.engine.Machine.Store().Snapshot()
+	defer snap.Close()
+	view, revision := snap.View(w.tenant), fsm.Revision(snap.System())
+	for r := range references(c) {
+		if _, ok, err := view.NodeByID(r.id); err != nil {
+			return revision, err
+		} else if !ok {
+			return revision, stored.NotFound(r.resource, r.label, r.id)
+		}
+	}
+	return revision, nil
+}
+
+// purgeLateWrite handles a command that passed checkReferences at log index checkedAt and was then refused because a
+// node or its tenant had been deleted meanwhile. If an erasure deleted it, its purge must cover the command's entry too.
+func (e *Engine) purgeLateWrite(ctx context.Context, c *logpb.Command, checkedAt uint64, r fsm.Result) {
+	var refusal *graph.Error
+	tenantDeleted := errors.As(r.Err, &refusal) && refusal.Reason == tenancy.ReasonDeleting
+	if r.Replayed || !tenantDeleted && (!errors.Is(r.Err, graph.NotFound) || !hasReferences(c)) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.LeaderTimeout)
+	defer cancel()
+	entry := uint64(r.Revision) - e.Machine.Store().System().Base
+	err := e.Machine.WaitApplied(ctx, entry)
+	if err == nil {
+		err = e.ExtendPurges(ctx, graph.Tenant(c.Tenant), checkedAt, entry)
+	}
+	if err != nil {
+		e.Logger.Warn("a write to an erased session may remain in the Raft log; `memory-graph erase subject KEY=VALUE --deleted` purges it", "error", err)
+	}
+}
+
+func hasReferences(c *logpb.Command) bool {
+	for range references(c) {
+		return true
+	}
+	return false
+}
+
+// ExtendPurges makes every erasure whose purge index lies between checkedAt and entry purge up to entry, on all members
+// again. An erasure that has no purge index yet is saved unchanged: its worker may have chosen a lower index already,
+// and now fails its compare-and-set and chooses again.
+func (e *Engine) ExtendPurges(ctx context.Context, t graph.Tenant, checkedAt, entry uint64) error {
+	firstSeen := map[string]uint64{}
+	for retry := true; retry; {
+		retry = false
+		all, err := ErasuresIn(e.Machine.Store())
+		if err != nil {
+			return err
+		}
+		for _, one := range all {
+			change, seen := firstSeen[one.Name]
+			firstSeen[one.Name] = one.Change
+			switch deleting := one.Step == logpb.ErasureStep_ERASURE_STEP_DELETING; {
+			case graph.Tenant(one.OfTenant) != t, deleting && seen && change != one.Change:
+				continue
+			case deleting:
+			case checkedAt < one.Index && one.Index < entry:
+				one.Index, one.Members = e.Machine.Applied(), nil
+			default:
+				continue
+			}
+			if _, err := e.ProposeInternal(ctx, 0, SetErasure(one)); errors.Is(err, graph.Stale) {
+				retry = true
+			} else if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// ErasuresIn returns the erasures that a store remembers.
+func ErasuresIn(s *store.Store) ([]*logpb.Erasure, error) {
+	snap := s.Snapshot()
+	defer snap.Close()
+	return snap.Erasures()
+}
+
+// SetErasure returns the command that saves an erasure.
+func SetErasure(e *logpb.Erasure) *logpb.Command {
+	return &logpb.Command{Operation: &logpb.Command_SetErasure{SetErasure: &logpb.SetErasure{Erasure: e}}}
+}

@@ -1,0 +1,206 @@
+package dataset
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+func itemOf(n *pb.Node) *pb.StoredDatasetItem {
+	return cmp.Or(n.GetRecording().GetDatasetItem(), &pb.StoredDatasetItem{})
+}
+
+func (r *reader) item(id string) *pb.Node {
+	r.ok(checkName("id", id, true))
+	n := r.node(stored.ItemNodeID(id), stored.ItemType).Node
+	if n == nil {
+		r.ok(stored.NotFound("dataset item", "Dataset item", id))
+	}
+	return n
+}
+
+// asOf returns an item as it was at a time, or nil if it did not exist. No time means now.
+func (r *reader) asOf(n *pb.Node, at *timestamppb.Timestamp) *pb.Node {
+	existed := func(version *pb.Node) bool {
+		return !cmp.Or(itemOf(version).UpdatedAt, n.GetCreatedAt()).AsTime().After(at.AsTime())
+	}
+	if n == nil || at == nil || existed(n) {
+		return n
+	}
+	for version := range r.lookup(versions.of(n.Id)) {
+		if existed(version) {
+			version.CreatedAt = n.CreatedAt
+			return version
+		}
+	}
+	return nil
+}
+
+func (r *reader) showItem(n *pb.Node, asJSON bool) *pb.DatasetItem {
+	it := itemOf(n)
+	shown := &pb.DatasetItem{
+		Id: it.Id, Dataset: r.datasetName(it.DatasetId), DatasetId: it.DatasetId, Archived: &it.Archived, Incomplete: it.Incomplete,
+		SourceResponseId: it.SourceResponseId, SourceTraceId: graph.OriginOf(n).GetTraceId(), SourceSpanId: it.SourceSpanId,
+		CreatedAt: n.GetCreatedAt(), UpdatedAt: cmp.Or(it.UpdatedAt, n.GetCreatedAt()),
+	}
+	if asJSON {
+		shown.Json = &pb.DatasetItemJson{Input: it.Input, ExpectedOutput: it.ExpectedOutput, Metadata: it.Metadata}
+	} else {
+		shown.Input, shown.ExpectedOutput, shown.Metadata = valueOf(it.Input), valueOf(it.ExpectedOutput), valueOf(it.Metadata)
+	}
+	return shown
+}
+
+// PutItem creates or updates an item.
+func (s *Service) PutItem(ctx context.Context, req *pb.DatasetItem) (*pb.DatasetItem, error) {
+	err := cmp.Or(checkName("id", req.Id, req.Id != ""), checkName("source_response_id", req.SourceResponseId, false),
+		checkName("source_trace_id", req.SourceTraceId, false), checkName("source_span_id", req.SourceSpanId, false))
+	if err != nil {
+		return nil, err
+	}
+	if req.Json != nil && cmp.Or(req.Input, req.ExpectedOutput, req.Metadata) != nil {
+		return nil, graph.Invalidf("json", "cannot be combined with input, expected_output or metadata")
+	}
+	return write(ctx, s, req, change[*pb.DatasetItem]{
+		lock:  req.Id,
+		plan:  func(p *planner) { p.putItem(req) },
+		reply: func(r *reader, n *pb.Node) *pb.DatasetItem { return r.showItem(n, req.Json != nil) },
+	})
+}
+
+func (p *planner) putItem(req *pb.DatasetItem) {
+	values := cmp.Or(proto.CloneOf(req.Json), &pb.DatasetItemJson{
+		Input: p.textOf(req.Input), ExpectedOutput: p.textOf(req.ExpectedOutput), Metadata: p.textOf(req.Metadata),
+	})
+	dataset, source, id := p.dataset(req.Dataset).GetId(), p.source(req), req.Id
+	if id == "" && source != nil && values.Input == "" {
+		id = stored.DerivedID("copied call", dataset, source.Response.Id)
+	}
+	id = cmp.Or(id, txn.NewID())
+	old, n := p.edit(stored.ItemNodeID(id), stored.ItemType)
+	it := itemOf(n)
+	if old != nil && it.DatasetId != dataset {
+		p.ok(&graph.Error{Kind: graph.Exists, ResourceType: "dataset item", ResourceName: id, Message: fmt.Sprintf(
+			"item %q is in dataset %q: the id of an item is unique among all datasets", id, p.datasetName(it.DatasetId))})
+	}
+	n.Recording.Kind = &pb.Recording_DatasetItem{DatasetItem: it}
+	it.Id, it.DatasetId, it.SourceSpanId = id, dataset, cmp.Or(req.SourceSpanId, it.SourceSpanId)
+	it.Archived = *cmp.Or(req.Archived, &it.Archived)
+	it.Incomplete = it.Incomplete && values.Input == ""
+	if source != nil {
+		it.SourceResponseId = source.Response.Id
+		p.deriveFrom(n, source.Response.SessionId)
+		if values.Input+it.Input == "" {
+			it.Incomplete = !p.copyCall(source, values)
+		}
+	}
+	p.belongTo(n, dataset)
+	p.deriveFromTrace(n, req.SourceTraceId)
+	p.setJSON(n, "input", &it.Input, values.Input)
+	p.setJSON(n, "expected_output", &it.ExpectedOutput, values.ExpectedOutput)
+	p.setJSON(n, "metadata", &it.Metadata, values.Metadata)
+	p.setSubjects(n, values.Metadata, it.Metadata)
+	lists := [][]byte{allItems.of(dataset), allItems.of("")}
+	if !it.Archived {
+		lists = append(lists, activeItems.of(dataset), activeItems.of(""))
+	}
+	if p.save(old, n, &it.UpdatedAt, lists...) {
+		version := &pb.Node{Id: txn.NewID(), Type: stored.ItemType, Recording: old.Recording}
+		version.Recording.Keys, originOf(version).SourceIds = [][]byte{versions.of(n.Id)}, []string{n.Id}
+		p.add(txn.Create(version), version)
+	}
+	p.plan.ResultID = n.Id
+}
+
+// source returns the call that a put names. It is nil if the item has that source already, which may be gone by now.
+func (r *reader) source(req *pb.DatasetItem) *record.Context {
+	id := req.SourceResponseId
+	if id == "" || id == itemOf(r.node(stored.ItemNodeID(req.Id), stored.ItemType).Node).SourceResponseId {
+		return nil
+	}
+	call, err := record.ReadContext(r.Graph, id)
+	if !r.ok(txn.RenameField(err, "response_id", "source_response_id")) {
+		return nil
+	}
+	return call
+}
+
+// copyCall sets the input, and the expected output if there is none, and reports whether the input has every message.
+func (r *reader) copyCall(call *record.Context, values *pb.DatasetItemJson) (complete bool) {
+	input := struct {
+		Messages   []json.RawMessage `json:"messages"`
+		Tools      []any             `json:"tools,omitempty"`
+		Parameters map[string]any    `json:"parameters,omitempty"`
+		Model      string            `json:"model,omitempty"`
+	}{Messages: []json.RawMessage{}, Model: stored.Model(call.Response)}
+	chat := func(it record.Item, err error) string {
+		if !r.ok(err) || it.Deleted || it.Refused {
+			return ""
+		}
+		it.Changed = false // providers refuse the mark
+		return r.encode(it.Chat())
+	}
+	for i, size := 0, 0; i < call.Len() && r.err == nil; i++ {
+		if text := chat(call.Item(i)); text != "" {
+			input.Messages, size = append(input.Messages, json.RawMessage(text)), size+len(text)
+		}
+		if size > maxRecordBytes {
+			r.ok(graph.Invalidf("source_response_id", "has a context of more than %d bytes, the limit of an item", maxRecordBytes))
+		}
+	}
+	var err error
+	input.Tools, input.Parameters, err = call.Settings()
+	r.ok(err)
+	values.Input = r.encode(input)
+	if _, failed := stored.Failure(call.Response); !failed && values.ExpectedOutput == "" {
+		values.ExpectedOutput = chat(call.Output())
+	}
+	return call.Complete && len(input.Messages) == call.Len()
+}
+
+// GetItem returns an item.
+func (s *Service) GetItem(ctx context.Context, req *pb.DatasetItemRequest) (*pb.DatasetItem, error) {
+	return read(ctx, s, func(r *reader) *pb.DatasetItem { return r.showItem(r.item(req.Id), req.AsJson) })
+}
+
+// ListItems returns a page of items.
+func (s *Service) ListItems(ctx context.Context, req *pb.ListDatasetItemsRequest) (*pb.ListDatasetItemsResponse, error) {
+	return read(ctx, s, func(r *reader) *pb.ListDatasetItemsResponse {
+		r.ok(graph.CheckTime("as_of", req.AsOf))
+		candidates := activeItems
+		if req.IncludeArchived || req.AsOf != nil {
+			candidates = allItems
+		}
+		all := r.positions(candidates.of(r.optionalDataset(req.Dataset)))
+		if req.AsOf != nil || req.SourceTraceId+req.SourceSpanId != "" {
+			all = slices.DeleteFunc(all, func(at graph.Position) bool { return !selects(req, r.asOf(r.at(at), req.AsOf)) })
+		}
+		found, next := page(r, req, all, req.NewestFirst, func(n *pb.Node) *pb.DatasetItem {
+			return r.showItem(r.asOf(n, req.AsOf), req.AsJson)
+		})
+		return &pb.ListDatasetItemsResponse{Items: found, NextPageToken: next, Total: length(all)}
+	})
+}
+
+func selects(req *pb.ListDatasetItemsRequest, n *pb.Node) bool {
+	return n != nil && (req.IncludeArchived || !itemOf(n).Archived) &&
+		(req.SourceTraceId == "" || req.SourceTraceId == graph.OriginOf(n).GetTraceId()) &&
+		(req.SourceSpanId == "" || req.SourceSpanId == itemOf(n).SourceSpanId)
+}
+
+// DeleteItem deletes an item with its versions and results.
+func (s *Service) DeleteItem(ctx context.Context, req *pb.DatasetItemRequest) (*emptypb.Empty, error) {
+	return s.delete(ctx, req, func(r *reader) *pb.Node { return r.item(req.Id) })
+}

@@ -1,0 +1,164 @@
+package dataset
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// maxSubjectBytes bounds a metadata value by which an erasure finds an item.
+const maxSubjectBytes = 1024
+
+// maxOriginKeys leaves five lookup keys for the lists of a record.
+const maxOriginKeys = graph.MaxLookupKeys - 5
+
+func originOf(n *pb.Node) *pb.Origin {
+	n.Recording.Origin = cmp.Or(n.Recording.Origin, &pb.Origin{})
+	return n.Recording.Origin
+}
+
+// addOnce appends an id that a list lacks, and reports whether it did.
+func addOnce(ids *[]string, id string) bool {
+	if slices.Contains(*ids, id) {
+		return false
+	}
+	*ids = append(*ids, id)
+	return true
+}
+
+// belongTo makes a node be deleted and erased with a stored one.
+func (p *planner) belongTo(n *pb.Node, ownerID string) {
+	p.need(ownerID)
+	addOnce(&originOf(n).SourceIds, ownerID)
+}
+
+// deriveFrom makes a node be erased with a session, if there is one, and by its subjects after its deletion.
+func (p *planner) deriveFrom(n *pb.Node, sessionID string) {
+	if sessionID == "" || !addOnce(&originOf(n).SessionIds, sessionID) {
+		return
+	}
+	p.need(sessionID)
+	digests, err := p.Digester().Of(p.Graph, p.node(sessionID, stored.SessionType))
+	p.ok(err)
+	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, digests, nil)
+}
+
+// deriveFromTrace makes a node be erased with a trace, of which any part may arrive later.
+func (p *planner) deriveFromTrace(n *pb.Node, traceID string) {
+	if traceID == "" {
+		return
+	}
+	p.refuseErased(record.TraceMark(traceID), "trace "+traceID)
+	originOf(n).TraceId = traceID
+	trace := record.Trace{View: p.Graph, ID: traceID}
+	for member := range p.each(trace.Responses()) {
+		p.deriveFrom(n, member.SessionId)
+	}
+	for member := range p.each(trace.Spans("")) {
+		p.deriveFrom(n, member.SessionId)
+	}
+}
+
+func (r *reader) isErased(mark []byte) bool {
+	at, err := r.ErasedAt(mark)
+	return r.ok(err) && !at.IsZero()
+}
+
+func (p *planner) refuseErased(mark []byte, what string) {
+	if p.isErased(mark) {
+		p.ok(&graph.Error{Kind: graph.Precondition, Reason: record.ReasonErased, Message: what + " was erased"})
+	}
+}
+
+// setSubjects gives a node the subjects of its metadata as it is kept, and digests of those that it had or was sent with.
+func (p *planner) setSubjects(n *pb.Node, sent, kept string) {
+	origin, now, d := originOf(n), subjectsIn(kept), p.Digester()
+	masked, former := d.Dropped(subjectsIn(sent), now), d.Dropped(origin.Metadata, now)
+	origin.Metadata, n.Recording.SubjectDigests = now, subject.Union(n.Recording.SubjectDigests, masked, former)
+}
+
+// subjectsIn returns the short strings and the numbers among the members of a JSON object.
+func subjectsIn(metadata string) map[string]string {
+	var members map[string]any
+	decoder := json.NewDecoder(strings.NewReader(metadata))
+	decoder.UseNumber()
+	_ = decoder.Decode(&members) // any other value has no subjects
+	subjects := map[string]string{}
+	for key, value := range members {
+		switch value.(type) {
+		case string, json.Number:
+			if text := fmt.Sprint(value); len(text) <= maxSubjectBytes {
+				subjects[key] = text
+			}
+		}
+	}
+	return subjects
+}
+
+// originKeys returns the lookup keys by which a session finds the records that named its traces and calls.
+func originKeys(o *pb.Origin) (keys [][]byte) {
+	for _, id := range append([]string{o.GetTraceId()}, o.GetCallIds()...) {
+		if id != "" && len(keys) < maxOriginKeys {
+			keys = append(keys, naming.of(id))
+		}
+	}
+	return keys
+}
+
+// KeepOrigins adds a session to the origin of the records that named one of its traces or calls before that arrived. Call
+// it before the session is deleted: until then an erasure finds those records through the session.
+func (s *Service) KeepOrigins(ctx context.Context, sessionID string) error {
+	t, err := s.Graph.Begin(ctx, action, nil)
+	for more := true; more && err == nil; {
+		_, err = t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+			p := &planner{reader: newReader(ctx, st), txn: t, plan: &txn.Plan{}}
+			p.keepOrigins(p.node(sessionID, stored.SessionType))
+			more, p.plan.Atomic = p.full(), len(p.plan.Steps) > 0
+			return p.plan, p.err
+		})
+	}
+	return err
+}
+
+func (p *planner) keepOrigins(session stored.Node) {
+	if session.Node == nil || !p.hasAny(stored.ItemType) && !p.hasAny(stored.RunItemType) {
+		return
+	}
+	names, planned := map[string]bool{}, map[string]bool{}
+	for _, t := range []pb.NodeType{stored.ResponseType, stored.SpanType} {
+		for member := range p.each(stored.Walk(p.Graph, graph.Walk{Session: session.Record.Position, Type: t})) {
+			names[stored.TraceID(member)], names[stored.Call(member).GetCallId()] = true, true
+		}
+	}
+	for name := range names {
+		for found := range p.lookup(naming.of(name)) {
+			if p.full() {
+				return
+			}
+			if planned[found.Id] || slices.Contains(originOf(found).SessionIds, session.Id) {
+				continue
+			}
+			_, n := p.edit(found.Id, found.Type)
+			p.deriveFrom(n, session.Id)
+			if graph.CheckImport("", n) == nil { // a record at its limits must not block the deletion
+				p.add(txn.Replace(n), n)
+			}
+			planned[n.Id] = true
+		}
+	}
+}
+
+func (r *reader) hasAny(t pb.NodeType) bool {
+	count, err := r.Graph.CountNodes(0, t)
+	return r.ok(err) && count > 0
+}

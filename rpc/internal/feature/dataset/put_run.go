@@ -1,0 +1,169 @@
+package dataset
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// Limits of a put, and of one result.
+const (
+	maxResults = 1000
+	maxCalls   = 64
+	maxScores  = 64
+	maxNumber  = 1e12
+)
+
+func resultID(runID string, sent *pb.DatasetRunItem) string {
+	return stored.DerivedID("dataset result", runID, sent.ItemId, sent.TraceId)
+}
+
+func checkRun(req *pb.PutDatasetRunRequest) error {
+	if len(req.Items) > maxResults {
+		return graph.Invalidf("items", "has %d entries, at most %d", len(req.Items), maxResults)
+	}
+	err := cmp.Or(checkName("run.id", req.Run.GetId(), false), checkName("run.name", req.Run.GetName(), req.Run.GetId() == ""))
+	for i, sent := range req.Items {
+		err = cmp.Or(err, checkResult(txn.At("items", i)+".", sent))
+	}
+	return err
+}
+
+func checkResult(path string, sent *pb.DatasetRunItem) error {
+	switch {
+	case len(sent.CallIds) > maxCalls:
+		return graph.Invalidf(path+"call_ids", "has %d entries, at most %d", len(sent.CallIds), maxCalls)
+	case len(sent.Scores) > maxScores:
+		return graph.Invalidf(path+"scores", "has %d entries, at most %d", len(sent.Scores), maxScores)
+	case !(sent.GetLatencyMs() >= 0 && sent.GetLatencyMs() <= maxNumber):
+		return graph.Invalidf(path+"latency_ms", "must be 0 to %g", maxNumber)
+	}
+	err := cmp.Or(checkName(path+"item_id", sent.ItemId, true), checkName(path+"trace_id", sent.TraceId, sent.SpanId != ""),
+		checkName(path+"span_id", sent.SpanId, false), graph.CheckTime(path+"item_as_of", sent.ItemAsOf))
+	for _, id := range sent.CallIds {
+		err = cmp.Or(err, checkName(path+"call_ids", id, true))
+	}
+	for name, value := range sent.Scores {
+		number, numeric := numberOf(value)
+		label := value.GetStringValue()
+		if !(math.Abs(number) <= maxNumber) || !numeric && label == "" || len(label) > graph.MaxNameBytes {
+			return graph.Invalidf(path+"scores", "%.80q must be a number within ±%g, a boolean, or a label of 1 to %d bytes",
+				name, maxNumber, graph.MaxNameBytes)
+		}
+		err = cmp.Or(err, checkName(path+"scores.name", name, true))
+	}
+	return err
+}
+
+// PutRun creates or updates a run, and adds results. Many results take several commands.
+func (s *Service) PutRun(ctx context.Context, req *pb.PutDatasetRunRequest) (*pb.DatasetRunResponse, error) {
+	if err := checkRun(req); err != nil {
+		return nil, err
+	}
+	c := putRun(req, false)
+	c.reply = func(r *reader, n *pb.Node) *pb.DatasetRunResponse {
+		reply := &pb.DatasetRunResponse{Run: r.showRun(n, true)}
+		for _, sent := range req.Items {
+			result := storedResult(r.node(resultID(reply.Run.Id, sent), stored.RunItemType).Node)
+			result.Output, result.Error = nil, "" // with them the reply could exceed its limit
+			reply.Items = append(reply.Items, result)
+		}
+		return reply
+	}
+	return write(ctx, s, req, c)
+}
+
+// putRun returns the change for a valid request, with no reply. An exporter cannot correct what it sends, so a run
+// fromSpans may name a dataset and items that do not exist, and erased traces are skipped.
+func putRun(req *pb.PutDatasetRunRequest, fromSpans bool) change[*pb.DatasetRunResponse] {
+	var done, next int
+	plan := func(p *planner) {
+		dataset := p.node(req.Run.Dataset, stored.DatasetType).GetId()
+		if !fromSpans {
+			dataset = p.optionalDataset(req.Run.Dataset)
+		}
+		run, planned := p.saveRun(req.Run, dataset), map[string]bool{}
+		for next = done; next < len(req.Items) && p.err == nil; next++ {
+			sent := req.Items[next]
+			id := resultID(run.Id, sent)
+			if next > done && p.full() || planned[id] {
+				break
+			}
+			planned[id] = true
+			if !fromSpans || !p.isErased(record.TraceMark(sent.TraceId)) {
+				p.saveResult(run, sent, fromSpans)
+			}
+		}
+		p.plan.Final = next == len(req.Items)
+	}
+	return change[*pb.DatasetRunResponse]{
+		lock: cmp.Or(req.Run.Id, req.Run.Dataset+req.Run.Name), plan: plan, committed: func() { done = next },
+		reply: func(*reader, *pb.Node) *pb.DatasetRunResponse { return nil },
+	}
+}
+
+func (p *planner) saveRun(sent *pb.DatasetRun, dataset string) *pb.StoredDatasetRun {
+	id := cmp.Or(sent.Id, runOf(p.namedRun(dataset, sent.Name)).Id, stored.DerivedID("named run", dataset, sent.Name))
+	old, n := p.edit(stored.RunNodeID(id), stored.RunType)
+	run := cmp.Or(n.Recording.GetDatasetRun(), &pb.StoredDatasetRun{Id: id, DatasetId: dataset, Name: sent.Name})
+	n.Recording.Kind = &pb.Recording_DatasetRun{DatasetRun: run}
+	p.ok(checkName("run.name", run.Name, true))
+	if dataset != "" && dataset != run.DatasetId || sent.Name != "" && sent.Name != run.Name {
+		p.ok(graph.Invalidf("run.id", "is that of run %q, whose name and dataset cannot change", run.Name))
+	}
+	if dataset != "" {
+		p.belongTo(n, dataset)
+	}
+	p.setText(n, "description", &run.Description, sent.Description)
+	p.setValue(n, "metadata", &run.Metadata, sent.Metadata)
+	p.save(old, n, &run.UpdatedAt, runs.of(""), runs.of(run.DatasetId), namedRuns.of(run.DatasetId+run.Name))
+	p.plan.ResultID = n.Id
+	return run
+}
+
+func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, fromSpans bool) {
+	old, n := p.edit(resultID(run.Id, sent), stored.RunItemType)
+	result := resultOf(n)
+	n.Recording.Kind = &pb.Recording_DatasetRunItem{DatasetRunItem: result}
+	result.RunId, result.ItemId, result.SpanId = run.Id, sent.ItemId, cmp.Or(sent.SpanId, result.SpanId)
+	result.LatencyMs, result.ItemAsOf = cmp.Or(sent.LatencyMs, result.LatencyMs), cmp.Or(sent.ItemAsOf, result.ItemAsOf)
+	addOnce(&originOf(n).SourceIds, stored.RunNodeID(run.Id))
+	switch item := p.node(stored.ItemNodeID(sent.ItemId), stored.ItemType); {
+	case run.DatasetId == "":
+	case itemOf(item.Node).DatasetId == run.DatasetId:
+		p.belongTo(n, item.Id)
+	case !fromSpans:
+		p.ok(stored.NotFound("dataset item", "Item of dataset "+p.datasetName(run.DatasetId), sent.ItemId))
+	}
+	if sent.Output != nil || sent.Error != "" { // the task ran again
+		result.Output, result.Error, result.Scores, originOf(n).CallIds = "", "", "", nil
+		result.LatencyMs, result.ItemAsOf = sent.LatencyMs, sent.ItemAsOf
+		if old != nil && sent.ItemAsOf == nil {
+			result.ItemAsOf = timestamppb.New(p.Now)
+		}
+	}
+	p.deriveFromTrace(n, sent.TraceId)
+	for _, id := range sent.CallIds {
+		p.refuseErased(record.CallMark(id), "call "+id)
+		addOnce(&originOf(n).CallIds, id)
+		p.deriveFrom(n, p.response(id).GetSessionId())
+	}
+	p.setValue(n, "output", &result.Output, sent.Output)
+	p.setText(n, "error", &result.Error, optional(sent.Error))
+	if len(sent.Scores) > 0 {
+		scores := storedResult(n).Scores
+		maps.Copy(scores, sent.Scores)
+		p.setValue(n, "scores", &result.Scores, structpb.NewStructValue(&structpb.Struct{Fields: scores}))
+	}
+	p.save(old, n, &result.UpdatedAt, results.of(run.Id))
+}

@@ -1,0 +1,112 @@
+package dataset
+
+import (
+	"cmp"
+	"context"
+
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+func runOf(n *pb.Node) *pb.StoredDatasetRun {
+	return cmp.Or(n.GetRecording().GetDatasetRun(), &pb.StoredDatasetRun{})
+}
+
+// namedRun returns the newest run with a name in a dataset, or nil.
+func (r *reader) namedRun(datasetID, name string) *pb.Node {
+	for n := range r.lookup(namedRuns.of(datasetID + name)) {
+		return n
+	}
+	return nil
+}
+
+// run returns the run with a name or an id. dataset may be empty.
+func (r *reader) run(dataset, ref string) *pb.Node {
+	r.ok(checkName("run", ref, true))
+	id := r.optionalDataset(dataset)
+	n := cmp.Or(r.namedRun(id, ref), r.node(stored.RunNodeID(ref), stored.RunType).Node)
+	if n == nil || id != "" && runOf(n).DatasetId != id {
+		r.ok(stored.NotFound("dataset run", "Dataset run", ref))
+	}
+	return n
+}
+
+func (r *reader) showRun(n *pb.Node, brief bool) *pb.DatasetRun {
+	run := runOf(n)
+	shown := &pb.DatasetRun{
+		Id: run.Id, Name: run.Name, Dataset: r.datasetName(run.DatasetId), DatasetId: run.DatasetId,
+		Description: optional(run.Description), Metadata: valueOf(run.Metadata), ItemCount: r.count(results.of(run.Id)),
+		CreatedAt: n.GetCreatedAt(), UpdatedAt: cmp.Or(run.UpdatedAt, n.GetCreatedAt()),
+	}
+	if !brief {
+		shown.Summary = r.summarize(run.Id)
+	}
+	return shown
+}
+
+// GetRun returns a run with a page of its results.
+func (s *Service) GetRun(ctx context.Context, req *pb.GetDatasetRunRequest) (*pb.DatasetRunResponse, error) {
+	return read(ctx, s, func(r *reader) *pb.DatasetRunResponse {
+		run := r.showRun(r.run(req.Dataset, req.Run), req.Brief || req.PageToken != "" || req.Offset > 0)
+		r.fits(run)
+		show := r.showResult
+		if req.Brief {
+			show = storedResult
+		}
+		found, next := page(r, req, r.positions(results.of(run.Id)), false, show)
+		return &pb.DatasetRunResponse{Run: run, Items: found, NextPageToken: next}
+	})
+}
+
+// ListRuns returns a page of runs.
+func (s *Service) ListRuns(ctx context.Context, req *pb.ListDatasetRunsRequest) (*pb.ListDatasetRunsResponse, error) {
+	return read(ctx, s, func(r *reader) *pb.ListDatasetRunsResponse {
+		all := r.positions(runs.of(r.optionalDataset(req.Dataset)))
+		found, next := page(r, req, all, true, func(n *pb.Node) *pb.DatasetRun { return r.showRun(n, req.Brief) })
+		return &pb.ListDatasetRunsResponse{Runs: found, NextPageToken: next, Total: length(all)}
+	})
+}
+
+// CompareRuns returns a page of the results of two runs. Several results of one item are paired from the newest on.
+func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsRequest) (*pb.CompareDatasetRunsResponse, error) {
+	return read(ctx, s, func(r *reader) *pb.CompareDatasetRunsResponse {
+		reply := &pb.CompareDatasetRunsResponse{
+			Baseline:  r.showRun(r.run(req.Dataset, req.Baseline), req.PageToken != ""),
+			Candidate: r.showRun(r.run(req.Dataset, req.Candidate), req.PageToken != ""),
+		}
+		r.fits(reply)
+		unpaired, partners := map[string][]string{}, map[string]graph.Position{}
+		rows := r.positions(results.of(reply.Baseline.Id))
+		for _, at := range rows {
+			n := r.at(at)
+			unpaired[resultOf(n).ItemId] = append(unpaired[resultOf(n).ItemId], n.GetId())
+		}
+		for _, at := range r.positions(results.of(reply.Candidate.Id)) {
+			item := resultOf(r.at(at)).ItemId
+			if ids := unpaired[item]; len(ids) > 0 {
+				partners[ids[0]], unpaired[item] = at, ids[1:]
+			} else {
+				rows = append(rows, at)
+			}
+		}
+		reply.Pairs, reply.NextPageToken = page(r, req, rows, false, func(n *pb.Node) *pb.DatasetRunPair {
+			if resultOf(n).RunId != reply.Baseline.Id {
+				return &pb.DatasetRunPair{Candidate: r.showResult(n)}
+			}
+			pair := &pb.DatasetRunPair{Baseline: r.showResult(n)}
+			if at, paired := partners[n.GetId()]; paired {
+				pair.Candidate = r.showResult(r.at(at))
+			}
+			return pair
+		})
+		return reply
+	})
+}
+
+// DeleteRun deletes a run with its results.
+func (s *Service) DeleteRun(ctx context.Context, req *pb.DeleteDatasetRunRequest) (*emptypb.Empty, error) {
+	return s.delete(ctx, req, func(r *reader) *pb.Node { return r.run(req.Dataset, req.Run) })
+}

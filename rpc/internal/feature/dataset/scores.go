@@ -1,0 +1,84 @@
+package dataset
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
+)
+
+// maxLabels bounds the labels in the summary of a score, as in usage.
+const maxLabels = 50
+
+// addScores adds the scores of a task's calls and trace under the names that it lacks. Of several, the newest counts.
+func (r *reader) addScores(t *task) {
+	var all []*pb.StoredScore
+	if t.TraceId != "" {
+		found, err := score.OfTrace(r.Graph, t.TraceId)
+		r.ok(err)
+		all = slices.DeleteFunc(found, func(s *pb.StoredScore) bool { return s.SpanId != "" && !t.covers(s.SpanId) })
+	}
+	for _, id := range slices.Sorted(maps.Keys(t.calls)) {
+		found, err := score.OfResponse(r.Graph, id)
+		r.ok(err)
+		all = append(all, found...)
+	}
+	slices.SortStableFunc(all, func(a, b *pb.StoredScore) int { return b.Timestamp.AsTime().Compare(a.Timestamp.AsTime()) })
+	for _, s := range all {
+		t.Scores[s.Name] = cmp.Or(t.Scores[s.Name], score.Value(s))
+	}
+}
+
+func (r *reader) runScores(runID string) map[string]*pb.ScoreSummary {
+	found, err := score.OfRun(r.Graph, runID)
+	r.ok(err)
+	scores := tally{}
+	for _, s := range found {
+		scores[s.Name] = append(scores[s.Name], score.Value(s))
+	}
+	return scores.summaries()
+}
+
+// numberOf returns a number, or a boolean as 1 or 0.
+func numberOf(v *structpb.Value) (float64, bool) {
+	if v.GetBoolValue() {
+		return 1, true
+	}
+	switch v.GetKind().(type) {
+	case *structpb.Value_NumberValue, *structpb.Value_BoolValue:
+		return v.GetNumberValue(), true
+	}
+	return 0, false
+}
+
+// A tally holds the values of scores by name.
+type tally map[string][]*structpb.Value
+
+func (t tally) summaries() map[string]*pb.ScoreSummary {
+	all := map[string]*pb.ScoreSummary{}
+	for name, values := range t {
+		s := &pb.ScoreSummary{Count: int64(len(values)), Labels: map[string]int64{}}
+		var total, numbers float64
+		for _, v := range values {
+			if number, ok := numberOf(v); ok {
+				total, numbers = total+number, numbers+1
+				s.Mean = new(total / numbers)
+			} else if label := v.GetStringValue(); len(label) <= graph.MaxNameBytes {
+				s.Labels[label]++
+			}
+		}
+		labels := slices.SortedFunc(maps.Keys(s.Labels), func(a, b string) int {
+			return cmp.Or(cmp.Compare(s.Labels[b], s.Labels[a]), cmp.Compare(a, b))
+		})
+		for _, rare := range labels[min(len(labels), maxLabels):] {
+			delete(s.Labels, rare)
+		}
+		all[name] = s
+	}
+	return all
+}

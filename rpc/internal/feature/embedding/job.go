@@ -1,0 +1,225 @@
+package embedding
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
+)
+
+const (
+	// maxScanRows bounds the index entries that one step reads, and so the time for which it holds a snapshot.
+	maxScanRows = 10_000
+	// pollInterval is the pause while there is no work, or only that of suspended tenants.
+	pollInterval = time.Second
+	// maxBackoff bounds the pause after failures, which doubles from pollInterval.
+	maxBackoff = 30 * time.Second
+)
+
+// JobConfig connects a job to a server.
+type JobConfig struct {
+	Client *Client
+	Store  *store.Store
+	Logger hclog.Logger
+	// Propose commits vectors of a tenant.
+	Propose func(context.Context, graph.Tenant, *logpb.SetVectors) error
+	// OnBatch receives the outcome of each batch.
+	OnBatch func(texts int, took time.Duration, err error)
+	// OnResult receives each failure, and nil once the job works again or has nothing left to do.
+	OnResult func(error)
+}
+
+// A Job gives every node with text a vector of the configured model.
+type Job struct {
+	JobConfig
+	backlogs backlogs
+	// embedded reports whether the last step called the endpoint. One that only scans does not show a recovery.
+	embedded bool
+}
+
+// NewJob returns a job. Its [Job.Consumer] must be registered with the store's indexer.
+func NewJob(c JobConfig) *Job {
+	return &Job{JobConfig: c, backlogs: backlogs{wake: make(chan struct{}, 1)}}
+}
+
+// Run embeds existing and new text until ctx is done. Only the leader should run it, and only once at a time.
+func (j *Job) Run(ctx context.Context) {
+	defer j.backlogs.reset(nil)
+	for began, backoff := false, time.Duration(0); ctx.Err() == nil; {
+		var more bool
+		var err error
+		if began {
+			more, err = j.step(ctx)
+		} else {
+			began, err = j.begin()
+			more = began
+		}
+		if ctx.Err() == nil && (err != nil || j.embedded || !more) {
+			j.OnResult(err)
+		}
+		wake, pause := j.backlogs.wake, pollInterval
+		switch {
+		case err != nil && ctx.Err() == nil:
+			backoff = min(max(2*backoff, pollInterval), maxBackoff)
+			wake, pause = nil, backoff
+			j.Logger.Warn("embedding failed; new text is found only by its words meanwhile", "error", err, "retry_in", pause.String())
+		case more:
+			backoff = 0
+			continue
+		}
+		select {
+		case <-wake:
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// begin starts to follow changes, and schedules a scan of every tenant. It returns false below feature level 2.
+func (j *Job) begin() (bool, error) {
+	j.backlogs.reset(map[graph.Tenant]*backlog{})
+	sn := j.Store.Snapshot()
+	defer sn.Close()
+	tenants, err := sn.Tenants()
+	if err != nil || sn.System().FeatureLevel < 2 {
+		return false, err
+	}
+	for _, t := range append(tenants, &logpb.Tenant{Id: uint32(graph.DefaultTenant)}) {
+		j.backlogs.add(graph.Tenant(t.Id), backlog{scans: []graph.Walk{{}}})
+	}
+	return true, nil
+}
+
+// step embeds one batch of each tenant that has work, and reports whether there was any.
+func (j *Job) step(ctx context.Context) (worked bool, err error) {
+	j.embedded = false
+	for _, t := range j.backlogs.waiting() {
+		part := j.backlogs.take(t, j.Client.BatchSize)
+		b, err := j.collect(t, part)
+		if err == nil && len(b.texts) > 0 {
+			started := time.Now()
+			j.embedded = true
+			if err = j.embed(ctx, t, b); ctx.Err() == nil {
+				j.OnBatch(len(b.texts), time.Since(started), err)
+			}
+		}
+		if err == nil {
+			worked, part = true, b.rest
+		}
+		if j.backlogs.add(t, part); err != nil && !errors.Is(err, errSuspended) {
+			return false, jobfailure.OfTenant(cmp.Or(b.tenant, "default"), err)
+		}
+	}
+	return worked, nil
+}
+
+var errSuspended = errors.New("the tenant is suspended")
+
+// A batch is the nodes of one request.
+type batch struct {
+	// tenant is a name. It is empty for the default tenant, which may have no row.
+	tenant    string
+	positions []graph.Position
+	texts     []string
+	// rest is what remains of the backlog that it was collected from.
+	rest backlog
+}
+
+// collect reads the texts of the nodes in a part of a backlog that have no current vector.
+func (j *Job) collect(t graph.Tenant, part backlog) (b batch, err error) {
+	sn := j.Store.Snapshot()
+	defer sn.Close()
+	row, err := sn.Tenant(t)
+	b.tenant = row.GetName()
+	switch {
+	case err != nil || row.GetState() >= logpb.TenantState_TENANT_STATE_DELETING:
+		return b, err
+	case row.GetState() == logpb.TenantState_TENANT_STATE_SUSPENDED:
+		return b, errSuspended
+	}
+	view := sn.View(t)
+	consider := func(at graph.Position) error {
+		if v, ok, err := view.Vector(at); err != nil || ok && v.Model == j.Client.model {
+			return err
+		}
+		text, err := textAt(view, at)
+		if text != "" {
+			b.positions, b.texts = append(b.positions, at), append(b.texts, text)
+		}
+		return err
+	}
+	for at := range part.changed {
+		if err := consider(at); err != nil {
+			return b, err
+		}
+	}
+	for _, scan := range part.scans {
+		rows := 0
+		for e, err := range view.Walk(scan) {
+			if err == nil && hasText(e.Type) {
+				err = consider(e.Position)
+			}
+			if err != nil {
+				return b, err
+			}
+			if rows++; rows == maxScanRows || len(b.texts) == j.Client.BatchSize {
+				scan.From = &e.Place
+				b.rest.scans = []graph.Walk{scan}
+				break
+			}
+		}
+	}
+	return b, nil
+}
+
+// textAt returns the text to embed for a node, or "" if it has none or is deleted.
+func textAt(v graph.View, at graph.Position) (string, error) {
+	rec, ok, err := v.NodeAt(at)
+	if err != nil || !ok {
+		return "", err
+	}
+	n, err := rec.Node()
+	return graph.EmbeddingText(n), err
+}
+
+// embed gets the vectors of a batch and commits them.
+func (j *Job) embed(ctx context.Context, t graph.Tenant, b batch) error {
+	vectors, err := j.Client.embedBatch(ctx, b.texts)
+	if err != nil {
+		return err
+	}
+	command, err := j.command(t, b, vectors)
+	if err != nil || len(command.Vectors) == 0 {
+		return err
+	}
+	return j.Propose(ctx, t, command)
+}
+
+// command leaves out the nodes that were deleted or changed during the request. Apply would skip them too, but the vector
+// of an erased text must not enter the log.
+func (j *Job) command(t graph.Tenant, b batch, vectors [][]byte) (*logpb.SetVectors, error) {
+	sn := j.Store.Snapshot()
+	defer sn.Close()
+	view, command := sn.View(t), &logpb.SetVectors{Model: j.Client.model}
+	for i, at := range b.positions {
+		text, err := textAt(view, at)
+		if err != nil {
+			return nil, err
+		}
+		if text != b.texts[i] {
+			continue
+		}
+		if vectors[i] == nil {
+			j.Logger.Warn("the embedding endpoint refuses a text, which is found only by its words", "tenant", t, "position", at)
+		}
+		command.Vectors = append(command.Vectors, &logpb.NodeVector{Position: uint64(at), TextDigest: graph.EmbeddingDigest(text), Values: vectors[i]})
+	}
+	return command, nil
+}

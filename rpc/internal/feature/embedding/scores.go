@@ -1,0 +1,73 @@
+package embedding
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+)
+
+const (
+	// maxMatches bounds the nodes that are hits by their vector alone, and maxScored those that get a score.
+	maxMatches = 64
+	maxScored  = 1000
+	// minBaselineNodes is the number of scored nodes from which the last one is taken to be unrelated to the query.
+	minBaselineNodes = 100
+)
+
+// scoresOf turns the result of [Query.Nearest] into a signal. Models differ in the similarity that they give to unrelated
+// texts, so the values are scaled from that of the last scored node to that of the first.
+func scoresOf(nearest []Neighbor, floor float64, admits func(graph.Position) (bool, error)) (search.Scores, error) {
+	scores := search.Scores{Matches: map[graph.Position]float64{}, Boosts: map[graph.Position]float64{}}
+	var scored []Neighbor
+	for i := 0; i < len(nearest) && len(scored) < maxScored; i++ {
+		if ok, err := admits(nearest[i].Position); err != nil {
+			return scores, err
+		} else if ok {
+			scored = append(scored, nearest[i])
+		}
+	}
+	if len(scored) == 0 {
+		return scores, nil
+	}
+	low, high := 0.0, max(scored[0].Similarity, floor)
+	if last := scored[len(scored)-1].Similarity; len(scored) >= minBaselineNodes {
+		low = min(last, floor*0.9) // so that a match has a value above 0
+	}
+	for i, n := range scored {
+		if value := (n.Similarity - low) / (high - low); i < maxMatches && n.Similarity >= floor {
+			scores.Matches[n.Position] = value
+		} else {
+			scores.Boosts[n.Position] = value
+		}
+	}
+	return scores, nil
+}
+
+// Embed is a [search.Embedder]. It logs a failure, which callers must not see because it may name internal addresses.
+func (j *Job) Embed(ctx context.Context, text string, recallsMemories bool) (search.Ranker, error) {
+	floor := j.Client.MinSimilarity
+	if recallsMemories {
+		floor = cmp.Or(j.Client.MinRecallSimilarity, floor)
+	}
+	query, err := j.Client.Query(ctx, text)
+	if err != nil && ctx.Err() == nil && !errors.Is(err, outbound.ErrOpen) {
+		j.Logger.Warn("embedding a query failed", "error", err)
+	}
+	return func(view *store.View, session graph.Position, admits func(graph.Position) (bool, error)) (s search.Scores, warning string, err error) {
+		nearest, complete, err := query.Nearest(view, session)
+		if err != nil {
+			return s, "", err
+		}
+		if !complete {
+			warning = fmt.Sprintf("only the newest %d vectors were compared: older nodes are found by their words", MaxCompared)
+		}
+		s, err = scoresOf(nearest, floor, admits)
+		return s, warning, err
+	}, err
+}

@@ -1,0 +1,168 @@
+package erase
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+var _ erasure.Graph = Graph{}
+
+// Graph is the graph as the erasure worker needs it.
+type Graph struct{ service *Service }
+
+// Graph returns the graph for the erasure worker.
+func (a *Service) Graph() Graph { return Graph{a} }
+
+// Version changes whenever the erasures may have changed.
+func (e Graph) Version() uint64 { return e.service.Machine.Store().ErasuresVersion() }
+
+// All returns the erasures that the graph remembers.
+func (e Graph) All() ([]*logpb.Erasure, error) {
+	return txn.ErasuresIn(e.service.Machine.Store())
+}
+
+func deleteErased(s *logpb.ErasedSession) *logpb.Command {
+	return &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: s.Id, Position: s.Position}}}
+}
+
+// Save replaces the state of an erasure by a newer one.
+func (e Graph) Save(ctx context.Context, next *logpb.Erasure) (*logpb.Erasure, error) {
+	if _, err := e.service.Engine.ProposeInternal(ctx, 0, txn.SetErasure(next)); err != nil {
+		return nil, err
+	}
+	all, err := e.All()
+	for _, now := range all {
+		if now.Name == next.Name {
+			return now, err
+		}
+	}
+	return nil, errors.Join(err, fmt.Errorf("erasure %s no longer exists", next.Name))
+}
+
+// Delete deletes a session and its archives, if they still exist.
+func (e Graph) Delete(ctx context.Context, of *logpb.Erasure, s *logpb.ErasedSession) error {
+	tenant, at := graph.Tenant(of.OfTenant), graph.Position(s.Position)
+	ctx = txn.ForTenant(ctx, tenant)
+	snap := e.service.Machine.Store().Snapshot()
+	defer snap.Close()
+	_, there, err := snap.View(tenant).NodeAt(at)
+	if err != nil {
+		return err
+	}
+	a, err := snap.View(tenant).Archive(at)
+	if err != nil {
+		return err
+	}
+	archiver, noVault := e.service.Archiver()
+	if a.GetArchiveId() != "" && noVault != nil {
+		return noVault
+	}
+	switch {
+	case there && (stored.IsEvicted(a) || a.GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING):
+		if err := archiver.Know(ctx); err != nil {
+			return err
+		}
+		return archiver.DeleteSeen(ctx, a, nil)
+	case there:
+		_, err := e.service.Engine.ProposeInternal(ctx, tenant, deleteErased(s))
+		return err
+	}
+	return nil
+}
+
+// Gone reports whether no row and no archive is left of the sessions of an erasure. That of a whole tenant lists no
+// sessions, so Gone first deletes what the tenant has.
+func (e Graph) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
+	ctx = txn.ForTenant(ctx, graph.Tenant(of.OfTenant))
+	if of.WholeTenant {
+		if done, err := e.emptyTenant(ctx, of); err != nil || !done {
+			return false, err
+		}
+	}
+	snap := e.service.Machine.Store().Snapshot()
+	defer snap.Close()
+	if _, sweeping, err := snap.DoomedTenant(); err != nil || sweeping {
+		return false, err
+	}
+	whole, ids := snap.Whole(graph.Tenant(of.OfTenant)), map[string]bool{}
+	archiver, noVault := e.service.Archiver()
+	for _, s := range of.Sessions {
+		_, there, err := whole.NodeAt(graph.Position(s.Position))
+		if err != nil || there {
+			return false, err
+		}
+		a, err := whole.Archive(graph.Position(s.Position))
+		if err != nil {
+			return false, err
+		}
+		switch {
+		case a == nil:
+		case noVault != nil:
+			return false, noVault
+		case archiver.MayLand(a):
+			return false, nil
+		default:
+			return false, archiver.Tidy(ctx) // all of them, once
+		}
+		ids[s.Id] = true
+	}
+	if of.AllDeleted {
+		switch left, err := orphaned(snap, graph.Tenant(of.OfTenant)); {
+		case err != nil:
+			return false, err
+		case left && noVault != nil:
+			return false, noVault
+		case left:
+			return false, archiver.Tidy(ctx)
+		}
+	}
+	if of.WholeTenant {
+		err := e.deleteStrayArchives(ctx)
+		return err == nil, err
+	}
+	if noVault != nil || len(ids) == 0 {
+		return true, nil
+	}
+	err := archiver.Sought(ctx, ids)
+	return err == nil, err
+}
+
+// orphaned reports whether the vault may have an archive of a deleted session.
+func orphaned(snap *store.Snapshot, t graph.Tenant) (bool, error) {
+	whole := snap.Whole(t)
+	for row, err := range snap.Archives(t, 0) {
+		if err != nil {
+			return false, err
+		}
+		if _, there, err := whole.NodeAt(row.Session); err != nil || !there {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// EraseTraces deletes the memories of an erasure, and removes the ids of its sessions from events and outcomes.
+func (e Graph) EraseTraces(ctx context.Context, of *logpb.Erasure) error {
+	return e.remover().eraseTraces(ctx, graph.Tenant(of.OfTenant), of)
+}
+
+// Now returns the position and the identity of the current state.
+func (e Graph) Now() erasure.State {
+	sys := e.service.Machine.Store().System()
+	now := erasure.State{
+		Index: sys.Applied, Digest: fsm.Digest(sys), Cluster: sys.ClusterID, Lineage: fmt.Sprintf("%08x", sys.Lineage), Revision: uint64(fsm.Revision(sys)), Secret: sys.Key[:],
+	}
+	if sys.Base > 0 {
+		now.Before = sys.Base - fsm.RevisionLeap/2
+	}
+	return now
+}

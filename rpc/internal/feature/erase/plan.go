@@ -1,0 +1,119 @@
+package erase
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// An erasurePlan is a new erasure while its sessions are being selected.
+type erasurePlan struct {
+	*logpb.Erasure
+	draft erasure.Draft
+	// marked has the marks of the draft.
+	marked map[string]bool
+	// nodeMarks refuse late scores. They are in no receipt, because a replay finds sessions by their ids.
+	nodeMarks [][]byte
+}
+
+// newErasurePlan returns the plan of an erasure that begins at this state.
+func newErasurePlan(st *txn.Snapshot, name string, t graph.Tenant) *erasurePlan {
+	digest := fsm.Digest(st.System())
+	return &erasurePlan{Erasure: &logpb.Erasure{
+		Name: name, OfTenant: uint32(t), Step: logpb.ErasureStep_ERASURE_STEP_DELETING, Started: time.Now().UnixNano(),
+		DigestBefore: digest[:], BeganAt: uint64(st.Revision),
+	}}
+}
+
+func (p *erasurePlan) addSession(st *txn.Snapshot, id string) error {
+	_, rec, err := stored.GetSession(st.Graph, id)
+	if err != nil {
+		return err
+	}
+	return p.addRequested(st, rec.Position)
+}
+
+// addSubject adds the sessions that have a metadata entry, or had it before plugins ran.
+func (p *erasurePlan) addSubject(st *txn.Snapshot, key, value string) error {
+	matcher, err := st.Subject(key, value)
+	if err != nil {
+		return err
+	}
+	for entry, err := range st.Graph.Walk(graph.Walk{Type: stored.SessionType, OldestFirst: true}) {
+		if err != nil {
+			return err
+		}
+		matches, err := matcher.Matches(entry.Position)
+		if matches {
+			err = p.addRequested(st, entry.Position)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	p.draft.MaskedSubject = erasure.Subject(p.Salt, matcher.Digest)
+	p.addMark(&p.draft.CallDigests, maxCallMarks, record.SubjectMark(st.Digester(), key, value))
+	if err := p.addMemories(st, matcher); err != nil {
+		return err
+	}
+	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)
+	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
+	if matcher.Unmatched > 0 {
+		p.draft.Unmatched = erasure.NewUnmatched(key, matcher.Unmatched)
+		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "nothing matches, but "+p.draft.Unmatched.Warning
+	}
+	if len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted {
+		return refusal
+	}
+	return nil
+}
+
+// addRequested is add for a caller's request, which a legal hold or too many sessions refuse.
+func (p *erasurePlan) addRequested(st *txn.Snapshot, at graph.Position) error {
+	if len(p.Sessions) == graph.MaxErasedSessions {
+		return &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("more than %d sessions have this metadata: erase some of them by id first", graph.MaxErasedSessions)}
+	}
+	a, err := st.Graph.Archive(at)
+	if err != nil {
+		return err
+	}
+	if h := a.GetHold(); h != nil {
+		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonHeld, ResourceType: "session", ResourceName: a.SessionId,
+			Message: fmt.Sprintf("session %s is under a legal hold (%s): nothing is erased", a.SessionId, h.Reason)}
+	}
+	return p.add(st, at)
+}
+
+// add adds the session at a position, with its counts.
+func (p *erasurePlan) add(st *txn.Snapshot, at graph.Position) error {
+	n, err := stored.Decode(st.Graph.NodeAt(at))
+	if err != nil {
+		return err
+	}
+	a, err := st.Graph.Archive(at)
+	if err != nil {
+		return err
+	}
+	nodes, err := st.Graph.CountNodes(at, 0)
+	if err != nil {
+		return err
+	}
+	edges, err := st.Whole(graph.Tenant(p.OfTenant)).CountSessionEdges(at)
+	if stored.IsEvicted(a) {
+		nodes, edges = a.Nodes, a.Edges
+	}
+	if created := uint64(n.Record.Created); !p.AllDeleted && (len(p.Sessions) == 0 || created < p.draft.FirstRevision) {
+		p.draft.FirstRevision = created
+	}
+	p.Sessions = append(p.Sessions, &logpb.ErasedSession{Id: n.Id, Position: uint64(at)})
+	p.Nodes, p.Edges = p.Nodes+nodes, p.Edges+edges
+	return err
+}

@@ -1,0 +1,429 @@
+package erase
+
+// This file replays erasures: it applies them again to a graph that was restored from a backup taken before them.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// A remover removes the records and traces of erased sessions from a state machine, on a server or offline.
+type remover struct {
+	machine *fsm.Machine
+	// propose applies a command and returns its refusal, if any.
+	propose func(context.Context, graph.Tenant, *logpb.Command) error
+}
+
+func (e Graph) remover() remover {
+	return remover{e.service.Machine, func(ctx context.Context, t graph.Tenant, c *logpb.Command) error {
+		_, err := e.service.Engine.ProposeInternal(ctx, t, c)
+		return err
+	}}
+}
+
+// Again replays the erasures of receipts, and those that were in progress when the backup was taken. When it returns
+// nil, their sessions are in no read, event or new backup. The worker then completes them like any other.
+func (e Graph) Again(ctx context.Context, all []erasure.Receipt) error {
+	s, engine := e.service, e.service.Engine
+	s.replaying.Lock()
+	defer s.replaying.Unlock()
+	if err := engine.AwaitConsistency(ctx); err != nil {
+		return err
+	}
+	done, err := e.remover().replay(ctx, all, e.Now().Before)
+	if done.Sessions > 0 {
+		e.service.Logger.Info("erased sessions again that the restored backup contained", "erasures", done.Erasures, "sessions", done.Sessions)
+	}
+	for _, id := range done.Held {
+		e.service.Logger.Warn("a session of an unfinished erasure stays until its legal hold is released", "session", id)
+	}
+	return err
+}
+
+// Replay is the result of applying erasures to a restored graph.
+type Replay struct {
+	// Erasures counts those that had something to remove, and Sessions the sessions removed.
+	Erasures, Sessions int
+	// Held lists the sessions that remain because their erasure never finished and they are under a legal hold.
+	Held []string
+}
+
+// maxReplayRecords is how many unfinished erasures a replay leaves at most, so that new ones can still start. Further
+// erasures are applied without a record of their own; the purges of the others cover them.
+const maxReplayRecords = graph.MaxErasures - 32
+
+// replay applies the erasures of receipts that the state does not know, and continues the known ones that began before
+// a revision. It records each erasure before it deletes, so it can resume after a crash.
+func (a remover) replay(ctx context.Context, receipts []erasure.Receipt, before uint64) (done Replay, err error) {
+	if receipts, err = a.replayTenants(ctx, receipts); err != nil {
+		return done, err
+	}
+	known, err := txn.ErasuresIn(a.machine.Store())
+	if err != nil {
+		return done, err
+	}
+	byName, unfinished := mergeReceipts(receipts), 0
+	unknown := maps.Clone(byName)
+	var pending []*logpb.Erasure
+	for _, e := range known {
+		delete(unknown, e.Name)
+		if e.Step != logpb.ErasureStep_ERASURE_STEP_DONE {
+			unfinished++
+		}
+		if e.Step == logpb.ErasureStep_ERASURE_STEP_DELETING && e.BeganAt < before && erasure.DraftOf(e).DeletedRevision == 0 {
+			pending = append(pending, e)
+		}
+	}
+	planned, err := a.plan(ctx, unknown)
+	if err != nil {
+		return done, err
+	}
+	for _, e := range planned[:min(len(planned), max(0, maxReplayRecords-unfinished))] {
+		record := proto.CloneOf(e)
+		record.Sessions = record.Sessions[:min(len(e.Sessions), graph.MaxErasedSessions)]
+		if err := a.propose(ctx, 0, txn.SetErasure(record)); err != nil {
+			return done, fmt.Errorf("erasure %s: %w", e.Name, err)
+		}
+	}
+	return a.remove(ctx, append(pending, planned...), byName)
+}
+
+// mergeReceipts returns one receipt per erasure. There may be several: the request, the receipt, and the receipts of
+// earlier replays, which list only the sessions that their backups contained.
+func mergeReceipts(all []erasure.Receipt) map[string]erasure.Receipt {
+	byName := map[string]erasure.Receipt{}
+	for _, r := range all {
+		other, found := byName[r.Erasure]
+		sessions := slices.Concat(r.Sessions, other.Sessions)
+		if found && !other.Finished.IsZero() && (r.Finished.IsZero() || other.Finished.Before(r.Finished)) {
+			r = other
+		}
+		r.Sessions = slices.Compact(slices.Sorted(slices.Values(sessions)))
+		byName[r.Erasure] = r
+	}
+	return byName
+}
+
+// A replayPlan selects the sessions of one receipt.
+type replayPlan struct {
+	*erasurePlan
+	receipt erasure.Receipt
+	// bySubject is false if the request named a session.
+	bySubject bool
+}
+
+// plan returns an erasure for each receipt that has something to remove.
+func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) (planned []*logpb.Erasure, err error) {
+	snap := a.machine.Store().Snapshot()
+	defer snap.Close()
+	st := txn.NewSnapshot(ctx, snap, graph.DefaultTenant)
+	byTenant := map[graph.Tenant][]replayPlan{}
+	for _, name := range slices.Sorted(maps.Keys(receipts)) {
+		r := receipts[name]
+		t := tenantOfReceipt(r)
+		byTenant[t] = append(byTenant[t], newReplayPlan(st, r, t))
+	}
+	for _, t := range slices.Sorted(maps.Keys(byTenant)) {
+		st := txn.NewSnapshot(ctx, snap, t)
+		if err := errors.Join(addRestored(st, byTenant[t]), a.addDeleted(st, t, byTenant[t])); err != nil {
+			return nil, err
+		}
+		for _, p := range byTenant[t] {
+			if err := cmp.Or(p.addMerged(st), p.addMemories(st, nil), p.addWaiting(st)); err != nil {
+				return nil, err
+			}
+			if len(p.Sessions) > 0 || p.Memories > 0 || p.AllDeleted {
+				p.draft.Store(p.Erasure)
+				planned = append(planned, p.Erasure)
+			}
+		}
+	}
+	return planned, nil
+}
+
+// tenantOfReceipt returns the tenant whose sessions a receipt is for.
+func tenantOfReceipt(r erasure.Receipt) graph.Tenant {
+	return max(graph.Tenant(r.TenantID), graph.DefaultTenant)
+}
+
+func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPlan {
+	p := replayPlan{erasurePlan: newErasurePlan(st, r.Erasure, t), receipt: r}
+	p.Subject, p.Salt, p.AllDeleted, p.BeganAt = r.Subject, r.Salt, r.AllDeleted, r.Began()
+	p.TenantName = r.Tenant
+	if p.BeganAt > uint64(st.Revision)+fsm.RevisionLeap/2 { // the receipt is from a cluster that was itself restored later
+		p.BeganAt = uint64(st.Revision)
+	}
+	p.draft.MaskedSubject, p.draft.Unmatched, p.draft.Marks = r.MaskedSubject, r.Unmatched, r.Marks
+	p.draft.Resolved = time.Since(r.Started) > markTTL // new marks would refuse what the subject has sent since
+	if !r.Finished.IsZero() {
+		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
+	}
+	p.bySubject = !slices.ContainsFunc(r.Sessions, func(id string) bool { return bytes.Equal(r.Subject, erasure.Subject(r.Salt, "session "+id)) })
+	return p
+}
+
+// covers reports whether the erasure is for a session: the receipt lists it, or it belongs to the subject and had been
+// deleted before the erasure. A session created after the erasure began stays.
+func (p replayPlan) covers(s *pb.Session, created graph.Revision, digests string) bool {
+	r := &p.receipt
+	if uint64(created) > r.Began() {
+		return false
+	}
+	if _, listed := slices.BinarySearch(r.Sessions, s.Id); listed || !p.bySubject {
+		return listed
+	}
+	for key, value := range s.Metadata {
+		if bytes.Equal(r.Subject, erasure.Subject(r.Salt, subjectText(key, value))) {
+			return true
+		}
+	}
+	for digest := range subject.Each(digests) {
+		if bytes.Equal(r.MaskedSubject, erasure.Subject(r.Salt, digest)) {
+			return true
+		}
+	}
+	return false
+}
+
+// addWaiting keeps a plan whose only records in the backup are parts of traces. An erasure needs a session, so it gets
+// one of the receipt's, which does not exist.
+func (p replayPlan) addWaiting(st *txn.Snapshot) error {
+	if len(p.Sessions) > 0 || len(p.receipt.Sessions) == 0 {
+		return nil
+	}
+	ids, err := pendingOf(st.Graph, p.draft)
+	if len(ids) > 0 {
+		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
+	}
+	return err
+}
+
+// addRestored adds every existing session to the plans that cover it.
+func addRestored(st *txn.Snapshot, plans []replayPlan) error {
+	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.SessionType, OldestFirst: true}) {
+		if err != nil {
+			return err
+		}
+		state, _, err := st.Graph.Session(n.Record.Position)
+		for _, p := range plans {
+			if err == nil && p.covers(n.GetSession(), n.Record.Created, state.SubjectDigests) {
+				err = p.add(st, n.Record.Position)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addDeleted adds the listed sessions that were deleted before the backup was taken and that its events or
+// memories refer to.
+func (a remover) addDeleted(st *txn.Snapshot, t graph.Tenant, plans []replayPlan) error {
+	gone := map[string]bool{}
+	for _, p := range plans {
+		for _, id := range p.receipt.Sessions {
+			_, exists, err := st.Graph.NodeByID(id)
+			if err != nil {
+				return err
+			}
+			gone[id] = !exists
+		}
+	}
+	at, err := a.machine.FormerPositions(t, gone)
+	for _, p := range plans {
+		for _, id := range p.receipt.Sessions {
+			remembered, failed := hasDerivedMemories(st, id)
+			if err = cmp.Or(err, failed); at[id] != 0 || gone[id] && remembered {
+				p.Sessions, p.draft.FirstRevision = append(p.Sessions, &logpb.ErasedSession{Id: id, Position: uint64(at[id])}), 0
+			}
+		}
+	}
+	return err
+}
+
+// remove deletes the sessions of erasures with all their rows and traces, and notes that in the erasures' records.
+func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[string]erasure.Receipt) (done Replay, err error) {
+	done.Erasures = len(all)
+	if len(all) == 0 {
+		return done, nil
+	}
+	byTenant, drafts := map[graph.Tenant][]*logpb.Erasure{}, map[string]erasure.Draft{}
+	for _, e := range all {
+		t, draft, held := graph.Tenant(e.OfTenant), erasure.DraftOf(e), len(done.Held)
+		byTenant[t] = append(byTenant[t], e)
+		finished := receipts[e.Name].Finished
+		if e.WholeTenant {
+			sessions, archived, err := a.replayEmptyTenant(ctx, t)
+			if err != nil {
+				return done, fmt.Errorf("erasure %s of tenant %s: %w", e.Name, e.TenantName, err)
+			}
+			done.Sessions += sessions
+			draft.ArchivesUnknown = draft.ArchivesUnknown || archived && draft.SourceLineage == ""
+		}
+		for _, s := range e.Sessions {
+			outcome, err := a.removeSession(ctx, t, s, finished)
+			if err != nil {
+				return done, fmt.Errorf("erasure %s: session %s: %w", e.Name, s.Id, err)
+			}
+			switch outcome {
+			case sessionHeld:
+				done.Held = append(done.Held, s.Id)
+			case sessionDeleted, stubDeleted:
+				done.Sessions++
+				draft.ArchivesUnknown = draft.ArchivesUnknown || outcome == stubDeleted && finished.IsZero()
+			}
+		}
+		if len(done.Held) == held {
+			drafts[e.Name] = draft
+		}
+	}
+	if err := a.sweep(ctx); err != nil {
+		return done, err
+	}
+	for _, t := range slices.Sorted(maps.Keys(byTenant)) {
+		if err := a.eraseTraces(ctx, t, byTenant[t]...); err != nil {
+			return done, err
+		}
+	}
+	return done, a.markDeleted(ctx, drafts)
+}
+
+// markDeleted stores the drafts with the current revision, from which on no backup holds the erasures' data.
+func (a remover) markDeleted(ctx context.Context, drafts map[string]erasure.Draft) error {
+	recorded, err := txn.ErasuresIn(a.machine.Store())
+	for _, e := range recorded {
+		if draft, found := drafts[e.Name]; found && err == nil && e.Step == logpb.ErasureStep_ERASURE_STEP_DELETING {
+			draft.DeletedRevision = uint64(fsm.Revision(a.machine.Store().System()))
+			draft.Store(e)
+			err = a.propose(ctx, 0, txn.SetErasure(e))
+		}
+	}
+	return err
+}
+
+// A removal is the outcome of removeSession.
+type removal int
+
+const (
+	sessionAbsent removal = iota
+	sessionDeleted
+	stubDeleted
+	sessionHeld
+)
+
+// removeSession deletes one session. finished is when its erasure finished in the source cluster, or zero. A legal hold
+// from before that time was released there, or the erasure could not have finished.
+func (a remover) removeSession(ctx context.Context, t graph.Tenant, s *logpb.ErasedSession, finished time.Time) (removal, error) {
+	state, archive, err := a.sessionState(t, s)
+	if err != nil || state == 0 {
+		return sessionAbsent, err
+	}
+	if hold := archive.GetHold(); hold != nil {
+		if finished.IsZero() || hold.Since > finished.UnixNano() {
+			return sessionHeld, nil
+		}
+		if err := a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_SetHold{SetHold: &logpb.SetHold{SessionId: s.Id}}}); err != nil {
+			return sessionHeld, err
+		}
+	}
+	if state == graph.SessionArchived {
+		return stubDeleted, a.removeStub(ctx, t, s)
+	}
+	return sessionDeleted, a.propose(ctx, t, deleteErased(s))
+}
+
+// removeStub deletes an archived session without the vault, which a restored cluster may not delete from yet. The stub
+// holds the session's metadata, so it cannot wait. The worker later searches the vault by session id.
+func (a remover) removeStub(ctx context.Context, t graph.Tenant, s *logpb.ErasedSession) error {
+	next := map[logpb.ArchiveStep]logpb.ArchiveStep{
+		logpb.ArchiveStep_ARCHIVE_STEP_RESTORING: logpb.ArchiveStep_ARCHIVE_STEP_REMOVED,
+		logpb.ArchiveStep_ARCHIVE_STEP_DELETING:  logpb.ArchiveStep_ARCHIVE_STEP_DELETED,
+	}
+	for {
+		if err := a.sweep(ctx); err != nil {
+			return err
+		}
+		state, archive, err := a.sessionState(t, s)
+		if err != nil || state == 0 || archive == nil {
+			return err
+		}
+		archive.Step = cmp.Or(next[archive.Step], logpb.ArchiveStep_ARCHIVE_STEP_DELETING)
+		if err := a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_SetArchive{SetArchive: &logpb.SetArchive{State: archive}}}); err != nil {
+			return err
+		}
+	}
+}
+
+// sessionState returns the state of a session, 0 if it does not exist, and its archival state.
+func (a remover) sessionState(t graph.Tenant, s *logpb.ErasedSession) (graph.SessionState, *logpb.ArchiveState, error) {
+	snap := a.machine.Store().Snapshot()
+	defer snap.Close()
+	view, at := snap.View(t), graph.Position(s.Position)
+	state, exists, err := view.Session(at)
+	if err != nil || !exists {
+		return 0, nil, err
+	}
+	archive, err := view.Archive(at)
+	return state.State, archive, err
+}
+
+// sweep removes all rows under tombstones. They are hidden from reads, but a backup would contain them.
+func (a remover) sweep(ctx context.Context) error {
+	for {
+		snap := a.machine.Store().Snapshot()
+		t, pending, err := snap.DoomedTenant()
+		snap.Close()
+		if err != nil || !pending {
+			return err
+		}
+		if err := a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_Sweep{Sweep: &logpb.Sweep{Limit: graph.MaxRowsPerApply}}}); err != nil {
+			return err
+		}
+	}
+}
+
+// eraseTraces deletes the erasures' memories and waiting parts, and removes the ids of their sessions from events and idempotency records.
+func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.Erasure) error {
+	if err := a.eraseMemories(ctx, t, of); err != nil {
+		return err
+	}
+	sessions := map[graph.Position]bool{0: false} // an empty map would select all sessions
+	for _, e := range of {
+		if err := a.erasePending(ctx, t, e); err != nil {
+			return err
+		}
+		for _, s := range e.Sessions {
+			sessions[graph.Position(s.Position)] = s.Position != 0
+		}
+	}
+	if slices.ContainsFunc(of, (*logpb.Erasure).GetAllDeleted) {
+		sessions = nil
+	}
+	for found, err := range a.machine.Traces(t, sessions) {
+		if err == nil {
+			err = a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_EraseTraces{EraseTraces: found}})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

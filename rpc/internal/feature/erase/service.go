@@ -1,0 +1,263 @@
+// Package erase serves erasures: it selects the records of a session, a subject or a tenant, removes them from the graph,
+// and does so again on a restored backup.
+//
+// The worker in rpc/integration/erasure drives an erasure through its steps, purges the disks and signs the receipt.
+package erase
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+)
+
+// Engine is what the service needs of a [txn.Engine].
+type Engine interface {
+	AtLevel2() bool
+	AwaitBootstrap(context.Context) error
+	AwaitConsistency(context.Context) error
+	BeginRead(context.Context) (*txn.Snapshot, error)
+	OpenSnapshot(context.Context) (*txn.Snapshot, error)
+	MarkErased(ctx context.Context, t graph.Tenant, keys [][]byte) error
+	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
+}
+
+// Service implements ErasureService.
+type Service struct {
+	graphgrpc.UnimplementedErasureServiceServer
+	Engine  Engine
+	Machine *fsm.Machine
+	Logger  hclog.Logger
+	// Archiver returns the archiver, or an error if no vault is configured.
+	Archiver func() (Archiver, error)
+	// ForgetSession, if not nil, deletes a session from the model registry.
+	ForgetSession func(ctx context.Context, id string) (bool, error)
+	// PendingTraces returns the traces whose waiting spans name a subject.
+	PendingTraces func(st *txn.Snapshot, key, value string) ([]string, error)
+
+	// replaying serializes replays.
+	replaying sync.Mutex
+}
+
+// An Archiver deletes archives. Its methods are those of rpc.Archiver.
+type Archiver interface {
+	DeleteSeen(ctx context.Context, state *logpb.ArchiveState, p *logpb.RetentionPolicy) error
+	Know(ctx context.Context) error
+	MayLand(orphan *logpb.ArchiveState) bool
+	Tidy(ctx context.Context) error
+	Sought(ctx context.Context, sessionIDs map[string]bool) error
+}
+
+// newSalt returns the salt of a receipt.
+func newSalt() []byte {
+	salt := make([]byte, 16)
+	_, _ = rand.Read(salt) // crypto/rand never fails
+	return salt
+}
+
+// Erase starts an erasure.
+func (a *Service) Erase(ctx context.Context, req *pb.EraseRequest) (*pb.Erasure, error) {
+	e, err := a.start(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return erasureOf(e, nil), nil
+}
+
+// EraseLate erases a session that a late report has shown to belong to an earlier erasure, and deletes it before it
+// returns. It does nothing if the session is gone or under a legal hold.
+func (a *Service) EraseLate(ctx context.Context, sessionID string) error {
+	e, err := a.start(ctx, &pb.EraseRequest{SessionId: sessionID})
+	if errors.Is(err, graph.NotFound) || txn.HasReason(err, graph.ReasonHeld) {
+		return nil
+	}
+	if errors.Is(err, graph.Exhausted) { // exporters retry after this error
+		return &txn.LogError{Kind: txn.Overloaded, Err: errors.New(err.Error())}
+	}
+	if err != nil {
+		return err
+	}
+	resolved, err := a.Graph().Resolve(ctx, e)
+	if err != nil || resolved == nil {
+		return err
+	}
+	if _, err := a.Graph().Save(ctx, resolved); err != nil {
+		return nil // the worker was faster, or does the same
+	}
+	if err := a.Graph().Delete(ctx, e, e.Sessions[0]); !errors.Is(err, graph.NotFound) {
+		return err
+	}
+	return nil
+}
+
+// addPending adds the marks of the traces that name a subject but may have no call yet.
+func (a *Service) addPending(st *txn.Snapshot, p *erasurePlan, req *pb.EraseRequest) error {
+	if a.PendingTraces == nil {
+		return nil
+	}
+	traceIDs, err := a.PendingTraces(st, req.GetMetadataKey(), req.GetMetadataValue())
+	for _, id := range traceIDs {
+		p.addMark(&p.draft.CallDigests, maxCallMarks, record.TraceMark(id))
+		p.draft.FirstTime = time.Now().Add(-record.PendingTTL)
+	}
+	return err
+}
+
+// start stores a new erasure.
+func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasure, error) {
+	id, asked, err := subjectOf(req)
+	if err != nil {
+		return nil, err
+	}
+	st, err := a.Engine.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	p := newErasurePlan(st, txn.NewID(), txn.TenantOf(ctx))
+	if c := txn.CallOf(ctx); c.Tenant != graph.DefaultTenant {
+		p.TenantName = c.TenantName
+	}
+	p.Salt = newSalt()
+	p.Subject, p.AllDeleted = erasure.Subject(p.Salt, asked), req.GetDeletedBefore() && id == ""
+	if id == "" {
+		err = cmp.Or(p.addSubject(st, req.GetMetadataKey(), req.GetMetadataValue()), a.addPending(st, p, req))
+	} else if err = p.addSession(st, id); errors.Is(err, graph.NotFound) && req.GetDeletedBefore() {
+		err = a.addDeletedSession(st, p, id)
+	}
+	if err == nil && id != "" {
+		err = p.addMemories(st, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// Nodes of the previous release show a draft as if it were the receipt, so it is stored for them only if it must be.
+	if st.System().FeatureLevel >= 2 || p.draft.Unmatched != nil {
+		p.draft.Store(p.Erasure)
+	}
+	return a.Graph().Save(ctx, p.Erasure)
+}
+
+// subjectOf validates a request. It returns the session id, if there is one, and the text that the receipt has a hash of.
+func subjectOf(req *pb.EraseRequest) (id, asked string, err error) {
+	key, value := req.GetMetadataKey(), req.GetMetadataValue()
+	switch {
+	case req.GetSessionId() != "" && key+value != "":
+		return "", "", graph.Invalidf("metadata_key", "must be empty with a session_id")
+	case req.GetSessionId() != "":
+		id, err := graph.CheckSessionID("session_id", req.GetSessionId())
+		return id, "session " + id, err
+	case key == "":
+		return "", "", graph.Invalidf("session_id", "or metadata_key is required")
+	case len(key) > graph.MaxMetadataKeyBytes:
+		return "", "", graph.Invalidf("metadata_key", "is %d bytes, at most %d", len(key), graph.MaxMetadataKeyBytes)
+	}
+	return "", subjectText(key, value), nil
+}
+
+func subjectText(key, value string) string { return "subject " + key + "=" + value }
+
+// addDeletedSession adds a session that no longer exists but that an event or a memory still refers to.
+func (a *Service) addDeletedSession(st *txn.Snapshot, p *erasurePlan, id string) error {
+	remembered, err := hasDerivedMemories(st, id)
+	if err != nil {
+		return err
+	}
+	at, err := a.Machine.FormerPositions(graph.Tenant(p.OfTenant), map[string]bool{id: true})
+	if err == nil && at[id] == 0 && !remembered {
+		err = &graph.Error{Kind: graph.NotFound, ResourceType: "session", ResourceName: id,
+			Message: fmt.Sprintf("no record or event refers to session %s; to purge all earlier deletions from disk, erase by subject", id)}
+	}
+	p.Sessions = []*logpb.ErasedSession{{Id: id, Position: uint64(at[id])}}
+	return err
+}
+
+// Show returns an erasure, with its receipt once it is done.
+func (a *Service) Show(ctx context.Context, req *pb.ShowErasureRequest) (*pb.Erasure, error) {
+	all, secret, err := a.erasures(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range all {
+		if e.Name == req.GetErasureId() {
+			return erasureOf(e, secret), nil
+		}
+	}
+	return nil, &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("erasure %.80q not found", req.GetErasureId()), ResourceType: "erasure", ResourceName: req.GetErasureId()}
+}
+
+// List returns the erasures that the caller may see.
+func (a *Service) List(ctx context.Context, _ *pb.ListErasuresRequest) (*pb.ListErasuresResponse, error) {
+	all, _, err := a.erasures(ctx)
+	reply := &pb.ListErasuresResponse{}
+	for _, e := range all {
+		reply.Erasures = append(reply.Erasures, erasureOf(e, nil))
+	}
+	return reply, err
+}
+
+// Key returns the public key of receipts.
+func (a *Service) Key(ctx context.Context, _ *pb.ErasureKeyRequest) (*pb.ErasureKey, error) {
+	if err := a.Engine.AwaitBootstrap(ctx); err != nil {
+		return nil, err
+	}
+	key := a.Machine.Store().System().Key
+	return &pb.ErasureKey{Ed25519PublicKey: erasure.PublicKey(key[:])}, nil
+}
+
+// erasures returns those of the caller's tenant, for an operator also the deletions of tenants, and the cluster's key.
+func (a *Service) erasures(ctx context.Context) (own []*logpb.Erasure, secret []byte, err error) {
+	st, err := a.Engine.BeginRead(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer st.Close()
+	all, err := st.Erasures()
+	for _, e := range all {
+		if e.OfTenant == uint32(txn.TenantOf(ctx)) || e.WholeTenant && txn.CallOf(ctx).Identity.Role == auth.Operator {
+			own = append(own, e)
+		}
+	}
+	key := st.System().Key
+	return own, key[:], err
+}
+
+// erasureOf returns an erasure as callers see it, with its receipt when the secret of the cluster is given.
+func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
+	shown := &pb.Erasure{
+		ErasureId: e.Name, State: strings.ToLower(strings.TrimPrefix(e.Step.String(), "ERASURE_STEP_")), Sessions: int32(len(e.Sessions)) + int32(e.TenantSessions), Nodes: e.Nodes, Edges: e.Edges,
+		StartedAt: graph.Timestamp(e.Started), Problem: e.Problem, Memories: e.Memories,
+	}
+	if e.WholeTenant {
+		shown.DeletedTenant = e.TenantName
+	}
+	if e.Finished != 0 {
+		shown.FinishedAt = graph.Timestamp(e.Finished)
+	}
+	for _, m := range e.Members {
+		shown.Members = append(shown.Members, &pb.ErasureMember{NodeId: m.NodeId, PurgedAt: graph.Timestamp(m.Purged)})
+	}
+	if u := erasure.DraftOf(e).Unmatched; u != nil {
+		shown.UnmatchedKey, shown.SessionsUnmatched = u.Key, u.Sessions
+	}
+	if len(e.Signature) > 0 && secret != nil {
+		shown.Receipt = erasure.Sealed(e, secret)
+	}
+	return shown
+}

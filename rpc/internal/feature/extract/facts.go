@@ -1,0 +1,195 @@
+package extract
+
+// This file selects the memories that the model sees, and checks the facts that it returns.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
+)
+
+const (
+	maxFacts = 100
+	// maxFactBytes bounds the text and the quote of a fact, and a memory that one may supersede.
+	maxFactBytes = 1000
+	// Limits of the memories that the model sees, and of the candidates for that from each source.
+	maxShown, maxShownBytes, maxCandidates = 20, 4000, 100
+	// Limits of the session metadata that a memory gets. They leave space for the entries of extraction and of plugins.
+	maxCopiedEntries, maxCopiedBytes = 40, 6 << 10
+)
+
+// userKeys are the metadata keys that conventionally name a session's user.
+var userKeys = []string{record.UserMetadata, "user"}
+
+// inScope reports whether a node is a current memory of exactly the run's namespace, and not of another user.
+func (r *run) inScope(st *txn.Snapshot, s *session, n *pb.Node) bool {
+	if m := stored.Memory(n); !stored.Current(m, st.Now) || !slices.Equal(m.Namespace, r.reply.Namespace) {
+		return false
+	}
+	identity := func(key, resolved string) string {
+		value, digest, _ := subject.Split(resolved)
+		return cmp.Or(digest, st.Digester().Digest(key, value))
+	}
+	metadata := st.Digester().ResolveMemory(n)
+	return !slices.ContainsFunc(userKeys, func(key string) bool {
+		return metadata[key] != "" && s.metadata[key] != "" && identity(key, metadata[key]) != identity(key, s.metadata[key])
+	})
+}
+
+// A shownMemory is a memory as the model sees it.
+type shownMemory struct {
+	ID   string `json:"id"`
+	Date string `json:"date"`
+	Text string `json:"text,omitempty"`
+}
+
+// candidates returns the ids of the memories under the namespace: those nearest to a batch, and then the newest.
+func (r *run) candidates(ctx context.Context, b *batch) (ids []string, err error) {
+	newest, err := r.Memories.List(ctx, &pb.ListMemoriesRequest{Namespace: r.reply.Namespace, NewestFirst: true, Limit: maxCandidates})
+	if err != nil || len(newest.Memories) == 0 {
+		return nil, err
+	}
+	var query strings.Builder
+	for _, p := range b.passages {
+		query.WriteString(p.Text + "\n")
+	}
+	nearest, err := r.Memories.Recall(ctx, &pb.RecallRequest{
+		Q: query.String(), Namespace: r.reply.Namespace, MemoriesOnly: true, MinRelevance: new(0.0), Limit: maxCandidates, MaxChars: 100_000,
+	})
+	if refused(err) { // search is off, or a plugin refuses the query
+		r.warn("the model saw the newest memories instead of the nearest: " + err.Error())
+	} else if err != nil {
+		return nil, err
+	}
+	items := nearest.GetItems() // pinned memories come first, however far they are
+	slices.SortStableFunc(items, func(a, b *pb.RecalledItem) int { return cmp.Compare(b.Relevance, a.Relevance) })
+	for _, item := range items {
+		ids = append(ids, item.Id)
+	}
+	for _, m := range newest.Memories {
+		if !slices.Contains(ids, m.Id) {
+			ids = append(ids, m.Id)
+		}
+	}
+	return ids, nil
+}
+
+// refused reports whether an error would recur with the same input.
+func refused(err error) bool {
+	_, byPlugin := errors.AsType[*sdk.Refusal](err)
+	return byPlugin || errors.Is(err, graph.Invalid) || errors.Is(err, graph.Precondition)
+}
+
+// memoriesToShow returns the memories that a fact may supersede, after the plugins. JSON values and long texts are not among
+// them: one sentence cannot replace those.
+func (r *run) memoriesToShow(ctx context.Context, t *txn.Txn, b *batch) (shown []shownMemory, err error) {
+	ids, err := r.candidates(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	err = r.view(t, func(st *txn.Snapshot, s *session) error {
+		left := maxShownBytes
+		for _, id := range ids {
+			n, err := stored.Decode(st.Graph.NodeByID(id))
+			text := stored.Memory(n.Node).GetText()
+			if err != nil || len(shown) == maxShown {
+				return err
+			}
+			if !r.inScope(st, s, n.Node) || text == "" || len(text) > min(left, maxFactBytes) {
+				continue
+			}
+			refusal, err := t.ScreenText(&pb.Node{Id: id, SessionId: s.Id}, "extraction", &text)
+			if err != nil {
+				return err
+			}
+			if refusal == nil {
+				shown, left = append(shown, shownMemory{id, dateOf(stored.Memory(n.Node).UpdatedAt.AsTime().UnixNano()), text}), left-len(text)
+			}
+		}
+		return nil
+	})
+	return shown, err
+}
+
+// A proposal is a fact with what the checks have made of it.
+type proposal struct {
+	fact
+	// put and source are set if the fact has passed the checks that need no state; rejected is set otherwise.
+	put      *memory.Put
+	source   *pb.Node
+	rejected *pb.RejectedFact
+	// message is the index of its passage in the batch.
+	message int
+}
+
+func (f fact) reject(reason, message string) *pb.RejectedFact {
+	clip := func(text string) string { return text[:cutAt(text, maxFactBytes)] }
+	return &pb.RejectedFact{Text: clip(f.Text), Quote: clip(f.Quote), Reason: reason, Message: message}
+}
+
+// propose checks a fact against what the model saw, and passes its memory to the plugins.
+func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) (proposal, error) {
+	f.Text, f.Quote = strings.TrimSpace(graph.WithoutRecalled(f.Text)), strings.TrimSpace(f.Quote)
+	p, source := proposal{fact: f}, quoted(b.passages, f.Quote)
+	switch {
+	case f.Text == "" || len(f.Text) > maxFactBytes || len(f.Quote) > maxBatchBytes:
+		p.rejected = f.reject("invalid", fmt.Sprintf("its text must have 1 to %d bytes, and its quote at most %d", maxFactBytes, maxBatchBytes))
+	case source == nil:
+		p.rejected = f.reject("quote_not_found", "its quote is in no message of the user, or is too short")
+	case f.Supersedes != "" && !slices.Contains(shown, f.Supersedes):
+		p.rejected = f.reject("not_shown", "it would supersede a memory that the model was not shown")
+	}
+	if p.rejected != nil {
+		return p, nil
+	}
+	id, date := txn.NewID(), graph.Timestamp(graph.Time(source.prompt))
+	m := &pb.Memory{
+		Id: id, Key: id, Namespace: r.reply.Namespace, Text: f.Text, Pinned: f.Pinned, SourceIds: []string{source.prompt.Id},
+		CreatedAt: date, UpdatedAt: date,
+	}
+	var originals [][]byte
+	m.Metadata, originals = copyMetadata(s.metadata)
+	m.Metadata[stored.QuoteMetadata], m.Metadata[stored.ExtractedByMetadata] = f.Quote[:cutAt(f.Quote, maxFactBytes)], r.model.name
+	changed, err := t.ScreenMemory(m, "")
+	if err == nil {
+		err = graph.CheckMemory(m)
+	}
+	if refused(err) {
+		p.rejected = f.reject("refused", err.Error())
+		return p, nil
+	}
+	p.put, p.source = &memory.Put{Memory: m, SubjectDigests: append(originals, changed...)}, source.prompt
+	p.message = slices.IndexFunc(b.passages, func(other passage) bool { return other.prompt == source.prompt })
+	return p, err
+}
+
+// copyMetadata returns the metadata of a session for its memories, so that one filter finds both, and the digests of the
+// originals of masked values. An erasure also finds a memory by the entries that do not fit.
+func copyMetadata(from subject.Resolved) (metadata map[string]string, originals [][]byte) {
+	metadata, left := map[string]string{}, maxCopiedBytes
+	for _, key := range slices.Concat(userKeys, slices.Sorted(maps.Keys(from))) {
+		value, digest, _ := subject.Split(from[key])
+		own := slices.Contains([]string{stored.SessionKeyMetadata, record.PreviousSessionMetadata, txn.AddressEntry}, key)
+		if own || value == "" || metadata[key] != "" || len(metadata) == maxCopiedEntries || len(key)+len(value) > left {
+			continue
+		}
+		metadata[key], left = value, left-len(key)-len(value)
+		if digest != "" {
+			originals = append(originals, []byte(digest))
+		}
+	}
+	return metadata, originals
+}

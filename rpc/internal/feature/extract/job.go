@@ -1,0 +1,248 @@
+package extract
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
+)
+
+const (
+	// maxScanSessions bounds the sessions that are read from one snapshot.
+	maxScanSessions = 1000
+	// The pause between sweeps is half of the idle time, but at least minPause. While the endpoint is unavailable, it
+	// doubles up to maxBackoff.
+	minPause, maxBackoff = 100 * time.Millisecond, 15 * time.Minute
+	// fullSweepInterval is how often all sessions are read. An import, a restore and the end of a hold do not move updated_at.
+	fullSweepInterval = 24 * time.Hour
+)
+
+// A Job extracts from the idle sessions that match a rule. Only the leader runs it, and only once at a time.
+type Job struct {
+	*Extractor
+	// Tenants returns the rows of all tenants.
+	Tenants func() ([]*logpb.Tenant, error)
+	// OnSweep receives the outcome of each sweep.
+	OnSweep func(facts int, took time.Duration, err error)
+	// OnResult receives each failure, and nil once no tenant is failing. It may be nil.
+	OnResult func(error)
+
+	// swept has, for each tenant, the updated_at up to which its sessions need no work. It only saves reads.
+	swept     map[graph.Tenant]int64
+	fullSweep time.Time
+	// exhausted has the tenants whose budget was reported as used up. They are skipped for as long as it is.
+	exhausted map[graph.Tenant]bool
+	// failing has the active tenants whose last model call failed or whose budget is used up. A sweep that has
+	// nothing to do for them is no recovery.
+	failing map[graph.Tenant]bool
+}
+
+// Run sweeps until ctx is done. It returns at once if there is no rule.
+func (j *Job) Run(ctx context.Context) {
+	interval := max(j.config.Idle/2, minPause)
+	for pause := interval; len(j.rules) > 0; {
+		start := time.Now()
+		facts, err := j.Sweep(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		j.OnSweep(facts, time.Since(start), err)
+		if j.OnResult != nil && (err != nil || len(j.failing) == 0) {
+			j.OnResult(err)
+		}
+		if txn.HasReason(err, reasonUnavailable) {
+			pause = max(min(2*pause, maxBackoff), interval)
+		} else {
+			pause = interval
+		}
+		if err != nil {
+			j.Logger.Warn("extraction failed", "error", err, "code", jobfailure.Code(err), "retry_in", pause.String())
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Sweep extracts once from the idle sessions of all active tenants, oldest first. It returns the number of facts that it
+// stored and the last error. It ends early only if the endpoint is unavailable.
+func (j *Job) Sweep(ctx context.Context) (facts int, failure error) {
+	if now := j.Clock(); now.Sub(j.fullSweep) >= fullSweepInterval {
+		j.swept, j.exhausted, j.fullSweep = map[graph.Tenant]int64{}, map[graph.Tenant]bool{}, now
+	}
+	tenants, err := j.Tenants()
+	failed := j.failing
+	j.failing = map[graph.Tenant]bool{}
+	for _, row := range tenants {
+		s := &sweep{Job: j, tenant: row, until: j.Clock().Add(-j.config.Idle).UnixNano()}
+		if err := s.run(txn.ForTenant(ctx, graph.Tenant(row.Id))); err != nil {
+			s.fail(&s.failure, err)
+		}
+		if txn.HasReason(s.failure, reasonBudget) {
+			j.exhausted[graph.Tenant(row.Id)] = true
+		}
+		id := graph.Tenant(row.Id)
+		failing := txn.HasReason(s.failure, reasonFailed) || j.exhausted[id] || failed[id] && !s.succeeded
+		if failing && row.State < logpb.TenantState_TENANT_STATE_SUSPENDED {
+			j.failing[id] = true
+		}
+		facts += s.facts
+		if s.failure != nil {
+			j.fail(&failure, jobfailure.OfTenant(row.Name, s.failure))
+		}
+		if txn.HasReason(s.failure, reasonUnavailable) || ctx.Err() != nil {
+			break
+		}
+	}
+	return facts, errors.Join(err, failure)
+}
+
+// fail replaces the last failure. It logs the one before, which may never be reported again.
+func (j *Job) fail(last *error, err error) {
+	if *last != nil {
+		j.Logger.Warn("extraction failed", "error", *last)
+	}
+	*last = err
+}
+
+// A sweep is one pass over the sessions of a tenant.
+type sweep struct {
+	*Job
+	tenant *logpb.Tenant
+	// until is the updated_at up to which a session is idle. from is the cursor of the scan, and nil at its end.
+	until int64
+	from  *graph.Place
+	facts int
+	// failure is the last error that concerned one session alone.
+	failure error
+	// succeeded is true once a batch was extracted.
+	succeeded bool
+}
+
+// A dueSession is idle, matches a rule, and may have new messages.
+type dueSession struct {
+	id        string
+	updated   int64
+	namespace []string
+}
+
+func (s *sweep) run(ctx context.Context) error {
+	settled := s.until
+	for first := true; first || s.from != nil; first = false {
+		due, err := s.scan(ctx)
+		if errors.Is(err, errNotNow) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		for _, d := range due {
+			switch err := s.extract(ctx, d); {
+			case errors.Is(err, errNotNow):
+				return nil
+			case txn.HasReason(err, reasonUnavailable, reasonBudget), ctx.Err() != nil:
+				return err
+			case err == nil, errors.Is(err, graph.NotFound), txn.HasReason(err, graph.ReasonHeld, graph.ReasonSessionArchived):
+			case txn.HasReason(err, reasonInProgress):
+				settled = min(settled, d.updated-1)
+			default:
+				s.fail(&s.failure, fmt.Errorf("session %s: %w", d.id, err))
+				if !refused(err) { // a failed model call has moved updated_at, and any other refusal would recur
+					settled = min(settled, d.updated-1)
+				}
+			}
+		}
+	}
+	s.swept[txn.TenantOf(ctx)] = settled
+	return nil
+}
+
+var errNotNow = errors.New("the tenant is not active or has no tokens left, or the cluster's feature level is too low")
+
+// scan returns the due sessions among the next ones.
+func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
+	st, err := s.Graph.OpenCurrentSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	if active, err := isActive(st); err != nil || !active {
+		return nil, cmp.Or(err, errNotNow)
+	}
+	if s.exhausted[st.Tenant] {
+		st.Now = s.Clock()
+		if b, err := readBudget(st); err != nil || b.check(s.config.DailyTokens) != nil {
+			return nil, cmp.Or(err, errNotNow)
+		}
+		delete(s.exhausted, st.Tenant)
+	}
+	walk, read := graph.Walk{Type: stored.SessionType, OldestFirst: true, From: s.from}, 0
+	s.from = nil
+	for e, err := range st.Graph.Walk(walk) {
+		state, _, stateErr := st.Graph.Session(e.Position)
+		if err = cmp.Or(err, stateErr); err != nil {
+			return nil, err
+		}
+		if state.State != graph.SessionArchived && s.swept[st.Tenant] < state.Updated && state.Updated <= s.until {
+			n, err := stored.Decode(st.Graph.NodeAt(e.Position))
+			metadata, resolveErr := st.Digester().Resolve(st.Graph, n.Node)
+			if err = cmp.Or(err, resolveErr); err != nil {
+				return nil, err
+			}
+			if namespace := ruleFor(s.rules, s.tenant.Name, st, metadata); namespace != nil {
+				due = append(due, dueSession{n.GetId(), state.Updated, namespace})
+			}
+		}
+		read++
+		if read == maxScanSessions {
+			s.from = &e.Place
+			break
+		}
+	}
+	return due, nil
+}
+
+// isActive reports whether the job may work for the tenant of a snapshot.
+func isActive(st *txn.Snapshot) (bool, error) {
+	row, err := st.Snapshot.Tenant(st.Tenant)
+	return row.GetState() < logpb.TenantState_TENANT_STATE_SUSPENDED && st.System().FeatureLevel >= featureLevel, err
+}
+
+// extract reads a session to its end, unless its tenant is suspended meanwhile.
+func (s *sweep) extract(ctx context.Context, d dueSession) error {
+	r := s.newRun(ctx, d.id, d.namespace)
+	r.byJob = true
+	defer func() {
+		if len(r.reply.Warnings) > 0 {
+			s.Logger.Warn("extraction has warnings", "session", d.id, "warnings", strings.Join(r.reply.Warnings, "; "))
+		}
+	}()
+	for more := true; more && ctx.Err() == nil; {
+		st, err := s.Graph.OpenCurrentSnapshot(ctx)
+		if err != nil {
+			return err
+		}
+		active, err := isActive(st)
+		st.Close()
+		if err != nil || !active {
+			return cmp.Or(err, errNotNow)
+		}
+		more, err = r.step(ctx, false)
+		s.facts += len(r.reply.Memories)
+		s.succeeded = s.succeeded || r.committed
+		r.reply.Memories, r.reply.Rejected = nil, nil
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}

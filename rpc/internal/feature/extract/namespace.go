@@ -1,0 +1,103 @@
+package extract
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+// placeholder returns the metadata key of a namespace element such as {user}.
+func placeholder(element string) (key string, ok bool) {
+	key, opened := strings.CutPrefix(element, "{")
+	key, closed := strings.CutSuffix(key, "}")
+	return key, opened && closed && key != "" && !strings.ContainsAny(key, "{}")
+}
+
+// checkNamespace refuses a partial placeholder, which would silently put all users into one namespace.
+func checkNamespace(namespace []string) error {
+	for i, element := range namespace {
+		if _, ok := placeholder(element); !ok && strings.ContainsAny(element, "{}") {
+			return graph.Invalidf(fmt.Sprintf("namespace[%d]", i), "has braces, but is not a whole placeholder such as {user}")
+		}
+	}
+	return graph.CheckMemoryKey("namespace", namespace, "")
+}
+
+// ruleFor returns the namespace of the first rule that matches a session, or nil.
+func ruleFor(rules []rule, tenant string, st *txn.Snapshot, metadata subject.Resolved) []string {
+	lacks := func(element string) bool {
+		key, ok := placeholder(element)
+		return ok && metadata[key] == ""
+	}
+	for _, r := range rules {
+		if (r.tenant == "" || r.tenant == tenant) && !slices.ContainsFunc(r.namespace, lacks) && st.NewLookup().Has(metadata, r.metadata) {
+			return r.namespace
+		}
+	}
+	return nil
+}
+
+// checkOneUser refuses a session that has several values for a placeholder. It keeps only the first, and a message does
+// not say whose it is, so facts would be filed under the wrong user.
+func (r *run) checkOneUser(st *txn.Snapshot, s *session) error {
+	for i, element := range r.template {
+		if key, ok := placeholder(element); ok && st.Digester().HasSeveral(s.metadata, s.digests, key) {
+			return graph.Invalidf(fmt.Sprintf("namespace[%d]", i), "names the metadata %q, of which the session has several values, "+
+				"so facts could be filed under the wrong one: record each in a session of its own, or name a shared namespace", key)
+		}
+	}
+	for _, key := range userKeys {
+		if st.Digester().HasSeveral(s.metadata, s.digests, key) {
+			r.warn(fmt.Sprintf("the session has several values of %q, and all its facts get the first in their metadata", key))
+		}
+	}
+	return nil
+}
+
+// fillNamespace replaces the placeholders of a namespace with the session's metadata. Masked values look alike, so the
+// digest of the original stands for one. It also stands for a value from before masking was enabled.
+func fillNamespace(t *txn.Txn, st *txn.Snapshot, s *session, template []string) (namespace []string, err error) {
+	for i, element := range template {
+		field := fmt.Sprintf("namespace[%d]", i)
+		key, isPlaceholder := placeholder(element)
+		digest, masked := "", false
+		if isPlaceholder {
+			element, digest, masked = subject.Split(s.metadata[key])
+		}
+		screened := element
+		refusal, err := t.ScreenText(&pb.Node{Id: s.Id, SessionId: s.Id}, "namespace", &screened)
+		changed := refusal != nil || screened != element
+		switch {
+		case err != nil:
+			return nil, err
+		case element == "":
+			return nil, graph.Invalidf(field, "names the metadata %q, which the session lacks", key)
+		case digest != "":
+			element = pseudonym(digest)
+		case masked && !mask.IsToken(element):
+			return nil, graph.Invalidf(field, "names the metadata %q, which is masked and whose original is unknown, as after an import", key)
+		case changed && !isPlaceholder:
+			return nil, graph.Invalidf(field, "would be changed by a plugin: use a placeholder such as {user} for personal data")
+		case changed:
+			element = pseudonym(st.Digester().Digest(key, element))
+		}
+		namespace = append(namespace, element)
+	}
+	return namespace, graph.CheckMemoryKey("namespace", namespace, "")
+}
+
+// pseudonym spells the end of a subject digest in letters, because a redactor could take digits for a phone number.
+// Namespaces are stored, so it must not change.
+func pseudonym(digest string) string {
+	name := []byte("masked-")
+	for _, b := range []byte(digest[len(digest)-12:]) {
+		name = append(name, 'a'+b>>4, 'a'+b&15)
+	}
+	return string(name)
+}

@@ -1,0 +1,175 @@
+package extract
+
+// This file checks the facts of a batch against each other and the current state, and plans their memories.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+)
+
+// An outcome is the facts of a batch as one plan has sorted them.
+type outcome struct {
+	puts     []*memory.Put
+	rejected []*pb.RejectedFact
+	warnings []string
+}
+
+// A candidate is a proposal within one plan.
+type candidate struct {
+	proposal
+	// text is its normalized text.
+	text string
+	// old is the current memory that it would supersede, and known the one that has its text. Both may be nil.
+	old, known *pb.Memory
+}
+
+// planFacts checks the proposals against the current state, and plans the memories of those that pass.
+func (r *run) planFacts(st *txn.Snapshot, s *session, proposals []proposal) (o outcome, plan *txn.Plan, err error) {
+	all := make([]candidate, len(proposals))
+	for i, p := range proposals {
+		all[i].proposal = p
+		if p.rejected == nil {
+			if err := r.lookUp(st, s, &all[i]); err != nil {
+				return o, nil, err
+			}
+		}
+	}
+	valid := shareClaims(all)
+	for i, c := range valid {
+		c.rejected = c.check(valid[:i], valid[i+1:])
+		if c.rejected == nil {
+			o.accept(c)
+		}
+	}
+	batch := &memory.Batch{Puts: o.puts}
+	o.applyKnown(valid, batch)
+	for _, c := range all {
+		if c.rejected != nil {
+			o.rejected = append(o.rejected, c.rejected)
+		}
+	}
+	plan, err = memory.Plan(st, batch)
+	for _, put := range o.puts {
+		err = cmp.Or(err, watchKey(st, plan, graph.MemoryValueKey(put.Memory)))
+	}
+	return o, plan, err
+}
+
+// lookUp reads what the state has about a candidate.
+func (r *run) lookUp(st *txn.Snapshot, s *session, c *candidate) error {
+	c.put, c.text = &memory.Put{Memory: proto.CloneOf(c.put.Memory), SubjectDigests: c.put.SubjectDigests}, normalize(c.put.Text)
+	source, err := stored.Decode(st.Graph.NodeByID(c.source.Id))
+	if err != nil || source.GetPrompt().GetContent() != c.source.GetPrompt().GetContent() {
+		c.rejected = c.reject("quote_not_found", "its message was changed or deleted in the meantime")
+		return err
+	}
+	for n, err := range stored.Lookup(st.Graph, graph.MemoryValueKey(c.put.Memory)) {
+		if err != nil {
+			return err
+		}
+		if r.inScope(st, s, n.Node) {
+			c.known = stored.Memory(n.Node)
+			break
+		}
+	}
+	n, err := stored.Decode(st.Graph.NodeByID(c.Supersedes))
+	if err == nil && r.inScope(st, s, n.Node) {
+		c.old = stored.Memory(n.Node)
+	}
+	return err
+}
+
+// shareClaims returns the candidates that are not rejected yet. Those with the same text share their pin and the memory that
+// they supersede, because only one of them is stored.
+func shareClaims(all []candidate) (valid []*candidate) {
+	for i := range all {
+		c := &all[i]
+		if c.rejected != nil {
+			continue
+		}
+		for _, other := range all {
+			if other.rejected == nil && other.text == c.text {
+				c.old, c.Pinned = cmp.Or(c.old, other.old), c.Pinned || other.Pinned
+			}
+		}
+		valid = append(valid, c)
+	}
+	return valid
+}
+
+// check returns why a candidate is rejected, or nil. before and after are the others, in the order of the answer.
+func (c *candidate) check(before, after []*candidate) *pb.RejectedFact {
+	for i, other := range slices.Concat(before, after) {
+		if c.old == nil || other.text == c.text || other.message < c.message {
+			continue
+		}
+		restates, corrects := other.text == normalize(c.old.Text), other.old.GetId() == c.old.Id
+		if other.message > c.message && (restates || corrects) || restates && i >= len(before) {
+			return c.reject("outdated", "the user later restates or corrects memory "+c.old.Id+", which it would supersede")
+		}
+	}
+	switch {
+	case c.known != nil:
+		return c.reject("known", "memory "+c.known.Id+" has this text")
+	case slices.ContainsFunc(before, func(other *candidate) bool { return other.rejected == nil && other.text == c.text }):
+		return c.reject("known", "it repeats another fact")
+	case c.old != nil && c.old.UpdatedAt.AsTime().After(c.put.UpdatedAt.AsTime()):
+		return c.reject("outdated", "its message is older than memory "+c.old.Id+", which it would supersede")
+	}
+	return nil
+}
+
+// successorOf returns the accepted put that supersedes a memory, or nil.
+func (o *outcome) successorOf(m *pb.Memory) *memory.Put {
+	for _, put := range o.puts {
+		if put.Supersedes == m.Id {
+			return put
+		}
+	}
+	return nil
+}
+
+// accept completes the put of a candidate, and adds it.
+func (o *outcome) accept(c *candidate) {
+	c.put.Pinned = c.Pinned
+	if old := c.old; old != nil && o.successorOf(old) == nil {
+		c.put.Supersedes, c.put.Pinned = old.Id, c.Pinned || old.Pinned
+		if old.Key != old.Id { // the application reads it by that key
+			c.put.Key = old.Key
+		}
+	}
+	o.puts = append(o.puts, c.put)
+}
+
+// applyKnown gives the pin of a known fact to its memory, and warns if the memory that the fact corrects stays current.
+func (o *outcome) applyKnown(valid []*candidate, batch *memory.Batch) {
+	pinned := map[string]bool{}
+	for _, c := range valid {
+		if c.rejected.GetReason() != "known" {
+			continue
+		}
+		if c.old != nil && c.old.Id != c.known.GetId() && o.successorOf(c.old) == nil {
+			o.warnings = append(o.warnings, fmt.Sprintf(
+				"memory %s is still current, because the fact that would supersede it is known already: delete it if it is outdated", c.old.Id))
+		}
+		if !c.Pinned || c.known == nil || c.known.Pinned || pinned[c.known.Id] {
+			continue
+		}
+		pinned[c.known.Id] = true
+		if successor := o.successorOf(c.known); successor != nil {
+			successor.Pinned = true
+		} else {
+			batch.Pin(c.known.Id)
+		}
+		c.rejected.Message += ", and gets its pin"
+	}
+}

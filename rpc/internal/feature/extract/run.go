@@ -1,0 +1,370 @@
+package extract
+
+// This file takes one batch through its steps: claim, model call, record, commit.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// commitTime is what a step may take besides its model call.
+const commitTime = 30 * time.Second
+
+// A run is the work of one request, or of the job, on one session.
+type run struct {
+	// committed is true once the model has answered a batch and its facts are stored.
+	committed bool
+
+	*Extractor
+	// stop interrupts a model call. The caller's deadline does not: the call would be paid for, and its answer lost.
+	stop          context.Context
+	dryRun, byJob bool
+	// template is the namespace before its placeholders are filled.
+	template []string
+	reply    *pb.ExtractMemoriesResponse
+	// steps counts the batches that it has finished, and abandoned those that the session had at the last step.
+	steps, abandoned int
+	// previewed is the batch that a dry run has shown.
+	previewed string
+
+	// promptsRead and entriesRead are cursors, so that a step does not read the whole session again.
+	promptsRead, entriesRead *graph.Place
+	// otherRoles has the ids of the prompts that are not a user's, and resent is the cache of isResent.
+	otherRoles, resent map[string]bool
+	// long and longSkipped keep the last message that needs several batches, so that it is cleaned and screened once.
+	long        passage
+	longSkipped string
+}
+
+func (r *run) warn(warning string) {
+	if !slices.Contains(r.reply.Warnings, warning) {
+		r.reply.Warnings = append(r.reply.Warnings, warning)
+	}
+}
+
+// view reads the run's session.
+func (r *run) view(t *txn.Txn, read func(*txn.Snapshot, *session) error) error {
+	return t.View(func(st *txn.Snapshot) error {
+		s, err := readSession(st, r.reply.SessionId)
+		if err != nil {
+			return err
+		}
+		return read(st, s)
+	})
+}
+
+// detach returns a context that ignores the end of ctx. It ends after a timeout, or shortly after stop.
+func detach(ctx, stop context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	unregister := context.AfterFunc(stop, func() { time.AfterFunc(txn.HandlerGrace, cancel) })
+	return ctx, func() {
+		unregister()
+		cancel()
+	}
+}
+
+// step extracts the next batch, and reports whether to go on. If peek is set, it only notes whether there is one.
+func (r *run) step(ctx context.Context, peek bool) (more bool, err error) {
+	ctx, cancel := detach(ctx, r.stop, r.config.Timeout+commitTime)
+	defer cancel()
+	t, err := r.Graph.Begin(ctx, action, nil)
+	if err != nil {
+		return false, err
+	}
+	a := &attempt{run: r, t: t}
+	if err := r.view(t, a.read); err != nil || a.batch == nil || peek {
+		r.reply.More = a.batch != nil
+		return false, err
+	}
+	if len(a.passages) > 0 && a.facts == nil {
+		err = a.ask(ctx)
+	}
+	if err == nil {
+		err = a.commit()
+	}
+	if err != nil {
+		a.release(err)
+		return false, err
+	}
+	r.steps++
+	return len(a.passages) > 0 || !r.dryRun, nil
+}
+
+// An attempt is one step's work on a batch.
+type attempt struct {
+	*run
+	*batch
+	t       *txn.Txn
+	session *session
+	// inputDigest identifies what the model is asked, apart from the memories.
+	inputDigest []byte
+	// facts is nil until a valid answer is recorded, and shown has the ids of the memories that it saw.
+	facts []fact
+	shown []string
+	// claimed is true once the batch is leased. correction is the difference of the tokens used to those reserved.
+	claimed    bool
+	correction charge
+}
+
+// read selects the batch, and finds the answer that a dry run or an interrupted attempt has recorded for it.
+func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
+	if err := a.checkOneUser(st, s); err != nil { // at every step, because a second user may join
+		return err
+	}
+	if a.reply.Namespace == nil {
+		if a.reply.Namespace, err = fillNamespace(a.t, st, s, a.template); err != nil {
+			return err
+		}
+	}
+	a.session = s
+	if a.batch, err = a.nextBatch(a.t, st, s); a.batch == nil {
+		return err
+	}
+	a.inputDigest = st.Digester().Sum("extraction", append([]string{a.model.name, input(a.passages, nil, false)}, a.reply.Namespace...)...)
+	if !bytes.Equal(a.inputDigest, a.InputDigest) {
+		return nil
+	}
+	response, err := record.FindNode(st.Graph, a.CallId)
+	if call := stored.Call(response); call != nil && !call.Failed {
+		a.facts, _ = parseFacts(response.GetResponse().GetContent()) // if a plugin has broken it, the model is asked again
+		a.shown = call.MemoryIds
+	}
+	return err
+}
+
+// ask claims the batch, calls the model and records the call.
+func (a *attempt) ask(ctx context.Context) error {
+	memories, err := a.memoriesToShow(ctx, a.t, a.batch)
+	if err != nil {
+		return err
+	}
+	a.shown = nil
+	for _, m := range memories {
+		a.shown = append(a.shown, m.ID)
+	}
+	text := input(a.passages, memories, true)
+	reserved := estimateTokens(text)
+	if err := a.claim(reserved); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.config.Timeout)
+	defer cancel()
+	defer context.AfterFunc(a.stop, cancel)()
+	start := a.Clock()
+	answer, err := a.model.complete(ctx, text, a.Failures > 1) // the claim has counted this call
+	status, isStatus := errors.AsType[*outbound.StatusError](err)
+	switch u := answer.usage; {
+	case u != nil && u.Prompt+u.Completion > 0:
+		a.correction.tokens = int64(u.Prompt) + int64(u.Completion) - reserved
+	case isOutage(err), isStatus && status.Status/100 == 4:
+		a.correction.tokens = -reserved
+	case err == nil:
+		a.correction.tokens = int64(len(answer.text))/3 - maxOutputTokens
+	}
+	var facts []fact
+	if err == nil {
+		facts, err = parseFacts(answer.text)
+	}
+	if err := a.record(input(a.passages, memories, false), start, answer, err); err != nil {
+		return err
+	}
+	if err != nil {
+		return a.modelError(err, answer)
+	}
+	a.facts = facts
+	return nil
+}
+
+// claim leases the batch, reserves tokens, and counts the call as failed until its outcome is known.
+func (a *attempt) claim(tokens int64) error {
+	state := proto.CloneOf(a.Extraction)
+	state.CallId, state.InputDigest, state.ByJob, state.Failures = "extraction-"+txn.NewID(), a.inputDigest, a.byJob, state.Failures+1
+	_, err := a.t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+		plan := &txn.Plan{Atomic: true}
+		state.LeasedUntil = timestamppb.New(st.Now.Add(a.config.Timeout + commitTime))
+		b, err := readBudget(st)
+		a.correction.day = b.spent.day
+		return plan, cmp.Or(err, a.write(st, plan, state), b.check(a.config.DailyTokens), b.add(st, plan, charge{b.spent.day, tokens}))
+	})
+	if err == nil {
+		a.Extraction, a.claimed = state, true
+	}
+	return err
+}
+
+// write adds a new state of the batch to a plan. It fails if another extraction has taken the batch or its messages.
+func (a *attempt) write(st *txn.Snapshot, plan *txn.Plan, state *pb.Extraction) error {
+	s, err := readSession(st, a.reply.SessionId)
+	if err != nil {
+		return err
+	}
+	n := &pb.Node{Id: a.id, Type: stored.ExtractionType, SessionId: s.Id, Recording: &pb.Recording{Kind: &pb.Recording_Extraction{Extraction: state}}}
+	if a.digest == nil && !a.claimed {
+		count, err := st.Graph.CountNodes(s.Record.Position, stored.ExtractionType)
+		if err != nil || count != a.siblings {
+			return cmp.Or(err, errInProgress())
+		}
+		plan.Sessions = append(plan.Sessions, s.guard)
+		plan.Steps = append(plan.Steps, &txn.Step{RecordWrite: txn.Create(n)})
+		return nil
+	}
+	current, err := stored.Decode(st.Graph.NodeByID(a.id))
+	if err != nil || !proto.Equal(current.GetRecording().GetExtraction(), a.Extraction) {
+		return cmp.Or(err, errInProgress())
+	}
+	// The condition on the session keeps the facts of an erased one out of the log.
+	plan.Nodes = append(plan.Nodes, &logpb.NodeCondition{Id: s.Id}, &logpb.NodeCondition{Id: a.id, Digest: graph.NodeDigest(current.Record)})
+	plan.Steps = append(plan.Steps, &txn.Step{RecordWrite: txn.Replace(n)})
+	return nil
+}
+
+// record stores the model call in the session. failure is why it has no usable answer, or nil.
+func (a *attempt) record(input string, start time.Time, answer answer, failure error) error {
+	call := &record.Call{
+		Aside: true, SessionID: a.reply.SessionId, CallID: a.CallId, Service: stored.ExtractionService, Agent: stored.ExtractionService,
+		Input:     []message.Message{message.NewText(message.System, instructions), message.NewText(message.User, input)},
+		MemoryIDs: a.shown, Incomplete: len(a.shown) > 0,
+		Model: a.model.name, FinishReason: answer.finishReason[:cutAt(answer.finishReason, graph.MaxNameBytes)], Usage: answer.usage,
+		Start: start, End: a.Clock(),
+	}
+	if answer.text != "" {
+		call.Output = []message.Message{message.NewText(message.Assistant, answer.text)}
+	}
+	if failure != nil {
+		call.Error = describe(failure, answer)
+	}
+	// The text of a refusal may quote the request, so only the session keeps it. That of an outage may describe the key.
+	if status, ok := errors.AsType[*outbound.StatusError](failure); ok && !isOutage(failure) {
+		call.Error += ": " + status.Text
+	}
+	results, err := record.Run(a.t, record.Batch{Calls: []*record.Call{call}})
+	if err != nil {
+		return err
+	}
+	return results.Calls[0].Err
+}
+
+// describe says why a model call failed, without text of the endpoint.
+func describe(err error, answer answer) string {
+	status, isStatus := errors.AsType[*outbound.StatusError](err)
+	switch {
+	case errors.Is(err, errInvalidOutput) && answer.finishReason == "length":
+		return fmt.Sprintf("the model's output was cut off, at %d tokens or at the end of its context", maxOutputTokens)
+	case errors.Is(err, errInvalidOutput):
+		return err.Error()
+	case isStatus:
+		return fmt.Sprintf("the extraction endpoint answered %d %s", status.Status, http.StatusText(status.Status))
+	case isOutage(err):
+		return "the extraction endpoint cannot be reached"
+	}
+	return "the extraction endpoint gave no valid reply within EXTRACTION_TIMEOUT"
+}
+
+func (a *attempt) modelError(err error, answer answer) error {
+	a.Count(eventCallFailed, 1)
+	if _, isStatus := errors.AsType[*outbound.StatusError](err); !isStatus && !errors.Is(err, errInvalidOutput) {
+		a.Logger.Warn("a call of the extraction endpoint failed", "error", err)
+	}
+	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonFailed, Message: fmt.Sprintf(
+		"%s; no memory has changed, and the call is recorded as %s", describe(err, answer), a.CallId)}
+	if isOutage(err) {
+		refusal.Reason = reasonUnavailable
+	}
+	return jobfailure.WithCodeOf(refusal, err)
+}
+
+// settle adds the end of the attempt to a plan: the batch without its lease, and the tokens that were really used.
+func (a *attempt) settle(st *txn.Snapshot, plan *txn.Plan, done, failed bool) error {
+	state := proto.CloneOf(a.Extraction)
+	state.Done, state.LeasedUntil, state.ByJob = done, nil, false
+	if a.claimed && !failed {
+		state.Failures--
+	}
+	b, err := readBudget(st)
+	return cmp.Or(err, a.write(st, plan, state), b.add(st, plan, a.correction))
+}
+
+// commit stores the facts that pass the checks, and marks the batch as done, in one command.
+func (a *attempt) commit() error {
+	var proposals []proposal
+	for _, f := range a.facts {
+		p, err := a.propose(a.t, a.session, f, a.batch, a.shown)
+		if err != nil {
+			return err
+		}
+		proposals = append(proposals, p)
+	}
+	var o outcome
+	result, err := a.t.Run(func(st *txn.Snapshot) (plan *txn.Plan, err error) {
+		o, plan, err = a.planFacts(st, a.session, proposals)
+		if a.dryRun {
+			plan = &txn.Plan{Atomic: a.claimed}
+		}
+		if err != nil || a.dryRun && !a.claimed {
+			return plan, err
+		}
+		return plan, a.settle(st, plan, !a.dryRun, false)
+	})
+	if err != nil {
+		return err
+	}
+	a.reply.Rejected, a.reply.Warnings = append(a.reply.Rejected, o.rejected...), append(a.reply.Warnings, a.skipped...)
+	for _, warning := range o.warnings {
+		a.warn(warning)
+	}
+	if a.dryRun {
+		for _, put := range o.puts {
+			put.Id, put.Key = "", ""
+			a.reply.Memories = append(a.reply.Memories, put.Memory)
+		}
+		a.previewed = a.id
+		return nil
+	}
+	for _, n := range result.Nodes {
+		a.reply.Memories = append(a.reply.Memories, stored.Memory(n))
+	}
+	a.committed = true
+	a.Count(eventFactStored, len(o.puts))
+	a.Count(eventFactRejected, len(o.rejected))
+	a.Count(eventMessageSkipped, len(a.skipped))
+	return nil
+}
+
+// release ends the lease of an attempt that failed. If that fails too, the lease expires and the reserved tokens stay charged.
+func (a *attempt) release(cause error) {
+	if txn.HasReason(cause, reasonBudget) {
+		a.Count(eventBudgetExhausted, 1)
+	}
+	if !a.claimed {
+		return
+	}
+	failed := a.facts == nil && !txn.HasReason(cause, reasonUnavailable)
+	_, err := a.t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+		plan := &txn.Plan{Atomic: true}
+		return plan, a.settle(st, plan, false, failed)
+	})
+	if err == nil && failed && a.Failures == maxFailures {
+		a.Count(eventBatchAbandoned, 1)
+		a.Logger.Error("extraction has abandoned a batch of messages; `memory-graph memory extract` tries it again",
+			"session", a.reply.SessionId, "messages", len(a.passages), "error", cause)
+	}
+}

@@ -1,0 +1,106 @@
+package extract
+
+// This file decides which words of a prompt are the user's own.
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+)
+
+// tag matches an opening or, with a slash in the name, a closing tag, also with its brackets escaped for JSON or HTML.
+func tag(name string) string { return `(?:<|\\u003c|&lt;)` + name + `(?:\s[^>]*)?(?:>|\\u003e|&gt;)` }
+
+const toolTags = `(?:tool[_-](?:result|response|output)s?|function[_-](?:result|response)s?|observation|system-reminder)`
+
+// blocks match what applications put into a user's turn, in the order of removal. A block that lacks a tag reaches to that
+// end of the text. A tool's output can hold the closing tag, so its block ends at the last one.
+var blocks = []*regexp.Regexp{
+	regexp.MustCompile(`(?is)` + tag("recalled-context") + `.*?(?:` + tag("/recalled-context") + `|$)`),
+	regexp.MustCompile(`(?is)` + tag(toolTags) + `(?:.*` + tag("/"+toolTags) + `|.*)`),
+	regexp.MustCompile(`(?is)^.*` + tag("/(?:recalled-context|"+toolTags+")")),
+}
+
+// hasBlockName is a test that every text with a block passes. It is much faster than the patterns.
+func hasBlockName(text []byte) bool {
+	lower := strings.ToLower(string(text))
+	return slices.ContainsFunc([]string{"recalled-", "tool_", "tool-", "function_", "function-", "observation", "-reminder"},
+		func(name string) bool { return strings.Contains(lower, name) })
+}
+
+// wholeMessages match the messages that have no word of the user.
+var wholeMessages = []*regexp.Regexp{
+	// A tool result of a ReAct agent, and one whose parts were flattened into JSON text.
+	regexp.MustCompile(`(?s)^\s*(?:Call id: \S+\s+)?Observation:.*`),
+	regexp.MustCompile(`(?s)^\s*[\[{].*["'](?:tool_result|toolResult|function_response|functionResponse|function_call_output)["'].*`),
+	// What stands for a message without text, such as [image].
+	regexp.MustCompile(`^\[[a-z, ]+\]$`),
+}
+
+// ownWords returns what the user wrote in a prompt, without recalled text and tool results.
+func ownWords(v graph.View, prompt stored.Node) (string, error) {
+	whole, err := stored.In(v).Text(prompt.Node, "content")
+	if err != nil || strings.HasPrefix(whole, inputPrefix) {
+		return "", err
+	}
+	text := []byte(whole)
+	for _, p := range prompt.GetRecording().GetRecalled() {
+		if !p.InBlock && int(p.TextBytes) == len(text) && p.Start < p.End && p.End <= p.TextBytes {
+			copy(text[p.Start:], strings.Repeat(" ", int(p.End-p.Start)))
+		}
+	}
+	patterns := wholeMessages
+	if hasBlockName(text) {
+		patterns = slices.Concat(blocks, wholeMessages)
+	}
+	for _, pattern := range patterns {
+		text = pattern.ReplaceAll(text, []byte("\n"))
+	}
+	n := proto.CloneOf(prompt.Node)
+	n.GetPrompt().Content = strings.ToValidUTF8(string(text), "")
+	return memory.OwnText(v, n, prompt.Record.Position)
+}
+
+// cutAt returns where to cut a text so that at most limit bytes come before: after a line, a sentence or a word if one ends
+// in the second half of those.
+func cutAt(text string, limit int) int {
+	if len(text) <= limit {
+		return len(text)
+	}
+	for _, separator := range []string{"\n", ". ", "。", " "} {
+		if i := strings.LastIndex(text[:limit], separator); i >= limit/2 {
+			return i + len(separator)
+		}
+	}
+	return len(strings.ToValidUTF8(text[:limit], ""))
+}
+
+var plainQuotes = strings.NewReplacer("‘", "'", "’", "'", "“", `"`, "”", `"`)
+
+// normalize removes the differences that a quote may have from its message: case, white space and the style of quotation marks.
+func normalize(text string) string {
+	return strings.Join(strings.Fields(plainQuotes.Replace(strings.ToLower(text))), " ")
+}
+
+// minQuoteBytes is the least that the letters and digits of a quote must take. A shorter one occurs in any text.
+const minQuoteBytes = 4
+
+// quoted returns the last passage that has a quote, or nil.
+func quoted(passages []passage, quote string) *passage {
+	quote = strings.Trim(normalize(quote), `"'. `) // models add quotation marks and a full stop
+	letters := strings.FieldsFunc(quote, func(r rune) bool { return !unicode.In(r, unicode.Letter, unicode.Digit) })
+	long := len(strings.Join(letters, "")) >= minQuoteBytes
+	for i := len(passages) - 1; i >= 0; i-- {
+		if text := normalize(passages[i].Text); quote != "" && strings.Trim(text, `"'. `) == quote || long && strings.Contains(text, quote) {
+			return &passages[i]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,382 @@
+package memory
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+// Bounds of a plan.
+const (
+	// maxPlanBytes bounds the stored nodes that it reads, and maxPlanRows the index rows that it changes.
+	maxPlanBytes = 64 << 20
+	maxPlanRows  = 3 * graph.MaxRowsPerApply
+	// rowsPerMemory is what a memory has without its sources.
+	rowsPerMemory     = 8
+	maxSubjectDigests = 2048
+)
+
+// A planner collects the writes of a batch and the conditions under which they are right. After its first error it
+// finds nothing, and keeps that error.
+type planner struct {
+	*txn.Snapshot
+	plan *txn.Plan
+	err  error
+	// claimed holds the ids and lookup keys that the plan writes. added maps the values of its keyless puts to their memories.
+	claimed     map[string]bool
+	added       map[string]*pb.Memory
+	bytes, rows int
+}
+
+// Plan plans a batch. Its results are the memories of the puts. It does not modify the batch.
+func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) {
+	p := &planner{Snapshot: state, claimed: map[string]bool{}, added: map[string]*pb.Memory{}}
+	p.plan = &txn.Plan{ResultIDs: make([]string, len(b.Puts)), Final: true, Atomic: true, ShowDeletes: true}
+	for i, ref := range b.checks {
+		if _, m := p.resolve(ref, element("checks", i)); m == nil && ref.IfVersion == nil {
+			p.ok(changed(element("checks", i)+"key", "the memory does not exist"))
+		}
+	}
+	for i, ref := range b.deletes {
+		p.deleteRef(ref, element("deletes", i))
+	}
+	for i, ref := range b.pins {
+		p.pin(ref, true, element("pins", i))
+	}
+	for i, ref := range b.unpins {
+		p.pin(ref, false, element("unpins", i))
+	}
+	for i, put := range b.Puts {
+		if put.Key != "" || put.Supersedes != "" {
+			p.plan.ResultIDs[i] = p.put(put).Id
+		}
+	}
+	for i, put := range b.Puts { // last, so that none of them returns a memory that the batch changes
+		if p.plan.ResultIDs[i] == "" {
+			p.plan.ResultIDs[i] = p.putUnlessKnown(put)
+		}
+	}
+	for i, ref := range b.refreshes {
+		if s, m := p.resolve(ref, element("refreshes", i)); m.GetTtlSeconds() > 0 && !p.claimed[m.Id] {
+			m.ExpiresAt = p.expiry(m)
+			p.replace(s.Node, "")
+		}
+	}
+	return p.plan, p.err
+}
+
+func (p *planner) ok(err error) bool {
+	if p.err == nil {
+		p.err = err
+	}
+	return p.err == nil
+}
+
+func (p *planner) spend(bytes, rows int) {
+	p.bytes, p.rows = p.bytes+bytes, p.rows+rows
+	if p.bytes > maxPlanBytes || p.rows > maxPlanRows {
+		p.ok(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+			"the request reads more than %d MiB or changes more than %d rows: split it, or delete superseded memories by id first", maxPlanBytes>>20, maxPlanRows)})
+	}
+}
+
+// watch makes the plan depend on the exact state of a node that it has read.
+func (p *planner) watch(s stored.Node) {
+	if s.Node != nil {
+		p.spend(len(s.Record.Wire), 0)
+		p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: s.Id, Digest: graph.NodeDigest(s.Record)})
+	}
+}
+
+// watchKey makes the plan depend on the newest node with a lookup key, and returns that node.
+func (p *planner) watchKey(key []byte) (newest stored.Node) {
+	for s, err := range underKey(p.Graph, key) {
+		if p.ok(err) {
+			newest = s
+		}
+		break
+	}
+	p.plan.Keys = append(p.plan.Keys, &logpb.KeyCondition{Key: key, Newest: uint64(newest.Record.Position)})
+	p.watch(newest)
+	return newest
+}
+
+// resolve reads the node of a reference and checks its if_version. The memory is nil if it is absent or expired.
+func (p *planner) resolve(ref *pb.MemoryRef, path string) (s stored.Node, m *pb.Memory) {
+	if p.err != nil {
+		return s, nil
+	}
+	if ref.Id == "" {
+		s = p.watchKey(graph.MemoryKey(ref.Namespace, ref.Key, false))
+	} else if found, err := find(p.Graph, ref); p.ok(err) {
+		s = found
+		p.watch(s)
+	}
+	m = unexpired(s, p.Now)
+	p.ok(checkVersion(m, ref.IfVersion, path))
+	return s, m
+}
+
+// claim refuses a second write of an id or a key.
+func (p *planner) claim(name, path string) {
+	if p.claimed[name] {
+		p.ok(graph.Invalidf(path+"key", "names a memory that the batch changes already"))
+	}
+	p.claimed[name] = true
+}
+
+func (p *planner) write(n *pb.Node, path string, w *logpb.RecordWrite) {
+	p.claim(n.Id, path)
+	p.spend(0, rowsPerMemory+len(graph.OriginOf(n).SourceIds)+len(graph.OriginOf(n).SessionIds))
+	p.plan.Steps = append(p.plan.Steps, &txn.Step{RecordWrite: w})
+}
+
+func (p *planner) replace(n *pb.Node, path string) {
+	p.write(n, path, txn.Replace(n))
+}
+
+func (p *planner) delete(s stored.Node, path string) {
+	if s.Node != nil {
+		p.write(s.Node, path, txn.Delete(s.Id))
+	}
+}
+
+func (p *planner) deleteRef(ref *pb.MemoryRef, path string) {
+	s, _ := p.resolve(ref, path)
+	p.delete(s, path)
+	if ref.Id != "" || p.err != nil {
+		return
+	}
+	p.claim(string(graph.MemoryKey(ref.Namespace, ref.Key, false)), path)
+	for earlier, err := range underKey(p.Graph, graph.MemoryKey(ref.Namespace, ref.Key, true)) {
+		p.spend(len(earlier.Record.Wire), 0)
+		if !p.ok(err) {
+			return
+		}
+		p.delete(earlier, path)
+	}
+}
+
+// pin plans that a memory is pinned or not. Its version and its times stay.
+func (p *planner) pin(ref *pb.MemoryRef, pinned bool, path string) {
+	switch s, m := p.resolve(ref, path); {
+	case m == nil:
+		p.ok(NotFound(ref.Id))
+	case m.SupersededBy != "":
+		p.ok(changed(path+"id", "the memory is superseded, by "+m.SupersededBy))
+	case m.Pinned == pinned:
+		p.claim(m.Id, path)
+	default:
+		m.Pinned = pinned
+		p.replace(s.Node, path)
+	}
+}
+
+// expiry returns when a memory expires if it is put or refreshed now.
+func (p *planner) expiry(m *pb.Memory) *timestamppb.Timestamp {
+	if m.TtlSeconds == 0 {
+		return m.ExpiresAt
+	}
+	return timestamppb.New(p.Now.Add(time.Duration(m.TtlSeconds * float64(time.Second))))
+}
+
+// put plans a put and returns its memory.
+func (p *planner) put(put *Put) *pb.Memory {
+	m := proto.CloneOf(put.Memory)
+	n := &pb.Node{Type: Type, Recording: &pb.Recording{Memory: m, SubjectDigests: slices.Clone(put.SubjectDigests)}}
+	m.Key, m.ExpiresAt = cmp.Or(m.Key, m.Id), p.expiry(m)
+	if stored.Expired(put.Memory, p.Now) {
+		p.ok(graph.Invalidf(put.Path+"expires_at", "is in the past"))
+	}
+	p.claim(string(graph.MemoryKey(m.Namespace, m.Key, false)), put.Path)
+	current, old := p.resolve(&pb.MemoryRef{Namespace: m.Namespace, Key: m.Key, IfVersion: put.ifVersion}, put.Path)
+	p.addSources(n, current.Node, put.Path)
+	inPlace := old != nil && old.Id != m.Supersedes
+	if inPlace {
+		m.Id, m.CreatedAt, m.Supersedes = old.Id, old.CreatedAt, cmp.Or(m.Supersedes, old.Supersedes)
+	} else if old == nil {
+		p.delete(current, put.Path) // it has expired
+	}
+	n.Id = m.Id
+	var superseded *pb.Node
+	if put.Supersedes != "" {
+		superseded = p.supersede(put, m.Id)
+		p.inherit(n, superseded)
+	}
+	if inPlace {
+		p.inherit(n, current.Node)
+	}
+	if put.pinned == nil {
+		m.Pinned = m.Pinned || old.GetPinned() || stored.Memory(superseded).GetPinned()
+	}
+	if superseded != nil {
+		stored.Memory(superseded).Pinned = false
+	}
+	p.Digester().SetOriginals(n, put.SubjectDigests, current.Node, superseded)
+	if inPlace {
+		p.replace(n, put.Path)
+	} else {
+		p.write(n, put.Path, txn.Create(n))
+	}
+	return m
+}
+
+// inherit gives a memory the subjects of the version that it replaces, which may be nil. The new value is often made
+// from the old one, and a caller that passes masked metadata back cannot name the subject again.
+func (p *planner) inherit(n, old *pb.Node) {
+	dropped := p.Digester().Dropped(stored.Memory(old).GetMetadata(), stored.Memory(n).Metadata)
+	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, old.GetRecording().GetSubjectDigests(), dropped)
+}
+
+// inheritMetadata gives each successor that names no metadata that of its predecessor, so that it stays with the same
+// user. It runs before the plugins, which may have been enabled since the predecessor was stored.
+func (b *Batch) inheritMetadata(state *txn.Snapshot) error {
+	p := &planner{Snapshot: state, plan: &txn.Plan{}}
+	for _, put := range b.Puts {
+		if put.inherits() {
+			_, put.predecessor = p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
+			put.Metadata = stored.SuccessorMetadata(put.predecessor)
+		}
+	}
+	return p.err
+}
+
+// supersede plans the end of the memory that a put supersedes, and returns it.
+func (p *planner) supersede(put *Put, successor string) *pb.Node {
+	s, m := p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
+	switch {
+	case m == nil:
+		p.ok(NotFound(put.Supersedes))
+	case m.SupersededBy != "":
+		p.ok(changed(put.Path+"supersedes", "the memory is superseded already, by "+m.SupersededBy))
+	case put.predecessor != nil && !maps.Equal(put.predecessor.Metadata, m.Metadata):
+		p.ok(changed(put.Path+"supersedes", "the memory got other metadata in the meantime"))
+	default:
+		m.SupersededBy, m.Version = successor, 0
+		p.replace(s.Node, put.Path)
+	}
+	return s.Node
+}
+
+// putUnlessKnown plans a put without a key. If the namespace has the value already, with at least the metadata that the
+// caller sent, it returns that memory and only makes it last as long as the put asks, and pins or unpins it.
+func (p *planner) putUnlessKnown(put *Put) string {
+	key := graph.MemoryValueKey(put.Memory)
+	same := string(graph.Encode(&pb.Memory{Metadata: put.sent, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt})) + string(key)
+	if m := p.added[same]; m != nil || p.err != nil {
+		if m != nil && put.pinned != nil {
+			m.Pinned = put.Pinned
+		}
+		return m.GetId()
+	}
+	s := p.watchKey(key)
+	m := stored.Memory(s.Node)
+	if !stored.Current(m, p.Now) || p.claimed[m.Id] || !put.isCoveredBy(s.Node, p.NewLookup()) {
+		p.added[same] = p.put(put)
+		return p.added[same].Id
+	}
+	until := p.expiry(put.Memory)
+	extends := m.ExpiresAt != nil && (until == nil || until.AsTime().After(m.ExpiresAt.AsTime()))
+	if extends {
+		m.ExpiresAt, m.TtlSeconds = until, put.TtlSeconds
+	}
+	repins := put.pinned != nil && put.Pinned != m.Pinned
+	if repins {
+		m.Pinned = put.Pinned
+	}
+	if extends || repins {
+		p.added[same] = m
+		p.replace(s.Node, put.Path)
+	}
+	return m.Id
+}
+
+// isCoveredBy reports whether a memory has all the metadata that the caller sent. Entries that plugins added do not count.
+// Masked entries look alike, so only their digests show that both are about the same subject.
+func (p *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
+	metadata := lookup.ResolveMemory(n)
+	for key, value := range p.sent {
+		if kept, has := p.Metadata[key]; has && (kept == value || mask.In(kept)) && !lookup.Has(metadata, map[string]string{key: value}) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(p.SubjectDigests, func(digest []byte) bool {
+		return !slices.ContainsFunc(n.Recording.SubjectDigests, func(other []byte) bool { return bytes.Equal(digest, other) })
+	})
+}
+
+// addSources gives a new version of a memory the sessions and subjects of its sources. A source that the old version has
+// too may be gone, so the old version stands in for it.
+func (p *planner) addSources(n, old *pb.Node, path string) {
+	r, m := n.Recording, stored.Memory(n)
+	keepsOld := false
+	for _, id := range m.SourceIds {
+		if slices.Contains(stored.Memory(old).GetSourceIds(), id) {
+			keepsOld = true
+			continue
+		}
+		s, err := stored.Decode(p.Graph.NodeByID(id))
+		p.spend(len(s.Record.Wire), 0)
+		if !p.ok(err) {
+			return
+		}
+		if s.Node == nil || graph.Hidden(s.Type) && !slices.Contains([]pb.NodeType{Type, stored.MessageType, stored.DocumentType}, s.Type) {
+			p.ok(&graph.Error{Kind: graph.NotFound, Field: path + "source_ids", ResourceType: "node", ResourceName: id, Message: path + "source_ids: Node not found: " + id})
+			return
+		}
+		p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: id})
+		m.SessionIds = append(m.SessionIds, stored.Memory(s.Node).GetSessionIds()...)
+		if s.SessionId != "" {
+			m.SessionIds = append(m.SessionIds, s.SessionId)
+			p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: s.SessionId}) // a merge deletes it
+			s, err = stored.Decode(p.Graph.NodeAt(s.Record.Session))
+			p.ok(err)
+		}
+		digests, err := p.Digester().Of(p.Graph, s)
+		p.ok(err)
+		r.SubjectDigests = append(r.SubjectDigests, digests...)
+	}
+	if keepsOld {
+		m.SessionIds = append(m.SessionIds, stored.Memory(old).SessionIds...)
+	}
+	slices.Sort(m.SessionIds)
+	slices.SortFunc(r.SubjectDigests, bytes.Compare)
+	m.SessionIds, r.SubjectDigests = slices.Compact(m.SessionIds), slices.CompactFunc(r.SubjectDigests, bytes.Equal)
+	if len(r.SubjectDigests) > maxSubjectDigests {
+		p.ok(graph.Invalidf(path+"source_ids", "lead to %d distinct metadata entries, at most %d", len(r.SubjectDigests), maxSubjectDigests))
+	}
+	if keepsOld {
+		p.inherit(n, old)
+	}
+	p.ok(graph.Moved(graph.CheckMemory(m), "", path))
+}
+
+// A Removal collects the deletions of one command.
+type Removal struct {
+	logpb.WriteRecords
+	bytes int
+}
+
+// Add adds a memory and reports whether the command is full. If ifUnchanged is set, a concurrent write refuses the command.
+func (r *Removal) Add(s stored.Node, ifUnchanged bool) (full bool) {
+	if ifUnchanged {
+		r.Nodes = append(r.Nodes, &logpb.NodeCondition{Id: s.Id, Digest: graph.NodeDigest(s.Record)})
+	}
+	r.Writes = append(r.Writes, txn.Delete(s.Id))
+	r.bytes += len(s.Record.Wire)
+	return len(r.Writes) == 250 || r.bytes > graph.MaxRequestBytes
+}

@@ -1,0 +1,48 @@
+package memory
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
+)
+
+// Quarantined returns the filter of what source quarantines withhold in a snapshot.
+func (m *Service) Quarantined(st *txn.Snapshot) *quarantine.Filter {
+	return m.Quarantines.NewFilter(st)
+}
+
+// withhold makes a list leave out the quarantined memories of a snapshot, unless its request includes them.
+func (m *Service) withhold(st *txn.Snapshot, l memoryList) *quarantine.Filter {
+	if l.request.IncludeQuarantined {
+		return &quarantine.Filter{}
+	}
+	withheld := m.Quarantined(st)
+	l.Narrow = withheld.Narrow(l.Narrow)
+	return withheld
+}
+
+// checkWithheld refuses a batch that expects a key to be free because its memory is withheld. After MEMORY_CHANGED the
+// caller would read and try again for ever.
+func (m *Service) checkWithheld(st *txn.Snapshot, batch *pb.BatchMemoriesRequest) error {
+	refs, withheld := slices.Concat(batch.Checks, batch.Deletes), m.Quarantined(st)
+	for _, put := range batch.Puts {
+		refs = append(refs, &pb.MemoryRef{Namespace: put.Namespace, Key: put.Key, IfVersion: put.IfVersion})
+	}
+	for _, ref := range refs {
+		if ref.IfVersion == nil || *ref.IfVersion != 0 {
+			continue
+		}
+		s, err := find(st.Graph, ref)
+		if err != nil || s.Node != nil && !withheld.Allows(s.Id) {
+			return cmp.Or[error](err, withheld.Err(), &graph.Error{
+				Kind: graph.Precondition, Reason: "MEMORY_QUARANTINED", ResourceType: "memory", ResourceName: s.GetId(),
+				Message: "a source quarantine withholds memory " + s.GetId() + ", which has this key: supersede or delete it",
+			})
+		}
+	}
+	return nil
+}

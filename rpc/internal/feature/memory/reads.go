@@ -1,0 +1,214 @@
+package memory
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+)
+
+// Get returns a memory.
+func (m *Service) Get(ctx context.Context, req *pb.MemoryRef) (*pb.Memory, error) {
+	found, err := m.BatchGet(ctx, &pb.BatchGetMemoriesRequest{Refs: []*pb.MemoryRef{req}})
+	switch {
+	case err != nil:
+		return nil, txn.RenameField(err, "refs[0].", "")
+	case len(found.Memories) == 0:
+		return nil, NotFound(req.Id)
+	}
+	return found.Memories[0], nil
+}
+
+// BatchGet returns the memories that exist, in the order asked for. A quarantined one is returned only by its id.
+func (m *Service) BatchGet(ctx context.Context, req *pb.BatchGetMemoriesRequest) (*pb.BatchMemoriesResponse, error) {
+	if err := cmp.Or(CheckRefs("refs", req.GetRefs()), checkSessionKey(req.GetSessionKey())); err != nil {
+		return nil, err
+	}
+	defer m.Graph.TimeRead()()
+	st, err := m.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	reply, now := &pb.BatchMemoriesResponse{}, m.Clock()
+	budget, withheld := txn.NewPageBudget(ctx, true), m.Quarantined(st)
+	for i, ref := range req.GetRefs() {
+		found, err := Get(st.Graph, ref, element("refs", i), now)
+		if err != nil {
+			return nil, err
+		}
+		if found == nil || ref.Id == "" && !withheld.Allows(found.Id) {
+			continue
+		}
+		if full, err := budget.Add(found); err != nil {
+			return nil, err
+		} else if full {
+			return nil, &graph.Error{Kind: graph.Exhausted, Field: "refs", Reason: graph.ReasonReplyTooLarge, Message: "the reply would exceed 4 MiB: ask for fewer memories"}
+		}
+		reply.Memories = append(reply.Memories, found)
+	}
+	m.noteReads(ctx, req.GetSessionKey(), reply.Memories) // this reply has no warnings
+	return reply, withheld.Err()
+}
+
+// List returns a page of the memories under a namespace, or of those that match a text.
+func (m *Service) List(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.ListMemoriesResponse, error) {
+	query := &pb.SearchRequest{Q: req.GetQ(), Types: []pb.NodeType{Type}, Limit: min(req.GetLimit(), search.MaxLimit)}
+	selection, err := NewSelection(req, m.Clock())
+	if err = cmp.Or(err, search.Validate(query), checkSessionKey(req.GetSessionKey())); err != nil {
+		return nil, err
+	}
+	defer m.Graph.TimeRead()()
+	finish, options, err := m.Search.Prepare(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	selection.Narrow = options.Accept
+	list := m.listMemories
+	if query.Q != "" {
+		list = m.searchMemories
+	}
+	request := proto.CloneOf(req)
+	request.Limit, request.PageToken, request.SessionKey = 0, "", ""
+	reply, err := list(ctx, memoryList{selection, request, query, req.GetPageToken()})
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, selection.lookup.Warnings()...)
+		reply.Warnings = append(reply.Warnings, m.noteReads(ctx, req.GetSessionKey(), reply.Memories)...)
+		finish(len(reply.Memories))
+	}
+	return reply, err
+}
+
+// A memoryList is a List that has passed the plugins.
+type memoryList struct {
+	*Selection
+	// request has the fields that are the same on every page.
+	request *pb.ListMemoriesRequest
+	query   *pb.SearchRequest
+	token   string
+}
+
+func (m *Service) listMemories(ctx context.Context, l memoryList) (*pb.ListMemoriesResponse, error) {
+	st, rows, err := m.Graph.OpenDerived(ctx, Name)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	l.lookup.Digester = st.Digester()
+	pages, from := st.PageTokens(l.request), Cursor{Skip: int(l.request.Offset)}
+	if l.token != "" {
+		at, skip, err := pages.Verify(l.token)
+		if err != nil {
+			return nil, err
+		}
+		from = Cursor{At: graph.Position(at), Skip: int(skip)}
+	}
+	budget, withheld := txn.NewPageBudget(ctx, true), m.withhold(st, l)
+	page, next, err := l.Page(rows, st.Graph, from, func(n *pb.Node) (bool, error) {
+		full, err := budget.Add(stored.Memory(n))
+		return !full, err
+	})
+	reply := &pb.ListMemoriesResponse{Memories: page}
+	if next.At != 0 {
+		reply.NextPageToken = pages.Sign(uint64(next.At), uint64(next.Skip))
+	}
+	return reply, cmp.Or(err, withheld.Err())
+}
+
+func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMemoriesResponse, error) {
+	if l.request.Offset > search.MaxOffset {
+		return nil, graph.Invalidf("offset", "is %d, at most %d with q", l.request.Offset, search.MaxOffset)
+	}
+	run, err := m.Search.Begin(ctx, l.query)
+	if err != nil {
+		return nil, err
+	}
+	defer run.Rows.Close()
+	l.lookup.Digester = run.State.Digester()
+	pages, options := run.State.PageTokens(l.request), search.Options{Accept: l.Accepts, Offset: int(l.request.Offset)}
+	filter := search.MemoryFilter{Namespace: l.request.Namespace, Metadata: l.request.Metadata, PinnedOnly: l.request.PinnedOnly}
+	if options.Memories, err = search.SelectMemories(run.Rows, filter); err != nil {
+		return nil, err
+	}
+	if l.token != "" {
+		if options.Offset, err = pages.Index(l.token, search.MaxOffset); err != nil {
+			return nil, err
+		}
+	}
+	withheld := m.withhold(run.State, l)
+	found, next, err := run.Search(l.query, options)
+	if err = cmp.Or(err, withheld.Err()); err != nil {
+		return nil, err
+	}
+	reply := &pb.ListMemoriesResponse{Warnings: found.Warnings}
+	for _, hit := range found.Hits {
+		stored.Memory(hit.Node).Score = hit.Score
+		reply.Memories = append(reply.Memories, stored.Memory(hit.Node))
+	}
+	if next > 0 {
+		reply.NextPageToken = pages.Sign(uint64(next), 0)
+	}
+	return reply, nil
+}
+
+// ListNamespaces returns a page of the namespaces that have memories.
+func (m *Service) ListNamespaces(ctx context.Context, req *pb.ListNamespacesRequest) (*pb.ListNamespacesResponse, error) {
+	defer m.Graph.TimeRead()()
+	_, rows, err := m.Graph.BeginDerivedRead(ctx, Name)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	return ListNamespaces(rows, req, m.Clock(), ctx.Err)
+}
+
+// Recall returns the best memories and turns for a query.
+func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.RecallResponse, error) {
+	query := &pb.SearchRequest{Q: req.GetQ()}
+	if err := cmp.Or(ValidateRecall(req), search.Validate(query)); err != nil {
+		return nil, err
+	}
+	defer m.Graph.TimeRead()()
+	finish, narrowed, err := m.Search.Prepare(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	run, err := m.Search.Begin(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	defer run.Rows.Close()
+	var warnings []string
+	text := PlainQuery(query.Q)
+	if run.Masked != nil {
+		run.Masked = new(PlainQuery(*run.Masked))
+	}
+	r := &Recaller{View: run.State.Graph, Rows: run.Rows, Now: m.Clock(), Lookup: run.State.NewLookup()}
+	withheld := m.Quarantined(run.State)
+	r.Narrow = withheld.Narrow(narrowed.Accept)
+	r.Similar = func(at graph.Position) bool { return run.Similar[at] > 0 }
+	r.Search = func(filters *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error) {
+		filters.Q = text
+		found, _, err := run.Search(filters, options)
+		warnings = append(warnings, found.GetWarnings()...)
+		return found.GetHits(), err
+	}
+	if r.Question, err = search.NewQuestion(ctx, run.Rows, text); err != nil {
+		return nil, err
+	}
+	reply, err := r.Recall(req)
+	if err = cmp.Or(err, withheld.Err()); err != nil {
+		return nil, err
+	}
+	reply.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reply.Warnings, warnings, r.Lookup.Warnings()))))
+	reply.Warnings = append(reply.Warnings, m.noteRecall(ctx, reply)...)
+	finish(len(reply.Items))
+	return reply, nil
+}

@@ -1,0 +1,378 @@
+package memory
+
+import (
+	"cmp"
+	"iter"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+)
+
+// Limits and defaults of a recall.
+const (
+	minChars, defaultChars, maxChars = 200, 4000, 200_000
+	defaultItems, maxItems           = 10, 100
+	defaultMinRelevance              = 0.15
+	// similarRelevance is the least relevance of an item that embeddings match.
+	similarRelevance = 0.5
+	// snippetChars is how much is kept of a text that does not fit.
+	snippetChars = 200
+	// maxUnranked bounds the pinned memories that a recall reads, and likewise those for fill.
+	maxUnranked = 3 * maxItems
+	// maxCorrections bounds the superseded memories that it reads for one source.
+	maxCorrections = 16
+)
+
+const memoryKind = "memory"
+
+// ValidateRecall checks a request, except the length of its query.
+func ValidateRecall(req *pb.RecallRequest) error {
+	switch floor := req.GetMinRelevance(); {
+	case req.GetMaxChars() != 0 && (req.MaxChars < minChars || req.MaxChars > maxChars):
+		return graph.Invalidf("max_chars", "must be %d to %d, got %d", minChars, maxChars, req.MaxChars)
+	case req.GetLimit() < 0 || req.GetLimit() > maxItems:
+		return graph.Invalidf("limit", "must be 0 to %d, got %d", maxItems, req.Limit)
+	case !(floor >= 0 && floor <= 1):
+		return graph.Invalidf("min_relevance", "must be 0 to 1")
+	}
+	return cmp.Or(graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
+}
+
+var searchOperator = regexp.MustCompile(`["“”„*]|(^|[\s\p{Z}\x{85}\v"“”„])-+`)
+
+// PlainQuery returns a message as a search query without operators, and without what an earlier recall added to it.
+func PlainQuery(text string) string {
+	return searchOperator.ReplaceAllString(graph.WithoutRecalled(text), " ")
+}
+
+// A Recaller answers one recall from one snapshot.
+type Recaller struct {
+	View graph.View
+	// Rows is the search index.
+	Rows *derived.Reader
+	Now  time.Time
+	// Lookup compares metadata, and has the warnings about masked values.
+	Lookup *subject.Lookup
+	// Narrow, if not nil, must accept every item.
+	Narrow   func(*pb.Node) bool
+	Question *search.Question
+	// Search runs the query with the filters of req.
+	Search func(req *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error)
+	// Similar reports whether embeddings match a node that Search returned.
+	Similar func(graph.Position) bool
+
+	// corrections caches the superseded memories of a source.
+	corrections map[string][]*pb.Memory
+}
+
+// A candidate is an item with the passage that replaces its text if that is too long.
+type candidate struct {
+	*pb.RecalledItem
+	snippet string
+}
+
+// Recall answers a valid request.
+func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
+	r.corrections = map[string][]*pb.Memory{}
+	limit, floor := cmp.Or(req.Limit, defaultItems), defaultMinRelevance
+	if req.Fill {
+		limit = cmp.Or(req.Limit, maxItems)
+	}
+	if req.MinRelevance != nil {
+		floor = *req.MinRelevance
+	}
+	filter := search.MemoryFilter{Namespace: req.Namespace, Metadata: req.Metadata, KeysOptional: len(req.Namespace) > 0, Recallable: true}
+	scope, err := search.SelectMemories(r.Rows, filter)
+	if err == nil {
+		err = r.Question.LookIn(scope)
+	}
+	if err != nil {
+		return nil, err
+	}
+	accept := search.Both(r.Narrow, func(n *pb.Node) bool { return r.inScope(n, filter) })
+	wanted := min(3*limit, maxItems) // some will be irrelevant, repeated or too long
+	options := search.Options{Memories: scope, Question: r.Question, Accept: accept}
+	hits, err := r.Search(&pb.SearchRequest{Types: []pb.NodeType{Type}, Limit: wanted}, options)
+	if err != nil {
+		return nil, err
+	}
+	memories, err := r.relevant(hits, floor)
+	if err != nil {
+		return nil, err
+	}
+	var turns []candidate
+	if !req.MemoriesOnly && (len(req.Namespace) == 0 || len(req.Metadata) > 0) {
+		if hits, err = r.searchTurns(req, wanted); err != nil {
+			return nil, err
+		}
+		if turns, err = r.relevant(hits, floor); err != nil {
+			return nil, err
+		}
+	}
+	b := newBlock(int(limit), cmp.Or(int(req.MaxChars), defaultChars))
+	complete, err := r.addPinned(b, memories, scope, accept)
+	if err != nil {
+		return nil, err
+	}
+	b.addAlternately(slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned }), turns)
+	if req.Fill {
+		err = r.fill(b, scope, accept)
+	}
+	reply := b.reply()
+	if !complete {
+		reply.Warnings = []string{"pinned memories were left out or cut: raise limit or max_chars, or unpin some"}
+	}
+	return reply, err
+}
+
+// inScope makes the checks of a memory that the index cannot.
+func (r *Recaller) inScope(n *pb.Node, f search.MemoryFilter) bool {
+	metadata, wanted := r.Lookup.ResolveMemory(n), map[string]string{}
+	for key, value := range f.Metadata {
+		if _, has := metadata[key]; has || !f.KeysOptional {
+			wanted[key] = value
+		}
+	}
+	return stored.Current(stored.Memory(n), r.Now) && r.Lookup.Has(metadata, wanted)
+}
+
+// addPinned adds the scope's pinned memories: the relevant ones, and then the others, newest first. It reports whether the
+// block has them all, whole.
+func (r *Recaller) addPinned(b *block, relevant []candidate, scope *search.Memories, accept func(*pb.Node) bool) (bool, error) {
+	pinned, err := scope.Pinned()
+	if err != nil {
+		return false, err
+	}
+	complete := true
+	for _, c := range relevant {
+		if c.Pinned && !b.add(c, b.left) {
+			complete = false
+		}
+	}
+	for n, err := range r.unranked(pinned, accept) {
+		switch {
+		case err != nil:
+			return false, err
+		case b.ids[n.Id]:
+		case b.full():
+			return false, nil
+		case !b.add(candidate{r.memoryItem(n), clip(textOf(n), snippetChars)}, b.left):
+			complete = false
+		}
+	}
+	return complete, nil
+}
+
+// fill adds the scope's other memories that fit whole, newest first.
+func (r *Recaller) fill(b *block, scope *search.Memories, accept func(*pb.Node) bool) error {
+	for n, err := range r.unranked(scope, accept) {
+		if err != nil || b.full() {
+			return err
+		}
+		if b.ids[n.Id] || len(textOf(n)) > utf8.UTFMax*b.left { // saves the analysis of a long text
+			continue
+		}
+		if item := r.memoryItem(n); size(item) <= b.left {
+			b.add(candidate{RecalledItem: item}, b.left)
+		}
+	}
+	return nil
+}
+
+// unranked yields those of the newest memories of a set that accept takes. It stops after an error.
+func (r *Recaller) unranked(set *search.Memories, accept func(*pb.Node) bool) iter.Seq2[*pb.Node, error] {
+	return func(yield func(*pb.Node, error) bool) {
+		read := 0
+		for at, err := range set.NewestFirst() {
+			var s stored.Node
+			if err == nil {
+				s, err = stored.Decode(r.View.NodeAt(at))
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if stored.Memory(s.Node) != nil && accept(s.Node) && !yield(s.Node, nil) {
+				return
+			}
+			read++
+			if read == maxUnranked {
+				return
+			}
+		}
+	}
+}
+
+func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.SearchHit, error) {
+	accept := isTurn
+	var failed error
+	if req.ExcludeSession != "" {
+		excluded := map[string]string{stored.SessionKeyMetadata: req.ExcludeSession}
+		accept = func(n *pb.Node) bool {
+			s, err := stored.Decode(r.View.NodeByID(n.SessionId))
+			metadata, otherErr := r.Lookup.Resolve(r.View, s.Node)
+			failed = cmp.Or(failed, err, otherErr)
+			return isTurn(n) && !strings.EqualFold(n.SessionId, req.ExcludeSession) && !r.Lookup.Has(metadata, excluded)
+		}
+	}
+	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
+	options := search.Options{Accept: search.Both(accept, r.Narrow)}
+	hits, err := r.Search(&pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, Limit: limit}, options)
+	return hits, cmp.Or(err, failed)
+}
+
+// relevant returns the hits that reach the floor, in their order, but superseded turns last. A turn next to a match counts
+// almost as much as the best turn of its session, because an answer seldom repeats the words of its question.
+func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidate, err error) {
+	best := map[string]float64{}
+	for _, hit := range hits {
+		c, err := r.candidate(hit)
+		if err != nil {
+			return nil, err
+		}
+		all, best[c.SessionId] = append(all, c), max(best[c.SessionId], c.Relevance)
+	}
+	for i, c := range all {
+		if hits[i].Signals["neighbors"] > 0 {
+			c.Relevance = max(c.Relevance, 0.75*best[c.SessionId])
+		}
+	}
+	all = slices.DeleteFunc(all, func(c candidate) bool { return c.Text == "" || c.Relevance == 0 || c.Relevance < floor })
+	slices.SortStableFunc(all, func(a, b candidate) int { return min(len(a.SupersededBy), 1) - min(len(b.SupersededBy), 1) })
+	return all, nil
+}
+
+func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
+	n := hit.Node
+	rec, _, err := r.View.NodeByID(n.Id)
+	if err != nil {
+		return c, err
+	}
+	if stored.Memory(n) != nil {
+		c = candidate{r.memoryItem(n), hit.Snippet}
+	} else if c, err = r.turn(hit, rec.Position); err != nil {
+		return c, err
+	}
+	c.Score = hit.Score
+	if r.Similar(rec.Position) {
+		c.Relevance = max(c.Relevance, similarRelevance)
+	}
+	return c, nil
+}
+
+func (r *Recaller) memoryItem(n *pb.Node) *pb.RecalledItem {
+	m := stored.Memory(n)
+	item := &pb.RecalledItem{
+		Id: n.Id, Kind: memoryKind, Text: textOf(n), Timestamp: m.UpdatedAt,
+		Namespace: m.Namespace, Key: m.Key, SourceIds: m.SourceIds, Pinned: m.Pinned,
+	}
+	name := m.Key
+	if name == n.Id {
+		name = ""
+	}
+	item.Relevance = r.Question.MemoryRelevance(name, item.Text)
+	if m.Json != "" && item.Relevance > 0 {
+		item.Match = clip(r.Question.Best(name, rawjson.Strings([]byte(m.Json))), snippetChars)
+	}
+	return item
+}
+
+func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err error) {
+	n := hit.Node
+	c = candidate{&pb.RecalledItem{
+		Id: n.Id, Kind: "assistant", Text: textOf(n), SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n)),
+	}, hit.Snippet}
+	if n.GetPrompt() != nil {
+		c.Kind = "user"
+		if c.Text, err = r.ownText(n, at); err != nil {
+			return c, err
+		}
+		if c.Text != textOf(n) {
+			c.snippet = clip(c.Text, snippetChars)
+		}
+	}
+	c.Relevance = r.Question.Coverage(stored.Speaker(n), c.Text)
+	c.SupersededBy, err = r.correctionOf(n, c.Text)
+	return c, err
+}
+
+// correctionOf returns the id of the memory that superseded one that was derived from a turn, or "". A memory that names
+// the turn's prompt or its whole session counts if the turn repeats one of its words.
+func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
+	repeats := sync.OnceValue(func() func(string) bool { return search.Repeats(text) })
+	for _, source := range []string{turn.Id, turn.GetResponse().GetPromptId(), turn.SessionId} {
+		superseded, err := r.supersededFrom(source)
+		if err != nil {
+			return "", err
+		}
+		for _, m := range superseded {
+			if source == turn.Id || repeats()(PlainQuery(clip(graph.MemoryValue(m), 2*snippetChars))) {
+				return m.SupersededBy, nil
+			}
+		}
+	}
+	return "", nil
+}
+
+// supersededFrom returns the newest superseded memories that have a source.
+func (r *Recaller) supersededFrom(source string) ([]*pb.Memory, error) {
+	found, known := r.corrections[source]
+	if known || source == "" {
+		return found, nil
+	}
+	set, err := search.SupersededFrom(r.Rows, source)
+	if err != nil {
+		return nil, err
+	}
+	for at, err := range set.NewestFirst() {
+		s, readErr := stored.Decode(r.View.NodeAt(at))
+		if err := cmp.Or(err, readErr); err != nil {
+			return nil, err
+		}
+		if m := stored.Memory(s.Node); m != nil {
+			found = append(found, m)
+		}
+		if len(found) == maxCorrections {
+			break
+		}
+	}
+	r.corrections[source] = found
+	return found, nil
+}
+
+func textOf(n *pb.Node) string {
+	return strings.TrimSpace(graph.WithoutRecalled(n.GetPrompt().GetContent() + n.GetResponse().GetContent() + graph.MemoryValue(stored.Memory(n))))
+}
+
+// ownText returns a prompt without the texts that its call recalled, which an application may have pasted in its own format.
+func (r *Recaller) ownText(prompt *pb.Node, at graph.Position) (string, error) {
+	const minPastedBytes = 12 // a shorter text may be there by chance
+	text := textOf(prompt)
+	for e, err := range r.View.Edges(graph.EdgeWalk{Node: at, Incoming: true, Type: pb.EdgeType_EDGE_TYPE_RESPONDS_TO}) {
+		var response, recalled stored.Node
+		if err == nil {
+			response, err = stored.Decode(r.View.NodeAt(e.From))
+		}
+		for _, id := range stored.Call(response.Node).GetMemoryIds() {
+			if recalled, err = stored.Decode(r.View.NodeByID(id)); err != nil {
+				break
+			}
+			if pasted := textOf(recalled.Node); len(pasted) >= minPastedBytes && id != prompt.Id {
+				text = strings.ReplaceAll(text, pasted, "")
+			}
+		}
+		return strings.TrimSpace(text), err // later responses to the prompt saw the same text
+	}
+	return text, nil
+}

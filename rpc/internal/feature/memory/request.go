@@ -1,0 +1,153 @@
+// Package memory plans the writes of memories, lists them from derived data, and assembles what a query recalls. Package
+// txn commits the plans. See DESIGN.md.
+package memory
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// Type is the node type of memories.
+const Type = stored.MemoryType
+
+// Limits of a request. Those of the metadata leave space for the entries that plugins see and add.
+const (
+	MaxBatch           = 1000
+	maxMetadataEntries = 48
+	maxMetadataBytes   = 8 << 10
+)
+
+// A Put is a valid request to write one memory.
+type Put struct {
+	// Memory has the id that it gets if it is new. Plugins may change its value and metadata before it is planned.
+	*pb.Memory
+	// SubjectDigests are those of the metadata entries that plugins changed.
+	SubjectDigests [][]byte
+	// Path is the prefix of its fields in the request.
+	Path      string
+	ifVersion *int64
+	// pinned is nil if the put does not mention it.
+	pinned *bool
+	// sent is the metadata of the request.
+	sent map[string]string
+	// predecessor is the superseded memory as it was when the put took its metadata, or nil.
+	predecessor *pb.Memory
+}
+
+// inherits reports whether a put takes the metadata of the memory that it supersedes.
+func (p *Put) inherits() bool { return p.Supersedes != "" && len(p.sent) == 0 }
+
+// A Batch is a valid request to change memories.
+type Batch struct {
+	Puts                       []*Put
+	deletes, refreshes, checks []*pb.MemoryRef
+	pins, unpins               []*pb.MemoryRef
+}
+
+// Pin adds a memory to those that the batch pins.
+func (b *Batch) Pin(id string) { b.pins = append(b.pins, &pb.MemoryRef{Id: id}) }
+
+func element(list string, i int) string { return list + "[" + strconv.Itoa(i) + "]." }
+
+// NewBatch validates a request.
+func NewBatch(req *pb.BatchMemoriesRequest) (*Batch, error) {
+	b := &Batch{deletes: req.GetDeletes(), refreshes: req.GetRefreshes(), checks: req.GetChecks()}
+	b.pins, b.unpins = req.GetPins(), req.GetUnpins()
+	if n := len(req.GetPuts()) + len(b.refs()); n == 0 || n > MaxBatch {
+		return nil, graph.Invalidf("puts", "and the other lists have %d entries together, must be 1 to %d", n, MaxBatch)
+	}
+	for i, put := range req.GetPuts() {
+		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, pinned: put.Pinned, sent: put.Metadata, Memory: &pb.Memory{
+			Id: txn.NewID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(put.Metadata),
+			SourceIds: put.SourceIds, Supersedes: put.Supersedes, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt,
+			Pinned: put.GetPinned(),
+		}}
+		if err := p.validate(); err != nil {
+			return nil, graph.Moved(err, "", p.Path)
+		}
+		b.Puts = append(b.Puts, p)
+	}
+	return b, cmp.Or(CheckRefs("deletes", b.deletes), CheckRefs("refreshes", b.refreshes), CheckRefs("checks", b.checks),
+		CheckRefs("pins", b.pins), CheckRefs("unpins", b.unpins))
+}
+
+func (b *Batch) refs() []*pb.MemoryRef {
+	return slices.Concat(b.deletes, b.refreshes, b.checks, b.pins, b.unpins)
+}
+
+// addsPins reports whether a batch needs the feature level of pinned memories.
+func (b *Batch) addsPins() bool {
+	return len(b.pins) > 0 || slices.ContainsFunc(b.Puts, func(p *Put) bool { return p.Pinned })
+}
+
+func (p *Put) validate() error {
+	size := 0
+	for key, value := range p.Metadata {
+		size += len(key) + len(value)
+	}
+	_, reserved := p.Metadata[txn.AddressEntry]
+	switch err := graph.CheckMemory(p.Memory); {
+	case err != nil:
+		return err
+	case len(p.Metadata) > maxMetadataEntries || size > maxMetadataBytes:
+		return graph.Invalidf("metadata", "has %d entries of %d bytes, at most %d of %d", len(p.Metadata), size, maxMetadataEntries, maxMetadataBytes)
+	case reserved:
+		return graph.Invalidf("metadata", "the key %s is reserved", txn.AddressEntry)
+	case p.TtlSeconds > 0 && p.ExpiresAt != nil:
+		return graph.Invalidf("ttl_seconds", "cannot be combined with expires_at")
+	case p.Key == "" && p.ifVersion != nil:
+		return graph.Invalidf("key", "is required with if_version")
+	}
+	if rest := graph.WithoutRecalled(p.Text); p.Key == "" && rest != p.Text {
+		p.Text = strings.TrimSpace(rest)
+		if p.Text == "" {
+			return graph.Invalidf("text", "has only recalled text, which is stored already")
+		}
+	}
+	return nil
+}
+
+// CheckRefs validates the references in a field of a request.
+func CheckRefs(field string, refs []*pb.MemoryRef) error {
+	if len(refs) > MaxBatch {
+		return graph.Invalidf(field, "has %d entries, at most %d", len(refs), MaxBatch)
+	}
+	for i, ref := range refs {
+		err := graph.CheckMemoryKey("namespace", ref.GetNamespace(), ref.GetKey())
+		switch {
+		case ref.GetId() == "" && ref.GetKey() == "":
+			err = graph.Invalidf("key", "or id is required")
+		case ref.Id != "" && (ref.Key != "" || len(ref.Namespace) > 0):
+			err = graph.Invalidf("id", "cannot be combined with a namespace or a key")
+		case ref.Id != "":
+			err = graph.CheckID("id", ref.Id)
+		}
+		if err != nil {
+			return graph.Moved(err, "", element(field, i))
+		}
+	}
+	return nil
+}
+
+// Names returns what two batches have in common if their plans are likely to conflict.
+func (b *Batch) Names() (names []string) {
+	for _, ref := range b.refs() {
+		names = append(names, cmp.Or(ref.Id, string(graph.MemoryKey(ref.Namespace, ref.Key, false))))
+	}
+	for _, p := range b.Puts {
+		if p.Key == "" {
+			names = append(names, string(graph.MemoryValueKey(p.Memory)))
+		} else {
+			names = append(names, string(graph.MemoryKey(p.Namespace, p.Key, false)))
+		}
+	}
+	return names
+}

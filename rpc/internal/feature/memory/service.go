@@ -1,0 +1,138 @@
+package memory
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// Graph is what the service needs of a [txn.Engine].
+type Graph interface {
+	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	BeginRead(context.Context) (*txn.Snapshot, error)
+	BeginDerivedRead(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
+	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
+	TimeRead() func()
+	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
+}
+
+// Service implements MemoryService. Its reads are in reads.go.
+type Service struct {
+	graphgrpc.UnimplementedMemoryServiceServer
+	Graph  Graph
+	Search *search.Service
+	Clock  func() time.Time
+	// Quarantines may be nil.
+	Quarantines *quarantine.Service
+}
+
+// Put creates or replaces a memory.
+func (m *Service) Put(ctx context.Context, req *pb.PutMemoryRequest) (*pb.Memory, error) {
+	put, err := m.write(ctx, req, &pb.BatchMemoriesRequest{Puts: []*pb.PutMemoryRequest{req}}, nil)
+	if err != nil {
+		return nil, txn.RenameField(err, "puts[0].", "")
+	}
+	return put[0], nil
+}
+
+// Delete deletes a memory that exists.
+func (m *Service) Delete(ctx context.Context, req *pb.MemoryRef) (*emptypb.Empty, error) {
+	_, err := m.write(ctx, req, &pb.BatchMemoriesRequest{Deletes: []*pb.MemoryRef{req}}, NotFound(req.GetId()))
+	return &emptypb.Empty{}, txn.RenameField(err, "deletes[0].", "")
+}
+
+// Batch changes memories, all or none.
+func (m *Service) Batch(ctx context.Context, req *pb.BatchMemoriesRequest) (*pb.BatchMemoriesResponse, error) {
+	put, err := m.write(ctx, req, req, nil)
+	return &pb.BatchMemoriesResponse{Memories: put}, err
+}
+
+// write commits the batch of a request, and returns the memories of its puts. ifNothing, if not nil, is the refusal of a
+// batch that would write nothing.
+func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchMemoriesRequest, ifNothing error) (put []*pb.Memory, err error) {
+	b, err := NewBatch(batch)
+	if err != nil {
+		return nil, err
+	}
+	t, err := m.Graph.Begin(ctx, "storing memories", req)
+	if err != nil {
+		return nil, err
+	}
+	done, err := commit(t, b, ifNothing)
+	if txn.HasReason(err, "MEMORY_CHANGED") {
+		err = cmp.Or(t.View(func(st *txn.Snapshot) error { return m.checkWithheld(st, batch) }), err)
+	}
+	for _, n := range done.Nodes {
+		put = append(put, stored.Memory(n))
+	}
+	return put, err
+}
+
+// commit passes the values of a batch to the plugins, once, and then plans and commits it.
+func commit(t *txn.Txn, b *Batch, ifNothing error) (none fsm.Result, err error) {
+	if t.Replayed != nil {
+		return *t.Replayed, nil
+	}
+	if b.addsPins() {
+		if err := t.RequireLevel(txn.TraceLevel, "pinning a memory"); err != nil {
+			return none, err
+		}
+	}
+	if slices.ContainsFunc(b.Puts, (*Put).inherits) {
+		if err := t.View(b.inheritMetadata); err != nil {
+			return none, err
+		}
+	}
+	for _, put := range b.Puts {
+		if put.SubjectDigests, err = t.ScreenMemory(put.Memory, put.Path); err != nil {
+			return none, err
+		}
+	}
+	unlock, err := t.Lock(b.Names()...)
+	if err != nil {
+		return none, err
+	}
+	defer unlock()
+	return t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+		plan, err := Plan(st, b)
+		if err == nil && len(plan.Steps) == 0 {
+			err = ifNothing
+		}
+		return plan, err
+	})
+}
+
+// Expire deletes the expired memories of a tenant. Reads skip them until then.
+func (m *Service) Expire(ctx context.Context) error {
+	for {
+		_, rows, err := m.Graph.OpenDerived(ctx, Name)
+		if err != nil {
+			return err
+		}
+		removal, err := RemoveExpired(rows, m.Clock())
+		rows.Close()
+		if err != nil || len(removal.Writes) == 0 {
+			return err
+		}
+		// If another node does the same, or a put renews a memory, the command is refused and the next one differs.
+		_, err = m.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), txn.WriteRecords(&removal.WriteRecords))
+		if err != nil && !txn.HasReason(err, graph.ReasonPlanStale) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package memory
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// KeepSubjects copies the subjects of a session to the records that were derived from it. Call it before the session is
+// deleted: until then an erasure finds those memories through the session, also by a subject that it gained after them.
+func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
+	t, err := m.Graph.Begin(ctx, "storing memories", nil)
+	if err != nil {
+		return err
+	}
+	var digests [][]byte
+	var derived []graph.Position
+	err = t.View(func(st *txn.Snapshot) error {
+		session, err := stored.Decode(st.Graph.NodeByID(sessionID))
+		if err != nil || session.GetSession() == nil {
+			return err
+		}
+		for at, err := range st.Graph.Lookup(0, graph.ReferenceKey(sessionID)) {
+			if err != nil {
+				return err
+			}
+			derived = append(derived, at)
+		}
+		digests, err = st.Digester().Of(st.Graph, session)
+		return err
+	})
+	for err == nil && len(derived) > 0 {
+		var done int
+		_, err = t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+			p := &planner{Snapshot: st, claimed: map[string]bool{}, plan: &txn.Plan{}}
+			for done = 0; done < len(derived) && p.bytes < txn.MaxCommandBytes/4 && p.rows < graph.MaxRowsPerApply; done++ {
+				p.addSubjects(derived[done], digests)
+			}
+			return p.plan, p.err
+		})
+		derived = derived[done:]
+	}
+	return err
+}
+
+// addSubjects plans a record with more subjects, if it lacks any. Its version and its times stay.
+func (p *planner) addSubjects(at graph.Position, digests [][]byte) {
+	s, err := stored.Decode(p.Graph.NodeAt(at))
+	if !p.ok(err) || graph.OriginOf(s.Node) == nil {
+		return
+	}
+	all := subject.Union(s.Recording.SubjectDigests, digests, nil)
+	if len(all) > len(s.Recording.SubjectDigests) {
+		s.Recording.SubjectDigests = all
+		p.watch(s)
+		p.spend(proto.Size(s.Node), 0)
+		p.replace(s.Node, "")
+	}
+}

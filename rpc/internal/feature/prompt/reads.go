@@ -1,0 +1,193 @@
+package prompt
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// Limits of a page.
+const (
+	defaultLimit = 100
+	maxLimit     = 1000
+	maxPageBytes = 1 << 20
+)
+
+// GetPrompt returns one version, or a plain template.
+func (s *Service) GetPrompt(ctx context.Context, req *pb.PromptRequest) (*pb.Prompt, error) {
+	st, err := s.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	if req.Id != "" {
+		return getByID(st.Graph, req)
+	}
+	h, err := readHead(st.Graph, req.Name)
+	if err := cmp.Or(checkName("name", req.Name), err); err != nil {
+		return nil, err
+	}
+	number, err := h.selected(req)
+	if err != nil {
+		return nil, err
+	}
+	n, err := h.version(number)
+	return describe(n, h.PromptHead), err
+}
+
+func getByID(v stored.View, req *pb.PromptRequest) (*pb.Prompt, error) {
+	if req.Name != "" || req.Version != nil || req.Label != nil {
+		return nil, graph.Invalidf("id", "cannot be combined with name, version or label")
+	}
+	if err := graph.CheckID("id", req.Id); err != nil {
+		return nil, err
+	}
+	n, err := stored.Decode(v.NodeByID(req.Id))
+	if n.GetTemplate() == nil {
+		return nil, cmp.Or(err, stored.NotFound("template", "Template", req.Id))
+	}
+	h, err := readHead(v, n.GetTemplate().Name)
+	return describe(n.Node, h.PromptHead), err
+}
+
+// ListPromptVersions returns the templates with a name.
+func (s *Service) ListPromptVersions(ctx context.Context, req *pb.ListPromptVersionsRequest) (*pb.ListPromptVersionsResponse, error) {
+	if req.Name == "" || len(req.Name) > graph.MaxNameBytes { // a plain template may have any other name
+		return nil, checkName("name", req.Name)
+	}
+	st, err := s.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	h, err := readHead(st.Graph, req.Name)
+	if err != nil {
+		return nil, err
+	}
+	p := page[*pb.Prompt]{view: st.Graph, tokens: st.PageTokens(&pb.ListPromptVersionsRequest{Name: req.Name})}
+	err = p.fill(req, []graph.Walk{templatesNamed(req.Name)}, func(n stored.Node) (*pb.Prompt, error) {
+		return describe(n.Node, h.PromptHead), nil
+	})
+	reply := &pb.ListPromptVersionsResponse{Versions: p.entries, NextPageToken: p.next}
+	if err != nil || req.PageToken != "" {
+		return reply, err
+	}
+	if len(p.entries) == 0 {
+		return nil, h.notFound("versions")
+	}
+	reply.LabelMoves = h.Moves
+	return reply, nil
+}
+
+// ListPrompts returns the prompts, and then the names of plain templates.
+func (s *Service) ListPrompts(ctx context.Context, req *pb.ListPromptsRequest) (*pb.ListPromptsResponse, error) {
+	st, err := s.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	walks := []graph.Walk{{Type: stored.PromptHeadType}}
+	if req.IncludeTemplates && req.Label+req.Tag == "" {
+		walks = append(walks, graph.Walk{Type: stored.TemplateType})
+	}
+	selection := proto.CloneOf(req)
+	selection.Limit, selection.PageToken = 0, ""
+	p := page[*pb.PromptSummary]{view: st.Graph, tokens: st.PageTokens(selection)}
+	err = p.fill(req, walks, func(n stored.Node) (*pb.PromptSummary, error) {
+		switch h := n.GetRecording().GetPromptHead(); {
+		case req.Name != "" && req.Name != h.GetName()+n.GetTemplate().GetName():
+			return nil, nil
+		case h == nil:
+			return summarizeTemplate(st.Graph, n)
+		case labelled(h, cmp.Or(req.Label, latest)) == 0, req.Tag != "" && !slices.Contains(h.Tags, req.Tag):
+			return nil, nil
+		default:
+			return summarize(h), nil
+		}
+	})
+	return &pb.ListPromptsResponse{Prompts: p.entries, NextPageToken: p.next}, err
+}
+
+func summarize(h *pb.PromptHead) *pb.PromptSummary {
+	labels := map[string]int32{latest: labelled(h, latest)}
+	for _, l := range h.Labels {
+		labels[l.Label] = l.ToVersion
+	}
+	return &pb.PromptSummary{
+		Name: h.Name, Type: typeName(h.Chat), Versions: h.Versions, Labels: labels, Tags: h.Tags, UpdatedAt: h.UpdatedAt,
+	}
+}
+
+// summarizeTemplate returns nil unless n is the newest template of a name that no prompt has.
+func summarizeTemplate(v stored.View, n stored.Node) (*pb.PromptSummary, error) {
+	name := n.GetTemplate().GetName()
+	for newest, err := range v.Walk(templatesNamed(name)) {
+		if err != nil || newest.Position != n.Record.Position {
+			return nil, err
+		}
+		break
+	}
+	if h, err := readHead(v, name); err != nil || len(h.Versions) > 0 {
+		return nil, err
+	}
+	return &pb.PromptSummary{Name: name, Type: "template", UpdatedAt: n.CreatedAt}, nil
+}
+
+// A page is a part of a list that consists of one or two walks. The lowest bit of a token says which one it continues.
+type page[T proto.Message] struct {
+	view    stored.View
+	tokens  txn.Tokens
+	entries []T
+	next    string
+}
+
+type pageRequest interface {
+	GetLimit() int32
+	GetPageToken() string
+}
+
+// fill collects the entries of a request. entryOf returns nil to skip a node.
+func (p *page[T]) fill(req pageRequest, walks []graph.Walk, entryOf func(stored.Node) (T, error)) error {
+	limit := cmp.Or(int(req.GetLimit()), defaultLimit)
+	if limit < 0 || limit > maxLimit {
+		return graph.Invalidf("limit", "must be 0 to %d, got %d", maxLimit, limit)
+	}
+	cursor, err := p.tokens.Cursor(req.GetPageToken())
+	if err != nil {
+		return err
+	}
+	first, size := 0, 0
+	if cursor != nil {
+		first = int(cursor.Position & 1)
+		walks[first].From = &graph.Place{Time: cursor.Time, Position: cursor.Position >> 1}
+	}
+	for i := first; i < len(walks); i++ {
+		for n, err := range stored.Walk(p.view, walks[i]) {
+			if err != nil {
+				return err
+			}
+			entry, err := entryOf(n)
+			if err != nil {
+				return err
+			}
+			if !entry.ProtoReflect().IsValid() {
+				continue
+			}
+			size += proto.Size(entry)
+			if len(p.entries) == limit || len(p.entries) > 0 && size > maxPageBytes {
+				p.next = p.tokens.Token(cursor)
+				return nil
+			}
+			p.entries = append(p.entries, entry)
+			cursor = &graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position<<1 | graph.Position(i)}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,173 @@
+package provenance
+
+// This file finds all that a source has reached, without the bounds of a walk. tainted.go has the inverse.
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// The relations that only a reach has.
+const (
+	// derivedFromSession relates a memory to the earlier members of a session that is its source.
+	derivedFromSession = "derived_from_session"
+	// ReachedEarlier marks a seed whose path to the source is no longer in the graph.
+	ReachedEarlier = "reached_earlier"
+)
+
+// A Reached is a node that depends on a source, or is one. A node that is not in the graph has no Position.
+type Reached struct {
+	ID, ViaID, Relation string
+	// Inferred is true if every path to it has an inferred relation.
+	Inferred          bool
+	Type              pb.NodeType
+	Position, Session graph.Position
+}
+
+// carries reports whether a relation passes on the content of a source. A correction does not pass on what it corrects,
+// and an agent serves unrelated conversations.
+func carries(source, dependent *node) bool {
+	return source != nil && dependent != nil && dependent.supersedes != source.Id &&
+		source.Type != agentType && dependent.Type != agentType
+}
+
+type reacher struct {
+	*reader
+	reached map[string]*Reached
+	// session is that of the node that was expanded last.
+	session graph.Position
+	// uninferred has the responses of a session that have no recorded context and may not be reached yet, newest first.
+	// derived has likewise the memories whose source is the session.
+	uninferred, derived map[graph.Position][]*node
+}
+
+// Reach returns the seeds and all that depends on them, by id. The copies of a document must each be a seed.
+func Reach(v stored.View, seeds []Reached) (map[string]*Reached, error) {
+	w := &reacher{reached: map[string]*Reached{}}
+	w.reset(v)
+	var inferred []Reached
+	for _, seed := range seeds {
+		if seed.Inferred {
+			inferred = append(inferred, seed)
+		} else {
+			w.spread(seed)
+		}
+	}
+	recorded := slices.SortedFunc(maps.Values(w.reached), func(a, b *Reached) int {
+		return cmp.Or(cmp.Compare(a.Session, b.Session), cmp.Compare(a.Position, b.Position))
+	})
+	for _, from := range recorded {
+		w.drain(w.expand(from.ID, w.inferredRelations(), true), true)
+	}
+	for _, seed := range inferred {
+		w.spread(seed)
+	}
+	return w.reached, w.err
+}
+
+// reset drops the cached nodes.
+func (w *reacher) reset(v stored.View) {
+	w.reader = newUnboundedReader(v)
+	w.unwanted = func(n *node) bool { return w.reached[n.Id] != nil }
+	w.uninferred, w.derived = map[graph.Position][]*node{}, map[graph.Position][]*node{}
+}
+
+func (w *reacher) inferredRelations() []neighbours {
+	return []neighbours{handoffSuccessors, w.inferredReaders, w.sessionMemories}
+}
+
+func (w *reacher) spread(seed Reached) {
+	if w.reached[seed.ID] == nil {
+		w.add(seed, w.byID(seed.ID))
+		w.drain([]string{seed.ID}, seed.Inferred)
+	}
+}
+
+func (w *reacher) add(found Reached, n *node) {
+	if n != nil {
+		found.Type, found.Position, found.Session = n.Type, n.at, n.session
+	}
+	w.reached[found.ID] = &found
+}
+
+// drain expands nodes depth first, which stays within a session while its nodes are cached.
+func (w *reacher) drain(stack []string, inferred bool) {
+	follow := []neighbours{memoryDependents, edgeDependents, retrievers, recordedReaders}
+	if inferred {
+		follow = append(follow, w.inferredRelations()...)
+	}
+	for len(stack) > 0 && w.err == nil {
+		last := len(stack) - 1
+		stack = append(stack[:last], w.expand(stack[last], follow, inferred)...)
+	}
+}
+
+// expand adds the new dependents of a node, and returns their ids.
+func (w *reacher) expand(id string, follow []neighbours, inferred bool) (added []string) {
+	if session := w.reached[id].Session; session != 0 && session != w.session {
+		w.session = session
+		if len(w.ids) > maxCachedNodes && w.err == nil {
+			w.reset(w.view)
+		}
+	}
+	n := w.byID(id)
+	if n == nil { // memories and calls may still name it
+		n, follow = &node{ProvenanceNode: &pb.ProvenanceNode{Id: id, Type: memoryType}}, []neighbours{memoryDependents}
+	}
+	for _, next := range follow {
+		for l := range next(w.reader, n) {
+			if carries(n, l.node) && w.reached[l.node.Id] == nil {
+				w.add(Reached{ID: l.node.Id, ViaID: id, Relation: l.relation, Inferred: inferred}, l.node)
+				added = append(added, l.node.Id)
+			}
+		}
+	}
+	return added
+}
+
+// inferredReaders is the function of that name, unless that could only yield what has been reached.
+func (w *reacher) inferredReaders(r *reader, n *node) iter.Seq[link] {
+	left, known := w.uninferred[n.session]
+	if !known && n.session != 0 {
+		left = slices.Collect(r.nodes(graph.Walk{Session: n.session, Type: responseType}, anyType))
+	}
+	for len(left) > 0 && (!needsInference(left[0]) || w.unwanted(left[0])) {
+		left = left[1:]
+	}
+	w.uninferred[n.session] = left
+	response := n
+	if n.Type == toolType {
+		response = cmp.Or(r.byID(n.parentID), n)
+	}
+	if len(left) == 0 || response.Type == responseType && left[0].time < response.time {
+		return slices.Values([]link(nil))
+	}
+	return inferredReaders(r, n)
+}
+
+// sessionMemories yields the memories that were derived from the whole session of a node, after that was stored.
+func (w *reacher) sessionMemories(r *reader, n *node) iter.Seq[link] {
+	return func(yield func(link) bool) {
+		if n.session == 0 || graph.Hidden(n.Type) {
+			return
+		}
+		left, known := w.derived[n.session]
+		if !known {
+			for l := range memoryDependents(r, &node{ProvenanceNode: &pb.ProvenanceNode{Id: n.SessionId}}) {
+				left = append(left, l.node)
+			}
+		}
+		w.derived[n.session] = slices.DeleteFunc(left, w.unwanted)
+		for _, m := range w.derived[n.session] {
+			if m.updated >= n.created && !yield(link{node: m, relation: derivedFromSession}) {
+				return
+			}
+		}
+	}
+}

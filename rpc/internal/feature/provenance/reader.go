@@ -1,0 +1,207 @@
+package provenance
+
+import (
+	"cmp"
+	"errors"
+	"iter"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+const (
+	sessionType  = pb.NodeType_NODE_TYPE_SESSION
+	promptType   = pb.NodeType_NODE_TYPE_PROMPT
+	responseType = pb.NodeType_NODE_TYPE_RESPONSE
+	toolType     = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
+	agentType    = pb.NodeType_NODE_TYPE_AGENT
+	messageType  = pb.NodeType_NODE_TYPE_MESSAGE
+	entryType    = pb.NodeType_NODE_TYPE_CONTEXT_ENTRY
+)
+
+// The work of a walk is counted in steps: one for a node in memory, and rowSteps for each row, or rowBytes of it, that is
+// read from the store. The budget bounds its time and its memory.
+const (
+	rowSteps = 200
+	rowBytes = 16 << 10
+	maxSteps = 100_000 * rowSteps
+)
+
+var errBudget = errors.New("the walk has used its budget")
+
+// A node is what a walk keeps of a stored node. One that is not in the graph has no position.
+type node struct {
+	*pb.ProvenanceNode
+	at, session graph.Position
+	time        int64
+	// parentID is the prompt of a response, or the response of a tool invocation.
+	parentID string
+	call     *pb.ModelCall
+	entry    *pb.ContextEntry
+	// digest is the lookup key that a document shares with its copies.
+	digest []byte
+	// source is the source of a document, or else its id.
+	source string
+	// keys are all lookup keys of a document.
+	keys [][]byte
+	// recalled are the passages of a message that came from memories.
+	recalled []*pb.RecalledPassage
+	// created is the commit timestamp. The rest is of a memory.
+	created, updated int64
+	sourceIDs        []string
+	supersedes       string
+}
+
+func (n *node) place() *graph.Place { return &graph.Place{Time: n.time, Position: n.at} }
+
+func compareNodes(a, b *node) int {
+	return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.at, b.at))
+}
+
+// A reader reads and caches nodes. After its first error it finds nothing, and keeps that error.
+type reader struct {
+	view  stored.View
+	steps int
+	err   error
+	// unbounded lifts the budget, and leaves out the properties of links that are costly to find and the copies of
+	// documents.
+	unbounded bool
+	// unwanted, if not nil, reports the nodes that need not be yielded now or later.
+	unwanted func(*node) bool
+	// ids and positions hold nil for a node that is absent.
+	ids       map[string]*node
+	positions map[graph.Position]*node
+	adjacency map[graph.EdgeWalk][]*node
+	contexts  map[graph.Position]*sessionContexts
+	passages  map[*pb.RecalledPassage]string
+	documents map[*node][]*pb.DocumentUse
+}
+
+func newReader(v stored.View) *reader {
+	return &reader{
+		view: v, ids: map[string]*node{}, positions: map[graph.Position]*node{},
+		adjacency: map[graph.EdgeWalk][]*node{}, contexts: map[graph.Position]*sessionContexts{},
+		passages: map[*pb.RecalledPassage]string{}, documents: map[*node][]*pb.DocumentUse{},
+	}
+}
+
+// spend counts steps and keeps the first error. It reports whether the walk may continue.
+func (r *reader) spend(steps int, err error) bool {
+	r.steps += steps
+	if r.steps > maxSteps && !r.unbounded && err == nil {
+		err = errBudget
+	}
+	if r.err == nil {
+		r.err = err
+	}
+	return r.err == nil
+}
+
+func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
+	if !r.spend(rowSteps*(1+len(rec.Wire)/rowBytes), err) || !found {
+		return nil
+	}
+	full, err := rec.Node()
+	if !r.spend(0, err) {
+		return nil
+	}
+	n := &node{
+		ProvenanceNode: Summarize(full), at: rec.Position, session: rec.Session, time: graph.Time(full),
+		parentID: cmp.Or(full.GetResponse().GetPromptId(), full.GetToolInvocation().GetResponseId()),
+		call:     stored.Call(full), entry: stored.Entry(full), recalled: full.GetRecording().GetRecalled(),
+	}
+	n.created = full.CreatedAt.AsTime().UnixNano()
+	if m := stored.Memory(full); m != nil {
+		n.updated, n.sourceIDs, n.supersedes = m.UpdatedAt.AsTime().UnixNano(), m.SourceIds, m.Supersedes
+	}
+	if keys := full.GetRecording().GetKeys(); full.Type == stored.DocumentType && len(keys) > 0 {
+		n.digest, n.keys = keys[0], keys
+	}
+	if d := full.GetRecording().GetDocument(); d != nil {
+		n.source = cmp.Or(d.Source, d.Id)
+	}
+	r.ids[n.Id], r.positions[n.at] = n, n
+	return n
+}
+
+func (r *reader) byID(id string) *node {
+	n, cached := r.ids[id]
+	if !cached && id != "" && r.err == nil {
+		n = r.decode(r.view.NodeByID(id))
+		r.ids[id] = n
+	}
+	return n
+}
+
+func (r *reader) byPosition(at graph.Position) *node {
+	n, cached := r.positions[at]
+	if !cached && r.err == nil {
+		n = r.decode(r.view.NodeAt(at))
+		r.positions[at] = n
+	}
+	return n
+}
+
+// edges yields stored edges in commit order.
+func (r *reader) edges(w graph.EdgeWalk) iter.Seq[graph.EdgeRecord] {
+	return func(yield func(graph.EdgeRecord) bool) {
+		if !r.spend(rowSteps, nil) {
+			return
+		}
+		for e, err := range r.view.Edges(w) {
+			if !r.spend(rowSteps, err) || !yield(e) {
+				return
+			}
+		}
+	}
+}
+
+// otherEnd returns the node that an edge of a walk leads to.
+func (r *reader) otherEnd(e graph.EdgeRecord, incoming bool) *node {
+	if incoming {
+		return r.byPosition(e.From)
+	}
+	return r.byPosition(e.To)
+}
+
+// The directions of a stored edge.
+const outgoing, incoming = false, true
+
+// adjacent returns the nodes that a node's edges of one type lead to. Callers must not modify the result.
+func (r *reader) adjacent(n *node, t pb.EdgeType, in bool) []*node {
+	w := graph.EdgeWalk{Node: n.at, Type: t, Incoming: in}
+	all, cached := r.adjacency[w]
+	if !cached {
+		for e := range r.edges(w) {
+			if other := r.otherEnd(e, in); other != nil {
+				all = append(all, other)
+			}
+		}
+		r.adjacency[w] = all
+	}
+	if !r.spend(1+len(all), nil) {
+		return nil
+	}
+	return all
+}
+
+// nodes yields the nodes of a walk whose type is wanted.
+func (r *reader) nodes(w graph.Walk, wanted func(pb.NodeType) bool) iter.Seq[*node] {
+	return func(yield func(*node) bool) {
+		if !r.spend(rowSteps, nil) {
+			return
+		}
+		for e, err := range r.view.Walk(w) {
+			if !r.spend(rowSteps/10, err) {
+				return
+			}
+			if !wanted(e.Type) {
+				continue
+			}
+			if n := r.byPosition(e.Position); n != nil && !yield(n) {
+				return
+			}
+		}
+	}
+}

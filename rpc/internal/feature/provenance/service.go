@@ -1,0 +1,45 @@
+package provenance
+
+import (
+	"context"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// Graph is what the service needs of a [txn.Engine].
+type Graph interface {
+	BeginRead(context.Context) (*txn.Snapshot, error)
+	TimeRead() func()
+}
+
+// Service implements ProvenanceService.
+type Service struct {
+	graphgrpc.UnimplementedProvenanceServiceServer
+	Graph Graph
+}
+
+// Provenance returns what is behind a node, or what came of it.
+func (s *Service) Provenance(ctx context.Context, req *pb.ProvenanceRequest) (*pb.ProvenanceResponse, error) {
+	query, err := NewQuery(req)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Graph.TimeRead()()
+	st, err := s.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	start, err := record.FindNode(st.Graph, req.GetNodeId())
+	if err != nil {
+		return nil, err
+	}
+	if start == nil {
+		return nil, stored.NotFound("node", "Node", req.GetNodeId())
+	}
+	return query.Walk(st.Graph, start)
+}

@@ -1,0 +1,69 @@
+package provenance
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// maxTextRunes bounds each text of a reply.
+const maxTextRunes = 240
+
+// shorten returns the beginning of a text in memory of its own, so that the whole text can be freed.
+func shorten(text string) string {
+	runes := 0
+	for i := range text {
+		runes++
+		if runes > maxTextRunes {
+			return strings.Clone(text[:i]) + "…"
+		}
+	}
+	return text
+}
+
+// Summarize returns what a reply shows of a node.
+func Summarize(n *pb.Node) *pb.ProvenanceNode {
+	r := n.GetRecording()
+	s := &pb.ProvenanceNode{
+		Id: n.Id, Type: n.Type, SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n)),
+		Refused: r.GetRefused(), Changed: len(r.GetChanged()) > 0,
+	}
+	switch d := n.NodeData.(type) {
+	case *pb.Node_Prompt:
+		s.Role, s.Name, s.Text = "user", stored.Speaker(n), d.Prompt.GetContent()
+	case *pb.Node_Response:
+		s.Role, s.Name, s.Text, s.Model = "assistant", stored.Speaker(n), d.Response.GetContent(), stored.Model(n)
+		if message, failed := stored.Failure(n); failed {
+			s.Status, s.Text = "failed", cmp.Or(s.Text, message)
+		}
+	case *pb.Node_ToolInvocation:
+		t := d.ToolInvocation
+		s.Role, s.Name, s.Status = "tool", t.GetToolName(), t.GetStatus()
+		s.Text, s.Arguments = cmp.Or(t.GetResult(), t.GetError()), shorten(t.GetParameters())
+	case *pb.Node_Agent:
+		s.Role, s.Name = d.Agent.GetRole(), d.Agent.GetName()
+	case *pb.Node_Template:
+		s.Name, s.Version, s.Text = d.Template.GetName(), stored.TemplateVersion(n), d.Template.GetTemplateText()
+	case *pb.Node_Session:
+		s.Name = d.Session.GetMetadata()[stored.SessionKeyMetadata]
+	default:
+		s.Role, s.Name, s.Text = r.GetRole(), r.GetName(), r.GetText()
+	}
+	if d := r.GetDocument(); d != nil {
+		s.Name, s.Timestamp = cmp.Or(d.Source, d.Id), cmp.Or(d.RetrievedAt, s.Timestamp)
+	}
+	if m := r.GetMemory(); m != nil {
+		s.Text, s.Name = graph.MemoryValue(m), strings.Join(m.Namespace, "/")
+		if m.Key != m.Id {
+			s.Name = strings.Join(append(m.Namespace, m.Key), "/")
+		}
+		if m.SupersededBy != "" {
+			s.Status = "superseded"
+		}
+	}
+	s.Role, s.Name, s.Text = shorten(s.Role), shorten(s.Name), shorten(s.Text)
+	return s
+}

@@ -1,0 +1,140 @@
+package provenance
+
+import (
+	"bytes"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// A Baseline is the result of [Reach] in some state of the graph.
+type Baseline struct {
+	// The source is the node or the session with the id NodeID, and the documents with one of the lookup keys.
+	NodeID       string
+	DocumentKeys [][]byte
+	Reached      map[string]*Reached
+	// Position and Instant are the last of that state.
+	Position graph.Position
+	Instant  int64
+}
+
+func (b *Baseline) covers(n *node) bool {
+	if b.NodeID != "" && (n.Id == b.NodeID || n.SessionId == b.NodeID) {
+		return true
+	}
+	for _, key := range n.keys {
+		if slices.ContainsFunc(b.DocumentKeys, func(k []byte) bool { return bytes.Equal(k, key) }) {
+			return true
+		}
+	}
+	return b.Reached[n.Id] != nil && n.updated <= b.Instant // a put replaces the value and the sources of a memory
+}
+
+// A Taint decides whether nodes depend on the sources of some baselines. It walks upstream only through what was
+// written since those, so its cost grows neither with the history of a node nor with the reach of a source.
+type Taint struct {
+	reader    *reader
+	baselines []*Baseline
+	// position and instant are those of the oldest baseline.
+	position graph.Position
+	instant  int64
+	clean    map[*node]bool
+}
+
+// NewTaint returns a Taint for one view.
+func NewTaint(v stored.View, baselines []*Baseline) *Taint {
+	t := &Taint{reader: newUnboundedReader(v), baselines: baselines, clean: map[*node]bool{}}
+	for i, b := range baselines {
+		if i == 0 || b.Instant < t.instant {
+			t.position, t.instant = b.Position, b.Instant
+		}
+	}
+	return t
+}
+
+// Source returns the index of a baseline whose source has reached a node, or -1.
+func (t *Taint) Source(id string) (int, error) {
+	start := t.reader.byID(id)
+	if start == nil || t.clean[start] {
+		return -1, t.reader.err
+	}
+	if i := t.covering(start); i >= 0 || !t.mayHaveChanged(start, true) {
+		return i, t.reader.err
+	}
+	queue, queued := []*node{start}, map[*node]bool{start: true}
+	for next := 0; next < len(queue); next++ {
+		n := queue[next]
+		for source := range t.sources(n) {
+			if queued[source] || t.clean[source] {
+				continue
+			}
+			if i := t.covering(source); i >= 0 {
+				return i, t.reader.err
+			}
+			if t.mayHaveChanged(source, n.Type == memoryType) {
+				queue, queued[source] = append(queue, source), true
+			}
+		}
+	}
+	maps.Copy(t.clean, queued)
+	return -1, t.reader.err
+}
+
+func (t *Taint) covering(n *node) int {
+	return slices.IndexFunc(t.baselines, func(b *Baseline) bool { return b.covers(n) })
+}
+
+// mayHaveChanged reports whether a node may have sources that a baseline did not see. An older node gains one through a
+// late span or edge, which only its session shows. Asking that for every message of a context would be quadratic.
+func (t *Taint) mayHaveChanged(n *node, askSession bool) bool {
+	if n.at > t.position || n.at != 0 && n.Type == memoryType {
+		return true
+	}
+	if !askSession || n.session == 0 {
+		return false
+	}
+	state, _, err := t.reader.view.Session(n.session)
+	return t.reader.spend(0, err) && state.Updated > t.instant
+}
+
+// sources yields the nodes from which [Reach] gets to a node in one step.
+func (t *Taint) sources(n *node) iter.Seq[*node] {
+	follow := []neighbours{memorySources} // a memory has no edges and no context
+	if n.Type != memoryType {
+		follow = nil
+		for _, r := range relations {
+			follow = append(follow, r.upstream)
+		}
+	} else if n.at > t.position || n.updated > t.instant {
+		follow = append(follow, membersOfSources)
+	}
+	return func(yield func(*node) bool) {
+		for _, next := range follow {
+			for l := range next(t.reader, n) {
+				if carries(l.node, n) && !yield(l.node) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// membersOfSources is the inverse of sessionMemories.
+func membersOfSources(r *reader, m *node) iter.Seq[link] {
+	return func(yield func(link) bool) {
+		for _, id := range m.sourceIDs {
+			session := r.byID(id)
+			if session == nil || session.Type != sessionType {
+				continue
+			}
+			for l := range members(r, session) {
+				if l.node.created <= m.updated && !yield(l) {
+					return
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,227 @@
+// Package quarantine implements source quarantine: QuarantineService, and the filter that withholds what a source has
+// reached from recall. See docs/QUARANTINE.md.
+//
+// A quarantine is a hidden node that names its source. It changes no other node, so lifting it restores everything. What
+// it affects follows from provenance: each replica caches a downstream walk as a baseline, and a read walks upstream
+// through what was written since. The ids that a walk finds are also stored, in further nodes, so that they stay
+// affected when the path to them is deleted or archived.
+package quarantine
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
+)
+
+// idsPerList keeps a list of the longest ids within the size of a node.
+const idsPerList = 2000
+
+// listKey returns the lookup key of a quarantine's lists, and for "" that of the quarantines.
+func listKey(quarantineID string) []byte { return stored.PlainKey("quarantine", quarantineID) }
+
+func newNode(q *pb.StoredQuarantine) *pb.Node {
+	return &pb.Node{Id: txn.NewID(), Type: stored.QuarantineType, Recording: &pb.Recording{
+		Kind: &pb.Recording_Quarantine{Quarantine: q}, Keys: [][]byte{listKey(q.QuarantineId)},
+	}}
+}
+
+// load returns the nodes under a listKey, newest first, and the condition that none is added.
+func load(v stored.View, quarantineID string) (all []*pb.Node, unchanged []*logpb.KeyCondition, err error) {
+	condition := &logpb.KeyCondition{Key: listKey(quarantineID)}
+	for n, err := range stored.Lookup(v, condition.Key) {
+		if err != nil {
+			return nil, nil, err
+		}
+		condition.Newest = max(condition.Newest, uint64(n.Record.Position))
+		if n.Type == stored.QuarantineType {
+			all = append(all, n.Node)
+		}
+	}
+	return all, []*logpb.KeyCondition{condition}, nil
+}
+
+func find(v stored.View, id string) (*pb.Node, error) {
+	if id == "" || len(id) > graph.MaxNameBytes {
+		return nil, graph.Invalidf("id", "is %d bytes, must be 1 to %d", len(id), graph.MaxNameBytes)
+	}
+	n, err := stored.Decode(v.NodeByID(id))
+	if q := n.GetRecording().GetQuarantine(); err == nil && (q == nil || q.QuarantineId != "") {
+		err = stored.NotFound("quarantine", "Source quarantine", id)
+	}
+	return n.Node, err
+}
+
+// A walk is what a quarantine affects in one snapshot.
+type walk struct {
+	*provenance.Baseline
+	node *pb.Node
+	// listed has the ids that are in a stored list. listsUnchanged is the condition for storing the others.
+	listed         map[string]bool
+	listsUnchanged []*logpb.KeyCondition
+}
+
+// newWalk follows a quarantine from its source, from further seeds, and from its lists.
+func newWalk(st *txn.Snapshot, n *pb.Node, more ...provenance.Reached) (*walk, error) {
+	q, system := n.Recording.GetQuarantine(), st.System()
+	w := &walk{node: n, listed: map[string]bool{}, Baseline: &provenance.Baseline{
+		NodeID: q.NodeId, Position: graph.Position(system.Position), Instant: system.Instant,
+		DocumentKeys: slices.Collect(slices.Chunk(q.DocumentDigest, graph.LookupKeyBytes)),
+	}}
+	if own := record.DocumentKeys(st, q.Source); q.Source != "" && !bytes.Equal(slices.Concat(own...), q.DocumentDigest) {
+		w.DocumentKeys = append(w.DocumentKeys, own...) // it was imported with the keys of another cluster
+	}
+	sources, err := w.sources(st.Graph)
+	if err != nil {
+		return nil, err
+	}
+	earlier, err := w.readLists(st.Graph)
+	if err == nil {
+		w.Reached, err = provenance.Reach(st.Graph, slices.Concat(sources, more, earlier))
+	}
+	return w, err
+}
+
+// sources returns the node that the quarantine names, its members if it is a session, and the documents.
+func (w *walk) sources(v stored.View) (seeds []provenance.Reached, err error) {
+	var groups []iter.Seq2[stored.Node, error]
+	for _, key := range w.DocumentKeys {
+		groups = append(groups, stored.Lookup(v, key))
+	}
+	if w.NodeID != "" {
+		seeds = append(seeds, provenance.Reached{ID: w.NodeID})
+		root, err := stored.Decode(v.NodeByID(w.NodeID))
+		if err != nil {
+			return nil, err
+		}
+		if root.GetSession() != nil {
+			groups = append(groups, stored.Walk(v, graph.Walk{Session: root.Record.Position, OldestFirst: true}))
+		}
+	}
+	for _, group := range groups {
+		for n, err := range group {
+			if err != nil {
+				return nil, err
+			}
+			if hasContent(n.Type) {
+				seeds = append(seeds, provenance.Reached{ID: n.Id})
+			}
+		}
+	}
+	return seeds, nil
+}
+
+// hasContent reports whether a model can see the nodes of a type.
+func hasContent(t pb.NodeType) bool {
+	return !graph.Hidden(t) && t != stored.AgentType || t == stored.DocumentType || t == stored.MemoryType || t == stored.MessageType
+}
+
+// readLists returns what earlier walks have reached, without the memories that were replaced since.
+func (w *walk) readLists(v stored.View) (seeds []provenance.Reached, err error) {
+	var lists []*pb.Node
+	lists, w.listsUnchanged, err = load(v, w.node.Id)
+	for _, list := range slices.Backward(lists) {
+		q := list.Recording.GetQuarantine()
+		for _, id := range q.ReachedIds {
+			n, err := stored.Decode(v.NodeByID(id))
+			if err != nil {
+				return nil, err
+			}
+			if !stored.Memory(n.Node).GetUpdatedAt().AsTime().After(list.CreatedAt.AsTime()) {
+				seeds = append(seeds, provenance.Reached{ID: id, Relation: provenance.ReachedEarlier, Inferred: q.Inferred})
+				w.listed[id] = true
+			}
+		}
+	}
+	return seeds, err
+}
+
+// inOrder returns the reached nodes that are in the graph, oldest first.
+func (w *walk) inOrder() []*provenance.Reached {
+	all := slices.SortedFunc(maps.Values(w.Reached), func(a, b *provenance.Reached) int { return cmp.Compare(a.Position, b.Position) })
+	return slices.DeleteFunc(all, func(r *provenance.Reached) bool { return r.Position == 0 })
+}
+
+// newLists returns the writes that store the ids which are in no list yet.
+func (w *walk) newLists() (steps []*txn.Step) {
+	unlisted := map[bool][]string{}
+	for _, r := range w.inOrder() {
+		if !w.listed[r.ID] {
+			unlisted[r.Inferred] = append(unlisted[r.Inferred], r.ID)
+		}
+	}
+	for _, inferred := range []bool{false, true} {
+		for ids := range slices.Chunk(unlisted[inferred], idsPerList) {
+			list := newNode(&pb.StoredQuarantine{QuarantineId: w.node.Id, ReachedIds: ids, Inferred: inferred})
+			steps = append(steps, &txn.Step{RecordWrite: txn.Create(list)})
+		}
+	}
+	return steps
+}
+
+// summary returns the quarantine with its counts. A session counts as inferred if all its affected nodes are.
+func (w *walk) summary() *pb.Quarantine {
+	counts, onlyInferred := map[bool]*pb.AffectedCounts{false: {}, true: {}}, map[graph.Position]bool{}
+	for _, r := range w.Reached {
+		switch c := counts[r.Inferred]; r.Type {
+		case stored.ResponseType:
+			c.Responses++
+		case stored.MemoryType:
+			c.Memories++
+		case stored.DocumentType:
+			c.Documents++
+		case stored.ToolType:
+			c.ToolInvocations++
+		case stored.PromptType:
+			c.Prompts++
+		}
+		if inferred, seen := onlyInferred[r.Session]; r.Session != 0 && (!seen || inferred) {
+			onlyInferred[r.Session] = r.Inferred
+		}
+	}
+	for _, inferred := range onlyInferred {
+		counts[inferred].Sessions++
+	}
+	q := w.node.Recording.GetQuarantine()
+	return &pb.Quarantine{
+		Id: w.node.Id, NodeId: q.NodeId, Source: q.Source, Reason: q.Reason, CreatedAt: w.node.CreatedAt, WrittenBy: w.node.WrittenBy,
+		Affected: counts[false], Inferred: counts[true],
+	}
+}
+
+// page is summary with a page of the affected nodes. The pages of one source share their tokens.
+func (w *walk) page(ctx context.Context, st *txn.Snapshot, limit int32, token string) (*pb.Quarantine, error) {
+	reply, budget := w.summary(), txn.NewPageBudget(ctx, true)
+	pages := st.PageTokens(&pb.Quarantine{NodeId: reply.NodeId, Source: reply.Source})
+	from, err := pages.Cursor(token)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range w.inOrder() {
+		if from != nil && r.Position < from.Position {
+			continue
+		}
+		n, err := stored.Decode(st.Graph.NodeAt(r.Position))
+		if err != nil {
+			return nil, err
+		}
+		shown := &pb.AffectedNode{Node: provenance.Summarize(n.Node), ViaNodeId: r.ViaID, Relation: r.Relation, Inferred: r.Inferred}
+		full, err := budget.Add(shown)
+		if err != nil || full || len(reply.Nodes) == cmp.Or(int(limit), defaultLimit) {
+			reply.NextPageToken = pages.Token(&graph.Place{Position: r.Position})
+			return reply, err
+		}
+		reply.Nodes = append(reply.Nodes, shown)
+	}
+	return reply, nil
+}

@@ -1,0 +1,152 @@
+package score
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// Graph is what the service needs of a [txn.Engine].
+type Graph interface {
+	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	BeginRead(context.Context) (*txn.Snapshot, error)
+	OpenSnapshot(context.Context) (*txn.Snapshot, error)
+	TimeRead() func()
+}
+
+// Service implements ScoreService. Its reads are in list.go and sources.go.
+type Service struct {
+	graphgrpc.UnimplementedScoreServiceServer
+	Graph Graph
+}
+
+const (
+	action   = "storing scores"
+	maxBatch = 1000
+)
+
+// Put stores a score.
+func (s *Service) Put(ctx context.Context, req *pb.Score) (*pb.Score, error) {
+	t, err := s.Graph.Begin(ctx, action, req)
+	if err != nil {
+		return nil, err
+	}
+	puts, err := write(ctx, t, []*pb.Score{req})
+	if err = cmp.Or(err, puts[0].refusal); err != nil {
+		return nil, err
+	}
+	if t.Replayed != nil { // the score may have moved to another node since the first attempt
+		return s.replay(ctx, puts[0].id)
+	}
+	return present(puts[0].planned), nil
+}
+
+// replay answers the retry of a put with the score as it is now.
+func (s *Service) replay(ctx context.Context, id string) (*pb.Score, error) {
+	score, err := s.Get(ctx, &pb.ScoreRequest{Id: id})
+	if errors.Is(err, graph.NotFound) {
+		err = &graph.Error{
+			Kind: graph.NotFound, Reason: graph.ReasonResultDeleted, ResourceType: "score", ResourceName: id,
+			Message: "the request took effect, but its score " + id + " has been deleted since",
+		}
+	}
+	return score, err
+}
+
+// Batch stores several scores.
+func (s *Service) Batch(ctx context.Context, req *pb.BatchScoresRequest) (*pb.BatchScoresResponse, error) {
+	if len(req.Scores) > maxBatch {
+		return nil, graph.Invalidf("scores", "has %d entries, at most %d", len(req.Scores), maxBatch)
+	}
+	t, err := s.Graph.Begin(ctx, action, req)
+	if err != nil {
+		return nil, err
+	}
+	results, err := Store(ctx, t, req.Scores)
+	return &pb.BatchScoresResponse{Results: results}, err
+}
+
+// Delete removes a score.
+func (s *Service) Delete(ctx context.Context, req *pb.ScoreRequest) (*emptypb.Empty, error) {
+	if err := checkID(req.Id); err != nil {
+		return nil, err
+	}
+	t, err := s.Graph.Begin(ctx, action, req)
+	if err != nil || t.Replayed != nil {
+		return &emptypb.Empty{}, err
+	}
+	_, err = t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
+		p := record.NewScorePlanner(t, snap)
+		for _, n := range p.Versions(req.Id) {
+			p.Delete(n)
+		}
+		plan, err := p.Plan()
+		if err == nil && len(plan.Steps) == 0 {
+			err = notFound(req.Id)
+		}
+		plan.Final, plan.ShowDeletes = true, true
+		return plan, err
+	})
+	return &emptypb.Empty{}, err
+}
+
+func checkID(id string) error {
+	if id == "" {
+		return graph.Invalidf("id", "is required")
+	}
+	return checkSizes(maxNameBytes, "id", id)
+}
+
+func notFound(id string) error { return stored.NotFound("score", "Score", id) }
+
+// maxRetried bounds the newest waiting scores whose target Expire looks for.
+const maxRetried = 1000
+
+// Expire deletes the scores of a tenant that have waited for [record.ScoreTTL]. Recording attaches scores at once; this
+// also attaches those whose target was imported or restored, or whose node failed after it had recorded the target.
+func Expire(ctx context.Context, g Graph, now time.Time) error {
+	st, err := g.OpenSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	due, err := dueScores(st, now)
+	st.Close()
+	if err != nil || len(due) == 0 {
+		return err
+	}
+	t, err := g.Begin(ctx, action, nil)
+	if err != nil {
+		return err
+	}
+	return record.AttachScores(t, due)
+}
+
+func dueScores(st *txn.Snapshot, now time.Time) (due []graph.Position, err error) {
+	for at, err := range st.Graph.Lookup(0, record.WaitingScoresKey()) {
+		if err != nil {
+			return nil, err
+		}
+		if len(due) == maxRetried {
+			break
+		}
+		due = append(due, at)
+	}
+	for n, err := range stored.At(st.Graph, st.Graph.LookupBackward(record.WaitingScoresKey(), nil, 0)) {
+		if err != nil || now.Sub(n.CreatedAt.AsTime()) < record.ScoreTTL {
+			return due, err
+		}
+		due = append(due, n.Record.Position)
+	}
+	return due, nil
+}

@@ -1,0 +1,381 @@
+package search
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// Limits of a request.
+const (
+	MaxQueryBytes = 64 << 10
+	MaxLimit      = 100
+	DefaultLimit  = 10
+	// MaxOffset is the number of results after which paging ends.
+	MaxOffset = 10_000
+	// maxMetadataFilters is the number of entries that a session can have.
+	maxMetadataFilters = 64
+)
+
+// Validate refuses a request that breaks a limit, or whose filters no node could match.
+func Validate(req *pb.SearchRequest) error {
+	switch {
+	case len(req.GetQ()) > MaxQueryBytes:
+		return graph.Invalidf("q", "is %d bytes, at most %d", len(req.GetQ()), MaxQueryBytes)
+	case req.GetLimit() < 0 || req.GetLimit() > MaxLimit:
+		return graph.Invalidf("limit", "must be 0 to %d, got %d", MaxLimit, req.GetLimit())
+	case len(req.GetSessionMetadata()) > maxMetadataFilters:
+		return graph.Invalidf("session_metadata", "has %d entries, at most %d", len(req.GetSessionMetadata()), maxMetadataFilters)
+	case len(req.GetTags()) > maxTagFilters:
+		return graph.Invalidf("tags", "has %d tags, at most %d", len(req.GetTags()), maxTagFilters)
+	case slices.Contains(req.GetTags(), ""):
+		return graph.Invalidf("tags", "has an empty tag")
+	case !slices.Contains([]string{"", "pending", "running", "success", "failed"}, strings.ToLower(req.GetStatus())):
+		return graph.Invalidf("status", "must be pending, running, success or failed")
+	case req.GetOrderBy() != "" && req.OrderBy != "relevance" && !byTime(req.OrderBy):
+		return graph.Invalidf("order_by", "must be relevance, %s or %s", newestFirst, oldestFirst)
+	}
+	names := []field{{"session_id", req.GetSessionId()}, {"model", req.GetModel()}, {"agent", req.GetAgent()}}
+	for _, f := range append(names, callLabels(req.GetEnvironment(), req.GetRelease(), req.GetTags())...) {
+		if len(f.text) > graph.MaxNameBytes {
+			return graph.Invalidf(f.name, "is %d bytes, at most %d", len(f.text), graph.MaxNameBytes)
+		}
+	}
+	for _, t := range req.GetTypes() {
+		if len(stored.KindOf(t).Searched) == 0 {
+			return graph.Invalidf("types", "%v has no text to search; choose from %v", t, searchable())
+		}
+	}
+	if err := graph.CheckTime("after", req.GetAfter()); err != nil {
+		return err
+	}
+	return graph.CheckTime("before", req.GetBefore())
+}
+
+// filter decides from the index alone which documents can be hits. Phrases are checked later, in the text.
+type filter struct {
+	*index
+	types [256]bool
+	// required holds, for each condition, the terms of which a document must have one. It must have none of excluded.
+	required [][]*postings
+	excluded []*postings
+	// tests need the document's page, so they run only for a document that scores high enough.
+	tests []func(document) (bool, error)
+	// masks caches, for each segment, how many conditions of required each document meets.
+	masks map[int][]uint8
+	// lookup compares masked session metadata.
+	lookup *subject.Lookup
+}
+
+// maxConditions bounds the terms that are required or excluded through the index. Further words of phrases are checked
+// only in the text.
+const maxConditions = 32
+
+func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*filter, error) {
+	f := &filter{index: x, masks: map[int][]uint8{}, lookup: &subject.Lookup{}}
+	f.lookup.Digester = subject.Digester{Key: x.tx.Secret, Tenant: x.tx.Tenant}
+	for _, t := range searchable() {
+		byDefault := !stored.KindOf(t).SearchedOnRequest || t == sessionType && req.GroupBySession
+		f.types[t] = slices.Contains(req.Types, t) || byDefault && len(req.Types) == 0
+	}
+	var conditions []word
+	for _, l := range []field{{"session", req.SessionId}, {"model", req.Model}, {"status", strings.ToLower(req.Status)}} {
+		if l.text != "" {
+			conditions = append(conditions, word{token: token{term: label(l.name, l.text)}})
+		}
+	}
+	labels := len(conditions)
+	for _, t := range q.bigrams {
+		conditions = append(conditions, word{token: token{term: t}})
+	}
+	for _, w := range slices.Concat(q.required...) {
+		if !w.character && (!w.stop || len(conditions) == labels || q.words[0].stop) {
+			conditions = append(conditions, w)
+		}
+	}
+	for _, w := range conditions[:min(len(conditions), maxConditions)] {
+		either, err := x.postingsOfWord(w)
+		if err != nil {
+			return nil, err
+		}
+		f.required = append(f.required, either)
+	}
+	for _, p := range q.excluded[:min(len(q.excluded), maxConditions)] {
+		if len(p) == 1 {
+			whole, err := x.postingsOf(p[0].term)
+			if err != nil {
+				return nil, err
+			}
+			f.excluded = append(f.excluded, whole)
+		}
+	}
+	f.hideDeleted()
+	f.restrictTime(req.After, req.Before)
+	if req.GroupBySession {
+		f.test(func(d document) bool { return d.session != 0 })
+	}
+	if err := f.restrictSessions(view, req.SessionMetadata); err != nil {
+		return nil, err
+	}
+	if err := f.restrictCalls(view, req); err != nil {
+		return nil, err
+	}
+	return f, f.restrictAgent(view, req.Agent)
+}
+
+// requiring returns the filter with further conditions.
+func (f *filter) requiring(conditions ...[]*postings) *filter {
+	narrowed := *f
+	narrowed.required, narrowed.masks = slices.Concat(f.required, conditions), map[int][]uint8{}
+	return &narrowed
+}
+
+func (f *filter) test(ok func(document) bool) {
+	f.tests = append(f.tests, func(d document) (bool, error) { return ok(d), nil })
+}
+
+// hideDeleted leaves out the nodes under a tombstone, which the index has until they are swept.
+func (f *filter) hideDeleted() {
+	hidden := map[graph.Position]bool{}
+	for _, d := range f.tx.Tombstones {
+		hidden[d.Position] = true
+	}
+	if len(hidden) > 0 {
+		f.test(func(d document) bool { return !hidden[d.position] && !hidden[d.session] })
+	}
+}
+
+func (f *filter) restrictTime(after, before *timestamppb.Timestamp) {
+	from, to := int64(math.MinInt64), int64(math.MaxInt64)
+	if after != nil {
+		from = after.AsTime().UnixNano()
+	}
+	if before != nil {
+		to = before.AsTime().UnixNano()
+	}
+	if after != nil || before != nil {
+		f.test(func(d document) bool { return from <= d.time && d.time <= to })
+	}
+}
+
+// restrictSessions keeps the documents of the sessions with these entries. The index does not know what a masked value was,
+// so such a session is read when one of its documents scores high enough.
+func (f *filter) restrictSessions(view graph.View, metadata map[string]string) error {
+	if len(metadata) == 0 {
+		return nil
+	}
+	var labels []term
+	masked := map[graph.Position]bool{}
+	for key, value := range metadata {
+		labels = append(labels, label("metadata", key, value))
+		if err := f.addSessions(masked, label("masked", key)); err != nil {
+			return err
+		}
+	}
+	sessions := map[graph.Position]bool{}
+	if err := f.addSessions(sessions, labels...); err != nil {
+		return err
+	}
+	if len(sessions)+len(masked) == 0 {
+		f.required = append(f.required, nil)
+	}
+	f.tests = append(f.tests, func(d document) (bool, error) {
+		if !masked[d.session] {
+			return sessions[d.session], nil
+		}
+		delete(masked, d.session)
+		n, err := stored.Decode(view.NodeAt(d.session))
+		resolved, otherErr := f.lookup.Resolve(view, n.Node)
+		sessions[d.session] = f.lookup.Has(resolved, metadata)
+		return sessions[d.session], cmp.Or(err, otherErr)
+	})
+	return nil
+}
+
+// addSessions adds the sessions that have all the labels to a set.
+func (f *filter) addSessions(sessions map[graph.Position]bool, labels ...term) error {
+	matching, err := f.postingsOf(labels...)
+	if err != nil {
+		return err
+	}
+	for i, l := range matching.lists {
+		for _, p := range l.decode(nil) {
+			d, err := f.document(ref{i, int(p.doc)})
+			if err != nil {
+				return err
+			}
+			sessions[d.position] = true
+		}
+	}
+	return nil
+}
+
+func (f *filter) restrictAgent(view graph.View, nameOrID string) error {
+	if nameOrID == "" {
+		return nil
+	}
+	agents := map[graph.Position]bool{}
+	for e, err := range view.Walk(graph.Walk{Type: agentType, Attribute: &graph.Attribute{Key: "name", Value: nameOrID}}) {
+		if err != nil {
+			return err
+		}
+		agents[e.Position] = true
+	}
+	rec, ok, err := view.NodeByID(nameOrID)
+	if ok && rec.Session == 0 {
+		agents[rec.Position] = true
+	}
+	if len(agents) == 0 {
+		f.required = append(f.required, nil)
+	}
+	f.tests = append(f.tests, func(d document) (bool, error) { return f.handledBy(d, agents) })
+	return err
+}
+
+// handledBy reports whether one of the agents handled a node, or the response that invoked it.
+func (x *index) handledBy(d document, agents map[graph.Position]bool) (bool, error) {
+	if len(agents) == 0 {
+		return false, nil
+	}
+	if d.nodeType == toolType {
+		r, found, err := x.find(d.actor)
+		if err != nil || !found {
+			return false, err
+		}
+		if d, err = x.document(r); err != nil {
+			return false, err
+		}
+	}
+	if d.actor != severalAgents {
+		return agents[d.actor], nil
+	}
+	all, err := agentsOf(x.tx.View, d.position)
+	return slices.ContainsFunc(all, func(at graph.Position) bool { return agents[at] }), err
+}
+
+// admitsAny reports whether a segment has a document for each required condition.
+func (f *filter) admitsAny(segment int) bool {
+	return !slices.ContainsFunc(f.required, func(either []*postings) bool {
+		return !slices.ContainsFunc(either, func(p *postings) bool { return p.lists[segment].docs > 0 })
+	})
+}
+
+func (f *filter) mask(segment int) []uint8 {
+	mask := f.masks[segment]
+	if mask != nil {
+		return mask
+	}
+	mask = make([]uint8, f.segments[segment].docs)
+	var buffer []posting
+	for met, either := range f.required {
+		for _, p := range either {
+			buffer = p.lists[segment].decode(buffer[:0])
+			for _, p := range buffer {
+				if mask[p.doc] == uint8(met) {
+					mask[p.doc]++
+				}
+			}
+		}
+	}
+	for _, p := range f.excluded {
+		buffer = p.lists[segment].decode(buffer[:0])
+		for _, p := range buffer {
+			mask[p.doc] = math.MaxUint8
+		}
+	}
+	f.masks[segment] = mask
+	return mask
+}
+
+// admits reports whether a document passes the filter, and extra if that is not nil. Its segment's head must be loaded.
+func (f *filter) admits(r ref, extra func(document) bool) (bool, error) {
+	if !f.types[f.segments[r.segment].nodeType(r.doc)] {
+		return false, nil
+	}
+	if len(f.required)+len(f.excluded) > 0 && int(f.mask(r.segment)[r.doc]) != len(f.required) {
+		return false, nil
+	}
+	if len(f.tests) == 0 && extra == nil {
+		return true, nil
+	}
+	d, err := f.document(r)
+	ok := err == nil && (extra == nil || extra(d))
+	for i := 0; ok && i < len(f.tests); i++ {
+		ok, err = f.tests[i](d)
+	}
+	return ok && err == nil, err
+}
+
+// A speaker is a name that a query has, and that messages or agents have too.
+type speaker struct {
+	name   term
+	agents map[graph.Position]bool
+	// mentions are the ranges of the query that have the name.
+	mentions [][2]int
+}
+
+// Names are looked for in the first maxNamedParts parts of a query, and have at most maxNameParts.
+const (
+	maxNamedParts = 64
+	maxNameParts  = 4
+)
+
+// speakerOf returns the speaker that a query names, or nil unless there is exactly one.
+func (x *index) speakerOf(q *query) (found *speaker, err error) {
+	named := false
+	if err := x.tx.Scan(derived.Range{Kind: kindName}, func(_, _ []byte) (bool, error) { named = true; return false, nil }); err != nil || !named {
+		return nil, err
+	}
+	parts := q.parts[:min(len(q.parts), maxNamedParts)]
+	for len(parts) > 0 {
+		s, length, err := x.longestName(parts[:min(len(parts), maxNameParts)])
+		if err != nil || s != nil && found != nil && s.name != found.name {
+			return nil, err
+		}
+		if s != nil {
+			if found != nil {
+				s.mentions = append(s.mentions, found.mentions...)
+			}
+			found = s
+		}
+		parts = parts[max(length, 1):]
+	}
+	return found, nil
+}
+
+func (x *index) longestName(parts []token) (longest *speaker, length int, err error) {
+	var name term
+	for i, part := range parts {
+		name = nameTerm(name, part.term)
+		if i == 0 && part.stop {
+			continue
+		}
+		s := &speaker{name: name, agents: map[graph.Position]bool{}, mentions: [][2]int{{parts[0].start, part.end}}}
+		err := x.tx.Scan(derived.Range{Kind: kindName, Prefix: nameKey{name: name}.bytes()[:8]}, func(key, _ []byte) (bool, error) {
+			if agent := graph.Position(binary.BigEndian.Uint64(key[8:])); agent != 0 {
+				s.agents[agent] = true
+			}
+			longest, length = s, i+1
+			return true, nil
+		})
+		if err != nil {
+			return nil, 0, err
+		}
+	}
+	return longest, length, nil
+}
+
+// mentionedBy reports whether a word of the query is part of the name.
+func (s *speaker) mentionedBy(w word) bool {
+	return s != nil && slices.ContainsFunc(s.mentions, func(m [2]int) bool { return m[0] <= w.start && w.end <= m[1] })
+}

@@ -1,0 +1,208 @@
+package search
+
+// This file has the labels of memories, and selects memories by them without reading a node.
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+func (x *index) digester() subject.Digester {
+	return subject.Digester{Key: x.tx.Secret, Tenant: x.tx.Tenant}
+}
+
+// memoryLabels returns none for any other node.
+func (x *index) memoryLabels(n *pb.Node) (labels []term) {
+	m := stored.Memory(n)
+	if m == nil {
+		return nil
+	}
+	for depth := range len(m.Namespace) + 1 {
+		labels = append(labels, label("namespace", m.Namespace[:depth]...))
+	}
+	for key, resolved := range x.digester().ResolveMemory(n) {
+		labels = append(labels, label("memory key", key))
+		for _, value := range subject.Listed(resolved) {
+			labels = append(labels, label("memory entry", key, value))
+		}
+	}
+	if m.Pinned {
+		labels = append(labels, label("pinned"))
+	}
+	if m.SupersededBy != "" {
+		for _, id := range m.SourceIds {
+			labels = append(labels, label("superseded source", id))
+		}
+	}
+	if m.SupersededBy != "" || strings.TrimSpace(graph.WithoutRecalled(graph.MemoryValue(m))) == "" {
+		labels = append(labels, label("not recalled"))
+	}
+	return labels
+}
+
+// A MemoryFilter selects memories. A masked entry may match although its original differs, and expired memories match, so
+// the caller checks the nodes that it reads.
+type MemoryFilter struct {
+	// Namespace is a prefix.
+	Namespace []string
+	// Metadata are entries that a memory must have or, with KeysOptional, must not have with another value.
+	Metadata     map[string]string
+	KeysOptional bool
+	// Recallable leaves out superseded memories, and those that consist of recalled text.
+	Recallable bool
+	PinnedOnly bool
+}
+
+// Memories is a set of memories in one snapshot of the index.
+type Memories struct {
+	*index
+	// docs has the members of each segment, in order. size counts them all.
+	docs [][]posting
+	size int
+}
+
+// SelectMemories returns the memories that pass a filter.
+func SelectMemories(rows *derived.Reader, f MemoryFilter) (*Memories, error) {
+	s, err := memoriesWith(rows, label("namespace", f.Namespace...))
+	if err != nil {
+		return nil, err
+	}
+	for key, value := range f.Metadata {
+		var entries []term
+		for _, listed := range s.digester().Sought(key, value) {
+			entries = append(entries, label("memory entry", key, listed))
+		}
+		matching, err := s.with(entries...)
+		if err != nil {
+			return nil, err
+		}
+		if f.KeysOptional {
+			keyed, err := s.with(label("memory key", key))
+			if err != nil {
+				return nil, err
+			}
+			matching = s.without(keyed.without(matching))
+		}
+		s = matching
+	}
+	if f.Recallable {
+		others, err := s.with(label("not recalled"))
+		if err != nil {
+			return nil, err
+		}
+		s = s.without(others)
+	}
+	if f.PinnedOnly {
+		return s.Pinned()
+	}
+	return s, nil
+}
+
+// SupersededFrom returns the superseded memories that have a node or a session among their sources.
+func SupersededFrom(rows *derived.Reader, id string) (*Memories, error) {
+	return memoriesWith(rows, label("superseded source", id))
+}
+
+func memoriesWith(rows *derived.Reader, t term) (*Memories, error) {
+	x, err := openIndex(rows.Tx)
+	if err != nil {
+		return nil, err
+	}
+	p, err := x.postingsOf(t)
+	s := &Memories{index: x, size: p.docs}
+	for _, l := range p.lists {
+		s.docs = append(s.docs, l.decode(nil))
+	}
+	return s, err
+}
+
+// Pinned returns the members that are pinned.
+func (s *Memories) Pinned() (*Memories, error) { return s.with(label("pinned")) }
+
+// with returns the members that have any of the terms. It reads only the segments that have a member.
+func (s *Memories) with(terms ...term) (*Memories, error) {
+	found := &Memories{index: s.index, docs: make([][]posting, len(s.docs))}
+	for i, members := range s.docs {
+		if len(members) == 0 {
+			continue
+		}
+		l, err := s.listOfAny(s.segments[i], rangesOf(terms))
+		if err != nil {
+			return nil, err
+		}
+		found.docs[i] = s.members(i, l)
+		found.size += len(found.docs[i])
+	}
+	return found, nil
+}
+
+// members returns those in a list of a segment.
+func (s *Memories) members(segment int, l list) []posting {
+	rest := s.docs[segment]
+	return slices.DeleteFunc(l.decode(nil), func(p posting) bool {
+		for len(rest) > 0 && rest[0].doc < p.doc {
+			rest = rest[1:]
+		}
+		return len(rest) == 0 || rest[0].doc != p.doc
+	})
+}
+
+// without returns the members that are not in a subset.
+func (s *Memories) without(subset *Memories) *Memories {
+	rest := &Memories{index: s.index, docs: make([][]posting, len(s.docs)), size: s.size - subset.size}
+	for i, members := range s.docs {
+		unwanted := subset.docs[i]
+		for _, p := range members {
+			if len(unwanted) > 0 && unwanted[0].doc == p.doc {
+				unwanted = unwanted[1:]
+			} else {
+				rest.docs[i] = append(rest.docs[i], p)
+			}
+		}
+	}
+	return rest
+}
+
+// within returns the members among postings that have a list for each of the segments with these numbers.
+func (s *Memories) within(p *postings, numbers []int) *postings {
+	found := *p
+	found.lists, found.docs = make([]list, len(s.docs)), 0
+	for n, i := range numbers {
+		docs := s.members(i, p.lists[n])
+		found.lists[i], found.docs = encodeList(0, docs, nil), found.docs+len(docs)
+	}
+	return &found
+}
+
+// NewestFirst yields the positions of the members. It stops after an error.
+func (s *Memories) NewestFirst() iter.Seq2[graph.Position, error] {
+	return func(yield func(graph.Position, error) bool) {
+		for i, members := range slices.Backward(s.docs) {
+			for _, p := range slices.Backward(members) {
+				d, err := s.document(ref{i, int(p.doc)})
+				if !yield(d.position, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// restrictMemories keeps the members of a set, unless that is nil.
+func (f *filter) restrictMemories(s *Memories) {
+	if s == nil {
+		return
+	}
+	members := &postings{docs: s.size}
+	for _, docs := range s.docs {
+		members.lists = append(members.lists, encodeList(0, docs, nil))
+	}
+	f.required = append(f.required, []*postings{members})
+}

@@ -1,0 +1,270 @@
+// Package search finds nodes by their text: the analysis, the inverted index, and ranking by BM25 and the graph.
+//
+// The index is derived data of one tenant, and so are its statistics. Results depend only on the tenant's nodes, not on
+// the order in which they were indexed. The package knows no transport and no embedding model. See DESIGN.md.
+package search
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// Options are what a search needs besides its request.
+type Options struct {
+	// Offset is the number of results on earlier pages.
+	Offset int
+	// Signals add candidates and scores.
+	Signals []Signal
+	// Memories, if not nil, are the only nodes that can be hits.
+	Memories *Memories
+	// Question, if not nil, has looked in Memories, and supplies the terms that score.
+	Question *Question
+	// Accept, if not nil, must accept a node for it to be a hit.
+	Accept func(*pb.Node) bool
+	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early. It
+	// must accept the first.
+	Fits func(proto.Message) (bool, error)
+	// Effort, if not nil, bounds the nodes that the page reads in vain. Search updates it for the next page.
+	Effort *Effort
+}
+
+// A search retrieves firstRound matches, and eight times as many as long as it needs more, up to maxCandidates.
+const firstRound, maxCandidates = 64, 32768
+
+// hitsPerSession bounds the hits of a session in a grouped reply.
+const hitsPerSession = 3
+
+// searcher is one search.
+type searcher struct {
+	*filter
+	ctx      context.Context
+	view     graph.View
+	request  *pb.SearchRequest
+	options  Options
+	analyzer *analyzer
+	query    *query
+	speaker  *speaker
+	// terms are those that score. topics counts the words of the query that are no name, whether or not any node has them.
+	terms  []*postings
+	topics int
+	// byWord has the postings of each word, of which a document needs one to have it.
+	byWord map[term][]*postings
+	// prefixes and requiredLiterals are checked in the text. rejected is the cost of the nodes that failed a check.
+	prefixes         []*prefix
+	requiredLiterals []literal
+	rejected         int
+
+	scores   []float64
+	passages passageScores
+	buffer   []posting
+}
+
+// Search answers a validated request. next is the offset of the next page, or 0 if there is none.
+func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o Options) (reply *pb.SearchResponse, next int, err error) {
+	a := analyzers.Get().(*analyzer)
+	defer analyzers.Put(a)
+	s := &searcher{ctx: ctx, request: req, options: o, analyzer: a, query: a.parse(req.Q)}
+	reply, next, err = s.run(rows)
+	if err != nil || o.Offset > 0 || !isEmpty(reply) {
+		return reply, next, err
+	}
+	reasons, err := s.explainEmpty(rows)
+	reply.Warnings = append(reply.Warnings, reasons...)
+	return reply, next, err
+}
+
+func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next int, err error) {
+	view, req, o := rows.Snapshot.View(rows.Tenant), s.request, s.options
+	view.Watch(s.ctx.Err)
+	s.view = view
+	x, err := openIndex(rows.Tx)
+	if err != nil || len(s.query.words) == 0 {
+		return &pb.SearchResponse{}, 0, err
+	}
+	if s.filter, err = newFilter(x, view, req, s.query); err != nil {
+		return nil, 0, err
+	}
+	s.restrictMemories(o.Memories)
+	if s.speaker, err = x.speakerOf(s.query); err != nil {
+		return nil, 0, err
+	}
+	if err := s.loadTerms(); err != nil {
+		return nil, 0, err
+	}
+	s.useClues(o.Question)
+	p := &page{searcher: s, limit: cmp.Or(int(req.Limit), DefaultLimit), reply: &pb.SearchResponse{}, groups: map[graph.Position]*pb.SearchSession{}}
+	exhausted, err := s.eachResult(p.add, func() bool { return p.more || p.stopped })
+	switch {
+	case p.stopped && p.results < p.limit:
+		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf(
+			"this page ends early: %d nodes were read that have the words but do not match. Narrow the query, or get the next page", maxRejected))
+	case !exhausted && !p.more && !p.stopped:
+		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf("only the best %d matches were considered: narrow the query", maxCandidates))
+	}
+	if s.query.shortPrefix {
+		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf("a * after fewer than %d characters was ignored", minPrefix))
+	}
+	if o.Effort != nil {
+		*o.Effort = Effort{Rejected: s.rejected, Stopped: p.stopped && o.Offset+p.results <= MaxOffset}
+	}
+	p.reply.Warnings = append(p.reply.Warnings, s.lookup.Warnings()...)
+	next = o.Offset + p.results
+	if p.more && next > MaxOffset {
+		p.more, p.reply.Warnings = false, append(p.reply.Warnings, fmt.Sprintf("paging ends after %d results: narrow the query", MaxOffset))
+	}
+	if !p.more && !p.stopped {
+		next = 0
+	}
+	return p.reply, next, err
+}
+
+// eachResult calls visit with the documents that pass the filter, best first, in rounds of growing size until enough says
+// so. Those outside the ranked pool have only the words signal, so the order is the same on every page.
+func (s *searcher) eachResult(visit func(*candidate) error, enough func() bool) (exhausted bool, err error) {
+	var pool map[ref]*candidate
+	var scale float64
+	next, signals := func(k int) ([]match, error) { return s.top(k, nil) }, s.options.Signals
+	if byTime(s.request.OrderBy) {
+		next = s.first
+		if pool, scale, err = s.prepareByTime(); err != nil {
+			return false, err
+		}
+	} else if len(s.query.literals) > 0 {
+		signals = append(slices.Clip(signals), s.exactSignal())
+	}
+	visited := 0
+	for k := firstRound; k <= maxCandidates && !enough(); k *= 8 {
+		best, err := next(k)
+		if err == nil && pool == nil {
+			pool, scale, err = s.rank(best[:min(len(best), seeds)], signals)
+		}
+		if err != nil {
+			return false, err
+		}
+		results := make([]match, 0, len(pool)+len(best))
+		for _, c := range pool {
+			results = append(results, c.match)
+		}
+		for i := range best {
+			best[i].score /= scale
+			if pool[best[i].ref] == nil {
+				results = append(results, best[i])
+			}
+		}
+		slices.SortFunc(results, compareMatches)
+		for _, m := range results[visited:] {
+			if len(best) == k && compareMatches(m, best[k-1]) > 0 {
+				break // a match that is not retrieved yet may come first
+			}
+			c := pool[m.ref]
+			visited++
+			if c == nil {
+				c = &candidate{match: m, signals: map[string]float64{"words": m.score}}
+				c.document, err = s.document(m.ref)
+			}
+			if err = cmp.Or(err, s.ctx.Err()); err == nil {
+				err = visit(c)
+			}
+			if err != nil {
+				return false, err
+			}
+		}
+		if len(best) < k {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// page collects one page of results.
+type page struct {
+	*searcher
+	limit int
+	reply *pb.SearchResponse
+	// skipped and results count hits or, when grouping, sessions. more is set once there is a result beyond the page.
+	skipped, results int
+	more             bool
+	// stopped is set if a candidate was left unread at the bound on reading.
+	stopped bool
+	// groups holds the sessions so far; nil for those of earlier pages.
+	groups map[graph.Position]*pb.SearchSession
+}
+
+func (p *page) add(c *candidate) error {
+	group, grouped := p.groups[c.session]
+	if grouped && (group == nil || len(group.Hits) == hitsPerSession) || !grouped && p.more {
+		return nil
+	}
+	if p.atBound() {
+		p.stopped = !p.more
+		return nil
+	}
+	onPage := grouped || p.skipped == p.options.Offset && p.results < p.limit
+	n, fields, ok, err := p.read(c, onPage)
+	if err != nil || !ok {
+		return err
+	}
+	if !onPage {
+		p.more = p.skipped == p.options.Offset
+		if !p.more {
+			p.skipped++
+			p.startGroup(c, nil)
+		}
+		return nil
+	}
+	hit := &pb.SearchHit{Node: n, Score: c.score, Signals: c.signals}
+	p.snippet(hit, fields)
+	var result proto.Message = hit
+	if p.request.GroupBySession && !grouped {
+		session, _, err := p.node(c.session)
+		if err != nil {
+			return err
+		}
+		group = &pb.SearchSession{Session: session.GetSession(), Score: c.score, Hits: []*pb.SearchHit{hit}}
+		result = group
+	}
+	if p.options.Fits != nil {
+		if fits, err := p.options.Fits(result); err != nil || !fits {
+			p.more = p.more || !grouped
+			return err
+		}
+	}
+	switch {
+	case grouped:
+		group.Hits = append(group.Hits, hit)
+		return nil
+	case group != nil:
+		p.reply.Sessions = append(p.reply.Sessions, group)
+		p.startGroup(c, group)
+	default:
+		p.reply.Hits = append(p.reply.Hits, hit)
+	}
+	p.results++
+	return nil
+}
+
+func (p *page) startGroup(c *candidate, group *pb.SearchSession) {
+	if p.request.GroupBySession {
+		p.groups[c.session] = group
+	}
+}
+
+// Size returns how many nodes with text a tenant's index has, and its uncompressed size.
+func Size(rows *derived.Reader) (nodes, bytes int64, err error) {
+	x, err := openIndex(rows.Tx)
+	if err != nil {
+		return 0, 0, err
+	}
+	for _, s := range x.segments {
+		bytes += int64(s.bytes)
+	}
+	return int64(x.texts), bytes, nil
+}

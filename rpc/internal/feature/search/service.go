@@ -1,0 +1,233 @@
+package search
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// Graph is what the service needs of a [txn.Engine].
+type Graph interface {
+	AwaitConsistency(context.Context) error
+	RunQueryHooks(context.Context, *pb.QueryRequest) (afterQuery func(nodes int), err error)
+	ScreenQueryText(ctx context.Context, text string) (string, error)
+	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
+	TimeRead() func()
+	AtLevel2() bool
+}
+
+// Service implements SearchService.
+type Service struct {
+	graphgrpc.UnimplementedSearchServiceServer
+	Graph Graph
+	Clock func() time.Time
+	// Off refuses searches on this node.
+	Off bool
+	// Progress returns how much of the data an index has passed.
+	Progress func(consumer string) (float64, error)
+	// Scanning is a semaphore for the calls that scan records one by one.
+	Scanning chan struct{}
+	// Embed is nil unless an embedding endpoint is configured.
+	Embed Embedder
+}
+
+var errSearchOff = &graph.Error{Kind: graph.Precondition, Reason: "SEARCH_OFF", Message: "search is off on this node: start it without --search=off"}
+
+// Search returns a page of the nodes that match a text.
+func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.SearchResponse, error) {
+	if err := Validate(given); err != nil {
+		return nil, err
+	}
+	defer s.Graph.TimeRead()()
+	req := proto.CloneOf(given)
+	req.WordsOnly = req.WordsOnly || byTime(req.OrderBy)
+	finish, options, err := s.Prepare(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	run, err := s.Begin(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	defer run.Rows.Close()
+	selection := proto.CloneOf(given)
+	selection.Limit, selection.PageToken = 0, ""
+	pages := run.State.PageTokens(selection)
+	if options.Offset, options.Effort, err = resume(pages, req.PageToken); err != nil {
+		return nil, err
+	}
+	if memories, err := run.State.Graph.CountNodes(0, stored.MemoryType); err != nil {
+		return nil, err
+	} else if now := s.Clock(); memories > 0 { // with a test, the search also reads the nodes of earlier pages
+		options.Accept = Both(options.Accept, func(n *pb.Node) bool {
+			return n.Type != stored.MemoryType || stored.Current(stored.Memory(n), now)
+		})
+	}
+	var warnings []string
+	if options.Signals, warnings, err = traceSignal(run.State.Graph, req.Q); err == nil && options.Signals == nil {
+		options.Signals, warnings, err = idSignal(run.State.Graph, run.Rows, req.Q)
+	}
+	if err != nil {
+		return nil, err
+	}
+	reply, next, err := run.Search(req, options)
+	if err != nil {
+		return nil, err
+	}
+	reply.Warnings = append(reply.Warnings, warnings...)
+	if options.Effort.Stopped || next > 0 && next <= MaxOffset {
+		reply.NextPageToken = pages.Sign(uint64(next), uint64(options.Effort.Rejected))
+	}
+	hits := len(reply.Hits)
+	for _, session := range reply.Sessions {
+		hits += len(session.Hits)
+	}
+	finish(hits)
+	return reply, nil
+}
+
+// resume returns what a page token says of the earlier pages.
+func resume(pages txn.Tokens, token string) (offset int, effort *Effort, err error) {
+	if offset, err = pages.Index(token, MaxOffset); err != nil || token == "" {
+		return offset, &Effort{}, err
+	}
+	_, rejected, err := pages.Verify(token)
+	return offset, &Effort{Rejected: int(rejected)}, err
+}
+
+// A Run is the searches of one call, on one snapshot. The caller closes Rows.
+type Run struct {
+	service *Service
+	ctx     context.Context
+	State   *txn.Snapshot
+	Rows    *derived.Reader
+	// Similar holds the nodes that embeddings matched in the last search.
+	Similar map[graph.Position]float64
+	// Masked, if not nil, is the query as plugins changed it. The embedding endpoint gets it in place of a search's text.
+	Masked *string
+	// withheld is set if a plugin refused the query or failed, so that the endpoint gets nothing.
+	withheld bool
+}
+
+// Begin opens the index for a request that has passed Prepare. Plugins see its whole text here, because a search cuts
+// pieces out of it, after which they might not recognize the rest.
+func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest) (run *Run, err error) {
+	if s.Off {
+		return nil, errSearchOff
+	}
+	run = &Run{service: s, ctx: ctx}
+	if s.Embed != nil && !req.WordsOnly {
+		text, err := s.Graph.ScreenQueryText(ctx, req.Q)
+		run.withheld = err != nil
+		if text != req.Q {
+			run.Masked = &text
+		}
+	}
+	run.State, run.Rows, err = s.Graph.OpenDerived(ctx, Name)
+	return run, err
+}
+
+// Search returns a page that fits into a reply, and the offset of the next page or 0.
+func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse, int, error) {
+	s, ctx := r.service, r.ctx
+	select {
+	case s.Scanning <- struct{}{}:
+		defer func() { <-s.Scanning }()
+	case <-ctx.Done():
+		return nil, 0, ctx.Err()
+	}
+	budget := txn.NewPageBudget(ctx, true)
+	options.Fits = func(m proto.Message) (bool, error) {
+		full, err := budget.Add(m)
+		return !full, err
+	}
+	vectors := &vectorSearch{Run: r, sessionID: req.SessionId, recallsMemories: options.Question != nil}
+	if s.Embed != nil && !req.WordsOnly {
+		options.Signals = append(options.Signals, vectors.signal())
+	}
+	reply, next, err := Search(ctx, r.Rows, req, options)
+	if err == nil {
+		reply.Warnings, r.Similar = append(reply.Warnings, vectors.warnings...), vectors.matches
+	}
+	return reply, next, err
+}
+
+// Prepare waits for the call's consistency, and shows the search to plugins as a query whose content filter is the text.
+// They may refuse it, change the text, or narrow it: a hit must also match the query that they return. The caller passes
+// the number of results to finish.
+func (s *Service) Prepare(ctx context.Context, req *pb.SearchRequest) (finish func(nodes int), o Options, err error) {
+	query := &pb.QueryRequest{After: req.After, Before: req.Before, Filters: map[string]string{"content": req.Q}}
+	if req.SessionId != "" {
+		if req.SessionId, err = graph.CheckSessionID("session_id", req.SessionId); err != nil {
+			return nil, o, err
+		}
+		query.SessionId = &req.SessionId
+	}
+	if len(req.Types) == 1 {
+		query.NodeType = &req.Types[0]
+	}
+	if err := s.Graph.AwaitConsistency(ctx); err != nil {
+		return nil, o, err
+	}
+	hooked := proto.CloneOf(query)
+	finish, err = s.Graph.RunQueryHooks(ctx, hooked)
+	if finish == nil {
+		finish = func(int) {}
+	}
+	if err != nil || proto.Equal(query, hooked) {
+		return finish, o, err
+	}
+	req.Q, query = hooked.Filters["content"], proto.CloneOf(hooked)
+	delete(query.Filters, "content")
+	narrowed, err := graph.NewQuery(query)
+	if err != nil {
+		return nil, o, err
+	}
+	return finish, Options{Accept: narrowed.Selects}, Validate(req)
+}
+
+// statusWait is how long Status waits for the index before it reports that the index is being built.
+const statusWait = time.Second
+
+// Status reports the state of this node's index.
+func (s *Service) Status(ctx context.Context, _ *pb.SearchStatusRequest) (*pb.SearchStatusResponse, error) {
+	if s.Off {
+		return &pb.SearchStatusResponse{State: "off"}, nil
+	}
+	if err := s.Graph.AwaitConsistency(ctx); err != nil {
+		return nil, err
+	}
+	if !s.Graph.AtLevel2() {
+		return &pb.SearchStatusResponse{State: "unavailable"}, nil
+	}
+	wait, cancel := context.WithTimeout(ctx, statusWait)
+	defer cancel()
+	_, rows, err := s.Graph.OpenDerived(wait, Name)
+	if errors.Is(err, derived.ErrBehind) {
+		progress, err := s.Progress(Name)
+		return &pb.SearchStatusResponse{State: "building", Progress: progress}, err
+	} else if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	reply := &pb.SearchStatusResponse{State: "ready", Progress: 1}
+	reply.IndexedNodes, reply.IndexBytes, err = Size(rows)
+	return reply, err
+}
+
+// Both combines two tests, each of which may be nil.
+func Both(a, b func(*pb.Node) bool) func(*pb.Node) bool {
+	if a == nil {
+		return b
+	}
+	return func(n *pb.Node) bool { return a(n) && (b == nil || b(n)) }
+}

@@ -1,0 +1,243 @@
+// Package trace serves the traces that OTLP ingestion kept, and the files that they refer to.
+package trace
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"iter"
+	"math"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// Graph is what the service needs of a [txn.Engine].
+type Graph interface {
+	BeginRead(context.Context) (*txn.Snapshot, error)
+	TimeRead() func()
+	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	RequireLevel(ctx context.Context, level uint32, action string) error
+}
+
+// Service implements TraceService.
+type Service struct {
+	graphgrpc.UnimplementedTraceServiceServer
+	Graph Graph
+}
+
+const (
+	maxPageSize = 10_000
+	// summarizedSpans is how many spans the first page reads for the session and the labels, even if it returns fewer.
+	summarizedSpans = 1000
+)
+
+// GetTrace returns the spans of a trace.
+func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Trace, error) {
+	if n := len(req.GetTraceId()); n == 0 || n > graph.MaxNameBytes {
+		return nil, graph.Invalidf("trace_id", "is %d bytes, must be 1 to %d", n, graph.MaxNameBytes)
+	}
+	size, err := txn.PageSize(req.GetPageSize(), maxPageSize)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Graph.TimeRead()()
+	st, err := s.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	t, span, err := find(st.Graph, req.TraceId, req.SpanId)
+	if err != nil {
+		return nil, err
+	}
+	tokens := st.PageTokens(&pb.GetTraceRequest{TraceId: t.ID, SpanId: req.SpanId})
+	after, err := tokens.Cursor(req.GetPageToken())
+	if err != nil {
+		return nil, err
+	}
+	spans := record.SpansByStart(st.Graph, t.ID, after)
+	if req.SpanId != "" {
+		spans = func(yield func(stored.Node, error) bool) { yield(stored.Node{Node: span}, nil) }
+	}
+	p := &page{ctx: ctx, trace: t, size: size, reply: &pb.Trace{TraceId: t.ID}}
+	if !req.WithoutContent {
+		p.texts = &stored.SpanReader{Read: stored.In(st.Graph)}
+	}
+	if err := p.read(spans, after == nil); err != nil {
+		return nil, err
+	}
+	if p.full {
+		p.reply.NextPageToken = tokens.Token(&p.last)
+	}
+	return p.reply, nil
+}
+
+// find returns a trace and one of its spans, that with an id unless it is empty. Hex digits may be in either case.
+func find(v stored.View, traceID, spanID string) (record.Trace, *pb.Node, error) {
+	missing := stored.NotFound("trace", "Trace", traceID)
+	for _, id := range slices.Compact([]string{traceID, strings.ToLower(traceID)}) {
+		t := record.Trace{View: v, ID: id}
+		for _, wanted := range slices.Compact([]string{spanID, strings.ToLower(spanID)}) {
+			for n, err := range t.Spans(wanted) {
+				return t, n.Node, err
+			}
+		}
+		for _, err := range t.Spans("") {
+			missing = cmp.Or(err, stored.NotFound("span", "Span", id+"/"+strings.ToValidUTF8(spanID[:min(len(spanID), graph.MaxNameBytes)], "")))
+			break
+		}
+	}
+	return record.Trace{}, nil, missing
+}
+
+// A page builds one reply of GetTrace.
+type page struct {
+	ctx   context.Context
+	trace record.Trace
+	// texts is nil if the spans are returned without their content.
+	texts *stored.SpanReader
+	// size is the page size, 0 for as many as fit. bytes is the size of the reply so far.
+	size, bytes int
+	reply       *pb.Trace
+	// full says that a span did not fit, and last is the place of the one before it.
+	full bool
+	last graph.Place
+	// hasCall says that the session of the reply is that of a call.
+	hasCall bool
+}
+
+// read fills the page. The first page also gets the session and the labels.
+func (p *page) read(spans iter.Seq2[stored.Node, error], isFirst bool) error {
+	count := 0
+	for n, err := range spans {
+		if err == nil && !p.full {
+			err = p.add(n)
+		}
+		if err != nil || p.full && (!isFirst || count >= summarizedSpans) {
+			return err
+		}
+		if isFirst {
+			p.summarize(n.Node)
+		}
+		count++
+	}
+	return nil
+}
+
+func (p *page) summarize(n *pb.Node) {
+	s, r := stored.Span(n), p.reply
+	if r.SessionId == "" || s.Kind == "llm" && !p.hasCall {
+		r.SessionId, p.hasCall = n.SessionId, s.Kind == "llm"
+	}
+	labels := record.Labels{Environment: r.Environment, Release: r.Release, Tags: r.Tags}.Or(record.LabelsOf(s.Labels))
+	r.Environment, r.Release, r.Tags = labels.Environment, labels.Release, labels.Tags
+}
+
+// add adds a span to the reply, or finds the page full. The first span always fits.
+func (p *page) add(n stored.Node) error {
+	most := graph.MaxContextBytes - txn.MaxPageBytes
+	if p.size > 0 {
+		most, p.full = txn.MaxPageBytes, len(p.reply.Spans) == p.size
+	}
+	if p.full {
+		return nil
+	}
+	span, err := p.present(n.Node)
+	p.bytes += proto.Size(span) + txn.EntryOverhead
+	p.full = p.bytes > most && len(p.reply.Spans) > 0
+	if err != nil || p.full {
+		return err
+	}
+	p.reply.Spans = append(p.reply.Spans, span)
+	p.last = graph.Place{Time: span.StartTime.AsTime().UnixNano(), Position: n.Record.Position}
+	return txn.CallOf(p.ctx).ReserveReply(p.bytes)
+}
+
+// present returns a span as callers see it.
+func (p *page) present(n *pb.Node) (span *pb.Span, err error) {
+	s := stored.Span(n)
+	span = &pb.Span{
+		SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, Name: s.Name, Kind: s.Kind, StartTime: s.StartTime, EndTime: s.EndTime, SessionId: n.SessionId,
+		TraceId: s.TraceId, InputForm: s.InputForm, OutputForm: s.OutputForm, Labels: s.Labels,
+	}
+	if s.Failed {
+		span.Error = cmp.Or(s.Error, "error")
+	}
+	for _, w := range s.Warnings {
+		span.Warnings = append(span.Warnings, w.Reason+": "+w.Message)
+	}
+	if p.texts != nil {
+		text, whole, err := p.texts.Text(n)
+		if err != nil {
+			return nil, err
+		}
+		if !whole {
+			span.Warnings = append(span.Warnings, "incomplete: the span lacks the text that it shares with one that is missing")
+		}
+		span.Input, span.Output, span.Attributes = text.Input, text.Output, attributes(s)
+	}
+	span.NodeIds, span.ResponseId, err = p.trace.NodesOf(s)
+	return span, err
+}
+
+// attributes returns the attributes of a span with their types. JSON that was cut or masked stays a string.
+func attributes(s *pb.StoredSpan) *structpb.Struct {
+	all := &structpb.Struct{Fields: make(map[string]*structpb.Value, len(s.Attributes))}
+	for key, text := range s.Attributes {
+		all.Fields[key] = structpb.NewStringValue(text)
+	}
+	for _, key := range s.JsonAttributes {
+		d := json.NewDecoder(strings.NewReader(s.Attributes[key]))
+		d.UseNumber()
+		var v any
+		if d.Decode(&v) == nil && !d.More() {
+			all.Fields[key] = valueOf(v, 0)
+		}
+	}
+	return all
+}
+
+// maxDepth bounds the nesting of a value in a reply, because clients bound it. Anything deeper is JSON text.
+const maxDepth = 24
+
+func valueOf(v any, depth int) *structpb.Value {
+	switch v := v.(type) {
+	case json.Number:
+		f, err := v.Float64()
+		if err != nil || math.Abs(f) >= 1<<53 && !strings.ContainsAny(string(v), ".eE") {
+			return structpb.NewStringValue(string(v))
+		}
+		return structpb.NewNumberValue(f)
+	case []any:
+		if depth < maxDepth {
+			list := &structpb.ListValue{}
+			for _, item := range v {
+				list.Values = append(list.Values, valueOf(item, depth+1))
+			}
+			return structpb.NewListValue(list)
+		}
+	case map[string]any:
+		if depth < maxDepth {
+			o := &structpb.Struct{Fields: map[string]*structpb.Value{}}
+			for key, member := range v {
+				o.Fields[key] = valueOf(member, depth+1)
+			}
+			return structpb.NewStructValue(o)
+		}
+	default:
+		value, _ := structpb.NewValue(v) // a string, a bool or nil
+		return value
+	}
+	text, _ := json.Marshal(v) // it was decoded from JSON
+	return structpb.NewStringValue(string(text))
+}

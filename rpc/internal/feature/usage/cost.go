@@ -1,0 +1,52 @@
+package usage
+
+import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// NewPricer returns the pricer for a tenant's price table, which may be nil.
+func NewPricer(row *logpb.Prices) *Pricer {
+	p := &Pricer{currency: currencyOf(row), own: newPriceTable(row.GetPrices()), rates: map[string][]*rate{}}
+	if defaultsApply(row) {
+		p.listed = listPrices().table
+	}
+	return p
+}
+
+// Currency returns the currency of the costs.
+func (p *Pricer) Currency() string { return p.currency }
+
+// Cost returns what the call in a response, or in an embedding or reranking span, adds to the cost in Usage. It returns
+// nil if the node is no call or has no price.
+func (p *Pricer) Cost(n *pb.Node) *float64 {
+	f := billedFact(n)
+	sum, priced := p.lineOf(f).cost(&f.totals)
+	return rounded(sum, priced > 0)
+}
+
+// LostCost estimates what a response cost in addition because some of its input tokens missed the prompt cache. It
+// returns nil if the model has no price.
+func (*Service) LostCost(prices *logpb.Prices, n *pb.Node, tokens int64) (cost *float64, currency string) {
+	p, f := NewPricer(prices), billedFact(n)
+	f.setLostTokens(tokens)
+	l := p.lineOf(f)
+	return rounded(l.lostCost(&f.totals), l.rate != nil), p.currency
+}
+
+func (p *Pricer) lineOf(f *fact) line { return p.line(f.cell, bucketOf(f.time, day)) }
+
+// billedFact returns the part of a node's fact that its price depends on.
+func billedFact(n *pb.Node) *fact {
+	f := &fact{time: graph.Time(n)}
+	switch {
+	case n.GetResponse() != nil && isCall(n):
+		f.model = statedModel(n.GetResponse().GetMetadata().GetModel())
+		f.setChatCall(n)
+	case isSpanCall(stored.Span(n)):
+		f.setSpanCall(stored.Span(n))
+	}
+	return f
+}

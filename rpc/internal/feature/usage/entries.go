@@ -1,0 +1,182 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// This file indexes single facts by time and by rank, and reads them.
+
+// A class is a part of the time index.
+type class byte
+
+const (
+	callClass class = iota
+	toolClass
+	scoreClass
+)
+
+var allClasses = []class{callClass, toolClass, scoreClass}
+
+func (c *cell) class() class {
+	switch {
+	case c.score != "":
+		return scoreClass
+	case c.tool != "":
+		return toolClass
+	}
+	return callClass
+}
+
+// latencyRanking orders the calls of each day by latency. Each cause of cache misses names a ranking by lost tokens.
+const latencyRanking = ""
+
+func isRanked(cacheCause string) bool { return cacheCause != "" && cacheCause != "hit" }
+
+func timeKey(c class, time int64) []byte { return appendOrdered([]byte{byte(c)}, time) }
+
+func rankKey(ranking string, dayBucket int64) []byte {
+	return appendOrdered(appendText(nil, ranking), dayBucket)
+}
+
+// An entry is a fact with its node.
+type entry struct {
+	session, node graph.Position
+	fact
+}
+
+// latency returns -1 if it was not stated.
+func (f *fact) latency() int64 {
+	if len(f.durations) == 0 {
+		return -1
+	}
+	return f.counters[durationSum]
+}
+
+// indexEntry adds or removes the index rows of a fact. The key of each ends with the node.
+func (s *step) indexEntry(e *entry, encoded []byte, add bool) {
+	put := func(kind byte, prefix, value []byte) {
+		if !add {
+			value = nil
+		}
+		s.put(kind, appendOrdered(prefix, int64(e.node)), value)
+	}
+	rank := func(ranking string, by int64) {
+		put(kindRank, appendOrdered(rankKey(ranking, bucketOf(e.time, day)), by), appendOrdered(nil, e.time))
+	}
+	put(kindTime, timeKey(e.class(), e.time), append(sessionKey(e.session), encoded...))
+	if e.kind != chatCall {
+		put(kindSpanTime, spanTimeKey(e.session, e.time), []byte{1})
+	}
+	switch e.class() {
+	case scoreClass:
+		put(kindScore, factKey(e.session, e.call), encoded)
+	case callClass:
+		rank(latencyRanking, e.latency())
+		if isRanked(e.cacheCause) {
+			rank(e.cacheCause, e.counters[lostTokens])
+		}
+	}
+}
+
+// A visitor receives entries until it returns false. An entry is valid during the call.
+type visitor func(*entry) (more bool, err error)
+
+// lastPosition returns the position at the end of a key.
+func lastPosition(key []byte) graph.Position {
+	d := decoder{rest: key[max(0, len(key)-8):]}
+	return graph.Position(d.ordered())
+}
+
+// decodeEntry reads a row of kindTime, kindFact or kindScore.
+func (r *Reader) decodeEntry(e *entry, kind byte, key, value []byte) error {
+	d := decoder{rest: key}
+	if kind == kindTime {
+		d.rest, value = value, value[min(8, len(value)):]
+	}
+	e.session, e.node = graph.Position(d.ordered()), lastPosition(key)
+	return cmp.Or(d.err, e.decode(value, &r.cells))
+}
+
+// getEntry reads such a row, which must exist.
+func (r *Reader) getEntry(e *entry, kind byte, key []byte) error {
+	value, err := r.Rows.Get(kind, key)
+	return cmp.Or(err, r.decodeEntry(e, kind, key, value))
+}
+
+func (r *Reader) scanEntries(ctx context.Context, rows derived.Range, visit visitor) error {
+	var e entry
+	return r.Rows.Scan(rows, func(key, value []byte) (bool, error) {
+		if err := cmp.Or(r.decodeEntry(&e, rows.Kind, key, value), ctx.Err()); err != nil {
+			return false, err
+		}
+		return visit(&e)
+	})
+}
+
+// eachByTime visits the entries in a span, class by class and latest first. false skips the rest of a class.
+func (r *Reader) eachByTime(ctx context.Context, classes []class, s span, visit visitor) error {
+	for _, c := range classes {
+		rows := derived.Range{Kind: kindTime, From: timeKey(c, s.from), To: timeKey(c, s.to), Reverse: true}
+		if err := r.scanEntries(ctx, rows, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachRanked passes on the calls of the days that a span touches, highest first within each day. The Time of a rank is
+// the ranked value. false skips the rest of a day.
+func (r *Reader) eachRanked(ctx context.Context, ranking string, s span, fn func(rank graph.Place, time int64) (bool, error)) error {
+	rows := derived.Range{Kind: kindRank, From: rankKey(ranking, bucketOf(s.from, day)), Reverse: true}
+	dayBucket, prefixBytes := bucketOf(s.to-1, day)+1, len(appendText(nil, ranking))
+	for skipped := true; skipped; {
+		rows.To, skipped = rankKey(ranking, dayBucket), false
+		err := r.Rows.Scan(rows, func(key, value []byte) (bool, error) {
+			k, v := decoder{rest: key[prefixBytes:]}, decoder{rest: value}
+			dayBucket = k.ordered()
+			more, err := fn(graph.Place{Time: k.ordered(), Position: lastPosition(key)}, v.ordered())
+			skipped = !more
+			return more, cmp.Or(k.err, v.err, err, ctx.Err())
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachInSession visits the entries of a session in a span. It finds responses and tool invocations through the graph's
+// time index, and the others through kindSpanTime.
+func (r *Reader) eachInSession(ctx context.Context, session graph.Position, s span, visit visitor) error {
+	e := entry{session: session}
+	read := func(node graph.Position) (more bool, err error) {
+		value, err := r.Rows.Get(kindFact, factKey(session, node))
+		if err := cmp.Or(err, ctx.Err()); err != nil || value == nil {
+			return true, err
+		}
+		// An update that the rows do not have yet may have moved it out of the span.
+		if err := e.decode(value, &r.cells); err != nil || !s.contains(e.time) {
+			return true, err
+		}
+		e.node = node
+		return visit(&e)
+	}
+	for _, typ := range []pb.NodeType{responseType, toolType} {
+		walk := graph.Walk{Session: session, Type: typ, After: &s.from, Before: new(s.to - 1), OldestFirst: true}
+		for found, err := range r.View.Walk(walk) {
+			if err != nil {
+				return err
+			}
+			if more, err := read(found.Position); err != nil || !more {
+				return err
+			}
+		}
+	}
+	rows := derived.Range{Kind: kindSpanTime, From: spanTimeKey(session, s.from), To: spanTimeKey(session, s.to)}
+	return r.Rows.Scan(rows, func(key, _ []byte) (bool, error) { return read(lastPosition(key)) })
+}

@@ -1,0 +1,337 @@
+package usage
+
+import (
+	"cmp"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
+)
+
+const (
+	sessionType  = pb.NodeType_NODE_TYPE_SESSION
+	promptType   = pb.NodeType_NODE_TYPE_PROMPT
+	responseType = pb.NodeType_NODE_TYPE_RESPONSE
+	toolType     = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
+	agentType    = pb.NodeType_NODE_TYPE_AGENT
+	templateType = pb.NodeType_NODE_TYPE_TEMPLATE
+	spanType     = pb.NodeType_NODE_TYPE_SPAN
+	scoreType    = pb.NodeType_NODE_TYPE_SCORE
+
+	respondsTo   = pb.EdgeType_EDGE_TYPE_RESPONDS_TO
+	invokes      = pb.EdgeType_EDGE_TYPE_INVOKES
+	handledBy    = pb.EdgeType_EDGE_TYPE_HANDLED_BY
+	instantiates = pb.EdgeType_EDGE_TYPE_INSTANTIATES
+)
+
+// maxAmount is the highest token count or duration that is taken as stated. It keeps one absurd value from overflowing
+// the sums.
+const maxAmount = 1_000_000_000_000
+
+// maxStatedCost is the same for the cost of one call, in USD.
+const maxStatedCost = 1e6
+
+// hasFacts reports whether the nodes of a type can count.
+func hasFacts(typ pb.NodeType) bool {
+	return typ == responseType || typ == toolType || typ == spanType || typ == scoreType
+}
+
+// A fact is what one call, tool invocation or score adds to the rollups.
+type fact struct {
+	// time is when it counts. start is earlier for a call that states its latency, and otherwise the same.
+	time, start int64
+	// call is the node of the call that it is or belongs to, or 0.
+	call graph.Position
+	cell
+	totals
+}
+
+func (f *fact) encode() []byte {
+	b := appendNumber(appendNumber(appendOrdered(make([]byte, 0, 128), f.time), f.time-f.start), int64(f.call))
+	return f.totals.append(appendText(b, string(f.cell.append(make([]byte, 0, 128)))))
+}
+
+// A cellCache holds cells by their encoding, so that a scan allocates nothing for most facts.
+type cellCache map[string]*cell
+
+const maxCachedCells = 4096
+
+func (f *fact) decode(value []byte, cells *cellCache) error {
+	d := decoder{rest: value}
+	f.time = d.ordered()
+	f.start, f.call = f.time-d.number(), graph.Position(d.number())
+	encoded := d.take(d.number())
+	c, inner := (*cells)[string(encoded)], decoder{rest: encoded}
+	if c == nil {
+		if *cells == nil || len(*cells) == maxCachedCells {
+			*cells = cellCache{}
+		}
+		c = new(inner.cell())
+		(*cells)[string(encoded)] = c
+	}
+	f.cell = *c
+	return cmp.Or(d.err, inner.err, f.totals.decode(d.rest))
+}
+
+// setStart sets the start of a call. The stated one, if it agrees with the latency, adds the fraction of a millisecond.
+func (f *fact) setStart(stated *timestamppb.Timestamp) {
+	f.start = min(f.time, f.time-max(0, f.latency())*millisecond)
+	if at := stated.AsTime().UnixNano(); stated != nil && at <= f.time && max(at-f.start, f.start-at) <= millisecond {
+		f.start = at
+	}
+}
+
+// errorOf returns the error of a response, a tool invocation or a span that has failed.
+func errorOf(n *pb.Node) string {
+	custom := n.GetResponse().GetMetadata().GetCustom()
+	return cmp.Or(custom[stored.ErrorMetadata], n.GetToolInvocation().GetError(), stored.Span(n).GetError())
+}
+
+// isCall reports whether a response stands for a model call. Importers mark the responses that they make up as synthetic.
+func isCall(n *pb.Node) bool {
+	return !n.GetRecording().GetInferred() && stored.Call(n).GetChoice() == 0 && !isSynthetic(n.GetResponse().GetMetadata().GetCustom())
+}
+
+func isSynthetic(custom map[string]string) bool { return custom["synthetic"] == "true" }
+
+// statedModel returns "" for the default.
+func statedModel(name string) string {
+	if name == "unknown" {
+		return ""
+	}
+	return name
+}
+
+func amount(n int64) int64 {
+	if n < 0 || n > maxAmount {
+		return 0
+	}
+	return n
+}
+
+// single returns the totals of one call or invocation, without tokens. A duration of 0 is the default unless zeroIsStated.
+func single(failed bool, ms int64, zeroIsStated bool) (t totals) {
+	t.counters[count] = 1
+	if failed {
+		t.counters[failures] = 1
+	}
+	if amount(ms) > 0 || ms == 0 && zeroIsStated {
+		t.counters[durationSum], t.durations = ms, histogram{{binOf(ms), 1}}
+	}
+	return t
+}
+
+// setChatCall sets the billing and the totals of a response.
+func (f *fact) setChatCall(n *pb.Node) {
+	metadata, call := n.GetResponse().GetMetadata(), stored.Call(n)
+	f.totals = single(call.GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
+		call != nil && !stored.Unstated(n, "latency_ms"))
+	f.setTokens(n.GetResponse().GetTokenUsage())
+	if call == nil {
+		return
+	}
+	f.serviceTier = normalServiceTier(call.ServiceTier)
+	if ms := call.GetTimeToFirstTokenMs(); call.TimeToFirstTokenMs != nil && ms >= 0 && ms <= maxAmount {
+		f.counters[firstTokenSum], f.firstTokens = ms, histogram{{binOf(ms), 1}}
+	}
+	if cost := call.GetCost(); call.Cost != nil && cost >= 0 && cost <= maxStatedCost {
+		f.statesCost = true
+		f.setStated(cost)
+	}
+}
+
+var spanCallKinds = map[string]callKind{"embedding": embeddingCall, "reranker": rerankCall}
+
+// isSpanCall reports whether a span is an embedding or reranking call. One that only wraps such a call has no token usage.
+func isSpanCall(s *pb.StoredSpan) bool {
+	return spanCallKinds[s.GetKind()] != chatCall && s.GetTokenUsage() != nil
+}
+
+// setSpanCall sets the fact of an embedding or reranking call. Like a response, it counts at its end.
+func (f *fact) setSpanCall(s *pb.StoredSpan) {
+	if at := cmp.Or(s.EndTime, s.StartTime); at != nil && graph.CheckTime("", at) == nil {
+		f.time = at.AsTime().UnixNano()
+	}
+	var ms int64
+	if s.StartTime != nil && s.EndTime != nil {
+		ms = s.EndTime.AsTime().Sub(s.StartTime.AsTime()).Milliseconds()
+	}
+	f.model, f.kind, f.totals = statedModel(s.Model), spanCallKinds[s.Kind], single(s.Failed, ms, false)
+	f.setLabels(s.Labels)
+	u := s.TokenUsage
+	if u.PromptTokens == 0 && u.CompletionTokens == 0 { // these calls have no output, so some providers state only a total
+		u = &pb.TokenUsage{PromptTokens: u.TotalTokens}
+	}
+	f.setTokens(u)
+}
+
+func (f *fact) setTokens(u *pb.TokenUsage) {
+	c := &f.counters
+	c[promptTokens], c[completionTokens], c[totalTokens] = amount(u.GetPromptTokens()), amount(u.GetCompletionTokens()), amount(u.GetTotalTokens())
+	if c[promptTokens]+c[completionTokens] == 0 {
+		c[withoutTokens] = 1
+		return
+	}
+	c[cachedTokens], c[cacheCreationTokens] = amount(u.GetCachedTokens()), amount(u.GetCacheCreationTokens())
+	c[reasoningTokens] = amount(u.GetReasoningTokens())
+	c[uncachedTokens] = max(0, c[promptTokens]-c[cachedTokens]-c[cacheCreationTokens])
+	for _, size := range tierSizes {
+		if c[promptTokens] > size {
+			f.size = size
+		}
+	}
+}
+
+func (f *fact) setLostTokens(n int64) {
+	c := &f.counters
+	c[lostTokens], c[rewrittenTokens] = amount(n), min(amount(n), c[cacheCreationTokens])
+}
+
+// A deriver reads facts from the graph during one step of the indexer.
+type deriver struct {
+	view graph.View
+	// removed holds the nodes that the step removes. The view still shows those that are only under a tombstone.
+	removed map[graph.Position]bool
+	// cells caches the cells of responses, which their tool invocations share.
+	cells map[graph.Position]cell
+	// Most tenants have no agents, templates or scores, which saves looking for them.
+	hasAgents, hasTemplates, hasScores bool
+	// targets caches the facts of the calls that scores count for.
+	targets  map[scoreTarget]*fact
+	analyzer *promptcache.Analyzer
+	// err is the first error of the view.
+	err error
+}
+
+func newDeriver(view graph.View) *deriver {
+	agents, err := view.CountNodes(0, agentType)
+	templates, otherErr := view.CountNodes(0, templateType)
+	scores, scoresErr := view.CountNodes(0, scoreType)
+	removed := map[graph.Position]bool{}
+	return &deriver{
+		view: view, removed: removed, analyzer: promptcache.NewAnalyzer(view, removed),
+		cells: map[graph.Position]cell{}, targets: map[scoreTarget]*fact{},
+		hasAgents: agents > 0, hasTemplates: templates > 0, hasScores: scores > 0, err: cmp.Or(err, otherErr, scoresErr),
+	}
+}
+
+// node returns the node at a position and its session, or nil.
+func (d *deriver) node(at graph.Position) (*pb.Node, graph.Position) {
+	if at == 0 || d.removed[at] {
+		return nil, 0
+	}
+	n, rec, err := nodeAt(d.view, at)
+	d.err = cmp.Or(d.err, err)
+	return n, rec.Session
+}
+
+// nodeAt returns nil if there is no such node.
+func nodeAt(view graph.View, at graph.Position) (*pb.Node, graph.NodeRecord, error) {
+	rec, ok, err := view.NodeAt(at)
+	if err != nil || !ok {
+		return nil, rec, err
+	}
+	n, err := rec.Node()
+	return n, rec, err
+}
+
+// neighbor returns the other end of the first edge of a walk, or 0.
+func (d *deriver) neighbor(w graph.EdgeWalk) graph.Position {
+	if w.Node == 0 {
+		return 0
+	}
+	for e, err := range d.view.Edges(w) {
+		d.err = cmp.Or(d.err, err)
+		if err != nil {
+			break
+		}
+		if other := otherEnd(e, w); !d.removed[other] {
+			return other
+		}
+	}
+	return 0
+}
+
+func otherEnd(e graph.EdgeRecord, w graph.EdgeWalk) graph.Position {
+	if w.Incoming {
+		return e.From
+	}
+	return e.To
+}
+
+// fact returns the encoded fact of a node in a session, or nil if it counts for nothing.
+func (d *deriver) fact(session, at graph.Position, n *pb.Node) []byte {
+	if n.GetRecording().GetScore().GetName() != "" && session != 0 {
+		return d.scoreFact(session, n).encode()
+	}
+	if f := d.callFact(session, at, n); f != nil {
+		return f.encode()
+	}
+	return nil
+}
+
+// callFact returns the fact of a response, a tool invocation or a span, or nil.
+func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
+	f := &fact{time: graph.Time(n), start: graph.Time(n), call: at}
+	switch tool := n.GetToolInvocation(); {
+	case tool != nil && !n.GetRecording().GetInferred():
+		f.call = d.neighbor(graph.EdgeWalk{Node: at, Type: invokes, Incoming: true})
+		var cached bool
+		f.cell, cached = d.cells[f.call]
+		if !cached {
+			n, _ := d.node(f.call)
+			f.cell = d.cellOf(f.call, n)
+		}
+		f.tool, f.totals = tool.ToolName, single(tool.Status == "failed", tool.DurationMs, false)
+	case n.GetResponse() != nil && isCall(n):
+		f.cell = d.cellOf(at, n)
+		f.setChatCall(n)
+		f.setStart(stored.Call(n).GetStartTime())
+		cause, lost := d.analyzer.Cause(session, at, n)
+		f.cacheCause = cause
+		f.setLostTokens(lost)
+	case isSpanCall(stored.Span(n)):
+		f.setSpanCall(stored.Span(n))
+		f.setStart(stored.Span(n).StartTime)
+	default:
+		return nil
+	}
+	if f.counters[failures] > 0 {
+		f.failure = errorGroup(errorOf(n))
+	}
+	return f
+}
+
+// cellOf returns the cell of a response. Its prompt gives the template, and the agent and model that it lacks. A recorded
+// call takes no model from its prompt, which may be that of an earlier call.
+func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
+	c := cell{model: statedModel(n.GetResponse().GetMetadata().GetModel())}
+	c.setLabels(stored.Call(n).GetLabels())
+	c.prompt = name{stored.Call(n).GetPromptName(), stored.Call(n).GetPromptVersion()}
+	if !stored.Unstated(n, "finish_reason") {
+		c.finishReason = n.GetResponse().GetMetadata().GetFinishReason()
+	}
+	needsModel := c.model == "" && n.GetRecording() == nil
+	if d.hasAgents {
+		c.agent = d.neighbor(graph.EdgeWalk{Node: at, Type: handledBy})
+	}
+	var prompt graph.Position
+	if needsModel || d.hasTemplates || d.hasAgents && c.agent == 0 {
+		prompt = d.neighbor(graph.EdgeWalk{Node: at, Type: respondsTo})
+	}
+	if d.hasAgents && c.agent == 0 {
+		c.agent = d.neighbor(graph.EdgeWalk{Node: prompt, Type: handledBy})
+	}
+	if d.hasTemplates && c.prompt.name == "" {
+		c.template = d.neighbor(graph.EdgeWalk{Node: prompt, Type: instantiates})
+	}
+	if needsModel {
+		p, _ := d.node(prompt)
+		c.model = statedModel(p.GetPrompt().GetMetadata().GetModel())
+	}
+	d.cells[at] = c
+	return c
+}

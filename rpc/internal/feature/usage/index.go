@@ -1,0 +1,416 @@
+package usage
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// Name is the name of the consumer.
+const Name = "usage"
+
+// maxMetadataKeys bounds the rollups that one call updates.
+const maxMetadataKeys = 8
+
+// userKey is the session metadata key that has rollups without being configured.
+const userKey = "user_id"
+
+// CheckMetadataKeys validates the argument of Consumer.
+func CheckMetadataKeys(keys []string) error {
+	if len(keys) > maxMetadataKeys || slices.ContainsFunc(keys, func(k string) bool { return k == "" || len(k) > graph.MaxNameBytes }) {
+		return fmt.Errorf("usage metadata keys must be at most %d keys of 1 to %d bytes", maxMetadataKeys, graph.MaxNameBytes)
+	}
+	return nil
+}
+
+// Consumer returns the consumer that keeps the rows. metadataKeys are the session metadata keys that get rollups of their
+// own, besides user_id; another set rebuilds the rows.
+func Consumer(metadataKeys []string) derived.Consumer {
+	keys := slices.Compact(slices.Sorted(slices.Values(append([]string{userKey}, metadataKeys...))))
+	layout := []byte{format}
+	for _, key := range keys {
+		layout = appendText(layout, key)
+	}
+	sum := sha256.Sum256(layout)
+	return derived.Consumer{
+		Name: Name, FirstKind: kindFact, LastKind: kindScoreTarget, Version: binary.BigEndian.Uint64(sum[:]) | 1,
+		Apply: func(tx *derived.Tx, changes []derived.Change) error {
+			s := &step{
+				deriver: newDeriver(tx.View), tx: tx, keys: keys, changed: make(map[graph.Position]bool, len(changes)),
+				headers: map[graph.Position]*header{}, hours: deltas{}, rollups: deltas{}, stale: map[scoreTarget]bool{},
+			}
+			s.apply(changes)
+			return cmp.Or(s.err, s.analyzer.Err())
+		},
+	}
+}
+
+// A header is what the rows of a session were filed under. A session that is not in the graph has the zero header, under
+// which its members count until they are removed too.
+type header struct {
+	started int64
+	// values are those of the configured metadata keys.
+	values []string
+	// terms are anySession and those of the metadata.
+	terms []term
+}
+
+func (h *header) encode() []byte {
+	if len(h.terms) == 0 {
+		return nil
+	}
+	b := appendOrdered(nil, h.started)
+	for _, value := range h.values {
+		b = appendText(b, value)
+	}
+	for _, t := range h.terms {
+		b = appendText(b, string(t))
+	}
+	return b
+}
+
+// deltas are pending additions to rows. A key is the kind and then the key of the row.
+type deltas map[string]*totals
+
+func (d deltas) at(key []byte) *totals {
+	t := d[string(key)]
+	if t == nil {
+		t = &totals{}
+		d[string(key)] = t
+	}
+	return t
+}
+
+// A step applies one list of changes: facts change the hours of their sessions, and those change rollups and terms.
+// Errors collect in err, and discard the step.
+type step struct {
+	*deriver
+	tx             *derived.Tx
+	keys           []string
+	changed        map[graph.Position]bool
+	headers        map[graph.Position]*header
+	hours, rollups deltas
+	// stale holds the targets whose scores must be derived again.
+	stale   map[scoreTarget]bool
+	decoded cellCache
+	key     []byte // scratch
+}
+
+func (s *step) ok(err error) bool {
+	s.err = cmp.Or(s.err, err)
+	return s.err == nil
+}
+
+func (s *step) apply(changes []derived.Change) {
+	for _, c := range changes {
+		s.changed[c.Position] = true
+		if c.New == nil {
+			s.removed[c.Position] = true
+		}
+	}
+	for _, session := range s.staleHeaders(changes) {
+		s.setHeader(session, s.deriveHeader(session))
+	}
+	for _, c := range changes {
+		s.track(c.Old, false)
+		s.track(c.New, true)
+		if c.Old == nil {
+			s.addMember(c.New)
+		} else {
+			s.applyMember(c)
+		}
+	}
+	s.refreshScores()
+	s.flushHours()
+	for _, c := range changes {
+		if c.New == nil && c.Old.Type == sessionType { // last, when it has the fewest rows left
+			s.setHeader(c.Position, s.emptyHeader())
+		}
+	}
+	s.flush(s.rollups, nil)
+}
+
+// staleHeaders returns the sessions whose metadata or first prompt may have changed.
+func (s *step) staleHeaders(changes []derived.Change) []graph.Position {
+	stale := map[graph.Position]bool{}
+	mark := func(session graph.Position) { stale[session] = !s.removed[session] && len(s.header(session).terms) > 0 }
+	for _, c := range changes {
+		switch typ := cmp.Or(c.New, c.Old).Type; {
+		case typ == sessionType:
+			stale[c.Position] = c.New != nil
+		case typ != promptType:
+		case c.Old != nil:
+			for _, session := range []graph.Position{c.Old.Session, cmp.Or(c.New, c.Old).Session} {
+				if !stale[session] {
+					mark(session)
+				}
+			}
+		case !stale[c.New.Session]:
+			if n, err := c.New.Node(); s.ok(err) && graph.Time(n) < s.header(c.New.Session).started {
+				mark(c.New.Session)
+			}
+		}
+	}
+	maps.DeleteFunc(stale, func(_ graph.Position, isStale bool) bool { return !isStale })
+	return slices.Sorted(maps.Keys(stale))
+}
+
+func (s *step) emptyHeader() *header { return &header{values: make([]string, len(s.keys))} }
+
+func (s *step) header(session graph.Position) *header {
+	if h := s.headers[session]; h != nil {
+		return h
+	}
+	h := s.emptyHeader()
+	if value, err := s.tx.Get(kindSession, sessionKey(session)); s.ok(err) && value != nil {
+		d := decoder{rest: value}
+		h.started = d.ordered()
+		for i := range h.values {
+			h.values[i] = d.text()
+		}
+		for len(d.rest) > 0 {
+			h.terms = append(h.terms, term(d.text()))
+		}
+		s.ok(d.err)
+	}
+	s.headers[session] = h
+	return h
+}
+
+func (s *step) deriveHeader(session graph.Position) *header {
+	h := s.emptyHeader()
+	n, _ := s.node(session)
+	if n == nil {
+		return h
+	}
+	h.started, h.terms = graph.Time(n), []term{anySession}
+	for e, err := range s.view.Walk(graph.Walk{Session: session, Type: promptType, OldestFirst: true}) {
+		if !s.ok(err) || !s.removed[e.Position] {
+			h.started = min(h.started, e.Time)
+			break
+		}
+	}
+	metadata, err := resolveSession(s.tx, s.view, n.GetSession())
+	s.ok(err)
+	for i, key := range s.keys {
+		h.values[i] = metadata[key]
+	}
+	for key, value := range metadata {
+		h.terms = append(h.terms, metadataTerms(key, value)...)
+	}
+	slices.Sort(h.terms)
+	return h
+}
+
+// setHeader files the stored hours of a session under another header.
+func (s *step) setHeader(session graph.Position, h *header) {
+	old, value := s.header(session), h.encode()
+	if bytes.Equal(old.encode(), value) {
+		return
+	}
+	s.put(kindSession, sessionKey(session), value)
+	s.headers[session] = h
+	s.countTerms(graph.Place{Time: old.started, Position: session}, -1, old.terms...)
+	s.countTerms(graph.Place{Time: h.started, Position: session}, 1, h.terms...)
+	var none, t totals
+	s.ok(s.tx.Scan(derived.Range{Kind: kindSessionHour, Prefix: sessionKey(session)}, func(key, value []byte) (bool, error) {
+		err := t.decode(value)
+		s.spread(old, key, &t, &none)
+		s.spread(h, key, &none, &t)
+		return true, err
+	}))
+}
+
+func (s *step) put(kind byte, key, value []byte) {
+	if value == nil {
+		s.tx.Delete(kind, key)
+	} else {
+		s.tx.Set(kind, key, value)
+	}
+}
+
+// applyMember applies an update or a removal.
+func (s *step) applyMember(c derived.Change) {
+	typ := c.Old.Type
+	if hasFacts(typ) {
+		if c.New == nil || c.New.Session != c.Old.Session {
+			s.setFact(c.Old.Session, c.Position, nil)
+		}
+		if c.New != nil {
+			if n, err := c.New.Node(); s.ok(err) {
+				s.setFact(c.New.Session, c.Position, s.fact(c.New.Session, c.Position, n))
+			}
+		}
+	}
+	s.refreshDependents(c.Position, typ)
+}
+
+// addMember is applyMember for a new node, which has no stored fact. No stored fact depends on it by an edge:
+// an older node that gains an edge to it gets a change of its own.
+func (s *step) addMember(v *store.NodeVersion) {
+	if !hasFacts(v.Type) {
+		return
+	}
+	n, err := v.Node()
+	if !s.ok(err) {
+		return
+	}
+	if value := s.fact(v.Session, v.Position, n); value != nil {
+		s.countFact(v.Session, v.Position, value, 1)
+		s.tx.Set(kindFact, factKey(v.Session, v.Position), value)
+	}
+}
+
+// refreshDependents derives again the facts that take a part of their cell from a node. It adds none: a node that has no
+// fact yet gets its own change, or is under a tombstone.
+func (s *step) refreshDependents(at graph.Position, typ pb.NodeType) {
+	w := graph.EdgeWalk{Node: at, Type: invokes}
+	if typ == promptType {
+		w.Type, w.Incoming = respondsTo, true
+	} else if typ != responseType {
+		return
+	}
+	for e, err := range s.view.Edges(w) {
+		if !s.ok(err) {
+			return
+		}
+		if other := otherEnd(e, w); !s.changed[other] {
+			s.refresh(other)
+		}
+	}
+}
+
+// refresh derives again the fact of a node, if it has one, and those of its dependents.
+func (s *step) refresh(at graph.Position) {
+	n, session := s.node(at)
+	if n == nil {
+		return
+	}
+	if old, err := s.tx.Get(kindFact, factKey(session, at)); s.ok(err) && old != nil {
+		s.setFact(session, at, s.fact(session, at, n))
+	}
+	s.markScores(session, n)
+	s.refreshDependents(at, n.Type)
+}
+
+// setFact replaces the fact of a node; nil removes it.
+func (s *step) setFact(session, node graph.Position, value []byte) {
+	key := factKey(session, node)
+	old, err := s.tx.Get(kindFact, key)
+	if !s.ok(err) || bytes.Equal(old, value) {
+		return
+	}
+	s.countFact(session, node, old, -1)
+	s.countFact(session, node, value, 1)
+	s.put(kindFact, key, value)
+}
+
+func (s *step) countFact(session, node graph.Position, value []byte, sign int64) {
+	e := entry{session: session, node: node}
+	if value == nil || !s.ok(e.decode(value, &s.decoded)) {
+		return
+	}
+	s.key = appendOrdered(append(s.key[:0], kindSessionHour), int64(session))
+	s.key = e.cell.append(appendOrdered(s.key, bucketOf(e.time, hour)))
+	s.hours.at(s.key).add(&e.totals, sign)
+	s.indexEntry(&e, value, sign > 0)
+}
+
+func (s *step) flushHours() {
+	s.flush(s.hours, func(key []byte, before, after *totals) {
+		d := decoder{rest: key}
+		s.spread(s.header(graph.Position(d.ordered())), key, before, after)
+	})
+}
+
+// flush adds deltas to their rows, deletes the rows that reach zero, and calls changed, if not nil, for each.
+func (s *step) flush(pending deltas, changed func(key []byte, before, after *totals)) {
+	var before totals
+	for _, name := range slices.Sorted(maps.Keys(pending)) {
+		kind, key, after := name[0], []byte(name[1:]), pending[name]
+		if after.isZero() {
+			continue
+		}
+		value, err := s.tx.Get(kind, key)
+		if !s.ok(cmp.Or(err, before.decode(value))) {
+			return
+		}
+		after.add(&before, 1)
+		if after.isZero() {
+			s.tx.Delete(kind, key)
+		} else {
+			s.tx.Set(kind, key, after.append(nil))
+		}
+		if changed != nil {
+			changed(key, &before, after)
+		}
+	}
+}
+
+// spread passes the change of one hour of a session on to the rollups and the terms. A term counts the hour rows that
+// have it, so most calls change no term.
+func (s *step) spread(h *header, key []byte, before, after *totals) {
+	d := decoder{rest: key}
+	place, hourBucket, c := graph.Place{Position: graph.Position(d.ordered()), Time: h.started}, d.ordered(), d.cell()
+	dayBucket := bucketOf(hourBucket, day/hour)
+	s.ok(d.err)
+	roll := func(kind byte, bucket int64, name, value string) {
+		for p := range numProjections {
+			if p == withOutcomes && name != "" {
+				continue
+			}
+			s.key = appendOrdered(appendRollup(append(s.key[:0], kind), p, name), bucket)
+			s.key = append(c.project(p).append(s.key), value...)
+			t := s.rollups.at(s.key)
+			t.add(after, 1)
+			t.add(before, -1)
+		}
+	}
+	roll(kindHour, hourBucket, "", "")
+	roll(kindDay, dayBucket, "", "")
+	for i, name := range s.keys {
+		roll(kindHour, hourBucket, name, h.values[i])
+		roll(kindDay, dayBucket, name, h.values[i])
+	}
+	appears := func(counter int) int64 { return min(after.counters[counter], 1) - min(before.counters[counter], 1) }
+	if n := appears(count); n != 0 {
+		s.countTerms(place, n, append(c.terms(), dayTerm(dayBucket))...)
+	}
+	if n := appears(failures); n != 0 {
+		s.countTerms(place, n, failureTerm)
+	}
+}
+
+// terms returns the terms of a session that has a cell.
+func (c *cell) terms() []term {
+	if c.score != "" {
+		return []term{scoreTerm(c.score)}
+	}
+	template := templateTerm(c.template)
+	if c.prompt.name != "" {
+		template = promptTerm(c.prompt.name)
+	}
+	terms := []term{
+		modelTerm(c.model), toolTerm(c.tool), agentTerm(c.agent), template, environmentTerm(c.environment), releaseTerm(c.release),
+	}
+	for _, tag := range c.tagList() {
+		terms = append(terms, tagTerm(tag))
+	}
+	return terms
+}
+
+func (s *step) countTerms(place graph.Place, n int64, terms ...term) {
+	for _, t := range terms {
+		s.key = appendPlace(append(append(s.key[:0], kindTerm), t...), place)
+		s.rollups.at(s.key).counters[count] += n
+	}
+}

@@ -1,0 +1,223 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"math"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// A listRequest is a ListCallsRequest or a ListToolInvocationsRequest.
+type listRequest interface {
+	proto.Message
+	GetLimit() int32
+	GetOrderBy() string
+	GetPageToken() string
+}
+
+// A listing finds one page of calls or tool invocations.
+type listing struct {
+	selection
+	top
+	class class
+	order string
+	// accept applies the filters that Usage lacks.
+	accept func(*entry) (bool, error)
+	// contains is the text to look for, and narrowed, if not nil, the query that plugins have made of the request.
+	contains string
+	narrowed *graph.Query
+}
+
+// newListing validates a request, whose filters have the names that they have in UsageRequest.
+func newListing(req listRequest, c class, orders ...string) (*listing, error) {
+	filters := &pb.UsageRequest{}
+	to := filters.ProtoReflect()
+	for field, value := range req.ProtoReflect().Range {
+		if same := to.Descriptor().Fields().ByName(field.Name()); same != nil {
+			to.Set(same, value)
+		}
+	}
+	filters.OrderBy, filters.Limit = "", 0
+	query, err := NewQuery(filters)
+	limit, order, otherErr := checkPage(req.GetLimit(), req.GetOrderBy(), orders...)
+	return &listing{selection: selection{Query: query}, top: top{limit: limit}, class: c, order: order}, cmp.Or(err, otherErr)
+}
+
+// runHooks shows the request to plugins as a query, which they may refuse or narrow.
+func (l *listing) runHooks(ctx context.Context, g Graph) (finish func(nodes int), err error) {
+	if err := g.AwaitConsistency(ctx); err != nil {
+		return nil, err
+	}
+	query := &pb.QueryRequest{After: l.req.After, Before: l.req.Before}
+	if l.class == toolClass {
+		query.NodeType = new(toolType)
+	}
+	if l.sessionID != "" {
+		query.SessionId = &l.sessionID
+	}
+	if l.contains != "" {
+		query.Filters = map[string]string{"content": l.contains}
+	}
+	hooked := proto.CloneOf(query)
+	finish, err = g.RunQueryHooks(ctx, hooked)
+	if err != nil || proto.Equal(query, hooked) {
+		return finish, err
+	}
+	query = proto.CloneOf(hooked)
+	if l.contains != "" {
+		l.contains = query.Filters["content"]
+		delete(query.Filters, "content")
+	}
+	l.narrowed, err = graph.NewQuery(query)
+	return finish, err
+}
+
+// list returns a page and the token of the next.
+func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *listing,
+	describe func(context.Context, *entry, *pb.Node) (M, error),
+) (page []M, token string, warnings []string, err error) {
+	defer u.Graph.TimeRead()()
+	finish, err := l.runHooks(ctx, u.Graph)
+	if err != nil {
+		return nil, "", nil, err
+	}
+	err = u.readLocal(ctx, func(st *txn.Snapshot, r *Reader) (err error) {
+		tokens := pageTokens(st, req)
+		l.Reader = r
+		l.cursor, err = tokens.Cursor(req.GetPageToken())
+		if err != nil {
+			return err
+		}
+		var next *graph.Place
+		page, next, err = readPage(ctx, l, describe)
+		token, warnings = tokens.Token(next), r.lookup.Warnings()
+		return err
+	})
+	if err == nil && finish != nil {
+		finish(len(page))
+	}
+	return page, token, warnings, err
+}
+
+func readPage[M proto.Message](ctx context.Context, l *listing, describe func(context.Context, *entry, *pb.Node) (M, error),
+) ([]M, *graph.Place, error) {
+	if err := l.find(ctx); err != nil {
+		return nil, nil, err
+	}
+	return pageOf(&l.top, func(item ranked) (none M, err error) {
+		var e entry
+		n, _, err := nodeAt(l.View, item.Position)
+		if err := cmp.Or(err, l.getEntry(&e, kindFact, factKey(item.session, item.Position))); err != nil {
+			return none, err
+		}
+		return describe(ctx, &e, n)
+	})
+}
+
+// find fills the top from the cheapest index.
+func (l *listing) find(ctx context.Context) error {
+	if err := l.findScope(ctx); err != nil {
+		return err
+	}
+	hasRanking := !l.scoped && l.class == callClass
+	switch {
+	case hasRanking && l.order == "latency":
+		return l.findRanked(ctx, latencyRanking)
+	case hasRanking && l.order == "lost_tokens" && isRanked(l.req.GetCacheCause()):
+		return l.findRanked(ctx, l.req.GetCacheCause())
+	}
+	within, err := l.remainingSpan(ctx)
+	if err != nil {
+		return err
+	}
+	return l.eachCandidate(ctx, []class{l.class}, within, func(e *entry) (bool, error) {
+		// Entries come by their end, and none starts after its end.
+		done := l.order == "time" && l.isFullAbove(graph.Place{Time: e.time, Position: math.MaxInt64})
+		return !done, l.consider(ctx, e)
+	})
+}
+
+// remainingSpan returns the span in which the entries end that follow the cursor.
+func (l *listing) remainingSpan(ctx context.Context) (s span, err error) {
+	s = l.span
+	if l.order != "time" || l.cursor == nil || l.scoped {
+		return s, nil
+	}
+	var longest int64
+	if l.class == callClass {
+		err = l.eachRanked(ctx, latencyRanking, s, func(rank graph.Place, _ int64) (bool, error) {
+			longest = max(longest, rank.Time)
+			return false, nil
+		})
+	}
+	if to := l.cursor.Time + (longest+1)*millisecond + 1; to > l.cursor.Time {
+		s.to = min(s.to, to)
+	}
+	return s, err
+}
+
+func (l *listing) findRanked(ctx context.Context, ranking string) error {
+	var e entry
+	return l.eachRanked(ctx, ranking, l.span, func(rank graph.Place, time int64) (bool, error) {
+		if !l.admits(rank) || !l.span.contains(time) {
+			return !l.isFullAbove(rank), nil
+		}
+		if err := l.getEntry(&e, kindTime, appendOrdered(timeKey(callClass, time), int64(rank.Position))); err != nil {
+			return false, err
+		}
+		return true, l.consider(ctx, &e)
+	})
+}
+
+// consider adds an entry to the top if it ranks high enough and matches.
+func (l *listing) consider(ctx context.Context, e *entry) error {
+	rank := graph.Place{Time: l.sortValue(e), Position: e.node}
+	if !l.admits(rank) {
+		return nil
+	}
+	ok, err := l.matches(ctx, e)
+	if ok {
+		ok, err = l.accept(e)
+	}
+	if ok && err == nil && l.narrowed != nil {
+		var n *pb.Node
+		n, _, err = nodeAt(l.View, e.node)
+		ok = n != nil && l.narrowed.Selects(n)
+	}
+	if ok {
+		l.add(ranked{rank, e.session})
+	}
+	return err
+}
+
+func (l *listing) sortValue(e *entry) int64 {
+	switch l.order {
+	case "latency":
+		return e.latency()
+	case "tokens":
+		return e.tokens()
+	case "lost_tokens":
+		return e.counters[lostTokens]
+	case "cost":
+		cost, priced := l.prices().lineOf(&e.fact).cost(&e.totals)
+		return costRank(cost, priced > 0)
+	}
+	return e.start
+}
+
+// tokens returns the total, which some embedding calls leave out.
+func (f *fact) tokens() int64 {
+	return cmp.Or(f.counters[totalTokens], f.counters[promptTokens]+f.counters[completionTokens])
+}
+
+func (f *fact) statedLatency() *int64 {
+	if f.latency() < 0 {
+		return nil
+	}
+	return new(f.latency())
+}

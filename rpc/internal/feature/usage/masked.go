@@ -1,0 +1,96 @@
+package usage
+
+// This file keeps apart the sessions whose metadata masks alike. Rows are filed under resolved metadata.
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+func digesterOf(tx *derived.Tx) subject.Digester {
+	return subject.Digester{Key: tx.Secret, Tenant: tx.Tenant}
+}
+
+func resolveSession(tx *derived.Tx, v graph.View, s *pb.Session) (subject.Resolved, error) {
+	return digesterOf(tx).Resolve(v, &pb.Node{Id: s.GetId(), NodeData: &pb.Node_Session{Session: s}})
+}
+
+// metadataTerms returns the terms of an entry of resolved metadata.
+func metadataTerms(key, resolved string) []term {
+	value, _, _ := subject.Split(resolved)
+	if alias, masked := subject.Alias(resolved); masked {
+		return []term{metadataTerm(key, value), metadataTerm(key, alias)}
+	}
+	return []term{metadataTerm(key, value)}
+}
+
+// metadataClause returns the clause for the sessions that have an entry, had it before it was masked, or may have had it.
+func (r *Reader) metadataClause(key, value string) clause {
+	known, unknown := digesterOf(r.Rows).Aliases(key, value)
+	c := clause{{term: metadataTerm(key, value)}, {term: metadataTerm(key, known)}}
+	for _, alias := range unknown {
+		// These sessions never match. One that causes a warning is enough.
+		c = append(c, posting{term: metadataTerm(key, alias), done: func() bool { return r.lookup.IsUndecided(key) }})
+	}
+	return c
+}
+
+// hasMetadata treats an absent entry as an empty one.
+func (r *Reader) hasMetadata(metadata subject.Resolved, wanted map[string]string) bool {
+	for key, value := range wanted {
+		if _, has := metadata[key]; value == "" && !has {
+			wanted = maps.Clone(wanted)
+			delete(wanted, key)
+		}
+	}
+	r.lookup.Digester = digesterOf(r.Rows)
+	return r.lookup.Has(metadata, wanted)
+}
+
+// groupValue returns the value under which a resolved entry is grouped. A token tells its originals apart by itself.
+func (a *aggregation) groupValue(key, resolved string, filters map[string]string) string {
+	value, digest, masked := subject.Split(resolved)
+	switch wanted, filtered := filters[key]; {
+	case !masked || mask.IsToken(value):
+		return value
+	case filtered && wanted != value:
+		return wanted
+	case digest == "":
+		a.lookup.Undecided(key)
+	}
+	return resolved
+}
+
+// numberGroups replaces the digests in the values of groups. Values that mask alike get a number, which holds for one reply.
+func (a *aggregation) numberGroups() {
+	for i, dimension := range a.groupBy {
+		if !strings.HasPrefix(dimension, metadataPrefix) {
+			continue
+		}
+		digests := map[string][]string{}
+		for _, s := range a.series {
+			if value, digest, masked := subject.Split(s.values[i]); masked {
+				digests[value] = append(digests[value], digest)
+			}
+		}
+		for value, all := range digests {
+			slices.Sort(all)
+			digests[value] = slices.Compact(all)
+		}
+		for _, s := range a.series {
+			value, digest, _ := subject.Split(s.values[i])
+			if at, _ := slices.BinarySearch(digests[value], digest); digest != "" && len(digests[value]) > 1 {
+				value += " #" + strconv.Itoa(at+1)
+			}
+			s.values[i] = value
+		}
+	}
+}

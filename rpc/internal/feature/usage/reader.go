@@ -1,0 +1,63 @@
+package usage
+
+import (
+	"cmp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// maxReplyBytes leaves space in a reply for totals, model names and a page token.
+const maxReplyBytes = graph.MaxReplyBytes - 512<<10
+
+// framingBytes is the most that the tag and the length of a row add to a reply.
+const framingBytes = 4
+
+// A Reader answers one request of one tenant.
+type Reader struct {
+	// View hides what is under a tombstone, and Rows must not count it.
+	View graph.View
+	Rows *derived.Tx
+	// MetadataKeys are those of the consumer.
+	MetadataKeys []string
+	// Prices is the tenant's row, or nil.
+	Prices *logpb.Prices
+
+	lookup subject.Lookup
+	pricer *Pricer
+	cells  cellCache
+	names  map[graph.Position]name
+}
+
+// A name is that of an agent or a template, with the template's version.
+type name struct{ name, version string }
+
+// nameAt returns the zero name for position 0 and for a deleted node.
+func (r *Reader) nameAt(at graph.Position) (name, error) {
+	if found, ok := r.names[at]; ok || at == 0 {
+		return found, nil
+	}
+	n, _, err := nodeAt(r.View, at)
+	if r.names == nil {
+		r.names = map[graph.Position]name{}
+	}
+	r.names[at] = name{cmp.Or(n.GetAgent().GetName(), n.GetTemplate().GetName()), stored.TemplateVersion(n)}
+	return r.names[at], err
+}
+
+func (r *Reader) prices() *Pricer {
+	if r.pricer == nil {
+		r.pricer = NewPricer(r.Prices)
+	}
+	return r.pricer
+}
+
+// namesOf returns the agent of a cell, and its managed prompt or template.
+func (r *Reader) namesOf(c *cell) (agent string, template name, err error) {
+	named, err := r.nameAt(c.agent)
+	template, otherErr := r.nameAt(c.template)
+	return named.name, cmp.Or(c.prompt, template), cmp.Or(err, otherErr)
+}

@@ -1,0 +1,142 @@
+package usage
+
+import (
+	"cmp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// This file files each score under the call that it counts for, and follows the changes of that call.
+
+// A scoreTarget is a response, or else the last call of a trace, or else a whole session.
+type scoreTarget struct {
+	session             graph.Position
+	responseID, traceID string
+}
+
+func targetOf(session graph.Position, n *pb.Node) scoreTarget {
+	score := n.GetRecording().GetScore()
+	if id := score.GetResponseId(); id != "" {
+		return scoreTarget{session: session, responseID: id}
+	}
+	return scoreTarget{session: session, traceID: score.GetTraceId()}
+}
+
+func (t scoreTarget) key() []byte {
+	return append(sessionKey(t.session), stored.PlainKey(t.responseID, t.traceID)...)
+}
+
+// scoreFact returns the fact of a score, with the time and the cell of its call if it has one.
+func (d *deriver) scoreFact(session graph.Position, n *pb.Node) *fact {
+	f, score := &fact{time: graph.Time(n)}, n.GetRecording().GetScore()
+	if at := score.Timestamp; at != nil && graph.CheckTime("", at) == nil {
+		f.time = at.AsTime().UnixNano()
+	}
+	f.kind = sessionScore
+	if call := d.callOf(targetOf(session, n)); call != nil {
+		f.time, f.call, f.cell = call.time, call.call, call.cell
+		f.billing = billing{kind: callScore}
+	}
+	f.start, f.score, f.label, f.counters[count] = f.time, score.Name, score.Label, 1
+	if score.Number != nil {
+		f.setScoreValue(*score.Number)
+	}
+	return f
+}
+
+// callOf returns the fact of a target's response, or nil. Of a response that is no call it has only the time and the cell.
+func (d *deriver) callOf(t scoreTarget) *fact {
+	f, known := d.targets[t]
+	if known {
+		return f
+	}
+	if n := d.responseOf(t); n.Node != nil {
+		at := n.Record.Position
+		f = d.callFact(t.session, at, n.Node)
+		if f == nil {
+			f = &fact{time: graph.Time(n.Node), call: at, cell: d.cellOf(at, n.Node)}
+		}
+	}
+	d.targets[t] = f
+	return f
+}
+
+func (d *deriver) responseOf(t scoreTarget) (last stored.Node) {
+	consider := func(n stored.Node, err error) bool {
+		d.err = cmp.Or(d.err, err)
+		if n.GetResponse() == nil || n.Record.Session != t.session || d.removed[n.Record.Position] {
+			return err == nil
+		}
+		if t.responseID != "" || isCall(n.Node) && (last.Node == nil || graph.Time(n.Node) > graph.Time(last.Node)) {
+			last = n
+		}
+		return true
+	}
+	if t.responseID != "" {
+		consider(stored.Decode(d.view.NodeByID(t.responseID)))
+	} else if t.traceID != "" {
+		record.Trace{View: d.view.(stored.View), ID: t.traceID}.Responses()(consider)
+	}
+	return last
+}
+
+// track follows the dependencies that are no edges, for a version of a node that the step adds or removes: those of
+// scores on their calls, and those of cache causes on earlier calls and messages.
+func (s *step) track(v *store.NodeVersion, added bool) {
+	if v == nil || v.Session == 0 || v.Type != scoreType && v.Type != responseType && (added || v.Type != stored.MessageType) {
+		return
+	}
+	n, err := v.Node()
+	if !s.ok(err) {
+		return
+	}
+	if v.Type != scoreType {
+		s.markScores(v.Session, n)
+		for _, later := range s.analyzer.Dependents(v.Session, v.Position, n) {
+			if !s.changed[later] {
+				s.refresh(later)
+			}
+		}
+		return
+	}
+	key := appendOrdered(targetOf(v.Session, n).key(), int64(v.Position))
+	if added {
+		s.tx.Set(kindScoreTarget, key, []byte{1})
+	} else {
+		s.tx.Delete(kindScoreTarget, key)
+	}
+}
+
+// markScores notes that the scores of a response and of its trace must be derived again.
+func (s *step) markScores(session graph.Position, n *pb.Node) {
+	if !s.hasScores || n.Type != responseType {
+		return
+	}
+	s.stale[scoreTarget{session: session, responseID: n.Id}] = true
+	if id := stored.TraceID(n); id != "" {
+		s.stale[scoreTarget{session: session, traceID: id}] = true
+	}
+}
+
+func (s *step) refreshScores() {
+	var scores []graph.Position
+	for t := range s.stale {
+		if n, err := s.view.CountNodes(t.session, scoreType); !s.ok(err) || n == 0 {
+			continue
+		}
+		s.ok(s.tx.Scan(derived.Range{Kind: kindScoreTarget, Prefix: t.key()}, func(key, _ []byte) (bool, error) {
+			scores = append(scores, lastPosition(key))
+			return true, nil
+		}))
+	}
+	for _, at := range scores {
+		if !s.changed[at] {
+			s.refresh(at)
+		}
+	}
+}

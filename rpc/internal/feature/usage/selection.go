@@ -1,0 +1,150 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+// maxScopeSessions is the most sessions that are read one by one. For more, the time index is faster.
+const maxScopeSessions = 1000
+
+// maxCachedSessions bounds the sessions that a selection keeps in memory.
+const maxCachedSessions = 1000
+
+// A selection applies the filters of a query. Usage and the lists share it, so a figure and its calls agree.
+type selection struct {
+	*Reader
+	*Query
+	// If scoped, only the sessions in scope can match.
+	scoped bool
+	scope  []graph.Position
+	// traced holds the nodes of the trace that the query names.
+	traced   map[graph.Position]bool
+	sessions map[graph.Position]resolvedSession
+}
+
+type resolvedSession struct {
+	session  *pb.Session
+	metadata subject.Resolved
+}
+
+// matchesCell applies the filters that a cell decides.
+func (s *selection) matchesCell(c *cell) (bool, error) {
+	req := s.req
+	if c.kind == sessionScore {
+		return !s.filtersCalls(), nil
+	}
+	is := func(filter *string, value string) bool { return filter == nil || *filter == value }
+	agent, template, err := s.namesOf(c)
+	return is(req.Model, c.model) && is(req.Tool, c.tool) && is(req.Agent, agent) &&
+		is(req.Template, template.name) && is(req.TemplateVersion, template.version) &&
+		is(req.Environment, c.environment) && is(req.Release, c.release) &&
+		is(req.FinishReason, c.finishReason) && is(req.Error, c.failure) && is(req.CacheCause, c.cacheCause) &&
+		(req.Failed == nil || *req.Failed == (c.failure != "")) &&
+		!slices.ContainsFunc(req.Tags, func(tag string) bool { return !slices.Contains(c.tagList(), tag) }), err
+}
+
+// matches applies all filters to an entry in the scope, the cheapest first.
+func (s *selection) matches(ctx context.Context, e *entry) (ok bool, err error) {
+	if !s.span.contains(e.time) || s.traced != nil && !s.traced[e.call] && !s.traced[e.node] {
+		return false, nil
+	}
+	ok, err = s.matchesCell(&e.cell)
+	if ok && err == nil && len(s.req.Metadata) > 0 {
+		var of resolvedSession
+		of, err = s.sessionOf(e)
+		ok = s.hasMetadata(of.metadata, s.req.Metadata)
+	}
+	if ok && err == nil && len(s.scores) > 0 {
+		ok, err = s.hasScores(ctx, factKey(e.session, cmp.Or(e.call, e.node)), s.scores)
+	}
+	if ok && err == nil && len(s.req.CallMetadata) > 0 {
+		var metadata subject.Resolved
+		metadata, err = s.callMetadataOf(e)
+		ok = s.hasMetadata(metadata, s.req.CallMetadata)
+	}
+	return ok && err == nil, err
+}
+
+func (s *selection) sessionOf(e *entry) (resolvedSession, error) {
+	if found, ok := s.sessions[e.session]; ok {
+		return found, nil
+	}
+	if s.sessions == nil || len(s.sessions) == maxCachedSessions {
+		s.sessions = map[graph.Position]resolvedSession{}
+	}
+	session, err := s.sessionAt(e.session)
+	metadata, otherErr := resolveSession(s.Rows, s.View, session)
+	s.sessions[e.session] = resolvedSession{session, metadata}
+	return s.sessions[e.session], cmp.Or(err, otherErr)
+}
+
+// callMetadataOf returns the metadata of an entry's call. The originals of its masked values are unknown.
+func (s *selection) callMetadataOf(e *entry) (subject.Resolved, error) {
+	n, _, err := nodeAt(s.View, e.call)
+	metadata := n.GetResponse().GetMetadata().GetCustom()
+	for key, value := range metadata {
+		if mask.In(value) {
+			metadata[key] = subject.Unknown(value)
+		}
+	}
+	return metadata, err
+}
+
+// findScope looks up the sessions that the query names by id, by trace or by metadata.
+func (s *selection) findScope(ctx context.Context) error {
+	if id := s.req.TraceId; id != "" {
+		s.scoped, s.traced = true, map[graph.Position]bool{}
+		for n, err := range stored.Lookup(s.View.(stored.View), record.TraceMark(id)) {
+			if err != nil {
+				return err
+			}
+			s.traced[n.Record.Position], s.scope = true, append(s.scope, n.Record.Session)
+		}
+		slices.Sort(s.scope)
+		s.scope = slices.Compact(s.scope)
+	}
+	if s.sessionID != "" {
+		_, at, err := s.sessionByID(s.sessionID)
+		s.scoped, s.scope = true, []graph.Position{at}
+		return err
+	}
+	if s.scoped || len(s.req.Metadata) == 0 {
+		return nil
+	}
+	filter := &SessionFilter{metadata: s.req.Metadata, started: allTime, active: s.span}
+	err := s.eachSession(ctx, filter, nil, func(place graph.Place, _ *pb.Session) (bool, error) {
+		s.scope = append(s.scope, place.Position)
+		return len(s.scope) <= maxScopeSessions, nil
+	})
+	s.scoped = len(s.scope) <= maxScopeSessions
+	return err
+}
+
+// eachCandidate visits the entries that may match. false says that no earlier entry is needed.
+func (s *selection) eachCandidate(ctx context.Context, classes []class, within span, visit visitor) error {
+	if !s.scoped {
+		return s.eachByTime(ctx, classes, within, visit)
+	}
+	for _, session := range s.scope {
+		err := s.scanEntries(ctx, derived.Range{Kind: kindFact, Prefix: sessionKey(session)}, func(e *entry) (_ bool, err error) {
+			if slices.Contains(classes, e.class()) {
+				_, err = visit(e)
+			}
+			return true, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

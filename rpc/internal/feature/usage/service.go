@@ -1,0 +1,163 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// Graph is what the service needs of a [txn.Engine].
+type Graph interface {
+	BeginRead(context.Context) (*txn.Snapshot, error)
+	AwaitConsistency(context.Context) error
+	RunQueryHooks(context.Context, *pb.QueryRequest) (afterQuery func(nodes int), err error)
+	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
+	TimeRead() func()
+	RequireLevel(ctx context.Context, level uint32, action string) error
+	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
+}
+
+// Service implements UsageService.
+type Service struct {
+	graphgrpc.UnimplementedUsageServiceServer
+	Graph Graph
+	// MetadataKeys are those of the [Consumer].
+	MetadataKeys []string
+}
+
+// read calls fn with the usage rows of the call's tenant, without what is under a tombstone.
+func (u *Service) read(ctx context.Context, fn func(*txn.Snapshot, *Reader) error) error {
+	defer u.Graph.TimeRead()()
+	if err := u.Graph.AwaitConsistency(ctx); err != nil {
+		return err
+	}
+	return u.readLocal(ctx, fn)
+}
+
+// readLocal is read without the wait for the caller's consistency level.
+func (u *Service) readLocal(ctx context.Context, fn func(*txn.Snapshot, *Reader) error) error {
+	st, rows, err := u.Graph.OpenDerived(ctx, Name)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	if err := rows.ExcludeHidden(); err != nil {
+		return err
+	}
+	prices, err := st.PriceTable(st.Tenant)
+	if err != nil {
+		return err
+	}
+	return fn(st, &Reader{View: st.Graph, Rows: rows.Tx, MetadataKeys: u.MetadataKeys, Prices: prices})
+}
+
+// Usage returns totals by group.
+func (u *Service) Usage(ctx context.Context, req *pb.UsageRequest) (reply *pb.UsageResponse, err error) {
+	query, err := NewQuery(req)
+	if err != nil {
+		return nil, err
+	}
+	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
+		reply, err = r.Usage(ctx, query)
+		return err
+	})
+	return reply, err
+}
+
+// ListSessionSummaries returns a page of sessions with their totals.
+func (u *Service) ListSessionSummaries(ctx context.Context, req *pb.ListSessionSummariesRequest) (*pb.ListSessionSummariesResponse, error) {
+	filter, err := NewSessionFilter(req)
+	if err != nil {
+		return nil, err
+	}
+	reply := &pb.ListSessionSummariesResponse{}
+	return reply, u.read(ctx, func(st *txn.Snapshot, r *Reader) error {
+		pages := pageTokens(st, req)
+		cursor, err := pages.Cursor(req.GetPageToken())
+		if err != nil {
+			return err
+		}
+		reply.Sessions, cursor, err = r.Sessions(ctx, filter, cursor)
+		reply.NextPageToken, reply.Warnings = pages.Token(cursor), r.lookup.Warnings()
+		return err
+	})
+}
+
+// GetSessionSummary returns one session with its totals.
+func (u *Service) GetSessionSummary(ctx context.Context, req *pb.GetSessionSummaryRequest) (reply *pb.SessionSummary, err error) {
+	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
+	if err != nil {
+		return nil, err
+	}
+	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
+		reply, err = r.Session(ctx, id)
+		return err
+	})
+	return reply, err
+}
+
+// ListPrices returns the price table of the call's tenant.
+func (u *Service) ListPrices(ctx context.Context, req *pb.ListPricesRequest) (*pb.PriceTable, error) {
+	st, err := u.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	row, err := st.PriceTable(st.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	table := &pb.PriceTable{
+		Prices: row.Prices, Currency: currencyOf(row), Defaults: cmp.Or(row.Defaults, defaultsAuto),
+		DefaultsApply: defaultsApply(row), DefaultPricesDate: listPrices().date,
+	}
+	if req.GetIncludeDefaults() {
+		table.DefaultPrices = proto.CloneOf(&pb.PriceTable{Prices: listPrices().prices}).Prices
+	}
+	return table, nil
+}
+
+// UpdatePrices changes the price table of the call's tenant.
+func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest) (*pb.PriceTable, error) {
+	update, err := PriceUpdate(req)
+	if err != nil {
+		return nil, err
+	}
+	if err := u.requireLevel(ctx, update); err != nil {
+		return nil, err
+	}
+	command := &logpb.Command{Operation: &logpb.Command_UpdatePrices{UpdatePrices: update}}
+	if _, err := u.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), command); err != nil {
+		return nil, err
+	}
+	return u.ListPrices(ctx, nil)
+}
+
+// requireLevel refuses an update that a node of an earlier release would apply differently. Below feature level 3 it
+// removes the settings `auto` and USD from an update of prices, so that a listed table can be sent back.
+func (u *Service) requireLevel(ctx context.Context, update *logpb.UpdatePrices) error {
+	if err := u.Graph.RequireLevel(ctx, 2, "setting a price"); err != nil {
+		return err
+	}
+	isNew := slices.ContainsFunc(update.Prices, func(p *pb.ModelPrice) bool { return p.PerCall != nil || len(p.Tiers) > 0 })
+	if !isNew && update.Defaults == nil && update.Currency == nil {
+		return nil
+	}
+	err := u.Graph.RequireLevel(ctx, txn.TraceLevel, "setting price tiers, a price per call, the currency or the use of list prices")
+	isListed := len(update.Prices) > 0 && update.GetDefaults() == "" && cmp.Or(update.GetCurrency(), usd) == usd
+	if !isNew && isListed && txn.HasReason(err, "FEATURE_LEVEL") {
+		update.Defaults, update.Currency = nil, nil
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,200 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// Limits of a session summary.
+const (
+	firstPromptRunes = 200
+	maxNames         = 100
+	// maxSkippedPrompts bounds the search for a first prompt that an importer has not made up.
+	maxSkippedPrompts = 8
+)
+
+// sessionAt returns nil if there is no session at a position.
+func (r *Reader) sessionAt(at graph.Position) (*pb.Session, error) {
+	rec, ok, err := r.View.NodeAt(at)
+	if err != nil || !ok {
+		return nil, err
+	}
+	n, err := graph.Present(r.View, rec)
+	return n.GetSession(), err
+}
+
+func (r *Reader) sessionByID(id string) (session *pb.Session, at graph.Position, err error) {
+	rec, ok, err := r.View.NodeByID(id)
+	if ok {
+		session, err = r.sessionAt(rec.Position)
+	}
+	if err == nil && session == nil {
+		err = &graph.Error{Kind: graph.NotFound, ResourceType: "session", ResourceName: id, Message: "Session not found: " + id}
+	}
+	return session, rec.Position, err
+}
+
+// Session returns the summary of the session with a valid id.
+func (r *Reader) Session(ctx context.Context, id string) (*pb.SessionSummary, error) {
+	session, at, err := r.sessionByID(id)
+	if err != nil {
+		return nil, err
+	}
+	return r.summarize(ctx, at, session)
+}
+
+// Sessions returns the page that follows a cursor, and the cursor of the next page if there is one.
+func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Place) ([]*pb.SessionSummary, *graph.Place, error) {
+	found, byTime := top{limit: f.limit, cursor: after}, f.order == "time"
+	if !byTime {
+		after = nil // the index is in order of time
+	}
+	err := r.eachSession(ctx, f, after, func(place graph.Place, _ *pb.Session) (bool, error) {
+		active, err := r.isActive(ctx, place.Position, f.active)
+		scored, otherErr := r.hasScores(ctx, sessionKey(place.Position), f.scores)
+		if err := cmp.Or(err, otherErr); err != nil || !active || !scored {
+			return true, err
+		}
+		if !byTime {
+			place.Time, err = r.sessionRank(ctx, place.Position, f.order)
+		}
+		if found.admits(place) {
+			found.add(ranked{Place: place})
+		}
+		return !byTime || len(found.items) <= f.limit, err
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return pageOf(&found, func(item ranked) (*pb.SessionSummary, error) {
+		session, err := r.sessionAt(item.Position)
+		if err != nil {
+			return nil, err
+		}
+		return r.summarize(ctx, item.Position, session)
+	})
+}
+
+// sessionRank returns the total by which a session is sorted.
+func (r *Reader) sessionRank(ctx context.Context, at graph.Position, order string) (int64, error) {
+	var s pb.SessionSummary
+	err := r.addUsage(ctx, &s, at)
+	switch order {
+	case "tokens":
+		return s.Usage.TotalTokens, err
+	case "calls":
+		return s.Usage.Calls, err
+	}
+	return costRank(s.Usage.GetCost(), s.Usage.Cost != nil), err
+}
+
+func (r *Reader) isActive(ctx context.Context, session graph.Position, s span) (active bool, err error) {
+	if s == allTime {
+		return true, nil
+	}
+	err = r.eachInSession(ctx, session, s, func(e *entry) (bool, error) {
+		active = e.class() != scoreClass
+		return !active, nil
+	})
+	return active, err
+}
+
+func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.Session) (*pb.SessionSummary, error) {
+	state, _, err := r.View.Session(at)
+	turns, otherErr := r.View.CountNodes(at, promptType)
+	s := &pb.SessionSummary{
+		Id: session.Id, CreatedAt: session.CreatedAt, UpdatedAt: session.UpdatedAt, Metadata: session.Metadata, IsActive: session.IsActive,
+		WrittenBy: session.WrittenBy, StartedAt: session.CreatedAt, LastActivityAt: session.CreatedAt, Turns: turns,
+		State: map[graph.SessionState]string{graph.SessionActive: "active", graph.SessionClosed: "closed", graph.SessionArchived: "archived"}[state.State],
+	}
+	return s, cmp.Or(err, otherErr, r.addBeginning(s, at), r.addLastActivity(s, at), r.addUsage(ctx, s, at))
+}
+
+func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
+	skipped := 0
+	for e, err := range r.View.Walk(graph.Walk{Session: at, Type: promptType, OldestFirst: true}) {
+		n, _, otherErr := nodeAt(r.View, e.Position)
+		if err := cmp.Or(err, otherErr); err != nil {
+			return err
+		}
+		if e.Time < s.StartedAt.AsTime().UnixNano() {
+			s.StartedAt = graph.Timestamp(e.Time)
+		}
+		if !isSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
+			s.FirstPrompt = firstRunes(n.GetPrompt().GetContent(), firstPromptRunes)
+			break
+		}
+		skipped++
+		if skipped == maxSkippedPrompts {
+			break
+		}
+	}
+	return nil
+}
+
+// firstRunes returns a copy, so that a page does not keep long texts in memory.
+func firstRunes(text string, n int) string {
+	var runes []rune
+	for _, r := range text {
+		runes = append(runes, r)
+		if len(runes) == n {
+			break
+		}
+	}
+	return string(runes)
+}
+
+func (r *Reader) addLastActivity(s *pb.SessionSummary, at graph.Position) error {
+	var latest []int64
+	for _, typ := range []pb.NodeType{promptType, responseType, toolType} {
+		for e, err := range r.View.Walk(graph.Walk{Session: at, Type: typ}) {
+			if err != nil {
+				return err
+			}
+			latest = append(latest, e.Time)
+			break
+		}
+	}
+	if len(latest) > 0 {
+		s.LastActivityAt = graph.Timestamp(slices.Max(latest))
+	}
+	return nil
+}
+
+func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Position) error {
+	var sum tally
+	var t totals
+	models, agents, tools := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	environments, releases, tags := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	prefix := sessionKey(at)
+	err := r.Rows.Scan(derived.Range{Kind: kindSessionHour, Prefix: prefix}, func(key, value []byte) (bool, error) {
+		d := decoder{rest: key[len(prefix):]}
+		hourBucket, c := d.ordered(), d.cell()
+		agent, err := r.nameAt(c.agent)
+		if err := cmp.Or(err, d.err, t.decode(value), ctx.Err()); err != nil {
+			return false, err
+		}
+		sum.of(r.prices().line(c, bucketOf(hourBucket, day/hour))).add(&t, 1)
+		models[c.model], agents[agent.name], tools[c.tool] = true, true, true
+		environments[c.environment], releases[c.release] = true, true
+		for _, tag := range c.tagList() {
+			tags[tag] = true
+		}
+		return true, nil
+	})
+	s.Usage, s.Models, s.Agents, s.Tools = sum.row(r.prices().currency), sortedNames(models), sortedNames(agents), sortedNames(tools)
+	s.Environments, s.Releases, s.Tags = sortedNames(environments), sortedNames(releases), sortedNames(tags)
+	s.Scores = s.Usage.Scores
+	return err
+}
+
+func sortedNames(set map[string]bool) []string {
+	delete(set, "")
+	return slices.Sorted(maps.Keys(set))[:min(len(set), maxNames)]
+}

@@ -1,0 +1,252 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"html/template"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// Kinds of entries, which are also CSS classes.
+const (
+	kindUser      = "user"
+	kindAssistant = "assistant"
+	kindTool      = "tool"
+	kindSystem    = "system"
+)
+
+// limits bound what a page shows of its nodes: bytes of each text, and chunks of one attachment and of all.
+type limits struct{ textBytes, chunksEach, chunkBytes int }
+
+const previewBytes = 16 << 10
+
+var (
+	previewLimits = limits{textBytes: previewBytes, chunksEach: 2, chunkBytes: 6 << 20}
+	wholeLimits   = limits{textBytes: 32 << 20, chunksEach: 32, chunkBytes: 32 << 20}
+)
+
+// An entry is a node as the template "entry" shows it. What the caller did not state is left empty.
+type entry struct {
+	ID, SessionID, Anchor, Kind string
+	// Name is the speaker, agent or tool. Summary is the start of the text, or of a tool's arguments.
+	Name, Summary string
+	Time          moment
+	at            time.Time
+	// Body is the text, or a tool's result.
+	Body, Arguments template.HTML
+	Reasoning       []template.HTML
+	Media           []media
+	// Clipped says that the node's own page shows more. Long says that the text starts folded.
+	Clipped, Long bool
+
+	Model, Status, Error string
+	Usage                *pb.TokenUsage
+	Millis               float64
+	Notes                []string
+	// IsResponse says that the entry has a context.
+	IsResponse bool
+	// Trace is the URL of the entry's span, if that is kept. Warnings are those of the span.
+	Trace    string
+	Warnings []string
+
+	Scores []scoreRow
+	// Rating is nil unless the user may rate the entry.
+	Rating     *rating
+	Quarantine *quarantineMark
+
+	Tools    []*entry
+	Handoffs []reference
+	Template *reference
+	// Instruction is the system prompt that was imported with a prompt.
+	Instruction *entry
+	// Day is set on the first entry of each later day.
+	Day string
+	// Branch says where the entry continues from, if that is not the entry above it.
+	Branch *reference
+}
+
+// A reference is a link to another node.
+type reference struct{ ID, Label, Detail string }
+
+// A media is a part of a message that is not text. Image is set only for an image that was recorded inline.
+type media struct {
+	Image template.URL
+	Label string
+}
+
+func newMedia(p message.Part) media {
+	m := media{Label: strings.TrimSpace(string(p.Kind) + " " + excerpt(cmp.Or(p.Filename, p.URL, p.FileID, p.MediaType, p.Text), 200))}
+	if p.Data != "" && slices.Contains([]string{"image/png", "image/jpeg", "image/gif", "image/webp"}, p.MediaType) {
+		m.Image = template.URL("data:" + p.MediaType + ";base64," + p.Data) // #nosec G203 -- a raster type, used only in <img>
+	}
+	return m
+}
+
+func anchor(id string) string { return "n-" + id }
+
+// timeOf returns the timestamp of a prompt, response or tool invocation, and nil for other nodes.
+func timeOf(n *pb.Node) *timestamppb.Timestamp {
+	return cmp.Or(n.GetPrompt().GetTimestamp(), n.GetResponse().GetTimestamp(), n.GetToolInvocation().GetTimestamp())
+}
+
+// textOf returns the main text of a node.
+func textOf(n *pb.Node) string {
+	return cmp.Or(n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetToolInvocation().GetResult(),
+		n.GetTemplate().GetTemplateText(), n.GetRecording().GetText(), stored.Memory(n).GetText(),
+		stored.Memory(n).GetJson())
+}
+
+// documentName returns the source or else the id of a document, and "" for other nodes.
+func documentName(n *pb.Node) string {
+	d := n.GetRecording().GetDocument()
+	return excerpt(cmp.Or(d.GetSource(), d.GetId()), 160)
+}
+
+// shorten drops what a preview cannot show, so that a page does not hold megabytes for each node.
+func shorten(n *pb.Node) *pb.Node {
+	var texts []*string
+	switch d := n.GetNodeData().(type) {
+	case *pb.Node_Prompt:
+		texts = []*string{&d.Prompt.Content}
+	case *pb.Node_Response:
+		texts = []*string{&d.Response.Content}
+	case *pb.Node_ToolInvocation:
+		texts = []*string{&d.ToolInvocation.Parameters, d.ToolInvocation.Result, d.ToolInvocation.Error}
+	}
+	for _, text := range texts {
+		if text != nil && len(*text) > maxFormattedBytes {
+			*text = strings.Clone((*text)[:maxFormattedBytes])
+		}
+	}
+	return n
+}
+
+// A builder makes the entries of one page. A read that fails leaves a detail out, and the first such error is kept.
+type builder struct {
+	*console
+	*formatter
+	limits
+	v     *visit
+	nodes map[string]*pb.Node
+	err   error
+}
+
+func (c *console) newBuilder(v *visit, l limits) *builder {
+	return &builder{console: c, formatter: newFormatter(), limits: l, v: v, nodes: map[string]*pb.Node{}}
+}
+
+func (b *builder) note(err error) { b.err = cmp.Or(b.err, err) }
+
+// attachment returns the text of a node's attachment, or "" if there is none or it exceeds the limits.
+func (b *builder) attachment(e *entry, n *pb.Node, field string) string {
+	chunks := len(stored.ChunkIDs(n, field))
+	if chunks > 0 && (chunks > b.chunksEach || b.chunkBytes <= 0 || field != stored.PartsField && b.textBytes <= previewBytes) {
+		e.Clipped = true
+		return ""
+	}
+	text, err := stored.Source(func(id string) (*pb.Node, error) {
+		return b.graph.GetNode(b.v.ctx, &pb.GetNodeRequest{NodeId: id})
+	}).Attachment(n, field)
+	b.note(err)
+	b.chunkBytes -= len(text)
+	return text
+}
+
+// text returns a field of a node, completed from its attachment and cut to the limit.
+func (b *builder) text(e *entry, n *pb.Node, field, stored string) string {
+	text, clipped := clip(cmp.Or(b.attachment(e, n, field), stored), b.textBytes)
+	e.Clipped = e.Clipped || clipped
+	return text
+}
+
+// entry converts a node, without its relations.
+func (b *builder) entry(n *pb.Node) *entry {
+	at, recording := cmp.Or(timeOf(n), n.GetCreatedAt()), n.GetRecording()
+	e := &entry{ID: n.GetId(), SessionID: n.GetSessionId(), Anchor: anchor(n.GetId()), Time: b.v.moment(at, time.TimeOnly), at: at.AsTime()}
+	switch d := n.GetNodeData().(type) {
+	case *pb.Node_Prompt:
+		e.Kind, e.Name = kindUser, cmp.Or(stored.Speaker(n), "User")
+	case *pb.Node_Response:
+		describeResponse(e, d.Response, recording)
+	case *pb.Node_ToolInvocation:
+		t := d.ToolInvocation
+		e.Kind, e.Name, e.Status, e.Millis = kindTool, t.GetToolName(), t.GetStatus(), float64(t.GetDurationMs())
+		e.Summary, e.Error = excerpt(t.GetParameters(), 160), b.text(e, n, "error", t.GetError())
+		e.Arguments = b.data(b.text(e, n, "parameters", t.GetParameters()))
+		if t.GetResult() != "" {
+			e.Body = b.data(b.text(e, n, "result", t.GetResult()))
+		}
+		if t.GetRetryCount() > 0 {
+			e.Notes = append(e.Notes, "retried "+plural(t.GetRetryCount(), "time"))
+		}
+	default:
+		e.Kind, e.Name = kindSystem, cmp.Or(n.GetTemplate().GetName(), n.GetAgent().GetName(), recording.GetRole(), documentName(n), enumName(n.GetType()))
+	}
+	if e.Kind != kindTool {
+		text := b.text(e, n, "content", textOf(n))
+		e.Body, e.Summary = b.prose(text), excerpt(text, 160)
+		e.Long = b.textBytes <= previewBytes && (len(text) > 3000 || strings.Count(text, "\n") > 45)
+	}
+	if len(recording.GetChanged()) > 0 {
+		e.Notes = append(e.Notes, "changed after the call")
+	}
+	b.addParts(e, b.attachment(e, n, "parts"))
+	return e
+}
+
+func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
+	stated := func(field string) bool { return !slices.Contains(recording.GetUnstated(), field) }
+	m := r.GetMetadata()
+	e.Kind, e.Name, e.IsResponse = kindAssistant, cmp.Or(m.GetCustom()["name"], "Assistant"), true
+	if stated("model") && m.GetModel() != "unknown" {
+		e.Model = m.GetModel()
+	}
+	if stated("token_usage") && r.GetTokenUsage().GetTotalTokens() > 0 {
+		e.Usage = r.GetTokenUsage()
+	}
+	if stated("latency_ms") {
+		e.Millis = float64(m.GetLatencyMs())
+	}
+	if reason := m.GetFinishReason(); stated("finish_reason") && slices.Contains([]string{"length", "max_tokens", "content_filter"}, reason) {
+		e.Notes = append(e.Notes, "stopped: "+strings.ReplaceAll(reason, "_", " "))
+	}
+	if recording.GetCall().GetFailed() {
+		e.Status, e.Error = "failed", cmp.Or(m.GetCustom()["error"], "The call failed.")
+	}
+	if recording.GetRefused() {
+		e.Notes = append(e.Notes, "refused by a plugin")
+	}
+	if recording.GetInferred() {
+		e.Notes = append(e.Notes, "seen only in history")
+	} else if call := recording.GetCall(); call != nil && (call.Partial || len(call.Context) == 0) {
+		e.Notes = append(e.Notes, "context incomplete")
+	}
+}
+
+// addParts adds the reasoning and the media of the attachment "parts".
+func (b *builder) addParts(e *entry, attachment string) {
+	var layout struct{ Parts []message.Part }
+	if attachment == "" || json.Unmarshal([]byte(attachment), &layout) != nil {
+		return
+	}
+	for _, p := range layout.Parts {
+		text, clipped := clip(p.Text, b.textBytes)
+		switch e.Clipped = e.Clipped || clipped; p.Kind {
+		case message.Text: // it is in the node
+		case message.Reasoning:
+			e.Reasoning = append(e.Reasoning, b.prose(text))
+		case message.Refusal:
+			e.Error = "The model refused: " + text
+		default:
+			e.Media = append(e.Media, newMedia(p))
+		}
+	}
+}

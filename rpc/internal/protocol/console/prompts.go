@@ -1,0 +1,140 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/textdiff"
+)
+
+const (
+	promptsPerPage  = 50
+	versionsPerPage = 20
+	// promptDiffContext is the number of unchanged lines around a change, and maxPromptDiffLines the most that are shown.
+	promptDiffContext  = 3
+	maxPromptDiffLines = 5000
+)
+
+func (c *console) prompts() graphgrpc.PromptServiceClient {
+	return graphgrpc.NewPromptServiceClient(c.cfg.Conn)
+}
+
+func promptLink(p *pb.Prompt) string {
+	return "prompt?" + url.Values{"name": {p.GetName()}, "version": {p.GetTemplateVersion()}}.Encode()
+}
+
+// usageByGroup returns the rows of a report with one dimension.
+func (c *console) usageByGroup(v *visit, dimension string, template *string) (map[string]*pb.UsageRow, error) {
+	reply, err := c.usage.Usage(v.ctx, &pb.UsageRequest{GroupBy: []string{dimension}, Template: template, Limit: 10_000})
+	rows := map[string]*pb.UsageRow{}
+	for _, row := range reply.GetRows() {
+		rows[row.Group[dimension]] = row
+	}
+	return rows, err
+}
+
+func (c *console) promptsPage(v *visit) error {
+	v.Section = "prompts"
+	list, err := c.prompts().ListPrompts(v.ctx, &pb.ListPromptsRequest{
+		Name: v.Param("name"), Label: v.Param("label"), Tag: v.Param("tag"), IncludeTemplates: true,
+		Limit: promptsPerPage, PageToken: v.Param("page"),
+	})
+	if err != nil {
+		return err
+	}
+	usage, err := c.usageByGroup(v, "template", nil)
+	return v.show("prompts", "Prompts", map[string]any{"List": list, "Usage": usage, "UsageProblem": problem(err)})
+}
+
+type promptView struct {
+	*pb.ListPromptVersionsResponse
+	Usage map[string]*pb.UsageRow
+	// UsageProblem does not fail the page: a label must be movable while the usage index is rebuilt.
+	UsageProblem string
+	// Shown is compared with Base, which may be nil.
+	Shown, Base *pb.Prompt
+	Text        string
+	Diff        []textdiff.Line
+}
+
+func (c *console) promptPage(v *visit) (err error) {
+	v.Section = "prompts"
+	name, view := v.Param("name"), promptView{}
+	view.ListPromptVersionsResponse, err = c.prompts().ListPromptVersions(v.ctx,
+		&pb.ListPromptVersionsRequest{Name: name, Limit: versionsPerPage, PageToken: v.Param("page")})
+	if err != nil {
+		return err
+	}
+	v.readLocally()
+	view.Shown, err = c.findVersion(v, view.Versions, v.Param("version"))
+	if err != nil {
+		return err
+	}
+	switch i := slices.Index(view.Versions, view.Shown); {
+	case v.Param("base") != "":
+		view.Base, err = c.findVersion(v, view.Versions, v.Param("base"))
+	case i >= 0 && i+1 < len(view.Versions):
+		view.Base = view.Versions[i+1]
+	case view.Shown.Version > 1:
+		view.Base, _ = c.findVersion(v, nil, fmt.Sprint(view.Shown.Version-1)) // it may have been deleted
+	}
+	if err != nil {
+		return err
+	}
+	view.Text = promptText(view.Shown)
+	view.Diff = textdiff.Lines(promptText(view.Base), view.Text, promptDiffContext)
+	if more := len(view.Diff) - maxPromptDiffLines; more > 0 {
+		view.Diff = append(view.Diff[:maxPromptDiffLines], textdiff.Line{Op: '@', Text: plural(more, "more line")})
+	}
+	view.Usage, err = c.usageByGroup(v, "template_version", &name)
+	view.UsageProblem = problem(err)
+	return v.show("prompt", name, view)
+}
+
+// findVersion returns the version with a number or an id, or for "" the first of the listed ones.
+func (c *console) findVersion(v *visit, listed []*pb.Prompt, version string) (*pb.Prompt, error) {
+	for _, p := range listed {
+		if version == "" || version == p.TemplateVersion || version == p.Id {
+			return p, nil
+		}
+	}
+	req := &pb.PromptRequest{Id: version}
+	if number, err := strconv.ParseInt(version, 10, 32); err == nil {
+		req = &pb.PromptRequest{Name: v.Param("name"), Version: new(int32(number))}
+	}
+	return c.prompts().GetPrompt(v.ctx, req)
+}
+
+func (c *console) labelPrompt(v *visit) (string, error) {
+	p, err := c.findVersion(v, nil, v.Param("version"))
+	if err != nil {
+		return "", err
+	}
+	_, err = c.prompts().LabelPrompt(v.ctx, &pb.LabelPromptRequest{
+		Name: p.Name, Version: p.Version, Labels: v.r.PostForm["label"], RemoveLabels: v.r.PostForm["remove"],
+	})
+	return promptLink(p), err
+}
+
+// revisePrompt creates a version from the form. It has no labels, so applications do not get it yet.
+func (c *console) revisePrompt(v *visit) (string, error) {
+	p, err := c.prompts().CreatePrompt(v.ctx, &pb.Prompt{
+		Name: cmp.Or(v.field("name"), v.Param("name")), Type: v.field("type"), Text: v.field("text"),
+		ConfigJson: strings.TrimSpace(v.field("config")), CommitMessage: v.field("message"),
+	})
+	return promptLink(p), err
+}
+
+// editPrompt handles both forms of a prompt's page. They share its address, so that its links work after a refusal.
+func (c *console) editPrompt(v *visit) (string, error) {
+	if v.Submitted("text") {
+		return c.revisePrompt(v)
+	}
+	return c.labelPrompt(v)
+}

@@ -1,0 +1,156 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+const (
+	// ratingName is the score that a rating in the console gives.
+	ratingName    = "helpful"
+	scoresPerPage = 50
+	// A conversation shows maxEntryScores for each answer, from the session's newest maxSessionScores.
+	maxEntryScores, maxSessionScores = 10, 1000
+)
+
+type scoreRow struct{ *pb.Score }
+
+// Shown returns the value as text.
+func (s scoreRow) Shown() string {
+	return strings.TrimSpace(excerpt(fmt.Sprint(s.GetValue().AsInterface()), 200) + " " + s.Label)
+}
+
+// Target returns the kind of the target as its label, and its URL as its id, unless the target has not arrived.
+func (s scoreRow) Target() reference {
+	switch {
+	case s.SessionId == "" || s.ExpiresAt != nil:
+		return reference{Label: cmp.Or(s.RunId, s.CallId, s.ResponseId, s.TraceId, s.SessionKey, s.SessionId)}
+	case s.ResponseId != "":
+		return reference{Label: "Answer", ID: linkInSession(s.SessionId, s.ResponseId)}
+	case s.TraceId != "":
+		return reference{Label: "Trace", ID: link("traces", s.TraceId)}
+	}
+	return reference{Label: "Session", ID: link("sessions", s.SessionId)}
+}
+
+// A rating is the form with which the user rates an answer.
+type rating struct {
+	// Value is "1", "0" or, without a rating, "".
+	Value, Comment string
+	// Refused is true if the form is shown again with what the user sent.
+	Refused bool
+}
+
+// ratingID gives each user one rating of an answer.
+func ratingID(v *visit, responseID string) string {
+	return stored.DerivedID("rating", v.Who.GetCredentialId(), responseID)
+}
+
+// addScores gives the answers among the entries of a session their scores, and a writer the form to rate them. The score
+// of a trace is shown at the last of its answers.
+func (b *builder) addScores(sessionID string, nodes []*pb.Node, entries []*entry) {
+	answers, lastOfTrace := map[string]*entry{}, map[string]*entry{}
+	for _, e := range entries {
+		if e.IsResponse {
+			answers[e.ID] = e
+			if b.v.Can("writer") {
+				e.Rating = &rating{}
+			}
+		}
+	}
+	if len(answers) == 0 {
+		return
+	}
+	for _, n := range nodes {
+		if id := stored.Call(n).GetTraceId(); id != "" {
+			lastOfTrace[id] = answers[n.Id]
+		}
+	}
+	req := &pb.ListScoresRequest{SessionId: sessionID, Limit: maxSessionScores}
+	reply, err := graphgrpc.NewScoreServiceClient(b.cfg.Conn).List(b.v.ctx, req)
+	b.note(err)
+	for _, s := range reply.GetScores() {
+		e := answers[s.ResponseId]
+		if s.ResponseId == "" {
+			e = lastOfTrace[s.TraceId]
+		}
+		if e != nil && len(e.Scores) < maxEntryScores {
+			e.Scores = append(e.Scores, scoreRow{s})
+		}
+		if e != nil && e.Rating != nil && s.Id == ratingID(b.v, e.ID) {
+			e.Rating = &rating{Value: scoreRow{s}.Shown(), Comment: s.Comment}
+		}
+	}
+	if e := answers[b.v.field("response")]; e != nil && e.Rating != nil {
+		e.Rating = &rating{b.v.field("value"), b.v.field("comment"), true}
+	}
+}
+
+func (c *console) rate(v *visit) (string, error) {
+	value, err := strconv.ParseUint(v.field("value"), 10, 1)
+	if err != nil {
+		return "", badRequest("Choose whether the answer was helpful.")
+	}
+	scores, id := graphgrpc.NewScoreServiceClient(c.cfg.Conn), v.field("response")
+	if v.Submitted("remove") {
+		_, err = scores.Delete(v.ctx, &pb.ScoreRequest{Id: ratingID(v, id)})
+	} else {
+		_, err = scores.Put(v.ctx, &pb.Score{
+			Id: ratingID(v, id), Name: ratingName, Value: structpb.NewNumberValue(float64(value)),
+			Comment: v.field("comment"), Source: "annotation", ResponseId: id,
+		})
+	}
+	return linkInSession(v.r.PathValue("id"), id), err
+}
+
+func (c *console) scoresPage(v *visit) error {
+	v.Section = "scores"
+	after, before, err := v.dates()
+	if err != nil {
+		return err
+	}
+	scores := graphgrpc.NewScoreServiceClient(c.cfg.Conn)
+	list, err := scores.List(v.ctx, &pb.ListScoresRequest{
+		Name: v.Param("name"), Source: v.Param("source"), SessionId: v.Param("session_id"), After: after, Before: before,
+		Limit: scoresPerPage, PageToken: v.Param("page"),
+	})
+	if err != nil {
+		return err
+	}
+	v.readLocally()
+	view := struct {
+		Rows                   []scoreRow
+		Sources                *pb.ScoreSourcesResponse
+		NextPageToken, Problem string
+	}{NextPageToken: list.NextPageToken}
+	for _, s := range list.Scores {
+		view.Rows = append(view.Rows, scoreRow{s})
+	}
+	if v.Param("name") != "" && v.Param("page")+v.Param("session_id")+v.Param("source") == "" {
+		req := &pb.ScoreSourcesRequest{Name: v.Param("name"), After: after, Before: before}
+		setLow(req, v.Param("low"))
+		view.Sources, err = scores.Sources(v.ctx, req)
+		view.Problem = problem(err)
+	}
+	return v.show("scores", "Scores", view)
+}
+
+// setLow reads what counts as a low score: <3, >0.8 or a label.
+func setLow(req *pb.ScoreSourcesRequest, low string) {
+	switch bound, err := strconv.ParseFloat(strings.TrimLeft(low, "<> "), 64); {
+	case err == nil && low[0] == '>':
+		req.Above = &bound
+	case err == nil:
+		req.Below = &bound
+	case low != "":
+		req.Labels = []string{low}
+	}
+}

@@ -1,0 +1,142 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+const hitsPerPage = 20
+
+// A run is a piece of a snippet.
+type run struct {
+	Text  string
+	Match bool
+}
+
+// A signal is one reason for the rank of a hit.
+type signal struct {
+	Name, Meaning string
+	Share         float64
+}
+
+var signalMeanings = map[string]string{
+	"words": "its own words match", "neighbors": "the turns next to it match", "session": "its session matches as a whole",
+	"speaker": "the query is about its speaker", "date": "the query names its date", "id": "the query is its id",
+	"vector": "its meaning is close to the query", "trace": "the query is the id of its trace",
+	"exact": "it has the path or identifier exactly as in the query",
+}
+
+type hit struct {
+	*pb.SearchHit
+	Entry   *entry
+	Runs    []run
+	Signals []signal
+}
+
+// splitSnippet cuts a snippet at its highlights, which count code points.
+func splitSnippet(snippet string, highlights []*pb.TextRange) (runs []run) {
+	text, at := []rune(snippet), 0
+	for _, h := range highlights {
+		if start, end := int(h.GetStart()), int(h.GetEnd()); at <= start && start < end && end <= len(text) {
+			runs, at = append(runs, run{string(text[at:start]), false}, run{string(text[start:end]), true}), end
+		}
+	}
+	return append(runs, run{string(text[at:]), false})
+}
+
+func newHit(v *visit, h *pb.SearchHit) hit {
+	n := h.GetNode()
+	e := &entry{Kind: kindSystem, Name: cmp.Or(n.GetTemplate().GetName(), n.GetRecording().GetRole(), documentName(n), enumName(n.GetType()))}
+	switch {
+	case n.GetSession() != nil:
+		e.Name = "Session"
+	case n.GetPrompt() != nil:
+		e.Kind, e.Name = kindUser, "User"
+	case n.GetResponse() != nil:
+		describeResponse(e, n.GetResponse(), n.GetRecording())
+	case n.GetToolInvocation() != nil:
+		e.Kind, e.Name, e.Status = kindTool, n.GetToolInvocation().GetToolName(), n.GetToolInvocation().GetStatus()
+	}
+	e.Time = v.When(cmp.Or(timeOf(n), n.GetRecording().GetDocument().GetRetrievedAt(), n.GetCreatedAt()))
+	var signals []signal
+	for name, value := range h.GetSignals() {
+		signals = append(signals, signal{name, signalMeanings[name], ratio(value, h.GetScore())})
+	}
+	slices.SortFunc(signals, func(a, b signal) int { return cmp.Or(cmp.Compare(b.Share, a.Share), strings.Compare(a.Name, b.Name)) })
+	return hit{h, e, splitSnippet(h.GetSnippet(), h.GetHighlights()), signals}
+}
+
+// SessionID returns the session of the hit, which may be the hit itself.
+func (h hit) SessionID() string {
+	return cmp.Or(h.GetNode().GetSession().GetId(), h.GetNode().GetSessionId())
+}
+
+// Link returns where the hit is shown: in its conversation, if it is a part of one.
+func (h hit) Link() string {
+	if h.GetNode().GetSession() != nil {
+		return link("sessions", h.GetNode().GetId())
+	}
+	if timeOf(h.GetNode()) == nil {
+		return link("nodes", h.GetNode().GetId())
+	}
+	return linkInSession(h.GetNode().GetSessionId(), h.GetNode().GetId())
+}
+
+func searchRequest(v *visit) (req *pb.SearchRequest, err error) {
+	req = &pb.SearchRequest{
+		Q: v.Param("q"), Limit: hitsPerPage, PageToken: v.Param("page"), SessionId: v.Param("session"),
+		Model: v.Param("model"), Agent: v.Param("agent"), Status: v.Param("status"), MatchesOnly: true,
+		Environment: v.Param("environment"), Release: v.Param("release"), OrderBy: v.Param("order"),
+		Types: []pb.NodeType{
+			stored.PromptType, stored.ResponseType, stored.ToolType, stored.TemplateType, stored.MemoryType, stored.SessionType,
+		},
+	}
+	if tag := v.Param("tag"); tag != "" {
+		req.Tags = []string{tag}
+	}
+	if name := v.Param("type"); name != "" {
+		number, ok := pb.NodeType_value["NODE_TYPE_"+strings.ToUpper(name)]
+		if !ok {
+			return nil, badRequest("%.40q is not a type of node.", name)
+		}
+		req.Types = []pb.NodeType{pb.NodeType(number)}
+	}
+	if req.After, req.Before, err = v.dates(); req.Before != nil { // this bound is inclusive
+		req.Before = timestamppb.New(req.Before.AsTime().Add(-time.Nanosecond))
+	}
+	return req, err
+}
+
+func (c *console) searchPage(v *visit) error {
+	v.Section = "search"
+	var view struct {
+		*pb.SearchResponse
+		Results []hit
+		Titles  map[string]string
+		Problem string
+		// Trace is the query if that is the id of a trace.
+		Trace string
+	}
+	req, err := searchRequest(v)
+	if err == nil && strings.TrimSpace(req.Q) != "" {
+		view.SearchResponse, err = graphgrpc.NewSearchServiceClient(c.cfg.Conn).Search(v.ctx, req)
+	}
+	v.code, view.Problem = explain(err) // the form stays, so that the user can correct it
+	v.readLocally()
+	sessions := []string{v.Param("session")}
+	for _, h := range view.GetHits() {
+		result := newHit(v, h)
+		view.Results, sessions = append(view.Results, result), append(sessions, result.SessionID())
+	}
+	view.Trace = c.traceNamed(v, v.Param("q"), view.GetHits())
+	view.Titles = c.titles(v, sessions...)
+	return v.show("search", "Search", view)
+}

@@ -1,0 +1,135 @@
+// Package ingest records the spans and calls of an import with the code that records those of an application.
+//
+// The server and the importer's dry run both call it, on different engines. It knows no file format.
+package ingest
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
+)
+
+const (
+	action = "importing spans or calls"
+	// maxWarnings bounds the warnings of a message. Half of them are reserved for refusals.
+	maxWarnings = 1000
+)
+
+// Traffic records the traffic of an import message, and adds the outcome to done. After an error a part may be stored.
+func Traffic(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRequest, done *pb.ImportResponse) error {
+	if len(req.Nodes)+len(req.Edges) > 0 || len(req.Traffic.Calls) > graph.MaxImportRecords {
+		return graph.Invalidf("traffic", "allows no nodes or edges beside it, and at most %d calls", graph.MaxImportRecords)
+	}
+	t, err := e.Begin(ctx, action, nil)
+	if err == nil && req.WithoutPlugins {
+		err = t.SkipPlugins()
+	}
+	if err != nil {
+		return err
+	}
+	t.Totals, done.Traffic = &txn.Totals{Sessions: map[string]bool{}}, &pb.ImportTrafficResult{}
+	tenant, err := e.Digester(ctx)
+	if err != nil {
+		return err
+	}
+	var noCache *record.Cache // an import would evict the histories of live conversations
+	r := recorder{e, t, noCache.For(tenant), done.Traffic}
+	if err := r.telemetry(ctx, req.Traffic, o.For(ctx, e)); err != nil {
+		return err
+	}
+	if err := r.calls(ctx, req.Traffic.Calls); err != nil {
+		return err
+	}
+	done.NodesCreated += t.Totals.Nodes
+	done.EdgesCreated += t.Totals.Edges
+	return t.View(r.listSessions)
+}
+
+type recorder struct {
+	engine     *txn.Engine
+	txn        *txn.Txn
+	recognizer *record.Recognizer
+	result     *pb.ImportTrafficResult
+}
+
+func (r recorder) warn(w *pb.ImportWarning) {
+	if n := len(r.result.Warnings); n < maxWarnings/2 || w.Refused && n < maxWarnings {
+		r.result.Warnings = append(r.result.Warnings, w)
+	}
+}
+
+func (r recorder) telemetry(ctx context.Context, traffic *pb.ImportTraffic, o otlp.Options) error {
+	traces, logs := &tracecollector.ExportTraceServiceRequest{}, &logscollector.ExportLogsServiceRequest{}
+	if err := cmp.Or(proto.Unmarshal(traffic.Traces, traces), proto.Unmarshal(traffic.Logs, logs)); err != nil {
+		return graph.Invalidf("traffic", "has traces or logs that are not an OTLP export request: %v", err)
+	}
+	o.Warn = func(reason, message string) {
+		r.warn(&pb.ImportWarning{Message: message + " (" + reason + ")", Refused: reason == "refused"})
+	}
+	store := func(req *otlp.Request, err error) error {
+		if err != nil {
+			return err
+		}
+		return req.Store(ctx, r.engine, r.txn)
+	}
+	if err := store(otlp.FromTraces(traces, o, r.recognizer)); err != nil {
+		return err
+	}
+	return store(otlp.FromLogs(logs, o))
+}
+
+func (r recorder) calls(ctx context.Context, requests []*pb.RecordCallRequest) error {
+	refuse := func(i int, message string) {
+		r.warn(&pb.ImportWarning{Message: message, Call: new(int32(i)), Refused: true}) // #nosec G115 -- at most 1000
+	}
+	var batch record.Batch
+	var indexes []int
+	for i, req := range requests {
+		call, err := r.recognizer.Call(ctx, req)
+		if req.InputJson+req.ToolsJson != "" || req.Continuation != nil || req.Embedding {
+			err = graph.Invalidf("call", "must have no input_json, tools_json, continuation or embedding in an import")
+		} else if err == nil && (len(call.Documents) > 0 || call.Labels.Stored() != nil) {
+			err = r.txn.RequireLevel(txn.TraceLevel, action)
+		}
+		if err != nil {
+			refuse(i, err.Error())
+			continue
+		}
+		batch.Calls, indexes = append(batch.Calls, call), append(indexes, i)
+	}
+	results, err := record.Run(r.txn, batch)
+	for i, result := range results.Calls {
+		if result.Err != nil {
+			refuse(indexes[i], result.Err.Error())
+		}
+		for _, refusal := range result.Refused {
+			refuse(indexes[i], "a plugin refused "+refusal.Field+": "+refusal.Reason)
+		}
+	}
+	return err
+}
+
+// listSessions lists the sessions of the traffic, without those that were merged into another.
+func (r recorder) listSessions(st *txn.Snapshot) error {
+	for _, id := range slices.Sorted(maps.Keys(r.txn.Totals.Sessions)) {
+		_, found, err := st.Graph.NodeByID(id)
+		if err != nil {
+			return err
+		}
+		if found {
+			r.result.SessionIds = append(r.result.SessionIds, id)
+		}
+	}
+	return nil
+}

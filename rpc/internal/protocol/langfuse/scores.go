@@ -1,0 +1,293 @@
+package langfuse
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
+)
+
+// scoresPerCall is the most that ScoreService takes or lists at once.
+const scoresPerCall = 1000
+
+func (a *API) scoreRoutes() []route {
+	return []route{
+		{"POST /scores", a.createScores}, {"DELETE /scores/{id...}", a.deleteScore},
+		{"GET /scores", a.listScores}, {"GET /v2/scores", a.listScores}, {"GET /v3/scores", a.listScores},
+		{"GET /scores/{id...}", a.getScore}, {"GET /v2/scores/{id...}", a.getScore},
+	}
+}
+
+func (a *API) scores() graphgrpc.ScoreServiceClient { return graphgrpc.NewScoreServiceClient(a.conn) }
+
+// createScores stores one score, or a list.
+func (a *API) createScores(r *request) (any, error) {
+	var body any
+	if err := r.decode(&body); err != nil {
+		return nil, err
+	}
+	list, isList := body.([]any)
+	if !isList {
+		list = []any{body}
+	}
+	if len(list) > maxEvents {
+		return nil, graph.Invalidf("body", "has %d scores, at most %d", len(list), maxEvents)
+	}
+	var events []*event
+	for _, item := range list {
+		o, _ := item.(object)
+		events = append(events, &event{Event: legacy.Event{Body: o}})
+	}
+	if err := a.putScores(r, events); err != nil {
+		return nil, err
+	}
+	if !isList {
+		return object{"id": events[0].id}, events[0].err
+	}
+	var failures []object
+	for _, e := range events {
+		if e.err != nil {
+			failures = append(failures, object{"message": e.err.Error()})
+		}
+	}
+	if failures == nil {
+		return withStatus{http.StatusAccepted, object{"message": "Accepted"}}, nil
+	}
+	outcome := object{"accepted": len(events) - len(failures), "rejected": len(failures), "errors": failures}
+	return withStatus{http.StatusMultiStatus, outcome}, nil
+}
+
+// putScores stores the scores of events, and sets the error of each that is refused. An event without an id gets its score's.
+func (a *API) putScores(r *request, events []*event) error {
+	slices.SortStableFunc(events, func(a, b *event) int { return a.Timestamp.Compare(b.Timestamp) })
+	for some := range slices.Chunk(events, scoresPerCall) {
+		req, sent := &pb.BatchScoresRequest{}, []*event{}
+		for _, e := range some {
+			s, err := a.scoreOf(r, e)
+			if err == nil && s != nil {
+				req.Scores, sent = append(req.Scores, s), append(sent, e)
+			}
+			e.err = err
+		}
+		if len(sent) == 0 {
+			continue
+		}
+		reply, err := a.scores().Batch(r.ctx, req)
+		if err != nil {
+			return err
+		}
+		for i, result := range reply.Results {
+			sent[i].id = cmp.Or(sent[i].id, result.Id)
+			if result.Error != "" {
+				sent[i].err = &graph.Error{Kind: graph.Invalid, Message: result.Error}
+			}
+		}
+	}
+	return nil
+}
+
+// scoreOf returns the score of an event, or nil if that of a later event is stored: a retry must not undo a changed vote.
+func (a *API) scoreOf(r *request, e *event) (s *pb.Score, err error) {
+	s, err = legacy.Score(e.Event)
+	if err != nil {
+		return nil, err
+	}
+	if s.TraceId == "" && s.SpanId != "" {
+		if s.TraceId, err = a.traceOfObservation(r, s.SpanId); err != nil {
+			return nil, err
+		}
+	}
+	if e.Timestamp.IsZero() || s.Id == "" {
+		return s, nil
+	}
+	switch known, err := a.scores().Get(r.ctx, &pb.ScoreRequest{Id: s.Id}); {
+	case isNotFound(err):
+	case err != nil || known.Timestamp.AsTime().After(e.Timestamp):
+		return nil, err
+	}
+	return s, nil
+}
+
+// presentScore returns a score as version 3 of the API has it if typed is true. Before that, every value is a number,
+// and a text score has none.
+func presentScore(s *pb.Score, project string, typed bool) object {
+	source := strings.ToUpper(s.Source)
+	if source != "EVAL" && source != "ANNOTATION" {
+		source = "API"
+	}
+	o := object{
+		"id": s.Id, "projectId": project, "name": s.Name, "value": s.Value.AsInterface(), "dataType": strings.ToUpper(s.DataType),
+		"source": source, "comment": orNull(s.Comment), "metadata": s.Metadata.AsInterface(), "authorUserId": nil, "stringValue": nil,
+		"environment": cmp.Or(s.Environment, defaultEnvironment), "configId": orNull(s.ConfigId), "queueId": orNull(s.QueueId),
+		"timestamp": timeOf(s.Timestamp), "createdAt": timeOf(s.CreatedAt), "updatedAt": timeOf(s.UpdatedAt),
+		"traceId": orNull(s.TraceId), "observationId": orNull(s.SpanId), "sessionId": nil, "trace": object{},
+		"datasetRunId": orNull(s.RunId), "experimentId": orNull(s.RunId),
+	}
+	switch {
+	case s.SpanId != "":
+		o["subject"] = object{"kind": "observation", "id": s.SpanId, "traceId": s.TraceId}
+	case s.TraceId != "":
+		o["subject"] = object{"kind": "trace", "id": s.TraceId}
+	case s.RunId != "":
+		o["subject"] = object{"kind": "experiment", "id": s.RunId}
+	default:
+		o["sessionId"] = cmp.Or(s.SessionKey, s.SessionId)
+		o["subject"] = object{"kind": "session", "id": o["sessionId"]}
+	}
+	switch text, isText := o["value"].(string); {
+	case typed:
+	case o["dataType"] == "TEXT":
+		o["value"], o["stringValue"] = nil, text
+	case isText:
+		o["value"], o["stringValue"] = 0, text
+	case o["value"] == true:
+		o["value"], o["stringValue"] = 1, "True"
+	case o["value"] == false:
+		o["value"], o["stringValue"] = 0, "False"
+	}
+	return o
+}
+
+// findScores returns the newest scores that a request selects and a filter accepts.
+func (a *API) findScores(r *request, req *pb.ListScoresRequest, f filter, typed bool) (listing[object], error) {
+	l := listing[object]{items: []object{}, cut: true}
+	req.Limit = scoresPerCall
+	for read := 0; l.cut && read < maxListed; {
+		reply, err := a.nextScores(r, req, f.only("id"))
+		if err := r.hold(reply, err); err != nil && !isNotFound(err) {
+			return l, err
+		}
+		for _, s := range reply.GetScores() {
+			if o := presentScore(s, r.project, typed); f.accepts(o) {
+				l.items = append(l.items, o)
+			}
+		}
+		read, req.PageToken, l.cut = read+len(reply.GetScores()), reply.GetNextPageToken(), reply.GetNextPageToken() != ""
+	}
+	return l, nil
+}
+
+// nextScores returns a page of scores, or only one unless its id is empty.
+func (a *API) nextScores(r *request, req *pb.ListScoresRequest, id string) (*pb.ListScoresResponse, error) {
+	if id == "" {
+		return a.scores().List(r.ctx, req)
+	}
+	s, err := a.scores().Get(r.ctx, &pb.ScoreRequest{Id: id})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.ListScoresResponse{Scores: []*pb.Score{s}}, nil
+}
+
+func (a *API) scoresOfTrace(r *request, id string) ([]object, error) {
+	l, err := a.findScores(r, &pb.ListScoresRequest{TraceId: id}, nil, false)
+	return l.items, err
+}
+
+// scoreFilter returns the conditions of a list. In version 3 (typed), each parameter is a list with commas.
+func scoreFilter(r *request, typed bool) (filter, error) {
+	const columns = "id name source dataType environment configId queueId authorUserId traceId observationId sessionId datasetRunId experimentId"
+	q := r.query
+	q.Set("id", cmp.Or(q.Get("id"), q.Get("scoreIds")))
+	q.Set("source", strings.ToUpper(q.Get("source")))
+	q.Set("dataType", strings.ToUpper(q.Get("dataType")))
+	for name := range strings.FieldsSeq(columns + " value") {
+		if typed || name == "id" {
+			q[name] = strings.Split(strings.Join(q[name], ","), ",")
+		}
+	}
+	f, err := r.filter(presentScore(&pb.Score{}, "", typed), "timestamp", columns)
+	for name, operator := range map[string]string{"value": cmp.Or(q.Get("operator"), "="), "valueMin": ">=", "valueMax": "<="} {
+		if operators[operator] == nil || len(q[name]) > maxValues {
+			return nil, graph.Invalidf(name, "needs an operator such as >=, and at most %d values", maxValues)
+		}
+		if q.Get(name) != "" {
+			f = append(f, condition{Column: "value", Operator: operator, Value: q[name]})
+		}
+	}
+	if r.sent.URL.Path == Path+"/scores" { // the first version has only the scores of traces
+		f = append(f, condition{Column: "traceId", Operator: "is not null"})
+	}
+	return f, err
+}
+
+func (a *API) listScores(r *request) (any, error) {
+	typed := strings.HasPrefix(r.sent.URL.Path, Path+"/v3/")
+	f, err := scoreFilter(r, typed)
+	if err != nil {
+		return nil, err
+	}
+	req := &pb.ListScoresRequest{
+		Name: f.only("name"), TraceId: f.only("traceId"), SessionKey: f.only("sessionId"),
+		RunId: cmp.Or(f.only("datasetRunId"), f.only("experimentId")),
+	}
+	req.After, _ = r.time("fromTimestamp") // the filter has checked both
+	req.Before, _ = r.time("toTimestamp")
+	l, err := a.findScores(r, req, f, typed)
+	if err == nil && (r.query.Has("userId") || r.query.Has("traceTags")) {
+		err = a.filterByTrace(r, &l)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if typed || !r.allows("fields", "trace") {
+		return l.reply(r, asItIs)
+	}
+	traces := map[string]object{"": {}}
+	return l.reply(r, func(s object) (_ object, err error) {
+		id, _ := s["traceId"].(string)
+		if traces[id] == nil {
+			traces[id], err = a.describeTrace(r, id)
+		}
+		s["trace"] = traces[id]
+		return s, err
+	})
+}
+
+// describeTrace returns what a list of scores says of a trace, which is nothing until that arrives. It reads only the
+// first page of spans, so that a large trace does not make the list fail.
+func (a *API) describeTrace(r *request, id string) (object, error) {
+	reply, err := a.traces().GetTrace(r.ctx, &pb.GetTraceRequest{TraceId: id, PageSize: maxLimit})
+	if err != nil && !isNotFound(err) {
+		return nil, err
+	}
+	if len(reply.GetSpans()) == 0 {
+		return object{}, nil
+	}
+	t := presentTrace(reply.Spans, r.project)
+	return object{"userId": t["userId"], "sessionId": t["sessionId"], "tags": t["tags"], "environment": t["environment"]}, nil
+}
+
+// filterByTrace keeps the scores whose trace has the user and the tags of a request.
+func (a *API) filterByTrace(r *request, scores *listing[object]) error {
+	f := filter{{Column: "tags", Operator: "all of", Value: r.query["traceTags"]}}
+	if user := r.query.Get("userId"); user != "" {
+		f = append(f, condition{Column: "userId", Operator: "any of", Value: user})
+	}
+	traces, err := a.findTraces(r, f, "")
+	accepted := map[any]bool{}
+	for _, t := range traces.items {
+		accepted[t["id"]] = true
+	}
+	scores.items = slices.DeleteFunc(scores.items, func(s object) bool { return !accepted[s["traceId"]] })
+	scores.cut = scores.cut || traces.cut
+	return err
+}
+
+func (a *API) getScore(r *request) (any, error) {
+	s, err := a.scores().Get(r.ctx, &pb.ScoreRequest{Id: r.path("id")})
+	if err != nil {
+		return nil, err
+	}
+	return presentScore(s, r.project, false), nil
+}
+
+func (a *API) deleteScore(r *request) (any, error) {
+	_, err := a.scores().Delete(r.ctx, &pb.ScoreRequest{Id: r.path("id")})
+	return withStatus{http.StatusAccepted, object{"message": "Deleted"}}, err
+}

@@ -1,0 +1,204 @@
+package otlp
+
+// This file reads the request and reply bodies that some conventions attach whole, in the form of a provider or of LangChain.
+
+import (
+	"cmp"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// requestKeys are the attributes that hold a whole request, or any other input.
+var requestKeys = []string{"input.value", "langfuse.observation.input", "request_data", "gcp.vertex.agent.llm_request"}
+
+type requestBody struct {
+	// messages is nil if the body has none. isData then says that the body is the application's own JSON.
+	messages, system any
+	isData           bool
+	tools            []any
+	whole            object
+}
+
+// toolsOf returns the tool definitions of a request. Gemini has them in groups, within its configuration.
+func toolsOf(request object) []any {
+	tools := asList(request["tools"])
+	for _, group := range asList(request.object("config")["tools"]) {
+		tools = append(tools, asList(asObject(group)["function_declarations"])...)
+	}
+	return tools
+}
+
+// pythonObject matches the repr of a message that an instrumentation could not serialize. It is not what the user wrote.
+var pythonObject = regexp.MustCompile(`^(\w+Message\(\w+=|role='\w+' content=)`)
+
+func readRequest(v any) requestBody {
+	o := asObject(v)
+	if o == nil || o["role"] != nil {
+		return requestBody{messages: plainMessages(v)}
+	}
+	// A decorator reports the arguments of the function that calls the model.
+	if kwargs := asObject(o["kwargs"]); len(o) <= 2 && isMessageList(kwargs["messages"]) && len(asList(o["args"])) == 0 {
+		o = kwargs
+	} else if args := asList(o["args"]); len(o) <= 2 && len(args) == 1 && isMessageList(args[0]) && len(kwargs) == 0 {
+		return requestBody{messages: args[0]}
+	}
+	if isData(o) {
+		return requestBody{isData: true, whole: o}
+	}
+	if list := asList(o["messages"]); len(list) > 0 {
+		if text, _ := list[0].(string); pythonObject.MatchString(text) {
+			return requestBody{}
+		}
+	}
+	return requestBody{
+		messages: plainMessages(o.value("messages", "input", "contents", "prompt")), tools: toolsOf(o), whole: o,
+		system: firstValue(o.value("system", "instructions", "system_instruction"), o.object("config").value("system_instruction")),
+	}
+}
+
+// requestMembers are the members of a request that may be text or a list without being a part of the input.
+var requestMembers = []string{"input", "prompt", "system", "instructions", "system_instruction", "tools", "functions", "stop", "tool_choice"}
+
+// isData reports whether an object is the application's own, such as the variables of a prompt, and not a request: it has
+// no messages, or more content beside a text.
+func isData(o object) bool {
+	input := o.value("messages", "input", "contents", "prompt")
+	if input == nil {
+		return len(o) > 0 && o.value(modelMembers...) == nil && o["config"] == nil && message.Referenced(o) == ""
+	}
+	if _, isText := input.(string); !isText || o.value(modelMembers...) != nil || o["previous_response_id"] != nil {
+		return false
+	}
+	for key, v := range o {
+		if text, _ := v.(string); text != input && (text != "" || len(asList(v)) > 0) && !slices.Contains(requestMembers, key) {
+			return true
+		}
+	}
+	return false
+}
+
+// plainMessages unwraps LangChain's serialized messages, and its batch of one conversation.
+func plainMessages(v any) any {
+	list := asList(v)
+	if len(list) == 1 && asList(list[0]) != nil {
+		list = asList(list[0])
+	}
+	if list == nil {
+		return v
+	}
+	plain := make([]any, 0, len(list))
+	for _, item := range list {
+		o := asObject(item)
+		if inner := asObject(o.value("kwargs", "data")); inner.value("type", "role") != nil && o["role"] == nil {
+			inner = maps.Clone(inner)
+			if inner["type"] == "AIMessageChunk" {
+				inner["type"] = "ai"
+			}
+			item = map[string]any(inner)
+		}
+		if o["role"] != "tool" || asObject(o["content"])["function"] == nil { // Langfuse appends tool definitions as such messages
+			plain = append(plain, item)
+		}
+	}
+	return withToolMessages(plain)
+}
+
+// withToolMessages corrects two forms in a list of messages: tool calls as JSON text in the content, as Koog sends them,
+// and a result whose role is the name of its tool, as Langfuse's handler for LangChain.js does.
+func withToolMessages(list []any) []any {
+	var open []any // the calls of the last reply that have no result yet
+	for i, item := range list {
+		o := asObject(item)
+		role := o.text("role")
+		if text, _ := o["content"].(string); (role == "assistant" || role == "tool") && strings.HasPrefix(text, `[{"function":`) {
+			if calls := asList(decoded(text)); calls != nil && asObject(calls[0])["id"] != nil {
+				list[i] = map[string]any{"role": "assistant", "tool_calls": calls}
+			}
+		}
+		if _, known := message.ParseRole(role); known || role == "" {
+			open = asList(firstValue(o["tool_calls"], asObject(o["additional_kwargs"])["tool_calls"]))
+			continue
+		}
+		if len(open) == 0 {
+			continue
+		}
+		if call := asObject(open[0]); cmp.Or(call.text("name"), call.object("function").text("name")) == role {
+			list[i], open = map[string]any{"role": "tool", "name": role, "tool_call_id": call["id"], "content": o["content"]}, open[1:]
+		}
+	}
+	return list
+}
+
+type reply struct {
+	id, previousID, model  string
+	finishReason           string
+	messages, instructions any
+	usage                  object
+	// referenced is the member that names input which the provider keeps.
+	tier, referenced string
+}
+
+// readReply reads a reply body. a are the attributes of its span.
+func readReply(v any, a object) reply {
+	o := asObject(v)
+	r := reply{usage: o.object("usage", "usage_metadata", "usageMetadata")}
+	switch generations := asList(o["generations"]); {
+	case len(generations) > 0 && len(asList(generations[0])) > 0:
+		generation := asObject(asList(generations[0])[0])
+		m, summary := generation.object("message").object("kwargs"), o.object("llm_output")
+		if m == nil && generation.object("message")["content"] != nil {
+			m = generation.object("message")
+		}
+		r.id, r.model = cmp.Or(summary.name("id"), m.object("response_metadata").name("id")), summary.name("model_name")
+		r.model = cmp.Or(r.model, m.object("response_metadata").name("model_name"))
+		r.usage, r.messages = m.object("usage_metadata"), generation.value("text")
+		if r.usage == nil {
+			r.usage = summary.object("token_usage")
+		}
+		r.finishReason = cmp.Or(generation.object("generation_info").name("finish_reason"),
+			m.object("response_metadata").name("finish_reason", "stop_reason"))
+		if m != nil {
+			r.messages, r.tier = plainMessages([]any{generation["message"]}), m.object("response_metadata").text("service_tier")
+		}
+		return r
+	case asList(o["choices"]) != nil, asList(o["candidates"]) != nil, o["object"] == "response":
+		r.messages = o.value("choices", "candidates", "output")
+	case o["type"] == "ai" && o["content"] != nil, o["type"] == "constructor" && o.object("kwargs")["content"] != nil:
+		return reply{messages: v, usage: r.usage}
+	case o["role"] != nil, o.object("message")["role"] != nil, o.object("content")["parts"] != nil:
+		r.messages = v
+	case o.object("output")["message"] != nil:
+		r.messages = o["output"]
+	case len(asList(v)) > 0 && asObject(asList(v)[0])["toolCallId"] != nil: // Langfuse's copy of ai.response.toolCalls
+		return reply{messages: map[string]any{"role": "assistant", "tool_calls": v}}
+	case isMessageList(v), isItem(o):
+		return reply{messages: plainMessages(v)}
+	default: // the model's own text, which may be JSON
+		return reply{messages: a.value("output.value", "langfuse.observation.output")}
+	}
+	r.id, r.model = o.name("id", "response_id", "responseId"), o.name("model", "model_version", "modelVersion")
+	r.previousID, r.instructions = o.name("previous_response_id"), o.value("instructions")
+	r.tier, r.referenced = o.text("service_tier"), message.Referenced(o)
+	return r
+}
+
+func isMessageList(v any) bool {
+	list := asList(v)
+	if len(list) == 0 {
+		return false
+	}
+	o := asObject(list[0])
+	_, hasRole := message.ParseRole(o.text("role"))
+	return hasRole || isItem(o) || o["type"] == "reasoning"
+}
+
+// isItem reports whether an object is an item of the Responses API that calls a tool, or lists those of an MCP server.
+func isItem(o object) bool {
+	kind := o.text("type")
+	return kind == "function_call" || o["id"] != nil && (strings.HasPrefix(kind, "mcp_") ||
+		strings.HasSuffix(kind, "_call") && o.value("status", "call_id") != nil)
+}

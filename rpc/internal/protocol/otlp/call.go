@@ -1,0 +1,123 @@
+package otlp
+
+import (
+	"cmp"
+	"maps"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// call returns the report of a model span. Each field comes from the first convention that has it.
+func (s *span) call() *record.Call {
+	a := s.attributes
+	s.bodies = map[string]any{}
+	request := readRequest(s.body(requestKeys...))
+	reply := readReply(s.body("output.value", "langfuse.observation.output", "response_data", "gcp.vertex.agent.llm_response"), a)
+	asked := s.requested()
+	c := &record.Call{
+		Service: s.resource.name("service.name"), TraceID: s.traceID, SpanID: s.id, ParentSpanID: s.parentID, Start: s.start, End: s.end,
+		CallID: s.short("the response id", cmp.Or(a.text("gen_ai.response.id", "ai.response.id"), reply.id)),
+		Model: s.short("the model", cmp.Or(
+			a.text("gen_ai.response.model", "ai.response.model", "llm.response.model_name", "llm.model_name", "langfuse.observation.model.name"),
+			reply.model, a.text("gen_ai.request.model", "ai.model.id", "llm.request.model_name"),
+			asked.text(modelMembers...), request.whole.text(modelMembers...))),
+		FinishReason: cmp.Or(a.name("llm.finish_reason", "ai.response.finishReason"), reply.finishReason),
+		Usage:        s.usage(reply), Template: s.template(), Metadata: s.metadata(), Cost: s.cost(reply), FirstToken: s.firstToken(),
+		Tools: s.tools(), Parameters: maps.Clone(asked),
+	}
+	for _, tool := range c.Tools {
+		if text, isText := tool.(string); isText && isCutOff(text) {
+			s.warn(cutBySender, "a tool definition is kept as text: %v", errCutOff)
+		}
+	}
+	if reasons := s.finishReasons(); len(reasons) > 0 {
+		c.FinishReason = reasons[0]
+	}
+	if s.failed {
+		c.Error = cmp.Or(s.errorText(), "error")
+	}
+	s.scope().apply(c)
+	for _, key := range notParameters {
+		delete(c.Parameters, key)
+	}
+	c.PreviousCallID = cmp.Or(asked.name("previous_response_id"), reply.previousID, request.whole.name("previous_response_id"))
+	c.PromptName, c.PromptVersion = s.managedPrompt(asked, request.whole)
+	c.ServiceTier = s.serviceTier(reply, asked)
+	c.Output = s.output(c, reply)
+	c.Input = s.input(c, request, reply)
+	if member := cmp.Or(message.Referenced(asked), message.Referenced(request.whole), reply.referenced); member != "" {
+		s.lacks(incomplete, "the input lacks what the provider keeps for the request's %s", member)
+	}
+	c.Incomplete = s.incomplete
+	c.MarkHandoffs(nil, true)
+	return c
+}
+
+var modelMembers = []string{"model", "model_name", "modelId", "model_id"}
+
+// finishReasons returns the finish reason of each choice.
+func (s *span) finishReasons() (reasons []string) {
+	for _, v := range asList(s.attributes.decoded("gen_ai.response.finish_reasons")) {
+		reasons = append(reasons, clip(message.JSONText(v), graph.MaxNameBytes))
+	}
+	return reasons
+}
+
+// notParameters are members that libraries mix into the parameters, but that are content or differ with every call.
+var notParameters = []string{
+	"id", "created_at", "model", "model_name", "messages", "input", "system", "instructions", "tools", "prompt", "previous_response_id",
+}
+
+// requested returns the parameters of a call as the library reports them.
+func (s *span) requested() object {
+	if o := s.attributes.object("llm.invocation_parameters", "langfuse.observation.model.parameters"); o != nil {
+		return o
+	}
+	return s.attributes.below("gen_ai.request.")
+}
+
+func (s *span) tools() (tools []any) {
+	a := s.attributes
+	list := a.value("gen_ai.tool.definitions", "ai.prompt.tools")
+	listed := s.definition(list)
+	if !isAbsent(listed) && asList(listed) == nil {
+		s.leaveOut("the list of tool definitions", whyNot(listed, errNoList))
+	}
+	for _, tool := range asList(listed) {
+		tools = append(tools, s.definition(tool))
+	}
+	if tools != nil {
+		s.addToolText(list)
+		return tools
+	}
+	for _, o := range a.indexed("llm.tools.") {
+		tools = append(tools, s.definition(o["tool.json_schema"]))
+		s.addToolText(o["tool.json_schema"])
+	}
+	for _, o := range a.indexed("llm.request.functions.") {
+		o["parameters"] = o.decoded("parameters", "input_schema")
+		tools = append(tools, map[string]any(o))
+	}
+	return tools
+}
+
+func (s *span) addToolText(v any) {
+	if text, isText := v.(string); isText && !s.truncated { // a truncated span may take the definitions of its request
+		s.toolTexts = append(s.toolTexts, text)
+	}
+}
+
+// definition decodes tool definitions once for each request, because every call of an application repeats them. Calls
+// share the result, and must not change it.
+func (s *span) definition(v any) any {
+	text, isText := v.(string)
+	if !isText || s.definitions == nil {
+		return decoded(v)
+	}
+	if s.definitions[text] == nil {
+		s.definitions[text] = decoded(text)
+	}
+	return s.definitions[text]
+}

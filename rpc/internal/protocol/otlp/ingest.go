@@ -1,0 +1,368 @@
+package otlp
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// maxRounds bounds how often a request takes in parts that other requests stored meanwhile. Two suffice unless log
+// records of one call are being recorded on several nodes at once.
+const maxRounds = 8
+
+// Ingest stores a request. When it returns nil, all of it is committed, as nodes or as parts that wait, except what
+// r.Rejected counts. After an error a part may be stored, and sending the request again is safe.
+//
+// It stores its own parts before it reads those of others again, so of two concurrent requests at least one sees both.
+func (r *Request) Ingest(store *txn.Txn) error {
+	if r.hasUpdates {
+		if err := store.RequireLevel(txn.TraceLevel, "Langfuse's ingestion API"); err != nil {
+			return err
+		}
+	}
+	var messages []*message.Message
+	for _, t := range r.order {
+		for _, f := range t.arrived.Fragments {
+			for i := range f.Messages {
+				messages = append(messages, &f.Messages[i])
+			}
+		}
+	}
+	if err := record.ScreenPending(store, messages, nil); err != nil {
+		return err
+	}
+	for i := 0; i < maxRounds && len(r.order) > 0; i++ {
+		if err := store.View(func(snap *txn.Snapshot) error { return r.load(snap, i == 0) }); err != nil {
+			return err
+		}
+		next := &round{Request: r, store: store}
+		for _, t := range r.order {
+			if t.retry || len(t.changed)+len(t.adopted) > 0 {
+				next.add(t)
+			}
+		}
+		if len(next.traces) == 0 {
+			break
+		}
+		if err := next.run(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// load takes in what other requests stored of the traces. first is true before the first round.
+func (r *Request) load(snap *txn.Snapshot, first bool) error {
+	if first {
+		r.keepsSpans = snap.System().FeatureLevel >= txn.TraceLevel
+	}
+	var ids []string
+	for _, t := range r.order {
+		t.waiting, t.scopes, t.adopted = nil, nil, nil
+		needed, err := r.decideKeeping(snap, t)
+		if err != nil {
+			return err
+		}
+		if needed {
+			ids = append(ids, t.id)
+		}
+		if first {
+			t.add(parts{Links: t.arrived.Links})
+		}
+	}
+	all, err := record.LoadPending(snap, ids)
+	if err != nil {
+		return err
+	}
+	for _, pending := range all {
+		var p parts
+		if t := r.traces[pending.TraceID]; t != nil && json.Unmarshal(pending.Data, &p) == nil {
+			t.addStored(p, pending)
+		}
+	}
+	for _, t := range r.order {
+		if t.keeps {
+			if err := t.loadLinks(record.Trace{View: snap.Graph, ID: t.id}); err != nil {
+				return err
+			}
+		}
+		if first {
+			t.begin()
+		}
+	}
+	return nil
+}
+
+// decideKeeping sets whether the spans of a trace are kept, and reports whether the request needs the parts that wait in it.
+// Spans that only wait themselves do not.
+func (r *Request) decideKeeping(snap *txn.Snapshot, t *trace) (needed bool, err error) {
+	if t.id == "" || !r.keepsSpans {
+		return t.id != "", nil
+	}
+	t.keeps = t.keeps || slices.ContainsFunc(t.spans, func(s *record.Span) bool { return s.Kind != "" })
+	if !t.keeps {
+		t.keeps, err = record.Trace{View: snap.Graph, ID: t.id}.Exists()
+	}
+	return t.keeps || len(t.own) == 0, err
+}
+
+// A round records what is new in some traces, and then updates what waits.
+type round struct {
+	*Request
+	store  *txn.Txn
+	traces []*trace
+	// The calls are the request's own, those assembled from log records, and amendments. The executions are the request's
+	// own, and those that wait.
+	own, assembled, amendments []*record.Call
+	executions                 []waitingExecution
+	// spans are to be kept, and moves are kept spans that have gained a session key.
+	spans, moves []*record.Span
+}
+
+func (r *round) add(t *trace) {
+	now := newTree(t.links)
+	r.traces = append(r.traces, t)
+	for _, c := range t.calls {
+		r.own = append(r.own, now.place(c))
+	}
+	assembled, amendments := t.derivedCalls(now)
+	r.assembled, r.amendments = append(r.assembled, assembled...), append(r.amendments, amendments...)
+	if t.keeps {
+		r.spans, r.moves = append(r.spans, t.placeSpans(now)...), append(r.moves, t.moves(now)...)
+	}
+	for _, e := range t.executions {
+		r.executions = append(r.executions, waitingExecution{t.prepare(e, now), nil})
+	}
+	for _, w := range t.waiting {
+		r.executions = append(r.executions, waitingExecution{t.prepare(w.Execution, now), w.pending})
+	}
+}
+
+func (r *round) run() error {
+	batch := record.Batch{Calls: slices.Concat(r.own, r.assembled, r.amendments), Spans: r.spans}
+	for _, w := range r.executions {
+		batch.Executions = append(batch.Executions, w.Execution)
+	}
+	var results record.Results
+	err := r.storeScopes()
+	if err == nil {
+		updates := slices.DeleteFunc(slices.Clone(r.own), func(c *record.Call) bool { return c.Update == nil || c.Input == nil })
+		err = record.RetractInputs(r.store, append(updates, r.assembled...))
+	}
+	if err == nil && len(batch.Calls)+len(batch.Executions)+len(batch.Spans) > 0 {
+		results, err = record.Run(r.store, batch)
+	}
+	for i := 0; i < len(results.Calls) && err == nil; i++ {
+		err = r.retryUpdate(batch.Calls[i], &results.Calls[i])
+	}
+	if err != nil {
+		return err
+	}
+	for i, result := range results.Calls {
+		r.report(batch.Calls[i], result, i < len(r.own))
+	}
+	unplaced := r.reportSpans(results.Spans)
+	merged, err := r.merge(slices.Concat(results.Calls, results.Spans))
+	for some := range slices.Chunk(r.moves, movesAtOnce) {
+		if err == nil {
+			_, err = record.Run(r.store, record.Batch{Spans: some})
+		}
+	}
+	if err == nil {
+		err = r.updatePending(results.Executions, unplaced)
+	}
+	for _, t := range r.traces {
+		t.before, t.retry = maps.Clone(t.links), merged && len(t.waiting) > 0
+		clear(t.changed)
+		// A request that could not see these fragments yet may have recorded a shorter input meanwhile.
+		for _, f := range t.arrived.Fragments {
+			t.changed[f.Span] = true
+		}
+		t.calls, t.executions, t.spans, t.arrived = nil, nil, nil, parts{}
+	}
+	return err
+}
+
+// movesAtOnce bounds the spans that one plan reads in order to move them.
+const movesAtOnce = 256
+
+// storeScopes lets the new session keys and users of kept spans wait. They are stored before the spans, which refer to them.
+func (r *round) storeScopes() error {
+	var add []*record.Pending
+	for _, t := range r.traces {
+		var p parts
+		for _, l := range t.newScopes() {
+			p.Scopes = append(p.Scopes, &link{Span: l.Span, Parent: l.Parent, scope: l.scope, Call: l.Call, Model: l.Model, NoContent: l.NoContent, Failed: l.Failed, End: l.End})
+		}
+		if t.keeps && p.Scopes != nil {
+			add = append(add, p.pending(t.id))
+		}
+	}
+	return r.storePending(add, nil, nil)
+}
+
+// reportSpans adds the outcomes of the spans to that of the request, and returns the traces with a span that found no session.
+func (r *round) reportSpans(results []record.Result) (unplaced map[string]bool) {
+	unplaced = map[string]bool{}
+	for i, result := range results {
+		s := r.spans[i]
+		for _, refusal := range result.Refused {
+			r.reject(0, s.SpanId, fmt.Errorf("a plugin refused %s: %s", refusal.Field, refusal.Reason))
+		}
+		switch {
+		case result.Err != nil && s.Update != nil && r.Rejected == 0:
+			r.reject(1, s.SpanId, result.Err)
+		case s.OfCall: // the call is counted
+		case result.Err != nil && s.Kind != "" && s.Kind != "tool" && r.Request.traces[s.TraceId].own[s.SpanId]:
+			r.reject(1, s.SpanId, result.Err)
+		case result.Err == nil && result.NodeID == "":
+			unplaced[s.TraceId] = true
+		}
+	}
+	return unplaced
+}
+
+// report adds the outcome of a call to that of the request. The log records of a refused call do not wait.
+func (r *round) report(c *record.Call, result record.Result, own bool) {
+	for _, refusal := range result.Refused {
+		r.reject(0, c.SpanID, fmt.Errorf("a plugin refused %s: %s", refusal.Field, refusal.Reason))
+	}
+	switch t := r.Request.traces[c.TraceID]; {
+	case result.Err == nil:
+	case own:
+		r.reject(1, c.SpanID, result.Err)
+	default:
+		before := len(t.arrived.Fragments)
+		t.arrived.Fragments = slices.DeleteFunc(t.arrived.Fragments, func(f *fragment) bool { return f.Span == c.SpanID })
+		r.reject(before-len(t.arrived.Fragments), c.SpanID, result.Err)
+	}
+}
+
+// merge merges the sessions that turned out to be one, and reports whether there were any.
+func (r *round) merge(results []record.Result) (bool, error) {
+	movedTo := map[string]string{}
+	current := func(id string) string {
+		for movedTo[id] != "" {
+			id = movedTo[id]
+		}
+		return id
+	}
+	for _, result := range results {
+		if result.Merge == nil {
+			continue
+		}
+		if m := (record.Merge{From: current(result.Merge.From), Into: current(result.Merge.Into)}); m.From != m.Into {
+			if err := record.MergeSessions(r.store, m); err != nil {
+				return false, err
+			}
+			movedTo[m.From] = m.Into
+		}
+	}
+	return len(movedTo) > 0, nil
+}
+
+// updatePending stores what must wait, and deletes the executions that have found their invocations and the links that
+// are kept now. The spans of the unplaced traces are not kept.
+func (r *round) updatePending(results []record.Result, unplaced map[string]bool) error {
+	var add, remove []*record.Pending
+	var unmatched []*record.Execution
+	for i, result := range results {
+		switch e := r.executions[i]; {
+		case e.pending != nil && (result.Err != nil || result.NodeID != ""):
+			remove = append(remove, e.pending)
+		case result.Err != nil:
+			r.reject(min(len(e.SpanID), 1), e.SpanID, result.Err) // one without a span is a part of a call
+		case e.pending == nil && result.NodeID == "" && !r.Request.traces[e.TraceID].known[executionID(e.Execution)]:
+			unmatched = append(unmatched, e.Execution)
+		}
+	}
+	if err := record.ScreenPending(r.store, nil, unmatched); err != nil {
+		return err
+	}
+	// items counts what is lost if a record cannot wait. A kept span is not, and neither is a call whose link cannot.
+	items := map[*record.Pending]int{}
+	for _, e := range unmatched {
+		add = append(add, parts{Execution: e}.pending(e.TraceID))
+		if !r.keepsSpans {
+			items[add[len(add)-1]] = 1
+		}
+	}
+	for _, t := range r.traces {
+		p := t.unstored(func(l *link) bool { return r.mustWait(t, l, unplaced[t.id]) })
+		var texts []*string
+		for _, l := range p.Links {
+			texts = append(texts, &l.Name, &l.Error)
+		}
+		if err := record.ScreenPendingTexts(r.store, texts); err != nil {
+			return err
+		}
+		if len(p.Links)+len(p.Fragments) > 0 {
+			add = append(add, p.pending(t.id))
+			items[add[len(add)-1]] = len(p.Fragments)
+		}
+		if unplaced[t.id] {
+			t.keeps = false // every AI span was refused
+		} else {
+			remove = append(remove, t.adopted...)
+		}
+	}
+	return r.storePending(add, remove, items)
+}
+
+// mustWait reports whether the link of one of the request's spans must wait.
+func (r *round) mustWait(t *trace, l *link, unplaced bool) bool {
+	if !r.keepsSpans {
+		return !l.transient
+	}
+	return l.Kind == "" && (!t.keeps || unplaced)
+}
+
+// storePending is [record.UpdatePending]. For a record that cannot wait, it rejects as many items as that has.
+func (r *round) storePending(add, remove []*record.Pending, items map[*record.Pending]int) error {
+	if err := record.UpdatePending(r.store, add, remove); err != nil {
+		return err
+	}
+	for _, pending := range add {
+		if pending.Err != nil {
+			r.reject(items[pending], "", fmt.Errorf("a part of trace %s cannot wait for the rest: %w", pending.TraceID, pending.Err))
+		}
+	}
+	return nil
+}
+
+// expire deletes what has waited for [record.PendingTTL]. A tool run that no model call has named by then becomes an
+// invocation of the response before it in its trace, if there is one.
+func expire(store *txn.Txn) error {
+	for {
+		expired, err := record.ExpiredPending(store)
+		if err != nil || len(expired) == 0 {
+			return err
+		}
+		var batch record.Batch
+		for _, pending := range expired {
+			var p parts
+			if json.Unmarshal(pending.Data, &p) == nil && p.Execution != nil {
+				p.Execution.Create = p.Execution.Name != ""
+				batch.Executions = append(batch.Executions, p.Execution)
+			}
+		}
+		if len(batch.Executions) > 0 {
+			if _, err = record.Run(store, batch); errors.Is(err, graph.Exhausted) { // a full quota must not keep them
+				err = nil
+			}
+		}
+		if err == nil {
+			err = record.UpdatePending(store, nil, expired)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,259 @@
+package otlp
+
+// This file turns a span into what is kept of it.
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// Limits of a kept span. They leave space in its node for its documents and for what plugins add.
+const (
+	maxValueBytes   = 256 << 10
+	maxContentBytes = 768 << 10
+	maxErrorBytes   = 4096
+)
+
+// conventionPrefixes has the beginnings of the attributes of the conventions that this package reads.
+var conventionPrefixes = []string{
+	"gen_ai.", "openinference.", "llm.", "langfuse.", "traceloop.", "ai.", "embedding.", "retrieval.documents.", "reranker.",
+	"gcp.vertex.agent.", "input.value", "output.value", "request_data",
+}
+
+// otherKinds maps the kinds that conventions name to ours, for spans that are neither a model call, a tool run nor an agent.
+var otherKinds = map[string]string{
+	"chain": "chain", "workflow": "chain", "task": "chain", "invoke_workflow": "chain", "execute_task": "chain", "prompt": "chain",
+	"retriever": "retriever", "retrieval": "retriever", "retrieve": "retriever", "vector_db_retrieve": "retriever",
+	"embedding": "embedding", "embeddings": "embedding", "aembedding": "embedding", "embed": "embedding",
+	"reranker": "reranker", "rerank": "reranker", "arerank": "reranker", "guardrail": "guardrail", "evaluator": "evaluator",
+}
+
+// keptKind returns the kind of a span as it is stored, or "" if it is no AI span.
+func (s *span) keptKind(k kind) string {
+	a := s.attributes
+	if k != otherSpan {
+		return map[kind]string{modelSpan: "llm", toolSpan: "tool", agentSpan: "agent"}[k]
+	}
+	for _, key := range []string{"openinference.span.kind", "gen_ai.operation.name", "langfuse.observation.type", "llm.request.type", "traceloop.span.kind"} {
+		if known := otherKinds[strings.ToLower(a.text(key))]; known != "" {
+			return known
+		}
+	}
+	switch operation := a.text("ai.operationId"); {
+	case strings.HasSuffix(operation, ".doEmbed"):
+		return "embedding"
+	case strings.HasSuffix(operation, ".doRerank"):
+		return "reranker"
+	case s.isEmbedding() && (s.statedKind() == modelSpan || a["gen_ai.operation.name"] != nil && !s.isInfrastructure()):
+		if containsAny(a.text("gen_ai.operation.name")+a.text(modelKeys...), "rerank") {
+			return "reranker"
+		}
+		return "embedding"
+	case s.isInfrastructure():
+		return "" // baggage copies attributes of a convention onto such spans
+	}
+	for key := range a {
+		if slices.ContainsFunc(conventionPrefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) }) {
+			return "other"
+		}
+	}
+	return ""
+}
+
+// labels returns the environment, the release and the tags that a span states, with those of its resource if it is an AI span.
+func (s *span) labels(ai bool) record.Labels {
+	var l record.Labels
+	sources := []object{s.attributes}
+	if ai {
+		sources = append(sources, s.resource)
+	}
+	for _, a := range sources {
+		l.Environment = cmp.Or(l.Environment, s.short("the environment",
+			a.text("langfuse.environment", "deployment.environment.name", "deployment.environment", "gen_ai.environment")))
+		l.Release = cmp.Or(l.Release, s.short("the release", a.text("langfuse.release", "service.version")))
+	}
+	for _, key := range []string{"tag.tags", "langfuse.trace.tags", "langfuse.tags", "ai.telemetry.metadata.tags"} {
+		v := s.attributes.decoded(key)
+		list := asList(v)
+		if errors.Is(whyNot(v, nil), errCutOff) {
+			s.leaveOut(key, errCutOff)
+		} else if list == nil && v != nil {
+			list = []any{v}
+		}
+		for _, tag := range list {
+			if text := message.JSONText(tag); text != "" {
+				l.Tags = append(l.Tags, s.short("a tag", text))
+			}
+		}
+	}
+	if len(l.Tags) > record.MaxTags {
+		s.warn(cutByServer, "the span has %d tags, and a call keeps %d", len(l.Tags), record.MaxTags)
+	}
+	return l.Or(record.Labels{})
+}
+
+// bare returns what is kept of any span.
+func (l *link) bare(traceID string) *record.Span {
+	return &record.Span{StoredSpan: &pb.StoredSpan{
+		TraceId: traceID, SpanId: l.Span, ParentSpanId: l.Parent, Name: l.Name, Kind: l.Kind, Failed: l.Failed, Error: l.Error,
+		StartTime: timestampOf(l.Start), EndTime: timestampOf(l.End), Agent: l.Agent, Model: l.Model, NoContent: l.NoContent,
+	}}
+}
+
+func timestampOf(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+// kept returns what is kept of a span. c is its call, or nil.
+func (s *span) kept(l *link, c *record.Call, raw *tracepb.Span, withContent bool) *record.Span {
+	kept := l.bare(s.traceID)
+	kept.OfCall = c != nil
+	switch l.Kind {
+	case "":
+		return kept
+	case "retriever":
+		kept.Documents = s.documents()
+	case "embedding", "reranker":
+		s.countCall(kept.StoredSpan)
+	}
+	if withContent {
+		s.unread = s.residue(raw, c, kept.Documents)
+		s.keepContent(kept.StoredSpan, maps.Clone(s.unread))
+	}
+	kept.Warnings = s.warnings
+	return kept
+}
+
+// countCall gives an embedding or a reranking span its model and, if it is a call, its tokens.
+func (s *span) countCall(kept *pb.StoredSpan) {
+	a := s.attributes
+	kept.Model = a.name("gen_ai.response.model", "embedding.model_name", "reranker.model_name", "llm.model_name",
+		"langfuse.observation.model.name", "gen_ai.request.model", "ai.model.id")
+	input, counted := a.count("ai.usage.tokens", "gen_ai.usage.total_tokens", "llm.token_count.total", "llm.usage.total_tokens")
+	if u := s.usage(reply{}); u != nil && u.Prompt > 0 {
+		input, counted = u.Prompt, true
+	}
+	// OpenInference gives the kind to every method of an embedding model, and the results only to the outer one.
+	hasResults := len(a.indexed("embedding.embeddings.")) > 0
+	if counted || hasResults || kept.Kind == "reranker" || s.failed || a["openinference.span.kind"] == nil {
+		kept.TokenUsage = &pb.TokenUsage{PromptTokens: input, TotalTokens: input}
+	}
+}
+
+// The attributes that hold the input and the output of a span.
+var (
+	inputKeys = []string{
+		"input.value", "langfuse.observation.input", "traceloop.entity.input", "gen_ai.task.input", "gen_ai.tool.call.arguments",
+		"gen_ai.retrieval.query.text", "ai.toolCall.args", "ai.toolCall.input", "tool_arguments", "gcp.vertex.agent.tool_call_args",
+	}
+	outputKeys = []string{
+		"output.value", "langfuse.observation.output", "traceloop.entity.output", "gen_ai.task.output", "gen_ai.tool.call.result",
+		"ai.toolCall.result", "ai.toolCall.output", "tool_response", "gcp.vertex.agent.tool_response",
+	}
+)
+
+// take returns the first of some attributes as text, and removes it and those of the others that repeat it.
+func (o object) take(keys []string) string {
+	text := o.text(keys...)
+	for _, key := range keys {
+		if o.text(key) == text {
+			delete(o, key)
+		}
+	}
+	return text
+}
+
+// keepContent stores attributes as the input, the output and the attributes of a span, within the limits. Short values
+// come first, so that a long one does not displace them.
+func (s *span) keepContent(kept *pb.StoredSpan, a object) {
+	const inputKey, outputKey, overhead = "\x00input", "\x00output", 16
+	texts := map[string]string{inputKey: a.take(inputKeys), outputKey: a.take(outputKeys)}
+	for key := range a {
+		texts[key] = a.text(key)
+	}
+	left := maxContentBytes
+	kept.Attributes = map[string]string{}
+	for _, key := range slices.SortedFunc(maps.Keys(texts), func(a, b string) int {
+		return cmp.Or(cmp.Compare(len(texts[a]), len(texts[b])), strings.Compare(a, b))
+	}) {
+		left -= 2*len(key) + overhead
+		text := shorten(texts[key], max(0, min(left, maxValueBytes)))
+		left -= len(text)
+		if len(text) < len(texts[key]) || left < 0 {
+			s.warn(cutByServer, "the span keeps %d of the %d bytes of %.80s", len(text), len(texts[key]), strings.TrimPrefix(key, "\x00"))
+		}
+		_, isString := a[key].(string)
+		switch {
+		case key == inputKey:
+			kept.Input = text
+		case key == outputKey:
+			kept.Output = text
+		case left >= 0:
+			kept.Attributes[key] = text
+			if !isString && a[key] != nil {
+				kept.JsonAttributes = append(kept.JsonAttributes, key)
+			}
+		}
+	}
+}
+
+// shorten returns the beginning of a text, in at most so many bytes. JSON stays JSON, because plugins find what its
+// escapes hide only if they can decode it.
+func shorten(text string, bytes int) string {
+	if len(text) <= bytes {
+		return text
+	}
+	v := decoded(text)
+	if _, isText := v.(string); isText {
+		return clip(text, bytes)
+	}
+	for share := bytes; share > 0; share /= 2 { // escapes take more than they are counted for
+		left := share
+		if short := message.JSONText(beginning(v, &left)); len(short) <= bytes {
+			return short
+		}
+	}
+	return ""
+}
+
+// beginning returns as much of decoded JSON as a number of bytes allows, and counts them down.
+func beginning(v any, left *int) any {
+	const framing = 8
+	*left -= framing
+	switch v := v.(type) {
+	case string:
+		text := clip(v, max(0, *left-*left/8))
+		*left -= len(text) + len(text)/8
+		return text
+	case []any:
+		items := []any{}
+		for i := 0; i < len(v) && *left > framing; i++ {
+			items = append(items, beginning(v[i], left))
+		}
+		return items
+	case map[string]any:
+		members := map[string]any{}
+		for _, key := range slices.Sorted(maps.Keys(v)) {
+			*left -= len(key)
+			if *left > framing {
+				members[key] = beginning(v[key], left)
+			}
+		}
+		return members
+	}
+	return v
+}

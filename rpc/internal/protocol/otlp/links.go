@@ -1,0 +1,205 @@
+package otlp
+
+// This file reads the links of kept spans. A request reads only those that its own parts can affect, so the cost of a span
+// does not depend on the length of its trace.
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
+)
+
+// maxCallsWithoutContent bounds the model spans that are read to decide whether a tool run waits for its call.
+const maxCallsWithoutContent = 16
+
+// loadLinks adds the kept spans that the request's parts inherit from, and those that inherit from its spans.
+func (t *trace) loadLinks(kept record.Trace) error {
+	visited := map[string]bool{"": true}
+	for _, id := range t.concerned() {
+		if err := t.loadAncestors(kept, id, visited); err != nil {
+			return err
+		}
+	}
+	now := newTree(t.links)
+	for id := range t.own {
+		if err := t.loadHeirs(kept, id, now.scopeOf(id), maxAncestors); err != nil {
+			return err
+		}
+	}
+	// The first key of a trace reaches every span whose ancestors have none.
+	if slices.ContainsFunc(t.scopes, func(l *link) bool { return t.own[l.Span] }) || len(t.newScopes()) > 0 {
+		if err := t.loadHeirs(kept, "", scope{Session: now.only}, maxAncestors); err != nil {
+			return err
+		}
+	}
+	// The session and the user of a Langfuse trace also reach the observations whose parent is missing.
+	if slices.ContainsFunc(t.newScopes(), func(l *link) bool { return l.Span == legacy.RootID(t.id) }) {
+		if err := t.addKept(kept.Spans(""), -1, nil); err != nil {
+			return err
+		}
+	}
+	if !t.hasBareExecution() {
+		return nil
+	}
+	return t.addKept(kept.CallsWithoutContent(), maxCallsWithoutContent, nil)
+}
+
+// concerned returns the spans whose scope the next round may need.
+func (t *trace) concerned() []string {
+	ids := slices.Collect(maps.Keys(t.own))
+	for _, c := range t.calls {
+		ids = append(ids, c.SpanID)
+	}
+	for _, f := range t.arrived.Fragments {
+		ids = append(ids, f.Span)
+	}
+	for _, w := range t.waiting {
+		ids = append(ids, w.SpanID)
+	}
+	for id := range t.fragments {
+		if t.changed[id] {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+func (t *trace) hasBareExecution() bool {
+	bare := func(e *record.Execution) bool { return e.Arguments == "" && e.Result == nil }
+	return slices.ContainsFunc(t.executions, bare) || slices.ContainsFunc(t.waiting, func(w waitingExecution) bool { return bare(w.Execution) })
+}
+
+func (t *trace) loadAncestors(kept record.Trace, id string, visited map[string]bool) error {
+	for depth := 0; depth < maxAncestors && !visited[id]; depth++ {
+		visited[id] = true
+		if t.links[id] == nil || id == legacy.RootID(t.id) {
+			n, err := kept.Span(id)
+			if err != nil || n == nil {
+				return err
+			}
+			t.addLink(t.linkOf(stored.Span(n)))
+		}
+		id = t.links[id].Parent
+	}
+	return nil
+}
+
+// loadHeirs adds the spans below one, as far as they lack a part of its scope.
+func (t *trace) loadHeirs(kept record.Trace, id string, inherited scope, depth int) error {
+	if inherited.equal(scope{}) || depth == 0 {
+		return nil
+	}
+	var children []*link
+	if err := t.addKept(kept.Below(id), -1, func(l *link) { children = append(children, l) }); err != nil {
+		return err
+	}
+	for _, l := range children {
+		if t.own[l.Span] && id != "" { // the walk starts there too
+			continue
+		}
+		if err := t.loadHeirs(kept, l.Span, inherited.without(l.scope), depth-1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addKept adds the links of some spans, all of them if most is negative. visit may be nil.
+func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit func(*link)) error {
+	for n, err := range spans {
+		if err != nil || most == 0 {
+			return err
+		}
+		most--
+		if s := stored.Span(n.Node); s != nil {
+			t.addLink(t.linkOf(s))
+			if visit != nil {
+				visit(t.links[s.SpanId])
+			}
+		}
+	}
+	return nil
+}
+
+// linkOf returns the link of a kept span. Its session key and its user are known for as long as they wait.
+func (t *trace) linkOf(s *pb.StoredSpan) *link {
+	l := &link{Span: s.SpanId, Parent: s.ParentSpanId, Call: s.Kind == "llm", Model: s.Model, Failed: s.Failed, NoContent: s.NoContent}
+	l.Agent, l.Labels = s.Agent, record.LabelsOf(s.Labels)
+	if s.EndTime != nil {
+		l.End = s.EndTime.AsTime()
+	}
+	if first := t.links[s.ScopeSpanId]; first != nil {
+		l.Session, l.User = first.Session, first.User
+	}
+	return l
+}
+
+// scopeSpans returns the first span that has each pair of a session key and a user: one that waits, or else one to be kept.
+func (t *trace) scopeSpans() map[[2]string]*link {
+	first := map[[2]string]*link{}
+	links := slices.Clone(t.scopes)
+	for _, s := range t.spans {
+		links = append(links, t.links[s.SpanId])
+	}
+	for _, l := range links {
+		if l != nil && l.Session+l.User != "" && first[[2]string{l.Session, l.User}] == nil {
+			first[[2]string{l.Session, l.User}] = l
+		}
+	}
+	return first
+}
+
+// newScopes returns the links of the spans to be kept whose session key and user must wait and do not yet.
+func (t *trace) newScopes() (links []*link) {
+	for _, l := range t.scopeSpans() {
+		if !l.transient && !slices.Contains(t.scopes, l) {
+			links = append(links, l)
+		}
+	}
+	slices.SortFunc(links, func(a, b *link) int { return strings.Compare(a.Span, b.Span) })
+	return links
+}
+
+// placeSpans returns the spans to be kept, each with its scope. AI spans come first, because they give the trace its session.
+func (t *trace) placeSpans(now tree) []*record.Span {
+	first := t.scopeSpans()
+	for _, s := range t.spans {
+		own, inherited := t.links[s.SpanId], now.scopeOf(s.SpanId)
+		if l := first[[2]string{own.Session, own.User}]; l != nil {
+			s.ScopeSpanId = l.Span
+		}
+		s.SessionKey, s.User, s.Labels = inherited.Session, inherited.User, own.Labels.Stored()
+		s.Unattributed = now.sessions > 0 && s.SessionKey == ""
+	}
+	rank := func(s *record.Span) int {
+		switch {
+		case s.OfCall:
+			return 0
+		case s.Kind != "":
+			return 1
+		}
+		return 2
+	}
+	slices.SortStableFunc(t.spans, func(a, b *record.Span) int { return rank(a) - rank(b) })
+	return t.spans
+}
+
+// moves returns the kept spans that have gained a session key.
+func (t *trace) moves(now tree) (spans []*record.Span) {
+	before, placed := newTree(t.before), map[string]bool{}
+	for _, s := range t.spans {
+		placed[s.SpanId] = true
+	}
+	for _, id := range slices.Sorted(maps.Keys(t.links)) {
+		if key := now.scopeOf(id).Session; key != "" && !placed[id] && !t.links[id].Call && key != before.scopeOf(id).Session {
+			spans = append(spans, &record.Span{StoredSpan: &pb.StoredSpan{TraceId: t.id, SpanId: id}, SessionKey: key, Move: true})
+		}
+	}
+	return spans
+}

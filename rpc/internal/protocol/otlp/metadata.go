@@ -1,0 +1,122 @@
+package otlp
+
+// This file reads what the application says about a call: its metadata, its template and its managed prompt.
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+func (s *span) template() *record.Template {
+	a := s.attributes
+	t := &record.Template{Text: a.text("llm.prompt_template.template"), Variables: map[string]string{}}
+	if len(t.Text) > graph.MaxContentBytes {
+		s.warn(cutByServer, "the template was left out: it has more than %d bytes", graph.MaxContentBytes)
+	}
+	if t.Text == "" || len(t.Text) > graph.MaxContentBytes {
+		return nil
+	}
+	t.Version = s.short("the template's version", a.text("llm.prompt_template.version"))
+	values := a.object("llm.prompt_template.variables")
+	if len(values) > graph.MaxTemplateVariables {
+		s.warn(cutByServer, "the template's variables were left out: there are more than %d", graph.MaxTemplateVariables)
+		return t
+	}
+	for name, v := range values {
+		t.Variables[name] = message.JSONText(v)
+	}
+	return t
+}
+
+// managedPrompt returns the name and the version of the prompt that a call was made from. requests are the raw request and
+// the parameters, in which the Responses API names a prompt.
+func (s *span) managedPrompt(requests ...object) (name, version string) {
+	a := s.attributes
+	linked := a.object("ai.telemetry.metadata.langfusePrompt")
+	name = cmp.Or(a.text("gen_ai.prompt.name", "langfuse.observation.prompt.name", "langfuse.prompt.name", "traceloop.prompt.key", "prompt.id"),
+		linked.text("name"))
+	version = cmp.Or(a.text("gen_ai.prompt.version", "langfuse.observation.prompt.version", "langfuse.prompt.version",
+		"traceloop.prompt.version", "llm.prompt_template.version"), linked.text("version"))
+	for _, request := range requests {
+		if name == "" {
+			name, version = message.StoredPrompt(request)
+		}
+	}
+	return s.short("the prompt's name", name), s.short("the prompt's version", version)
+}
+
+// Limits of the application's own metadata that a response keeps.
+const (
+	maxMetadataEntries    = 20
+	maxMetadataEntryBytes = 384
+)
+
+// metadataSources are the attributes that hold an application's metadata, as a JSON object or one key below them for each
+// entry. A later source overrides an earlier one.
+var metadataSources = []string{
+	"metadata", "traceloop.association.properties", "ai.telemetry.metadata", "langfuse.trace.metadata", "langfuse.observation.metadata",
+}
+
+// metadata returns the provider, and what the application attached by the means of its convention.
+func (s *span) metadata() map[string]string {
+	a, kept := s.attributes, map[string]string{}
+	if provider := a.name("gen_ai.provider.name", "gen_ai.system", "llm.provider", "llm.system", "ai.model.provider"); provider != "" {
+		kept["provider"] = provider
+	}
+	for _, source := range metadataSources {
+		own := s.metadataOf(source)
+		for _, key := range slices.Sorted(maps.Keys(own)) {
+			value, attribute := own.text(key), source+"."+key
+			switch _, replaces := kept[key]; {
+			case slices.Contains(sessionKeys, attribute), slices.Contains(userKeys, attribute):
+			case key == stored.NameMetadata, key == stored.ErrorMetadata, graph.CheckMetadata("", map[string]string{key: ""}) != nil:
+				s.warn(unreadable, "an entry of %s was left out: its key is reserved or invalid", source)
+			case (replaces || len(kept) < maxMetadataEntries) && len(key)+len(value) <= maxMetadataEntryBytes:
+				kept[key] = value
+			case !isInternal(key):
+				s.warn(cutByServer, "entries of %s were left out: a call keeps %d of up to %d bytes", source, maxMetadataEntries, maxMetadataEntryBytes)
+			}
+		}
+	}
+	return kept
+}
+
+func (s *span) metadataOf(source string) object {
+	own, isLangfuse := object{}, strings.HasPrefix(source, "langfuse.")
+	maps.Copy(own, s.attributes.object(source))
+	if source != "metadata" { // LiteLLM has the state of its proxy below that key
+		for key, v := range s.attributes.below(source + ".") {
+			if text, isText := v.(string); isText && isLangfuse {
+				v = unquote(text)
+			}
+			own[key] = v
+		}
+	}
+	if source == "metadata" || source == "langfuse.observation.metadata" {
+		maps.DeleteFunc(own, func(key string, v any) bool { return v == nil || isInternal(key) })
+	}
+	return own
+}
+
+// isInternal reports whether LangChain or LangGraph adds a key to the metadata of every call.
+func isInternal(key string) bool {
+	return strings.HasPrefix(key, "ls_") || strings.HasPrefix(key, "lc_") || key == "checkpoint_ns" || key == "tags" ||
+		strings.HasPrefix(key, "langgraph_") && key != "langgraph_node"
+}
+
+// unquote decodes text that is a JSON string, and returns any other as it is.
+func unquote(text string) string {
+	var inner string
+	if !strings.HasPrefix(text, `"`) || json.Unmarshal([]byte(text), &inner) != nil {
+		return text
+	}
+	return inner
+}

@@ -1,0 +1,287 @@
+// Package otlp translates OpenTelemetry spans and log records into the calls, tool executions and spans of package record.
+//
+// It recognizes conventions, not libraries, and keeps nothing in memory between requests: what must wait for another
+// part of its trace is stored through the log. It knows no transport. See DESIGN.md.
+package otlp
+
+import (
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
+)
+
+// MaxItems bounds the spans or log records of a request. SDKs send up to 512, and the Collector 8,192.
+const MaxItems = 50_000
+
+const (
+	traceIDBytes = 16
+	spanIDBytes  = 8
+	// maxProblems bounds the problems that a reply lists.
+	maxProblems = 5
+)
+
+// Options configure ingestion.
+type Options struct {
+	// WithoutContent keeps no attributes, input or output of spans.
+	WithoutContent bool
+	// Warn, if not nil, is called for each warning and each rejection.
+	Warn func(reason, message string)
+	// withoutThreads is set below feature level 3, so that every node of the cluster picks the same session for a span.
+	withoutThreads bool
+}
+
+// A Request is the translation of an export request, and its outcome.
+type Request struct {
+	// Rejected counts the spans or log records that were not stored and must not be sent again.
+	Rejected int64
+	problems []string
+	options  Options
+	// keepsSpans is true from feature level 3 on.
+	keepsSpans bool
+	// hasUpdates is true if the request has a partial span.
+	hasUpdates bool
+
+	traces map[string]*trace
+	// order has the traces as they first appear.
+	order []*trace
+	// definitions is shared by the spans.
+	definitions map[string]any
+	// recognizer is nil if every span is read whole.
+	recognizer  *record.Recognizer
+	evaluations []evaluation
+}
+
+// Message explains the rejections, and warns of parts that were left out. It is empty if everything was stored.
+func (r *Request) Message() string { return strings.Join(r.problems, "; ") }
+
+// reject counts items as rejected. With 0 it only warns.
+func (r *Request) reject(items int, spanID string, err error) {
+	r.Rejected += int64(items)
+	r.warn(spanID, &pb.Warning{Reason: refused, Message: clip(err.Error(), 300)}, true)
+}
+
+// warn reports a warning to the operator and, if inReply is true, to the exporter.
+func (r *Request) warn(spanID string, w *pb.Warning, inReply bool) {
+	problem := w.Message
+	if spanID != "" {
+		problem = "span " + spanID + ": " + problem
+	}
+	if r.options.Warn != nil {
+		r.options.Warn(w.Reason, problem)
+	}
+	if inReply && len(r.problems) < maxProblems && !slices.Contains(r.problems, problem) {
+		r.problems = append(r.problems, problem)
+	}
+}
+
+func (r *Request) addWarnings(s *span) {
+	for _, w := range s.warnings {
+		r.warn(s.id, w, !slices.Contains(s.notes, w))
+	}
+}
+
+func (r *Request) trace(id string) *trace {
+	if r.traces[id] == nil {
+		r.traces[id] = newTrace(id)
+		r.order = append(r.order, r.traces[id])
+	}
+	return r.traces[id]
+}
+
+func checkCount(items int, what string) error {
+	if items <= MaxItems {
+		return nil
+	}
+	return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+		"the request has %d %s, at most %d: send smaller batches", items, what, MaxItems)}
+}
+
+// hexID returns an id in hex, or "" if it has the wrong size or is all zeros.
+func hexID(id []byte, size int) string {
+	if len(id) != size || !slices.ContainsFunc(id, func(b byte) bool { return b != 0 }) {
+		return ""
+	}
+	return hex.EncodeToString(id)
+}
+
+var errIDs = errors.New("a trace id must have 16 bytes and a span id 8, not all zero")
+
+// FromTraces translates spans. recognizer may be nil. The error refuses the whole request.
+func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options, recognizer *record.Recognizer) (*Request, error) {
+	r, items := &Request{traces: map[string]*trace{}, options: options, recognizer: recognizer}, 0
+	for _, resource := range req.GetResourceSpans() {
+		for _, scope := range resource.GetScopeSpans() {
+			items += len(scope.GetSpans())
+		}
+	}
+	if err := checkCount(items, "spans"); err != nil {
+		return nil, err
+	}
+	r.addTraces(req)
+	return r, nil
+}
+
+func (r *Request) addTraces(req *tracecollector.ExportTraceServiceRequest) {
+	for _, resource := range req.GetResourceSpans() {
+		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
+		for _, scope := range resource.GetScopeSpans() {
+			for _, raw := range r.addPartials(scope.GetSpans(), shared) {
+				if hexID(raw.GetTraceId(), traceIDBytes) == "" || hexID(raw.GetSpanId(), spanIDBytes) == "" {
+					r.reject(1, "", errIDs)
+				} else {
+					r.addEvaluations(raw, shared)
+					r.addSpan(r.readSpan(raw, shared))
+				}
+			}
+		}
+	}
+}
+
+// A reading is the translation of a span. It has a call, an execution, or neither.
+type reading struct {
+	span      *span
+	kind      kind
+	link      *link
+	call      *record.Call
+	execution *record.Execution
+	kept      *record.Span
+	// ofCall counts the span's first warnings, which concern its call or its execution.
+	ofCall int
+}
+
+// read translates a span, and adds nothing to the request.
+func (r *Request) read(raw *tracepb.Span, resource object) reading {
+	return r.translate(newSpan(raw, resource), raw)
+}
+
+func (r *Request) translate(s *span, raw *tracepb.Span) reading {
+	k := s.kind()
+	l := s.link(k)
+	if !r.options.withoutThreads && !s.partial {
+		s.addThread(l)
+	}
+	if l.Kind != "" {
+		s.dropCredentials(s.attributes, k == modelSpan)
+		s.checkValues(raw, k)
+	}
+	got := reading{span: s, kind: k, link: l}
+	switch k {
+	case modelSpan:
+		if r.definitions == nil {
+			r.definitions = map[string]any{}
+		}
+		s.definitions = r.definitions
+		c := s.call()
+		got.call, l.Call, l.Model, l.NoContent = c, true, c.Model, len(c.Input)+len(c.Output) == 0
+	case toolSpan:
+		got.execution = s.execution()
+	}
+	got.ofCall = len(s.warnings)
+	got.kept = s.kept(l, got.call, raw, !r.options.WithoutContent)
+	if c := got.call; c != nil {
+		got.kept.InputForm, got.kept.OutputForm = s.formOf(legacy.Observation+"input", c.Input), s.formOf(legacy.Observation+"output", c.Output)
+	}
+	return got
+}
+
+func (r *Request) addSpan(got reading) {
+	s, l := got.span, got.link
+	t := r.trace(s.traceID)
+	if got.call != nil {
+		t.calls, t.executions = append(t.calls, got.call), append(t.executions, unpairedResults(got.call)...)
+	} else if got.execution != nil {
+		t.executions = append(t.executions, got.execution)
+	}
+	t.spans = append(t.spans, got.kept)
+	for i, w := range s.warnings {
+		// The invocation has the whole of what a tool span cuts.
+		r.warn(s.id, w, (i < got.ofCall || got.kind != toolSpan) && !slices.Contains(s.notes, w))
+	}
+	t.arrived.Links, t.own[s.id] = append(t.arrived.Links, l), true
+	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope.equal(scope{}) && (l.Parent == "" || s.isLeaf())
+}
+
+// FromLogs translates log records. Those that are not GenAI events are accepted and dropped.
+func FromLogs(req *logscollector.ExportLogsServiceRequest, options Options) (*Request, error) {
+	r, items := &Request{traces: map[string]*trace{}, options: options}, 0
+	for _, resource := range req.GetResourceLogs() {
+		for _, scope := range resource.GetScopeLogs() {
+			items += len(scope.GetLogRecords())
+		}
+	}
+	if err := checkCount(items, "log records"); err != nil {
+		return nil, err
+	}
+	r.addLogs(req)
+	return r, nil
+}
+
+func (r *Request) addLogs(req *logscollector.ExportLogsServiceRequest) {
+	repeats := map[string]int{}
+	for _, resource := range req.GetResourceLogs() {
+		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
+		for _, scope := range resource.GetScopeLogs() {
+			for _, raw := range scope.GetLogRecords() {
+				s := &span{
+					attributes: attributesOf(raw.GetAttributes(), 0), resource: shared,
+					traceID: hexID(raw.GetTraceId(), traceIDBytes), id: hexID(raw.GetSpanId(), spanIDBytes),
+					end: timeOf(cmp.Or(raw.GetTimeUnixNano(), raw.GetObservedTimeUnixNano())),
+				}
+				s.name = cmp.Or(raw.GetEventName(), s.attributes.text("event.name"))
+				if strings.HasPrefix(s.name, "gen_ai.") {
+					r.addEvent(s, decoded(valueOf(raw.GetBody(), 0)), repeats)
+				}
+			}
+		}
+	}
+}
+
+// addEvent adds a log record, which is given as a span with its attributes, name and time.
+func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
+	if s.traceID == "" || s.id == "" {
+		s.traceID, s.id = "", ""
+	}
+	if s.name == evaluationEvent {
+		r.addEvaluationRecord(s, body)
+		return
+	}
+	if s.name == detailsEvent {
+		s.addAttributes(asObject(body))
+		if s.attributes["gen_ai.operation.name"] == nil || s.kind() == modelSpan {
+			s.failed = s.attributes["error.type"] != nil
+			t := r.trace(s.traceID)
+			c := s.call()
+			c.Labels = s.labels(true)
+			t.calls = append(t.calls, c)
+		} else {
+			s.warn(unreadable, "a log record %s was left out: it is no model call", detailsEvent)
+		}
+		r.addWarnings(s)
+		return
+	}
+	f, err := newFragment(s, body, repeats)
+	switch {
+	case err != nil:
+		r.reject(1, s.id, err)
+	case f == nil:
+		s.warn(unreadable, "a log record %.100s was left out: this server does not read that event", s.name)
+		r.addWarnings(s)
+	case s.id == "":
+		r.reject(1, "", fmt.Errorf("%s needs a trace id and a span id to be joined with its call", s.name))
+	default:
+		t := r.trace(s.traceID)
+		t.arrived.Fragments = append(t.arrived.Fragments, f)
+	}
+}

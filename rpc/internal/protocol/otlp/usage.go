@@ -1,0 +1,186 @@
+package otlp
+
+// This file reads what a call consumed, and how it was served.
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// usagePrefixes are where conventions put token counts, in ascending precedence. The rest of a key is a name that
+// [message.ReadUsage] knows.
+var usagePrefixes = []string{"llm.usage.", "ai.usage.", "llm.token_count.", "gen_ai.usage."}
+
+// usage returns the token counts of a span, or nil. Libraries copy only some of a provider's counts into attributes, so
+// it reads every object that has them, and keeps the highest of each.
+func (s *span) usage(r reply) *message.Usage {
+	a, own := s.attributes, map[string]any{}
+	for _, prefix := range usagePrefixes {
+		maps.Copy(own, a.below(prefix))
+	}
+	delete(own, "raw")
+	if own["tokens"] != nil { // an embedding of the Vercel AI SDK
+		own["input_tokens"] = firstValue(own["input_tokens"], own["tokens"])
+		delete(own, "tokens")
+	}
+	all := []message.Counts{s.readUsage(own, true)}
+	for _, o := range []object{a.object("langfuse.observation.usage_details"), a.object("gen_ai.usage.raw"), r.usage, s.providerUsage(all[0])} {
+		all = append(all, s.readUsage(o, false))
+	}
+	var u *message.Usage
+	for _, c := range all {
+		if v := c.Usage; v != nil {
+			u = cmp.Or(u, &message.Usage{})
+			u.Prompt, u.Completion, u.Reasoning = max(u.Prompt, v.Prompt), max(u.Completion, v.Completion), max(u.Reasoning, v.Reasoning)
+			u.Cached, u.CacheCreation = max(u.Cached, v.Cached), max(u.CacheCreation, v.CacheCreation)
+		}
+	}
+	for _, c := range all {
+		if u == nil && c.Total > 0 && s.kind() != modelSpan { // an embedding has only input
+			u = &message.Usage{Prompt: c.Total}
+		}
+		c.Usage, c.Unbalanced = u, c.Unbalanced && (u == nil || u.Prompt+u.Completion != c.Total)
+		if problem := c.Problem(); problem != "" {
+			s.warn(tokens, "%s", problem)
+		}
+		s.tier = cmp.Or(s.tier, c.Tier)
+	}
+	return u
+}
+
+// readUsage reads a usage object. A member that is not a count is left out, and the others are kept.
+func (s *span) readUsage(o object, included bool) message.Counts {
+	c, err := message.ReadUsage(o, included)
+	if err == nil {
+		return c
+	}
+	s.warn(tokens, "a token count was left out: %s", strings.TrimPrefix(err.Error(), "."))
+	o = maps.Clone(o)
+	maps.DeleteFunc(o, func(key string, v any) bool {
+		_, err := message.ReadUsage(map[string]any{key: v}, included)
+		return err != nil
+	})
+	c, _ = message.ReadUsage(o, included) // each member that is left was read without an error
+	return c
+}
+
+// providerMetadata returns the name of the provider of a span of the Vercel AI SDK, and what that added to the response.
+func (s *span) providerMetadata() (string, object) {
+	all := s.attributes.object("ai.response.providerMetadata")
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if o := all.object(name); name != "gateway" && len(o) > 0 {
+			return name, o
+		}
+	}
+	return "", nil
+}
+
+// providerUsage returns the provider's own counts in the metadata of the Vercel AI SDK. Up to version 5, the attributes
+// lack Gemini's thoughts, and what Anthropic and Bedrock read from and wrote to the cache.
+func (s *span) providerUsage(stated message.Counts) object {
+	name, metadata := s.providerMetadata()
+	usage := metadata.object("usage", "usageMetadata")
+	if c, _ := message.ReadUsage(usage, false); c.Input+c.Output > 0 { // readUsage reports an error
+		return usage
+	}
+	if metadata == nil || stated.Usage == nil || s.attributes["ai.usage.inputTokenDetails.noCacheTokens"] != nil {
+		return nil
+	}
+	o := object{"input_tokens": stated.Input, "output_tokens": stated.Output}
+	if name == "anthropic" || name == "bedrock" {
+		o["cacheReadInputTokens"] = s.attributes["ai.usage.cachedInputTokens"]
+	}
+	for _, from := range []object{metadata, usage} {
+		for key, v := range from {
+			if strings.HasSuffix(key, "Tokens") && v != nil {
+				o[key] = v
+			}
+		}
+	}
+	return o
+}
+
+// serviceTier returns the tier that served a call or else the one that was asked for. Call usage first.
+func (s *span) serviceTier(r reply, parameters object) string {
+	a := s.attributes
+	_, metadata := s.providerMetadata()
+	return message.ServiceTier(a.text("openai.response.service_tier", "gen_ai.openai.response.service_tier"), r.tier, s.tier,
+		metadata.text("serviceTier"), a.text("openai.request.service_tier", "gen_ai.openai.request.service_tier"),
+		parameters.text("service_tier"))
+}
+
+// amount returns the first of the values that is a finite number and not negative.
+func (o object) amount(keys ...string) (float64, bool) {
+	for _, key := range keys {
+		if o[key] == nil {
+			continue
+		}
+		if n, err := strconv.ParseFloat(o.text(key), 64); err == nil && n >= 0 && n <= message.MaxTokens {
+			return n, true
+		}
+	}
+	return 0, false
+}
+
+// cost returns what the application says that a call cost, or nil.
+func (s *span) cost(r reply) *float64 {
+	a := s.attributes
+	// These libraries send 0 for a model whose price they do not know.
+	if n, _ := a.amount("gen_ai.usage.cost", "operation.cost", "gen_ai.cost.total_cost"); n > 0 {
+		return &n
+	}
+	for _, details := range []object{a.object(costDetailsKey), a.below("llm.cost.")} {
+		if n, ok := details.amount("total"); ok {
+			return &n
+		}
+		sum, found := 0.0, false
+		for _, key := range slices.Sorted(maps.Keys(details)) {
+			if n, ok := details.amount(key); ok && !strings.Contains(key, ".") {
+				sum, found = sum+n, true
+			}
+		}
+		if found {
+			return &sum
+		}
+	}
+	if n, ok := r.usage.amount("cost"); ok { // OpenRouter
+		return &n
+	}
+	return nil
+}
+
+// firstChunkEvents are the events that instrumentations add to a span when a stream begins, or for each of its chunks.
+var firstChunkEvents = []string{"First Token Stream Event", "llm.content.completion.chunk", "ai.stream.firstChunk"}
+
+// firstToken returns the time from the start of a call to its first token, or 0.
+func (s *span) firstToken() time.Duration {
+	a := s.attributes
+	seconds, ok := a.amount("gen_ai.response.time_to_first_chunk", "gen_ai.client.operation.time_to_first_chunk")
+	if n, found := a.amount("gen_ai.server.time_to_first_token"); found && !ok {
+		seconds, ok = n, true
+		if a.text("gen_ai.provider.name", "gen_ai.system") == "strands-agents" { // it sends milliseconds
+			seconds /= 1000
+		}
+	}
+	if ms, found := a.amount("ai.response.msToFirstChunk", "ai.stream.msToFirstChunk"); found && !ok {
+		seconds, ok = ms/1000, true
+	}
+	at := s.firstChunk
+	if t, err := time.Parse(time.RFC3339Nano, unquote(a.text(firstTokenKey))); err == nil {
+		at = t
+	}
+	if !ok && !at.IsZero() && !s.start.IsZero() {
+		seconds = at.Sub(s.start).Seconds()
+	}
+	if seconds < 0 || seconds > maxStreamSeconds {
+		return 0
+	}
+	return time.Duration(math.Round(seconds * float64(time.Second)))
+}
