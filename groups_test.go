@@ -1,0 +1,33 @@
+package memorygraph_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// groups are the directories of rpc/internal. A package may import its own group and the earlier ones.
+var groups = []string{"infra", "datapath", "feature", "protocol"}
+
+// groupOf returns the index of a directory's group, or -1.
+func groupOf(dir string) int {
+	return slices.IndexFunc(groups, func(group string) bool { return strings.HasPrefix(dir, "rpc/internal/"+group+"/") })
+}
+
+func TestInternalGroupsImportOnlyEarlierGroups(t *testing.T) {
+	for _, f := range goFiles(t) {
+		if f.test || !f.inside("rpc/internal") {
+			continue
+		}
+		own := groupOf(f.dir)
+		if own < 0 {
+			t.Errorf("%s is not in a package of one of the groups %v", f.name, groups)
+			continue
+		}
+		for _, p := range f.imports {
+			if groupOf(strings.TrimPrefix(p, modulePath+"/")) > own {
+				t.Errorf("%s: group %s must not import %s", f.name, groups[own], p)
+			}
+		}
+	}
+}
