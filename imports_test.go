@@ -159,6 +159,9 @@ var layers = []layer{
 	// The public client depends on the API definition, not on the server.
 	{dir: "rpc/client", dirs: []string{"rpc/client", "rpc/internal/infra/tlsconfig", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
 	{dir: "rpc/internal/infra/tlsconfig"},
+	// Leaf packages that all of rpc may import.
+	{dir: timetext, modules: []string{protobuf}, forbidden: impure},
+	{dir: paging, dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
 	{dir: "rpc/internal/infra/portmux", modules: []string{grpcModule, xnet}},
 	{
 		dir: "rpc/internal/protocol/gateway", dirs: []string{"rpc/internal/infra/admission", "rpc/internal/infra/rawjson", "graph", "proto"},
@@ -228,6 +231,8 @@ var layers = []layer{
 
 const (
 	textfile     = "graph/textfile"
+	timetext     = "rpc/internal/infra/timetext"
+	paging       = "rpc/internal/infra/paging"
 	logMessages  = "proto/llm/memory/graph/log"
 	peerMessages = "proto/llm/memory/graph/peer"
 )
@@ -314,7 +319,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			t.Errorf("%s belongs to no layer", f.name)
 			continue
 		}
-		dirs := slices.Concat(r.dirs, []string{textfile})
+		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging})
 		if f.test {
 			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir})
 		}

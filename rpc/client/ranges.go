@@ -13,6 +13,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // Events ranges over events as they come, across nodes, until ctx ends, the caller stops, or a gap could not be avoided; an error is
@@ -34,6 +35,19 @@ func Events(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, req *
 	}
 }
 
+// Pages ranges over the replies of any call that has page tokens, from the token of req to the last page. An error is the last
+// pair. Pages does not change req; the loop's body may change it for the next page.
+//
+//	for page, err := range client.Pages(ctx, usage.ListCalls, &pb.ListCallsRequest{SessionKey: "ticket-7"}) {
+func Pages[Request interface {
+	proto.Message
+	GetPageToken() string
+}, Reply interface{ GetNextPageToken() string }](
+	ctx context.Context, list func(context.Context, Request, ...grpc.CallOption) (Reply, error), req Request, options ...grpc.CallOption,
+) iter.Seq2[Reply, error] {
+	return paging.Pages(ctx, list, req, options...)
+}
+
 // QueryAll ranges over all nodes that match, page by page, so that it goes on when a node dies. Each page is of a state of its
 // own: what is created meanwhile is not seen, what is deleted meanwhile may not be. Limit is the size of a page; 0 is 100. An error
 // is the last pair.
@@ -41,8 +55,8 @@ func QueryAll(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, req
 	return func(yield func(*pb.Node, error) bool) {
 		page := proto.CloneOf(req)
 		page.SkipTotal = true
-		for first := true; ; first = false {
-			reply, err := graph.Query(ctx, page, options...)
+		first := true
+		for reply, err := range Pages(ctx, graph.Query, page, options...) {
 			if first && len(reply.GetNodes()) == 0 && len(reply.GetWarnings()) > 0 { // as StreamQuery does
 				err = status.Error(codes.NotFound, "nothing matches, but "+reply.Warnings[0])
 			}
@@ -55,10 +69,7 @@ func QueryAll(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, req
 					return
 				}
 			}
-			page.PageToken = reply.GetNextPageToken()
-			if page.PageToken == "" {
-				return
-			}
+			first = false
 		}
 	}
 }
