@@ -104,7 +104,7 @@ var unseen = map[string]string{
 	"is about opaque checkpoints":                       "CheckpointList CheckpointGetBlobs CheckpointDelete",
 	"reads datasets by name":                            "DatasetGetDataset DatasetListDatasets DatasetGetItem DatasetListItems DatasetGetRun DatasetListRuns DatasetCompareRuns",
 	"reads prompts by name":                             "PromptGetPrompt PromptListPrompts PromptListPromptVersions",
-	"reads scores, spans or media":                      "ScoreGet ScoreList ScoreSources ListSpans GetMedia",
+	"reads scores, spans or media":                      "ScoreGet ScoreList ScoreSources ListSpans ListTraces GetMedia",
 	"compares what GetContext returns":                  "PromptCacheGetDiagnosis PromptCacheGetReport PromptCacheDiffContexts",
 	"reads or lifts a source quarantine":                "QuarantineGet QuarantineList QuarantineCheck QuarantineDelete",
 	"is about an index":                                 "SearchStatus",

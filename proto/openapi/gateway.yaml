@@ -165,6 +165,7 @@ http:
     - {selector: llm.memory.graph.v1.CallService.RecordCall, post: "/v1/calls", body: "*"}
     - {selector: llm.memory.graph.v1.TraceService.GetTrace, get: "/v1/traces/{trace_id}"}
     - {selector: llm.memory.graph.v1.TraceService.ListSpans, get: "/v1/spans"}
+    - {selector: llm.memory.graph.v1.TraceService.ListTraces, get: "/v1/traces"}
     - {selector: llm.memory.graph.v1.TraceService.PutMedia, post: "/v1/media", body: "*"}
     - {selector: llm.memory.graph.v1.TraceService.GetMedia, get: "/v1/media/{media_id}"}
     - {selector: llm.memory.graph.v1.CallService.GetContext, get: "/v1/responses/{response_id}/context"}

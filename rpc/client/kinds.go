@@ -111,6 +111,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.TraceService/GetMedia":                  reads,
 	"/llm.memory.graph.v1.TraceService/GetTrace":                  reads,
 	"/llm.memory.graph.v1.TraceService/ListSpans":                 reads,
+	"/llm.memory.graph.v1.TraceService/ListTraces":                reads,
 	"/llm.memory.graph.v1.UsageService/GetSessionSummary":         reads,
 	"/llm.memory.graph.v1.UsageService/ListCalls":                 reads,
 	"/llm.memory.graph.v1.UsageService/ListPrices":                reads,

@@ -20,10 +20,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	TraceService_GetTrace_FullMethodName  = "/llm.memory.graph.v1.TraceService/GetTrace"
-	TraceService_ListSpans_FullMethodName = "/llm.memory.graph.v1.TraceService/ListSpans"
-	TraceService_PutMedia_FullMethodName  = "/llm.memory.graph.v1.TraceService/PutMedia"
-	TraceService_GetMedia_FullMethodName  = "/llm.memory.graph.v1.TraceService/GetMedia"
+	TraceService_ListTraces_FullMethodName = "/llm.memory.graph.v1.TraceService/ListTraces"
+	TraceService_GetTrace_FullMethodName   = "/llm.memory.graph.v1.TraceService/GetTrace"
+	TraceService_ListSpans_FullMethodName  = "/llm.memory.graph.v1.TraceService/ListSpans"
+	TraceService_PutMedia_FullMethodName   = "/llm.memory.graph.v1.TraceService/PutMedia"
+	TraceService_GetMedia_FullMethodName   = "/llm.memory.graph.v1.TraceService/GetMedia"
 )
 
 // TraceServiceClient is the client API for TraceService service.
@@ -32,9 +33,13 @@ const (
 //
 // TraceService reads traces, and keeps the files that they refer to. PutMedia needs the role writer, the others reader.
 type TraceServiceClient interface {
-	// GetTrace returns the spans of a trace, by start time. NOT_FOUND if no span of it is kept.
+	// ListTraces lists the traces that match every filter, the latest start first. Calls without a trace id form one trace for
+	// each user turn.
+	ListTraces(ctx context.Context, in *v1.ListTracesRequest, opts ...grpc.CallOption) (*v1.ListTracesResponse, error)
+	// GetTrace returns the spans of a trace, by start time. If it has no stored span, each of its calls and tool invocations is
+	// returned as a span, with the id of its node. NOT_FOUND if it has none of these either.
 	GetTrace(ctx context.Context, in *v1.GetTraceRequest, opts ...grpc.CallOption) (*v1.Trace, error)
-	// ListSpans returns spans of any trace, without their input and output, the last to arrive first.
+	// ListSpans returns spans of any trace, without their input and output, by default the last to arrive first.
 	ListSpans(ctx context.Context, in *v1.ListSpansRequest, opts ...grpc.CallOption) (*v1.ListSpansResponse, error)
 	// PutMedia stores a file in a session, unless that has it. It needs feature level 3.
 	PutMedia(ctx context.Context, in *v1.PutMediaRequest, opts ...grpc.CallOption) (*v1.Media, error)
@@ -48,6 +53,16 @@ type traceServiceClient struct {
 
 func NewTraceServiceClient(cc grpc.ClientConnInterface) TraceServiceClient {
 	return &traceServiceClient{cc}
+}
+
+func (c *traceServiceClient) ListTraces(ctx context.Context, in *v1.ListTracesRequest, opts ...grpc.CallOption) (*v1.ListTracesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ListTracesResponse)
+	err := c.cc.Invoke(ctx, TraceService_ListTraces_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *traceServiceClient) GetTrace(ctx context.Context, in *v1.GetTraceRequest, opts ...grpc.CallOption) (*v1.Trace, error) {
@@ -96,9 +111,13 @@ func (c *traceServiceClient) GetMedia(ctx context.Context, in *v1.GetMediaReques
 //
 // TraceService reads traces, and keeps the files that they refer to. PutMedia needs the role writer, the others reader.
 type TraceServiceServer interface {
-	// GetTrace returns the spans of a trace, by start time. NOT_FOUND if no span of it is kept.
+	// ListTraces lists the traces that match every filter, the latest start first. Calls without a trace id form one trace for
+	// each user turn.
+	ListTraces(context.Context, *v1.ListTracesRequest) (*v1.ListTracesResponse, error)
+	// GetTrace returns the spans of a trace, by start time. If it has no stored span, each of its calls and tool invocations is
+	// returned as a span, with the id of its node. NOT_FOUND if it has none of these either.
 	GetTrace(context.Context, *v1.GetTraceRequest) (*v1.Trace, error)
-	// ListSpans returns spans of any trace, without their input and output, the last to arrive first.
+	// ListSpans returns spans of any trace, without their input and output, by default the last to arrive first.
 	ListSpans(context.Context, *v1.ListSpansRequest) (*v1.ListSpansResponse, error)
 	// PutMedia stores a file in a session, unless that has it. It needs feature level 3.
 	PutMedia(context.Context, *v1.PutMediaRequest) (*v1.Media, error)
@@ -114,6 +133,9 @@ type TraceServiceServer interface {
 // pointer dereference when methods are called.
 type UnimplementedTraceServiceServer struct{}
 
+func (UnimplementedTraceServiceServer) ListTraces(context.Context, *v1.ListTracesRequest) (*v1.ListTracesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTraces not implemented")
+}
 func (UnimplementedTraceServiceServer) GetTrace(context.Context, *v1.GetTraceRequest) (*v1.Trace, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTrace not implemented")
 }
@@ -145,6 +167,24 @@ func RegisterTraceServiceServer(s grpc.ServiceRegistrar, srv TraceServiceServer)
 		t.testEmbeddedByValue()
 	}
 	s.RegisterService(&TraceService_ServiceDesc, srv)
+}
+
+func _TraceService_ListTraces_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ListTracesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TraceServiceServer).ListTraces(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TraceService_ListTraces_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TraceServiceServer).ListTraces(ctx, req.(*v1.ListTracesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _TraceService_GetTrace_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -226,6 +266,10 @@ var TraceService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "llm.memory.graph.v1.TraceService",
 	HandlerType: (*TraceServiceServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ListTraces",
+			Handler:    _TraceService_ListTraces_Handler,
+		},
 		{
 			MethodName: "GetTrace",
 			Handler:    _TraceService_GetTrace_Handler,
