@@ -93,7 +93,7 @@ var unseen = map[string]string{
 	"takes or brings a copy as it is":       "Export SessionRead BackupCreate BackupFollow",
 	"is about members and their jobs": "ClusterStatus ClusterMembers ClusterHealth ClusterRemove ClusterPromote ClusterDemote ClusterTransferLeader ClusterSnapshot ClusterDigest " +
 		"ClusterCompact ClusterExpect ClusterFinalize ClusterJobs ClusterSetJob EncryptionStatus",
-	"reports totals, or sets prices":             "Usage ListSessionSummaries GetSessionSummary ListPrices UpdatePrices",
+	"reports totals, or sets prices":             "Usage ListSessionSummaries GetSessionSummary Resolve ListPrices UpdatePrices",
 	"manages credentials":                        "KeyCreate KeyList KeyRevoke KeyWhoAmI",
 	"is about the audit log":                     "AuditList AuditVerify AuditSetReadAuditing",
 	"is about plugins":                           "PluginList PluginShow PluginEnable PluginDisable PluginConfigure PluginReload PluginInstall PluginRemove",

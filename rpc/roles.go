@@ -141,6 +141,7 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.UsageService_ListToolInvocations_FullMethodName:  auth.Reader,
 	graphgrpc.UsageService_ListSessionSummaries_FullMethodName: auth.Reader,
 	graphgrpc.UsageService_GetSessionSummary_FullMethodName:    auth.Reader,
+	graphgrpc.UsageService_Resolve_FullMethodName:              auth.Reader,
 	graphgrpc.UsageService_ListPrices_FullMethodName:           auth.Reader,
 	graphgrpc.UsageService_UpdatePrices_FullMethodName:         auth.Admin,
 

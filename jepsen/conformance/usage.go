@@ -14,6 +14,7 @@ import (
 var usageCase = Case{Name: "usage_follows_calls_prices_and_deletions", Section: "usage", Run: usageTotals, Calls: []string{
 	graphgrpc.UsageService_Usage_FullMethodName, graphgrpc.UsageService_ListSessionSummaries_FullMethodName,
 	graphgrpc.UsageService_GetSessionSummary_FullMethodName, graphgrpc.UsageService_ListPrices_FullMethodName,
+	graphgrpc.UsageService_Resolve_FullMethodName,
 	graphgrpc.UsageService_UpdatePrices_FullMethodName, graphgrpc.UsageService_ListCalls_FullMethodName,
 	graphgrpc.UsageService_ListToolInvocations_FullMethodName,
 }}

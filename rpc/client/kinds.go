@@ -117,5 +117,6 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.UsageService/ListPrices":                reads,
 	"/llm.memory.graph.v1.UsageService/ListSessionSummaries":      reads,
 	"/llm.memory.graph.v1.UsageService/ListToolInvocations":       reads,
+	"/llm.memory.graph.v1.UsageService/Resolve":                   reads,
 	"/llm.memory.graph.v1.UsageService/Usage":                     reads,
 }

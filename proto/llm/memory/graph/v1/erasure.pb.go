@@ -33,6 +33,8 @@ type EraseRequest struct {
 	MetadataValue string `protobuf:"bytes,3,opt,name=metadata_value,json=metadataValue,proto3" json:"metadata_value,omitempty"`
 	// Also when there is no such session: what was deleted before leaves the disks of all members, the event feed and the vault.
 	DeletedBefore bool `protobuf:"varint,4,opt,name=deleted_before,json=deletedBefore,proto3" json:"deleted_before,omitempty"`
+	// In place of metadata_key and metadata_value: the records that have this value under `user_id` or `user`.
+	User          string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,6 +95,13 @@ func (x *EraseRequest) GetDeletedBefore() bool {
 		return x.DeletedBefore
 	}
 	return false
+}
+
+func (x *EraseRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
 }
 
 type ShowErasureRequest struct {
@@ -514,13 +523,14 @@ var File_llm_memory_graph_v1_erasure_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/v1/erasure.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9e\x01\n" +
+	"!llm/memory/graph/v1/erasure.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb2\x01\n" +
 	"\fEraseRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12!\n" +
 	"\fmetadata_key\x18\x02 \x01(\tR\vmetadataKey\x12%\n" +
 	"\x0emetadata_value\x18\x03 \x01(\tR\rmetadataValue\x12%\n" +
-	"\x0edeleted_before\x18\x04 \x01(\bR\rdeletedBefore\"3\n" +
+	"\x0edeleted_before\x18\x04 \x01(\bR\rdeletedBefore\x12\x12\n" +
+	"\x04user\x18\x05 \x01(\tR\x04user\"3\n" +
 	"\x12ShowErasureRequest\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\"\x15\n" +

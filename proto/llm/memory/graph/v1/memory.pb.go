@@ -448,8 +448,10 @@ type ListMemoriesRequest struct {
 	SessionKey string `protobuf:"bytes,20,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
 	// Also list the memories that a source quarantine withholds.
 	IncludeQuarantined bool `protobuf:"varint,120,opt,name=include_quarantined,json=includeQuarantined,proto3" json:"include_quarantined,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Only the memories of this user: their metadata has it under `user_id` or `user`.
+	User          string `protobuf:"bytes,121,opt,name=user,proto3" json:"user,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListMemoriesRequest) Reset() {
@@ -564,6 +566,13 @@ func (x *ListMemoriesRequest) GetIncludeQuarantined() bool {
 		return x.IncludeQuarantined
 	}
 	return false
+}
+
+func (x *ListMemoriesRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
 }
 
 type ListMemoriesResponse struct {
@@ -1055,7 +1064,9 @@ type RecallRequest struct {
 	// Leave out items below this relevance, from 0 to 1. The default is 0.15.
 	MinRelevance *float64 `protobuf:"fixed64,8,opt,name=min_relevance,json=minRelevance,proto3,oneof" json:"min_relevance,omitempty"`
 	// Use the rest of max_chars for the scope's other memories, newest first. The default of `limit` is then 100.
-	Fill          bool `protobuf:"varint,9,opt,name=fill,proto3" json:"fill,omitempty"`
+	Fill bool `protobuf:"varint,9,opt,name=fill,proto3" json:"fill,omitempty"`
+	// Like an entry of `metadata` whose key is `user_id` or `user`.
+	User          string `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1151,6 +1162,13 @@ func (x *RecallRequest) GetFill() bool {
 		return x.Fill
 	}
 	return false
+}
+
+func (x *RecallRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
 }
 
 // All fields are empty if nothing is pinned or relevant, unless the request has `fill`.
@@ -1431,7 +1449,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x17BatchGetMemoriesRequest\x122\n" +
 	"\x04refs\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x04refs\x12\x1f\n" +
 	"\vsession_key\x18\x14 \x01(\tR\n" +
-	"sessionKey\"\xfc\x03\n" +
+	"sessionKey\"\x90\x04\n" +
 	"\x13ListMemoriesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x03(\tR\tnamespace\x12\f\n" +
 	"\x01q\x18\x02 \x01(\tR\x01q\x12\x16\n" +
@@ -1448,7 +1466,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"pinnedOnly\x12\x1f\n" +
 	"\vsession_key\x18\x14 \x01(\tR\n" +
 	"sessionKey\x12/\n" +
-	"\x13include_quarantined\x18x \x01(\bR\x12includeQuarantined\x1a;\n" +
+	"\x13include_quarantined\x18x \x01(\bR\x12includeQuarantined\x12\x12\n" +
+	"\x04user\x18y \x01(\tR\x04user\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x01\n" +
@@ -1489,7 +1508,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
 	"\x05quote\x18\x02 \x01(\tR\x05quote\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\x97\x03\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xab\x03\n" +
 	"\rRecallRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12L\n" +
@@ -1499,7 +1518,9 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\tmax_chars\x18\x06 \x01(\x05R\bmaxChars\x12\x14\n" +
 	"\x05limit\x18\a \x01(\x05R\x05limit\x12(\n" +
 	"\rmin_relevance\x18\b \x01(\x01H\x00R\fminRelevance\x88\x01\x01\x12\x12\n" +
-	"\x04fill\x18\t \x01(\bR\x04fill\x1a;\n" +
+	"\x04fill\x18\t \x01(\bR\x04fill\x12\x12\n" +
+	"\x04user\x18\n" +
+	" \x01(\tR\x04user\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x10\n" +

@@ -3479,7 +3479,11 @@ type QueryRequest struct {
 	// next_page_token of the page before.
 	PageToken string `protobuf:"bytes,100,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Leave total_count 0 and save counting.
-	SkipTotal     bool `protobuf:"varint,101,opt,name=skip_total,json=skipTotal,proto3" json:"skip_total,omitempty"`
+	SkipTotal bool `protobuf:"varint,101,opt,name=skip_total,json=skipTotal,proto3" json:"skip_total,omitempty"`
+	// Only the sessions with this key, closed ones included.
+	SessionKey string `protobuf:"bytes,102,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
+	User          string `protobuf:"bytes,103,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3575,6 +3579,20 @@ func (x *QueryRequest) GetSkipTotal() bool {
 		return x.SkipTotal
 	}
 	return false
+}
+
+func (x *QueryRequest) GetSessionKey() string {
+	if x != nil {
+		return x.SessionKey
+	}
+	return ""
+}
+
+func (x *QueryRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
 }
 
 type QueryResponse struct {
@@ -7445,7 +7463,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x05edges\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.EdgeR\x05edges\x12&\n" +
 	"\x0fnext_page_token\x18d \x01(\tR\rnextPageToken\",\n" +
 	"\x11DeleteEdgeRequest\x12\x17\n" +
-	"\aedge_id\x18\x01 \x01(\tR\x06edgeId\"\x87\x04\n" +
+	"\aedge_id\x18\x01 \x01(\tR\x06edgeId\"\xbc\x04\n" +
 	"\fQueryRequest\x12\"\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tH\x00R\tsessionId\x88\x01\x01\x12?\n" +
@@ -7458,7 +7476,10 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"page_token\x18d \x01(\tR\tpageToken\x12\x1d\n" +
 	"\n" +
-	"skip_total\x18e \x01(\bR\tskipTotal\x1a:\n" +
+	"skip_total\x18e \x01(\bR\tskipTotal\x12\x1f\n" +
+	"\vsession_key\x18f \x01(\tR\n" +
+	"sessionKey\x12\x12\n" +
+	"\x04user\x18g \x01(\tR\x04user\x1a:\n" +
 	"\fFiltersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +

@@ -294,17 +294,19 @@ func (x *CacheDifference) GetKind() string {
 
 // GetCacheReportRequest selects calls as UsageRequest does.
 type GetCacheReportRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	After         *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	Before        *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
-	SessionId     string                 `protobuf:"bytes,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	SessionKey    string                 `protobuf:"bytes,4,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
-	Model         *string                `protobuf:"bytes,5,opt,name=model,proto3,oneof" json:"model,omitempty"`
-	Agent         *string                `protobuf:"bytes,6,opt,name=agent,proto3,oneof" json:"agent,omitempty"`
-	Environment   *string                `protobuf:"bytes,7,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
-	Release       *string                `protobuf:"bytes,8,opt,name=release,proto3,oneof" json:"release,omitempty"`
-	Tags          []string               `protobuf:"bytes,9,rep,name=tags,proto3" json:"tags,omitempty"`
-	Metadata      map[string]string      `protobuf:"bytes,10,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	After       *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	Before      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	SessionId   string                 `protobuf:"bytes,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	SessionKey  string                 `protobuf:"bytes,4,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
+	Model       *string                `protobuf:"bytes,5,opt,name=model,proto3,oneof" json:"model,omitempty"`
+	Agent       *string                `protobuf:"bytes,6,opt,name=agent,proto3,oneof" json:"agent,omitempty"`
+	Environment *string                `protobuf:"bytes,7,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	Release     *string                `protobuf:"bytes,8,opt,name=release,proto3,oneof" json:"release,omitempty"`
+	Tags        []string               `protobuf:"bytes,9,rep,name=tags,proto3" json:"tags,omitempty"`
+	Metadata    map[string]string      `protobuf:"bytes,10,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
+	User          string `protobuf:"bytes,11,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -407,6 +409,13 @@ func (x *GetCacheReportRequest) GetMetadata() map[string]string {
 		return x.Metadata
 	}
 	return nil
+}
+
+func (x *GetCacheReportRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
 }
 
 type CacheReport struct {
@@ -794,7 +803,7 @@ const file_llm_memory_graph_v1_prompt_cache_proto_rawDesc = "" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\tR\x05after\x12\x12\n" +
 	"\x04kind\x18\x06 \x01(\tR\x04kindB\b\n" +
-	"\x06_index\"\x90\x04\n" +
+	"\x06_index\"\xa4\x04\n" +
 	"\x15GetCacheReportRequest\x120\n" +
 	"\x05after\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
 	"\x06before\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x1d\n" +
@@ -808,7 +817,8 @@ const file_llm_memory_graph_v1_prompt_cache_proto_rawDesc = "" +
 	"\arelease\x18\b \x01(\tH\x03R\arelease\x88\x01\x01\x12\x12\n" +
 	"\x04tags\x18\t \x03(\tR\x04tags\x12T\n" +
 	"\bmetadata\x18\n" +
-	" \x03(\v28.llm.memory.graph.v1.GetCacheReportRequest.MetadataEntryR\bmetadata\x1a;\n" +
+	" \x03(\v28.llm.memory.graph.v1.GetCacheReportRequest.MetadataEntryR\bmetadata\x12\x12\n" +
+	"\x04user\x18\v \x01(\tR\x04user\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +

@@ -465,8 +465,16 @@ type ListScoresRequest struct {
 	After  *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=after,proto3" json:"after,omitempty"`
 	Before *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=before,proto3" json:"before,omitempty"`
 	// 0 means 100; at most 1,000.
-	Limit         int32  `protobuf:"varint,12,opt,name=limit,proto3" json:"limit,omitempty"`
-	PageToken     string `protobuf:"bytes,13,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Limit     int32  `protobuf:"varint,12,opt,name=limit,proto3" json:"limit,omitempty"`
+	PageToken string `protobuf:"bytes,13,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
+	User string `protobuf:"bytes,14,opt,name=user,proto3" json:"user,omitempty"`
+	// Only the sessions whose metadata has all these entries. An empty value also selects those without the key.
+	Metadata map[string]string `protobuf:"bytes,15,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Only the scores of calls with these labels, as in UsageRequest.
+	Environment   *string  `protobuf:"bytes,16,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	Release       *string  `protobuf:"bytes,17,opt,name=release,proto3,oneof" json:"release,omitempty"`
+	Tags          []string `protobuf:"bytes,18,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -592,10 +600,47 @@ func (x *ListScoresRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ListScoresRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ListScoresRequest) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *ListScoresRequest) GetEnvironment() string {
+	if x != nil && x.Environment != nil {
+		return *x.Environment
+	}
+	return ""
+}
+
+func (x *ListScoresRequest) GetRelease() string {
+	if x != nil && x.Release != nil {
+		return *x.Release
+	}
+	return ""
+}
+
+func (x *ListScoresRequest) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
 type ListScoresResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Scores        []*Score               `protobuf:"bytes,1,rep,name=scores,proto3" json:"scores,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// What the filters could not decide.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -644,6 +689,13 @@ func (x *ListScoresResponse) GetNextPageToken() string {
 	return ""
 }
 
+func (x *ListScoresResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type ScoreSourcesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -656,7 +708,19 @@ type ScoreSourcesRequest struct {
 	After  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
 	Before *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=before,proto3" json:"before,omitempty"`
 	// The most sources. 0 means 20; at most 1,000.
-	Limit         int32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit int32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Only this session.
+	SessionId string `protobuf:"bytes,8,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// Only the sessions with this key, closed ones included.
+	SessionKey string `protobuf:"bytes,9,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
+	User string `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
+	// Only the sessions whose metadata has all these entries. An empty value also selects those without the key.
+	Metadata map[string]string `protobuf:"bytes,11,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Only the scores of calls with these labels, as in UsageRequest.
+	Environment   *string  `protobuf:"bytes,12,opt,name=environment,proto3,oneof" json:"environment,omitempty"`
+	Release       *string  `protobuf:"bytes,13,opt,name=release,proto3,oneof" json:"release,omitempty"`
+	Tags          []string `protobuf:"bytes,14,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -740,6 +804,55 @@ func (x *ScoreSourcesRequest) GetLimit() int32 {
 	return 0
 }
 
+func (x *ScoreSourcesRequest) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *ScoreSourcesRequest) GetSessionKey() string {
+	if x != nil {
+		return x.SessionKey
+	}
+	return ""
+}
+
+func (x *ScoreSourcesRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ScoreSourcesRequest) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *ScoreSourcesRequest) GetEnvironment() string {
+	if x != nil && x.Environment != nil {
+		return *x.Environment
+	}
+	return ""
+}
+
+func (x *ScoreSourcesRequest) GetRelease() string {
+	if x != nil && x.Release != nil {
+		return *x.Release
+	}
+	return ""
+}
+
+func (x *ScoreSourcesRequest) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
 type ScoreSourcesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ordered by their share of the low answers minus their share of the others.
@@ -749,7 +862,9 @@ type ScoreSourcesResponse struct {
 	// The threshold that was used.
 	Below *float64 `protobuf:"fixed64,4,opt,name=below,proto3,oneof" json:"below,omitempty"`
 	// Only the newest 10,000 scored answers were examined.
-	Truncated     bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	Truncated bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// What the filters could not decide.
+	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -817,6 +932,13 @@ func (x *ScoreSourcesResponse) GetTruncated() bool {
 		return x.Truncated
 	}
 	return false
+}
+
+func (x *ScoreSourcesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type ScoreSource struct {
@@ -944,7 +1066,7 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\"\x1e\n" +
 	"\fScoreRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\x9f\x03\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xb8\x05\n" +
 	"\x11ListScoresRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1f\n" +
@@ -963,10 +1085,22 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x06before\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x14\n" +
 	"\x05limit\x18\f \x01(\x05R\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\r \x01(\tR\tpageToken\"p\n" +
+	"page_token\x18\r \x01(\tR\tpageToken\x12\x12\n" +
+	"\x04user\x18\x0e \x01(\tR\x04user\x12P\n" +
+	"\bmetadata\x18\x0f \x03(\v24.llm.memory.graph.v1.ListScoresRequest.MetadataEntryR\bmetadata\x12%\n" +
+	"\venvironment\x18\x10 \x01(\tH\x00R\venvironment\x88\x01\x01\x12\x1d\n" +
+	"\arelease\x18\x11 \x01(\tH\x01R\arelease\x88\x01\x01\x12\x12\n" +
+	"\x04tags\x18\x12 \x03(\tR\x04tags\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
+	"\f_environmentB\n" +
+	"\n" +
+	"\b_release\"\x8c\x01\n" +
 	"\x12ListScoresResponse\x122\n" +
 	"\x06scores\x18\x01 \x03(\v2\x1a.llm.memory.graph.v1.ScoreR\x06scores\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x87\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xe2\x04\n" +
 	"\x13ScoreSourcesRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05below\x18\x02 \x01(\x01H\x00R\x05below\x88\x01\x01\x12\x19\n" +
@@ -974,15 +1108,32 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x06labels\x18\x04 \x03(\tR\x06labels\x120\n" +
 	"\x05after\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
 	"\x06before\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x14\n" +
-	"\x05limit\x18\a \x01(\x05R\x05limitB\b\n" +
+	"\x05limit\x18\a \x01(\x05R\x05limit\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\b \x01(\tR\tsessionId\x12\x1f\n" +
+	"\vsession_key\x18\t \x01(\tR\n" +
+	"sessionKey\x12\x12\n" +
+	"\x04user\x18\n" +
+	" \x01(\tR\x04user\x12R\n" +
+	"\bmetadata\x18\v \x03(\v26.llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntryR\bmetadata\x12%\n" +
+	"\venvironment\x18\f \x01(\tH\x02R\venvironment\x88\x01\x01\x12\x1d\n" +
+	"\arelease\x18\r \x01(\tH\x03R\arelease\x88\x01\x01\x12\x12\n" +
+	"\x04tags\x18\x0e \x03(\tR\x04tags\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
 	"\x06_belowB\b\n" +
-	"\x06_above\"\xe3\x01\n" +
+	"\x06_aboveB\x0e\n" +
+	"\f_environmentB\n" +
+	"\n" +
+	"\b_release\"\xff\x01\n" +
 	"\x14ScoreSourcesResponse\x12:\n" +
 	"\asources\x18\x01 \x03(\v2 .llm.memory.graph.v1.ScoreSourceR\asources\x12#\n" +
 	"\rlow_responses\x18\x02 \x01(\x05R\flowResponses\x12'\n" +
 	"\x0fother_responses\x18\x03 \x01(\x05R\x0eotherResponses\x12\x19\n" +
 	"\x05below\x18\x04 \x01(\x01H\x00R\x05below\x88\x01\x01\x12\x1c\n" +
-	"\ttruncated\x18\x05 \x01(\bR\ttruncatedB\b\n" +
+	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarningsB\b\n" +
 	"\x06_below\"\xb4\x01\n" +
 	"\vScoreSource\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x127\n" +
@@ -1010,7 +1161,7 @@ func file_llm_memory_graph_v1_score_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_score_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_score_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_llm_memory_graph_v1_score_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_llm_memory_graph_v1_score_proto_goTypes = []any{
 	(*Score)(nil),                 // 0: llm.memory.graph.v1.Score
 	(*BatchScoresRequest)(nil),    // 1: llm.memory.graph.v1.BatchScoresRequest
@@ -1022,44 +1173,48 @@ var file_llm_memory_graph_v1_score_proto_goTypes = []any{
 	(*ScoreSourcesRequest)(nil),   // 7: llm.memory.graph.v1.ScoreSourcesRequest
 	(*ScoreSourcesResponse)(nil),  // 8: llm.memory.graph.v1.ScoreSourcesResponse
 	(*ScoreSource)(nil),           // 9: llm.memory.graph.v1.ScoreSource
-	(*structpb.Value)(nil),        // 10: google.protobuf.Value
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
-	(*ProvenanceNode)(nil),        // 12: llm.memory.graph.v1.ProvenanceNode
-	(*emptypb.Empty)(nil),         // 13: google.protobuf.Empty
+	nil,                           // 10: llm.memory.graph.v1.ListScoresRequest.MetadataEntry
+	nil,                           // 11: llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
+	(*structpb.Value)(nil),        // 12: google.protobuf.Value
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*ProvenanceNode)(nil),        // 14: llm.memory.graph.v1.ProvenanceNode
+	(*emptypb.Empty)(nil),         // 15: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_score_proto_depIdxs = []int32{
-	10, // 0: llm.memory.graph.v1.Score.value:type_name -> google.protobuf.Value
-	10, // 1: llm.memory.graph.v1.Score.metadata:type_name -> google.protobuf.Value
-	11, // 2: llm.memory.graph.v1.Score.timestamp:type_name -> google.protobuf.Timestamp
-	11, // 3: llm.memory.graph.v1.Score.created_at:type_name -> google.protobuf.Timestamp
-	11, // 4: llm.memory.graph.v1.Score.updated_at:type_name -> google.protobuf.Timestamp
-	11, // 5: llm.memory.graph.v1.Score.expires_at:type_name -> google.protobuf.Timestamp
+	12, // 0: llm.memory.graph.v1.Score.value:type_name -> google.protobuf.Value
+	12, // 1: llm.memory.graph.v1.Score.metadata:type_name -> google.protobuf.Value
+	13, // 2: llm.memory.graph.v1.Score.timestamp:type_name -> google.protobuf.Timestamp
+	13, // 3: llm.memory.graph.v1.Score.created_at:type_name -> google.protobuf.Timestamp
+	13, // 4: llm.memory.graph.v1.Score.updated_at:type_name -> google.protobuf.Timestamp
+	13, // 5: llm.memory.graph.v1.Score.expires_at:type_name -> google.protobuf.Timestamp
 	0,  // 6: llm.memory.graph.v1.BatchScoresRequest.scores:type_name -> llm.memory.graph.v1.Score
 	3,  // 7: llm.memory.graph.v1.BatchScoresResponse.results:type_name -> llm.memory.graph.v1.ScoreResult
-	11, // 8: llm.memory.graph.v1.ListScoresRequest.after:type_name -> google.protobuf.Timestamp
-	11, // 9: llm.memory.graph.v1.ListScoresRequest.before:type_name -> google.protobuf.Timestamp
-	0,  // 10: llm.memory.graph.v1.ListScoresResponse.scores:type_name -> llm.memory.graph.v1.Score
-	11, // 11: llm.memory.graph.v1.ScoreSourcesRequest.after:type_name -> google.protobuf.Timestamp
-	11, // 12: llm.memory.graph.v1.ScoreSourcesRequest.before:type_name -> google.protobuf.Timestamp
-	9,  // 13: llm.memory.graph.v1.ScoreSourcesResponse.sources:type_name -> llm.memory.graph.v1.ScoreSource
-	12, // 14: llm.memory.graph.v1.ScoreSource.node:type_name -> llm.memory.graph.v1.ProvenanceNode
-	0,  // 15: llm.memory.graph.v1.ScoreService.Put:input_type -> llm.memory.graph.v1.Score
-	1,  // 16: llm.memory.graph.v1.ScoreService.Batch:input_type -> llm.memory.graph.v1.BatchScoresRequest
-	4,  // 17: llm.memory.graph.v1.ScoreService.Get:input_type -> llm.memory.graph.v1.ScoreRequest
-	5,  // 18: llm.memory.graph.v1.ScoreService.List:input_type -> llm.memory.graph.v1.ListScoresRequest
-	4,  // 19: llm.memory.graph.v1.ScoreService.Delete:input_type -> llm.memory.graph.v1.ScoreRequest
-	7,  // 20: llm.memory.graph.v1.ScoreService.Sources:input_type -> llm.memory.graph.v1.ScoreSourcesRequest
-	0,  // 21: llm.memory.graph.v1.ScoreService.Put:output_type -> llm.memory.graph.v1.Score
-	2,  // 22: llm.memory.graph.v1.ScoreService.Batch:output_type -> llm.memory.graph.v1.BatchScoresResponse
-	0,  // 23: llm.memory.graph.v1.ScoreService.Get:output_type -> llm.memory.graph.v1.Score
-	6,  // 24: llm.memory.graph.v1.ScoreService.List:output_type -> llm.memory.graph.v1.ListScoresResponse
-	13, // 25: llm.memory.graph.v1.ScoreService.Delete:output_type -> google.protobuf.Empty
-	8,  // 26: llm.memory.graph.v1.ScoreService.Sources:output_type -> llm.memory.graph.v1.ScoreSourcesResponse
-	21, // [21:27] is the sub-list for method output_type
-	15, // [15:21] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	13, // 8: llm.memory.graph.v1.ListScoresRequest.after:type_name -> google.protobuf.Timestamp
+	13, // 9: llm.memory.graph.v1.ListScoresRequest.before:type_name -> google.protobuf.Timestamp
+	10, // 10: llm.memory.graph.v1.ListScoresRequest.metadata:type_name -> llm.memory.graph.v1.ListScoresRequest.MetadataEntry
+	0,  // 11: llm.memory.graph.v1.ListScoresResponse.scores:type_name -> llm.memory.graph.v1.Score
+	13, // 12: llm.memory.graph.v1.ScoreSourcesRequest.after:type_name -> google.protobuf.Timestamp
+	13, // 13: llm.memory.graph.v1.ScoreSourcesRequest.before:type_name -> google.protobuf.Timestamp
+	11, // 14: llm.memory.graph.v1.ScoreSourcesRequest.metadata:type_name -> llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
+	9,  // 15: llm.memory.graph.v1.ScoreSourcesResponse.sources:type_name -> llm.memory.graph.v1.ScoreSource
+	14, // 16: llm.memory.graph.v1.ScoreSource.node:type_name -> llm.memory.graph.v1.ProvenanceNode
+	0,  // 17: llm.memory.graph.v1.ScoreService.Put:input_type -> llm.memory.graph.v1.Score
+	1,  // 18: llm.memory.graph.v1.ScoreService.Batch:input_type -> llm.memory.graph.v1.BatchScoresRequest
+	4,  // 19: llm.memory.graph.v1.ScoreService.Get:input_type -> llm.memory.graph.v1.ScoreRequest
+	5,  // 20: llm.memory.graph.v1.ScoreService.List:input_type -> llm.memory.graph.v1.ListScoresRequest
+	4,  // 21: llm.memory.graph.v1.ScoreService.Delete:input_type -> llm.memory.graph.v1.ScoreRequest
+	7,  // 22: llm.memory.graph.v1.ScoreService.Sources:input_type -> llm.memory.graph.v1.ScoreSourcesRequest
+	0,  // 23: llm.memory.graph.v1.ScoreService.Put:output_type -> llm.memory.graph.v1.Score
+	2,  // 24: llm.memory.graph.v1.ScoreService.Batch:output_type -> llm.memory.graph.v1.BatchScoresResponse
+	0,  // 25: llm.memory.graph.v1.ScoreService.Get:output_type -> llm.memory.graph.v1.Score
+	6,  // 26: llm.memory.graph.v1.ScoreService.List:output_type -> llm.memory.graph.v1.ListScoresResponse
+	15, // 27: llm.memory.graph.v1.ScoreService.Delete:output_type -> google.protobuf.Empty
+	8,  // 28: llm.memory.graph.v1.ScoreService.Sources:output_type -> llm.memory.graph.v1.ScoreSourcesResponse
+	23, // [23:29] is the sub-list for method output_type
+	17, // [17:23] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_score_proto_init() }
@@ -1068,6 +1223,7 @@ func file_llm_memory_graph_v1_score_proto_init() {
 		return
 	}
 	file_llm_memory_graph_v1_provenance_proto_init()
+	file_llm_memory_graph_v1_score_proto_msgTypes[5].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_score_proto_msgTypes[7].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_score_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
@@ -1076,7 +1232,7 @@ func file_llm_memory_graph_v1_score_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_score_proto_rawDesc), len(file_llm_memory_graph_v1_score_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

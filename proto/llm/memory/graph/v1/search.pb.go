@@ -66,7 +66,14 @@ type SearchRequest struct {
 	Tags        []string `protobuf:"bytes,17,rep,name=tags,proto3" json:"tags,omitempty"`
 	// relevance (the default), time (newest first) or time_asc (oldest first). In order of time, a hit must have every word of
 	// the query, and neither neighbors nor embeddings count.
-	OrderBy       string `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	OrderBy string `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// Only the sessions with this key, closed ones included.
+	SessionKey string `protobuf:"bytes,19,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
+	// Only the sessions and memories of this user: their metadata has it under `user_id` or `user`.
+	User string `protobuf:"bytes,20,opt,name=user,proto3" json:"user,omitempty"`
+	// Only what belongs to a call that lacks these labels: `environment`, `release` or `tags`. Other lists take an empty
+	// value for that, which here means no filter.
+	WithoutLabels []string `protobuf:"bytes,21,rep,name=without_labels,json=withoutLabels,proto3" json:"without_labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -225,6 +232,27 @@ func (x *SearchRequest) GetOrderBy() string {
 		return x.OrderBy
 	}
 	return ""
+}
+
+func (x *SearchRequest) GetSessionKey() string {
+	if x != nil {
+		return x.SessionKey
+	}
+	return ""
+}
+
+func (x *SearchRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *SearchRequest) GetWithoutLabels() []string {
+	if x != nil {
+		return x.WithoutLabels
+	}
+	return nil
 }
 
 type SearchResponse struct {
@@ -617,7 +645,7 @@ var File_llm_memory_graph_v1_search_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"\n" +
-	" llm/memory/graph/v1/search.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xcf\x05\n" +
+	" llm/memory/graph/v1/search.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xab\x06\n" +
 	"\rSearchRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -640,7 +668,11 @@ const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"\venvironment\x18\x0f \x01(\tR\venvironment\x12\x18\n" +
 	"\arelease\x18\x10 \x01(\tR\arelease\x12\x12\n" +
 	"\x04tags\x18\x11 \x03(\tR\x04tags\x12\x19\n" +
-	"\border_by\x18\x12 \x01(\tR\aorderBy\x1aB\n" +
+	"\border_by\x18\x12 \x01(\tR\aorderBy\x12\x1f\n" +
+	"\vsession_key\x18\x13 \x01(\tR\n" +
+	"sessionKey\x12\x12\n" +
+	"\x04user\x18\x14 \x01(\tR\x04user\x12%\n" +
+	"\x0ewithout_labels\x18\x15 \x03(\tR\rwithoutLabels\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x01\n" +

@@ -389,6 +389,10 @@ type ExportRequest struct {
 	// Only sessions whose metadata have this value under this key: what there is about a person, say. As with updated_since, those that fit all.
 	MetadataKey   string `protobuf:"bytes,4,opt,name=metadata_key,json=metadataKey,proto3" json:"metadata_key,omitempty"`
 	MetadataValue string `protobuf:"bytes,5,opt,name=metadata_value,json=metadataValue,proto3" json:"metadata_value,omitempty"`
+	// In place of metadata_key and metadata_value: the records that have this value under `user_id` or `user`.
+	User string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
+	// Adds all sessions with these keys to session_ids. NOT_FOUND if a key has none.
+	SessionKeys   []string `protobuf:"bytes,7,rep,name=session_keys,json=sessionKeys,proto3" json:"session_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -456,6 +460,20 @@ func (x *ExportRequest) GetMetadataValue() string {
 		return x.MetadataValue
 	}
 	return ""
+}
+
+func (x *ExportRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ExportRequest) GetSessionKeys() []string {
+	if x != nil {
+		return x.SessionKeys
+	}
+	return nil
 }
 
 type ExportResponse struct {
@@ -577,14 +595,16 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\redges_created\x18\x03 \x01(\x03R\fedgesCreated\x12'\n" +
 	"\x0fedges_unchanged\x18\x04 \x01(\x03R\x0eedgesUnchanged\x12!\n" +
 	"\fresume_token\x18\x05 \x01(\tR\vresumeToken\x12B\n" +
-	"\atraffic\x18\x06 \x01(\v2(.llm.memory.graph.v1.ImportTrafficResultR\atraffic\"\xe2\x01\n" +
+	"\atraffic\x18\x06 \x01(\v2(.llm.memory.graph.v1.ImportTrafficResultR\atraffic\"\x99\x02\n" +
 	"\rExportRequest\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x12?\n" +
 	"\rupdated_since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fupdatedSince\x12%\n" +
 	"\x0eself_contained\x18\x03 \x01(\bR\rselfContained\x12!\n" +
 	"\fmetadata_key\x18\x04 \x01(\tR\vmetadataKey\x12%\n" +
-	"\x0emetadata_value\x18\x05 \x01(\tR\rmetadataValue\"\x90\x02\n" +
+	"\x0emetadata_value\x18\x05 \x01(\tR\rmetadataValue\x12\x12\n" +
+	"\x04user\x18\x06 \x01(\tR\x04user\x12!\n" +
+	"\fsession_keys\x18\a \x03(\tR\vsessionKeys\"\x90\x02\n" +
 	"\x0eExportResponse\x12/\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.NodeR\x05nodes\x12/\n" +
 	"\x05edges\x18\x02 \x03(\v2\x19.llm.memory.graph.v1.EdgeR\x05edges\x12\x1a\n" +

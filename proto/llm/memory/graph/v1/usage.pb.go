@@ -71,7 +71,9 @@ type UsageRequest struct {
 	Score   []string `protobuf:"bytes,22,rep,name=score,proto3" json:"score,omitempty"`
 	TraceId string   `protobuf:"bytes,23,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	// The same as metadata[session_key].
-	SessionKey    string `protobuf:"bytes,24,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
+	SessionKey string `protobuf:"bytes,24,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
+	User          string `protobuf:"bytes,25,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -270,6 +272,13 @@ func (x *UsageRequest) GetTraceId() string {
 func (x *UsageRequest) GetSessionKey() string {
 	if x != nil {
 		return x.SessionKey
+	}
+	return ""
+}
+
+func (x *UsageRequest) GetUser() string {
+	if x != nil {
+		return x.User
 	}
 	return ""
 }
@@ -761,7 +770,9 @@ type ListCallsRequest struct {
 	Tool       *string `protobuf:"bytes,22,opt,name=tool,proto3,oneof" json:"tool,omitempty"`
 	CacheCause *string `protobuf:"bytes,23,opt,name=cache_cause,json=cacheCause,proto3,oneof" json:"cache_cause,omitempty"`
 	// chat (the default), embedding, rerank or all.
-	Kind          string `protobuf:"bytes,24,opt,name=kind,proto3" json:"kind,omitempty"`
+	Kind string `protobuf:"bytes,24,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
+	User          string `protobuf:"bytes,25,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -960,6 +971,13 @@ func (x *ListCallsRequest) GetCacheCause() string {
 func (x *ListCallsRequest) GetKind() string {
 	if x != nil {
 		return x.Kind
+	}
+	return ""
+}
+
+func (x *ListCallsRequest) GetUser() string {
+	if x != nil {
+		return x.User
 	}
 	return ""
 }
@@ -1356,7 +1374,9 @@ type ListToolInvocationsRequest struct {
 	Score           []string               `protobuf:"bytes,21,rep,name=score,proto3" json:"score,omitempty"`
 	Tool            *string                `protobuf:"bytes,22,opt,name=tool,proto3,oneof" json:"tool,omitempty"`
 	// Text that the parameters, the result or the error contain, in any case, also if JSON escapes it. At most 1024 bytes.
-	Contains      string `protobuf:"bytes,23,opt,name=contains,proto3" json:"contains,omitempty"`
+	Contains string `protobuf:"bytes,23,opt,name=contains,proto3" json:"contains,omitempty"`
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
+	User          string `protobuf:"bytes,24,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1548,6 +1568,13 @@ func (x *ListToolInvocationsRequest) GetTool() string {
 func (x *ListToolInvocationsRequest) GetContains() string {
 	if x != nil {
 		return x.Contains
+	}
+	return ""
+}
+
+func (x *ListToolInvocationsRequest) GetUser() string {
+	if x != nil {
+		return x.User
 	}
 	return ""
 }
@@ -1873,7 +1900,11 @@ type ListSessionSummariesRequest struct {
 	// Conditions as in UsageRequest, each met by a score of the session or of anything in it.
 	Score []string `protobuf:"bytes,17,rep,name=score,proto3" json:"score,omitempty"`
 	// time (started_at; the default), cost, tokens or calls, highest first.
-	OrderBy       string `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	OrderBy string `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
+	User string `protobuf:"bytes,19,opt,name=user,proto3" json:"user,omitempty"`
+	// Only this session.
+	SessionId     string `protobuf:"bytes,20,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2030,6 +2061,20 @@ func (x *ListSessionSummariesRequest) GetScore() []string {
 func (x *ListSessionSummariesRequest) GetOrderBy() string {
 	if x != nil {
 		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListSessionSummariesRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ListSessionSummariesRequest) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
 	}
 	return ""
 }
@@ -2774,11 +2819,193 @@ func (x *UpdatePricesRequest) GetDefaultPrices() []*ModelPrice {
 	return nil
 }
 
+type ResolveRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 4096 bytes.
+	Ref string `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
+	// Only matches of this kind: `session`, `trace` or `node`. Empty means all.
+	Kind          string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveRequest) Reset() {
+	*x = ResolveRequest{}
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveRequest) ProtoMessage() {}
+
+func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
+func (*ResolveRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ResolveRequest) GetRef() string {
+	if x != nil {
+		return x.Ref
+	}
+	return ""
+}
+
+func (x *ResolveRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+type ResolveResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of Reference.matched_by, and newest first. Empty if nothing matches.
+	Matches []*Reference `protobuf:"bytes,1,rep,name=matches,proto3" json:"matches,omitempty"`
+	// There are more than the 100 matches of this reply.
+	Truncated bool `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// What could not be compared, such as a masked key.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveResponse) Reset() {
+	*x = ResolveResponse{}
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveResponse) ProtoMessage() {}
+
+func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
+func (*ResolveResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ResolveResponse) GetMatches() []*Reference {
+	if x != nil {
+		return x.Matches
+	}
+	return nil
+}
+
+func (x *ResolveResponse) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+func (x *ResolveResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// A Reference is a record that a text refers to.
+type Reference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `session`, `trace`, or `node` for any other node.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The id that other calls take.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// `id`; `session_key`; `call_id` (of a response); `name` (of an agent, prompt or template); or `id_prefix` (4 characters or
+	// more of a session's id, tried only if nothing else matches).
+	MatchedBy     string `protobuf:"bytes,3,opt,name=matched_by,json=matchedBy,proto3" json:"matched_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reference) Reset() {
+	*x = Reference{}
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reference) ProtoMessage() {}
+
+func (x *Reference) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reference.ProtoReflect.Descriptor instead.
+func (*Reference) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Reference) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Reference) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Reference) GetMatchedBy() string {
+	if x != nil {
+		return x.MatchedBy
+	}
+	return ""
+}
+
 var File_llm_memory_graph_v1_usage_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x87\t\n" +
+	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9b\t\n" +
 	"\fUsageRequest\x12\x19\n" +
 	"\bgroup_by\x18\x01 \x03(\tR\agroupBy\x120\n" +
 	"\x05after\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
@@ -2808,7 +3035,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x05score\x18\x16 \x03(\tR\x05score\x12\x19\n" +
 	"\btrace_id\x18\x17 \x01(\tR\atraceId\x12\x1f\n" +
 	"\vsession_key\x18\x18 \x01(\tR\n" +
-	"sessionKey\x1a;\n" +
+	"sessionKey\x12\x12\n" +
+	"\x04user\x18\x19 \x01(\tR\x04user\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -2889,7 +3117,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\a\n" +
-	"\x05_mean\"\x8e\t\n" +
+	"\x05_mean\"\xa2\t\n" +
 	"\x10ListCallsRequest\x12\x19\n" +
 	"\border_by\x18\x01 \x01(\tR\aorderBy\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -2920,7 +3148,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\vcache_cause\x18\x17 \x01(\tH\n" +
 	"R\n" +
 	"cacheCause\x88\x01\x01\x12\x12\n" +
-	"\x04kind\x18\x18 \x01(\tR\x04kind\x1a;\n" +
+	"\x04kind\x18\x18 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04user\x18\x19 \x01(\tR\x04user\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -2994,7 +3223,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x17_time_to_first_token_msB\a\n" +
 	"\x05_costB\f\n" +
 	"\n" +
-	"_lost_cost\"\xfe\b\n" +
+	"_lost_cost\"\x92\t\n" +
 	"\x1aListToolInvocationsRequest\x12\x19\n" +
 	"\border_by\x18\x01 \x01(\tR\aorderBy\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -3022,7 +3251,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x05error\x18\x14 \x01(\tH\bR\x05error\x88\x01\x01\x12\x14\n" +
 	"\x05score\x18\x15 \x03(\tR\x05score\x12\x17\n" +
 	"\x04tool\x18\x16 \x01(\tH\tR\x04tool\x88\x01\x01\x12\x1a\n" +
-	"\bcontains\x18\x17 \x01(\tR\bcontains\x1a;\n" +
+	"\bcontains\x18\x17 \x01(\tR\bcontains\x12\x12\n" +
+	"\x04user\x18\x18 \x01(\tR\x04user\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -3071,7 +3301,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06p50_ms\x18\x03 \x01(\x01R\x05p50Ms\x12\x15\n" +
 	"\x06p90_ms\x18\x04 \x01(\x01R\x05p90Ms\x12\x15\n" +
 	"\x06p95_ms\x18\x05 \x01(\x01R\x05p95Ms\x12\x15\n" +
-	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\xd4\x06\n" +
+	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\x87\a\n" +
 	"\x1bListSessionSummariesRequest\x12Z\n" +
 	"\bmetadata\x18\x01 \x03(\v2>.llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntryR\bmetadata\x12\x1f\n" +
 	"\vsession_key\x18\x02 \x01(\tR\n" +
@@ -3094,7 +3324,10 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\arelease\x18\x0f \x01(\tH\x05R\arelease\x88\x01\x01\x12\x12\n" +
 	"\x04tags\x18\x10 \x03(\tR\x04tags\x12\x14\n" +
 	"\x05score\x18\x11 \x03(\tR\x05score\x12\x19\n" +
-	"\border_by\x18\x12 \x01(\tR\aorderBy\x1a;\n" +
+	"\border_by\x18\x12 \x01(\tR\aorderBy\x12\x12\n" +
+	"\x04user\x18\x13 \x01(\tR\x04user\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x14 \x01(\tR\tsessionId\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
@@ -3188,13 +3421,26 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\bcurrency\x18\x04 \x01(\tR\bcurrency\x12%\n" +
 	"\x0edefaults_apply\x18\x05 \x01(\bR\rdefaultsApply\x12.\n" +
 	"\x13default_prices_date\x18\x06 \x01(\tR\x11defaultPricesDate\x12F\n" +
-	"\x0edefault_prices\x18\a \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\rdefaultPrices2\xcc\x05\n" +
+	"\x0edefault_prices\x18\a \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\rdefaultPrices\"6\n" +
+	"\x0eResolveRequest\x12\x10\n" +
+	"\x03ref\x18\x01 \x01(\tR\x03ref\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\"\x85\x01\n" +
+	"\x0fResolveResponse\x128\n" +
+	"\amatches\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.ReferenceR\amatches\x12\x1c\n" +
+	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"N\n" +
+	"\tReference\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
+	"\n" +
+	"matched_by\x18\x03 \x01(\tR\tmatchedBy2\xa2\x06\n" +
 	"\fUsageService\x12N\n" +
 	"\x05Usage\x12!.llm.memory.graph.v1.UsageRequest\x1a\".llm.memory.graph.v1.UsageResponse\x12Z\n" +
 	"\tListCalls\x12%.llm.memory.graph.v1.ListCallsRequest\x1a&.llm.memory.graph.v1.ListCallsResponse\x12x\n" +
 	"\x13ListToolInvocations\x12/.llm.memory.graph.v1.ListToolInvocationsRequest\x1a0.llm.memory.graph.v1.ListToolInvocationsResponse\x12{\n" +
 	"\x14ListSessionSummaries\x120.llm.memory.graph.v1.ListSessionSummariesRequest\x1a1.llm.memory.graph.v1.ListSessionSummariesResponse\x12g\n" +
-	"\x11GetSessionSummary\x12-.llm.memory.graph.v1.GetSessionSummaryRequest\x1a#.llm.memory.graph.v1.SessionSummary\x12U\n" +
+	"\x11GetSessionSummary\x12-.llm.memory.graph.v1.GetSessionSummaryRequest\x1a#.llm.memory.graph.v1.SessionSummary\x12T\n" +
+	"\aResolve\x12#.llm.memory.graph.v1.ResolveRequest\x1a$.llm.memory.graph.v1.ResolveResponse\x12U\n" +
 	"\n" +
 	"ListPrices\x12&.llm.memory.graph.v1.ListPricesRequest\x1a\x1f.llm.memory.graph.v1.PriceTable\x12Y\n" +
 	"\fUpdatePrices\x12(.llm.memory.graph.v1.UpdatePricesRequest\x1a\x1f.llm.memory.graph.v1.PriceTableBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
@@ -3211,7 +3457,7 @@ func file_llm_memory_graph_v1_usage_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_usage_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_llm_memory_graph_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_llm_memory_graph_v1_usage_proto_goTypes = []any{
 	(*UsageRequest)(nil),                 // 0: llm.memory.graph.v1.UsageRequest
 	(*UsageResponse)(nil),                // 1: llm.memory.graph.v1.UsageResponse
@@ -3233,90 +3479,96 @@ var file_llm_memory_graph_v1_usage_proto_goTypes = []any{
 	(*PriceTable)(nil),                   // 17: llm.memory.graph.v1.PriceTable
 	(*ListPricesRequest)(nil),            // 18: llm.memory.graph.v1.ListPricesRequest
 	(*UpdatePricesRequest)(nil),          // 19: llm.memory.graph.v1.UpdatePricesRequest
-	nil,                                  // 20: llm.memory.graph.v1.UsageRequest.MetadataEntry
-	nil,                                  // 21: llm.memory.graph.v1.UsageRequest.CallMetadataEntry
-	nil,                                  // 22: llm.memory.graph.v1.UsageRow.GroupEntry
-	nil,                                  // 23: llm.memory.graph.v1.UsageRow.ScoresEntry
-	nil,                                  // 24: llm.memory.graph.v1.ScoreSummary.LabelsEntry
-	nil,                                  // 25: llm.memory.graph.v1.ListCallsRequest.MetadataEntry
-	nil,                                  // 26: llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
-	nil,                                  // 27: llm.memory.graph.v1.CallSummary.CallMetadataEntry
-	nil,                                  // 28: llm.memory.graph.v1.CallSummary.ScoresEntry
-	nil,                                  // 29: llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
-	nil,                                  // 30: llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
-	nil,                                  // 31: llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
-	nil,                                  // 32: llm.memory.graph.v1.SessionSummary.MetadataEntry
-	nil,                                  // 33: llm.memory.graph.v1.SessionSummary.ScoresEntry
-	(*timestamppb.Timestamp)(nil),        // 34: google.protobuf.Timestamp
+	(*ResolveRequest)(nil),               // 20: llm.memory.graph.v1.ResolveRequest
+	(*ResolveResponse)(nil),              // 21: llm.memory.graph.v1.ResolveResponse
+	(*Reference)(nil),                    // 22: llm.memory.graph.v1.Reference
+	nil,                                  // 23: llm.memory.graph.v1.UsageRequest.MetadataEntry
+	nil,                                  // 24: llm.memory.graph.v1.UsageRequest.CallMetadataEntry
+	nil,                                  // 25: llm.memory.graph.v1.UsageRow.GroupEntry
+	nil,                                  // 26: llm.memory.graph.v1.UsageRow.ScoresEntry
+	nil,                                  // 27: llm.memory.graph.v1.ScoreSummary.LabelsEntry
+	nil,                                  // 28: llm.memory.graph.v1.ListCallsRequest.MetadataEntry
+	nil,                                  // 29: llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
+	nil,                                  // 30: llm.memory.graph.v1.CallSummary.CallMetadataEntry
+	nil,                                  // 31: llm.memory.graph.v1.CallSummary.ScoresEntry
+	nil,                                  // 32: llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
+	nil,                                  // 33: llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
+	nil,                                  // 34: llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
+	nil,                                  // 35: llm.memory.graph.v1.SessionSummary.MetadataEntry
+	nil,                                  // 36: llm.memory.graph.v1.SessionSummary.ScoresEntry
+	(*timestamppb.Timestamp)(nil),        // 37: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_usage_proto_depIdxs = []int32{
-	34, // 0: llm.memory.graph.v1.UsageRequest.after:type_name -> google.protobuf.Timestamp
-	34, // 1: llm.memory.graph.v1.UsageRequest.before:type_name -> google.protobuf.Timestamp
-	20, // 2: llm.memory.graph.v1.UsageRequest.metadata:type_name -> llm.memory.graph.v1.UsageRequest.MetadataEntry
-	21, // 3: llm.memory.graph.v1.UsageRequest.call_metadata:type_name -> llm.memory.graph.v1.UsageRequest.CallMetadataEntry
+	37, // 0: llm.memory.graph.v1.UsageRequest.after:type_name -> google.protobuf.Timestamp
+	37, // 1: llm.memory.graph.v1.UsageRequest.before:type_name -> google.protobuf.Timestamp
+	23, // 2: llm.memory.graph.v1.UsageRequest.metadata:type_name -> llm.memory.graph.v1.UsageRequest.MetadataEntry
+	24, // 3: llm.memory.graph.v1.UsageRequest.call_metadata:type_name -> llm.memory.graph.v1.UsageRequest.CallMetadataEntry
 	2,  // 4: llm.memory.graph.v1.UsageResponse.rows:type_name -> llm.memory.graph.v1.UsageRow
 	2,  // 5: llm.memory.graph.v1.UsageResponse.total:type_name -> llm.memory.graph.v1.UsageRow
-	22, // 6: llm.memory.graph.v1.UsageRow.group:type_name -> llm.memory.graph.v1.UsageRow.GroupEntry
+	25, // 6: llm.memory.graph.v1.UsageRow.group:type_name -> llm.memory.graph.v1.UsageRow.GroupEntry
 	10, // 7: llm.memory.graph.v1.UsageRow.latency:type_name -> llm.memory.graph.v1.Latency
 	10, // 8: llm.memory.graph.v1.UsageRow.tool_latency:type_name -> llm.memory.graph.v1.Latency
 	10, // 9: llm.memory.graph.v1.UsageRow.time_to_first_token:type_name -> llm.memory.graph.v1.Latency
-	23, // 10: llm.memory.graph.v1.UsageRow.scores:type_name -> llm.memory.graph.v1.UsageRow.ScoresEntry
-	24, // 11: llm.memory.graph.v1.ScoreSummary.labels:type_name -> llm.memory.graph.v1.ScoreSummary.LabelsEntry
-	34, // 12: llm.memory.graph.v1.ListCallsRequest.after:type_name -> google.protobuf.Timestamp
-	34, // 13: llm.memory.graph.v1.ListCallsRequest.before:type_name -> google.protobuf.Timestamp
-	25, // 14: llm.memory.graph.v1.ListCallsRequest.metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.MetadataEntry
-	26, // 15: llm.memory.graph.v1.ListCallsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
+	26, // 10: llm.memory.graph.v1.UsageRow.scores:type_name -> llm.memory.graph.v1.UsageRow.ScoresEntry
+	27, // 11: llm.memory.graph.v1.ScoreSummary.labels:type_name -> llm.memory.graph.v1.ScoreSummary.LabelsEntry
+	37, // 12: llm.memory.graph.v1.ListCallsRequest.after:type_name -> google.protobuf.Timestamp
+	37, // 13: llm.memory.graph.v1.ListCallsRequest.before:type_name -> google.protobuf.Timestamp
+	28, // 14: llm.memory.graph.v1.ListCallsRequest.metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.MetadataEntry
+	29, // 15: llm.memory.graph.v1.ListCallsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
 	6,  // 16: llm.memory.graph.v1.ListCallsResponse.calls:type_name -> llm.memory.graph.v1.CallSummary
-	34, // 17: llm.memory.graph.v1.CallSummary.start_time:type_name -> google.protobuf.Timestamp
-	34, // 18: llm.memory.graph.v1.CallSummary.end_time:type_name -> google.protobuf.Timestamp
-	27, // 19: llm.memory.graph.v1.CallSummary.call_metadata:type_name -> llm.memory.graph.v1.CallSummary.CallMetadataEntry
-	28, // 20: llm.memory.graph.v1.CallSummary.scores:type_name -> llm.memory.graph.v1.CallSummary.ScoresEntry
-	34, // 21: llm.memory.graph.v1.ListToolInvocationsRequest.after:type_name -> google.protobuf.Timestamp
-	34, // 22: llm.memory.graph.v1.ListToolInvocationsRequest.before:type_name -> google.protobuf.Timestamp
-	29, // 23: llm.memory.graph.v1.ListToolInvocationsRequest.metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
-	30, // 24: llm.memory.graph.v1.ListToolInvocationsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
+	37, // 17: llm.memory.graph.v1.CallSummary.start_time:type_name -> google.protobuf.Timestamp
+	37, // 18: llm.memory.graph.v1.CallSummary.end_time:type_name -> google.protobuf.Timestamp
+	30, // 19: llm.memory.graph.v1.CallSummary.call_metadata:type_name -> llm.memory.graph.v1.CallSummary.CallMetadataEntry
+	31, // 20: llm.memory.graph.v1.CallSummary.scores:type_name -> llm.memory.graph.v1.CallSummary.ScoresEntry
+	37, // 21: llm.memory.graph.v1.ListToolInvocationsRequest.after:type_name -> google.protobuf.Timestamp
+	37, // 22: llm.memory.graph.v1.ListToolInvocationsRequest.before:type_name -> google.protobuf.Timestamp
+	32, // 23: llm.memory.graph.v1.ListToolInvocationsRequest.metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
+	33, // 24: llm.memory.graph.v1.ListToolInvocationsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
 	9,  // 25: llm.memory.graph.v1.ListToolInvocationsResponse.tool_invocations:type_name -> llm.memory.graph.v1.ToolInvocationSummary
-	34, // 26: llm.memory.graph.v1.ToolInvocationSummary.timestamp:type_name -> google.protobuf.Timestamp
-	31, // 27: llm.memory.graph.v1.ListSessionSummariesRequest.metadata:type_name -> llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
-	34, // 28: llm.memory.graph.v1.ListSessionSummariesRequest.after:type_name -> google.protobuf.Timestamp
-	34, // 29: llm.memory.graph.v1.ListSessionSummariesRequest.before:type_name -> google.protobuf.Timestamp
-	34, // 30: llm.memory.graph.v1.ListSessionSummariesRequest.active_after:type_name -> google.protobuf.Timestamp
-	34, // 31: llm.memory.graph.v1.ListSessionSummariesRequest.active_before:type_name -> google.protobuf.Timestamp
+	37, // 26: llm.memory.graph.v1.ToolInvocationSummary.timestamp:type_name -> google.protobuf.Timestamp
+	34, // 27: llm.memory.graph.v1.ListSessionSummariesRequest.metadata:type_name -> llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
+	37, // 28: llm.memory.graph.v1.ListSessionSummariesRequest.after:type_name -> google.protobuf.Timestamp
+	37, // 29: llm.memory.graph.v1.ListSessionSummariesRequest.before:type_name -> google.protobuf.Timestamp
+	37, // 30: llm.memory.graph.v1.ListSessionSummariesRequest.active_after:type_name -> google.protobuf.Timestamp
+	37, // 31: llm.memory.graph.v1.ListSessionSummariesRequest.active_before:type_name -> google.protobuf.Timestamp
 	14, // 32: llm.memory.graph.v1.ListSessionSummariesResponse.sessions:type_name -> llm.memory.graph.v1.SessionSummary
-	34, // 33: llm.memory.graph.v1.SessionSummary.created_at:type_name -> google.protobuf.Timestamp
-	34, // 34: llm.memory.graph.v1.SessionSummary.updated_at:type_name -> google.protobuf.Timestamp
-	32, // 35: llm.memory.graph.v1.SessionSummary.metadata:type_name -> llm.memory.graph.v1.SessionSummary.MetadataEntry
-	34, // 36: llm.memory.graph.v1.SessionSummary.started_at:type_name -> google.protobuf.Timestamp
-	34, // 37: llm.memory.graph.v1.SessionSummary.last_activity_at:type_name -> google.protobuf.Timestamp
+	37, // 33: llm.memory.graph.v1.SessionSummary.created_at:type_name -> google.protobuf.Timestamp
+	37, // 34: llm.memory.graph.v1.SessionSummary.updated_at:type_name -> google.protobuf.Timestamp
+	35, // 35: llm.memory.graph.v1.SessionSummary.metadata:type_name -> llm.memory.graph.v1.SessionSummary.MetadataEntry
+	37, // 36: llm.memory.graph.v1.SessionSummary.started_at:type_name -> google.protobuf.Timestamp
+	37, // 37: llm.memory.graph.v1.SessionSummary.last_activity_at:type_name -> google.protobuf.Timestamp
 	2,  // 38: llm.memory.graph.v1.SessionSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	33, // 39: llm.memory.graph.v1.SessionSummary.scores:type_name -> llm.memory.graph.v1.SessionSummary.ScoresEntry
+	36, // 39: llm.memory.graph.v1.SessionSummary.scores:type_name -> llm.memory.graph.v1.SessionSummary.ScoresEntry
 	16, // 40: llm.memory.graph.v1.ModelPrice.tiers:type_name -> llm.memory.graph.v1.PriceTier
 	15, // 41: llm.memory.graph.v1.PriceTable.prices:type_name -> llm.memory.graph.v1.ModelPrice
 	15, // 42: llm.memory.graph.v1.PriceTable.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
 	15, // 43: llm.memory.graph.v1.UpdatePricesRequest.prices:type_name -> llm.memory.graph.v1.ModelPrice
 	15, // 44: llm.memory.graph.v1.UpdatePricesRequest.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
-	3,  // 45: llm.memory.graph.v1.UsageRow.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	3,  // 46: llm.memory.graph.v1.CallSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	3,  // 47: llm.memory.graph.v1.SessionSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	0,  // 48: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
-	4,  // 49: llm.memory.graph.v1.UsageService.ListCalls:input_type -> llm.memory.graph.v1.ListCallsRequest
-	7,  // 50: llm.memory.graph.v1.UsageService.ListToolInvocations:input_type -> llm.memory.graph.v1.ListToolInvocationsRequest
-	11, // 51: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
-	13, // 52: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
-	18, // 53: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
-	19, // 54: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
-	1,  // 55: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
-	5,  // 56: llm.memory.graph.v1.UsageService.ListCalls:output_type -> llm.memory.graph.v1.ListCallsResponse
-	8,  // 57: llm.memory.graph.v1.UsageService.ListToolInvocations:output_type -> llm.memory.graph.v1.ListToolInvocationsResponse
-	12, // 58: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
-	14, // 59: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
-	17, // 60: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
-	17, // 61: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
-	55, // [55:62] is the sub-list for method output_type
-	48, // [48:55] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	22, // 45: llm.memory.graph.v1.ResolveResponse.matches:type_name -> llm.memory.graph.v1.Reference
+	3,  // 46: llm.memory.graph.v1.UsageRow.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	3,  // 47: llm.memory.graph.v1.CallSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	3,  // 48: llm.memory.graph.v1.SessionSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	0,  // 49: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
+	4,  // 50: llm.memory.graph.v1.UsageService.ListCalls:input_type -> llm.memory.graph.v1.ListCallsRequest
+	7,  // 51: llm.memory.graph.v1.UsageService.ListToolInvocations:input_type -> llm.memory.graph.v1.ListToolInvocationsRequest
+	11, // 52: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
+	13, // 53: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
+	20, // 54: llm.memory.graph.v1.UsageService.Resolve:input_type -> llm.memory.graph.v1.ResolveRequest
+	18, // 55: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
+	19, // 56: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
+	1,  // 57: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
+	5,  // 58: llm.memory.graph.v1.UsageService.ListCalls:output_type -> llm.memory.graph.v1.ListCallsResponse
+	8,  // 59: llm.memory.graph.v1.UsageService.ListToolInvocations:output_type -> llm.memory.graph.v1.ListToolInvocationsResponse
+	12, // 60: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
+	14, // 61: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
+	21, // 62: llm.memory.graph.v1.UsageService.Resolve:output_type -> llm.memory.graph.v1.ResolveResponse
+	17, // 63: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
+	17, // 64: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
+	57, // [57:65] is the sub-list for method output_type
+	49, // [49:57] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_usage_proto_init() }
@@ -3340,7 +3592,7 @@ func file_llm_memory_graph_v1_usage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_usage_proto_rawDesc), len(file_llm_memory_graph_v1_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

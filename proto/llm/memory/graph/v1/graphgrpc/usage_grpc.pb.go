@@ -25,6 +25,7 @@ const (
 	UsageService_ListToolInvocations_FullMethodName  = "/llm.memory.graph.v1.UsageService/ListToolInvocations"
 	UsageService_ListSessionSummaries_FullMethodName = "/llm.memory.graph.v1.UsageService/ListSessionSummaries"
 	UsageService_GetSessionSummary_FullMethodName    = "/llm.memory.graph.v1.UsageService/GetSessionSummary"
+	UsageService_Resolve_FullMethodName              = "/llm.memory.graph.v1.UsageService/Resolve"
 	UsageService_ListPrices_FullMethodName           = "/llm.memory.graph.v1.UsageService/ListPrices"
 	UsageService_UpdatePrices_FullMethodName         = "/llm.memory.graph.v1.UsageService/UpdatePrices"
 )
@@ -46,6 +47,8 @@ type UsageServiceClient interface {
 	ListSessionSummaries(ctx context.Context, in *v1.ListSessionSummariesRequest, opts ...grpc.CallOption) (*v1.ListSessionSummariesResponse, error)
 	// GetSessionSummary returns one session with its totals. NOT_FOUND if there is no such session.
 	GetSessionSummary(ctx context.Context, in *v1.GetSessionSummaryRequest, opts ...grpc.CallOption) (*v1.SessionSummary, error)
+	// Resolve returns the records that an id, an id prefix, an application's own id, a key or a name refers to.
+	Resolve(ctx context.Context, in *v1.ResolveRequest, opts ...grpc.CallOption) (*v1.ResolveResponse, error)
 	// ListPrices returns the tenant's own prices and its price settings.
 	ListPrices(ctx context.Context, in *v1.ListPricesRequest, opts ...grpc.CallOption) (*v1.PriceTable, error)
 	// UpdatePrices sets and removes prices, all or none, and returns the table. The cost of past calls follows at once.
@@ -111,6 +114,16 @@ func (c *usageServiceClient) GetSessionSummary(ctx context.Context, in *v1.GetSe
 	return out, nil
 }
 
+func (c *usageServiceClient) Resolve(ctx context.Context, in *v1.ResolveRequest, opts ...grpc.CallOption) (*v1.ResolveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ResolveResponse)
+	err := c.cc.Invoke(ctx, UsageService_Resolve_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *usageServiceClient) ListPrices(ctx context.Context, in *v1.ListPricesRequest, opts ...grpc.CallOption) (*v1.PriceTable, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.PriceTable)
@@ -148,6 +161,8 @@ type UsageServiceServer interface {
 	ListSessionSummaries(context.Context, *v1.ListSessionSummariesRequest) (*v1.ListSessionSummariesResponse, error)
 	// GetSessionSummary returns one session with its totals. NOT_FOUND if there is no such session.
 	GetSessionSummary(context.Context, *v1.GetSessionSummaryRequest) (*v1.SessionSummary, error)
+	// Resolve returns the records that an id, an id prefix, an application's own id, a key or a name refers to.
+	Resolve(context.Context, *v1.ResolveRequest) (*v1.ResolveResponse, error)
 	// ListPrices returns the tenant's own prices and its price settings.
 	ListPrices(context.Context, *v1.ListPricesRequest) (*v1.PriceTable, error)
 	// UpdatePrices sets and removes prices, all or none, and returns the table. The cost of past calls follows at once.
@@ -177,6 +192,9 @@ func (UnimplementedUsageServiceServer) ListSessionSummaries(context.Context, *v1
 }
 func (UnimplementedUsageServiceServer) GetSessionSummary(context.Context, *v1.GetSessionSummaryRequest) (*v1.SessionSummary, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetSessionSummary not implemented")
+}
+func (UnimplementedUsageServiceServer) Resolve(context.Context, *v1.ResolveRequest) (*v1.ResolveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Resolve not implemented")
 }
 func (UnimplementedUsageServiceServer) ListPrices(context.Context, *v1.ListPricesRequest) (*v1.PriceTable, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListPrices not implemented")
@@ -295,6 +313,24 @@ func _UsageService_GetSessionSummary_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _UsageService_Resolve_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ResolveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(UsageServiceServer).Resolve(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: UsageService_Resolve_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(UsageServiceServer).Resolve(ctx, req.(*v1.ResolveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _UsageService_ListPrices_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.ListPricesRequest)
 	if err := dec(in); err != nil {
@@ -357,6 +393,10 @@ var UsageService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetSessionSummary",
 			Handler:    _UsageService_GetSessionSummary_Handler,
+		},
+		{
+			MethodName: "Resolve",
+			Handler:    _UsageService_Resolve_Handler,
 		},
 		{
 			MethodName: "ListPrices",
