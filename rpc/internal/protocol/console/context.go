@@ -16,6 +16,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 const (
@@ -115,8 +116,7 @@ func (c *console) readContext(v *visit, id string, start int) (*callContext, err
 		all.parts, all.Size = append(all.parts, p), all.Size+p.Size
 		p.Number = len(all.parts)
 	}
-	for req := (&pb.GetContextRequest{ResponseId: id, PageSize: 10_000}); ; {
-		page, err := c.calls.GetContext(v.ctx, req)
+	for page, err := range paging.Pages(v.ctx, c.calls.GetContext, &pb.GetContextRequest{ResponseId: id, PageSize: 10_000}) {
 		if err != nil {
 			return nil, err
 		}
@@ -130,12 +130,10 @@ func (c *console) readContext(v *visit, id string, start int) (*callContext, err
 			add(newContextPart(m, page.GetNodeIds()[i]))
 		}
 		all.GetContextResponse = cmp.Or(all.GetContextResponse, page)
-		all.Messages, all.Output = nil, page.GetOutput()
-		req.PageToken = page.GetNextPageToken()
-		if req.PageToken == "" {
-			return all, nil
-		}
+		all.Messages = nil
+		all.Output = page.GetOutput()
 	}
+	return all, nil
 }
 
 func toolNames(tools *structpb.ListValue) string {
@@ -208,16 +206,17 @@ func (c *console) callBefore(v *visit, response *pb.Node) (string, error) {
 		SessionId: &response.SessionId, NodeType: pb.NodeType_NODE_TYPE_RESPONSE.Enum(), Before: timeOf(response),
 		Limit: maxEarlierResponses / 10, SkipTotal: true,
 	}
-	for seen, passed := 0, false; seen < maxEarlierResponses; {
-		reply, err := c.graph.Query(v.ctx, req)
+	seen := 0
+	passed := false
+	for reply, err := range paging.Pages(v.ctx, c.graph.Query, req) {
 		for _, n := range reply.GetNodes() {
 			if call := stored.Call(n); passed && len(call.GetContext()) > 0 && call.GetChoice() == 0 {
 				return n.GetId(), nil
 			}
-			seen, passed = seen+1, passed || n.GetId() == response.GetId()
+			seen++
+			passed = passed || n.GetId() == response.GetId()
 		}
-		req.PageToken = reply.GetNextPageToken()
-		if req.PageToken == "" {
+		if err != nil || seen >= maxEarlierResponses {
 			return "", err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 const (
@@ -105,17 +106,20 @@ func (c *console) sessionPage(v *visit) error {
 
 // readPage returns a page of a session, oldest first. Query lists the newest first, so the offset counts from the end.
 func (c *console) readPage(v *visit, sessionID string, offset, wanted int) (nodes []*pb.Node, err error) {
-	req := &pb.QueryRequest{SessionId: &sessionID, Offset: int32(offset), SkipTotal: true} // #nosec G115 -- totals stop at a million
-	for len(nodes) < wanted {
-		req.Limit = int32(wanted - len(nodes)) // #nosec G115 -- at most nodesPerPage
-		reply, err := c.graph.Query(v.ctx, req)
+	if wanted <= 0 {
+		return nil, nil
+	}
+	// #nosec G115 -- totals stop at a million
+	req := &pb.QueryRequest{SessionId: &sessionID, Offset: int32(offset), Limit: int32(wanted), SkipTotal: true}
+	for reply, err := range paging.Pages(v.ctx, c.graph.Query, req) {
 		if err != nil {
 			return nil, err
 		}
 		for _, n := range reply.GetNodes() {
 			nodes = append(nodes, shorten(n))
 		}
-		if req.PageToken = reply.GetNextPageToken(); req.PageToken == "" {
+		req.Limit = int32(wanted - len(nodes)) // #nosec G115 -- at most nodesPerPage
+		if req.Limit <= 0 {
 			break
 		}
 	}
@@ -131,20 +135,24 @@ func (c *console) positionOf(v *visit, sessionID, id string) (int, error) {
 	}
 	req := &pb.QueryRequest{SessionId: &sessionID, Before: timeOf(n), Limit: 1}
 	position := 0
-	for page := range maxTiedPages {
-		reply, err := c.graph.Query(v.ctx, req)
+	pages := 0
+	for reply, err := range paging.Pages(v.ctx, c.graph.Query, req) {
 		if err != nil {
 			return 0, err
 		}
-		if page == 0 {
+		if pages == 0 {
 			position = int(reply.GetTotalCount())
 		}
 		for _, other := range reply.GetNodes() {
-			if position--; other.GetId() == id || other.GetSession() == nil && timeOf(other).AsTime().Before(timeOf(n).AsTime()) {
+			position--
+			if other.GetId() == id || other.GetSession() == nil && timeOf(other).AsTime().Before(timeOf(n).AsTime()) {
 				return position, nil
 			}
 		}
-		if req.PageToken, req.Limit, req.SkipTotal = reply.GetNextPageToken(), 1000, true; req.PageToken == "" {
+		req.Limit = 1000
+		req.SkipTotal = true
+		pages++
+		if pages == maxTiedPages {
 			break
 		}
 	}

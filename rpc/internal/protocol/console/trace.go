@@ -14,6 +14,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 const (
@@ -107,25 +108,24 @@ type traceView struct {
 func (c *console) readTrace(v *visit, id string) (*traceView, error) {
 	view := &traceView{}
 	req := &pb.GetTraceRequest{TraceId: id, PageSize: spansPerPage}
-	for {
-		page, err := c.traces.GetTrace(v.ctx, req)
+	for page, err := range paging.Pages(v.ctx, c.traces.GetTrace, req) {
 		if err != nil {
 			return nil, err
 		}
 		for _, s := range page.GetSpans() {
 			view.Rows = append(view.Rows, &spanRow{Span: s, Loaded: !req.WithoutContent})
 		}
-		if view.Trace == nil {
-			view.Trace = page
-			v.readLocally()
+		view.Trace = cmp.Or(view.Trace, page)
+		view.Count = len(view.Rows)
+		view.Truncated = page.GetNextPageToken() != ""
+		if view.Count >= maxTraceSpans {
+			break
 		}
-		view.Count, view.Truncated = len(view.Rows), page.GetNextPageToken() != ""
-		if !view.Truncated || view.Count >= maxTraceSpans {
-			return view, nil
-		}
-		size := min(10_000, maxTraceSpans-view.Count)
-		req.PageToken, req.PageSize, req.WithoutContent = page.GetNextPageToken(), int32(size), true // #nosec G115 -- at most 10,000
+		req.PageSize = int32(min(10_000, maxTraceSpans-view.Count)) // #nosec G115 -- at most 10,000
+		req.WithoutContent = true
 	}
+	v.readLocally()
+	return view, nil
 }
 
 // measure counts the spans and places them on the time axis. A span without a start has no place.

@@ -11,7 +11,7 @@ import (
 
 const graphURI = "memory://knowledge-graph"
 
-type paging struct {
+type window struct {
 	Offset uint32 `json:"offset,omitempty" jsonschema:"nextOffset of a truncated result, to continue it"`
 }
 
@@ -66,7 +66,7 @@ func (p *graphPage) addEntity(e entity) {
 
 // subgraph returns a page of the entities that match, and of the relations with an end among them. With a nil match it
 // returns a page of everything, dangling relations included.
-func (c *Client) subgraph(ctx context.Context, from paging, match func(entity) bool) (graphPage, error) {
+func (c *Client) subgraph(ctx context.Context, from window, match func(entity) bool) (graphPage, error) {
 	p, names := graphPage{Entities: []entity{}, Relations: []relation{}, offset: int(from.Offset)}, map[string]bool{}
 	err := c.scanEntities(ctx, func(e entity) bool {
 		if match == nil || match(e) {
@@ -95,29 +95,29 @@ func (c *Client) subgraph(ctx context.Context, from paging, match func(entity) b
 	return p, err
 }
 
-func (c *Client) readGraph(ctx context.Context, in paging) (graphPage, error) {
+func (c *Client) readGraph(ctx context.Context, in window) (graphPage, error) {
 	return c.subgraph(ctx, in, nil)
 }
 
 type searchInput struct {
 	Query string `json:"query" jsonschema:"text that a name, type or observation must contain, in any case"`
-	paging
+	window
 }
 
 func (c *Client) searchNodes(ctx context.Context, in searchInput) (graphPage, error) {
 	query := strings.ToLower(in.Query)
 	has := func(text string) bool { return strings.Contains(strings.ToLower(text), query) }
-	return c.subgraph(ctx, in.paging, func(e entity) bool {
+	return c.subgraph(ctx, in.window, func(e entity) bool {
 		return has(e.Name) || has(e.EntityType) || slices.ContainsFunc(e.Observations, has)
 	})
 }
 
 type openInput struct {
 	Names []string `json:"names" jsonschema:"exact names of entities"`
-	paging
+	window
 }
 
 func (c *Client) openNodes(ctx context.Context, in openInput) (graphPage, error) {
 	names := setOf(in.Names)
-	return c.subgraph(ctx, in.paging, func(e entity) bool { return names[e.Name] })
+	return c.subgraph(ctx, in.window, func(e entity) bool { return names[e.Name] })
 }

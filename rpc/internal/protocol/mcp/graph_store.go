@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // The knowledge graph is one memory for each entity and each relation. Their JSON has no fixed member names, which
@@ -117,8 +118,7 @@ func (c *Client) scan(ctx context.Context, kind string, visit func(*pb.Memory) b
 // list visits the memories in and below a namespace in the order of their creation, until visit returns false.
 func (c *Client) list(ctx context.Context, namespace []string, visit func(*pb.Memory) bool) error {
 	req := &pb.ListMemoriesRequest{Namespace: namespace, Limit: maxBatch}
-	for {
-		page, err := c.memories().List(ctx, req)
+	for page, err := range paging.Pages(ctx, c.memories().List, req) {
 		if err != nil {
 			return err
 		}
@@ -127,11 +127,8 @@ func (c *Client) list(ctx context.Context, namespace []string, visit func(*pb.Me
 				return nil
 			}
 		}
-		req.PageToken = page.NextPageToken
-		if req.PageToken == "" {
-			return nil
-		}
 	}
+	return nil
 }
 
 // A transaction is one attempt to change entities or relations.

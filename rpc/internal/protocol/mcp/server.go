@@ -82,7 +82,7 @@ func newServer(version string, notifies bool, clientOf func(context.Context) *Cl
 func (s *server) readResource(ctx context.Context, _ *sdk.ReadResourceRequest) (*sdk.ReadResourceResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	page, err := s.clientOf(ctx).readGraph(ctx, paging{})
+	page, err := s.clientOf(ctx).readGraph(ctx, window{})
 	if err != nil {
 		return nil, explain(err)
 	}
