@@ -8,6 +8,7 @@ info:
 
     - Replies use the field names shown here; requests may also use camelCase. 64-bit integers are strings in replies,
       and strings or numbers in requests. Unknown fields and parameters are refused.
+    - The time filters of reads, such as `after`, also take a date, `yesterday` or `7d`, in the zone `time_zone`.
     - Send a key or token as `Authorization: Bearer KEY`, unless the server runs without credentials.
     - Descriptions name gRPC status codes, such as NOT_FOUND. An error carries its code in `status`.
     - Streams are NDJSON, or server-sent events with `Accept: text/event-stream`. Event streams do not end, so read them
@@ -48,6 +49,13 @@ components:
       name: memory-graph-tenant
       in: header
       description: The tenant that an operator acts for; by default that of the credential.
+      schema: {type: string}
+    time_zone:
+      name: time_zone
+      in: query
+      description: >-
+        The IANA zone, such as Europe/Berlin, of the time filters that have no offset; UTC by default. Besides RFC 3339, they
+        take `2026-03-01`, `2026-03-01 09:15`, `today`, `yesterday`, or a duration ago such as `90m` or `7d`.
       schema: {type: string}
   # Request bodies, by operationId. Without one Swagger UI offers every field, filled with "string".
   examples:

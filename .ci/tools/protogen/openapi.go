@@ -70,6 +70,7 @@ func writeOpenAPI(root string, files linker.Files) error {
 			adaptBody(op, method, doc.Components.Examples[op.OperationID])
 			adaptResponses(op, method)
 			renamed := adaptParameters(op, method, path)
+			addTimeZone(op, doc.Components)
 			addHeaders(op, method, verb)
 			doc.AddOperation(renamed, verb, op)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
 
 // receive fills a request from the whole body and the URL.
@@ -40,11 +41,17 @@ func (x *exchange) receiveFrom(b *body, req proto.Message) error {
 	if err != nil {
 		return err
 	}
-	if err := x.decode(data, scanner, req); err != nil || x.isOTLP() {
+	times := newTimeTexts(req.ProtoReflect().Descriptor())
+	if err := x.decode(data, scanner, req, times); err != nil || x.isOTLP() {
 		return err
 	}
-	if err := setQuery(req, x.r.URL.RawQuery); err != nil {
+	if err := setQuery(req, x.r.URL.RawQuery, times); err != nil {
 		return err
+	}
+	if len(times) > 0 {
+		if err := times.setFields(req.ProtoReflect(), time.Now()); err != nil {
+			return err
+		}
 	}
 	for _, v := range x.variables {
 		if err := setVariable(req.ProtoReflect(), v); err != nil {
@@ -55,7 +62,7 @@ func (x *exchange) receiveFrom(b *body, req proto.Message) error {
 }
 
 // decode reserves memory for a message and decodes it. scanner has seen the message, or is nil if that is protobuf.
-func (x *exchange) decode(data []byte, scanner *jsonScanner, req proto.Message) error {
+func (x *exchange) decode(data []byte, scanner *jsonScanner, req proto.Message, times timeTexts) error {
 	if scanner == nil {
 		if err := x.ticket.GrowToDecode(data, req.ProtoReflect().Descriptor()); err != nil {
 			return err
@@ -68,7 +75,7 @@ func (x *exchange) decode(data []byte, scanner *jsonScanner, req proto.Message) 
 	if err := x.ticket.Grow(len(data) + scanner.values*bytesPerValue); err != nil {
 		return err
 	}
-	if err := x.decodeJSON(data, req); err != nil {
+	if err := x.decodeJSON(data, req, times); err != nil {
 		return err
 	}
 	// A small body cannot exceed the limit, although a number can be longer in protobuf than in JSON.
@@ -84,7 +91,7 @@ func trimJSON(data []byte) []byte {
 	return bytes.TrimSpace(bytes.TrimPrefix(data, []byte(textfile.BOM)))
 }
 
-func (x *exchange) decodeJSON(data []byte, req proto.Message) error {
+func (x *exchange) decodeJSON(data []byte, req proto.Message, times timeTexts) error {
 	if x.isOTLP() {
 		return invalidBody("OTLP JSON", x.route.decodeOTLP(data, req))
 	}
@@ -95,6 +102,10 @@ func (x *exchange) decodeJSON(data []byte, req proto.Message) error {
 	m := req.ProtoReflect()
 	if name := x.route.bodyField; name != "" {
 		m = m.Mutable(fieldByName(m.Descriptor(), name)).Message()
+	}
+	data, err := times.cutFromBody(m.Descriptor(), data)
+	if err != nil {
+		return err
 	}
 	if err := protojson.Unmarshal(textfile.QuoteLargeIntegers(data), m.Interface()); err != nil {
 		return explainJSON(data, m, x.route.bodyField, err)
@@ -160,7 +171,8 @@ func fieldByName(d protoreflect.MessageDescriptor, name string) protoreflect.Fie
 }
 
 // setQuery sets the fields that query parameters name: `limit=5`, `event_types=A&event_types=B`, `filters[model]=gpt-4o`.
-func setQuery(req proto.Message, rawQuery string) error {
+// It puts the time filters and the zone into times instead.
+func setQuery(req proto.Message, rawQuery string, times timeTexts) error {
 	if rawQuery == "" {
 		return nil
 	}
@@ -169,7 +181,16 @@ func setQuery(req proto.Message, rawQuery string) error {
 		return &graph.Error{Kind: graph.Invalid, Message: "the query string is malformed: " + err.Error()}
 	}
 	for _, key := range slices.Sorted(maps.Keys(query)) {
-		if err := setParameter(req, key, query[key]); err != nil {
+		values := query[key]
+		switch name := times.nameOf(req.ProtoReflect().Descriptor(), key); {
+		case name == "":
+			err = setParameter(req, key, values)
+		case len(values) > 1:
+			err = invalidField(key, "was given %d times", len(values))
+		default:
+			times[name] = values[0]
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -201,8 +222,10 @@ func setParameter(req proto.Message, key string, values []string) error {
 		return invalidField(key, "was given %d times", len(values))
 	case isEntry:
 		values = []string{entry, values[0]} // the parser's form of a map entry, which takes any key
-	case f.Message() != nil && f.Message().FullName() == "google.protobuf.Timestamp":
-		values[0] = expandDay(values[0], time.Now())
+	case isTimestamp(f) && (strings.EqualFold(values[0], "today") || strings.EqualFold(values[0], "yesterday")):
+		// The URL of a write takes only these words: expires_at=7d would be a time in the past.
+		day, _ := timetext.Parse(values[0], time.Now(), time.UTC)
+		values[0] = day.AsTime().Format(time.RFC3339)
 	case f.Enum() != nil:
 		for i, v := range values {
 			values[i] = fullEnumName(f.Enum(), v)
@@ -212,15 +235,6 @@ func setParameter(req proto.Message, key string, values []string) error {
 		return invalidField(path, "must be %s", describeValue(f))
 	}
 	return nil
-}
-
-// expandDay turns "today" and "yesterday" into the start of that day in UTC. It returns any other text unchanged.
-func expandDay(text string, now time.Time) string {
-	daysAgo := slices.Index([]string{"today", "yesterday"}, strings.ToLower(text))
-	if daysAgo < 0 {
-		return text
-	}
-	return now.UTC().AddDate(0, 0, -daysAgo).Format(time.DateOnly) + "T00:00:00Z"
 }
 
 // fullEnumName turns "prompt" into NODE_TYPE_PROMPT. It returns any other text unchanged.

@@ -125,5 +125,5 @@ func (s *stream) receiveLocked(req proto.Message) error {
 	if len(trimJSON(data)) == 0 {
 		return io.EOF
 	}
-	return s.decode(data, scanner, req)
+	return s.decode(data, scanner, req, nil)
 }
