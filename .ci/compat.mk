@@ -1,7 +1,7 @@
 # Guards for compatibility with the last release (docs/COMPATIBILITY.md). Included by the Makefile.
 
 # The last released commit. `make upgrade-test RELEASE=fab1516` starts from an earlier one.
-RELEASE      := 6c8e0beb
+RELEASE      := c65036f9
 # The build tags that a release's own Makefile uses.
 TAGS_fab1516 := hashicorpmetrics
 RELEASE_TAGS := $(TAGS_$(RELEASE))

@@ -48,6 +48,7 @@ func observeMetrics(t *testing.T, p program) (observed []string) {
 		scrape(site)
 	}
 	scrape(startSecureNode(t, p))
+	application := startUsedNode(t, p)
 	client := p.at(c.Addresses()...)
 	exercise(t, client, c)
 
@@ -59,6 +60,7 @@ func observeMetrics(t *testing.T, p program) (observed []string) {
 	}
 	eventually(t, timeout, func() bool {
 		client.retry(t, "session", "create") // jobs need events that follow their start
+		scrape(application)
 		for _, node := range c.Nodes {
 			scrape("http://" + node.MetricsAddress())
 		}
@@ -73,6 +75,18 @@ func startSecureNode(t *testing.T, p program) string {
 	dir := t.TempDir()
 	p.run(t, "tls", "--dir", dir)
 	node := p.startNode(t, t.TempDir(), "--in-memory", "--tls-cert", dir+"/server.pem", "--tls-key", dir+"/server.key")
+	return "http://" + node.MetricsAddress()
+}
+
+// startUsedNode starts a node with a priced call, its scores and an extraction, and returns the URL of its metrics port.
+func startUsedNode(t *testing.T, p program) string {
+	node := p.startNode(t, t.TempDir(), append(extractionArgs(t), "--in-memory")...)
+	a := api{address: node.Address()}
+	p.at(a.address).run(t, "price", "set", "m-1", "2", "8")
+	recordCall(t, a, "ada", 2)
+	a.post(t, "/v1/scores", `{"call_id": "call-ada-2", "name": "helpful", "value": 1}`)
+	a.post(t, "/v1/scores", `{"call_id": "call-ada-2", "name": "tone", "value": "kind"}`)
+	a.post(t, "/v1/memories/extract", `{"session_key": "chat-ada", "namespace": ["facts"]}`)
 	return "http://" + node.MetricsAddress()
 }
 

@@ -23,6 +23,23 @@ var apiRoutes = []string{
 	"POST /v1/traces", "POST /v1/logs", "POST /api/public/otel/v1/traces", "POST /api/public/otel/v1/logs",
 	"GET /ui/", "GET /ui/signin", "GET /ui/sessions", "GET /ui/search", "GET /ui/memories", "GET /ui/usage",
 	"GET /ui/cluster", "GET /ui/audit", "GET /ui/tenants", "GET /ui/t/default/sessions",
+	"GET /ui/scores", "GET /ui/quarantines", "GET /ui/cache", "GET /ui/calls", "GET /ui/tool-calls", "GET /ui/prompts",
+	"GET /ui/datasets",
+}
+
+// langfuseRoutes are those below /api/public.
+var langfuseRoutes = []string{
+	"GET /health", "GET /projects", "POST /ingestion",
+	"GET /traces", "GET /traces/ID", "GET /sessions", "GET /sessions/ID",
+	"GET /observations", "GET /v2/observations", "GET /observations/ID",
+	"POST /scores", "GET /scores", "GET /v2/scores", "GET /v3/scores", "GET /scores/ID", "GET /v2/scores/ID", "DELETE /scores/ID",
+	"POST /prompts", "GET /prompts", "POST /v2/prompts", "GET /v2/prompts", "GET /v2/prompts/ID", "DELETE /v2/prompts/ID",
+	"PATCH /v2/prompts/ID/versions/1",
+	"POST /media", "GET /media/ID", "PATCH /media/ID", "PUT /media-content", "GET /media-content",
+	"POST /datasets", "POST /v2/datasets", "GET /v2/datasets", "GET /v2/datasets/ID",
+	"POST /dataset-items", "GET /dataset-items", "GET /dataset-items/ID", "DELETE /dataset-items/ID",
+	"POST /dataset-run-items", "GET /dataset-run-items", "GET /experiments", "GET /experiment-items",
+	"GET /datasets/ID/runs", "GET /datasets/ID/runs/ID", "DELETE /datasets/ID/runs/ID",
 }
 
 // sites are the HTTP servers that the program has besides the node, by command.
@@ -48,6 +65,9 @@ func observeRoutes(t *testing.T, p program) []string {
 	node := p.startNode(t, t.TempDir(), "--in-memory", "--pprof")
 	url := "http://" + node.Address()
 	routes := slices.Clone(apiRoutes)
+	for _, route := range langfuseRoutes {
+		routes = append(routes, strings.Replace(route, " ", " /api/public", 1))
+	}
 	// Every documented route refuses an unknown parameter with 400, so these requests change and stream nothing.
 	for route := range documentedRoutes(openAPI(t, url)) {
 		routes = append(routes, route+"?unknown=1")
@@ -62,18 +82,35 @@ func observeRoutes(t *testing.T, p program) []string {
 
 // probeRecordPages requests the console's pages of one record. Without a record they are 404, like an unknown page.
 func probeRecordPages(t *testing.T, address string) (observed []string) {
-	call := api{address: address}.post(t, "/v1/calls", `{"input": "Is it raining?", "output": "No."}`)
-	for page, id := range map[string]string{
-		"sessions": "session_id", "nodes": "response_id", "context": "response_id", "why": "response_id",
+	a := api{address: address}
+	call := a.post(t, "/v1/calls", `{"input": "Is it raining?", "output": "No."}`)
+	response := field(call, "response_id")
+	root := span{"page", rootSpan, ""}
+	sendSpan(t, a, root, "gen_ai.operation.name", "chat", "gen_ai.prompt", "Is it cold?", "gen_ai.completion", "No.")
+	create := func(path, body string) any { return field(a.post(t, path, "%s", body), "id") }
+	dataset := create("/v1/datasets", `{"name": "cases"}`)
+	for page, id := range map[string]any{
+		"/ui/sessions/ID":            field(call, "session_id"),
+		"/ui/nodes/ID":               response,
+		"/ui/context/ID":             response,
+		"/ui/why/ID":                 response,
+		"/ui/traces/ID":              root.traceID(),
+		"/project/default/traces/ID": root.traceID(),
+		"/ui/memories/ID":            create("/v1/memories", `{"namespace": ["a"], "text": "Prefers tea"}`),
+		"/ui/quarantines/ID":         create("/v1/quarantines", fmt.Sprintf(`{"node_id": %q, "reason": "wrong"}`, response)),
+		"/ui/datasets/ID":            dataset,
+		"/ui/dataset-items/ID":       create("/v1/dataset-items", `{"dataset": "cases", "input": "a"}`),
+		"/ui/prompt?name=ID":         field(a.post(t, "/v1/prompts", `{"name": "greet", "text": "Hello"}`), "name"),
 	} {
-		status, mediaType, _ := request(t, "GET", fmt.Sprintf("http://%s/ui/%s/%s", address, page, field(call, id)), "")
-		observed = append(observed, fmt.Sprintf("api GET /ui/%s/ID: %d %s", page, status, mediaType))
+		status, mediaType, _ := request(t, "GET", "http://"+address+strings.ReplaceAll(page, "ID", fmt.Sprint(id)), "")
+		observed = append(observed, fmt.Sprintf("api GET %s: %d %s", page, status, mediaType))
 	}
 	return observed
 }
 
 // probeRoutes lists the status and media type with which each route answers an empty request. The media type
-// distinguishes an unknown ID (404, JSON) from an unknown route (404, plain text).
+// distinguishes an unknown ID (404, JSON) from an unknown route (404, plain text). On the API port both are JSON, and
+// the reason distinguishes them.
 func probeRoutes(t *testing.T, server, url string, routes []string) (observed []string) {
 	for _, route := range routes {
 		method, path, _ := strings.Cut(route, " ")
@@ -81,7 +118,10 @@ func probeRoutes(t *testing.T, server, url string, routes []string) (observed []
 		if server == "api" { // an open server refuses a key that it does not know
 			key = ""
 		}
-		status, mediaType, _ := request(t, method, url+path, key)
+		status, mediaType, body := request(t, method, url+path, key)
+		if status == http.StatusNotFound && strings.Contains(body, "NO_ROUTE") {
+			continue
+		}
 		observed = append(observed, strings.TrimSpace(fmt.Sprintf("%s %s: %d %s", server, route, status, mediaType)))
 	}
 	return observed
@@ -130,5 +170,13 @@ func TestRouteGuardReportsRemovedRoutes(t *testing.T) {
 	}
 	if !slices.Equal(missing(want, observed), want) {
 		t.Errorf("a server without routes: got only %q reported, want %q", missing(want, observed), want)
+	}
+}
+
+func TestRouteGuardDistinguishesUnknownRoutesFromUnknownIDs(t *testing.T) {
+	url := "http://" + current.startNode(t, t.TempDir(), "--in-memory").Address()
+	got := probeRoutes(t, "api", url, []string{"GET /api/public/scores/ID", "GET /api/public/absent/ID"})
+	if want := []string{"api GET /api/public/scores/ID: 404 application/json"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

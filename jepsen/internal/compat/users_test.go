@@ -88,8 +88,10 @@ const rootSpan, agentSpan, modelSpan, toolSpan = "00000000000000a1", "0000000000
 // span identifies a span. The id of its trace is derived from the name.
 type span struct{ trace, id, parent string }
 
+func (s span) traceID() string { return fmt.Sprintf("%032x", crc32.ChecksumIEEE([]byte(s.trace))) }
+
 func (s span) ids() string {
-	return fmt.Sprintf(`"traceId": "%032x", "spanId": %q`, crc32.ChecksumIEEE([]byte(s.trace)), s.id)
+	return fmt.Sprintf(`"traceId": %q, "spanId": %q`, s.traceID(), s.id)
 }
 
 // attributes encodes keys and values, which alternate, as OTLP/JSON.
@@ -144,6 +146,18 @@ func embeddingArgs(t *testing.T, recording bool) []string {
 	}))
 	t.Cleanup(endpoint.Close)
 	return []string{"--embedding-url", endpoint.URL, "--embedding-model", "fake"}
+}
+
+// extractionArgs starts a fake chat endpoint that ignores the request and always answers with the same fact.
+func extractionArgs(t *testing.T) []string {
+	const facts = `{"facts": [{"text": "Owns a kettle", "quote": "I bought a kettle", "supersedes": null, "pinned": false}]}`
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(w, `{"choices": [{"finish_reason": "stop", "message": {"role": "assistant", "content": %q}}],
+			"usage": {"prompt_tokens": 90, "completion_tokens": 10}}`, facts)
+	}))
+	t.Cleanup(endpoint.Close)
+	return []string{"--extraction-url", endpoint.URL, "--extraction-model", "fake"}
 }
 
 // awaitVector waits until a search finds the user's first prompt by its meaning alone.
