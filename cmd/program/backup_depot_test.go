@@ -14,6 +14,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 )
 
@@ -23,13 +24,13 @@ func TestAPersonChoosesAmongGraphs(t *testing.T) {
 		return depot.Backup{Name: name, Lineage: lineage, Verdict: depot.Good}
 	}
 	ours := []depot.Backup{good("1.mgb", "a"), good("2.mgb", "a"), {Name: "3.mgb", Lineage: "a"}}
-	if got, err := newestGood("s3://b", ours); got != "2.mgb" || err != nil {
+	if got, err := operate.NewestGood("s3://b", ours); got != "2.mgb" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if _, err := newestGood("s3://b", ours[2:]); err == nil || !strings.Contains(err.Error(), "none is verified") {
+	if _, err := operate.NewestGood("s3://b", ours[2:]); err == nil || !strings.Contains(err.Error(), "none is verified") {
 		t.Errorf("got %v", err)
 	}
-	_, err := newestGood("s3://b/", append(ours, good("4.mgb", "b")))
+	_, err := operate.NewestGood("s3://b/", append(ours, good("4.mgb", "b")))
 	if err == nil || !strings.Contains(err.Error(), "s3://b/2.mgb") || !strings.Contains(err.Error(), "s3://b/4.mgb") || strings.Contains(err.Error(), "1.mgb") {
 		t.Errorf("got %v", err)
 	}
@@ -99,11 +100,11 @@ func TestABucketListsWhatADirectoryDoes(t *testing.T) {
 	for name, value := range map[string]string{"AWS_ENDPOINT_URL": host.URL, "AWS_ACCESS_KEY_ID": "tests", "AWS_SECRET_ACCESS_KEY": "canary"} {
 		t.Setenv(name, value)
 	}
-	local, err := listBackups(t.Context(), file)
+	local, err := operate.ListBackups(t.Context(), file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	list, err := listBackups(t.Context(), "s3://backups")
+	list, err := operate.ListBackups(t.Context(), "s3://backups")
 	if err != nil || len(list.Files) != 2 {
 		t.Fatalf("got %+v, %v, want two backups", list, err)
 	}
@@ -118,7 +119,7 @@ func TestABucketListsWhatADirectoryDoes(t *testing.T) {
 }
 
 func TestTheCommandAfterARestoreDoesNotJoinProductionsRepository(t *testing.T) {
-	_, next, _ := strings.Cut(restoredText(restoreResult{BackupTo: "s3://backups"}), "\nnext")
+	_, next, _ := strings.Cut(operate.RestoredText(operate.RestoreResult{BackupTo: "s3://backups"}), "\nnext")
 	command, note, _ := strings.Cut(next, "\n")
 	if strings.Contains(command, "--backup-to") || !strings.Contains(note, "s3://backups") || !strings.Contains(note, "test copy") {
 		t.Errorf("got the command %q and the note %q", command, note)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -65,7 +66,7 @@ func backupsMakeANewCluster(t *testing.T, binary string) {
 		t.Errorf("a key that was used before the backup: got %s, want %s", again, keyed)
 	}
 	graph = graphgrpc.NewMemoryGraphServiceClient(connect(t, to.Address()))
-	if _, err := graph.Query(t.Context(), &pb.QueryRequest{Limit: 1, PageToken: page.NextPageToken}); reasonOf(status.Convert(err)) != "LINEAGE_CHANGED" {
+	if _, err := graph.Query(t.Context(), &pb.QueryRequest{Limit: 1, PageToken: page.NextPageToken}); cli.ReasonOf(status.Convert(err)) != "LINEAGE_CHANGED" {
 		t.Errorf("a page token from before: %v", err)
 	}
 	stopProcess(t, to)

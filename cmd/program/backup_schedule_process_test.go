@@ -18,6 +18,7 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
@@ -95,7 +96,7 @@ func leaderTakesBackups(t *testing.T, binary string) {
 	} {
 		b.serve(data)
 		b.serve(data)
-		var list backupList
+		var list operate.BackupList
 		if err := json.Unmarshal([]byte(b.command("backup", "list", b.url, "-o", "json")), &list); err != nil {
 			t.Fatal(err)
 		}

@@ -77,7 +77,7 @@ func TestOwnCertificates(t *testing.T) {
 	flags := certified(t, peer.NodeRole+"n1", peer.NodeRole+"n2", "spiffe://memory-graph/client/ada")
 	n1 := startHere(t, nil, "server", nodeFlags(t, "n1", secret, append(flags[0], "--bootstrap-expect", "1")...)...)
 	n2 := startHere(t, nil, "server", nodeFlags(t, "n2", secret, append(flags[1], "--join", n1.gossip)...)...)
-	if _, ok := statusOf(t, n2).find("n1"); !ok {
+	if _, ok := findMember(statusOf(t, n2), "n1"); !ok {
 		t.Errorf("members: %+v", statusOf(t, n2))
 	}
 	r := serverRun(t, nil, nodeFlags(t, "n3", secret, append(flags[2], "--join", n1.gossip)...)...)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
@@ -31,7 +32,7 @@ func TestCheckOfAFolderThatIsWhole(t *testing.T) {
 		}
 	}
 	r = execute(t, "", "check", "--data-dir", folder, "-o", "json")
-	var got checkResult
+	var got operate.CheckResult
 	if err := json.Unmarshal([]byte(r.out), &got); err != nil || r.code != exitOK {
 		t.Fatalf("%v, %+v", err, r)
 	}
@@ -43,7 +44,7 @@ func TestCheckOfAFolderThatIsWhole(t *testing.T) {
 func TestCheckTakesTheFolderFromTheEnvironment(t *testing.T) {
 	var out, errs bytes.Buffer
 	p := surroundings(map[string]string{"DB_PATH": sampleFolder(t)}, &out, &errs)
-	if code := p.run(t.Context(), []string{"check"}); code != exitOK {
+	if code := runProgram(t.Context(), p, []string{"check"}); code != exitOK {
 		t.Errorf("exit code %d: %s%s", code, &out, &errs)
 	}
 }
@@ -86,7 +87,7 @@ func TestCheckOfADamagedFolder(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	r = execute(t, "", "check", "--data-dir", folder, "-o", "json", "--max-findings", "100")
-	var got checkResult
+	var got operate.CheckResult
 	if err := json.Unmarshal([]byte(r.out), &got); err != nil || r.code != exitFailed || got.Total != 6 || len(got.Findings) != 6 {
 		t.Fatalf("%v, %+v", err, r)
 	}

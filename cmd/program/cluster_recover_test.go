@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 )
 
 // recovering runs `cluster recover` with an answer on standard input.
@@ -16,8 +17,8 @@ func recovering(t *testing.T, answer string, args ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
 	p := surroundings(nil, &out, &errs)
-	p.stdin, p.now = strings.NewReader(answer), func() time.Time { return time.Date(2026, 3, 1, 9, 0, 0, 0, time.UTC) }
-	code := p.run(t.Context(), append([]string{"cluster", "recover"}, args...))
+	p.Stdin, p.Now = strings.NewReader(answer), func() time.Time { return time.Date(2026, 3, 1, 9, 0, 0, 0, time.UTC) }
+	code := runProgram(t.Context(), p, append([]string{"cluster", "recover"}, args...))
 	return result{code, out.String(), errs.String()}
 }
 
@@ -26,7 +27,7 @@ func recovering(t *testing.T, answer string, args ...string) result {
 func TestRecoverIsExplicit(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "data")
 	s := startDev(t, on(folder, "--sample")...)
-	var before clusterStatus
+	var before operate.ClusterStatus
 	if err := json.Unmarshal([]byte(s.must(t, "cluster", "status", "-o", "json")), &before); err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +54,7 @@ func TestRecoverIsExplicit(t *testing.T) {
 	}
 
 	again := startDev(t, on(folder)...)
-	var after clusterStatus
+	var after operate.ClusterStatus
 	if err := json.Unmarshal([]byte(again.must(t, "cluster", "status", "-o", "json")), &after); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -142,7 +144,7 @@ func startMembers(t *testing.T) *fakeMembers {
 			t.Error(err)
 		}
 	})
-	t.Setenv(addressVariable, listener.Addr().String())
+	t.Setenv(cli.AddressVariable, listener.Addr().String())
 	return f
 }
 
@@ -174,7 +176,7 @@ func TestClusterStatusForPrograms(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" || r.code != exitOK {
 		t.Errorf("exit code %d (-want +got):\n%s", r.code, diff)
 	}
-	var told clusterStatus
+	var told operate.ClusterStatus
 	if err := json.Unmarshal([]byte(r.out), &told); err != nil || told.Revision != 1<<60 || told.Members[1].Role != "non-voter" || told.Members[1].Lag != 2 {
 		t.Errorf("%v, %+v", err, told)
 	}
@@ -275,11 +277,11 @@ func TestClusterDigest(t *testing.T) {
 	}
 	f.digests = tests[0].digests
 	f.status.Members[2].State = pb.ClusterMember_STATE_UNREACHABLE
-	if r := execute(t, "", "cluster", "digest"); r.code != exitFailed || !strings.Contains(r.out, "incomplete") || !strings.Contains(r.out, `answer\x1b`) || f.tries["n3-00000003"] > len(tests)*digestTries {
+	if r := execute(t, "", "cluster", "digest"); r.code != exitFailed || !strings.Contains(r.out, "incomplete") || !strings.Contains(r.out, `answer\x1b`) || f.tries["n3-00000003"] > len(tests)*operate.DigestTries {
 		t.Errorf("%+v", r)
 	}
 	f.status.Members[2].State = pb.ClusterMember_STATE_FOLLOWER
-	var told clusterDigest
+	var told operate.ClusterDigest
 	if err := json.Unmarshal([]byte(execute(t, "", "cluster", "digest", "-o", "json").out), &told); err != nil || !told.Equal || told.Revision != 7 || len(told.Members) != 3 {
 		t.Errorf("%v, %+v", err, told)
 	}
@@ -288,7 +290,7 @@ func TestClusterDigest(t *testing.T) {
 // TestAClusterOfOne: a server without peers answers for itself.
 func TestAClusterOfOne(t *testing.T) {
 	s := startDev(t, on(filepath.Join(t.TempDir(), "data"))...)
-	var told clusterStatus
+	var told operate.ClusterStatus
 	if err := json.Unmarshal([]byte(s.must(t, "cluster", "status", "-o", "json")), &told); err != nil {
 		t.Fatal(err)
 	}
@@ -326,7 +328,7 @@ func TestAClusterOfOne(t *testing.T) {
 func TestErrorsOfMembersSayWhatToDo(t *testing.T) {
 	for _, reason := range []string{"QUORUM_AT_RISK", "MEMBER_UNREACHABLE", "UNKNOWN_MEMBER", "MEMBER_STATE", "CHANGE_UNDER_WAY", "NO_LEADER",
 		"NO_VAULT", "VAULT_UNAVAILABLE", "REGISTRY_UNAVAILABLE"} {
-		if reasonAdvice(reason) == "" {
+		if cli.ReasonAdvice(reason) == "" {
 			t.Errorf("no advice about %s", reason)
 		}
 	}

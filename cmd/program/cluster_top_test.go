@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -21,7 +22,7 @@ func TestTopComputesRatesAndSurvivesRestarts(t *testing.T) {
 	now := &pb.ClusterStatusResponse{Members: []*pb.ClusterMember{
 		member("steady", 12, 300), member("restarted", 1, 0), member("new", 5, 50), {Id: "down", Lag: 7, Problem: "gone \x1b[2J"},
 	}}
-	text := newTopFrame(time.Unix(0, 0), before, now).text()
+	text := operate.NewTopFrame(time.Unix(0, 0), before, now).Text()
 	wantAll(t, strings.Join(strings.Fields(text), " "), "leader none", "steady unknown unknown 0 100.0 50.0 10.0 3.0 GiB 12s",
 		"restarted unknown unknown 0 - - - 3.0 GiB 1s", "new unknown unknown 0 - - - 3.0 GiB 5s", "down unknown unknown 7 - - - - - down gone")
 	if strings.Contains(text, "\x1b") {
@@ -32,7 +33,7 @@ func TestTopComputesRatesAndSurvivesRestarts(t *testing.T) {
 func TestTopReportsARunningNode(t *testing.T) {
 	s := startDev(t, on(t.TempDir())...)
 	lines := strings.Split(strings.TrimSpace(s.must(t, "cluster", "top", "--count", "2", "--interval", "100ms", "-o", "json")), "\n")
-	var f topFrame
+	var f operate.TopFrame
 	if err := json.Unmarshal([]byte(lines[0]), &f); err != nil || len(lines) != 2 || len(f.Members) != 1 {
 		t.Fatalf("got %q (%v), want two frames with one member", lines, err)
 	}

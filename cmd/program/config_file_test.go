@@ -11,6 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/pflag"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
@@ -18,7 +20,7 @@ import (
 func serverRun(t *testing.T, env map[string]string, args ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := surroundings(env, &out, &errs).run(t.Context(), append([]string{"server"}, args...))
+	code := runProgram(t.Context(), surroundings(env, &out, &errs), append([]string{"server"}, args...))
 	return result{code, out.String(), errs.String()}
 }
 
@@ -101,7 +103,7 @@ func TestWhatIsPrintedIsAFile(t *testing.T) {
 func TestEveryFlagOfAServerIsPrinted(t *testing.T) {
 	values, from := settled(t, nil)
 	var want []string
-	(&program{}).newServerCommand().Flags().VisitAll(func(f *pflag.Flag) {
+	operate.NewServerCommand(&cli.Program{}).Flags().VisitAll(func(f *pflag.Flag) {
 		if config.IsSetting(f.Name) {
 			want = append(want, f.Name)
 		}

@@ -20,6 +20,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/remains"
 )
 
@@ -33,11 +36,11 @@ func configurationPage(t *testing.T) string {
 }
 
 func TestEverySettingIsDocumented(t *testing.T) {
-	page, p := configurationPage(t), &program{}
+	page, p := configurationPage(t), &cli.Program{}
 	client := &cobra.Command{}
-	p.addSecurityFlags(client)
+	p.AddSecurityFlags(client)
 	variable := regexp.MustCompile(`\b[A-Z]+(_[A-Z0-9]+)+\b`)
-	for _, cmd := range []*cobra.Command{p.newServerCommand(), p.newDevCommand(), client} {
+	for _, cmd := range []*cobra.Command{operate.NewServerCommand(p), start.NewDevCommand(p), client} {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			for _, name := range append(variable.FindAllString(f.Usage, -1), "--"+f.Name) {
 				if !strings.Contains(page, name+"`") {

@@ -19,7 +19,7 @@ import (
 func diagnose(t *testing.T, env map[string]string, args ...string) (int, string) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := surroundings(env, &out, &errs).run(t.Context(), append([]string{"doctor", "-o", "json"}, args...))
+	code := runProgram(t.Context(), surroundings(env, &out, &errs), append([]string{"doctor", "-o", "json"}, args...))
 	var report struct{ Findings []doctor.Finding }
 	if err := json.Unmarshal(out.Bytes(), &report); err != nil {
 		t.Fatalf("%v\n%s%s", err, &out, &errs)

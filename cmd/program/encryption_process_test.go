@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 )
 
 // canaries are texts that no compressor shortens: few, random characters of a large alphabet.
@@ -189,7 +191,7 @@ func aClusterIsEncryptedNodeByNode(t *testing.T, binary string) {
 			}
 			c.launch(n, "--encryption-key-file", c.secret(n.name, keys))
 			c.awaitStart(n, round+2)
-			var status encryptionStatus
+			var status operate.EncryptionStatus
 			noError(t, json.Unmarshal([]byte(c.run(other, "", "encryption", "status", "--wait", "-o", "json")), &status))
 			want := []string{active}
 			if i < len(c.nodes)-1 && previous != active {

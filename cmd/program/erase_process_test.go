@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
@@ -19,7 +20,7 @@ import (
 // restoredServerErasesFirst restores a backup without receipts, and starts it with the repository that has them.
 func restoredServerErasesFirst(t *testing.T, binary string) {
 	repository, saved, restored := t.TempDir(), filepath.Join(t.TempDir(), "a.mgb"), t.TempDir()
-	args := []string{"--backup-to", fileURL(repository)}
+	args := []string{"--backup-to", cli.FileURL(repository)}
 	verified := func() []string {
 		names, err := filepath.Glob(filepath.Join(repository, "*.verified"))
 		if err != nil {

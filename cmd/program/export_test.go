@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/administer"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -69,8 +71,8 @@ func exportInto(t *testing.T, from *fakeExport, stdout io.Writer) error {
 	t.Helper()
 	temporary := t.TempDir()
 	t.Setenv("TMPDIR", temporary)
-	c := &call{program: &program{stdout: stdout, stderr: io.Discard, now: time.Now}, transfer: from}
-	err := c.export(t.Context(), exportFlags{})
+	c := &cli.Call{Program: &cli.Program{Stdout: stdout, Stderr: io.Discard, Now: time.Now}, Transfer: from}
+	err := administer.Export(t.Context(), c, administer.ExportFlags{})
 	left, listed := os.ReadDir(temporary)
 	if listed != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, listed)
@@ -85,7 +87,7 @@ func TestASlowPipeHoldsNothingUp(t *testing.T) {
 	if err := exportInto(t, from, out); err != nil {
 		t.Fatal(err)
 	}
-	if text := out.String(); len(text) < 3*exportBufferBytes || !strings.HasSuffix(text, `{"end":{"nodes":8000,"edges":0}}`+"\n") {
+	if text := out.String(); len(text) < 3*administer.ExportBufferBytes || !strings.HasSuffix(text, `{"end":{"nodes":8000,"edges":0}}`+"\n") {
 		t.Errorf("%d bytes, which end with %.100q", len(text), text[max(0, len(text)-100):])
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -112,7 +113,7 @@ func (f *fakeServer) unary(ctx context.Context, req any, info *grpc.UnaryServerI
 	if err := f.note(ctx, info.FullMethod, req.(proto.Message)); err != nil {
 		return nil, err
 	}
-	if err := grpc.SetHeader(ctx, metadata.Pairs(keyRevision, "7")); err != nil {
+	if err := grpc.SetHeader(ctx, metadata.Pairs(cli.KeyRevision, "7")); err != nil {
 		return nil, err
 	}
 	return handle(ctx, req)
@@ -336,7 +337,7 @@ func (f *fakeServer) Query(_ context.Context, req *pb.QueryRequest) (*pb.QueryRe
 }
 
 func (f *fakeServer) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingServer[pb.Node]) error {
-	if err := stream.SendHeader(metadata.Pairs(keyRevision, "8")); err != nil {
+	if err := stream.SendHeader(metadata.Pairs(cli.KeyRevision, "8")); err != nil {
 		return err
 	}
 	for _, n := range f.matches(req) {
@@ -405,9 +406,9 @@ func (f *fakeServer) since(id string) ([]*pb.Event, <-chan struct{}, string) {
 
 func (f *fakeServer) StreamEvents(req *pb.StreamEventsRequest, stream grpc.ServerStreamingServer[pb.Event]) error {
 	_, _, last := f.since("")
-	header := metadata.Pairs(keyRevision, "9")
+	header := metadata.Pairs(cli.KeyRevision, "9")
 	if !f.silent {
-		header.Set(keyLastEvent, last)
+		header.Set(cli.KeyLastEvent, last)
 	}
 	if err := stream.SendHeader(header); err != nil {
 		return err

@@ -46,7 +46,7 @@ func TestEveryPathFlagExpandsHomeAndEveryDurationTakesDays(t *testing.T) {
 			walk(sub)
 		}
 	}
-	walk(surroundings(map[string]string{"HOME": "/home/ada"}, io.Discard, io.Discard).root())
+	walk(newRoot(surroundings(map[string]string{"HOME": "/home/ada"}, io.Discard, io.Discard)))
 	if paths < 40 || durations < 40 {
 		t.Errorf("checked only %d paths and %d durations", paths, durations)
 	}

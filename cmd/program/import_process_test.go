@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 )
@@ -221,7 +222,7 @@ func TestImportEndsWhenInterrupted(t *testing.T) {
 	}
 	busy := make(chan error)
 	defer close(busy)
-	if err := untilInterrupted(ctx, func() error { return <-busy }); !errors.Is(err, context.Canceled) {
+	if err := start.UntilInterrupted(ctx, func() error { return <-busy }); !errors.Is(err, context.Canceled) {
 		t.Errorf("while it is busy: %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
@@ -138,13 +139,13 @@ func TestImportFailures(t *testing.T) {
 
 func TestManyProblemsAreSummedUp(t *testing.T) {
 	f := startFake(t)
-	lines := chat + strings.Repeat("\nbroken", maxProblems+5)
+	lines := chat + strings.Repeat("\nbroken", start.MaxProblems+5)
 	path := filepath.Join(t.TempDir(), "chat.jsonl")
 	if err := os.WriteFile(path, []byte(strings.ReplaceAll(chat, "\n", "")+lines[len(chat):]), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	r := execute(t, "", "import", path, "--address", f.address)
-	if r.code != exitOK || strings.Count(r.err, "skipped: ") != maxProblems+1 || !strings.Contains(r.err, "skipped: 6 more") {
+	if r.code != exitOK || strings.Count(r.err, "skipped: ") != start.MaxProblems+1 || !strings.Contains(r.err, "skipped: 6 more") {
 		t.Errorf("exit code %d:\n%s", r.code, r.err)
 	}
 	// A file that is nothing does not hide what is wrong with the next one.
@@ -152,20 +153,20 @@ func TestManyProblemsAreSummedUp(t *testing.T) {
 	if err := os.WriteFile(other, []byte("{}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if r := execute(t, "", "import", path, other, "--address", f.address); strings.Count(r.err, "chat.jsonl") != maxOfFile || !strings.Contains(r.err, "skipped: "+other) {
+	if r := execute(t, "", "import", path, other, "--address", f.address); strings.Count(r.err, "chat.jsonl") != start.MaxOfFile || !strings.Contains(r.err, "skipped: "+other) {
 		t.Errorf("two files:\n%s", r.err)
 	}
-	if r := execute(t, "", "import", path, "--verbose", "--address", f.address); strings.Count(r.err, "skipped: ") != maxProblems+6 {
+	if r := execute(t, "", "import", path, "--verbose", "--address", f.address); strings.Count(r.err, "skipped: ") != start.MaxProblems+6 {
 		t.Errorf("verbose:\n%s", r.err)
 	}
 }
 
 func TestSampleIsCleanAndRich(t *testing.T) {
-	raw, err := sampleFiles.ReadFile("sample/lighthouse.json")
+	raw, err := start.SampleFiles.ReadFile("sample/lighthouse.json")
 	if err != nil || !json.Valid(raw) {
 		t.Fatalf("the sample is no JSON: %v", err)
 	}
-	sources, done, err := importer.Sources([]string{"sample"}, nil)
+	sources, done, err := importer.Sources([]string{"../internal/command/start/sample"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 )
 
 // TestCredentialsEndToEnd follows docs/ACCESS.md.
@@ -17,7 +19,7 @@ func TestCredentialsEndToEnd(t *testing.T) {
 	s := startDevWith(t, serverEnv, on(filepath.Join(dir, "data"), "--sample", "--log-level", "trace")...)
 	run := func(key string, code int, want string, args ...string) string {
 		t.Helper()
-		r := runWith(t, map[string]string{apiKeyVariable: key}, args, []string{"--address", s.api})
+		r := runWith(t, map[string]string{cli.APIKeyVariable: key}, args, []string{"--address", s.api})
 		if r.code != code || !strings.Contains(r.out+r.err, want) {
 			t.Errorf("%q: got %+v, want exit code %d and %q", args, r, code, want)
 		}

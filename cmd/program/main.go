@@ -1,6 +1,6 @@
 // Package program is memory-graph, the server of a memory graph and its client.
 //
-// It holds the wiring: flags, environment and defaults become calls of the rooms below, and their answers become text. It
+// It assembles the command groups of cmd/internal/command into one program. It
 // promises that every command says what it does with an example, that results go to standard output and everything
 // else to standard error, that nothing a stored text contains can steer the terminal, and that the exit code is 0 for
 // success, 1 for failure and 2 for a command line that makes no sense. It refuses to know the rules of the graph.
@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -40,6 +41,9 @@ func Main(v string, plugins ...func() sdk.Plugin) {
 
 // run executes one command line and returns its exit code. Tests call it as main does.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	p := &program{stdin: stdin, stdout: stdout, stderr: stderr, getenv: os.Getenv, self: os.Args[0], now: time.Now}
-	return p.run(ctx, args)
+	p := &cli.Program{
+		Version: version, CompiledIn: compiledIn,
+		Stdin: stdin, Stdout: stdout, Stderr: stderr, Getenv: os.Getenv, Self: os.Args[0], Now: time.Now,
+	}
+	return runProgram(ctx, p, args)
 }

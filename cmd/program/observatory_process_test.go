@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 )
@@ -129,7 +130,7 @@ func observatoryPage(t *testing.T, binary string) {
 	case <-time.After(time.Minute):
 		t.Fatalf("not ready: %s%s", server, log)
 	}
-	_, problem := terminal(3, addressVariable+"="+readyFields(readyLine(server.String()))["grpc"])
+	_, problem := terminal(3, cli.AddressVariable+"="+readyFields(readyLine(server.String()))["grpc"])
 	eventually(t, "the receiver prints the event", func() bool { return strings.HasSuffix(receiver.String(), "}\n") || problem.String() != "" })
 	promised := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(page)
 	if promised == nil {

@@ -30,7 +30,7 @@ func TestClusterFormsOverIPv6AndHostNames(t *testing.T) {
 			if out := n1.must(t, "session", "list"); !strings.Contains(out, "user=ada") {
 				t.Errorf("the leader lacks a write that the follower forwarded: %s", out)
 			}
-			m, _ := statusOf(t, n1).find("n2")
+			m, _ := findMember(statusOf(t, n1), "n2")
 			if got, _, _ := net.SplitHostPort(m.Address); got != host {
 				t.Errorf("n2 is a member at %q, want the host %s", m.Address, host)
 			}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 )
 
 // nodeFlags are those of a node with peers on ports that are free.
@@ -22,20 +24,20 @@ func nodeFlags(t *testing.T, name, secret string, more ...string) []string {
 }
 
 // statusOf is what a node tells of its cluster.
-func statusOf(t *testing.T, s *devServer) clusterStatus {
+func statusOf(t *testing.T, s *devServer) operate.ClusterStatus {
 	t.Helper()
-	var told clusterStatus
+	var told operate.ClusterStatus
 	if err := json.Unmarshal([]byte(s.must(t, "cluster", "status", "-o", "json")), &told); err != nil {
 		t.Fatal(err)
 	}
 	return told
 }
 
-// find is a member by the name that it was started with.
-func (c clusterStatus) find(name string) (clusterMember, bool) {
-	i := slices.IndexFunc(c.Members, func(m clusterMember) bool { return strings.HasPrefix(m.ID, name+"-") })
+// findMember is a member by the name that it was started with.
+func findMember(c operate.ClusterStatus, name string) (operate.ClusterMember, bool) {
+	i := slices.IndexFunc(c.Members, func(m operate.ClusterMember) bool { return strings.HasPrefix(m.ID, name+"-") })
 	if i < 0 {
-		return clusterMember{}, false
+		return operate.ClusterMember{}, false
 	}
 	return c.Members[i], true
 }
@@ -79,16 +81,16 @@ func TestAServerGrowsIntoACluster(t *testing.T) {
 		t.Errorf("what was stored before is not on the new node: %s", out)
 	}
 	told := statusOf(t, n2)
-	if m, ok := told.find("n2"); !ok || m.Role != "non-voter" || m.State != "follower" || m.Address != n2.peer || len(told.Members) != 2 {
+	if m, ok := findMember(told, "n2"); !ok || m.Role != "non-voter" || m.State != "follower" || m.Address != n2.peer || len(told.Members) != 2 {
 		t.Errorf("the new node says %+v", told)
 	}
 	if code, body := get(t, n2.metrics, "/ready"); code != 503 || !strings.Contains(body, "not a voter yet") {
 		t.Errorf("before the new node votes /ready is %d %s", code, body)
 	}
 
-	m2, _ := told.find("n2")
+	m2, _ := findMember(told, "n2")
 	n2.must(t, "cluster", "promote", m2.ID)
-	if m, _ := statusOf(t, n1).find("n2"); m.Role != "voter" {
+	if m, _ := findMember(statusOf(t, n1), "n2"); m.Role != "voter" {
 		t.Errorf("promoted: %+v", m)
 	}
 	eventually(t, "the new node is ready", func() bool {
@@ -106,7 +108,7 @@ func TestAServerGrowsIntoACluster(t *testing.T) {
 
 	rotate(t, secret, old, next, both)
 	n3 := startHere(t, nil, "server", nodeFlags(t, "n3", secret, "--join", n2.gossip, "--read-replica")...)
-	m3, ok := statusOf(t, n3).find("n3")
+	m3, ok := findMember(statusOf(t, n3), "n3")
 	if !ok {
 		t.Fatalf("a node with the new secret is no member: %+v", statusOf(t, n3))
 	}
@@ -123,7 +125,7 @@ func TestAServerGrowsIntoACluster(t *testing.T) {
 	n3.must(t, "cluster", "remove", m2.ID)
 	eventually(t, "the leader that was removed is none", func() bool {
 		now := statusOf(t, n3)
-		_, there := now.find("n2")
+		_, there := findMember(now, "n2")
 		return !there && now.Leader == told.Leader
 	}, n1, n2, n3)
 	eventually(t, "it says so", func() bool {
@@ -196,7 +198,7 @@ func TestANodeThatWaitsForOthersSaysSo(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	code := make(chan int)
 	go func() {
-		code <- surroundings(nil, newWatchedBuffer(), newWatchedBuffer()).run(ctx, args)
+		code <- runProgram(ctx, surroundings(nil, newWatchedBuffer(), newWatchedBuffer()), args)
 	}()
 	eventually(t, "the node says for whom it waits", func() bool {
 		r := execute(t, "", "cluster", "health", "--address", api)

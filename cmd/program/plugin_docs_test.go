@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
@@ -37,7 +38,7 @@ func pluginInTenMinutes(t *testing.T, binary string) {
 	n := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir()})
 	cmd := exec.CommandContext(t.Context(), bash, "-euo", "pipefail", "-c", script.String())
 	cmd.Dir = t.TempDir()
-	cmd.Env = append(os.Environ(), "PATH="+programs+":"+os.Getenv("PATH"), addressVariable+"="+n.Address())
+	cmd.Env = append(os.Environ(), "PATH="+programs+":"+os.Getenv("PATH"), cli.AddressVariable+"="+n.Address())
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)

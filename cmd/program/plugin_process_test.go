@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/administer"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
@@ -31,7 +32,7 @@ func pluginsOfACluster(t *testing.T, binary string) {
 		t.Fatalf("%v\n%s", err, c.LastLogs(50))
 	}
 	folder := filepath.Join(t.TempDir(), "guard")
-	if err := writeStarter(folder, "guard"); err != nil {
+	if err := administer.WriteStarter(folder, "guard"); err != nil {
 		t.Fatal(err)
 	}
 	first, last := c.Nodes[0], c.Nodes[2]

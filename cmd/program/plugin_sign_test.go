@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/administer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 )
@@ -81,7 +83,7 @@ func TestKeysOfPlugins(t *testing.T) {
 			t.Errorf("%s: got %v", file, err)
 		}
 	}
-	if _, err := (&program{}).readPrivateKey("k.pub"); err == nil || !strings.Contains(err.Error(), "no PEM private key") {
+	if _, err := administer.ReadPrivateKey(&cli.Program{}, "k.pub"); err == nil || !strings.Contains(err.Error(), "no PEM private key") {
 		t.Errorf("got %v", err)
 	}
 }

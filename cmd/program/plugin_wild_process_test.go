@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/administer"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	vitals "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/hostile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -91,7 +92,7 @@ func wildPlugins(t *testing.T, binary string) {
 	// A hook may take long here, so that none of the others is cut off on a busy machine.
 	n := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir(), Args: []string{"--plugin-timeout", "5s"}})
 	folder := filepath.Join(t.TempDir(), "wild")
-	if err := writeStarter(folder, "wild"); err != nil {
+	if err := administer.WriteStarter(folder, "wild"); err != nil {
 		t.Fatal(err)
 	}
 	rewrite(t, filepath.Join(folder, "main.go"), func(program string) string {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/administer"
 )
 
 // TestANewPlugin writes one, and does with it what its author would, without a server.
@@ -43,14 +45,14 @@ func TestANewPlugin(t *testing.T) {
 
 func TestAConfigurationMayBeGivenAsIs(t *testing.T) {
 	p := surroundings(nil, io.Discard, io.Discard)
-	if got, err := p.readConfig(` {"key": "x"}`); err != nil || string(got) != ` {"key": "x"}` {
+	if got, err := administer.ReadConfig(p, ` {"key": "x"}`); err != nil || string(got) != ` {"key": "x"}` {
 		t.Errorf("got %s, %v", got, err)
 	}
 	file := filepath.Join(t.TempDir(), "c.json")
 	if err := os.WriteFile(file, []byte(`{}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := p.readConfig(file); err != nil || string(got) != `{}` {
+	if got, err := administer.ReadConfig(p, file); err != nil || string(got) != `{}` {
 		t.Errorf("got %s, %v", got, err)
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -351,7 +352,7 @@ func pending(t *testing.T, c *command) (answer <-chan error) {
 	if _, err := events.Header(); err != nil {
 		t.Fatal(err)
 	}
-	late, err := conn.NewStream(metadata.AppendToOutgoingContext(ctx, keyMinRevision, "1000000000"), &grpc.StreamDesc{},
+	late, err := conn.NewStream(metadata.AppendToOutgoingContext(ctx, cli.KeyMinRevision, "1000000000"), &grpc.StreamDesc{},
 		graphgrpc.MemoryGraphService_GetSession_FullMethodName)
 	if err != nil {
 		t.Fatal(err)

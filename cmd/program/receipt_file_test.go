@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 )
 
 func TestReceiptFilesAreCheckedFirstAndNeverOverwritten(t *testing.T) {
@@ -33,7 +35,7 @@ func TestReceiptFilesAreCheckedFirstAndNeverOverwritten(t *testing.T) {
 	if got := s.must(t, "audit", "list", "--method", "ErasureFinish", "-o", "json"); !strings.Contains(got, "sessions=1") {
 		t.Errorf("the audit record of the deletion: %s", got)
 	}
-	stale := map[string]string{tenantVariable: "acme"}
+	stale := map[string]string{cli.TenantVariable: "acme"}
 	if r := runWith(t, stale, []string{"tenant", "list", "--address", s.api}); r.code != exitOK {
 		t.Errorf("tenant list with a deleted tenant in the environment: %+v", r)
 	}

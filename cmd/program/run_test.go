@@ -22,6 +22,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -91,11 +93,11 @@ func golden(t *testing.T, name, got string) {
 }
 
 func TestEveryCommandHasHelpWithAnExample(t *testing.T) {
-	p := &program{getenv: os.Getenv}
+	p := &cli.Program{Getenv: os.Getenv}
 	var walk func(path []string)
 	seen := 0
 	walk = func(path []string) {
-		cmd, _, err := p.root().Find(path)
+		cmd, _, err := newRoot(p).Find(path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -294,15 +296,15 @@ func TestFlagBeforeEnvironment(t *testing.T) {
 func TestRequestMetadata(t *testing.T) {
 	f := startFake(t)
 	f.must(t, "session", "create", "--idempotency-key", "once")
-	if got := f.heardValue(keyIdempotency); got != "once" {
+	if got := f.heardValue(cli.KeyIdempotency); got != "once" {
 		t.Errorf("idempotency key %q", got)
 	}
 	f.must(t, "session", "list", "--consistency", "local", "--min-revision", "12")
-	if c, r := f.heardValue(keyConsistency), f.heardValue(keyMinRevision); c != "local" || r != "12" {
+	if c, r := f.heardValue(cli.KeyConsistency), f.heardValue(cli.KeyMinRevision); c != "local" || r != "12" {
 		t.Errorf("consistency %q, revision %q", c, r)
 	}
 	f.must(t, "node", "delete", "x", "--cascade")
-	if got := f.heardValue(keyCascade); got != "true" {
+	if got := f.heardValue(cli.KeyCascade); got != "true" {
 		t.Errorf("cascade %q", got)
 	}
 	r := execute(t, "", "session", "list", "-v")
@@ -326,7 +328,7 @@ func TestInterrupted(t *testing.T) {
 }
 
 func TestExplainOrdinaryErrors(t *testing.T) {
-	if got := explain(errors.New("no \x07 file")); got != `no \x07 file` {
+	if got := cli.Explain(errors.New("no \x07 file")); got != `no \x07 file` {
 		t.Errorf("got %q", got)
 	}
 }
@@ -341,7 +343,7 @@ func TestAdviceFitsTheReason(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := explain(s.Err())
+		got := cli.Explain(s.Err())
 		if last := got[strings.LastIndex(got, "\n")+1:]; !strings.Contains(last, want) {
 			t.Errorf("%s: %q, want %q", reason, last, want)
 		}
@@ -353,7 +355,7 @@ func TestAdviceFitsTheReason(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := explain(s.Err()); !strings.Contains(got, want) {
+		if got := cli.Explain(s.Err()); !strings.Contains(got, want) {
 			t.Errorf("no such %s: %q, want %q", what, got, want)
 		}
 	}
@@ -361,7 +363,7 @@ func TestAdviceFitsTheReason(t *testing.T) {
 
 func TestATimeoutWithoutALeaderAdvisesClusterHealth(t *testing.T) {
 	for message, want := range map[string]string{"nothing has changed (no leader)": "cluster health", "nothing has changed": "raise --timeout"} {
-		wantAll(t, explain(status.Error(codes.DeadlineExceeded, message)), want)
+		wantAll(t, cli.Explain(status.Error(codes.DeadlineExceeded, message)), want)
 	}
 }
 
@@ -399,7 +401,7 @@ func TestCompletion(t *testing.T) {
 // The tests run thousands of command lines in one process, so a retained command tree adds up to gigabytes.
 func TestACommandTreeIsNotRetained(t *testing.T) {
 	p := surroundings(nil, io.Discard, io.Discard)
-	if code := p.run(t.Context(), []string{"version"}); code != exitOK {
+	if code := runProgram(t.Context(), p, []string{"version"}); code != exitOK {
 		t.Fatalf("exit code %d", code)
 	}
 	retained := weak.Make(p)

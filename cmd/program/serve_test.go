@@ -129,7 +129,7 @@ func TestStopBeforeReady(t *testing.T) {
 	cancel()
 	for range 2 {
 		var out, errs bytes.Buffer
-		if code := surroundings(nil, &out, &errs).run(ctx, append([]string{"dev", "--sample"}, on(folder)...)); code != exitOK {
+		if code := runProgram(ctx, surroundings(nil, &out, &errs), append([]string{"dev", "--sample"}, on(folder)...)); code != exitOK {
 			t.Errorf("exit code %d\n%s", code, errs.String())
 		}
 		if strings.Contains(out.String(), "ready") {

@@ -13,6 +13,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 )
 
 // devServer is `memory-graph dev` running in this process.
@@ -75,10 +77,11 @@ func readyFields(line string) map[string]string {
 }
 
 // surroundings makes a program whose environment is a map.
-func surroundings(env map[string]string, stdout, stderr io.Writer) *program {
-	return &program{
-		stdin: strings.NewReader(""), stdout: stdout, stderr: stderr, self: "bin/memory-graph",
-		getenv: func(name string) string { return env[name] },
+func surroundings(env map[string]string, stdout, stderr io.Writer) *cli.Program {
+	return &cli.Program{
+		Version: version, CompiledIn: compiledIn,
+		Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr, Self: "bin/memory-graph",
+		Getenv: func(name string) string { return env[name] },
 	}
 }
 
@@ -86,7 +89,7 @@ func surroundings(env map[string]string, stdout, stderr io.Writer) *program {
 func dev(t *testing.T, env map[string]string, args ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := surroundings(env, &out, &errs).run(t.Context(), append([]string{"dev"}, args...))
+	code := runProgram(t.Context(), surroundings(env, &out, &errs), append([]string{"dev"}, args...))
 	return result{code, out.String(), errs.String()}
 }
 
@@ -118,7 +121,7 @@ func startHere(t *testing.T, env map[string]string, name string, args ...string)
 	maps.Copy(withReserve, env)
 	p := surroundings(withReserve, s.out, s.err)
 	go func() {
-		s.code <- p.run(ctx, append([]string{name}, args...))
+		s.code <- runProgram(ctx, p, append([]string{name}, args...))
 		close(s.code)
 	}()
 	t.Cleanup(func() { s.stop(t) })

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -160,24 +161,24 @@ func TestLoadSample(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = conn.Close() })
 	var out bytes.Buffer
-	sessions, err := loadSample(t.Context(), conn, &out)
+	sessions, err := start.LoadSample(t.Context(), conn, &out)
 	if err != nil || len(sessions) != 1 {
 		t.Fatalf("%v, %v", sessions, err)
 	}
 	golden(t, "sample.txt", out.String())
 	records := len(f.nodes) + len(f.edges)
-	if _, err := loadSample(t.Context(), conn, &out); err != nil || len(f.nodes)+len(f.edges) != records {
+	if _, err := start.LoadSample(t.Context(), conn, &out); err != nil || len(f.nodes)+len(f.edges) != records {
 		t.Errorf("the second time: %v, %d records, before %d", err, len(f.nodes)+len(f.edges), records)
 	}
 	f.refusing("Export", status.Error(codes.Internal, "broken"))
-	if _, err := loadSample(t.Context(), conn, &out); err == nil || !strings.Contains(err.Error(), "show the sample") {
+	if _, err := start.LoadSample(t.Context(), conn, &out); err == nil || !strings.Contains(err.Error(), "show the sample") {
 		t.Errorf("got %v", err)
 	}
 	f.refusing("Import", status.Error(codes.Internal, "broken"))
-	if _, err := loadSample(t.Context(), conn, &out); err == nil || !strings.Contains(err.Error(), "load the sample") {
+	if _, err := start.LoadSample(t.Context(), conn, &out); err == nil || !strings.Contains(err.Error(), "load the sample") {
 		t.Errorf("got %v", err)
 	}
-	if _, err := loadSample(t.Context(), conn, &failingWriter{}); err == nil {
+	if _, err := start.LoadSample(t.Context(), conn, &failingWriter{}); err == nil {
 		t.Error("a failure to print is not reported")
 	}
 }

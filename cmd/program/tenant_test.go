@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
@@ -27,7 +28,7 @@ type tenantUser struct {
 func (u *tenantUser) run(code int, want string, args ...string) string {
 	u.t.Helper()
 	u.calls++
-	r := runWith(u.t, map[string]string{apiKeyVariable: u.key}, args, []string{"--address", u.addresses[u.calls%len(u.addresses)]})
+	r := runWith(u.t, map[string]string{cli.APIKeyVariable: u.key}, args, []string{"--address", u.addresses[u.calls%len(u.addresses)]})
 	if r.code != code || !strings.Contains(r.out+r.err, want) {
 		u.t.Fatalf("%q: got %+v, want exit code %d and %q", args, r, code, want)
 	}

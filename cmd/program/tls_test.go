@@ -22,6 +22,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
@@ -89,8 +90,8 @@ func runWith(t *testing.T, env map[string]string, args ...[]string) result {
 	for attempt := 1; ; attempt++ {
 		var out, errs bytes.Buffer
 		p, start := surroundings(env, &out, &errs), time.Now()
-		p.now = time.Now
-		code := p.run(t.Context(), slices.Concat(args...))
+		p.Now = time.Now
+		code := runProgram(t.Context(), p, slices.Concat(args...))
 		if code != exitFailed || time.Since(start) < client.DefaultConnectTimeout || attempt == 3 {
 			return result{code, out.String(), errs.String()}
 		}
@@ -131,16 +132,16 @@ func TestTLSClients(t *testing.T) {
 		"bench in plaintext":      {args: [][]string{benchAt(s.api)}, code: exitFailed, want: "the server requires TLS"},
 		"plaintext against TLS":   {args: [][]string{secure}, code: exitFailed, want: "connect with --tls-ca FILE"},
 		"TLS against plaintext":   {args: [][]string{healthAt(plain.api), p.trust()}, code: exitFailed, want: "the server does not use TLS"},
-		"the system's CAs":        {env: map[string]string{tlsVariable: "1"}, args: [][]string{secure}, code: exitFailed, want: "signed by an unknown CA"},
+		"the system's CAs":        {env: map[string]string{cli.TLSVariable: "1"}, args: [][]string{secure}, code: exitFailed, want: "signed by an unknown CA"},
 		"another CA":              {args: [][]string{secure, other.trust()}, code: exitFailed, want: "signed by an unknown CA"},
-		"a wrong name":            {args: [][]string{secure, p.trust(), flags("--tls-server-name", "db.test")}, code: exitFailed, want: wrongNameAdvice},
+		"a wrong name":            {args: [][]string{secure, p.trust(), flags("--tls-server-name", "db.test")}, code: exitFailed, want: cli.WrongNameAdvice},
 		"a client of another CA":  {args: [][]string{secure, p.trust(), other.use("client")}, code: exitFailed, want: "refused the client certificate"},
 		"a server certificate":    {args: [][]string{secure, p.use("server")}, code: exitUsage, want: "is not a client certificate"},
 		"a certificate alone":     {args: [][]string{secure, p.use("client")[:2]}, code: exitUsage, want: "must be set together"},
 		"an empty flag":           {args: [][]string{secure, flags("--tls-ca", "")}, code: exitUsage, want: "--tls-ca is empty"},
 		"a missing file":          {args: [][]string{secure, flags("--tls-ca", p.path("none"))}, code: exitUsage, want: "TLS CA: open "},
 		"contradicting flags":     {args: [][]string{secure, p.trust(), flags("--tls=false")}, code: exitUsage, want: "cannot be used with --tls=false"},
-		"a variable of no switch": {env: map[string]string{tlsVariable: "yes"}, args: [][]string{secure}, code: exitUsage, want: "must be true or false"},
+		"a variable of no switch": {env: map[string]string{cli.TLSVariable: "yes"}, args: [][]string{secure}, code: exitUsage, want: "must be true or false"},
 		"a probe of two":          {args: [][]string{healthAt(s.api + "," + plain.api), flags("--probe")}, code: exitUsage, want: "one loopback address"},
 	} {
 		if r := runWith(t, c.env, c.args...); r.code != c.code || !strings.Contains(r.out+r.err, c.want) {
@@ -175,7 +176,7 @@ func TestEveryCommandThatConnectsHasTheTLSFlags(t *testing.T) {
 			walk(sub)
 		}
 	}
-	walk((&program{}).root())
+	walk(newRoot(&cli.Program{}))
 	if seen < 50 {
 		t.Errorf("found only %d commands that connect", seen)
 	}
@@ -205,7 +206,7 @@ func TestInvalidTLSSettingsStopTheStart(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "data")
 		r := dev(t, nil, on(dir, c.args...)...)
-		if r.code != exitUsage || !strings.Contains(r.err, c.want) || strings.Contains(r.err, "PRIVATE KEY") || exists(dir) {
+		if r.code != exitUsage || !strings.Contains(r.err, c.want) || strings.Contains(r.err, "PRIVATE KEY") || cli.Exists(dir) {
 			t.Errorf("%.80q: got %+v, want %q and no data directory", c.args, r, c.want)
 		}
 	}
@@ -299,7 +300,7 @@ func TestThePeerPortRefusesAPICertificates(t *testing.T) {
 	s := startHere(t, nil, "server", nodeFlags(t, "n1", p.path("secret"), append(p.use("server"), "--tls-ca", p.path("ca.pem"),
 		"--peer-cert", p.path("node.pem"), "--peer-key", p.path("node.key"), "--peer-ca", p.path("ca.pem"), "--bootstrap-expect", "1")...)...)
 	for name, accepted := range map[string]bool{"node": true, "client": false, "server": false, "": false} {
-		config := unverifiedTLS()
+		config := cli.UnverifiedTLS()
 		config.NextProtos = []string{"h2"}
 		if name != "" {
 			pair := p.pair(t, name)

@@ -11,6 +11,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/administer"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/graphcmd"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -22,7 +25,7 @@ func asUTF16(text string) string {
 
 func TestConditionsThatCannotMatchAreRefused(t *testing.T) {
 	f := startFake(t)
-	t.Setenv(addressVariable, f.address)
+	t.Setenv(cli.AddressVariable, f.address)
 	for line, want := range map[string]string{
 		"query --filter status=fail":                        "success, failed",
 		"query --filter status=busy --type tool":            "no node can match",
@@ -56,8 +59,8 @@ func TestStatusListsMatchTheGraph(t *testing.T) {
 		node  *pb.Node
 		known []string
 	}{
-		{&pb.Node{NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "a", Status: "?"}}}, agentStatuses},
-		{&pb.Node{NodeData: &pb.Node_ToolInvocation{ToolInvocation: &pb.ToolInvocationNode{ResponseId: "r", ToolName: "t", Status: "?"}}}, toolStatuses},
+		{&pb.Node{NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "a", Status: "?"}}}, graphcmd.AgentStatuses},
+		{&pb.Node{NodeData: &pb.Node_ToolInvocation{ToolInvocation: &pb.ToolInvocationNode{ResponseId: "r", ToolName: "t", Status: "?"}}}, graphcmd.ToolStatuses},
 	} {
 		if err := graph.CheckNode("node", tt.node); err == nil || !strings.HasSuffix(err.Error(), " "+strings.Join(tt.known, ", ")) {
 			t.Errorf("got %v, want the statuses %v", err, tt.known)
@@ -136,7 +139,7 @@ func TestKeyFilesFromWindows(t *testing.T) {
 		}
 		writeFile(t, name, asUTF16(strings.ReplaceAll(string(text), "\n", "\r\n")))
 	}
-	if _, err := (&program{}).readPrivateKey(signing); err != nil {
+	if _, err := administer.ReadPrivateKey(&cli.Program{}, signing); err != nil {
 		t.Error(err)
 	}
 	s := startDev(t, on(filepath.Join(dir, "data"), "--vault-url", "http://"+readyFields(readyLine(vault.out.String()))["http"], "--vault-api-key-file", apiKey,
@@ -208,7 +211,7 @@ func TestAnInterruptedStreamNamesTheReason(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out strings.Builder
-	surroundings(nil, nil, &out).reportLostStream("", "n1:50051", removed.Err())
+	surroundings(nil, nil, &out).ReportLostStream("", "n1:50051", removed.Err())
 	if !strings.HasPrefix(out.String(), "n1:50051 ended the stream: node was removed") {
 		t.Errorf("got %s", &out)
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -82,7 +83,7 @@ func TestQueryRequest(t *testing.T) {
 		t.Errorf("request (-want +got):\n%s", diff)
 	}
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
-	at, err := parseTime("after", "90m", now)
+	at, err := cli.ParseTime("after", "90m", now)
 	if err != nil || !at.AsTime().Equal(now.Add(-90*time.Minute)) {
 		t.Errorf("90m: %v, %v", at, err)
 	}
@@ -228,7 +229,7 @@ func TestInputFiles(t *testing.T) {
 	if r.code != exitFailed || !strings.Contains(r.err, "no such file") {
 		t.Errorf("absent file: %+v", r)
 	}
-	r = execute(t, strings.Repeat(" ", maxInputBytes+1), "node", "create")
+	r = execute(t, strings.Repeat(" ", cli.MaxInputBytes+1), "node", "create")
 	if r.code != exitFailed || !strings.Contains(r.err, "more than") {
 		t.Errorf("large input: %+v", r)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
@@ -49,12 +50,12 @@ func commitOf(info *debug.BuildInfo) string {
 	return ""
 }
 
-func (p *program) newVersionCommand() *cobra.Command {
+func newVersionCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "version", Short: "Print the program's version", Args: cobra.NoArgs, Example: "  memory-graph version -o json",
 	}
-	return p.printing(cmd, func(_ []string, out *render.Printer) error {
-		p.started = true
+	return p.Printing(cmd, func(_ []string, out *render.Printer) error {
+		p.Started = true
 		v := currentVersion()
 		return out.ShowValue(v, func() string {
 			return render.Fields("memory-graph", v.Version, "commit", v.Commit, "go", v.Go, "platform", v.OS+"/"+v.Arch)

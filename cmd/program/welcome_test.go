@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
@@ -26,11 +28,11 @@ func TestReachable(t *testing.T) {
 	for in, want := range map[string]string{
 		"0.0.0.0:7": "127.0.0.1:7", "[::]:7": "[::1]:7", "127.0.0.1:7": "127.0.0.1:7", "192.0.2.1:7": "192.0.2.1:7", "[::1]:7": "[::1]:7",
 	} {
-		if got := reachable(address(t, in)); got != want {
+		if got := start.Reachable(address(t, in)); got != want {
 			t.Errorf("%s: got %s, want %s", in, got, want)
 		}
 	}
-	if got := reachable(&net.UnixAddr{Name: "/tmp/x", Net: "unix"}); got != "/tmp/x" {
+	if got := start.Reachable(&net.UnixAddr{Name: "/tmp/x", Net: "unix"}); got != "/tmp/x" {
 		t.Errorf("got %s", got)
 	}
 }
@@ -42,18 +44,18 @@ func TestNextSteps(t *testing.T) {
 		self, env, api  string
 		want, wantNever string
 	}{
-		{onDisk, "memory-graph", "", defaultAddress, "\n  memory-graph session list\n", "--address"},
+		{onDisk, "memory-graph", "", cli.DefaultAddress, "\n  memory-graph session list\n", "--address"},
 		{onDisk, "memory-graph", "", "127.0.0.1:7", "\n  memory-graph session list --address 127.0.0.1:7\n", "gone"},
 		// The commands that follow would go to where the variable points.
-		{onDisk, "memory-graph", "elsewhere:1", defaultAddress, "session list --address " + defaultAddress + "\n", "elsewhere"},
-		{onDisk, "my tools/mg", "", defaultAddress, "\n  'my tools/mg' session list\n", "memory-graph"},
-		{onDisk, "mg", "", defaultAddress, "the data is kept in ./data.\n", "is then lost"},
-		{inMemory, "mg", "", defaultAddress, "the in-memory data is then lost.\n", "is kept"},
+		{onDisk, "memory-graph", "elsewhere:1", cli.DefaultAddress, "session list --address " + cli.DefaultAddress + "\n", "elsewhere"},
+		{onDisk, "my tools/mg", "", cli.DefaultAddress, "\n  'my tools/mg' session list\n", "memory-graph"},
+		{onDisk, "mg", "", cli.DefaultAddress, "the data is kept in ./data.\n", "is then lost"},
+		{inMemory, "mg", "", cli.DefaultAddress, "the in-memory data is then lost.\n", "is kept"},
 	}
 	for _, tt := range tests {
-		p := surroundings(map[string]string{addressVariable: tt.env}, nil, nil)
-		p.self = tt.self
-		if got := p.nextSteps(tt.cfg, tt.api, "127.0.0.1:9"); !strings.Contains(got, tt.want) || strings.Contains(got, tt.wantNever) {
+		p := surroundings(map[string]string{cli.AddressVariable: tt.env}, nil, nil)
+		p.Self = tt.self
+		if got := start.NextSteps(p, tt.cfg, tt.api, "127.0.0.1:9"); !strings.Contains(got, tt.want) || strings.Contains(got, tt.wantNever) {
 			t.Errorf("%+v: want %q and not %q in\n%s", tt, tt.want, tt.wantNever, got)
 		}
 	}
@@ -68,7 +70,7 @@ func TestWelcomeWarnsOfOpenAddresses(t *testing.T) {
 	} {
 		var out, log bytes.Buffer
 		p := surroundings(nil, &out, nil)
-		err := p.welcome(t.Context(), config.Config{DataDir: "my data"}, hclog.New(&hclog.LoggerOptions{Output: &log}), address(t, tt.api), address(t, tt.metrics), "")
+		err := start.Welcome(t.Context(), p, config.Config{DataDir: "my data"}, hclog.New(&hclog.LoggerOptions{Output: &log}), address(t, tt.api), address(t, tt.metrics), "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,8 +92,8 @@ func TestSampleThatCannotBeLoaded(t *testing.T) {
 		f := startFake(t)
 		f.refusing(method, status.Error(codes.Internal, "broken"))
 		var out bytes.Buffer
-		err := surroundings(nil, &out, nil).welcome(t.Context(), cfg, hclog.NewNullLogger(), address(t, f.address), address(t, f.address), "")
-		if err == nil || !strings.HasPrefix(explain(err), want) || strings.Contains(out.String(), "ready") {
+		err := start.Welcome(t.Context(), surroundings(nil, &out, nil), cfg, hclog.NewNullLogger(), address(t, f.address), address(t, f.address), "")
+		if err == nil || !strings.HasPrefix(cli.Explain(err), want) || strings.Contains(out.String(), "ready") {
 			t.Errorf("%s: got %v, want %s; output:\n%s", method, err, want, &out)
 		}
 	}

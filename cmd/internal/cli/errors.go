@@ -1,0 +1,248 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+)
+
+// Explain says what went wrong and, where there is something to do about it, what to do next.
+func Explain(err error) string {
+	s, attempt, ok := Remote(err)
+	if errors.Is(err, context.Canceled) || ok && s.Code() == codes.Canceled {
+		return "interrupted"
+	}
+	if !ok {
+		return render.Sanitize(strings.ReplaceAll(err.Error(), "\n", "; ")) // one line for errors that were joined
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s%s (%s)", render.Sanitize(attempt), render.Sanitize(s.Message()), s.Code())
+	for _, d := range s.Details() {
+		b.WriteString(detail(d))
+	}
+	if next := advice(s); next != "" {
+		b.WriteString("\n" + next)
+	}
+	return b.String()
+}
+
+// Remote finds the status that a server, or gRPC on its behalf, answered with, and what was attempted.
+func Remote(err error) (s *status.Status, attempt string, ok bool) {
+	var answered interface {
+		error
+		GRPCStatus() *status.Status
+	}
+	if !errors.As(err, &answered) {
+		return nil, "", false
+	}
+	if before, whole := strings.CutSuffix(err.Error(), answered.Error()); whole {
+		attempt = before
+	}
+	return answered.GRPCStatus(), attempt, true
+}
+
+func detail(d any) string {
+	var b strings.Builder
+	switch d := d.(type) {
+	case *errdetails.BadRequest:
+		for _, v := range d.GetFieldViolations() {
+			description := strings.TrimPrefix(v.GetDescription(), v.GetField()+": ")
+			fmt.Fprintf(&b, "\n  %s: %s", render.Sanitize(v.GetField()), render.Sanitize(description))
+		}
+	case *errdetails.ErrorInfo:
+		fmt.Fprintf(&b, "\n  reason: %s", render.Sanitize(d.GetReason()))
+		if cause := d.GetMetadata()["cause"]; cause != "" {
+			fmt.Fprintf(&b, "\n  cause: %s", render.Sanitize(cause))
+		}
+	case *errdetails.RetryInfo:
+		fmt.Fprintf(&b, "\n  retry after: %s", d.GetRetryDelay().AsDuration())
+	case *errdetails.ResourceInfo:
+		fmt.Fprintf(&b, "\n  resource: %s %s", render.Sanitize(d.GetResourceType()), render.Sanitize(d.GetResourceName()))
+	}
+	return b.String()
+}
+
+// ReasonOf is why the server says that it refused, in the words of docs/ERRORS.md; empty where it does not say.
+func ReasonOf(s *status.Status) string {
+	for _, d := range s.Details() {
+		if info, ok := d.(*errdetails.ErrorInfo); ok {
+			return info.GetReason()
+		}
+	}
+	return ""
+}
+
+// isAbout reports that the error is about something of that type.
+func isAbout(s *status.Status, resourceType string) bool {
+	return slices.ContainsFunc(s.Details(), func(d any) bool {
+		about, ok := d.(*errdetails.ResourceInfo)
+		return ok && about.GetResourceType() == resourceType
+	})
+}
+
+// exhausted is what to do when something is used up: what it is, the reason says.
+func exhausted(reason string) string {
+	switch reason {
+	case "READ_TOO_SLOWLY":
+		return "the output was read too slowly; write to a file (export: -o FILE), or request less with --session, --since or --limit"
+	case "DISK_RESERVE":
+		return "free disk space on the server, or start it with a smaller --disk-reserve; until then it is read-only"
+	case "OVERLOADED":
+		return "the server is overloaded; try again later"
+	case "REQUEST_TOO_LARGE":
+		return "send a smaller request"
+	default:
+		return "request less (--limit), or try again later"
+	}
+}
+
+// ReasonAdvice is the next step for a reason code, or "" if the status code decides it.
+func ReasonAdvice(reason string) string {
+	switch reason {
+	case "LEVEL_UNMET":
+		return "see the policies and their levels with: memory-graph archive policy list"
+	case "QUORUM_AT_RISK", "MEMBER_UNREACHABLE":
+		return "check the cluster with: memory-graph cluster health"
+	case "UNKNOWN_MEMBER", "MEMBER_STATE":
+		return "list the members and their states with: memory-graph cluster members"
+	case "CHANGE_UNDER_WAY":
+		return "another membership change is in progress; try again later"
+	case "NODE_QUARANTINED":
+		return "this node must be rebuilt (docs/CHECK.md); use another node with --address"
+	case "CLUSTER_MISMATCH":
+		return "restore a backup on one node only, and let the others join it (docs/BACKUP.md)"
+	case "ERASURE_REPLAY":
+		return "try again later, or serve without those receipts: memory-graph cluster jobs off erasure-replay (docs/BACKUP.md)"
+	case "SUBJECT_MASKED":
+		return "review them with: memory-graph session list, and: memory-graph memory list; erase a session with: memory-graph erase session SESSION"
+	case "TRACE_WITHOUT_CALL":
+		return "see its spans with: memory-graph trace ID"
+	case "PRICE_CURRENCY":
+		return "for another currency, first run: memory-graph price defaults off; for the list prices: memory-graph price currency USD"
+	case "NODE_REMOVED":
+		return "use another node with --address; this one can be stopped"
+	case "PLUGIN_MISSING", "PLUGIN_NOT_STARTED":
+		return "see its state on each member with: memory-graph plugin list; --force enables it anyway"
+	case "PLUGIN_ABSENT":
+		return "see which node lacks it with: memory-graph plugin list; or use another node with --address"
+	case "PLUGIN_ENABLED":
+		return "disable it first, with: memory-graph plugin disable PLUGIN"
+	case "PLUGIN_CHANGED":
+		return "it was changed concurrently; see its current state with: memory-graph plugin show PLUGIN"
+	case "UNKNOWN_JOB":
+		return "list the jobs with: memory-graph cluster jobs; a job without a mode cannot be paused"
+	case "JOB_CHANGED":
+		return "it was changed concurrently; see its current state with: memory-graph cluster jobs"
+	case "MISSING_CREDENTIAL":
+		return "set " + APIKeyVariable + ", or give --api-key-file (docs/ACCESS.md)"
+	case "INVALID_CREDENTIAL":
+		return "check the key in " + APIKeyVariable + " or --api-key-file; an admin sees its state with: memory-graph key list"
+	case "ROLE_REQUIRED":
+		return "use a credential with that role; see the current one with: memory-graph key whoami"
+	case "OIDC_UNAVAILABLE":
+		return "the server cannot reach its OIDC issuer; see the server's log"
+	case "API_KEYS":
+		return "find a key to revoke with: memory-graph key list"
+	case "FEATURE_LEVEL":
+		return "see which level each node supports with: memory-graph cluster members"
+	case "TENANT_SUSPENDED":
+		return "an operator can resume it with: memory-graph tenant resume NAME"
+	case "TENANT_DENIED":
+		return "omit --tenant and " + TenantVariable + ": the credential selects the tenant"
+	case "QUOTA_STORED_BYTES", "QUOTA_REQUESTS_PER_SECOND", "QUOTA_STREAMS":
+		return "see: memory-graph tenant usage; an operator can raise the quota with: memory-graph tenant quota"
+	case "NO_VAULT":
+		return "restart the server with --vault-url (docs/ARCHIVES.md)"
+	case "VAULT_UNAVAILABLE":
+		return "the server cannot use its vault or decrypt the archive; see the cause above, and the server's log"
+	case "ENCRYPTION_REQUIRED":
+		return "give the command a key with --encryption-key-file (docs/ENCRYPTION.md)"
+	case "REGISTRY_UNAVAILABLE":
+		return "the server cannot reach its registry; see: memory-graph registry status"
+	case "EXTRACTION_OFF", "EXTRACTION_UNAVAILABLE", "EXTRACTION_BUDGET":
+		return "check the server's --extraction flags (docs/EXTRACTION.md)"
+	case "EXTRACTION_FAILED":
+		return "see what the model was sent and answered with: memory-graph context CALL_ID"
+	case "EXTRACTION_IN_PROGRESS":
+		return "repeat the command later; it reads only what is left"
+	case "NO_LEADER":
+		return "check the voters with: memory-graph cluster health"
+	}
+	return ""
+}
+
+// notFoundAdvice is the next step when a resource of a type does not exist.
+var notFoundAdvice = map[string]string{
+	"trace":          "a trace is kept only once it has an AI span, such as a model call; other spans expire after an hour (docs/OTLP.md)",
+	"span":           "list the spans of the trace with: memory-graph trace ID",
+	"managed_prompt": "list the prompts and their labels with: memory-graph prompt list",
+	"price":          "only your own prices can be removed; see them with: memory-graph price list; turn off the list prices with: memory-graph price defaults off",
+	"key":            "list the keys with: memory-graph key list",
+	"plugin":         "list the plugins with: memory-graph plugin list",
+	"dataset":        "list the datasets with: memory-graph dataset list",
+	"dataset item":   "list the items with: memory-graph dataset items DATASET",
+	"dataset run":    "list the runs with: memory-graph dataset runs DATASET",
+	"score":          "list the scores with: memory-graph score list",
+	"quarantine":     "list the source quarantines with: memory-graph quarantine list",
+}
+
+// advice returns the next step after an error from the server.
+func advice(s *status.Status) string {
+	if next := ReasonAdvice(ReasonOf(s)); next != "" {
+		return next
+	}
+	if isAbout(s, "tenant") {
+		return "list the tenants with: memory-graph tenant list"
+	}
+	switch s.Code() {
+	case codes.Unavailable:
+		return cmp.Or(tlsAdvice(s.Message()), "is the server running? start one with: memory-graph dev, or name another with --address")
+	case codes.DeadlineExceeded:
+		if strings.Contains(s.Message(), "no leader") { // the reason is DEADLINE_EXCEEDED either way
+			return ReasonAdvice("NO_LEADER")
+		}
+		return "the call timed out; raise --timeout, or check the server with: memory-graph health"
+	case codes.NotFound:
+		for resourceType, next := range notFoundAdvice {
+			if isAbout(s, resourceType) {
+				return next
+			}
+		}
+		return "list what exists with: memory-graph session list, or: memory-graph query"
+	case codes.AlreadyExists:
+		return "a different record has this id and is never overwritten; see it with: memory-graph node get ID"
+	case codes.Aborted:
+		if isAbout(s, "managed_prompt") {
+			return "see which version has the label with: memory-graph prompt versions NAME"
+		}
+		return "it was changed concurrently; read it again with: memory-graph node get ID, then repeat the change"
+	case codes.ResourceExhausted:
+		return exhausted(ReasonOf(s))
+	case codes.FailedPrecondition:
+		return "the current state does not allow this; see: memory-graph session get ID, or: memory-graph node get ID"
+	case codes.Unauthenticated, codes.PermissionDenied:
+		return "the server requires different credentials for this call"
+	case codes.OutOfRange:
+		return "these events are no longer retained; start from the oldest retained event with: memory-graph events"
+	case codes.Unimplemented:
+		return "the server does not implement this call; compare versions with: memory-graph version, and: memory-graph health"
+	case codes.DataLoss:
+		return "the server is exiting and logs the corrupt file; restart it, and it rebuilds its store if the log is complete (docs/DISK.md)"
+	case codes.Internal, codes.Unknown:
+		return "unexpected server error; see the server's log"
+	default:
+		return ""
+	}
+}
+
+// Closing runs closeFn in a deferred call and joins its error to the function's result.
+func Closing(err *error, closeFn func() error) { *err = errors.Join(*err, closeFn()) }

@@ -1,0 +1,337 @@
+package administer
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+)
+
+func newEraseCommand(p *cli.Program) *cobra.Command {
+	cmd := p.Group("erase", "Permanently erase sessions, including from the disks of all members",
+		`  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json
+  memory-graph erase subject user=ada@example.com --receipt receipt.json
+  memory-graph erase verify receipt.json`,
+		newEraseOneCommand(p, "session SESSION", "Erase one session",
+			"  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json",
+			func(what string) (*pb.EraseRequest, error) { return &pb.EraseRequest{SessionId: what}, nil }),
+		newEraseOneCommand(p, "subject KEY=VALUE", "Erase all sessions with a metadata value",
+			"  memory-graph erase subject user=ada@example.com --receipt receipt.json", subjectRequest),
+		newEraseListCommand(p), newEraseShowCommand(p), newEraseVerifyCommand(p))
+	cmd.Args = suggestEraseCommand
+	cmd.FParseErrWhitelist.UnknownFlags = true // those of the command that was meant
+	return cmd
+}
+
+// suggestEraseCommand refuses `erase ID` and `erase KEY=VALUE` with the command that was meant. It does not run that
+// command, because an erasure cannot be undone.
+func suggestEraseCommand(cmd *cobra.Command, args []string) error {
+	switch {
+	case len(args) > 0 && strings.Contains(args[0], "="):
+		return fmt.Errorf("to erase the sessions of a subject, run: memory-graph erase subject %s", render.QuoteValue(args[0]))
+	case len(args) > 0 && len(args[0]) >= 8 && strings.Trim(args[0], "0123456789abcdefABCDEF-") == "":
+		return fmt.Errorf("to erase a session, run: memory-graph erase session %s", args[0])
+	}
+	return cobra.NoArgs(cmd, args)
+}
+
+func subjectRequest(what string) (*pb.EraseRequest, error) {
+	key, value, ok := strings.Cut(what, "=")
+	if !ok || key == "" {
+		return nil, cli.Usagef("%q: want KEY=VALUE", what)
+	}
+	return &pb.EraseRequest{MetadataKey: key, MetadataValue: value}, nil
+}
+
+// erasurePause is how often the command looks how far an erasure is.
+const erasurePause = 500 * time.Millisecond
+
+func newEraseOneCommand(p *cli.Program, use, short, example string, request func(string) (*pb.EraseRequest, error)) *cobra.Command {
+	var f erasureFlags
+	var deleted bool
+	return p.Client(cli.Verb{
+		Use: use, Short: short, Args: cobra.ExactArgs(1), Kind: cli.Streaming, Example: example,
+		Long: short + `.
+
+The data is removed from the graph, its indexes, the event feed, the idempotency records, the archives and the
+disks of all members. This cannot be undone. The command waits until every member has purged the data,
+including members that are down now. If you interrupt it, the erasure continues in the cluster.`,
+		Flags: func(cmd *cobra.Command) {
+			f.add(cmd)
+			cmd.Flags().BoolVar(&deleted, "deleted", false, "also purge previously deleted data from the disks, even if no session matches")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			req, err := request(args[0])
+			if err != nil {
+				return err
+			}
+			if err := checkReceiptFile(f.receipt, f.wait); err != nil {
+				return err
+			}
+			req.DeletedBefore = deleted
+			e, err := c.Erasures.Erase(ctx, req)
+			if status.Code(err) == codes.NotFound && cli.ReasonOf(status.Convert(err)) != "SUBJECT_MASKED" {
+				return fmt.Errorf("%w; use --deleted to purge previously deleted data from the disks", err)
+			}
+			if err != nil {
+				return err
+			}
+			warnUnmatched(c, e.GetUnmatchedKey(), e.GetSessionsUnmatched())
+			return finishErasure(ctx, c, f, e, fmt.Sprintf("%d sessions", e.GetSessions()))
+		},
+	})
+}
+
+// erasureFlags are the flags of a command that starts an erasure.
+type erasureFlags struct {
+	receipt string
+	wait    bool
+}
+
+func (f *erasureFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.receipt, "receipt", "", "write the signed receipt to this file")
+	_ = cmd.MarkFlagFilename("receipt")
+	cmd.Flags().BoolVar(&f.wait, "wait", true, "wait until the erasure is complete")
+}
+
+// finishErasure waits for an erasure and saves its receipt, as far as the flags ask for that, and prints it.
+func finishErasure(ctx context.Context, c *cli.Call, f erasureFlags, e *pb.Erasure, what string) (err error) {
+	if f.wait {
+		fmt.Fprintf(c.Stderr, "erasure %s of %s has started; it continues even if this command is interrupted\n",
+			e.GetErasureId(), what)
+		if e, err = awaitErasure(ctx, c, e.GetErasureId()); err != nil {
+			return err
+		}
+	}
+	if err := writeReceipt(c, f.receipt, e); err != nil {
+		return err
+	}
+	return c.Out.Show(e, func() string { return erasureText(e) })
+}
+
+// awaitErasure waits until an erasure is done, and tells what it waits for.
+func awaitErasure(ctx context.Context, c *cli.Call, id string) (*pb.Erasure, error) {
+	tick := time.NewTicker(erasurePause)
+	defer tick.Stop()
+	told := ""
+	for {
+		e, err := c.Erasures.Show(ctx, &pb.ShowErasureRequest{ErasureId: id})
+		if err != nil || e.GetState() == "done" {
+			return e, err
+		}
+		now := fmt.Sprintf("%s, purged on %d nodes", e.GetState(), len(e.GetMembers()))
+		if e.GetProblem() != "" {
+			now += "; " + e.GetProblem()
+		}
+		if now != told {
+			fmt.Fprintln(c.Stderr, render.Sanitize(now))
+			told = now
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return e, fmt.Errorf("erasure %s continues in the cluster: %w", id, ctx.Err())
+		}
+	}
+}
+
+func erasureText(e *pb.Erasure) string {
+	var members []string
+	for _, m := range e.GetMembers() {
+		members = append(members, m.GetNodeId()+" "+cli.InstantText(m.GetPurgedAt()))
+	}
+	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", cli.FormatUint(uint64(e.GetSessions())), "nodes", cli.FormatUint(uint64(e.GetNodes())), "edges", cli.FormatUint(uint64(e.GetEdges())),
+		"memories", cli.CountIfAny(e.GetMemories()),
+		"started", cli.InstantText(e.GetStartedAt()), "finished", cli.InstantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
+		"not erased", unmatchedText(e))
+}
+
+func newEraseListCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "list", Short: "List erasures", Args: cobra.NoArgs, Kind: cli.Plain, Example: "  memory-graph erase list",
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			return cli.ShowReply(ctx, c, c.Erasures.List, &pb.ListErasuresRequest{}, func(r *pb.ListErasuresResponse) string {
+				var rows [][]string
+				for _, e := range r.GetErasures() {
+					rows = append(rows, []string{e.GetErasureId(), e.GetState(), cli.FormatUint(uint64(e.GetSessions())), cli.InstantText(e.GetStartedAt()), cli.InstantText(e.GetFinishedAt()), e.GetProblem()})
+				}
+				return render.Table([]string{"erasure", "state", "sessions", "started", "finished", "problem"}, rows)
+			})
+		},
+	})
+}
+
+func newEraseShowCommand(p *cli.Program) *cobra.Command {
+	receipt := false
+	return p.Client(cli.Verb{
+		Use: "show ERASURE", Short: "Show the progress of an erasure", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Example: "  memory-graph erase show 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt > receipt.json",
+		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().BoolVar(&receipt, "receipt", false, "print only the signed receipt")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			e, err := c.Erasures.Show(ctx, &pb.ShowErasureRequest{ErasureId: cli.LowerUUID(args[0])})
+			if err != nil {
+				return err
+			}
+			if !receipt {
+				return c.Out.Show(e, func() string { return erasureText(e) })
+			}
+			if len(e.GetReceipt()) == 0 {
+				return fmt.Errorf("erasure %s is not complete and has no receipt yet", e.GetErasureId())
+			}
+			_, err = fmt.Fprintf(c.Stdout, "%s\n", e.GetReceipt())
+			return err
+		},
+	})
+}
+
+func newEraseVerifyCommand(p *cli.Program) *cobra.Command {
+	subject := ""
+	return p.Client(cli.Verb{
+		Use: "verify FILE", Short: "Verify a receipt", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Long: `verify checks a receipt's signature, that it was signed with this cluster's key, and that none of its sessions
+exists in the graph.`,
+		Example: `  memory-graph erase verify receipt.json --subject user=ada@example.com`,
+		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().StringVar(&subject, "subject", "", "also verify that the receipt is for this subject (KEY=VALUE), session id or deleted tenant")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			text, err := os.ReadFile(args[0])
+			if err != nil {
+				return err
+			}
+			if text, err = textfile.Decode(text); err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
+			}
+			r, signed, err := erasure.Open(text)
+			if err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
+			}
+			if r.Finished.IsZero() {
+				return fmt.Errorf("%s is an erasure request, not a receipt: the erasure was not complete when it was written", args[0])
+			}
+			ctx = withoutTenant(ctx)
+			if err := verifyErasure(ctx, c, r, signed); err != nil {
+				return err
+			}
+			ctx = inTenantOf(ctx, r)
+			if subject != "" && !isSubject(r, subject) {
+				return fmt.Errorf("%s is a valid receipt, but not for %s", args[0], subject)
+			}
+			unmatched, err := verifySubject(ctx, c, r, subject)
+			if err != nil {
+				return err
+			}
+			e := &pb.Erasure{ErasureId: r.Erasure, State: "done", Sessions: int32(len(r.Sessions)) + int32(r.TenantSessions), Nodes: r.Nodes, Edges: r.Edges, Memories: r.Memories}
+			if r.TenantDeleted {
+				e.DeletedTenant = r.Tenant
+			}
+			if unmatched > 0 { // receipts of earlier releases do not report them
+				e.UnmatchedKey, _, _ = strings.Cut(subject, "=")
+				e.SessionsUnmatched = unmatched
+			} else if r.Unmatched != nil {
+				e.UnmatchedKey, e.SessionsUnmatched = r.Unmatched.Key, r.Unmatched.Sessions
+			}
+			warnUnmatched(c, e.UnmatchedKey, e.SessionsUnmatched)
+			return c.Out.Show(e, func() string {
+				return render.Fields("receipt", "valid", "erasure", r.Erasure, "cluster", r.Cluster, "tenant", r.Tenant, "sessions", cli.FormatUint(uint64(e.GetSessions())), "finished", r.Finished.Format(time.RFC3339),
+					"backups with the data", strings.Join(r.Backups, ", "), "not erased", unmatchedText(e))
+			})
+		},
+	})
+}
+
+// verifySubject fails if a session of the subject predates its erasure, as after a restore. It returns how many sessions
+// cannot be compared with the subject. Only an export matches the values that plugins have masked.
+func verifySubject(ctx context.Context, c *cli.Call, r erasure.Receipt, subject string) (unmatched int64, err error) {
+	key, value, ok := strings.Cut(subject, "=")
+	if !ok {
+		return 0, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := c.Transfer.Export(ctx, &pb.ExportRequest{MetadataKey: key, MetadataValue: value, SelfContained: true})
+	for err == nil {
+		var m *pb.ExportResponse
+		m, err = stream.Recv()
+		unmatched += m.GetSessionsUnmatched()
+		for _, n := range m.GetNodes() {
+			if s := n.GetSession(); s != nil && s.GetCreatedAt().AsTime().Before(r.Started) {
+				return 0, fmt.Errorf("session %s matches %s and predates the erasure, but still exists; if a backup was restored since, erase it again", s.GetId(), subject)
+			}
+			if m := n.GetRecording().GetMemory(); m != nil && m.GetUpdatedAt().AsTime().Before(r.Started) {
+				return 0, fmt.Errorf("memory %s matches %s and predates the erasure, but still exists; erase the subject again", m.GetId(), subject)
+			}
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return unmatched, err
+}
+
+// warnUnmatched warns that some sessions could not be compared with a subject.
+func warnUnmatched(c *cli.Call, key string, sessions int64) {
+	if sessions > 0 {
+		fmt.Fprintln(c.Stderr, render.Sanitize("warning: "+erasure.NewUnmatched(key, sessions).Warning))
+	}
+}
+
+// unmatchedText is the table field for the sessions and memories that an erasure could not compare with its subject.
+func unmatchedText(e *pb.Erasure) string {
+	if e.GetSessionsUnmatched() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("sessions or memories with a masked value for the key %q: %d", e.GetUnmatchedKey(), e.GetSessionsUnmatched())
+}
+
+func isSubject(r erasure.Receipt, subject string) bool {
+	kind := "session "
+	if r.TenantDeleted {
+		kind = "tenant "
+	}
+	if strings.Contains(subject, "=") {
+		kind = "subject "
+	}
+	return bytes.Equal(r.Subject, erasure.Subject(r.Salt, kind+cli.LowerUUID(subject)))
+}
+
+// verifyErasure holds a receipt against the cluster.
+func verifyErasure(ctx context.Context, c *cli.Call, r erasure.Receipt, signed erasure.Signed) error {
+	key, err := c.Erasures.Key(ctx, &pb.ErasureKeyRequest{})
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(key.GetEd25519PublicKey(), signed.PublicKey) {
+		return errors.New("the receipt was signed by a different cluster")
+	}
+	if r.TenantDeleted {
+		return verifyTenantDeleted(ctx, c, r)
+	}
+	ctx = inTenantOf(ctx, r)
+	for _, id := range r.Sessions {
+		_, err := c.Graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id})
+		if err == nil {
+			return fmt.Errorf("session %s was erased but exists; if a backup was restored since, erase it again", id)
+		}
+		if status.Code(err) != codes.NotFound {
+			return err
+		}
+	}
+	return nil
+}

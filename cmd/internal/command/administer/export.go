@@ -1,0 +1,271 @@
+package administer
+
+import (
+	"bufio"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
+)
+
+// ExportFlags are what the command's flags are read into.
+type ExportFlags struct {
+	sessions []string
+	since    string
+	subject  string
+	file     string
+	// includeArchives restores archived sessions first. omitArchives accepts an export without their contents.
+	includeArchives, omitArchives bool
+}
+
+func newExportCommand(p *cli.Program) *cobra.Command {
+	var f ExportFlags
+	return p.TopLevelClient(cli.Verb{
+		Use: "export", Short: "Export the graph as JSON Lines", Args: cobra.NoArgs, Kind: cli.Download,
+		Long: `Export sessions, nodes and edges with their ids, timestamps and counters, one JSON value per line: a header,
+agents and templates, each session, and a trailer with totals. memory-graph import recreates the same graph
+from it. The export is a consistent snapshot, even while writes continue.
+
+An archived session is exported without its contents, unless --include-archives restores it first. An export of a
+--subject or --session that lacks such contents is written, but exits with 1.
+
+A file whose name ends in .gz is compressed. A file appears only when it is complete. Output to a pipe or a
+terminal is first buffered in a temporary file, so a slow reader cannot time out; TMPDIR needs space for the
+whole export.`,
+		Example: `  memory-graph export -o graph.jsonl.gz
+  memory-graph export --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
+  memory-graph export --subject user=ada@example.com --include-archives -o ada.jsonl
+  memory-graph export --since 24h | ssh backup 'cat >today.jsonl'`,
+		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().StringSliceVar(&f.sessions, "session", nil, "only this session, with the agents and templates that it uses; repeat for several")
+			cmd.Flags().StringVar(&f.since, "since", "", "only sessions written to since this time: RFC 3339, a date, or a duration ago such as 7d")
+			cmd.Flags().StringVar(&f.subject, "subject", "", "only sessions whose metadata contain `KEY=VALUE`, for example all data about one person")
+			cmd.Flags().StringVarP(&f.file, "output", "o", "", "write to this file (default: standard output)")
+			cmd.Flags().BoolVar(&f.includeArchives, "include-archives", false, "first restore the selected sessions that are archived")
+			cmd.Flags().BoolVar(&f.omitArchives, "omit-archives", false, "succeed although the contents of archived sessions are missing")
+			cmd.MarkFlagsMutuallyExclusive("include-archives", "omit-archives")
+			_ = cmd.MarkFlagFilename("output")
+		},
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error { return Export(ctx, c, f) },
+	})
+}
+
+func Export(ctx context.Context, c *cli.Call, f ExportFlags) error {
+	since, err := cli.ParseTime("since", f.since, c.Now())
+	if err != nil {
+		return err
+	}
+	c.WarnIfFuture("since", since)
+	req := &pb.ExportRequest{SessionIds: f.sessions, UpdatedSince: since, SelfContained: true}
+	if f.subject != "" {
+		about, err := subjectRequest(f.subject)
+		if err != nil {
+			return err
+		}
+		req.MetadataKey, req.MetadataValue = about.MetadataKey, about.MetadataValue
+	}
+	if f.includeArchives {
+		if err := restoreSelected(ctx, c, req); err != nil {
+			return err
+		}
+	}
+	var done exportTotals
+	write := func(w io.Writer) (err error) {
+		done, err = exportTo(ctx, c, req, w)
+		return err
+	}
+	if f.file == "" || f.file == "-" {
+		err = spoolToStdout(c, write)
+	} else if err = writeWhole(f.file, write); err == nil {
+		fmt.Fprintf(c.Stderr, "%s: %d nodes, %d edges\n", f.file, done.Nodes, done.Edges)
+	}
+	switch {
+	case err != nil || done.archived == 0 || f.omitArchives:
+		return err
+	case f.includeArchives:
+		return errors.New("the export is incomplete, because sessions were archived meanwhile: run it again")
+	case f.subject != "" || len(f.sessions) > 0:
+		return errors.New("the export is incomplete: add --include-archives, or accept it with --omit-archives")
+	}
+	return nil
+}
+
+// exportTotals are the counts of the trailer, and the sessions whose contents are in their archives.
+type exportTotals struct {
+	jsonl.Trailer
+	archived int64
+}
+
+// restoreSelected restores the archived sessions among those that an export selects.
+func restoreSelected(ctx context.Context, c *cli.Call, req *pb.ExportRequest) error {
+	stream, err := c.Transfer.Export(ctx, req)
+	var ids []string
+	for err == nil {
+		var m *pb.ExportResponse
+		m, err = stream.Recv()
+		for _, n := range m.GetNodes() {
+			if n.GetSession().GetMetadata()[graph.ArchiveKey] != "" {
+				ids = append(ids, n.Id)
+			}
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return err
+	}
+	// An edge between two archived sessions is skipped until both are back, so the second pass adds it.
+	for range 2 {
+		var again []string
+		for _, id := range ids {
+			restored, err := c.Archives.Restore(ctx, &pb.RestoreSessionRequest{SessionId: id})
+			if err != nil {
+				return fmt.Errorf("restore session %s: %w", id, err)
+			}
+			if restored.EdgesLeftOut > 0 {
+				again = append(again, id)
+			}
+		}
+		ids = again
+	}
+	return nil
+}
+
+// spoolToStdout writes an export to standard output. The server ends an export that is read too slowly, and an export
+// cannot be resumed, so output to anything but a file is first buffered in one.
+func spoolToStdout(c *cli.Call, write func(io.Writer) error) (err error) {
+	if f, ok := c.Stdout.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return write(f)
+		}
+	}
+	spool, remove, err := temporaryFile("memory-graph-export-*")
+	if err != nil {
+		return fmt.Errorf("buffer the export in a temporary file (-o FILE avoids this): %w", err)
+	}
+	defer func() { err = errors.Join(err, remove()) }()
+	if err := write(spool); err != nil {
+		return err
+	}
+	if _, err := spool.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	if _, err := io.Copy(c.Stdout, spool); err != nil {
+		return fmt.Errorf("write the export: %w", err)
+	}
+	return nil
+}
+
+// temporaryFile opens a new file. Where the system allows it, it has no name any more, so that nothing is left of it however
+// the program ends.
+func temporaryFile(pattern string) (f *os.File, remove func() error, err error) {
+	f, err = os.CreateTemp("", pattern)
+	if err != nil {
+		return nil, nil, err
+	}
+	if os.Remove(f.Name()) == nil {
+		return f, f.Close, nil
+	}
+	return f, func() error { return errors.Join(f.Close(), os.Remove(f.Name())) }, nil
+}
+
+// ExportBufferBytes is how much is gathered before it is written.
+const ExportBufferBytes = 1 << 20
+
+// exportTo writes an export and returns its totals.
+func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writer) (exportTotals, error) {
+	var done exportTotals
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := c.Transfer.Export(ctx, req)
+	if err != nil {
+		return done, err
+	}
+	out := bufio.NewWriterSize(w, ExportBufferBytes)
+	var line []byte
+	for first := true; ; first = false {
+		m, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return done, err
+		}
+		line = line[:0]
+		if first {
+			header, err := stream.Header()
+			if err != nil {
+				return done, err
+			}
+			lineage := strings.Join(header.Get(cli.KeyLineage), "")
+			line = jsonl.AppendHeader(line, jsonl.Header{Version: jsonl.Version, Lineage: lineage, Revision: m.Revision})
+		}
+		line = jsonl.AppendRecords(line, m.Nodes, m.Edges)
+		done.Nodes, done.Edges = done.Nodes+int64(len(m.Nodes)), done.Edges+int64(len(m.Edges))
+		if _, err := out.Write(line); err != nil {
+			return done, fmt.Errorf("write the export: %w", err)
+		}
+		if m.EdgesLeftOut > 0 {
+			fmt.Fprintf(c.Stderr, "omitted: %d edges to nodes outside the export\n", m.EdgesLeftOut)
+		}
+		warnUnmatched(c, req.MetadataKey, m.SessionsUnmatched)
+		if m.SessionsArchived > 0 {
+			done.archived = m.SessionsArchived
+			fmt.Fprintf(c.Stderr, "omitted: the contents of %d archived sessions; restore one with `memory-graph archive restore SESSION`\n", m.SessionsArchived)
+		}
+	}
+	if done.Nodes == 0 && (req.MetadataKey != "" || req.UpdatedSince != nil) {
+		fmt.Fprintln(c.Stderr, "warning: no session matches; the export is empty")
+	}
+	if _, err := out.Write(jsonl.AppendTrailer(line[:0], done.Trailer)); err != nil {
+		return done, fmt.Errorf("write the export: %w", err)
+	}
+	if err := out.Flush(); err != nil {
+		return done, fmt.Errorf("write the export: %w", err)
+	}
+	return done, nil
+}
+
+// writeWhole writes a file that appears under its name when it is complete and on the disk; a name that ends in .gz makes it
+// gzipped. An error leaves what stood there before.
+func writeWhole(name string, write func(io.Writer) error) (err error) {
+	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, os.Remove(f.Name()))
+		}
+	}()
+	if err := errors.Join(writeZipped(f, strings.HasSuffix(name, ".gz"), write), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), name)
+}
+
+func writeZipped(f *os.File, zip bool, write func(io.Writer) error) error {
+	if !zip {
+		if err := write(f); err != nil {
+			return err
+		}
+		return f.Sync()
+	}
+	z := gzip.NewWriter(f)
+	if err := write(z); err != nil {
+		return err
+	}
+	if err := z.Close(); err != nil {
+		return err
+	}
+	return f.Sync()
+}

@@ -1,0 +1,197 @@
+package administer
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/pricefile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// maxPriceFileBytes is about ten times the size of LiteLLM's file.
+const maxPriceFileBytes = 64 << 20
+
+func newPriceCommand(p *cli.Program) *cobra.Command {
+	return p.Group("price", "Edit the prices from which cost is computed", `  memory-graph price set my-model 2 8 --cached-input 0.5
+  memory-graph price defaults on
+  memory-graph price list`,
+		newPriceListCommand(p), newPriceSetCommand(p), newPriceLoadCommand(p), newPriceRemoveCommand(p),
+		newPriceDefaultsCommand(p), newPriceCurrencyCommand(p))
+}
+
+func showPrices(c *cli.Call, table *pb.PriceTable, err error) error {
+	if err != nil {
+		return err
+	}
+	if c.Out.Format == render.FormatCSV {
+		return c.Out.CSV(render.PriceRows(table))
+	}
+	return c.Out.Show(table, func() string { return render.PriceTable(table) })
+}
+
+// updatePrices shows the table after an update. As text, a long one is cut to the models of the update.
+func updatePrices(ctx context.Context, c *cli.Call, req *pb.UpdatePricesRequest) error {
+	table, err := c.Usage().UpdatePrices(ctx, req)
+	if err != nil {
+		return err
+	}
+	return c.Out.Show(table, func() string { return render.UpdatedPrices(table, req.Prices) })
+}
+
+func newPriceListCommand(p *cli.Program) *cobra.Command {
+	req := &pb.ListPricesRequest{}
+	return p.Client(cli.Verb{
+		Use: "list", Short: "List the prices per million tokens", Args: cobra.NoArgs, Formats: []render.Format{render.FormatCSV},
+		Example: "  memory-graph price list -o json > prices.json\n  memory-graph price list --defaults",
+		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().BoolVar(&req.IncludeDefaults, "defaults", false, "also list the built-in list prices")
+		},
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			reply, err := c.Usage().ListPrices(ctx, req)
+			return showPrices(c, reply, err)
+		},
+	})
+}
+
+func newPriceSetCommand(p *cli.Program) *cobra.Command {
+	var cached, creation, perCall *string
+	tier := &pb.PriceTier{}
+	return p.Client(cli.Verb{
+		Use: "set MODEL INPUT_PRICE OUTPUT_PRICE", Short: "Set what a million tokens of a model cost", Args: cobra.ExactArgs(3), Kind: cli.Plain,
+		Long: `set replaces the prices of a model, with its tiers. They are per million tokens, and apply to past calls too. With
+--from, --above or --service-tier it sets one tier and keeps the others. MODEL also covers its dated releases and its
+names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`,
+		Example: `  memory-graph price set my-model 2 8 --cached-input 0.5
+  memory-graph price set my-model 4 12 --above 200000`,
+		Flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			f.Var(cli.OptionalText{Value: &cached}, "cached-input", "price of input that was read from the provider's cache (default: INPUT_PRICE)")
+			f.Var(cli.OptionalText{Value: &creation}, "cache-creation", "price of input that was written to that cache (default: INPUT_PRICE)")
+			f.Var(cli.OptionalText{Value: &perCall}, "per-call", "price of each call, in addition to its tokens")
+			f.StringVar(&tier.FromDate, "from", "", "only for calls from this date on, in UTC, such as 2026-03-01")
+			f.Int32Var(&tier.AboveInputTokens, "above", 0, "only for calls with more input tokens than this, such as 200000")
+			f.StringVar(&tier.ServiceTier, "service-tier", "", "only for calls in this service tier, such as flex")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) (err error) {
+			parse := func(name string, text *string) *float64 {
+				if text == nil || err != nil {
+					return nil
+				}
+				price, failed := strconv.ParseFloat(strings.TrimSpace(*text), 64)
+				if failed != nil {
+					err = cli.Usagef("%s %q: want a number such as 2.50, with a decimal point and without a currency", name, *text)
+				}
+				return &price
+			}
+			tier.Input, tier.Output, tier.PerCall = parse("INPUT_PRICE", &args[1]), parse("OUTPUT_PRICE", &args[2]), parse("--per-call", perCall)
+			tier.CachedInput, tier.CacheCreation = parse("--cached-input", cached), parse("--cache-creation", creation)
+			if err != nil {
+				return err
+			}
+			price, err := priceWith(ctx, c, strings.ToLower(strings.TrimSpace(args[0])), tier)
+			if err != nil {
+				return err
+			}
+			return updatePrices(ctx, c, &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}})
+		},
+	})
+}
+
+// priceWith returns the current price of a model with one tier replaced. A tier without conditions replaces all of it.
+func priceWith(ctx context.Context, c *cli.Call, model string, tier *pb.PriceTier) (*pb.ModelPrice, error) {
+	hasSameConditions := func(t *pb.PriceTier) bool {
+		return t.FromDate == tier.FromDate && t.AboveInputTokens == tier.AboveInputTokens && strings.EqualFold(t.ServiceTier, tier.ServiceTier)
+	}
+	if hasSameConditions(&pb.PriceTier{}) {
+		return pricefile.Price(model, []*pb.PriceTier{tier}), nil
+	}
+	table, err := c.Usage().ListPrices(ctx, &pb.ListPricesRequest{})
+	price := &pb.ModelPrice{Model: model}
+	if i := slices.IndexFunc(table.GetPrices(), func(p *pb.ModelPrice) bool { return p.Model == model }); i >= 0 {
+		price = table.Prices[i]
+	}
+	price.Tiers = append(slices.DeleteFunc(price.Tiers, hasSameConditions), tier)
+	return price, err
+}
+
+func newPriceLoadCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "load FILE", Short: "Set the prices in a JSON file, all or none", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Long: "load reads what `price list -o json` prints, LiteLLM's model_prices_and_context_window.json, or the data.json of\n" +
+			"genai-prices; - is standard input. Models that the file does not name keep their prices.",
+		Example: `  echo '{"prices": [{"model": "my-model", "input": 2, "output": 8}]}' | memory-graph price load -
+  memory-graph price load model_prices_and_context_window.json`,
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			file, err := readPriceFile(p, args[0])
+			if err != nil {
+				return err
+			}
+			table, err := c.Usage().ListPrices(ctx, &pb.ListPricesRequest{})
+			if err != nil {
+				return err
+			}
+			if err := file.CheckCurrency(table); err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
+			}
+			for _, warning := range file.Warnings() {
+				fmt.Fprintf(c.Stderr, "warning: %s\n", render.Sanitize(warning))
+			}
+			return updatePrices(ctx, c, file.Request)
+		},
+	})
+}
+
+func readPriceFile(p *cli.Program, name string) (*pricefile.File, error) {
+	raw, err := p.ReadAtMost(name, maxPriceFileBytes)
+	if err != nil {
+		return nil, err
+	}
+	if raw, err = textfile.Decode(raw); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	file, err := pricefile.Read(raw)
+	if err != nil {
+		return nil, cli.Usagef("%s: %w", name, err)
+	}
+	return file, nil
+}
+
+func newPriceDefaultsCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "defaults on|off|auto", Short: "Choose when the built-in list prices apply", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Long:    "With auto, the default, the list prices apply while you have no prices of your own. With on, they apply to the models\nthat you have not priced.",
+		Example: "  memory-graph price defaults on",
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			return updatePrices(ctx, c, &pb.UpdatePricesRequest{Defaults: args[0]})
+		},
+	})
+}
+
+func newPriceCurrencyCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "currency CODE", Short: "Name the currency of your prices", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Long:    "currency converts nothing. The list prices and the costs that applications state count only if it is USD, the default.",
+		Example: "  memory-graph price currency EUR",
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			return updatePrices(ctx, c, &pb.UpdatePricesRequest{Currency: args[0]})
+		},
+	})
+}
+
+func newPriceRemoveCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "remove MODEL...", Short: "Remove the prices of models", Args: cobra.MinimumNArgs(1), Kind: cli.Plain,
+		Example: "  memory-graph price remove my-model",
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			return updatePrices(ctx, c, &pb.UpdatePricesRequest{Remove: args})
+		},
+	})
+}

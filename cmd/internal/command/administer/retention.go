@@ -1,0 +1,149 @@
+package administer
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func newHoldCommand(p *cli.Program) *cobra.Command {
+	reason := ""
+	return p.Client(cli.Verb{
+		Use: "hold SESSION", Short: "Place a legal hold on a session", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Long: `hold prevents a session, live or archived, from being modified, deleted or archived, whether by clients,
+policies or jobs. New records can still be added to it. Agents and templates that it refers to cannot be
+deleted either, unless they have thousands of edges.`,
+		Example: `  memory-graph archive hold 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --reason "case 12"
+  memory-graph archive list --held`,
+		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().StringVar(&reason, "reason", "", "reason for the hold, as free text (required)")
+			_ = cmd.MarkFlagRequired("reason")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			return cli.ShowReply(ctx, c, c.Archives.Hold, &pb.HoldSessionRequest{SessionId: args[0], Reason: reason}, archiveText)
+		},
+	})
+}
+
+func newReleaseCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "release SESSION", Short: "Release the legal hold on a session", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Example: "  memory-graph archive release 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			return cli.ShowReply(ctx, c, c.Archives.Hold, &pb.HoldSessionRequest{SessionId: args[0]}, archiveText)
+		},
+	})
+}
+
+func newDueCommand(p *cli.Program) *cobra.Command {
+	days, token := int32(0), ""
+	return p.Client(cli.Verb{
+		Use: "due", Short: "List sessions whose retention period has expired", Args: cobra.NoArgs, Kind: cli.Plain,
+		Long:    `due only lists sessions. Once a day, the leader deletes those whose policy has automatic deletion.`,
+		Example: "  memory-graph archive due --days-ahead 30",
+		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().Int32Var(&days, "days-ahead", 0, "also list sessions that expire within this many days")
+			cmd.Flags().StringVar(&token, "page-token", "", "continue from the token that the previous page returned")
+		},
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			req := &pb.ListDueSessionsRequest{DaysAhead: days, PageToken: token}
+			return cli.ShowReply(ctx, c, c.Archives.ListDue, req, func(r *pb.ListDueSessionsResponse) string {
+				var rows [][]string
+				for _, d := range r.GetSessions() {
+					rows = append(rows, []string{d.GetSessionId(), d.GetPolicy(), cli.InstantText(d.GetDueAt()), fate(d)})
+				}
+				return render.Table([]string{"session", "policy", "due", "action"}, rows) + cli.NextPageText(r.GetNextPageToken())
+			})
+		},
+	})
+}
+
+// fate is what becomes of a session that is due.
+func fate(d *pb.DueSession) string {
+	switch {
+	case d.GetHold() != "":
+		return "keep, legal hold: " + d.GetHold()
+	case !d.GetAutoDelete():
+		return "keep: the policy has no automatic deletion"
+	case d.GetArchived():
+		return "delete from the vault"
+	default:
+		return "delete"
+	}
+}
+
+func newPolicyCommand(p *cli.Program) *cobra.Command {
+	return p.Group("policy", "Manage retention policies",
+		`  memory-graph archive policy set support --days 90 --delete
+  memory-graph archive policy set everyone --level gdpr --default
+  memory-graph archive policy list`,
+		newPolicyListCommand(p), newPolicySetCommand(p), newPolicyRemoveCommand(p))
+}
+
+func newPolicyListCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "list", Short: "List retention policies", Args: cobra.NoArgs, Kind: cli.Plain,
+		Example: "  memory-graph archive policy list",
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			req := &pb.ListRetentionPoliciesRequest{}
+			return cli.ShowReply(ctx, c, c.Archives.ListPolicies, req, func(r *pb.ListRetentionPoliciesResponse) string {
+				var rows [][]string
+				for _, p := range r.GetPolicies() {
+					rows = append(rows, []string{
+						p.GetName(), p.GetLevel(), strconv.Itoa(int(p.GetDays())), yes(p.GetAutoDelete()), yes(p.GetIsDefault()), p.GetUnmet(),
+					})
+				}
+				return render.Table([]string{"policy", "level", "days", "deletes", "default", "problem"}, rows)
+			})
+		},
+	})
+}
+
+func yes(b bool) string {
+	if b {
+		return "yes"
+	}
+	return ""
+}
+
+func newPolicySetCommand(p *cli.Program) *cobra.Command {
+	policy := &pb.RetentionPolicy{}
+	return p.Client(cli.Verb{
+		Use: "set NAME", Short: "Create or update a retention policy", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Long: `set defines the retention period of the sessions that name this policy in their metadata, as retention_policy.
+The period starts at a session's last write. For the level gdpr it is a maximum, and starts at the session's
+creation.`,
+		Example: "  memory-graph archive policy set support --days 90 --delete",
+		Flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			f.Int32Var(&policy.Days, "days", 0, "retention period in days, 1 to 36525 (default by level: standard 365, hipaa 2555, gdpr 2555, pci 1095)")
+			f.StringVar(&policy.Level, "level", "standard", "standard, hipaa, gdpr or pci")
+			f.BoolVar(&policy.AutoDelete, "delete", false, "delete expired sessions from the graph and the vault")
+			f.BoolVar(&policy.IsDefault, "default", false, "apply this policy to sessions that name none")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			policy.Name = args[0]
+			return cli.ShowReply(ctx, c, c.Archives.SetPolicy, policy, func(set *pb.RetentionPolicy) string {
+				return render.Fields("policy", set.GetName(), "level", set.GetLevel(), "days", strconv.Itoa(int(set.GetDays())), "deletes", yes(set.GetAutoDelete()), "default", yes(set.GetIsDefault()))
+			})
+		},
+	})
+}
+
+func newPolicyRemoveCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "remove NAME", Short: "Remove a retention policy; its sessions fall back to the default policy", Args: cobra.ExactArgs(1), Kind: cli.Plain,
+		Example: "  memory-graph archive policy remove support",
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			req := &pb.RemoveRetentionPolicyRequest{Name: args[0]}
+			return cli.ShowReply(ctx, c, c.Archives.RemovePolicy, req, func(r *pb.RemoveRetentionPolicyResponse) string {
+				return render.Fields("removed", args[0])
+			})
+		},
+	})
+}

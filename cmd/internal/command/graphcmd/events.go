@@ -1,0 +1,214 @@
+package graphcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// eventFlags are what the command's flags are read into.
+type eventFlags struct {
+	follow, fromBeginning bool
+	session, after        string
+	types                 []string
+}
+
+func newEventsCommand(p *cli.Program) *cobra.Command {
+	var f eventFlags
+	return p.TopLevelClient(cli.Verb{
+		Use: "events", Short: "Print past events, or follow new ones", Args: cobra.NoArgs, Kind: cli.Streaming,
+		Long: `Print all retained events in order, up to now. With --follow, print new events until interrupted; if the
+server becomes unavailable, the command reconnects without missing or repeating an event. --after starts after
+an event that is still retained, or at a time: RFC 3339, "2026-03-01 09:00:00Z", a date, or a duration ago such
+as 7d.`,
+		Example: `  memory-graph events --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
+  memory-graph events --follow --type node-created -o json`,
+		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().BoolVar(&f.follow, "follow", false, "print new events as they occur")
+			cmd.Flags().BoolVar(&f.fromBeginning, "from-beginning", false, "with --follow, start from the oldest retained event")
+			cmd.Flags().StringVar(&f.session, "session", "", "only events of this session")
+			cmd.Flags().StringVar(&f.after, "after", "", "only events after the one with this id, or at or after this time")
+			cmd.Flags().StringArrayVar(&f.types, "type", nil, "only events of this type, such as node-created; may be repeated")
+			cmd.MarkFlagsMutuallyExclusive("from-beginning", "after")
+		},
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			req, err := f.request(p.Now())
+			if err != nil {
+				return err
+			}
+			if f.follow {
+				return follow(ctx, c, req)
+			}
+			return pastEvents(ctx, c, req)
+		},
+	})
+}
+
+// An eventQuery is a request, and the time before which the client drops events; the API has no such filter.
+type eventQuery struct {
+	*pb.StreamEventsRequest
+	since time.Time
+}
+
+func (f *eventFlags) request(now time.Time) (*eventQuery, error) {
+	req := &eventQuery{StreamEventsRequest: &pb.StreamEventsRequest{FromBeginning: f.fromBeginning || !f.follow}}
+	if since, err := cli.ParseTime("after", f.after, now); err != nil {
+		req.AfterEventId, req.FromBeginning = strings.ToLower(f.after), false
+	} else if since != nil {
+		req.since, req.FromBeginning = since.AsTime(), true
+	}
+	if f.session != "" {
+		id, err := graph.CheckSessionID("--session", f.session)
+		if err != nil {
+			return nil, cli.UsageError{Err: err}
+		}
+		req.SessionId = &id
+	}
+	for _, name := range f.types {
+		t, err := cli.ParseEnum[pb.EventType]("event type", "EVENT_TYPE_", pb.EventType_name, name)
+		if err != nil {
+			return nil, err
+		}
+		req.EventTypes = append(req.EventTypes, t)
+	}
+	return req, nil
+}
+
+// pastEvents prints events up to the one that was the newest at the call. The stream itself never ends, and a filter could
+// hide that event, so everything is asked for and filtered here.
+func pastEvents(ctx context.Context, c *cli.Call, req *eventQuery) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := c.Graph.StreamEvents(ctx, &pb.StreamEventsRequest{AfterEventId: req.GetAfterEventId(), FromBeginning: req.GetFromBeginning()})
+	if err != nil {
+		return err
+	}
+	header, err := readHeader(c, stream)
+	if err != nil {
+		return err
+	}
+	last := header.Get(cli.KeyLastEvent) // the newest event when the stream began; "" if there was none
+	if len(last) == 0 {
+		// A refused stream has no header; its reason comes with the first read.
+		if _, err := stream.Recv(); err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+		return errors.New("the server did not report its latest event; use --follow")
+	}
+	// A deleted session still has events, so a session is unknown only if it has no event and does not exist.
+	known := req.SessionId == nil || req.GetAfterEventId() != ""
+	// Ids of one history sort as text.
+	for at := req.GetAfterEventId(); at < last[0]; {
+		e, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		at = e.GetId()
+		if at > last[0] {
+			break
+		}
+		known = known || payloadOf(e).SessionID == req.GetSessionId()
+		if wanted(e, req) {
+			if err := event(c, e); err != nil {
+				return err
+			}
+		}
+	}
+	if !known {
+		_, err = c.Graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: req.GetSessionId()})
+	}
+	return err
+}
+
+// tooEarly reports whether an event is before the time of --after.
+func (q *eventQuery) tooEarly(e *pb.Event) bool { return e.GetTimestamp().AsTime().Before(q.since) }
+
+// wanted says whether an event passes the filters of the request.
+func wanted(e *pb.Event, req *eventQuery) bool {
+	if req.tooEarly(e) || len(req.GetEventTypes()) > 0 && !slices.Contains(req.GetEventTypes(), e.GetType()) {
+		return false
+	}
+	return req.SessionId == nil || payloadOf(e).SessionID == req.GetSessionId()
+}
+
+// follow prints events as they happen, across restarts of the servers, until it is interrupted or time is up.
+func follow(ctx context.Context, c *cli.Call, req *eventQuery) error {
+	stream, err := c.Graph.StreamEvents(ctx, req.StreamEventsRequest)
+	if err != nil {
+		return err
+	}
+	if _, err := readHeader(c, stream); err != nil {
+		return err
+	}
+	for {
+		e, err := stream.Recv()
+		if errors.Is(err, io.EOF) || ctx.Err() != nil {
+			return nil
+		}
+		if s, _, ok := cli.Remote(err); ok && s.Code() == codes.DeadlineExceeded && c.Timeout > 0 {
+			return nil // the server noticed the end of the time a little earlier
+		}
+		if err != nil {
+			return err
+		}
+		if req.tooEarly(e) {
+			continue
+		}
+		if err := event(c, e); err != nil {
+			return err
+		}
+	}
+}
+
+// eventPayload are the parts of a payload that a line shows.
+type eventPayload struct {
+	NodeID    string `json:"node_id"`
+	NodeType  string `json:"node_type"`
+	EdgeID    string `json:"edge_id"`
+	EdgeType  string `json:"edge_type"`
+	From      string `json:"from"`
+	To        string `json:"to"`
+	SessionID string `json:"session_id"`
+	Reason    string `json:"reason"`
+}
+
+func payloadOf(e *pb.Event) eventPayload {
+	var p eventPayload
+	_ = json.Unmarshal([]byte(e.GetPayload()), &p) // a payload of another shape has nothing to show
+	return p
+}
+
+// event prints one event.
+func event(c *cli.Call, e *pb.Event) error {
+	return c.Out.Item(func() ([]byte, error) { return render.EventJSON(e) }, func() string {
+		p := payloadOf(e)
+		about := ""
+		switch {
+		case p.EdgeID != "":
+			about = fmt.Sprintf("%s %s -> %s", p.EdgeType, p.From, p.To)
+		case p.NodeID != "":
+			about = p.NodeType + " " + p.NodeID
+		default:
+			about = p.Reason
+		}
+		line := fmt.Sprintf("%s  %s  %-15s  %s  %s", render.Sanitize(e.GetId()), render.Timestamp(e.GetTimestamp()), render.EventTypeName(e.GetType()),
+			render.Sanitize(p.SessionID), render.Sanitize(about))
+		return strings.TrimRight(line, " ")
+	})
+}

@@ -1,0 +1,142 @@
+package graphcmd
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// parseFilters reads key=value, and key>value or key<value for the keys with that suffix.
+func parseFilters(filters []string) (map[string]string, error) {
+	m := make(map[string]string, len(filters))
+	for _, f := range filters {
+		i := strings.IndexAny(f, "=<>")
+		if i <= 0 {
+			return nil, cli.Usagef("--filter %q: want key=value, key>value or key<value", f)
+		}
+		key, value := f[:i], f[i+1:]
+		if f[i] != '=' {
+			key = f[:i+1]
+			if strings.HasPrefix(value, "=") {
+				return nil, cli.Usagef("--filter %q: %c= is not supported, only %c", f, f[i], f[i])
+			}
+		}
+		if earlier, ok := m[key]; ok && earlier != value {
+			return nil, cli.Usagef("--filter %s is given twice, with %q and %q: a query takes one value for each key", key, earlier, value)
+		}
+		m[key] = value
+	}
+	return m, nil
+}
+
+const (
+	sessionNode  = pb.NodeType_NODE_TYPE_SESSION
+	promptNode   = pb.NodeType_NODE_TYPE_PROMPT
+	responseNode = pb.NodeType_NODE_TYPE_RESPONSE
+	toolNode     = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
+	agentNode    = pb.NodeType_NODE_TYPE_AGENT
+	templateNode = pb.NodeType_NODE_TYPE_TEMPLATE
+)
+
+// filterTypes lists the node types that have the field of each filter key.
+var filterTypes = map[string][]pb.NodeType{
+	"model": {promptNode, responseNode}, "content": {promptNode, responseNode}, "custom.": {promptNode, responseNode},
+	"finish_reason": {responseNode}, "latency_ms": {responseNode}, "total_tokens": {responseNode},
+	"tool_name": {toolNode}, "duration_ms": {toolNode}, "status": {toolNode, agentNode},
+	"role": {agentNode}, "name": {agentNode, templateNode}, "version": {templateNode},
+	"metadata.": {sessionNode, toolNode, agentNode, templateNode},
+}
+
+var (
+	ToolStatuses  = []string{"pending", "running", "success", "failed"}
+	AgentStatuses = []string{"idle", "active", "busy", "paused", "terminated", "inactive"}
+)
+
+// checkSatisfiable refuses a query that no node can match, whatever the graph holds. The API answers such a query with an
+// empty page, which a person would read as "there are none". Unknown keys and malformed numbers are left to the server.
+func checkSatisfiable(req *pb.QueryRequest) error {
+	possible := []pb.NodeType{sessionNode, promptNode, responseNode, toolNode, agentNode, templateNode}
+	if req.NodeType != nil {
+		possible = []pb.NodeType{req.GetNodeType()}
+	}
+	narrow := func(condition string, types []pb.NodeType) error {
+		both := slices.DeleteFunc(slices.Clone(possible), func(t pb.NodeType) bool { return !slices.Contains(types, t) })
+		if len(both) == 0 {
+			return cli.Usagef("no node can match: %s applies to the type %s, but the other conditions select %s",
+				condition, typeNames(types), typeNames(possible))
+		}
+		possible = both
+		return nil
+	}
+	if req.SessionId != nil {
+		if err := narrow("--session", []pb.NodeType{sessionNode, promptNode, responseNode, toolNode}); err != nil {
+			return err
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(req.Filters)) {
+		types, err := typesMatching(key, req.Filters[key])
+		if err == nil && types != nil {
+			err = narrow("--filter "+key, types)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, key := range []string{"latency_ms", "duration_ms", "total_tokens"} {
+		if emptyRange(req.Filters, key) {
+			return cli.Usagef("no node can match: no whole number of 0 or more satisfies the filters on %s", key)
+		}
+	}
+	return nil
+}
+
+// typesMatching returns the node types that a filter can match, or nil for an unknown key.
+func typesMatching(key, value string) ([]pb.NodeType, error) {
+	if prefix, name, ok := strings.Cut(key, "."); ok {
+		if name == "" {
+			return nil, cli.Usagef("--filter %s: the key after the dot is missing", key)
+		}
+		return filterTypes[prefix+"."], nil
+	}
+	switch types := filterTypes[strings.TrimRight(key, "<>")]; {
+	case types != nil && value == "" && key != "content":
+		return nil, cli.Usagef("--filter %s: the value is empty, which matches no node", key)
+	case key != "status":
+		return types, nil
+	case slices.Contains(ToolStatuses, strings.ToLower(value)):
+		return []pb.NodeType{toolNode}, nil
+	case slices.Contains(AgentStatuses, strings.ToLower(value)):
+		return []pb.NodeType{agentNode}, nil
+	}
+	return nil, cli.Usagef("--filter status=%q is unknown; tool calls have %s; agents have %s",
+		value, strings.Join(ToolStatuses, ", "), strings.Join(AgentStatuses, ", "))
+}
+
+// emptyRange reports whether key=N, key>N and key<N together exclude every non-negative integer.
+func emptyRange(filters map[string]string, key string) bool {
+	above, atMost := int64(-1), int64(math.MaxInt64)
+	if n, err := strconv.ParseInt(filters[key], 10, 64); err == nil {
+		above, atMost = max(n, 0)-1, n
+	}
+	if n, err := strconv.ParseInt(filters[key+">"], 10, 64); err == nil {
+		above = max(above, n)
+	}
+	if n, err := strconv.ParseInt(filters[key+"<"], 10, 64); err == nil {
+		atMost = min(atMost, max(n, 0)-1)
+	}
+	return above >= atMost
+}
+
+func typeNames(types []pb.NodeType) string {
+	var names []string
+	for _, t := range types {
+		names = append(names, render.NodeTypeName(t))
+	}
+	return strings.Join(names, " or ")
+}

@@ -1,0 +1,192 @@
+package improve
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const (
+	itemsPerPage = 1000
+	// maxDatasetFileBytes bounds a file of `dataset import`, which is read before anything is stored.
+	maxDatasetFileBytes = 256 << 20
+)
+
+// An itemLine is a line of a file in the format `items`.
+type itemLine struct {
+	ID             string          `json:"id,omitempty"`
+	Input          json.RawMessage `json:"input,omitempty"`
+	ExpectedOutput json.RawMessage `json:"expected_output,omitempty"`
+	Metadata       json.RawMessage `json:"metadata,omitempty"`
+}
+
+// A chatLine is a line in the format `chat`.
+type chatLine struct {
+	Messages []json.RawMessage `json:"messages"`
+	Tools    json.RawMessage   `json:"tools,omitempty"`
+}
+
+func roleOf(value json.RawMessage) string {
+	var m struct{ Role string }
+	_ = json.Unmarshal(value, &m) // any other value has no role
+	if !slices.Contains([]string{"system", "developer", "user", "assistant", "tool", "function"}, m.Role) {
+		return ""
+	}
+	return m.Role
+}
+
+// chatOf returns a value as messages. One that is not in chat form becomes the content of a message with the role.
+func chatOf(text, role string) (line chatLine) {
+	value := json.RawMessage(text)
+	var parts struct {
+		Content   json.RawMessage
+		ToolCalls json.RawMessage `json:"tool_calls"`
+	}
+	switch {
+	case text == "":
+		return line
+	case roleOf(value) != "" && json.Unmarshal(value, &parts) == nil && len(parts.Content)+len(parts.ToolCalls) > 0:
+		return chatLine{Messages: []json.RawMessage{value}}
+	case json.Unmarshal(value, &line) == nil || json.Unmarshal(value, &line.Messages) == nil:
+		if len(line.Messages) > 0 && roleOf(line.Messages[0]) != "" {
+			return line
+		}
+	}
+	_ = json.Unmarshal(value, &text) // any value but a string stays JSON text
+	return chatLine{Messages: []json.RawMessage{fmt.Appendf(nil, `{"role":%q,"content":%s}`, role, render.CompactJSON(text))}}
+}
+
+func exportedLine(item *pb.DatasetItem, format string) any {
+	values := item.GetJson()
+	if format == "items" {
+		return itemLine{item.Id, []byte(values.GetInput()), []byte(values.GetExpectedOutput()), []byte(values.GetMetadata())}
+	}
+	line := chatOf(values.GetInput(), "user")
+	line.Messages = append(line.Messages, chatOf(values.GetExpectedOutput(), "assistant").Messages...)
+	return line
+}
+
+func newDatasetExportCommand(p *cli.Program) *cobra.Command {
+	var format, asOf string
+	return p.Client(cli.Verb{
+		Use: "export DATASET", Short: "Write a dataset as chat JSONL", Kind: cli.Download, Args: cobra.ExactArgs(1),
+		Long: `Write one line for each item to standard output, oldest first. In the format chat, a line has the "messages" and
+"tools" that the model saw, with the expected output as the last message.`,
+		Example: "  memory-graph dataset export support > train.jsonl",
+		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().StringVar(&format, "format", "chat", "chat, or items for the id, input, expected_output and metadata")
+			cmd.Flags().StringVar(&asOf, "as-of", "", "export the items as they were at this time, or this long ago")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			if format != "chat" && format != "items" {
+				return cli.Usagef("--format %q: want chat or items", format)
+			}
+			if args[0] == "" {
+				return cli.Usagef("the name of the dataset is empty")
+			}
+			at, err := cli.ParseTime("as-of", asOf, c.Now())
+			if err != nil {
+				return err
+			}
+			return exportItems(ctx, c, &pb.ListDatasetItemsRequest{Dataset: args[0], AsOf: at, AsJson: true, Limit: itemsPerPage}, format)
+		},
+	})
+}
+
+func exportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsRequest, format string) error {
+	out := json.NewEncoder(c.Stdout)
+	out.SetEscapeHTML(false)
+	for {
+		reply, err := datasets(c).ListItems(ctx, req)
+		for _, item := range reply.GetItems() {
+			if item.Incomplete {
+				fmt.Fprintf(c.Stderr, "warning: item %q lacks a part of what the model saw\n", item.Id)
+			}
+			if err := out.Encode(exportedLine(item, format)); err != nil {
+				return fmt.Errorf("write item %q: %w", item.Id, err)
+			}
+		}
+		req.PageToken = reply.GetNextPageToken()
+		if req.PageToken == "" {
+			return err
+		}
+	}
+}
+
+// parseItemLine reads a line in either format. Without an id, its content and its dataset decide the id.
+func parseItemLine(name string, text []byte) (*pb.DatasetItem, error) {
+	var line struct {
+		itemLine
+		chatLine
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&line); err != nil {
+		return nil, err
+	}
+	if !json.Valid(text) || !utf8.Valid(text) {
+		return nil, errors.New("is not one JSON object in UTF-8")
+	}
+	if last := len(line.Messages) - 1; last >= 0 && line.Input == nil {
+		if line.ExpectedOutput == nil && last > 0 && roleOf(line.Messages[last]) == "assistant" {
+			line.ExpectedOutput, line.Messages = line.Messages[last], line.Messages[:last]
+		}
+		line.Input = []byte(render.CompactJSON(line.chatLine))
+	} else if last >= 0 || line.Tools != nil || line.Input == nil && line.ID == "" {
+		return nil, errors.New(`needs either "input", or "messages" with optional "tools"`)
+	}
+	digest := sha256.Sum256(append([]byte(name+"\x00"), text...))
+	return &pb.DatasetItem{Dataset: name, Id: cmp.Or(line.ID, hex.EncodeToString(digest[:12])), Json: &pb.DatasetItemJson{
+		Input: string(line.Input), ExpectedOutput: string(line.ExpectedOutput), Metadata: string(line.Metadata),
+	}}, nil
+}
+
+func newDatasetImportCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "import DATASET FILE", Short: "Add the lines of a JSONL file to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(2),
+		Long: `Add the lines of a file, in either format of "dataset export", and create the dataset if it is new. FILE - reads
+standard input. Equal lines are one item, so repeating an import changes nothing.`,
+		Example: "  memory-graph dataset import support cases.jsonl",
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			text, err := c.ReadTextAtMost(args[1], maxDatasetFileBytes)
+			if err != nil {
+				return err
+			}
+			items := map[int]*pb.DatasetItem{}
+			for i, line := range bytes.Split(text, []byte("\n")) {
+				if line := bytes.TrimSpace(line); len(line) > 0 {
+					items[i+1], err = parseItemLine(args[0], line)
+				}
+				if err != nil {
+					return cli.Usagef("%s, line %d: %w", args[1], i+1, err)
+				}
+			}
+			if _, err := datasets(c).PutDataset(ctx, &pb.Dataset{Name: args[0]}); err != nil {
+				return err
+			}
+			for _, number := range slices.Sorted(maps.Keys(items)) {
+				if _, err := datasets(c).PutItem(ctx, items[number]); err != nil {
+					fmt.Fprintf(c.Stderr, "stopped at line %d; the lines before it are stored\n", number)
+					return err
+				}
+			}
+			return cli.ShowReply(ctx, c, datasets(c).GetDataset, &pb.DatasetRequest{Dataset: args[0]}, func(d *pb.Dataset) string {
+				return render.Fields("dataset", d.Name, "lines read", fmt.Sprint(len(items)), "items", fmt.Sprint(d.ItemCount))
+			})
+		},
+	})
+}

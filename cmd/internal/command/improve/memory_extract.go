@@ -1,0 +1,59 @@
+package improve
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func newMemoryExtractCommand(p *cli.Program) *cobra.Command {
+	req := &pb.ExtractMemoriesRequest{}
+	var isKey bool
+	return p.Client(cli.Verb{
+		Use: "extract SESSION", Short: "Store the facts that a user stated in a session", Kind: cli.Upload, Args: cobra.ExactArgs(1),
+		Long: `Ask the server's extraction model for the facts in the user's messages of a session, and store those that quote a
+message. Messages that were read before are skipped. SESSION is an id or a session key.`,
+		Example: `  memory-graph memory extract chat-42 -n 'users/{user}' --dry-run
+  memory-graph memory extract "$SESSION" -n users/ada`,
+		Flags: func(cmd *cobra.Command) {
+			cli.AddNamespaceFlag(cmd, &req.Namespace, "namespace, in which {KEY} is that metadata of the session (default: by the server's rules)")
+			cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show the facts of the next batch of messages, and store none")
+			cmd.Flags().BoolVar(&isKey, "key", false, "SESSION is a session key, although it looks like an id")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			if _, notID := graph.CheckSessionID("", args[0]); notID != nil || isKey {
+				req.SessionKey = args[0]
+			} else {
+				req.SessionId = args[0]
+			}
+			all, err := extractAll(ctx, c, req)
+			if all == nil {
+				return err
+			}
+			c.PrintWarnings(all.Warnings)
+			return errors.Join(c.Out.Show(all, func() string { return render.Extracted(all, req.DryRun) }), err)
+		},
+	})
+}
+
+// extractAll repeats a request until the session has no more to read, and joins the replies. After an error it also returns
+// what was stored until then.
+func extractAll(ctx context.Context, c *cli.Call, req *pb.ExtractMemoriesRequest) (all *pb.ExtractMemoriesResponse, err error) {
+	for all == nil || all.More && !req.DryRun {
+		reply, err := memories(c).Extract(ctx, req)
+		if err != nil {
+			return all, err
+		}
+		reply.Memories, reply.Rejected = append(all.GetMemories(), reply.Memories...), append(all.GetRejected(), reply.Rejected...)
+		reply.Warnings = slices.Compact(append(all.GetWarnings(), reply.Warnings...))
+		all = reply
+	}
+	return all, nil
+}

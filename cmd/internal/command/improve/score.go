@@ -1,0 +1,177 @@
+package improve
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+func newScoreCommand(p *cli.Program) *cobra.Command {
+	return p.Group("score", "Rate answers, and find what is behind the low-scored ones",
+		`  memory-graph score put helpful 0 --call-id chatcmpl-9 --comment "Outdated policy"
+  memory-graph score list --name helpful --after 7d
+  memory-graph score sources helpful`,
+		newScorePutCommand(p), newScoreGetCommand(p), newScoreListCommand(p), newScoreDeleteCommand(p), newScoreSourcesCommand(p))
+}
+
+func scores(c *cli.Call) graphgrpc.ScoreServiceClient { return graphgrpc.NewScoreServiceClient(c.Conn) }
+
+func addScoreTargetFlags(cmd *cobra.Command, s *pb.Score) {
+	f := cmd.Flags()
+	f.StringVar(&s.ResponseId, "response", "", "id of a response")
+	f.StringVar(&s.CallId, "call-id", "", "call_id that a response was recorded with")
+	f.StringVar(&s.SessionId, "session", "", "id of a session")
+	f.StringVar(&s.SessionKey, "session-key", "", "session_key of a session")
+	f.StringVar(&s.TraceId, "trace", "", "id of a trace")
+	f.StringVar(&s.SpanId, "span", "", "id of a span of that trace")
+	f.StringVar(&s.RunId, "run", "", "id of a dataset run")
+	f.StringVar(&s.Source, "source", "", "who or what gave the score, such as user or eval")
+}
+
+// parseScoreValue reads a number or a boolean, unless the data type asks for a text.
+func parseScoreValue(text, dataType string) *structpb.Value {
+	switch number, err := strconv.ParseFloat(text, 64); {
+	case !slices.Contains([]string{"", "numeric", "boolean"}, strings.ToLower(dataType)):
+	case err == nil:
+		return structpb.NewNumberValue(number)
+	case strings.EqualFold(text, "true") || strings.EqualFold(text, "false"):
+		return structpb.NewBoolValue(strings.EqualFold(text, "true"))
+	}
+	return structpb.NewStringValue(text)
+}
+
+func newScorePutCommand(p *cli.Program) *cobra.Command {
+	req := &pb.Score{}
+	return p.Client(cli.Verb{
+		Use: "put NAME VALUE", Short: "Create or replace a score", Kind: cli.Write, Args: cobra.ExactArgs(2),
+		Long: `Score a response, a trace, a session or a dataset run. VALUE is a number, true, false or a label; put -- before
+a negative number. A score whose target has not been recorded waits for it for 24 hours.`,
+		Example: `  memory-graph score put helpful true --call-id chatcmpl-9 --id vote-17 --source user
+  memory-graph score put tone rude --session-key chat-42`,
+		Flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			addScoreTargetFlags(cmd, req)
+			f.StringVar(&req.Id, "id", "", "id of the score; a known id replaces that score (default: a new id)")
+			f.StringVar(&req.Comment, "comment", "", "the reason for the score")
+			f.StringVar(&req.DataType, "type", "", "numeric, boolean, categorical, text or correction (default: by the value)")
+			targets := []string{"response", "call-id", "session", "session-key", "trace", "run"}
+			cmd.MarkFlagsOneRequired(targets...)
+			cmd.MarkFlagsMutuallyExclusive(targets...)
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			req.Name, req.Value = args[0], parseScoreValue(args[1], req.DataType)
+			if err := c.ResolveNodeIDs(ctx, &req.ResponseId); err != nil {
+				return err
+			}
+			return cli.ShowReply(ctx, c, scores(c).Put, req, render.Score)
+		},
+	})
+}
+
+func newScoreGetCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "get ID", Short: "Show a score", Args: cobra.ExactArgs(1), Example: "  memory-graph score get vote-17",
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			return cli.ShowReply(ctx, c, scores(c).Get, &pb.ScoreRequest{Id: args[0]}, render.Score)
+		},
+	})
+}
+
+func newScoreDeleteCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "delete ID", Short: "Delete a score", Kind: cli.Write, Args: cobra.ExactArgs(1), Example: "  memory-graph score delete vote-17",
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			return cli.ShowReply(ctx, c, scores(c).Delete, &pb.ScoreRequest{Id: args[0]}, func(*emptypb.Empty) string {
+				return "deleted score " + render.Sanitize(args[0])
+			})
+		},
+	})
+}
+
+func addScoreRangeFlags(cmd *cobra.Command, after, before *string) {
+	cmd.Flags().StringVar(after, "after", "", "scores from this time on: a date, yesterday, RFC 3339, or a duration ago such as 7d")
+	cmd.Flags().StringVar(before, "before", "", "scores up to this time, which is not included")
+}
+
+func newScoreListCommand(p *cli.Program) *cobra.Command {
+	req, of := &pb.ListScoresRequest{}, &pb.Score{}
+	var after, before string
+	return p.Client(cli.Verb{
+		Use: "list", Short: "List scores, newest first", Args: cobra.NoArgs, Formats: []render.Format{render.FormatCSV},
+		Example: "  memory-graph score list --name helpful --after yesterday -o csv",
+		Flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			addScoreTargetFlags(cmd, of)
+			addScoreRangeFlags(cmd, &after, &before)
+			f.StringVar(&req.Name, "name", "", "only scores with this name")
+			f.Int32Var(&req.Limit, "limit", 0, "scores per page, up to 1000; 0 means 100")
+			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
+		},
+		Run: func(ctx context.Context, c *cli.Call, _ []string) (err error) {
+			req.ResponseId, req.CallId, req.SessionId, req.SessionKey = of.ResponseId, of.CallId, of.SessionId, of.SessionKey
+			req.TraceId, req.SpanId, req.RunId, req.Source = of.TraceId, of.SpanId, of.RunId, of.Source
+			req.After, req.Before, err = cli.ParseHalfOpenRange("", after, before, "", c.Now())
+			if err != nil {
+				return err
+			}
+			reply, err := scores(c).List(ctx, req)
+			if err != nil {
+				return err
+			}
+			if c.Out.Format != render.FormatCSV {
+				return c.Out.Show(reply, func() string { return render.Scores(reply) })
+			}
+			if reply.NextPageToken != "" {
+				c.PrintWarnings([]string{"there are more scores: --page-token " + reply.NextPageToken})
+			}
+			return c.Out.CSV(render.ScoreCSV(reply.Scores))
+		},
+	})
+}
+
+func newScoreSourcesCommand(p *cli.Program) *cobra.Command {
+	req := &pb.ScoreSourcesRequest{}
+	var after, before string
+	bound := func(field **float64) func(string) error {
+		return func(text string) error {
+			number, err := strconv.ParseFloat(text, 64)
+			*field = &number
+			return err
+		}
+	}
+	return p.Client(cli.Verb{
+		Use: "sources NAME", Short: "List the documents, memories and prompt versions behind low scores", Args: cobra.ExactArgs(1),
+		Long: `List the documents, memories and prompt versions that the low-scored answers were given, with their counts among
+the other scored answers. What sets the low answers apart comes first. By default an answer is low if its mean score is
+in the lower half of the scale.`,
+		Example: `  memory-graph score sources helpful --after 7d
+  memory-graph score sources hallucination --above 0.5
+  memory-graph score sources tone --label rude`,
+		Flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			addScoreRangeFlags(cmd, &after, &before)
+			f.Func("below", "an answer is low if its mean is below this `number`", bound(&req.Below))
+			f.Func("above", "an answer is low if its mean is above this `number`", bound(&req.Above))
+			f.StringArrayVar(&req.Labels, "label", nil, "an answer is low if it has this label; may be repeated")
+			f.Int32Var(&req.Limit, "limit", 0, "sources to show, up to 1000; 0 means 20")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) (err error) {
+			req.Name = args[0]
+			req.After, req.Before, err = cli.ParseHalfOpenRange("", after, before, "", c.Now())
+			if err != nil {
+				return err
+			}
+			return cli.ShowReply(ctx, c, scores(c).Sources, req, render.ScoreSources)
+		},
+	})
+}

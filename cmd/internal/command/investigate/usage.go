@@ -1,0 +1,76 @@
+package investigate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func newUsageCommand(p *cli.Program) *cobra.Command {
+	req, filter := &pb.UsageRequest{}, &callFilter{}
+	var by []string
+	return p.TopLevelClient(cli.Verb{
+		Use: "usage", Short: "Show calls, tokens, cost, latency and failures by model, agent, tool or time", Args: cobra.NoArgs,
+		Formats: []render.Format{render.FormatCSV},
+		Long: `usage sums the model calls and tool invocations in the graph, by their own timestamps. Deleted and archived
+sessions do not count. Cost comes from your prices (memory-graph price), else from what the application stated,
+else from the built-in list prices.`,
+		Example: `  memory-graph usage --by model,day --after 30d
+  memory-graph usage --by error --failed --sort failures --after yesterday
+  memory-graph usage --by tool --sort tool_failures
+  memory-graph usage --by metadata.team,month --time-zone Europe/Berlin -o csv`,
+		Flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			f.StringSliceVar(&by, "by", []string{"model"},
+				"group by model, agent, tool, template, template_version, session, environment, release, tag, finish_reason, "+
+					"error, cache_cause, metadata.KEY, call_metadata.KEY, and one of minute, hour, day, week and month")
+			filter.addFlags(f, "only invocations of this tool")
+			f.Var(cli.OptionalText{Value: &req.CacheCause}, "cache-cause", cacheCauseHelp)
+			addSortFlag(f, &req.OrderBy, "calls, total_tokens, cost, failures, failed_calls, tool_calls, tool_failures, lost_tokens or lost_cost")
+			f.Int32Var(&req.Limit, "limit", 0, "rows, up to 100000; 0 means 10000")
+		},
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			if err := filter.fill(ctx, c, req); err != nil {
+				return err
+			}
+			req.GroupBy = dimensions(by)
+			return showUsage(ctx, c, req)
+		},
+	})
+}
+
+// dimensions returns the values of --by as the server spells them in its groups.
+func dimensions(by []string) (names []string) {
+	for name := range strings.SplitSeq(strings.Join(by, ","), ",") {
+		name = strings.TrimSpace(name)
+		if !strings.Contains(name, ".") {
+			name = strings.ToLower(name)
+		}
+		if name != "" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func showUsage(ctx context.Context, c *cli.Call, req *pb.UsageRequest) error {
+	reply, err := c.Usage().Usage(ctx, req)
+	if err != nil {
+		return err
+	}
+	c.PrintWarnings(reply.GetWarnings())
+	if reply.GetTruncated() {
+		fmt.Fprintf(c.Stderr, "warning: only the first %d groups are shown; raise --limit, filter, or shorten the time range\n", len(reply.GetRows()))
+	}
+	if c.Out.Format == render.FormatCSV {
+		return c.Out.CSV(render.UsageCSV(req.GroupBy, reply))
+	}
+	return c.Out.Show(reply, func() string { return render.UsageTable(req.GroupBy, reply) })
+}

@@ -1,0 +1,58 @@
+package investigate
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+func newWhyCommand(p *cli.Program) *cobra.Command {
+	req, downstream := &pb.ProvenanceRequest{}, false
+	var tree render.TreeOptions
+	return p.Client(cli.Verb{
+		Use: "why NODE", Short: "Show what is behind a node, or what came of it", Args: cobra.ExactArgs(1),
+		Long: `Show what is behind a node: the messages that the model saw, tool results, retrieved documents, templates,
+agents, hand-offs and references, across sessions. With --downstream, show what later saw the node or was made from it.
+NODE is the id of a node or a session, the call_id of a recorded response, or a trace id for its last response. A relation
+that was not recorded, but inferred from the order of events, has a question mark in the tree and a dashed line in a
+diagram.`,
+		Example: `  memory-graph why chatcmpl-9
+  memory-graph why 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e --downstream --ids
+  memory-graph why chatcmpl-9 -o dot | dot -Tsvg > why.svg`,
+		Formats: []render.Format{render.FormatDOT, render.FormatMermaid},
+		Flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			f.BoolVar(&downstream, "downstream", false, "show what later saw the node or was made from it")
+			f.Int32Var(&req.Depth, "depth", 0, "most relations to follow from the node, at most 100 (default 10)")
+			f.Int32Var(&req.Limit, "limit", 0, "most nodes to show, at most 2000 (default 200)")
+			f.BoolVar(&req.RecordedOnly, "recorded-only", false, "leave out inferred relations")
+			f.BoolVar(&tree.IDs, "ids", false, "show the id of each node in the tree")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			req.NodeId = args[0]
+			if downstream {
+				req.Direction = "downstream"
+			}
+			if err := c.ResolveNodeIDs(ctx, &req.NodeId); err != nil {
+				return err
+			}
+			reply, err := graphgrpc.NewProvenanceServiceClient(c.Conn).Provenance(ctx, req)
+			if err != nil {
+				return err
+			}
+			switch c.Out.Format {
+			case render.FormatDOT:
+				return c.Out.Text(render.ProvenanceDOT(reply))
+			case render.FormatMermaid:
+				return c.Out.Text(render.ProvenanceMermaid(reply))
+			}
+			tree.Width = c.Out.Width
+			return c.Out.Show(reply, func() string { return render.ProvenanceTree(reply, tree) })
+		},
+	})
+}

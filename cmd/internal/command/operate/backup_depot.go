@@ -1,0 +1,206 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
+)
+
+// splitBackup parts the URL of a backup into that of its depot and its name, which is empty when the URL is that of a depot.
+func splitBackup(where string) (depotURL, name string) {
+	if path.Ext(where) != ".mgb" {
+		return where, ""
+	}
+	at := strings.LastIndex(where, "/")
+	return where[:at], where[at+1:]
+}
+
+// backupsAt lists what leaders have taken to a URL.
+func backupsAt(ctx context.Context, where string) (all []depot.Backup, err error) {
+	d, err := depot.Open(where, config.S3Access())
+	if err != nil {
+		return nil, err
+	}
+	defer cli.Closing(&err, d.Close)
+	return d.List(ctx)
+}
+
+// statesIn tells of the backups in a folder whether they were verified, by their names.
+func statesIn(ctx context.Context, dir string) (map[string]string, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return nil, err
+	}
+	all, err := backupsAt(ctx, cli.FileURL(dir))
+	states := map[string]string{}
+	for _, b := range all {
+		states[b.Name] = string(b.Verdict)
+	}
+	return states, err
+}
+
+// listBucket lists the scheduled backups in a bucket. It downloads only the header and the trailer of each.
+func listBucket(ctx context.Context, where string) (list BackupList, err error) {
+	list.Files = []render.BackupFile{}
+	d, err := depot.Open(where, config.S3Access())
+	if err != nil {
+		return list, err
+	}
+	defer cli.Closing(&err, d.Close)
+	all, err := d.List(ctx)
+	for _, b := range all {
+		f, readErr := readEnds(ctx, d, b)
+		described := describeFile(f)
+		if readErr != nil { // the name still says this much, for example of an object in cold storage
+			described = render.BackupFile{File: b.Name, Kind: "full", Revision: b.Revision, Lineage: b.Lineage, Damage: readErr.Error()}
+		}
+		described.Created, described.Bytes, described.State = b.Taken.Format(time.RFC3339), b.Bytes, string(b.Verdict)
+		list.Files = append(list.Files, described)
+	}
+	return list, cmp.Or(err, ctx.Err())
+}
+
+// readEnds reads the header and the trailer of a scheduled backup.
+func readEnds(ctx context.Context, d *depot.Depot, b depot.Backup) (f backup.File, err error) {
+	in, err := d.Read(ctx, b.Name)
+	if err != nil {
+		return f, err
+	}
+	defer cli.Closing(&err, in.Close)
+	ranges, ok := in.(io.ReaderAt)
+	if !ok {
+		return f, errors.New("the repository cannot read part of a backup")
+	}
+	f.Name = b.Name
+	f.Header, f.Trailer, err = backup.Ends(ranges, b.Bytes)
+	return f, err
+}
+
+// bucketFiles are the URLs of all backups below one, or that of the one that it names.
+func bucketFiles(ctx context.Context, where string) ([]string, error) {
+	if _, name := splitBackup(where); name != "" {
+		return []string{where}, nil
+	}
+	all, err := backupsAt(ctx, where)
+	var names []string
+	for _, b := range all {
+		names = append(names, strings.TrimSuffix(where, "/")+"/"+b.Name)
+	}
+	return names, err
+}
+
+// openBackup opens a file, standard input, or a backup in a bucket. A size of -1 is not known.
+func openBackup(ctx context.Context, p *cli.Program, name string) (io.ReadCloser, int64, error) {
+	if name == cli.StandardInput {
+		return io.NopCloser(p.Stdin), -1, nil
+	}
+	if cli.InBucket(name) {
+		in, err := openInBucket(ctx, name)
+		return in, -1, err
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, 0, err
+	}
+	info, err := file.Stat()
+	if err != nil {
+		return nil, 0, errors.Join(err, file.Close())
+	}
+	return file, info.Size(), nil
+}
+
+// bucketReader closes the client with the object.
+type bucketReader struct {
+	io.ReadCloser
+	depot *depot.Depot
+}
+
+func (r bucketReader) Close() error { return errors.Join(r.ReadCloser.Close(), r.depot.Close()) }
+
+func openInBucket(ctx context.Context, where string) (io.ReadCloser, error) {
+	from, name := splitBackup(where)
+	d, err := depot.Open(from, config.S3Access())
+	if err != nil {
+		return nil, err
+	}
+	in, err := d.Read(ctx, name)
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return bucketReader{in, d}, nil
+}
+
+// located is the path of the backup that an argument names, or its URL in a bucket: of a depot the newest good one.
+func located(ctx context.Context, arg string) (string, error) {
+	if !cli.InBucket(arg) && !strings.HasPrefix(arg, "file://") {
+		return arg, nil
+	}
+	from, name := splitBackup(arg)
+	if name == "" {
+		all, err := backupsAt(ctx, from)
+		if err != nil {
+			return "", err
+		}
+		if name, err = NewestGood(from, all); err != nil {
+			return "", err
+		}
+	}
+	if !cli.InBucket(arg) {
+		return filepath.Join(cli.LocalPath(from), name), nil
+	}
+	return strings.TrimSuffix(from, "/") + "/" + name, nil
+}
+
+// NewestGood is the newest backup that was verified. When some are of another graph, only a person knows which is wanted: the newest may be that of an empty
+// cluster which somebody has started in the place of the lost one.
+func NewestGood(where string, all []depot.Backup) (string, error) {
+	newest := map[string]string{} // by lineage
+	for _, b := range all {
+		if b.Verdict == depot.Good {
+			newest[b.Lineage] = b.Name
+		}
+	}
+	names := slices.Sorted(maps.Values(newest))
+	switch len(names) {
+	case 0:
+		return "", fmt.Errorf("%s has %d backups, but none is verified: name the one to restore", where, len(all))
+	case 1:
+		return names[0], nil
+	}
+	return "", fmt.Errorf("%s has backups of %d different cluster histories (lineages): name the one to restore. The newest of each:\n  %s/%s", where, len(names), strings.TrimSuffix(where, "/"),
+		strings.Join(names, "\n  "+strings.TrimSuffix(where, "/")+"/"))
+}
+
+// fetch copies a backup from a bucket into a folder.
+func fetch(ctx context.Context, where, folder string) (file string, err error) {
+	in, err := openInBucket(ctx, where)
+	if err != nil {
+		return "", err
+	}
+	defer cli.Closing(&err, in.Close)
+	file = filepath.Join(folder, path.Base(where))
+	out, err := os.Create(file)
+	if err != nil {
+		return "", err
+	}
+	_, err = io.Copy(out, in)
+	if err = errors.Join(err, out.Close()); err != nil {
+		return "", fmt.Errorf("fetch %s: %w", where, err)
+	}
+	return file, nil
+}

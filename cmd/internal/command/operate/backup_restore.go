@@ -1,0 +1,240 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/backups"
+)
+
+// restoreFlags are what the command's flags are read into.
+type restoreFlags struct {
+	follow, until, dataDir, node string
+	// from is the place that a leader took the backup to, empty for others.
+	from     string
+	keys     *keyring.Keyring
+	receipts []string
+}
+
+func newBackupRestoreCommand(p *cli.Program) *cobra.Command {
+	var f restoreFlags
+	var keys keyFlag
+	cmd := &cobra.Command{
+		Use:   "restore [FILE|DIR|URL]",
+		Short: "Restore a backup into the data directory of a new cluster",
+		Long: `Restore a full backup into an empty directory, which becomes the data directory of a new cluster. With
+--follow, also replay the increments in that backup directory; without FILE, its latest suitable full backup
+is used. --until stops at a revision, or at the last command at or before a time. The command works offline:
+afterwards, start a server on the directory and let other nodes join it.
+
+For a directory, its latest full backup and the increments after it are used, whatever the backup is named.
+For s3://bucket/prefix or file:///path, the destinations of scheduled backups, the newest verified backup is
+used; s3://bucket/prefix/FILE names a specific one. A backup in a bucket is first downloaded into the new
+directory, which needs space for it.
+
+A backup still holds the sessions that were erased after it was taken. The command erases them again from the
+receipts that --receipts names and those stored with the backup. Without any receipt it warns, and succeeds.
+
+Records, ids, timestamps, counters and idempotency records are those of the backup. The cluster id and the
+lineage (the cluster epoch) are new, and revisions start above all revisions of the source, so old page tokens
+and event ids fail with LINEAGE_CHANGED. A corrupt or incomplete backup is refused. If a restore is
+interrupted, no server starts on the directory, and running the command again starts over.`,
+		Example: `  memory-graph backup restore monday.mgb --data-dir ./restored
+  memory-graph backup restore monday.mgb --receipts ./receipts --data-dir ./restored
+  memory-graph backup restore s3://bucket/prefix --data-dir ./restored
+  memory-graph backup restore --follow ./backups --data-dir ./restored
+  memory-graph backup restore --follow ./backups --until 2026-03-01T09:00:00Z --data-dir ./restored
+  memory-graph backup restore full.mgb --follow ./backups --until 1234 --data-dir ./restored`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "data directory to create; must be empty or missing; required")
+	cmd.Flags().StringVar(&f.follow, "follow", "", "backup directory written by backup follow")
+	cmd.Flags().StringVar(&f.until, "until", "", "stop at a revision or a time: RFC 3339, a date, or a duration ago such as 90m or 7d")
+	cmd.Flags().StringVar(&f.node, "node-id", "", "prefix of the node id: 1 to 63 of a-z, 0-9 and hyphens (default node)")
+	keys.add(cmd, "to decrypt the backups and encrypt the new directory")
+	cmd.Flags().StringArrayVar(&f.receipts, "receipts", nil, "erasure receipts to apply: a file, a directory, or the URL of scheduled backups; may be repeated")
+	_ = cmd.MarkFlagFilename("receipts")
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "receipt" { // as `erase` spells it
+			name = "receipts"
+		}
+		return pflag.NormalizedName(name)
+	})
+	_ = cmd.MarkFlagRequired("data-dir")
+	_ = cmd.MarkFlagDirname("data-dir")
+	_ = cmd.MarkFlagDirname("follow")
+	return p.Printing(cmd, func(args []string, out *render.Printer) error {
+		until, err := parseUntil(f.until, p.Now())
+		if err != nil {
+			return err
+		}
+		r := backups.Restore{Folder: backups.Folder(f.follow), Until: until}
+		if len(args) == 0 && r.Folder == "" {
+			return cli.Usagef("name the FILE of a full backup, or a backup directory")
+		}
+		if f.keys, err = keys.read(p.Getenv); err != nil {
+			return err
+		}
+		p.Started = true
+		process.RestrictUmask()
+		if len(args) > 0 {
+			if f.from, err = locateSource(cmd.Context(), args[0], &r); err != nil {
+				return err
+			}
+		}
+		return restore(cmd.Context(), p, r, f, out)
+	})
+}
+
+// locateSource points r at the backup that an argument names. It returns the destination of scheduled backups that the
+// backup is in, or "".
+func locateSource(ctx context.Context, arg string, r *backups.Restore) (scheduledAt string, err error) {
+	if cli.IsDirectory(arg) {
+		dir, err := readBackupDirectory(arg)
+		if err != nil {
+			return "", err
+		}
+		return dir.planRestore(ctx, r)
+	}
+	where, err := located(ctx, arg)
+	if err != nil {
+		return "", err
+	}
+	r.Full = where
+	if cli.InBucket(where) {
+		r.Fetch = func(folder string) (string, error) { return fetch(ctx, where, folder) }
+	}
+	if cli.InBucket(arg) || strings.HasPrefix(arg, "file://") {
+		scheduledAt, _ = splitBackup(arg)
+	}
+	return scheduledAt, nil
+}
+
+// parseUntil reads a revision, a moment, or neither.
+func parseUntil(s string, now time.Time) (backup.Until, error) {
+	if n, err := strconv.ParseUint(s, 10, 64); err == nil && n > 0 {
+		return backup.Until{Revision: graph.Revision(n)}, nil
+	}
+	t, err := cli.ParseTime("until", s, now)
+	if err != nil || t == nil {
+		return backup.Until{}, err
+	}
+	if at := t.AsTime(); at.Unix() <= 0 || at.Year() > 2261 { // the range of positive Unix nanoseconds
+		return backup.Until{}, cli.Usagef("--until %q: want a time between 1970 and 2261", s)
+	}
+	return backup.Until{Instant: t.AsTime().UnixNano()}, nil
+}
+
+// RestoreResult is what the command prints.
+type RestoreResult struct {
+	Folder    string `json:"folder"`
+	NodeID    string `json:"node_id"`
+	ClusterID string `json:"cluster_id"`
+	Lineage   string `json:"lineage"`
+	Revision  uint64 `json:"revision"`
+	// Key is the id of the key that the new directory is encrypted with.
+	Key string `json:"encryption_key,omitempty"`
+	// Source is the state that was restored, as its source had it.
+	Source struct {
+		ClusterID string `json:"cluster_id"`
+		Lineage   string `json:"lineage"`
+		Revision  uint64 `json:"revision"`
+		Instant   string `json:"instant"`
+		Digest    string `json:"digest"`
+	} `json:"source"`
+	// BackupTo is where the backup comes from, and where the receipts of erasures lie that are newer.
+	BackupTo   string   `json:"backup_to,omitempty"`
+	Full       string   `json:"full"`
+	Increments []string `json:"increments"`
+	// Receipts counts the erasures that receipts were found for, and ErasedSessions the sessions removed from the backup.
+	Receipts       int `json:"receipts"`
+	ErasedSessions int `json:"erased_sessions"`
+}
+
+func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFlags, out *render.Printer) error {
+	name := cmp.Or(f.node, "node")
+	r.Into = cluster.Restore{Folder: f.dataDir, Name: name, Version: p.Version, Random: rand.Reader, Clock: p.Now, Store: store.Options{CacheBytes: 64 << 20, Keys: f.keys}}
+	receipts, err := findReceipts(ctx, p, r, f.receipts)
+	if err != nil {
+		return err
+	}
+	r.Into.Amend = func(rows *store.Store) error { return receipts.apply(ctx, rows) }
+	r.Report = func(text string) { fmt.Fprintln(p.Stderr, render.Sanitize(text)) }
+	var bar func(int64)
+	finish := func() {}
+	r.Progress = func(done, total int64) error {
+		if bar == nil {
+			bar, finish = byteBar(p, "restore", total)
+			if bar == nil {
+				bar = func(int64) {}
+			}
+		}
+		bar(done)
+		return ctx.Err()
+	}
+	done, err := r.Run()
+	finish()
+	if err != nil {
+		return err
+	}
+	result := resultOf(done)
+	if f.keys.Encrypts() {
+		result.Key = f.keys.Active().String()
+	}
+	result.BackupTo, result.Receipts, result.ErasedSessions = f.from, receipts.used, receipts.replay.Sessions
+	receipts.report()
+	return out.ShowValue(result, func() string { return RestoredText(result) })
+}
+
+func resultOf(done backups.Restored) RestoreResult {
+	digest := fsm.Digest(done.Source)
+	result := RestoreResult{
+		Folder: done.Folder, NodeID: done.Identity.NodeID, ClusterID: done.Identity.ClusterID, Lineage: fmt.Sprintf("%08x", done.Identity.Lineage),
+		Revision: uint64(fsm.Revision(done.System)), Full: done.Full.Name, Increments: []string{},
+	}
+	s := &result.Source
+	s.ClusterID, s.Lineage, s.Revision = done.Source.ClusterID, fmt.Sprintf("%08x", done.Source.Lineage), uint64(fsm.Revision(done.Source))
+	s.Instant, s.Digest = cli.InstantText(graph.Timestamp(done.Source.Instant)), hex.EncodeToString(digest[:])
+	for _, i := range done.Increments {
+		result.Increments = append(result.Increments, i.Name)
+	}
+	return result
+}
+
+func RestoredText(r RestoreResult) string {
+	next := "memory-graph dev --data-dir " + render.QuoteValue(r.Folder)
+	if r.Key != "" {
+		next += " --encryption-key-file FILE"
+	}
+	erasures := fmt.Sprintf("%d receipts applied, %d sessions erased again", r.Receipts, r.ErasedSessions)
+	production := ""
+	if r.BackupTo != "" {
+		production = "add --backup-to " + render.QuoteValue(r.BackupTo) + " only if this replaces the original cluster. " +
+			"Never give it to a test copy: later restores would apply that copy's erasures"
+	}
+	return render.Fields("directory", r.Folder, "node", r.NodeID, "cluster", r.ClusterID, "lineage", r.Lineage, "encryption key", r.Key, "starts at", "revision "+strconv.FormatUint(r.Revision, 10),
+		"restored", fmt.Sprintf("revision %d at %s", r.Source.Revision, r.Source.Instant), "source cluster", r.Source.ClusterID, "digest", r.Source.Digest,
+		"from", fmt.Sprintf("%s and %d increments", filepath.Base(r.Full), len(r.Increments)),
+		"archives", "are not deleted from the vault until `memory-graph cluster jobs resume "+jobs.ArchiveDeletion+"`", "erasures", erasures,
+		"next", next, "production", production)
+}

@@ -1,0 +1,160 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// DigestTries is how often members are asked anew when one does not know its digest at the revision of the others: a snapshot has come in
+// there, or its release is too old to be asked for one.
+const DigestTries = 5
+
+// digestColumns has room for a digest in hex, and for a problem.
+const digestColumns = 100
+
+// ClusterDigest is what `cluster digest` prints.
+type ClusterDigest struct {
+	// Equal: all members have the same digest at Revision, which is 0 when they never stood at the same.
+	Equal    bool           `json:"equal"`
+	Revision uint64         `json:"revision"`
+	Members  []memberDigest `json:"members"`
+}
+
+type memberDigest struct {
+	ID       string `json:"id"`
+	Revision uint64 `json:"revision"`
+	Digest   string `json:"digest"`
+	// Problem is why there is none.
+	Problem string `json:"problem,omitempty"`
+}
+
+func newClusterDigestCommand(p *cli.Program) *cobra.Command {
+	return p.Client(cli.Verb{
+		Use: "digest", Short: "Compare the state of all members; exit code 0 if equal, else 1", Args: cobra.NoArgs, Kind: cli.Plain,
+		Long: `digest asks the leader to commit a consistency checkpoint, at which every member computes a digest of its
+state, and compares the digests. Writes continue meanwhile.
+
+Members also compare digests automatically every 30 seconds. A member that differs from the majority is
+quarantined and stops serving; see docs/CHECK.md.`,
+		Example: "  memory-graph cluster digest\n  memory-graph cluster digest -o json",
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			members, err := c.Cluster.Members(ctx, &pb.ClusterMembersRequest{})
+			if err != nil {
+				return err
+			}
+			result, err := digests(ctx, c, members.GetMembers())
+			if err != nil {
+				return err
+			}
+			return errors.Join(c.Out.ShowValue(result, func() string { return digestText(result) }), result.problem())
+		},
+	})
+}
+
+// digests takes those of all members until they are of one revision, or often enough.
+func digests(ctx context.Context, c *cli.Call, members []*pb.ClusterMember) (ClusterDigest, error) {
+	var result ClusterDigest
+	for range DigestTries {
+		mark, err := c.Cluster.Digest(ctx, &pb.ClusterDigestRequest{Mark: true})
+		if err != nil {
+			return result, err
+		}
+		result = ClusterDigest{}
+		for _, m := range members {
+			if m.GetState() == pb.ClusterMember_STATE_JOINING {
+				continue
+			}
+			one, err := digestOf(ctx, c, m, mark.GetRevision())
+			if ctx.Err() != nil {
+				return result, err
+			}
+			result.Members = append(result.Members, one)
+		}
+		if result.compare(mark.GetRevision()) {
+			return result, nil
+		}
+	}
+	return result, nil
+}
+
+// digestOf is that of one member at a revision. The error is also told as its problem.
+func digestOf(ctx context.Context, c *cli.Call, m *pb.ClusterMember, revision uint64) (memberDigest, error) {
+	if m.GetState() == pb.ClusterMember_STATE_UNREACHABLE {
+		return memberDigest{ID: m.GetId(), Problem: m.GetProblem()}, nil
+	}
+	// A member of a release before this one does not know about a revision, but waits for one at least.
+	d, err := c.Cluster.Digest(ctx, &pb.ClusterDigestRequest{NodeId: m.GetId(), Revision: revision, MinRevision: revision})
+	if s, _ := status.FromError(err); err != nil && cli.ReasonOf(s) == "MEMBER_STATE" {
+		return memberDigest{ID: m.GetId()}, nil // it is asked again, for another
+	}
+	one := memberDigest{ID: m.GetId(), Revision: d.GetRevision(), Digest: d.GetDigest()}
+	if err != nil {
+		one.Problem = cli.Explain(err)
+	}
+	return one, err
+}
+
+// compare reports whether all that have a digest are at the revision, and notes whether they are equal.
+func (r *ClusterDigest) compare(revision uint64) bool {
+	digest := ""
+	r.Equal = true
+	for _, m := range r.Members {
+		switch {
+		case m.Problem != "":
+			r.Equal = false
+		case m.Revision != revision:
+			r.Equal = false
+			return false
+		case digest != "" && m.Digest != digest:
+			r.Equal = false
+		default:
+			digest = m.Digest
+		}
+	}
+	r.Revision = revision
+	return true
+}
+
+// silent says whether a member has told none.
+func (r *ClusterDigest) silent() bool {
+	return slices.ContainsFunc(r.Members, func(m memberDigest) bool { return m.Problem != "" })
+}
+
+// problem is why the digests are no proof that all have the same state.
+func (r *ClusterDigest) problem() error {
+	switch {
+	case r.Equal:
+		return nil
+	case r.Revision == 0:
+		return fmt.Errorf("no revision with a digest from every member after %d attempts: a member is installing a snapshot or runs an older release; try again", DigestTries)
+	case r.silent():
+		return errors.New("not every member returned its digest")
+	}
+	return fmt.Errorf("members have different states at revision %d: a member that differs from the majority quarantines itself; see docs/CHECK.md", r.Revision)
+}
+
+func digestText(r ClusterDigest) string {
+	var rows [][]string
+	for _, m := range r.Members {
+		rows = append(rows, []string{m.ID, cli.FormatUint(m.Revision), m.Digest, m.Problem})
+	}
+	verdict := "differ"
+	switch {
+	case r.Equal:
+		verdict = "equal"
+	case r.Revision == 0:
+		verdict = "not comparable"
+	case r.silent():
+		verdict = "incomplete"
+	}
+	return render.Fields("digests", verdict) + "\n" + render.TableWithCellWidth([]string{"id", "revision", "digest", "problem"}, rows, digestColumns)
+}

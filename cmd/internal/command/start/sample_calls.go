@@ -1,0 +1,256 @@
+package start
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	_ "embed"
+	"encoding/base64"
+	"fmt"
+	"image"
+	"image/color"
+	"image/draw"
+	"image/png"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+//go:embed sample_calls.yaml
+var sampleCalls []byte
+
+// A sampleStory is a conversation of sample_calls.yaml, which describes the fields.
+type sampleStory struct {
+	Title, Key, User string
+	Release          string
+	HoursAgo         float64 `yaml:"hours_ago"`
+	Tokens           int
+	Steps            []sampleStep
+}
+
+type sampleStep struct {
+	User, Say, Reasoning, Error, Remember string
+	Agent, Model, System, Handoff         string
+	Picture                               bool
+	Ms, Rewind, Forget                    int
+	Publish, Comment                      string
+	Recall                                bool
+	Helpful                               *bool
+	Case                                  *sampleCase
+	Documents                             []*pb.Document
+	Tools                                 []struct {
+		Name, Arguments, Result, Error string
+		Ms                             int
+	}
+}
+
+// recordSample records model calls of the four weeks before now, and prices for their models.
+func recordSample(ctx context.Context, conn grpc.ClientConnInterface, now time.Time) error {
+	var sample struct {
+		Prices    map[string][3]float64
+		Stories   []sampleStory
+		Questions [][2]string
+	}
+	if err := yaml.Unmarshal(sampleCalls, &sample); err != nil {
+		return err
+	}
+	// Prices of a tenant's own would turn off the list prices, which the user's first real calls need.
+	prices := &pb.UpdatePricesRequest{Defaults: "on"}
+	for model, price := range sample.Prices {
+		prices.Prices = append(prices.Prices, &pb.ModelPrice{Model: model, Input: &price[0], Output: &price[1], CachedInput: &price[2]})
+	}
+	if _, err := graphgrpc.NewUsageServiceClient(conn).UpdatePrices(ctx, prices); err != nil {
+		return err
+	}
+	var short []sampleStory
+	for i := range 2 * len(sample.Questions) {
+		story := sampleStory{Key: fmt.Sprint("ticket-", 4700-i), User: []string{"ada", "grace", "linus"}[i%3], HoursAgo: float64(7 + 22*i + i*i%13)}
+		for turn := range 1 + i*i%7%3 {
+			qa := sample.Questions[(i+5*turn)%len(sample.Questions)]
+			story.Steps = append(story.Steps, sampleStep{User: qa[0]}, sampleStep{
+				Say: qa[1], Ms: 500 + 30*i, Agent: "triage", Model: []string{"atlas-mini", "atlas-large", "beacon-1"}[(i/2+turn)%3],
+				System: sample.Stories[0].Steps[1].System,
+			})
+		}
+		short = append(short, story)
+	}
+	for _, story := range append(short, sample.Stories...) { // those that need feature level 3 come last
+		r := &storyRecorder{conn: conn, story: story, now: now.Add(-time.Duration(story.HoursAgo * float64(time.Hour)))}
+		r.inputs = map[string][]any{}
+		for _, step := range story.Steps {
+			if err := r.play(ctx, step); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// A storyRecorder behaves like an application: it sends the whole history with each call.
+type storyRecorder struct {
+	conn                               grpc.ClientConnInterface
+	story                              sampleStory
+	now                                time.Time
+	history                            []any
+	agent, model, system, lastResponse string
+	calls                              int
+	template                           *pb.CallTemplate
+	// documents and memoryIDs were retrieved for the next call.
+	documents []*pb.Document
+	memoryIDs []string
+	// inputs has the last input of each model, as its prompt cache does.
+	inputs map[string][]any
+}
+
+func (r *storyRecorder) after(ms int) *timestamppb.Timestamp {
+	r.now = r.now.Add(time.Duration(ms) * time.Millisecond)
+	return timestamppb.New(r.now)
+}
+
+func (r *storyRecorder) play(ctx context.Context, step sampleStep) error {
+	r.history = r.history[step.Forget : len(r.history)-step.Rewind]
+	if step.User == "" {
+		return r.call(ctx, step)
+	}
+	content := []any{map[string]any{"type": "text", "text": step.User}}
+	if step.Picture {
+		url, err := samplePicture()
+		if err != nil {
+			return err
+		}
+		content = append(content, map[string]any{"type": "image_url", "image_url": map[string]any{"url": url}})
+	}
+	retrieved, err := r.retrieve(ctx, step)
+	if err != nil {
+		return err
+	}
+	for _, text := range retrieved {
+		content = append(content, map[string]any{"type": "text", "text": "\n> " + text})
+	}
+	r.after(20_000)
+	r.history = append(r.history, map[string]any{"role": "user", "content": content})
+	return nil
+}
+
+// retrieve returns the texts that go with a user message: the best of its documents, and the user's memories.
+func (r *storyRecorder) retrieve(ctx context.Context, step sampleStep) (texts []string, err error) {
+	r.documents, r.memoryIDs = step.Documents, nil
+	if len(step.Documents) > 0 {
+		texts = append(texts, step.Documents[0].Text)
+	}
+	if !step.Recall {
+		return texts, nil
+	}
+	list, err := graphgrpc.NewMemoryServiceClient(r.conn).List(ctx, &pb.ListMemoriesRequest{Namespace: []string{"users", r.story.User}})
+	for _, m := range list.GetMemories() {
+		texts, r.memoryIDs = append(texts, m.GetText()), append(r.memoryIDs, m.GetId())
+	}
+	return texts, err
+}
+
+// inputTokens invents the size of an input, and of the prefix that the model has seen before.
+func (r *storyRecorder) inputTokens(input []any) (all, cached int) {
+	size := func(messages int) int { return cmp.Or(r.story.Tokens, 180) + 45*messages }
+	for i, m := range r.inputs[r.model] {
+		if i == len(input) || !reflect.DeepEqual(m, input[i]) {
+			break
+		}
+		cached = size(i + 1)
+	}
+	r.inputs[r.model] = input
+	return size(len(input)), cached
+}
+
+func (r *storyRecorder) call(ctx context.Context, step sampleStep) error {
+	if step.Publish != "" {
+		if err := r.publishPrompt(ctx, step); err != nil {
+			return err
+		}
+	}
+	r.agent, r.model, r.system = cmp.Or(step.Agent, r.agent), cmp.Or(step.Model, r.model), cmp.Or(step.System, r.system)
+	r.calls++
+	req := &pb.RecordCallRequest{
+		SessionKey: r.story.Key, CallId: fmt.Sprint(r.story.Key, "-", r.calls), Agent: r.agent, Model: r.model, Error: step.Error,
+		SessionMetadata: map[string]string{"user": r.story.User}, StartTime: r.after(20), EndTime: r.after(step.Ms),
+		Template: r.template, Documents: r.documents, MemoryIds: r.memoryIDs, Release: r.story.Release,
+	}
+	if r.story.Title != "" {
+		req.SessionMetadata["title"] = r.story.Title
+	}
+	system := strings.ReplaceAll(r.system, "{{time}}", r.now.UTC().Format(time.TimeOnly))
+	input := slices.Concat([]any{map[string]any{"role": "system", "content": system}}, r.history)
+	inputTokens, cachedTokens := r.inputTokens(input)
+	var toolCalls, results []any
+	for i, tool := range step.Tools {
+		id := fmt.Sprint(req.CallId, "-", i)
+		toolCalls = append(toolCalls, map[string]any{"id": id, "type": "function", "function": map[string]any{"name": tool.Name, "arguments": tool.Arguments}})
+		results = append(results, map[string]any{"role": "tool", "tool_call_id": id, "content": cmp.Or(tool.Error, tool.Result)})
+		req.ToolExecutions = append(req.ToolExecutions, &pb.ToolExecution{
+			ToolCallId: id, Name: tool.Name, Error: tool.Error, StartTime: r.after(5), EndTime: r.after(tool.Ms),
+		})
+	}
+	output := map[string]any{"role": "assistant", "content": step.Say, "reasoning_content": step.Reasoning, "tool_calls": toolCalls}
+	values, err := structpb.NewList([]any{input, output, map[string]any{"temperature": 0.2, "max_tokens": 1024}, map[string]any{
+		"prompt_tokens": inputTokens, "prompt_tokens_details": map[string]any{"cached_tokens": cachedTokens},
+		"completion_tokens": 12 + (len(step.Say)+len(step.Reasoning))/4 + 24*len(toolCalls),
+	}})
+	if err != nil {
+		return err
+	}
+	req.Input, req.Parameters = values.Values[0], values.Values[2].GetStructValue()
+	if step.Error == "" {
+		req.Output, req.Usage = values.Values[1], values.Values[3].GetStructValue()
+		r.history = slices.Concat(r.history, []any{output}, results)
+	}
+	reply, err := graphgrpc.NewCallServiceClient(r.conn).RecordCall(ctx, req)
+	if err == nil && step.Handoff != "" {
+		err = r.handOff(ctx, reply.GetResponseId(), step.Handoff)
+	}
+	if err == nil && step.Remember != "" {
+		_, err = graphgrpc.NewMemoryServiceClient(r.conn).Put(ctx, &pb.PutMemoryRequest{
+			Namespace: []string{"users", r.story.User}, Text: step.Remember, SourceIds: []string{reply.GetResponseId()},
+		})
+	}
+	r.lastResponse = reply.GetResponseId()
+	if err == nil && step.Helpful != nil {
+		err = r.score(ctx, step)
+	}
+	if err == nil && step.Case != nil {
+		err = r.addCase(ctx, step.Case)
+	}
+	return err
+}
+
+// handOff links the response before to the agent of this one.
+func (r *storyRecorder) handOff(ctx context.Context, responseID, reason string) error {
+	graph := graphgrpc.NewMemoryGraphServiceClient(r.conn)
+	response, err := graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: responseID})
+	if err == nil {
+		_, err = graph.CreateEdge(ctx, &pb.CreateEdgeRequest{Edge: &pb.Edge{
+			FromNodeId: r.lastResponse, ToNodeId: response.GetRecording().GetCall().GetAgentId(), Type: pb.EdgeType_EDGE_TYPE_TRANSFERS_TO,
+			Properties: map[string]string{"handoff_reason": reason},
+		}})
+	}
+	return err
+}
+
+// samplePicture returns a bar chart with a step in it, as a data URL.
+func samplePicture() (string, error) {
+	picture := image.NewPaletted(image.Rect(0, 0, 368, 120), color.Palette{color.White, color.RGBA{R: 85, G: 97, B: 224, A: 255}})
+	for i := range 30 {
+		height := 16 + i*7%9 + 72*(i/19)
+		draw.Draw(picture, image.Rect(6+12*i, 114-height, 14+12*i, 114), image.NewUniform(picture.Palette[1]), image.Point{}, draw.Src)
+	}
+	var encoded bytes.Buffer
+	err := png.Encode(&encoded, picture)
+	return "data:image/png;base64," + base64.StdEncoding.EncodeToString(encoded.Bytes()), err
+}

@@ -1,0 +1,44 @@
+package start
+
+import (
+	"context"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/server"
+)
+
+// SettingsHelp is what the help of every server says of its settings.
+const SettingsHelp = `Each setting comes from its flag, then the environment variable shown with the flag, then the --config file,
+then its default. The file is YAML, with flag names as keys. --print-config prints the effective settings and
+their sources, and exits.`
+
+// RunAsServer makes a command one that runs a server with the configuration that its flags fill.
+func RunAsServer(p *cli.Program, cmd *cobra.Command, cfg *config.Config) {
+	show := config.AddFileFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		from, err := config.Load(cmd, cfg, p.Getenv)
+		if *show {
+			if err := cfg.Print(p.Stdout, cmd, from); err != nil {
+				return err
+			}
+		}
+		if err := errors.Join(err, cfg.Validate()); err != nil || *show {
+			return err
+		}
+		p.Started = true
+		if err := cfg.GenerateOwnKey(); err != nil {
+			return err
+		}
+		logger := cfg.NewLogger(p.Stderr)
+		return server.Run(cmd.Context(), *cfg, server.Options{
+			Logger: logger, Plugins: p.CompiledIn,
+			OnReady: func(ctx context.Context, at server.Endpoints) error {
+				return Welcome(ctx, p, *cfg, logger, at.API, at.Metrics, at.PeerFields)
+			},
+		})
+	}
+}
