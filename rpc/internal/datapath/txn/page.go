@@ -1,171 +1,75 @@
 package txn
 
 import (
+	"cmp"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/binary"
-	"encoding/hex"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// A token is opaque to callers. It is the base64url encoding of: version (u8), lineage (u32), tenant (u32), a hash of
-// the request (16 bytes), the cursor (16 bytes) and a MAC (16 bytes). The MAC prevents forged cursors.
+// Limits of a list.
 const (
-	tokenVersion  = 1
-	TokenPartSize = 16
-	selectionAt   = 1 + 4 + 4
-	tokenSize     = selectionAt + 3*TokenPartSize
-	tokenField    = "page_token"
+	DefaultLimit = 100
+	MaxLimit     = 1000
+	// maxSkipped ends a page that has passed over so many records, however few matched.
+	maxSkipped = 100_000
 )
 
-// A Tokens signs and verifies the tokens of one request of one tenant.
-type Tokens struct {
-	System store.System
-	Tenant graph.Tenant
-	// Selection is the hash of the request, and Field the name of the token in it.
-	Selection [TokenPartSize]byte
-	Field     string
+// Limit checks the field `limit` of a list, and applies its default.
+func Limit(n int32) (int, error) {
+	if n < 0 || n > MaxLimit {
+		return 0, graph.Invalidf("limit", "must be 0 to %d, got %d", MaxLimit, n)
+	}
+	return cmp.Or(int(n), DefaultLimit), nil
 }
 
-// PageTokens returns the codec for a request. selection is the request without the fields that may differ between
-// pages.
-func (st *Snapshot) PageTokens(selection proto.Message) Tokens {
-	t := Tokens{System: st.System(), Tenant: st.Tenant, Field: tokenField}
-	h := sha256.New()
-	h.Write([]byte(selection.ProtoReflect().Descriptor().FullName() + "\x00"))
-	h.Write(graph.Encode(selection))
-	copy(t.Selection[:], h.Sum(nil))
-	return t
+// ComparePlaces orders sort keys, lowest first.
+func ComparePlaces(a, b graph.Place) int {
+	return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Position, b.Position))
 }
 
-// Token returns the token for a cursor, "" for nil.
-func (t Tokens) Token(p *graph.Place) string {
-	if p == nil {
-		return ""
-	}
-	return t.Sign(uint64(p.Time), uint64(p.Position))
+// A Page collects one page of a list that is read in the order of its sort keys. It ends at its limit, at the size of a
+// reply, or after too many records that did not match. The next page resumes at a key, so writes do not shift it.
+type Page[T proto.Message] struct {
+	Items []T
+	// Next is the cursor of the next page. It is nil unless the page ended before the list did.
+	Next *graph.Place
+
+	limit, skipped int
+	last           graph.Place
+	budget         *PageBudget
 }
 
-// Cursor returns the cursor in a token, nil for "".
-func (t Tokens) Cursor(token string) (*graph.Place, error) {
-	if token == "" {
-		return nil, nil
-	}
-	time, position, err := t.Verify(token)
-	if err != nil {
-		return nil, err
-	}
-	return &graph.Place{Time: int64(time), Position: graph.Position(position)}, nil
+// NewPage returns an empty page. Limit 0 means that the caller cannot ask for another, so a list that does not fit is an error.
+func NewPage[T proto.Message](ctx context.Context, limit int) *Page[T] {
+	return &Page[T]{limit: limit, budget: NewPageBudget(ctx, limit > 0)}
 }
 
-// Sign returns a token that holds two numbers.
-func (t Tokens) Sign(a, b uint64) string {
-	raw := make([]byte, 0, tokenSize)
-	raw = append(raw, tokenVersion)
-	raw = binary.BigEndian.AppendUint32(raw, t.System.Lineage)
-	raw = binary.BigEndian.AppendUint32(raw, uint32(t.Tenant))
-	raw = append(raw, t.Selection[:]...)
-	raw = binary.BigEndian.AppendUint64(raw, a)
-	raw = binary.BigEndian.AppendUint64(raw, b)
-	return base64.RawURLEncoding.EncodeToString(append(raw, t.mac(raw)...))
+// Add offers the next item, with the cursor that resumes after it. It returns false if the page is full without the item.
+func (p *Page[T]) Add(item T, cursor graph.Place) (added bool, err error) {
+	full := p.limit > 0 && len(p.Items) == p.limit
+	if !full {
+		full, err = p.budget.Add(item)
+	}
+	if err != nil || full {
+		p.Next = &p.last
+		return false, err
+	}
+	p.Items = append(p.Items, item)
+	p.last = cursor
+	return true, nil
 }
 
-// SignBytes returns a token for a cursor of any length. The token reveals the cursor.
-func (t Tokens) SignBytes(cursor []byte) string {
-	return t.Sign(digestOf(cursor)) + "." + base64.RawURLEncoding.EncodeToString(cursor)
-}
-
-// VerifyBytes checks a token of SignBytes and returns its cursor.
-func (t Tokens) VerifyBytes(token string) ([]byte, error) {
-	signed, encoded, _ := strings.Cut(token, ".")
-	a, b, err := t.Verify(signed)
-	if err != nil {
-		return nil, err
+// Skip passes over a record that does not match. It returns false if the page ends there.
+func (p *Page[T]) Skip(cursor graph.Place) (more bool) {
+	p.last = cursor
+	p.skipped++
+	if p.skipped == maxSkipped {
+		p.Next = &p.last
 	}
-	cursor, err := base64.RawURLEncoding.DecodeString(encoded)
-	if wantA, wantB := digestOf(cursor); err != nil || a != wantA || b != wantB {
-		return nil, graph.Invalidf(t.Field, "is not a token that this server issued")
-	}
-	return cursor, nil
-}
-
-func digestOf(cursor []byte) (a, b uint64) {
-	sum := sha256.Sum256(cursor)
-	return binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])
-}
-
-// mac covers the whole token, including the lineage, because a restored graph has the same key.
-func (t Tokens) mac(raw []byte) []byte {
-	h := hmac.New(sha256.New, t.System.Key[:])
-	h.Write([]byte("token"))
-	h.Write(raw)
-	return h.Sum(nil)[:TokenPartSize]
-}
-
-// decode checks the encoding, the size and the version of a token, but not its MAC.
-func (t Tokens) decode(token string) ([]byte, error) {
-	raw, err := base64.RawURLEncoding.Strict().DecodeString(token)
-	if err != nil || len(raw) != tokenSize || raw[0] != tokenVersion {
-		return nil, graph.Invalidf(t.Field, "is not a token that this server issued")
-	}
-	return raw, nil
-}
-
-// Peek returns the request hash in a token, unverified.
-func (t Tokens) Peek(token string) (selection [TokenPartSize]byte, err error) {
-	raw, err := t.decode(token)
-	if err == nil {
-		selection = [TokenPartSize]byte(raw[selectionAt:])
-	}
-	return selection, err
-}
-
-// Verify checks a token and returns its two numbers.
-func (t Tokens) Verify(token string) (a, b uint64, err error) {
-	raw, err := t.decode(token)
-	if err != nil {
-		return 0, 0, err
-	}
-	if lineage := binary.BigEndian.Uint32(raw[1:]); lineage != t.System.Lineage {
-		return 0, 0, LineageChanged(t.Field, lineage, t.System.Lineage)
-	}
-	signed := raw[:tokenSize-TokenPartSize]
-	if !hmac.Equal(t.mac(signed), raw[len(signed):]) {
-		return 0, 0, graph.Invalidf(t.Field, "is not a token that this server issued")
-	}
-	if graph.Tenant(binary.BigEndian.Uint32(raw[5:])) != t.Tenant || [TokenPartSize]byte(raw[selectionAt:]) != t.Selection {
-		return 0, 0, graph.Invalidf(t.Field, "belongs to another request")
-	}
-	cursor := signed[len(signed)-TokenPartSize:]
-	return binary.BigEndian.Uint64(cursor), binary.BigEndian.Uint64(cursor[8:]), nil
-}
-
-// LineageChanged refuses a token or event id from before a restore or recovery (docs/DECISIONS.md, D5).
-func LineageChanged(field string, given, current uint32) error {
-	return &MetadataError{
-		Err: &graph.Error{Kind: graph.Precondition, Field: field, Reason: graph.ReasonLineage, Message: field + ": belongs to lineage " +
-			FormatLineage(given) + ", but the graph has since been restored or recovered and has lineage " + FormatLineage(current)},
-		Metadata: map[string]string{"lineage": FormatLineage(current)},
-	}
-}
-
-// Index returns the number of ids that the previous pages covered.
-func (t Tokens) Index(token string, most int) (int, error) {
-	if token == "" {
-		return 0, nil
-	}
-	n, _, err := t.Verify(token)
-	if err == nil && n > uint64(most) {
-		err = graph.Invalidf(t.Field, "belongs to another request")
-	}
-	return int(n), err
+	return p.Next == nil
 }
 
 // PageSize checks a page_size; 0 is no paging.
@@ -208,15 +112,3 @@ func (b *PageBudget) Add(m proto.Message) (full bool, err error) {
 
 // MaxPageBytes leaves space in a reply for the count and the token.
 const MaxPageBytes = graph.MaxReplyBytes - 4<<10
-
-func FormatLineage(l uint32) string { return hex.EncodeToString(binary.BigEndian.AppendUint32(nil, l)) }
-
-// A MetadataError adds entries to the ErrorInfo metadata of an error.
-type MetadataError struct {
-	Err      error
-	Metadata map[string]string
-}
-
-func (e *MetadataError) Error() string { return e.Err.Error() }
-
-func (e *MetadataError) Unwrap() error { return e.Err }
