@@ -108,6 +108,7 @@ var layers = []layer{
 		dirs:    feature("rpc/internal/infra/admission", "rpc/internal/infra/auth", "rpc/internal/infra/tenancy", "rpc/internal/infra/tenantctx", "rpc/plugin", "rpc/telemetry", "cluster/jobs"),
 		modules: []string{protobuf, grpcModule, hclog, uuid},
 	},
+	{dir: "rpc/internal/datapath/selection", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/trace", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/provenance", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/message"), modules: []string{protobuf}},
@@ -280,7 +281,7 @@ var (
 
 // feature returns what the package of any feature may import, and more.
 func feature(more ...string) []string {
-	return append(more, "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/infra/derived", "fsm", "graph", "proto")
+	return append(more, "rpc/internal/datapath/selection", "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/infra/derived", "fsm", "graph", "proto")
 }
 
 func layerOf(dir string) layer {

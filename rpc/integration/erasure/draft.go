@@ -31,8 +31,8 @@ type Draft struct {
 	ArchivesUnknown bool `json:"archives_unknown,omitempty"`
 }
 
-// Marks identify erased records that an older backup may hold in another session, or without the subject. Each list is
-// a concatenation of digests of 8 bytes.
+// Marks identify erased records that an older backup may hold in another session, or without the subject. Each list of
+// digests is a concatenation of 8 bytes for each.
 type Marks struct {
 	// CallDigests are those of the subject, and of the ids of the erased calls, spans and traces.
 	CallDigests []byte `json:"call_digests,omitempty"`
@@ -40,6 +40,8 @@ type Marks struct {
 	MemoryDigests []byte `json:"memory_digests,omitempty"`
 	// DigestsIncomplete is true if a list reached its limit, or an archive could not be read.
 	DigestsIncomplete bool `json:"digests_incomplete,omitempty"`
+	// OtherSubjects are the hashes Subject and MaskedSubject of a [Receipt], for each further key under which a user was erased.
+	OtherSubjects [][]byte `json:"other_subjects_sha256,omitempty"`
 }
 
 // Unmatched reports the sessions and memories that an erasure by subject could not compare, because their values are

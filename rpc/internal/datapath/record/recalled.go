@@ -12,12 +12,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
-
-// userKeys are the metadata keys that name the user of a session or a memory.
-var userKeys = []string{UserMetadata, "user"}
 
 // A newMessage is an input message as it was sent, and the node that is planned for it.
 type newMessage struct {
@@ -217,7 +215,7 @@ func (l *linker) choose(reads [][]readItem) []readItem {
 // owner reports whether one of some items names the call's user, and whether one names another under the same key.
 func (l *linker) owner(items []readItem) (mine, foreign bool) {
 	lookup, session := l.snap.NewLookup(), l.node(l.current.ID).GetSession().GetMetadata()
-	for _, key := range userKeys {
+	for _, key := range subject.UserKeys() {
 		user := cmp.Or(l.c.SessionMetadata[key], session[key])
 		if user == "" || mask.In(user) {
 			continue
@@ -230,7 +228,7 @@ func (l *linker) owner(items []readItem) (mine, foreign bool) {
 			metadata, err := lookup.Resolve(l.view, n)
 			l.ok(err)
 			names := func(key string) bool { return lookup.Has(metadata, map[string]string{key: user}) }
-			mine = mine || slices.ContainsFunc(userKeys, names) || slices.Contains(stored.Memory(n).GetNamespace(), user)
+			mine = mine || slices.ContainsFunc(subject.UserKeys(), names) || slices.Contains(stored.Memory(n).GetNamespace(), user)
 			foreign = foreign || metadata[key] != "" && !names(key)
 		}
 	}

@@ -211,7 +211,7 @@ func (p *planner) namesOtherUser(sessionID string, c *call) bool {
 		return false
 	}
 	metadata := p.node(sessionID).GetSession().GetMetadata()
-	return slices.ContainsFunc(userKeys, func(key string) bool {
+	return slices.ContainsFunc(subject.UserKeys(), func(key string) bool {
 		user := c.SessionMetadata[key]
 		if user == "" || metadata[key] == "" || metadata[key] == user {
 			return false

@@ -153,19 +153,30 @@ type Lookup struct {
 func (l *Lookup) Has(metadata Resolved, wanted map[string]string) bool {
 	var undecided []string
 	for key, want := range wanted {
-		resolved, has := metadata[key]
-		switch value, digest, _ := Split(resolved); {
-		case has && value == want, digest != "" && digest == l.Digest(key, want):
-		case digest == "" && mask.Fits(value, want):
-			undecided = append(undecided, key)
-		default:
+		found, masked := l.find(metadata, key, want)
+		if !found && len(masked) == 0 {
 			return false
 		}
+		undecided = append(undecided, masked...)
 	}
 	for _, key := range undecided {
 		l.Undecided(key)
 	}
 	return len(undecided) == 0
+}
+
+// find looks for one entry of a filter. If it finds none, masked has the keys whose unknown originals may be the value.
+func (l *Lookup) find(metadata Resolved, filterKey, want string) (found bool, masked []string) {
+	for _, key := range Keys(filterKey) {
+		resolved, has := metadata[key]
+		switch value, digest, _ := Split(resolved); {
+		case has && value == want, digest != "" && digest == l.Digest(key, want):
+			return true, nil
+		case digest == "" && mask.Fits(value, want):
+			masked = append(masked, key)
+		}
+	}
+	return false, masked
 }
 
 // Undecided notes that the original of a masked value under a key is needed, but unknown.

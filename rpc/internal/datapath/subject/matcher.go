@@ -14,10 +14,10 @@ import (
 
 // A Matcher selects the sessions and memories of one subject, and counts those for which it cannot decide.
 type Matcher struct {
-	view       graph.View
-	key, value string
-	// Digest is that of the subject's entry.
-	Digest string
+	view  graph.View
+	value string
+	// digests has the digest of the subject's entry under each of its keys.
+	digests map[string]string
 	// unknownMasks is true if a plugin whose placeholders are unknown may have changed the metadata of older sessions.
 	unknownMasks bool
 	// Unmatched counts the sessions and memories whose original value is unknown.
@@ -28,8 +28,12 @@ type Matcher struct {
 
 // NewMatcher returns the matcher of a metadata entry. plugins are the cluster's plugin settings.
 func NewMatcher(v graph.View, d Digester, plugins []*logpb.PluginSetting, key, value string) *Matcher {
+	digests := map[string]string{}
+	for _, key := range Keys(key) {
+		digests[key] = d.Digest(key, value)
+	}
 	return &Matcher{
-		view: v, key: key, value: value, Digest: d.Digest(key, value), sessions: map[string]bool{},
+		view: v, value: value, digests: digests, sessions: map[string]bool{},
 		unknownMasks: slices.ContainsFunc(plugins, func(p *logpb.PluginSetting) bool {
 			return !strings.HasPrefix(p.Digest, "built-in") && slices.Contains(p.Hooks, string(sdk.BeforeCreateSession))
 		}),
@@ -63,14 +67,18 @@ func (m *Matcher) MatchesMemory(n *pb.Node) bool {
 // matches compares the metadata and the digests of a record with the subject, and counts the record if that is not
 // enough to decide. mayBeMasked is true if any value may be the work of a plugin.
 func (m *Matcher) matches(metadata map[string]string, digests []string, mayBeMasked bool) bool {
-	value, has := metadata[m.key]
-	if has && value == m.value || slices.Contains(digests, m.Digest) {
-		return true
+	undecided := false
+	for name, wanted := range m.digests {
+		value, has := metadata[name]
+		if has && value == m.value || slices.Contains(digests, wanted) {
+			return true
+		}
+		key := keyOf(wanted)
+		known := slices.ContainsFunc(digests, func(digest string) bool { return keyOf(digest) == key })
+		lost := slices.Contains(digests, lostMark(key)) || slices.Contains(digests, lostMark(anyKey))
+		undecided = undecided || lost || !known && (mayBeMasked || mask.In(value))
 	}
-	key := keyOf(m.Digest)
-	known := slices.ContainsFunc(digests, func(digest string) bool { return keyOf(digest) == key })
-	lost := slices.Contains(digests, lostMark(key)) || slices.Contains(digests, lostMark(anyKey))
-	if lost || !known && (mayBeMasked || mask.In(value)) {
+	if undecided {
 		m.Unmatched++
 	}
 	return false

@@ -4,7 +4,6 @@ package erase
 // as a dataset item, is found, counted and deleted as a memory is.
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"strings"
@@ -42,12 +41,12 @@ func memoriesOf(e *logpb.Erasure, draft erasure.Draft) func(stored.Node) bool {
 			return true
 		}
 		for key, value := range m.GetMetadata() {
-			if bytes.Equal(e.Subject, erasure.Subject(e.Salt, subjectText(key, value))) {
+			if isSubject(e, &draft, subjectText(key, value)) {
 				return true
 			}
 		}
 		return slices.ContainsFunc(s.Recording.SubjectDigests, func(d []byte) bool {
-			return bytes.Equal(draft.MaskedSubject, erasure.Subject(e.Salt, string(d)))
+			return isSubject(e, &draft, string(d))
 		})
 	}
 }

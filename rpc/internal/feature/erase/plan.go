@@ -1,8 +1,11 @@
 package erase
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -11,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -59,21 +63,42 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, key, value string) error {
 			return err
 		}
 	}
-	p.draft.MaskedSubject = erasure.Subject(p.Salt, matcher.Digest)
-	p.addMark(&p.draft.CallDigests, maxCallMarks, record.SubjectMark(st.Digester(), key, value))
+	p.markSubject(st.Digester(), key, value)
 	if err := p.addMemories(st, matcher); err != nil {
 		return err
 	}
 	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)
 	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
 	if matcher.Unmatched > 0 {
-		p.draft.Unmatched = erasure.NewUnmatched(key, matcher.Unmatched)
+		p.draft.Unmatched = erasure.NewUnmatched(strings.Join(subject.Keys(key), " or "), matcher.Unmatched)
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "nothing matches, but "+p.draft.Unmatched.Warning
 	}
 	if len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted {
 		return refusal
 	}
 	return nil
+}
+
+// markSubject records the subject as digests, by which later writes and a restore recognize it.
+func (p *erasurePlan) markSubject(d subject.Digester, filterKey, value string) {
+	for i, key := range subject.Keys(filterKey) {
+		p.addMark(&p.draft.CallDigests, maxCallMarks, record.SubjectMark(d, key, value))
+		plain := erasure.Subject(p.Salt, subjectText(key, value))
+		masked := erasure.Subject(p.Salt, d.Digest(key, value))
+		if i == 0 {
+			p.Subject = plain
+			p.draft.MaskedSubject = masked
+		} else {
+			p.draft.OtherSubjects = append(p.draft.OtherSubjects, plain, masked)
+		}
+	}
+}
+
+// isSubject reports whether a text, which is a metadata entry or its digest, names the subject of an erasure.
+func isSubject(e *logpb.Erasure, draft *erasure.Draft, text string) bool {
+	hash := erasure.Subject(e.Salt, text)
+	equal := func(other []byte) bool { return bytes.Equal(hash, other) }
+	return equal(e.Subject) || equal(draft.MaskedSubject) || slices.ContainsFunc(draft.OtherSubjects, equal)
 }
 
 // addRequested is add for a caller's request, which a legal hold or too many sessions refuse.

@@ -190,12 +190,12 @@ func (p replayPlan) covers(s *pb.Session, created graph.Revision, digests string
 		return listed
 	}
 	for key, value := range s.Metadata {
-		if bytes.Equal(r.Subject, erasure.Subject(r.Salt, subjectText(key, value))) {
+		if isSubject(p.Erasure, &p.draft, subjectText(key, value)) {
 			return true
 		}
 	}
 	for digest := range subject.Each(digests) {
-		if bytes.Equal(r.MaskedSubject, erasure.Subject(r.Salt, digest)) {
+		if isSubject(p.Erasure, &p.draft, digest) {
 			return true
 		}
 	}

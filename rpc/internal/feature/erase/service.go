@@ -23,6 +23,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
@@ -107,11 +109,14 @@ func (a *Service) EraseLate(ctx context.Context, sessionID string) error {
 }
 
 // addPending adds the marks of the traces that name a subject but may have no call yet.
-func (a *Service) addPending(st *txn.Snapshot, p *erasurePlan, req *pb.EraseRequest) error {
+func (a *Service) addPending(st *txn.Snapshot, p *erasurePlan, key, value string) error {
 	if a.PendingTraces == nil {
 		return nil
 	}
-	traceIDs, err := a.PendingTraces(st, req.GetMetadataKey(), req.GetMetadataValue())
+	if key == subject.User { // a span names its user under this key only
+		key = record.UserMetadata
+	}
+	traceIDs, err := a.PendingTraces(st, key, value)
 	for _, id := range traceIDs {
 		p.addMark(&p.draft.CallDigests, maxCallMarks, record.TraceMark(id))
 		p.draft.FirstTime = time.Now().Add(-record.PendingTTL)
@@ -121,7 +126,11 @@ func (a *Service) addPending(st *txn.Snapshot, p *erasurePlan, req *pb.EraseRequ
 
 // start stores a new erasure.
 func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasure, error) {
-	id, asked, err := subjectOf(req)
+	key, value, err := selection.SubjectOf(req)
+	if err != nil {
+		return nil, err
+	}
+	id, err := checkTarget(req.GetSessionId(), key, value)
 	if err != nil {
 		return nil, err
 	}
@@ -135,13 +144,14 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 		p.TenantName = c.TenantName
 	}
 	p.Salt = newSalt()
-	p.Subject, p.AllDeleted = erasure.Subject(p.Salt, asked), req.GetDeletedBefore() && id == ""
+	p.AllDeleted = req.GetDeletedBefore() && id == ""
 	if id == "" {
-		err = cmp.Or(p.addSubject(st, req.GetMetadataKey(), req.GetMetadataValue()), a.addPending(st, p, req))
+		err = cmp.Or(p.addSubject(st, key, value), a.addPending(st, p, key, value))
 	} else if err = p.addSession(st, id); errors.Is(err, graph.NotFound) && req.GetDeletedBefore() {
 		err = a.addDeletedSession(st, p, id)
 	}
 	if err == nil && id != "" {
+		p.Subject = erasure.Subject(p.Salt, "session "+id)
 		err = p.addMemories(st, nil)
 	}
 	if err != nil {
@@ -154,21 +164,21 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 	return a.Graph().Save(ctx, p.Erasure)
 }
 
-// subjectOf validates a request. It returns the session id, if there is one, and the text that the receipt has a hash of.
-func subjectOf(req *pb.EraseRequest) (id, asked string, err error) {
-	key, value := req.GetMetadataKey(), req.GetMetadataValue()
+// checkTarget requires either a session or a subject. It returns the session id in lower case, if there is one.
+func checkTarget(sessionID, key, value string) (string, error) {
 	switch {
-	case req.GetSessionId() != "" && key+value != "":
-		return "", "", graph.Invalidf("metadata_key", "must be empty with a session_id")
-	case req.GetSessionId() != "":
-		id, err := graph.CheckSessionID("session_id", req.GetSessionId())
-		return id, "session " + id, err
+	case sessionID != "" && key == subject.User:
+		return "", graph.Invalidf("user", "must be empty with a session_id")
+	case sessionID != "" && key+value != "":
+		return "", graph.Invalidf("metadata_key", "must be empty with a session_id")
+	case sessionID != "":
+		return graph.CheckSessionID("session_id", sessionID)
 	case key == "":
-		return "", "", graph.Invalidf("session_id", "or metadata_key is required")
+		return "", graph.Invalidf("session_id", "or user or metadata_key is required")
 	case len(key) > graph.MaxMetadataKeyBytes:
-		return "", "", graph.Invalidf("metadata_key", "is %d bytes, at most %d", len(key), graph.MaxMetadataKeyBytes)
+		return "", graph.Invalidf("metadata_key", "is %d bytes, at most %d", len(key), graph.MaxMetadataKeyBytes)
 	}
-	return "", subjectText(key, value), nil
+	return "", nil
 }
 
 func subjectText(key, value string) string { return "subject " + key + "=" + value }

@@ -31,9 +31,6 @@ const (
 	maxCopiedEntries, maxCopiedBytes = 40, 6 << 10
 )
 
-// userKeys are the metadata keys that conventionally name a session's user.
-var userKeys = []string{record.UserMetadata, "user"}
-
 // inScope reports whether a node is a current memory of exactly the run's namespace, and not of another user.
 func (r *run) inScope(st *txn.Snapshot, s *session, n *pb.Node) bool {
 	if m := stored.Memory(n); !stored.Current(m, st.Now) || !slices.Equal(m.Namespace, r.reply.Namespace) {
@@ -44,7 +41,7 @@ func (r *run) inScope(st *txn.Snapshot, s *session, n *pb.Node) bool {
 		return cmp.Or(digest, st.Digester().Digest(key, value))
 	}
 	metadata := st.Digester().ResolveMemory(n)
-	return !slices.ContainsFunc(userKeys, func(key string) bool {
+	return !slices.ContainsFunc(subject.UserKeys(), func(key string) bool {
 		return metadata[key] != "" && s.metadata[key] != "" && identity(key, metadata[key]) != identity(key, s.metadata[key])
 	})
 }
@@ -180,7 +177,7 @@ func (r *run) propose(t *txn.Txn, s *session, f fact, b *batch, shown []string) 
 // originals of masked values. An erasure also finds a memory by the entries that do not fit.
 func copyMetadata(from subject.Resolved) (metadata map[string]string, originals [][]byte) {
 	metadata, left := map[string]string{}, maxCopiedBytes
-	for _, key := range slices.Concat(userKeys, slices.Sorted(maps.Keys(from))) {
+	for _, key := range slices.Concat(subject.UserKeys(), slices.Sorted(maps.Keys(from))) {
 		value, digest, _ := subject.Split(from[key])
 		own := slices.Contains([]string{stored.SessionKeyMetadata, record.PreviousSessionMetadata, txn.AddressEntry}, key)
 		if own || value == "" || metadata[key] != "" || len(metadata) == maxCopiedEntries || len(key)+len(value) > left {

@@ -52,7 +52,7 @@ func (r *run) checkOneUser(st *txn.Snapshot, s *session) error {
 				"so facts could be filed under the wrong one: record each in a session of its own, or name a shared namespace", key)
 		}
 	}
-	for _, key := range userKeys {
+	for _, key := range subject.UserKeys() {
 		if st.Digester().HasSeveral(s.metadata, s.digests, key) {
 			r.warn(fmt.Sprintf("the session has several values of %q, and all its facts get the first in their metadata", key))
 		}
