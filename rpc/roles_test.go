@@ -84,7 +84,7 @@ func specifiedRole(method string) auth.Role {
 	}{
 		{auth.None, `grpc\.health\.v1\.Health/.*|MemoryGraphService/Health`},
 		{auth.Reader, `MemoryGraphService/(Get|List|BatchGet|Query|Stream|Subscribe).*|ServerReflection/.*|SessionService/Read|KeyService/WhoAmI|CallService/GetContext|TraceService/GetTrace`},
-		{auth.Reader, `UsageService/(Usage|List.*|Get.*)`},
+		{auth.Reader, `UsageService/(Usage|Resolve|List.*|Get.*)`},
 		{auth.Writer, `DatasetService/(Put|Delete)(Dataset|Item|Run)`},
 		{auth.Reader, `DatasetService/(Get|List|Compare)(Dataset|Item|Run)s?`},
 		{auth.Writer, `MemoryService/(Put|Delete|Batch|Extract)|CheckpointService/(Put|Delete)`},

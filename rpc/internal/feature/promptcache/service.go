@@ -11,6 +11,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -86,11 +87,9 @@ func findResponse(v stored.View, id string) (stored.Node, error) {
 
 // GetReport ranks the causes of the selected calls.
 func (s *Service) GetReport(ctx context.Context, req *pb.GetCacheReportRequest) (*pb.CacheReport, error) {
-	usage, err := s.Usage.Usage(ctx, &pb.UsageRequest{
-		GroupBy: []string{"cache_cause"},
-		After:   req.After, Before: req.Before, SessionId: req.SessionId, SessionKey: req.SessionKey, Metadata: req.Metadata,
-		Model: req.Model, Agent: req.Agent, Environment: req.Environment, Release: req.Release, Tags: req.Tags,
-	})
+	byCause := &pb.UsageRequest{GroupBy: []string{"cache_cause"}}
+	selection.Copy(byCause, req)
+	usage, err := s.Usage.Usage(ctx, byCause)
 	if err != nil {
 		return nil, err
 	}
@@ -122,11 +121,9 @@ func (s *Service) example(ctx context.Context, req *pb.GetCacheReportRequest, ca
 	if cause == hit || cause == firstCall || cause == unknown {
 		return nil, nil
 	}
-	list, err := s.Usage.ListCalls(ctx, &pb.ListCallsRequest{
-		CacheCause: &cause, OrderBy: "lost_tokens", Limit: 1,
-		After: req.After, Before: req.Before, SessionId: req.SessionId, SessionKey: req.SessionKey, Metadata: req.Metadata,
-		Model: req.Model, Agent: req.Agent, Environment: req.Environment, Release: req.Release, Tags: req.Tags,
-	})
+	worst := &pb.ListCallsRequest{CacheCause: &cause, OrderBy: "lost_tokens", Limit: 1}
+	selection.Copy(worst, req)
+	list, err := s.Usage.ListCalls(ctx, worst)
 	if err != nil || len(list.Calls) == 0 {
 		return nil, err
 	}

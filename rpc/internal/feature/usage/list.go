@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -22,7 +23,7 @@ type listRequest interface {
 
 // A listing finds one page of calls or tool invocations.
 type listing struct {
-	selection
+	callFilter
 	top
 	class class
 	order string
@@ -36,16 +37,12 @@ type listing struct {
 // newListing validates a request, whose filters have the names that they have in UsageRequest.
 func newListing(req listRequest, c class, orders ...string) (*listing, error) {
 	filters := &pb.UsageRequest{}
-	to := filters.ProtoReflect()
-	for field, value := range req.ProtoReflect().Range {
-		if same := to.Descriptor().Fields().ByName(field.Name()); same != nil {
-			to.Set(same, value)
-		}
-	}
-	filters.OrderBy, filters.Limit = "", 0
+	selection.Copy(filters, req)
+	filters.OrderBy = ""
+	filters.Limit = 0
 	query, err := NewQuery(filters)
 	limit, order, otherErr := checkPage(req.GetLimit(), req.GetOrderBy(), orders...)
-	return &listing{selection: selection{Query: query}, top: top{limit: limit}, class: c, order: order}, cmp.Or(err, otherErr)
+	return &listing{callFilter: callFilter{Query: query}, top: top{limit: limit}, class: c, order: order}, cmp.Or(err, otherErr)
 }
 
 // runHooks shows the request to plugins as a query, which they may refuse or narrow.
@@ -57,8 +54,8 @@ func (l *listing) runHooks(ctx context.Context, g Graph) (finish func(nodes int)
 	if l.class == toolClass {
 		query.NodeType = new(toolType)
 	}
-	if l.sessionID != "" {
-		query.SessionId = &l.sessionID
+	if l.selected.SessionID != "" {
+		query.SessionId = &l.selected.SessionID
 	}
 	if l.contains != "" {
 		query.Filters = map[string]string{"content": l.contains}
@@ -87,7 +84,7 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 		return nil, "", nil, err
 	}
 	err = u.readLocal(ctx, func(st *txn.Snapshot, r *Reader) (err error) {
-		tokens := pageTokens(st, req)
+		tokens := st.PageTokens(req)
 		l.Reader = r
 		l.cursor, err = tokens.Cursor(req.GetPageToken())
 		if err != nil {
@@ -109,7 +106,7 @@ func readPage[M proto.Message](ctx context.Context, l *listing, describe func(co
 	if err := l.find(ctx); err != nil {
 		return nil, nil, err
 	}
-	return pageOf(&l.top, func(item ranked) (none M, err error) {
+	return pageOf(ctx, &l.top, func(item ranked) (none M, err error) {
 		var e entry
 		n, _, err := nodeAt(l.View, item.Position)
 		if err := cmp.Or(err, l.getEntry(&e, kindFact, factKey(item.session, item.Position))); err != nil {

@@ -3,13 +3,13 @@ package usage
 // This file keeps apart the sessions whose metadata masks alike. Rows are filed under resolved metadata.
 
 import (
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
@@ -33,26 +33,21 @@ func metadataTerms(key, resolved string) []term {
 }
 
 // metadataClause returns the clause for the sessions that have an entry, had it before it was masked, or may have had it.
-func (r *Reader) metadataClause(key, value string) clause {
-	known, unknown := digesterOf(r.Rows).Aliases(key, value)
-	c := clause{{term: metadataTerm(key, value)}, {term: metadataTerm(key, known)}}
-	for _, alias := range unknown {
-		// These sessions never match. One that causes a warning is enough.
-		c = append(c, posting{term: metadataTerm(key, alias), done: func() bool { return r.lookup.IsUndecided(key) }})
+func (r *Reader) metadataClause(filterKey, value string) (c clause) {
+	for _, key := range subject.Keys(filterKey) {
+		known, unknown := digesterOf(r.Rows).Aliases(key, value)
+		c = append(c, posting{term: metadataTerm(key, value)}, posting{term: metadataTerm(key, known)})
+		for _, alias := range unknown {
+			// These sessions never match. One that causes a warning is enough.
+			c = append(c, posting{term: metadataTerm(key, alias), done: func() bool { return r.lookup.IsUndecided(key) }})
+		}
 	}
 	return c
 }
 
-// hasMetadata treats an absent entry as an empty one.
-func (r *Reader) hasMetadata(metadata subject.Resolved, wanted map[string]string) bool {
-	for key, value := range wanted {
-		if _, has := metadata[key]; value == "" && !has {
-			wanted = maps.Clone(wanted)
-			delete(wanted, key)
-		}
-	}
+func (r *Reader) hasMetadata(metadata subject.Resolved, wanted selection.Metadata) bool {
 	r.lookup.Digester = digesterOf(r.Rows)
-	return r.lookup.Has(metadata, wanted)
+	return wanted.Match(&r.lookup, metadata)
 }
 
 // groupValue returns the value under which a resolved entry is grouped. A token tells its originals apart by itself.

@@ -40,7 +40,7 @@ type target struct {
 
 // An aggregation is a running query.
 type aggregation struct {
-	selection
+	callFilter
 	// A query reads the rollups of one metadata key ("" for none), the hours of one session after another, or entries.
 	rollupKey string
 	position  graph.Position
@@ -63,12 +63,12 @@ type level struct {
 
 // Usage runs a query.
 func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error) {
-	a := &aggregation{selection: selection{Reader: r, Query: q}, targets: map[string]target{}, series: map[string]*series{}}
-	scans := q.sessionID != "" || slices.Contains(q.groupBy, "session") || len(q.metadataKeys) > 1
+	a := &aggregation{callFilter: callFilter{Reader: r, Query: q}, targets: map[string]target{}, series: map[string]*series{}}
+	scans := q.selected.SessionID != "" || slices.Contains(q.groupBy, "session") || len(q.metadataKeys) > 1
 	if len(q.metadataKeys) == 1 {
 		a.rollupKey = q.metadataKeys[0]
 		// The sessions of one user are fewer rows than the rollups of all users.
-		_, filtered := q.req.Metadata[a.rollupKey]
+		_, filtered := q.selected.Metadata[a.rollupKey]
 		scans = scans || !slices.Contains(r.MetadataKeys, a.rollupKey) && (a.rollupKey != userKey || filtered)
 	}
 	var err error
@@ -99,10 +99,10 @@ func (a *aggregation) readSessions(ctx context.Context) error {
 		clear(a.targets)
 		return true, a.read(ctx, []level{{kindSessionHour, sessionKey(place.Position), hour}}, a.span)
 	}
-	if a.sessionID == "" {
-		return a.eachSession(ctx, &SessionFilter{metadata: a.req.Metadata, started: allTime, active: a.span}, nil, read)
+	if a.selected.SessionID == "" {
+		return a.eachSession(ctx, &SessionFilter{metadata: a.selected.Metadata, started: allTime, active: a.span}, nil, read)
 	}
-	session, at, err := a.sessionByID(a.sessionID)
+	session, at, err := a.sessionByID(a.selected.SessionID)
 	if err == nil {
 		_, err = read(graph.Place{Position: at}, session)
 	}
@@ -250,7 +250,7 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	matches, err := a.matchesCell(&c)
 	agent, template, otherErr := a.namesOf(&c)
 	if err := cmp.Or(d.err, err, otherErr); err != nil || !matches || c.tool == "" && a.groupsBy("tool") ||
-		c.cacheCause == "" && a.groupsBy("cache_cause") || !a.hasMetadata(metadata, a.req.Metadata) {
+		c.cacheCause == "" && a.groupsBy("cache_cause") || !a.hasMetadata(metadata, a.selected.Metadata) {
 		return target{}, err
 	}
 	if c.kind == sessionScore && (a.groupsBy(cellDimensions...) || len(a.callKeys) > 0) {
@@ -280,7 +280,7 @@ func (a *aggregation) seriesOf(named, metadata map[string]string) *series {
 	for i, dimension := range a.groupBy {
 		values[i] = named[dimension]
 		if key, ok := strings.CutPrefix(dimension, metadataPrefix); ok {
-			values[i] = a.groupValue(key, metadata[key], a.req.Metadata)
+			values[i] = a.groupValue(key, metadata[key], a.selected.Metadata)
 		} else if key, ok := strings.CutPrefix(dimension, callMetadataPrefix); ok {
 			values[i], _, _ = subject.Split(a.groupValue(key, a.callMetadata[key], a.req.CallMetadata))
 		}

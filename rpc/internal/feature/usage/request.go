@@ -10,19 +10,17 @@ import (
 	_ "time/tzdata" // the container image has no zone files
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 )
 
 // Limits of a request.
 const (
-	maxGroupBy         = 8
-	maxMetadataFilters = 16
-	maxTagFilters      = 16
-	defaultRows        = 10_000
-	maxGroups          = 100_000
+	maxGroupBy  = 8
+	defaultRows = 10_000
+	maxGroups   = 100_000
 )
 
 // The prefixes of the dimensions that are metadata keys.
@@ -47,59 +45,20 @@ var allTime = span{math.MinInt64, math.MaxInt64}
 
 func (s span) contains(t int64) bool { return s.from <= t && t < s.to }
 
-// parseSpan reads the fields prefix+"after" and prefix+"before".
-func parseSpan(prefix string, after, before *timestamppb.Timestamp) (span, error) {
-	s := allTime
-	if err := cmp.Or(graph.CheckTime(prefix+"after", after), graph.CheckTime(prefix+"before", before)); err != nil {
-		return s, err
+// spanOf refuses an empty range, which came from the fields prefix+"after" and prefix+"before".
+func spanOf(prefix string, r selection.Range) (span, error) {
+	if r.From >= r.To {
+		return span{}, graph.Invalidf(prefix+"before", "is exclusive, and must be later than %safter", prefix)
 	}
-	if after != nil {
-		s.from = after.AsTime().UnixNano()
-	}
-	if before != nil {
-		s.to = before.AsTime().UnixNano()
-	}
-	if s.from >= s.to {
-		return s, graph.Invalidf(prefix+"before", "is exclusive, and must be later than %safter", prefix)
-	}
-	return s, nil
-}
-
-func checkFilters(metadata map[string]string, tags []string) error {
-	if len(tags) > maxTagFilters {
-		return graph.Invalidf("tags", "has %d entries, at most %d", len(tags), maxTagFilters)
-	}
-	return checkMetadata("metadata", metadata)
-}
-
-// withSessionKey returns a copy of a metadata filter with the filter session_key added.
-func withSessionKey(metadata map[string]string, key string) (map[string]string, error) {
-	all := map[string]string{}
-	if key != "" {
-		all["session_key"] = key
-	}
-	if other := metadata["session_key"]; other != "" && key != "" && other != key {
-		return nil, graph.Invalidf("session_key", "differs from metadata[session_key]")
-	}
-	maps.Copy(all, metadata)
-	return all, nil
-}
-
-func checkMetadata(field string, metadata map[string]string) error {
-	if len(metadata) > maxMetadataFilters {
-		return graph.Invalidf(field, "has %d entries, at most %d", len(metadata), maxMetadataFilters)
-	}
-	if _, ok := metadata[""]; ok {
-		return graph.Invalidf(field, "has an empty key")
-	}
-	return nil
+	return span{r.From, r.To}, nil
 }
 
 // A Query is a valid UsageRequest.
 type Query struct {
-	req  *pb.UsageRequest
-	span span
-	zone *time.Location
+	req      *pb.UsageRequest
+	selected *selection.Selection
+	span     span
+	zone     *time.Location
 	// groupBy has the dimensions in the order of the request; period is the one that is a time, and tag the one that is
 	// `tag` or `tags`, or "".
 	groupBy     []string
@@ -107,10 +66,9 @@ type Query struct {
 	// metadataKeys are those that the query groups or filters by.
 	metadataKeys []string
 	// callKeys are the keys of call metadata that it groups by.
-	callKeys  []string
-	scores    []scoreFilter
-	sessionID string
-	orderBy   func(*pb.UsageRow) float64
+	callKeys []string
+	scores   []scoreFilter
+	orderBy  func(*pb.UsageRow) float64
 }
 
 // orderings are the values of order_by. A row without cost comes after one that costs 0.
@@ -138,16 +96,11 @@ func NewQuery(req *pb.UsageRequest) (*Query, error) {
 	if err != nil {
 		return nil, err
 	}
-	if q.span, err = parseSpan("", req.GetAfter(), req.GetBefore()); err != nil {
+	if q.span, err = spanOf("", q.selected.Time); err != nil {
 		return nil, err
 	}
 	if q.zone, err = time.LoadLocation(req.GetTimeZone()); err != nil || q.zone == time.Local {
 		return nil, graph.Invalidf("time_zone", "%.64q is not an IANA time zone such as Europe/Berlin", req.GetTimeZone())
-	}
-	if req.GetSessionId() != "" {
-		if q.sessionID, err = graph.CheckSessionID("session_id", req.GetSessionId()); err != nil {
-			return nil, err
-		}
 	}
 	switch {
 	case q.orderBy == nil && req.GetOrderBy() != "":
@@ -166,16 +119,17 @@ func NewQuery(req *pb.UsageRequest) (*Query, error) {
 }
 
 // parseFilters validates the filters, and rewrites them to the form that the rows have.
-func (q *Query) parseFilters() error {
+func (q *Query) parseFilters() (err error) {
 	req := q.req
-	metadata, err := withSessionKey(req.Metadata, req.SessionKey)
-	scores, otherErr := parseScoreFilters(req.Score)
-	err = cmp.Or(err, otherErr, checkFilters(req.Metadata, req.Tags), checkMetadata("call_metadata", req.CallMetadata))
-	req.Metadata, q.metadataKeys, q.scores = metadata, slices.Collect(maps.Keys(metadata)), scores
+	if q.selected, err = selection.Of(req); err != nil {
+		return err
+	}
+	q.metadataKeys = slices.Collect(maps.Keys(q.selected.Metadata))
+	q.scores, err = parseScoreFilters(req.Score)
 	if req.GetError() != "" {
 		req.Error = new(errorGroup(*req.Error))
 	}
-	return err
+	return cmp.Or(err, selection.CheckMetadata("call_metadata", req.CallMetadata))
 }
 
 func (q *Query) groupsBy(dimensions ...string) bool {

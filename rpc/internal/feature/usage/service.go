@@ -19,6 +19,7 @@ import (
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
 	BeginRead(context.Context) (*txn.Snapshot, error)
+	OpenSnapshot(context.Context) (*txn.Snapshot, error)
 	AwaitConsistency(context.Context) error
 	RunQueryHooks(context.Context, *pb.QueryRequest) (afterQuery func(nodes int), err error)
 	OpenDerived(ctx context.Context, consumer string) (*txn.Snapshot, *derived.Reader, error)
@@ -82,7 +83,7 @@ func (u *Service) ListSessionSummaries(ctx context.Context, req *pb.ListSessionS
 	}
 	reply := &pb.ListSessionSummariesResponse{}
 	return reply, u.read(ctx, func(st *txn.Snapshot, r *Reader) error {
-		pages := pageTokens(st, req)
+		pages := st.PageTokens(req)
 		cursor, err := pages.Cursor(req.GetPageToken())
 		if err != nil {
 			return err

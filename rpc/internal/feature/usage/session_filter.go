@@ -7,20 +7,18 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-const (
-	defaultPage = 100
-	maxPage     = 1000
-	// maxDayTerms is the most days that are looked up for a range of activity. A longer range excludes few sessions.
-	maxDayTerms = 1000
-)
+// maxDayTerms is the most days that are looked up for a range of activity. A longer range excludes few sessions.
+const maxDayTerms = 1000
 
 // A SessionFilter is a valid ListSessionSummariesRequest.
 type SessionFilter struct {
-	metadata                     map[string]string
+	sessionID                    string
+	metadata                     selection.Metadata
 	started, active              span
 	hasFailure                   bool
 	model, tool, agent, template *string
@@ -33,15 +31,16 @@ type SessionFilter struct {
 
 // NewSessionFilter validates a request.
 func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, error) {
-	started, err := parseSpan("", req.GetAfter(), req.GetBefore())
-	active, otherErr := parseSpan("active_", req.GetActiveAfter(), req.GetActiveBefore())
-	if err := cmp.Or(err, otherErr, checkFilters(req.GetMetadata(), req.GetTags())); err != nil {
+	selected, err := selection.Of(req)
+	activity, activityErr := selection.NewRange("active_", req.GetActiveAfter(), req.GetActiveBefore())
+	if err := cmp.Or(err, activityErr); err != nil {
 		return nil, err
 	}
-	limit, order, err := checkPage(req.GetLimit(), req.GetOrderBy(), "cost", "tokens", "calls")
-	metadata, metadataErr := withSessionKey(req.GetMetadata(), req.GetSessionKey())
+	started, startedErr := spanOf("", selected.Time)
+	active, activeErr := spanOf("active_", activity)
+	limit, order, pageErr := checkPage(req.GetLimit(), req.GetOrderBy(), "cost", "tokens", "calls")
 	scores, scoresErr := parseScoreFilters(req.GetScore())
-	if err := cmp.Or(err, metadataErr, scoresErr); err != nil {
+	if err := cmp.Or(startedErr, activeErr, pageErr, scoresErr); err != nil {
 		return nil, err
 	}
 	var labels []term
@@ -58,7 +57,8 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 		labels = append(labels, scoreTerm(score.name))
 	}
 	return &SessionFilter{
-		metadata: metadata, started: started, active: active, hasFailure: req.GetHasFailure(), labels: labels,
+		sessionID: selected.SessionID, metadata: selected.Metadata,
+		started: started, active: active, hasFailure: req.GetHasFailure(), labels: labels,
 		model: req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, scores: scores, order: order, limit: limit,
 	}, nil
 }

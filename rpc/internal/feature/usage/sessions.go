@@ -55,7 +55,18 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 	if !byTime {
 		after = nil // the index is in order of time
 	}
-	err := r.eachSession(ctx, f, after, func(place graph.Place, _ *pb.Session) (bool, error) {
+	if f.sessionID != "" { // the index is in order of the start, so that finds the session
+		named, err := r.Session(ctx, f.sessionID)
+		if err != nil {
+			return nil, nil, err
+		}
+		start := named.StartedAt.AsTime().UnixNano()
+		f.started = span{max(f.started.from, start), min(f.started.to, start+1)}
+	}
+	err := r.eachSession(ctx, f, after, func(place graph.Place, session *pb.Session) (bool, error) {
+		if f.sessionID != "" && f.sessionID != session.Id {
+			return true, nil
+		}
 		active, err := r.isActive(ctx, place.Position, f.active)
 		scored, otherErr := r.hasScores(ctx, sessionKey(place.Position), f.scores)
 		if err := cmp.Or(err, otherErr); err != nil || !active || !scored {
@@ -72,7 +83,7 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 	if err != nil {
 		return nil, nil, err
 	}
-	return pageOf(&found, func(item ranked) (*pb.SessionSummary, error) {
+	return pageOf(ctx, &found, func(item ranked) (*pb.SessionSummary, error) {
 		session, err := r.sessionAt(item.Position)
 		if err != nil {
 			return nil, err

@@ -8,20 +8,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// maxScopeSessions is the most sessions that are read one by one. For more, the time index is faster.
-const maxScopeSessions = 1000
-
-// maxCachedSessions bounds the sessions that a selection keeps in memory.
+// maxCachedSessions bounds the sessions that a callFilter keeps in memory.
 const maxCachedSessions = 1000
 
-// A selection applies the filters of a query. Usage and the lists share it, so a figure and its calls agree.
-type selection struct {
+// A callFilter applies the filters of a query. Usage and the lists share it, so a figure and its calls agree.
+type callFilter struct {
 	*Reader
 	*Query
 	// If scoped, only the sessions in scope can match.
@@ -38,31 +36,31 @@ type resolvedSession struct {
 }
 
 // matchesCell applies the filters that a cell decides.
-func (s *selection) matchesCell(c *cell) (bool, error) {
+func (s *callFilter) matchesCell(c *cell) (bool, error) {
 	req := s.req
 	if c.kind == sessionScore {
 		return !s.filtersCalls(), nil
 	}
 	is := func(filter *string, value string) bool { return filter == nil || *filter == value }
+	labels := s.selected.Labels
 	agent, template, err := s.namesOf(c)
 	return is(req.Model, c.model) && is(req.Tool, c.tool) && is(req.Agent, agent) &&
 		is(req.Template, template.name) && is(req.TemplateVersion, template.version) &&
-		is(req.Environment, c.environment) && is(req.Release, c.release) &&
 		is(req.FinishReason, c.finishReason) && is(req.Error, c.failure) && is(req.CacheCause, c.cacheCause) &&
 		(req.Failed == nil || *req.Failed == (c.failure != "")) &&
-		!slices.ContainsFunc(req.Tags, func(tag string) bool { return !slices.Contains(c.tagList(), tag) }), err
+		(labels.IsZero() || labels.Match(c.environment, c.release, c.tagList())), err
 }
 
 // matches applies all filters to an entry in the scope, the cheapest first.
-func (s *selection) matches(ctx context.Context, e *entry) (ok bool, err error) {
+func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error) {
 	if !s.span.contains(e.time) || s.traced != nil && !s.traced[e.call] && !s.traced[e.node] {
 		return false, nil
 	}
 	ok, err = s.matchesCell(&e.cell)
-	if ok && err == nil && len(s.req.Metadata) > 0 {
+	if ok && err == nil && len(s.selected.Metadata) > 0 {
 		var of resolvedSession
 		of, err = s.sessionOf(e)
-		ok = s.hasMetadata(of.metadata, s.req.Metadata)
+		ok = s.hasMetadata(of.metadata, s.selected.Metadata)
 	}
 	if ok && err == nil && len(s.scores) > 0 {
 		ok, err = s.hasScores(ctx, factKey(e.session, cmp.Or(e.call, e.node)), s.scores)
@@ -75,7 +73,7 @@ func (s *selection) matches(ctx context.Context, e *entry) (ok bool, err error) 
 	return ok && err == nil, err
 }
 
-func (s *selection) sessionOf(e *entry) (resolvedSession, error) {
+func (s *callFilter) sessionOf(e *entry) (resolvedSession, error) {
 	if found, ok := s.sessions[e.session]; ok {
 		return found, nil
 	}
@@ -89,7 +87,7 @@ func (s *selection) sessionOf(e *entry) (resolvedSession, error) {
 }
 
 // callMetadataOf returns the metadata of an entry's call. The originals of its masked values are unknown.
-func (s *selection) callMetadataOf(e *entry) (subject.Resolved, error) {
+func (s *callFilter) callMetadataOf(e *entry) (subject.Resolved, error) {
 	n, _, err := nodeAt(s.View, e.call)
 	metadata := n.GetResponse().GetMetadata().GetCustom()
 	for key, value := range metadata {
@@ -101,7 +99,7 @@ func (s *selection) callMetadataOf(e *entry) (subject.Resolved, error) {
 }
 
 // findScope looks up the sessions that the query names by id, by trace or by metadata.
-func (s *selection) findScope(ctx context.Context) error {
+func (s *callFilter) findScope(ctx context.Context) error {
 	if id := s.req.TraceId; id != "" {
 		s.scoped, s.traced = true, map[graph.Position]bool{}
 		for n, err := range stored.Lookup(s.View.(stored.View), record.TraceMark(id)) {
@@ -113,25 +111,31 @@ func (s *selection) findScope(ctx context.Context) error {
 		slices.Sort(s.scope)
 		s.scope = slices.Compact(s.scope)
 	}
-	if s.sessionID != "" {
-		_, at, err := s.sessionByID(s.sessionID)
+	if s.selected.SessionID != "" {
+		_, at, err := s.sessionByID(s.selected.SessionID)
 		s.scoped, s.scope = true, []graph.Position{at}
 		return err
 	}
-	if s.scoped || len(s.req.Metadata) == 0 {
+	if s.scoped || len(s.selected.Metadata) == 0 {
 		return nil
 	}
-	filter := &SessionFilter{metadata: s.req.Metadata, started: allTime, active: s.span}
-	err := s.eachSession(ctx, filter, nil, func(place graph.Place, _ *pb.Session) (bool, error) {
-		s.scope = append(s.scope, place.Position)
-		return len(s.scope) <= maxScopeSessions, nil
-	})
-	s.scoped = len(s.scope) <= maxScopeSessions
+	var err error
+	s.scope, s.scoped, err = s.listSessions(ctx, s.selected.Metadata, s.span)
 	return err
 }
 
+// listSessions returns the sessions with some metadata that may be active in a span. complete is false if they are too many.
+func (r *Reader) listSessions(ctx context.Context, m selection.Metadata, active span) (found []graph.Position, complete bool, err error) {
+	filter := &SessionFilter{metadata: m, started: allTime, active: active}
+	err = r.eachSession(ctx, filter, nil, func(place graph.Place, _ *pb.Session) (bool, error) {
+		found = append(found, place.Position)
+		return len(found) <= selection.MaxListed, nil
+	})
+	return found, len(found) <= selection.MaxListed, err
+}
+
 // eachCandidate visits the entries that may match. false says that no earlier entry is needed.
-func (s *selection) eachCandidate(ctx context.Context, classes []class, within span, visit visitor) error {
+func (s *callFilter) eachCandidate(ctx context.Context, classes []class, within span, visit visitor) error {
 	if !s.scoped {
 		return s.eachByTime(ctx, classes, within, visit)
 	}
