@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -128,8 +129,10 @@ type Selection struct {
 	// Narrow, if not nil, must accept a memory too.
 	Narrow  func(*pb.Node) bool
 	request *pb.ListMemoriesRequest
-	filter  condition
-	now     time.Time
+	// metadata includes the user.
+	metadata selection.Metadata
+	filter   condition
+	now      time.Time
 	// lookup gets its digester when the snapshot is open.
 	lookup *subject.Lookup
 }
@@ -138,7 +141,9 @@ type Selection struct {
 func NewSelection(req *pb.ListMemoriesRequest, now time.Time) (*Selection, error) {
 	lookup := &subject.Lookup{}
 	filter, err := compiler{lookup}.parse(req.GetFilter())
-	return &Selection{request: req, filter: filter, now: now, lookup: lookup}, cmp.Or(err, checkPaging(req.GetLimit(), req.GetOffset()),
+	metadata, userErr := selection.NewMetadata(req.GetMetadata(), "", req.GetUser())
+	s := &Selection{request: req, metadata: metadata, filter: filter, now: now, lookup: lookup}
+	return s, cmp.Or(err, userErr, checkPaging(req.GetLimit(), req.GetOffset()),
 		graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
 }
 
@@ -147,7 +152,7 @@ func (s *Selection) Accepts(n *pb.Node) bool {
 	m := stored.Memory(n)
 	return m != nil && !stored.Expired(m, s.now) && (m.SupersededBy == "" || s.request.IncludeSuperseded) &&
 		(m.Pinned || !s.request.PinnedOnly) &&
-		(s.Narrow == nil || s.Narrow(n)) && (len(s.request.Metadata) == 0 || s.lookup.Has(s.lookup.ResolveMemory(n), s.request.Metadata)) &&
+		(s.Narrow == nil || s.Narrow(n)) && (len(s.metadata) == 0 || s.lookup.Has(s.lookup.ResolveMemory(n), s.metadata)) &&
 		(s.filter == nil || m.Json != "" && s.filter(rawValue(m.Json)))
 }
 
@@ -160,8 +165,12 @@ type Cursor struct {
 // Page returns the memories from a cursor on for which fits returns true, and the next cursor, whose At is 0 at the end.
 func (s *Selection) Page(rows *derived.Reader, v graph.View, from Cursor, fits func(*pb.Node) (bool, error)) (page []*pb.Memory, next Cursor, err error) {
 	j, d := &join{rows: rows, reverse: s.request.NewestFirst}, s.lookup.Digester
-	for key, value := range s.request.Metadata {
-		j.require(entryPrefixes(d, key, d.Sought(key, value))...)
+	for key, value := range s.metadata {
+		var either [][]byte
+		for _, key := range subject.Keys(key) {
+			either = append(either, entryPrefixes(d, key, d.Sought(key, value))...)
+		}
+		j.require(either...)
 	}
 	if s.request.PinnedOnly {
 		j.require(pinnedPrefix())

@@ -61,7 +61,7 @@ func (m *Service) BatchGet(ctx context.Context, req *pb.BatchGetMemoriesRequest)
 // List returns a page of the memories under a namespace, or of those that match a text.
 func (m *Service) List(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.ListMemoriesResponse, error) {
 	query := &pb.SearchRequest{Q: req.GetQ(), Types: []pb.NodeType{Type}, Limit: min(req.GetLimit(), search.MaxLimit)}
-	selection, err := NewSelection(req, m.Clock())
+	selected, err := NewSelection(req, m.Clock())
 	if err = cmp.Or(err, search.Validate(query), checkSessionKey(req.GetSessionKey())); err != nil {
 		return nil, err
 	}
@@ -70,16 +70,16 @@ func (m *Service) List(ctx context.Context, req *pb.ListMemoriesRequest) (*pb.Li
 	if err != nil {
 		return nil, err
 	}
-	selection.Narrow = options.Accept
+	selected.Narrow = options.Accept
 	list := m.listMemories
 	if query.Q != "" {
 		list = m.searchMemories
 	}
 	request := proto.CloneOf(req)
-	request.Limit, request.PageToken, request.SessionKey = 0, "", ""
-	reply, err := list(ctx, memoryList{selection, request, query, req.GetPageToken()})
+	request.SessionKey = ""
+	reply, err := list(ctx, memoryList{selected, request, query, req.GetPageToken()})
 	if err == nil {
-		reply.Warnings = append(reply.Warnings, selection.lookup.Warnings()...)
+		reply.Warnings = append(reply.Warnings, selected.lookup.Warnings()...)
 		reply.Warnings = append(reply.Warnings, m.noteReads(ctx, req.GetSessionKey(), reply.Memories)...)
 		finish(len(reply.Memories))
 	}
@@ -132,15 +132,14 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 	}
 	defer run.Rows.Close()
 	l.lookup.Digester = run.State.Digester()
-	pages, options := run.State.PageTokens(l.request), search.Options{Accept: l.Accepts, Offset: int(l.request.Offset)}
-	filter := search.MemoryFilter{Namespace: l.request.Namespace, Metadata: l.request.Metadata, PinnedOnly: l.request.PinnedOnly}
+	pages := run.State.PageTokens(l.request)
+	options := search.Options{Accept: l.Accepts}
+	filter := search.MemoryFilter{Namespace: l.request.Namespace, Metadata: l.metadata, PinnedOnly: l.request.PinnedOnly}
 	if options.Memories, err = search.SelectMemories(run.Rows, filter); err != nil {
 		return nil, err
 	}
-	if l.token != "" {
-		if options.Offset, err = pages.Index(l.token, search.MaxOffset); err != nil {
-			return nil, err
-		}
+	if options.From, err = search.CursorOf(pages, l.token, l.request.Offset); err != nil {
+		return nil, err
 	}
 	withheld := m.withhold(run.State, l)
 	found, next, err := run.Search(l.query, options)
@@ -152,9 +151,7 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 		stored.Memory(hit.Node).Score = hit.Score
 		reply.Memories = append(reply.Memories, stored.Memory(hit.Node))
 	}
-	if next > 0 {
-		reply.NextPageToken = pages.Sign(uint64(next), 0)
-	}
+	reply.NextPageToken = next.Token(pages)
 	return reply, nil
 }
 

@@ -3,6 +3,7 @@ package memory
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
@@ -92,7 +94,11 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if req.MinRelevance != nil {
 		floor = *req.MinRelevance
 	}
-	filter := search.MemoryFilter{Namespace: req.Namespace, Metadata: req.Metadata, KeysOptional: len(req.Namespace) > 0, Recallable: true}
+	metadata, err := selection.NewMetadata(req.Metadata, "", req.User)
+	if err != nil {
+		return nil, err
+	}
+	filter := search.MemoryFilter{Namespace: req.Namespace, Metadata: metadata, KeysOptional: len(req.Namespace) > 0, Recallable: true}
 	scope, err := search.SelectMemories(r.Rows, filter)
 	if err == nil {
 		err = r.Question.LookIn(scope)
@@ -112,7 +118,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 		return nil, err
 	}
 	var turns []candidate
-	if !req.MemoriesOnly && (len(req.Namespace) == 0 || len(req.Metadata) > 0) {
+	if !req.MemoriesOnly && (len(req.Namespace) == 0 || len(metadata) > 0) {
 		if hits, err = r.searchTurns(req, wanted); err != nil {
 			return nil, err
 		}
@@ -138,9 +144,14 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 
 // inScope makes the checks of a memory that the index cannot.
 func (r *Recaller) inScope(n *pb.Node, f search.MemoryFilter) bool {
-	metadata, wanted := r.Lookup.ResolveMemory(n), map[string]string{}
+	metadata := r.Lookup.ResolveMemory(n)
+	has := func(key string) bool {
+		_, found := metadata[key]
+		return found
+	}
+	wanted := map[string]string{}
 	for key, value := range f.Metadata {
-		if _, has := metadata[key]; has || !f.KeysOptional {
+		if !f.KeysOptional || slices.ContainsFunc(subject.Keys(key), has) {
 			wanted[key] = value
 		}
 	}
@@ -217,18 +228,21 @@ func (r *Recaller) unranked(set *search.Memories, accept func(*pb.Node) bool) it
 func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.SearchHit, error) {
 	accept := isTurn
 	var failed error
-	if req.ExcludeSession != "" {
-		excluded := map[string]string{stored.SessionKeyMetadata: req.ExcludeSession}
+	// An empty value must not widen a recall to the sessions without the key, which a search would select.
+	hasEmpty := slices.Contains(slices.Collect(maps.Values(req.Metadata)), "")
+	if req.ExcludeSession != "" || hasEmpty {
+		key := map[string]string{stored.SessionKeyMetadata: req.ExcludeSession}
 		accept = func(n *pb.Node) bool {
 			s, err := stored.Decode(r.View.NodeByID(n.SessionId))
 			metadata, otherErr := r.Lookup.Resolve(r.View, s.Node)
 			failed = cmp.Or(failed, err, otherErr)
-			return isTurn(n) && !strings.EqualFold(n.SessionId, req.ExcludeSession) && !r.Lookup.Has(metadata, excluded)
+			excluded := req.ExcludeSession != "" && (strings.EqualFold(n.SessionId, req.ExcludeSession) || r.Lookup.Has(metadata, key))
+			return isTurn(n) && !excluded && r.Lookup.Has(metadata, req.Metadata)
 		}
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
 	options := search.Options{Accept: search.Both(accept, r.Narrow)}
-	hits, err := r.Search(&pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, Limit: limit}, options)
+	hits, err := r.Search(&pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}, options)
 	return hits, cmp.Or(err, failed)
 }
 

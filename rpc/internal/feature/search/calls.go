@@ -10,13 +10,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
 const (
-	// maxTagFilters is the same as in usage.
-	maxTagFilters = 16
 	// idWeight exceeds the sum of the other signals, so what an id names comes before any text that has the id.
 	idWeight = 10
 	// minCallID is the length from which a query may be the id of a call. Some tools number their calls from 0.
@@ -37,29 +36,37 @@ func callLabels(environment, release string, tags []string) []field {
 // callFilter accepts what belongs to the calls with certain labels. Only responses have those in the index.
 type callFilter struct {
 	*index
-	view      stored.View
+	view   stored.View
+	wanted selection.Labels
+	// responses is nil if a label must be absent, which the index cannot decide.
 	responses *postings
 	// decoded caches the lists of responses by segment, and retrieved the documents of those responses by session.
 	decoded   map[int][]posting
 	retrieved map[graph.Position]map[graph.Position]bool
 }
 
-func (f *filter) restrictCalls(view stored.View, req *pb.SearchRequest) error {
+func (f *filter) restrictCalls(view stored.View, req *pb.SearchRequest, wanted selection.Labels) (err error) {
+	if wanted.IsZero() {
+		return nil
+	}
+	calls := &callFilter{
+		index: f.index, view: view, wanted: wanted,
+		decoded: map[int][]posting{}, retrieved: map[graph.Position]map[graph.Position]bool{},
+	}
+	f.tests = append(f.tests, calls.admits)
+	if len(req.WithoutLabels) > 0 {
+		return nil
+	}
 	var labels []term
 	for _, l := range callLabels(req.Environment, req.Release, req.Tags) {
 		if l.text != "" {
 			labels = append(labels, label(l.name, l.text))
 		}
 	}
-	if len(labels) == 0 {
-		return nil
-	}
-	responses, err := f.postingsOf(labels...)
-	if responses.docs == 0 {
+	calls.responses, err = f.postingsOf(labels...)
+	if calls.responses.docs == 0 {
 		f.required = append(f.required, nil)
 	}
-	calls := &callFilter{f.index, view, responses, map[int][]posting{}, map[graph.Position]map[graph.Position]bool{}}
-	f.tests = append(f.tests, calls.admits)
 	return err
 }
 
@@ -80,6 +87,10 @@ func (f *callFilter) admits(d document) (bool, error) {
 
 // labelled reports whether a response has the labels.
 func (f *callFilter) labelled(response graph.Position) (bool, error) {
+	if f.responses == nil {
+		n, err := stored.Decode(f.view.NodeAt(response))
+		return f.wanted.MatchResponse(n.Node), err
+	}
 	r, found, err := f.find(response)
 	if err != nil || !found {
 		return false, err

@@ -1,16 +1,14 @@
 package search
 
 import (
-	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -36,8 +34,6 @@ func Validate(req *pb.SearchRequest) error {
 		return graph.Invalidf("limit", "must be 0 to %d, got %d", MaxLimit, req.GetLimit())
 	case len(req.GetSessionMetadata()) > maxMetadataFilters:
 		return graph.Invalidf("session_metadata", "has %d entries, at most %d", len(req.GetSessionMetadata()), maxMetadataFilters)
-	case len(req.GetTags()) > maxTagFilters:
-		return graph.Invalidf("tags", "has %d tags, at most %d", len(req.GetTags()), maxTagFilters)
 	case slices.Contains(req.GetTags(), ""):
 		return graph.Invalidf("tags", "has an empty tag")
 	case !slices.Contains([]string{"", "pending", "running", "success", "failed"}, strings.ToLower(req.GetStatus())):
@@ -56,10 +52,33 @@ func Validate(req *pb.SearchRequest) error {
 			return graph.Invalidf("types", "%v has no text to search; choose from %v", t, searchable())
 		}
 	}
-	if err := graph.CheckTime("after", req.GetAfter()); err != nil {
-		return err
+	_, err := selectionOf(req)
+	return err
+}
+
+// selectionOf converts what a search states in its own way: an inclusive `before`, and the labels that must be absent.
+func selectionOf(req *pb.SearchRequest) (*selection.Selection, error) {
+	selected, err := selection.Of(req)
+	if err != nil {
+		return nil, err
 	}
-	return graph.CheckTime("before", req.GetBefore())
+	if req.GetBefore() != nil {
+		selected.Time.To++
+	}
+	labels := &selected.Labels
+	for _, name := range req.GetWithoutLabels() {
+		switch {
+		case name == "environment" && labels.Environment == nil:
+			labels.Environment = new("")
+		case name == "release" && labels.Release == nil:
+			labels.Release = new("")
+		case name == "tags" && len(labels.Tags) == 0:
+			labels.Tags = []string{""}
+		default:
+			return nil, graph.Invalidf("without_labels", "%.64q must be environment, release or tags, and have no other filter", name)
+		}
+	}
+	return selected, nil
 }
 
 // filter decides from the index alone which documents can be hits. Phrases are checked later, in the text.
@@ -82,6 +101,10 @@ type filter struct {
 const maxConditions = 32
 
 func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*filter, error) {
+	selected, err := selectionOf(req)
+	if err != nil {
+		return nil, err
+	}
 	f := &filter{index: x, masks: map[int][]uint8{}, lookup: &subject.Lookup{}}
 	f.lookup.Digester = subject.Digester{Key: x.tx.Secret, Tenant: x.tx.Tenant}
 	for _, t := range searchable() {
@@ -120,14 +143,16 @@ func newFilter(x *index, view stored.View, req *pb.SearchRequest, q *query) (*fi
 		}
 	}
 	f.hideDeleted()
-	f.restrictTime(req.After, req.Before)
+	if req.After != nil || req.Before != nil {
+		f.test(func(d document) bool { return selected.Time.Contains(d.time) })
+	}
 	if req.GroupBySession {
 		f.test(func(d document) bool { return d.session != 0 })
 	}
-	if err := f.restrictSessions(view, req.SessionMetadata); err != nil {
+	if err := f.restrictSessions(view, selected.Metadata); err != nil {
 		return nil, err
 	}
-	if err := f.restrictCalls(view, req); err != nil {
+	if err := f.restrictCalls(view, req, selected.Labels); err != nil {
 		return nil, err
 	}
 	return f, f.restrictAgent(view, req.Agent)
@@ -155,69 +180,59 @@ func (f *filter) hideDeleted() {
 	}
 }
 
-func (f *filter) restrictTime(after, before *timestamppb.Timestamp) {
-	from, to := int64(math.MinInt64), int64(math.MaxInt64)
-	if after != nil {
-		from = after.AsTime().UnixNano()
-	}
-	if before != nil {
-		to = before.AsTime().UnixNano()
-	}
-	if after != nil || before != nil {
-		f.test(func(d document) bool { return from <= d.time && d.time <= to })
-	}
-}
-
-// restrictSessions keeps the documents of the sessions with these entries. The index does not know what a masked value was,
-// so such a session is read when one of its documents scores high enough.
-func (f *filter) restrictSessions(view graph.View, metadata map[string]string) error {
+// restrictSessions keeps the documents of the sessions with some metadata, and for a user alone also that user's memories.
+// The index knows neither absent keys nor what a masked value was, so it supplies candidates, each of which is read when one
+// of its documents scores high enough.
+func (f *filter) restrictSessions(view stored.View, metadata selection.Metadata) error {
 	if len(metadata) == 0 {
 		return nil
 	}
-	var labels []term
-	masked := map[graph.Position]bool{}
-	for key, value := range metadata {
-		labels = append(labels, label("metadata", key, value))
-		if err := f.addSessions(masked, label("masked", key)); err != nil {
+	withMemories := len(metadata) == 1 && metadata[subject.User] != ""
+	owner := func(d document) graph.Position {
+		if withMemories && d.nodeType == stored.MemoryType {
+			return d.position
+		}
+		return d.session
+	}
+	for filterKey, value := range metadata {
+		if value == "" {
+			continue
+		}
+		var labels []term
+		for _, key := range subject.Keys(filterKey) {
+			labels = append(labels, label("metadata", key, value), label("masked", key))
+		}
+		if withMemories {
+			labels = append(labels, f.entryLabels(filterKey, value)...)
+		}
+		candidates, err := f.positionsWith(labels)
+		if err != nil {
 			return err
 		}
-	}
-	sessions := map[graph.Position]bool{}
-	if err := f.addSessions(sessions, labels...); err != nil {
-		return err
-	}
-	if len(sessions)+len(masked) == 0 {
-		f.required = append(f.required, nil)
-	}
-	f.tests = append(f.tests, func(d document) (bool, error) {
-		if !masked[d.session] {
-			return sessions[d.session], nil
+		if len(candidates) == 0 {
+			f.required = append(f.required, nil)
 		}
-		delete(masked, d.session)
-		n, err := stored.Decode(view.NodeAt(d.session))
-		resolved, otherErr := f.lookup.Resolve(view, n.Node)
-		sessions[d.session] = f.lookup.Has(resolved, metadata)
-		return sessions[d.session], cmp.Or(err, otherErr)
-	})
+		f.test(func(d document) bool { return candidates[owner(d)] })
+	}
+	scope := selection.NewScope(view, f.lookup, metadata)
+	f.tests = append(f.tests, func(d document) (bool, error) { return scope.Contains(owner(d)) })
 	return nil
 }
 
-// addSessions adds the sessions that have all the labels to a set.
-func (f *filter) addSessions(sessions map[graph.Position]bool, labels ...term) error {
-	matching, err := f.postingsOf(labels...)
-	if err != nil {
-		return err
-	}
-	for i, l := range matching.lists {
-		for _, p := range l.decode(nil) {
-			d, err := f.document(ref{i, int(p.doc)})
-			if err != nil {
-				return err
-			}
-			sessions[d.position] = true
+// positionsWith returns the nodes that have any of the labels.
+func (f *filter) positionsWith(labels []term) (map[graph.Position]bool, error) {
+	found := map[graph.Position]bool{}
+	for _, t := range labels {
+		err := f.each(t, func(r ref) error {
+			d, err := f.document(r)
+			found[d.position] = true
+			return err
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	return found, nil
 }
 
 func (f *filter) restrictAgent(view graph.View, nameOrID string) error {

@@ -47,6 +47,16 @@ func (x *index) memoryLabels(n *pb.Node) (labels []term) {
 	return labels
 }
 
+// entryLabels returns the labels of the memories that may match an entry of a filter.
+func (x *index) entryLabels(filterKey, value string) (labels []term) {
+	for _, key := range subject.Keys(filterKey) {
+		for _, listed := range x.digester().Sought(key, value) {
+			labels = append(labels, label("memory entry", key, listed))
+		}
+	}
+	return labels
+}
+
 // A MemoryFilter selects memories. A masked entry may match although its original differs, and expired memories match, so
 // the caller checks the nodes that it reads.
 type MemoryFilter struct {
@@ -75,16 +85,16 @@ func SelectMemories(rows *derived.Reader, f MemoryFilter) (*Memories, error) {
 		return nil, err
 	}
 	for key, value := range f.Metadata {
-		var entries []term
-		for _, listed := range s.digester().Sought(key, value) {
-			entries = append(entries, label("memory entry", key, listed))
-		}
-		matching, err := s.with(entries...)
+		matching, err := s.with(s.entryLabels(key, value)...)
 		if err != nil {
 			return nil, err
 		}
 		if f.KeysOptional {
-			keyed, err := s.with(label("memory key", key))
+			var keys []term
+			for _, key := range subject.Keys(key) {
+				keys = append(keys, label("memory key", key))
+			}
+			keyed, err := s.with(keys...)
 			if err != nil {
 				return nil, err
 			}

@@ -19,8 +19,8 @@ import (
 
 // Options are what a search needs besides its request.
 type Options struct {
-	// Offset is the number of results on earlier pages.
-	Offset int
+	// From is where the page begins.
+	From Cursor
 	// Signals add candidates and scores.
 	Signals []Signal
 	// Memories, if not nil, are the only nodes that can be hits.
@@ -32,8 +32,8 @@ type Options struct {
 	// Fits, if not nil, is called with each result before it joins the reply. If it returns false the page ends early. It
 	// must accept the first.
 	Fits func(proto.Message) (bool, error)
-	// Effort, if not nil, bounds the nodes that the page reads in vain. Search updates it for the next page.
-	Effort *Effort
+	// Bounded ends a page that has read too many nodes in vain.
+	Bounded bool
 }
 
 // A search retrieves firstRound matches, and eight times as many as long as it needs more, up to maxCandidates.
@@ -67,13 +67,13 @@ type searcher struct {
 	buffer   []posting
 }
 
-// Search answers a validated request. next is the offset of the next page, or 0 if there is none.
-func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o Options) (reply *pb.SearchResponse, next int, err error) {
+// Search answers a validated request. next is the cursor of the next page, or nil if there is none.
+func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o Options) (reply *pb.SearchResponse, next *Cursor, err error) {
 	a := analyzers.Get().(*analyzer)
 	defer analyzers.Put(a)
 	s := &searcher{ctx: ctx, request: req, options: o, analyzer: a, query: a.parse(req.Q)}
 	reply, next, err = s.run(rows)
-	if err != nil || o.Offset > 0 || !isEmpty(reply) {
+	if err != nil || o.From != (Cursor{}) || !isEmpty(reply) {
 		return reply, next, err
 	}
 	reasons, err := s.explainEmpty(rows)
@@ -81,23 +81,26 @@ func Search(ctx context.Context, rows *derived.Reader, req *pb.SearchRequest, o 
 	return reply, next, err
 }
 
-func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next int, err error) {
-	view, req, o := rows.Snapshot.View(rows.Tenant), s.request, s.options
+func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next *Cursor, err error) {
+	req := s.request
+	o := s.options
+	view := rows.Snapshot.View(rows.Tenant)
 	view.Watch(s.ctx.Err)
 	s.view = view
 	x, err := openIndex(rows.Tx)
 	if err != nil || len(s.query.words) == 0 {
-		return &pb.SearchResponse{}, 0, err
+		return &pb.SearchResponse{}, nil, err
 	}
 	if s.filter, err = newFilter(x, view, req, s.query); err != nil {
-		return nil, 0, err
+		return nil, nil, err
 	}
 	s.restrictMemories(o.Memories)
+	s.restrictToCursor(o.From)
 	if s.speaker, err = x.speakerOf(s.query); err != nil {
-		return nil, 0, err
+		return nil, nil, err
 	}
 	if err := s.loadTerms(); err != nil {
-		return nil, 0, err
+		return nil, nil, err
 	}
 	s.useClues(o.Question)
 	p := &page{searcher: s, limit: cmp.Or(int(req.Limit), DefaultLimit), reply: &pb.SearchResponse{}, groups: map[graph.Position]*pb.SearchSession{}}
@@ -112,17 +115,8 @@ func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next int
 	if s.query.shortPrefix {
 		p.reply.Warnings = append(p.reply.Warnings, fmt.Sprintf("a * after fewer than %d characters was ignored", minPrefix))
 	}
-	if o.Effort != nil {
-		*o.Effort = Effort{Rejected: s.rejected, Stopped: p.stopped && o.Offset+p.results <= MaxOffset}
-	}
 	p.reply.Warnings = append(p.reply.Warnings, s.lookup.Warnings()...)
-	next = o.Offset + p.results
-	if p.more && next > MaxOffset {
-		p.more, p.reply.Warnings = false, append(p.reply.Warnings, fmt.Sprintf("paging ends after %d results: narrow the query", MaxOffset))
-	}
-	if !p.more && !p.stopped {
-		next = 0
-	}
+	next = p.nextCursor(graph.Position(rows.Snapshot.System().Position))
 	return p.reply, next, err
 }
 
@@ -194,6 +188,9 @@ type page struct {
 	more             bool
 	// stopped is set if a candidate was left unread at the bound on reading.
 	stopped bool
+	// last, checksum and skippedChecksum are for the cursor. The last of them covers only the earlier pages.
+	last                      [2]int64
+	checksum, skippedChecksum uint64
 	// groups holds the sessions so far; nil for those of earlier pages.
 	groups map[graph.Position]*pb.SearchSession
 }
@@ -207,15 +204,18 @@ func (p *page) add(c *candidate) error {
 		p.stopped = !p.more
 		return nil
 	}
-	onPage := grouped || p.skipped == p.options.Offset && p.results < p.limit
+	onPage := grouped || p.skipped == int(p.options.From.Offset) && p.results < p.limit
 	n, fields, ok, err := p.read(c, onPage)
 	if err != nil || !ok {
+		p.last = c.order
 		return err
 	}
 	if !onPage {
-		p.more = p.skipped == p.options.Offset
+		p.more = p.skipped == int(p.options.From.Offset)
 		if !p.more {
 			p.skipped++
+			p.countResult(c)
+			p.skippedChecksum = p.checksum
 			p.startGroup(c, nil)
 		}
 		return nil
@@ -248,6 +248,8 @@ func (p *page) add(c *candidate) error {
 		p.reply.Hits = append(p.reply.Hits, hit)
 	}
 	p.results++
+	p.last = c.order
+	p.countResult(c)
 	return nil
 }
 

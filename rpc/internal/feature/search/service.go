@@ -59,10 +59,9 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 		return nil, err
 	}
 	defer run.Rows.Close()
-	selection := proto.CloneOf(given)
-	selection.Limit, selection.PageToken = 0, ""
-	pages := run.State.PageTokens(selection)
-	if options.Offset, options.Effort, err = resume(pages, req.PageToken); err != nil {
+	pages := run.State.PageTokens(given)
+	options.Bounded = true
+	if options.From, err = CursorOf(pages, req.PageToken, 0); err != nil {
 		return nil, err
 	}
 	if memories, err := run.State.Graph.CountNodes(0, stored.MemoryType); err != nil {
@@ -84,24 +83,13 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 		return nil, err
 	}
 	reply.Warnings = append(reply.Warnings, warnings...)
-	if options.Effort.Stopped || next > 0 && next <= MaxOffset {
-		reply.NextPageToken = pages.Sign(uint64(next), uint64(options.Effort.Rejected))
-	}
+	reply.NextPageToken = next.Token(pages)
 	hits := len(reply.Hits)
 	for _, session := range reply.Sessions {
 		hits += len(session.Hits)
 	}
 	finish(hits)
 	return reply, nil
-}
-
-// resume returns what a page token says of the earlier pages.
-func resume(pages txn.Tokens, token string) (offset int, effort *Effort, err error) {
-	if offset, err = pages.Index(token, MaxOffset); err != nil || token == "" {
-		return offset, &Effort{}, err
-	}
-	_, rejected, err := pages.Verify(token)
-	return offset, &Effort{Rejected: int(rejected)}, err
 }
 
 // A Run is the searches of one call, on one snapshot. The caller closes Rows.
@@ -136,14 +124,14 @@ func (s *Service) Begin(ctx context.Context, req *pb.SearchRequest) (run *Run, e
 	return run, err
 }
 
-// Search returns a page that fits into a reply, and the offset of the next page or 0.
-func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse, int, error) {
+// Search returns a page that fits into a reply, and the cursor of the next page or nil.
+func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse, *Cursor, error) {
 	s, ctx := r.service, r.ctx
 	select {
 	case s.Scanning <- struct{}{}:
 		defer func() { <-s.Scanning }()
 	case <-ctx.Done():
-		return nil, 0, ctx.Err()
+		return nil, nil, ctx.Err()
 	}
 	budget := txn.NewPageBudget(ctx, true)
 	options.Fits = func(m proto.Message) (bool, error) {

@@ -17,14 +17,6 @@ const (
 	bytesPerRead = 16 << 10
 )
 
-// Effort carries the bound on reading from one page to the next.
-type Effort struct {
-	// Rejected counts the nodes that were read in vain, for all pages so far.
-	Rejected int
-	// Stopped is set if the page ended at the bound. More results may follow, even if it has none.
-	Stopped bool
-}
-
 func readCost(fields []field) int {
 	size := 0
 	for _, f := range fields {
@@ -103,5 +95,5 @@ func (s *searcher) confirms(c *candidate, fields []field) bool {
 
 // atBound reports whether the page has read as many nodes in vain as it may.
 func (s *searcher) atBound() bool {
-	return s.options.Effort != nil && s.rejected >= s.options.Effort.Rejected+maxRejected
+	return s.options.Bounded && s.rejected >= int(s.options.From.Rejected)+maxRejected
 }
