@@ -22,13 +22,7 @@ const maxExportBytes = 1 << 20
 // an export of some sessions their positions.
 func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
 	ctx := stream.Context()
-	ids, err := exportSessions(req.GetSessionIds())
-	if err == nil {
-		err = graph.CheckTime("updated_since", req.GetUpdatedSince())
-	}
-	if err == nil && req.GetMetadataKey() == "" && req.GetMetadataValue() != "" {
-		err = graph.Invalidf("metadata_key", "is required with a metadata_value")
-	}
+	filter, err := newExportFilter(req)
 	if err != nil {
 		return err
 	}
@@ -42,49 +36,19 @@ func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStream
 		t.metrics.Streamed(callOf(ctx).Method, len(r.Nodes))
 		return stream.Send(r)
 	}
-	matcher, err := st.Subject(req.GetMetadataKey(), req.GetMetadataValue())
-	if err != nil {
+	if err := filter.resolve(st); err != nil {
 		return err
 	}
-	ex.selects, ex.digester = selectStandalone(req, matcher), new(st.Digester())
+	ex.selects = filter.selectStandalone()
+	ex.digester = new(st.Digester())
 	ex.spans = &stored.SpanReader{Read: stored.In(st.Graph)}
-	if len(ids) > 0 || req.GetUpdatedSince() != nil || req.GetMetadataKey() != "" {
-		if err := ex.choose(ids, func(at graph.Position) (bool, error) { return isSelected(st, at, req, matcher) }); err != nil {
+	if len(filter.ids) > 0 || filter.since != nil || filter.key != "" {
+		if err := ex.choose(filter.ids, filter.selectsSession); err != nil {
 			return err
 		}
-		ex.matcher = matcher
+		ex.matcher = filter.matcher
 	}
 	return ex.run()
-}
-
-func exportSessions(given []string) ([]string, error) {
-	if err := atMost("session_ids", len(given), graph.MaxExportSessions); err != nil {
-		return nil, err
-	}
-	var ids []string
-	for i, id := range given {
-		id, err := graph.CheckSessionID(txn.At("session_ids", i), id)
-		if err != nil {
-			return nil, err
-		}
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids), nil
-}
-
-// isSelected reports whether a session passes the filters of an export, apart from its ids.
-func isSelected(st *txn.Snapshot, at graph.Position, req *pb.ExportRequest, matcher *subject.Matcher) (bool, error) {
-	if since := req.GetUpdatedSince(); since != nil {
-		s, ok, err := st.Graph.Session(at)
-		if err != nil || !ok || s.Updated < since.AsTime().UnixNano() {
-			return false, err
-		}
-	}
-	if req.GetMetadataKey() == "" {
-		return true, nil
-	}
-	return matcher.Matches(at)
 }
 
 // An export walks one state.
@@ -466,22 +430,4 @@ func (ex *export) standalone() error {
 		}
 	}
 	return nil
-}
-
-// selectStandalone returns the test for the standalone records of an export, or nil for an export of named sessions.
-func selectStandalone(req *pb.ExportRequest, matcher *subject.Matcher) func(*pb.Node) bool {
-	if len(req.GetSessionIds()) > 0 {
-		return nil
-	}
-	matched := map[string]bool{}
-	return func(n *pb.Node) bool {
-		if req.GetMetadataKey() != "" {
-			sources := n.GetRecording().GetOrigin().GetSourceIds()
-			if !slices.ContainsFunc(sources, func(id string) bool { return matched[id] }) && !matcher.MatchesMemory(n) {
-				return false
-			}
-			matched[n.Id] = true
-		}
-		return req.GetUpdatedSince() == nil || !stored.UpdatedAt(n).Before(req.UpdatedSince.AsTime())
-	}
 }

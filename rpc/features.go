@@ -76,7 +76,8 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterPromptCacheServiceServer(services, &promptcache.Service{Graph: e, Usage: totals})
 	graphgrpc.RegisterUsageServiceServer(services, totals)
 	s.metrics.Registry().MustRegister(&usageGauges{server: s, service: totals})
-	graphgrpc.RegisterScoreServiceServer(services, &score.Service{Graph: e})
+	s.sessionIndex = totals.OpenSessions
+	graphgrpc.RegisterScoreServiceServer(services, &score.Service{Graph: e, Sessions: s.sessionIndex})
 	graphgrpc.RegisterQuarantineServiceServer(services, s.memories.Quarantines)
 	graphgrpc.RegisterErasureServiceServer(services, s.erasures)
 	s.registerOTLP(services, cache)

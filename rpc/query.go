@@ -12,22 +12,25 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// selection returns a query without the fields that may differ between pages.
-func selection(req *pb.QueryRequest) *pb.QueryRequest {
-	return &pb.QueryRequest{
-		SessionId: req.SessionId, NodeType: req.NodeType, After: req.After, Before: req.Before, Filters: req.Filters,
-	}
+// queryTokens returns the codec of a query's tokens, which bind neither offset nor skip_total.
+func queryTokens(st *txn.Snapshot, req *pb.QueryRequest) txn.Tokens {
+	return st.PageTokens(&pb.QueryRequest{
+		SessionId: req.SessionId, SessionKey: req.SessionKey, User: req.User, NodeType: req.NodeType, Filters: req.Filters,
+	})
 }
 
 // A parsedQuery is a validated query.
 type parsedQuery struct {
 	*graph.Query
+	// sessions has the key and the user as they were sent: a plugin that masks them must not widen the query.
+	sessions      selection.Metadata
 	limit, offset int
 	// afterQuery runs the after-hooks with the number of nodes returned. It is nil if there are no plugins.
 	afterQuery func(nodes int)
@@ -37,13 +40,13 @@ type parsedQuery struct {
 }
 
 // matchMasked lets the filters on metadata find masked values by their originals. Only sessions and memories keep digests.
-func (q *parsedQuery) matchMasked(st *txn.Snapshot) {
-	q.lookup = st.NewLookup()
+func (q *parsedQuery) matchMasked(scope *selection.Scope) {
+	q.lookup = scope.Masked
 	q.MatchEntries(func(n *pb.Node, value string, wanted graph.Attribute) bool {
 		if !mask.In(value) {
 			return false
 		}
-		metadata, err := q.lookup.Resolve(st.Graph, n)
+		metadata, err := q.lookup.Resolve(scope, n)
 		if metadata == nil {
 			metadata = subject.Resolved{wanted.Key: subject.Unknown(value)}
 		}
@@ -64,6 +67,9 @@ func parseQuery(req *pb.QueryRequest, defaultLimit int) (*parsedQuery, error) {
 	q := &parsedQuery{}
 	var err error
 	if q.Query, err = graph.NewQuery(req); err != nil {
+		return nil, err
+	}
+	if q.sessions, err = selection.NewMetadata(nil, req.GetSessionKey(), req.GetUser()); err != nil {
 		return nil, err
 	}
 	q.limit, q.offset, err = paging(req.GetLimit(), req.GetOffset(), defaultLimit)
@@ -99,11 +105,11 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 	if err := s.prepareQuery(ctx, q, req); err != nil {
 		return nil, err
 	}
-	st, err := s.engine.OpenSnapshot(ctx)
+	read, err := selection.Open(ctx, s.engine, s.sessionIndex, q.sessions)
 	if err != nil {
 		return nil, err
 	}
-	defer st.Close()
+	defer read.Close()
 	if q.Scans() { // wait with the snapshot open: the hooks ran for this state
 		select {
 		case s.scanning <- struct{}{}:
@@ -112,13 +118,13 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 			return nil, ctx.Err()
 		}
 	}
-	pages := st.PageTokens(selection(req))
+	pages := queryTokens(read.State, req)
 	from, err := pages.Cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
-	q.matchMasked(st)
-	page, err := q.Page(st.Graph, graph.Paging{
+	q.matchMasked(read.Scope)
+	page, err := q.Page(read.Scope, graph.Paging{
 		From: from, Offset: q.offset, Limit: q.limit, SkipTotal: req.GetSkipTotal(), MaxBytes: txn.MaxPageBytes, Grown: callOf(ctx).ReserveReply, Expired: nearDeadline(ctx),
 	})
 	if err := cmp.Or(err, q.lookupErr); err != nil {
@@ -152,12 +158,12 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 	if err := s.withRequestTimeout(ctx, func(ctx context.Context) error { return s.prepareQuery(ctx, q, req) }); err != nil {
 		return err
 	}
-	st, err := s.engine.OpenSnapshot(ctx)
+	read, err := selection.Open(ctx, s.engine, s.sessionIndex, q.sessions)
 	if err != nil {
 		return err
 	}
-	defer st.Close()
-	pages := st.PageTokens(selection(req))
+	defer read.Close()
+	pages := queryTokens(read.State, req)
 	from, err := pages.Cursor(req.GetPageToken())
 	if err != nil {
 		return err
@@ -171,8 +177,8 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 		s.metrics.Streamed(callOf(ctx).Method, sent%countEvery)
 		q.finish(sent)
 	}()
-	q.matchMasked(st)
-	err = q.Each(st.Graph, from, q.offset, q.limit, func(m graph.Match) (bool, error) {
+	q.matchMasked(read.Scope)
+	err = q.Each(read.Scope, from, q.offset, q.limit, func(m graph.Match) (bool, error) {
 		node, err := m.Wire()
 		if err == nil {
 			err = stream.SendMsg(admission.Encoded(node))

@@ -21,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/audit"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
@@ -70,9 +71,10 @@ type Server struct {
 	// scanning is a semaphore for the queries that scan records one by one.
 	scanning chan struct{}
 	// engine is the read and write path. memories and erasures are the features that also work in the background.
-	engine   *txn.Engine
-	memories *memory.Service
-	erasures *erase.Service
+	engine       *txn.Engine
+	memories     *memory.Service
+	erasures     *erase.Service
+	sessionIndex selection.Index
 	// embedding is nil unless an embedding endpoint is configured.
 	embedding *embedding.Job
 	extractor *extract.Extractor

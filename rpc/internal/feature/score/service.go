@@ -13,6 +13,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -20,6 +21,7 @@ import (
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
+	AwaitConsistency(context.Context) error
 	BeginRead(context.Context) (*txn.Snapshot, error)
 	OpenSnapshot(context.Context) (*txn.Snapshot, error)
 	TimeRead() func()
@@ -29,6 +31,8 @@ type Graph interface {
 type Service struct {
 	graphgrpc.UnimplementedScoreServiceServer
 	Graph Graph
+	// Sessions, if not nil, saves lists from scanning for the sessions that they select.
+	Sessions selection.Index
 }
 
 const (

@@ -3,13 +3,15 @@ package score
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
 )
 
@@ -34,16 +36,18 @@ func (s *Service) Sources(ctx context.Context, req *pb.ScoreSourcesRequest) (*pb
 		return nil, err
 	}
 	defer s.Graph.TimeRead()()
-	st, err := s.Graph.BeginRead(ctx)
+	scores := &pb.ListScoresRequest{}
+	selection.Copy(scores, req)
+	f, err := s.openFilter(ctx, scores)
 	if err != nil {
 		return nil, err
 	}
-	defer st.Close()
-	answers, truncated, err := scoredAnswers(st.Graph, req)
+	defer f.Close()
+	answers, truncated, err := scoredAnswers(f, req)
 	if err != nil {
 		return nil, err
 	}
-	reply := &pb.ScoreSourcesResponse{Truncated: truncated, Below: req.Below}
+	reply := &pb.ScoreSourcesResponse{Truncated: truncated, Below: req.Below, Warnings: f.Scope.Masked.Warnings()}
 	if len(req.Labels) == 0 && len(answers) > 0 {
 		answers = slices.DeleteFunc(answers, func(a *answer) bool { return a.count == 0 })
 		if len(answers) == 0 {
@@ -53,11 +57,14 @@ func (s *Service) Sources(ctx context.Context, req *pb.ScoreSourcesRequest) (*pb
 			reply.Below = new(midpoint(answers))
 		}
 	}
-	err = countSources(st.Graph, answers, reply, func(a *answer) bool {
+	err = countSources(f.State.Graph, answers, reply, func(a *answer) bool {
 		mean := a.sum / a.count // NaN without a number, which is neither below nor above
 		return a.hasLabel || reply.Below != nil && mean < *reply.Below || req.Above != nil && mean > *req.Above
 	})
-	reply.Sources = reply.Sources[:min(len(reply.Sources), cmp.Or(int(req.Limit), defaultSources))]
+	if limit := cmp.Or(int(req.Limit), defaultSources); len(reply.Sources) > limit {
+		reply.Warnings = append(reply.Warnings, fmt.Sprintf("only the first %d of %d sources are listed: raise limit", limit, len(reply.Sources)))
+		reply.Sources = reply.Sources[:limit]
+	}
 	return reply, err
 }
 
@@ -70,28 +77,29 @@ func checkSources(req *pb.ScoreSourcesRequest) error {
 	case math.IsNaN(req.GetBelow()) || math.IsNaN(req.GetAbove()):
 		return graph.Invalidf("below", "and above must be numbers")
 	}
-	return checkRange(req.Limit, req.After, req.Before)
+	_, err := txn.Limit(req.Limit)
+	return err
 }
 
 // scoredAnswers returns the answers that were scored last, grouped by session.
-func scoredAnswers(v stored.View, req *pb.ScoreSourcesRequest) (all []*answer, truncated bool, err error) {
-	byID, lastOfTrace := map[string]*answer{}, map[string]string{"": ""}
-	for n, err := range stored.Lookup(v, record.ScoreKey("name", req.Name)) {
+func scoredAnswers(f *filter, req *pb.ScoreSourcesRequest) (all []*answer, truncated bool, err error) {
+	byID := map[string]*answer{}
+	for n, err := range f.candidates(nil) {
+		ok := false
+		if err == nil {
+			ok, err = f.accepts(n)
+		}
 		if err != nil {
 			return nil, false, err
 		}
-		s := n.Recording.GetScore()
-		if s == nil || n.SessionId == "" || !inRange(s, req.After, req.Before) {
+		if !ok || n.SessionId == "" {
 			continue
 		}
-		if _, known := lastOfTrace[s.TraceId]; !known && s.ResponseId == "" {
-			last, err := record.Trace{View: v, ID: s.TraceId}.LastResponse()
-			if err != nil {
-				return nil, false, err
-			}
-			lastOfTrace[s.TraceId] = last.GetId()
+		s := n.Recording.GetScore()
+		id, err := f.responseOf(s)
+		if err != nil {
+			return nil, false, err
 		}
-		id := cmp.Or(s.ResponseId, lastOfTrace[s.TraceId])
 		if id == "" {
 			continue
 		}
@@ -106,7 +114,8 @@ func scoredAnswers(v stored.View, req *pb.ScoreSourcesRequest) (all []*answer, t
 		a := byID[id]
 		a.hasLabel = a.hasLabel || s.Label != "" && slices.Contains(req.Labels, s.Label)
 		if s.Number != nil {
-			a.sum, a.count = a.sum+*s.Number, a.count+1
+			a.sum += *s.Number
+			a.count++
 		}
 	}
 	slices.SortStableFunc(all, func(a, b *answer) int { return cmp.Compare(b.session, a.session) })

@@ -1,0 +1,156 @@
+package score
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// A filter is a request with its targets looked up in one snapshot. The caller closes it.
+type filter struct {
+	selection.Read
+	req      *pb.ListScoresRequest
+	selected *selection.Selection
+	// A score must be in the session unless that is 0, and have each of the lookup keys. The most selective key is first.
+	session graph.Position
+	keys    [][]byte
+	// lastOfTrace caches the id of the last response of each trace.
+	lastOfTrace map[string]string
+}
+
+func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*filter, error) {
+	selected, err := selection.Of(req)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Graph.AwaitConsistency(ctx); err != nil {
+		return nil, err
+	}
+	read, err := selection.Open(ctx, s.Graph, s.Sessions, selected.Metadata)
+	if err != nil {
+		return nil, err
+	}
+	f := &filter{Read: read, req: req, selected: selected, lastOfTrace: map[string]string{"": ""}}
+	if err := cmp.Or(f.resolveTargets(), f.resolveKey(), f.resolveSession()); err != nil {
+		read.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+func (f *filter) resolveTargets() error {
+	response, err := record.ResponseOfCall(f.Scope, f.req.CallId)
+	call := [2]string{"call", f.req.CallId}
+	if response != nil {
+		call = [2]string{"response", response.Id}
+	}
+	for _, target := range [][2]string{{"response", f.req.ResponseId}, call, {"trace", f.req.TraceId}, {"run", f.req.RunId}} {
+		if target[1] != "" {
+			f.keys = append(f.keys, record.ScoreKey(target[0], target[1]))
+		}
+	}
+	return err
+}
+
+// resolveKey handles a session key that no session has in its metadata. A plugin may have removed it there, or scores
+// may be waiting for the session.
+func (f *filter) resolveKey() error {
+	key := f.req.SessionKey
+	if key == "" || len(f.selected.Metadata) > 1 || f.selected.SessionID != "" {
+		return nil
+	}
+	for _, err := range f.Scope.Walk(graph.Walk{Type: stored.SessionType}) {
+		return err
+	}
+	f.Scope = selection.NewScope(f.State.Graph, f.Scope.Masked, nil)
+	id, err := record.SessionOfKey(f.State, key)
+	if errors.Is(err, graph.NotFound) {
+		f.keys = append(f.keys, record.SessionScoresKey(f.State, key))
+		return nil
+	}
+	f.selected.SessionID = id
+	return err
+}
+
+// resolveSession requires the session with the selected id or, if that does not exist, the scores that wait for it.
+func (f *filter) resolveSession() error {
+	id := f.selected.SessionID
+	if id == "" {
+		return nil
+	}
+	rec, found, err := f.Scope.NodeByID(id)
+	if found {
+		f.session = rec.Position
+	} else {
+		f.keys = append(f.keys, record.ScoreKey("session", id))
+	}
+	return err
+}
+
+// candidates yields the scores after a cursor, newest first, from the most selective index.
+func (f *filter) candidates(after *graph.Place) iter.Seq2[stored.Node, error] {
+	key := record.ScoreKey("name", f.req.Name)
+	if len(f.keys) > 0 {
+		key = f.keys[0]
+	} else if f.session != 0 || len(f.selected.Metadata) > 0 || f.req.Name == "" {
+		return stored.Walk(f.Scope, graph.Walk{Session: f.session, Type: stored.ScoreType, From: after})
+	}
+	return stored.At(f.Scope, func(yield func(graph.Position, error) bool) {
+		for at, err := range f.Scope.Lookup(0, key) {
+			if (err != nil || after == nil || at < after.Position) && !yield(at, err) {
+				return
+			}
+		}
+	})
+}
+
+// accepts reports whether a node is a score that matches. Its labels are those of the call that it is about.
+func (f *filter) accepts(n stored.Node) (bool, error) {
+	if !f.hasFields(n) {
+		return false, nil
+	}
+	ok, err := f.Scope.Contains(n.Record.Session)
+	if err != nil || !ok || f.selected.Labels.IsZero() {
+		return ok, err
+	}
+	id, err := f.responseOf(n.Recording.GetScore())
+	if err != nil || id == "" {
+		return false, err
+	}
+	response, err := stored.Decode(f.Scope.NodeByID(id))
+	return f.selected.Labels.MatchResponse(response.Node), err
+}
+
+// hasFields applies the conditions that need no other node.
+func (f *filter) hasFields(n stored.Node) bool {
+	for _, key := range f.keys {
+		if !slices.ContainsFunc(n.Recording.Keys, func(own []byte) bool { return bytes.Equal(own, key) }) {
+			return false
+		}
+	}
+	s := n.Recording.GetScore()
+	matches := func(wanted, value string) bool { return wanted == "" || wanted == value }
+	return s != nil && matches(f.req.Name, s.Name) && matches(f.req.Source, s.Source) && matches(f.req.SpanId, s.SpanId) &&
+		f.selected.Time.Contains(s.GetTimestamp().AsTime().UnixNano()) && (f.session == 0 || f.session == n.Record.Session)
+}
+
+// responseOf returns the id of the response that a score is about, which for a trace is the last one, or "".
+func (f *filter) responseOf(s *pb.StoredScore) (string, error) {
+	if _, known := f.lastOfTrace[s.TraceId]; !known && s.ResponseId == "" {
+		last, err := record.Trace{View: f.State.Graph, ID: s.TraceId}.LastResponse()
+		if err != nil {
+			return "", err
+		}
+		f.lastOfTrace[s.TraceId] = last.GetId()
+	}
+	return cmp.Or(s.ResponseId, f.lastOfTrace[s.TraceId]), nil
+}
