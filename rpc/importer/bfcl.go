@@ -64,7 +64,7 @@ func (b bfcl) read(it *item, out *scribe) error {
 // A bfclFile is a file that is being read.
 type bfclFile struct {
 	*scribe
-	source Source
+	source inputFile
 	// others are the lines of the file that this one needs, by id; nil until they are.
 	others map[string]json.RawMessage
 	docs   map[string][]functionDoc // by class

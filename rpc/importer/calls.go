@@ -22,7 +22,7 @@ import (
 // isLoggedCall reports whether a conversation is one request to a model with its result. It is not if it is a row of a
 // data set, or has more than a call can keep: messages with their own times, or the steps of an agent as its answer.
 func (s *scribe) isLoggedCall(c *conversation, call modelCall) bool {
-	if !slices.Contains([]Format{FormatOpenAI, FormatAnthropic, FormatGemini}, s.row.name) ||
+	if !slices.Contains([]string{dialectOpenAI, dialectAnthropic, dialectGemini}, s.formatName) ||
 		c == nil || !c.hasRequest() || len(c.answers) > 1 || len(call.output) == 0 || call.isState {
 		return false
 	}
@@ -31,7 +31,7 @@ func (s *scribe) isLoggedCall(c *conversation, call modelCall) bool {
 	}) {
 		return false
 	}
-	if c.answerID != "" && s.source.cursor != nil && s.identities.stored == nil {
+	if c.answerID != "" && s.source.resumable && s.identities.stored == nil {
 		return false // Follow may have stored the request before its answer came, and cannot look that up
 	}
 	body, _ := providerBody(c, call)
@@ -51,7 +51,7 @@ func (s *session) logCall(where string, c *conversation, call modelCall, id stri
 		CallId: "import-" + id, PreviousCallId: call.previous, Input: jsonValue(requestBody(c, call)), Output: jsonValue(body),
 		Model: cutText(cmp.Or(answer.model, call.settings.model), graph.MaxNameBytes), Agent: cutText(answer.agent, graph.MaxNameBytes),
 		FinishReason: cutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
-		SessionMetadata: callMetadata(append([]pair{entry(formatKey, string(s.row.name))}, s.spec.metadata...)),
+		SessionMetadata: callMetadata(append([]pair{entry(formatKey, s.formatName)}, s.spec.metadata...)),
 		Metadata:        callMetadata(flatten(c.metadata().without("model", "error"))),
 	}
 	// A request on a line of its own may have been imported before its answer was logged, so it keeps the derived id.

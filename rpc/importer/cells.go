@@ -74,7 +74,7 @@ func (s *rowSplitter) checkCell(column int, cell, where string) {
 		return
 	}
 	text := fmt.Sprintf("%q in the column %q %s", cutLong(cell), cutLong(name), doubt)
-	s.table.warn(finding{kind: name, where: where, text: text})
+	s.table.warn(name, where, text)
 }
 
 // readCells empties the cells of a row that stand for no value, and rewrites Python literals as JSON. In a column of text,
@@ -100,8 +100,7 @@ func (s *rowSplitter) readCells(record []string, where string) {
 		if s.nulls[cell] && (!kind.text || cell != "null") {
 			record[i] = ""
 		} else if !kind.content && (strings.HasPrefix(cell, "[{'") || strings.HasPrefix(cell, "{'")) {
-			p := &python{text: cell, printed: true}
-			if raw, err := p.value(0); err == nil && p.next() == 0 && (!kind.text || isBody(raw, 0) || fieldsIn(string(raw)).hasMessageList()) {
+			if raw, ok := parseRepr(cell); ok && (!kind.text || isBody(raw, 0) || fieldsIn(string(raw)).hasMessageList()) {
 				record[i] = string(raw)
 			}
 		}

@@ -16,41 +16,57 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
+// The dialects are format names of package importer. They are stored in sessions, and never change.
+const (
+	dialectAnthropic = "anthropic"
+	dialectChatGPT   = "chatgpt"
+	dialectClaudeAI  = "claude-ai"
+	dialectGemini    = "gemini"
+	dialectKdConv    = "kdconv"
+	dialectLibreChat = "librechat"
+	dialectOpenAI    = "openai"
+	dialectOpenWebUI = "open-webui"
+	dialectPrompts   = "prompt-response"
+	dialectSWEAgent  = "swe-agent"
+	dialectShareGPT  = "sharegpt"
+)
+
 // A chatFormat reads conversations by their shape. All its rows in formatTable are this one reader: the name says only
 // which producer an item looks like, for --format, for the session's import_format, and for the ids.
-type chatFormat struct{ name Format }
+type chatFormat struct{ name string }
 
 func (c chatFormat) claims(h head) claim {
 	name, kind := h.first().dialect()
-	if name == c.name || c.name == FormatOpenAI && name != FormatKdConv {
+	if name == c.name || c.name == dialectOpenAI && name != dialectKdConv {
 		return kind
 	}
 	return claimNone
 }
 
 // dialect recognizes a conversation, or a row of one: a message, a chunk of a stream, or a call that names its conversation.
-func (it *item) dialect() (Format, claim) {
-	if it.format != "" {
-		return it.format, it.claim
+func (it *item) dialect() (string, claim) {
+	s := shapeOf(it)
+	if s.dialect != "" {
+		return s.dialect, s.claim
 	}
-	it.format = FormatOpenAI
+	s.dialect = dialectOpenAI
 	c := it.conversation()
 	if it.isChunk() {
-		it.claim = claimPart
+		s.claim = claimPart
 	} else if c != nil {
-		it.format, it.claim = c.dialect(), claimWhole
+		s.dialect, s.claim = c.dialect(), claimWhole
 		if c.groupID() != "" {
-			it.claim = claimPart
+			s.claim = claimPart
 		}
 	} else if m := it.fields.unwrapped(); m.isMessage() {
-		it.format, it.claim = (&conversation{messages: []fields{m}}).dialect(), claimPart
+		s.dialect, s.claim = (&conversation{messages: []fields{m}}).dialect(), claimPart
 	} else if it.fields.update() != nil || m.isNamed() && m.firstText("speaker", "sender") != "" {
-		it.claim = claimPart
+		s.claim = claimPart
 	}
-	return it.format, it.claim
+	return s.dialect, s.claim
 }
 
-func (c *conversation) dialect() Format {
+func (c *conversation) dialect() string {
 	some := func(such func(fields) bool) bool { return slices.ContainsFunc(c.messages, such) }
 	has := func(key string) bool { return some(func(m fields) bool { return m.present(key) }) }
 	var answer fields
@@ -59,28 +75,28 @@ func (c *conversation) dialect() Format {
 	}
 	switch {
 	case c.key == "mapping":
-		return FormatChatGPT
+		return dialectChatGPT
 	case c.key == "chat_messages" && has("sender"):
-		return FormatClaudeAI
+		return dialectClaudeAI
 	case has("isCreatedByUser"):
-		return FormatLibreChat
+		return dialectLibreChat
 	case has("childrenIds"):
-		return FormatOpenWebUI
+		return dialectOpenWebUI
 	case c.key == "history" && (c.request["trajectory"] != nil || has("action") || has("message_type")):
-		return FormatSWEAgent
+		return dialectSWEAgent
 	case has("from") && !has("role"):
-		return FormatShareGPT
+		return dialectShareGPT
 	case c.messages != nil && !some(fields.isMessage):
-		return FormatKdConv
+		return dialectKdConv
 	case answer.present("candidates") || some(fields.isContent):
-		return FormatGemini
+		return dialectGemini
 	case answer.isAnthropic() || answer.object("message").isAnthropic() || some(fields.isAnthropic),
 		c.key == "messages" && c.request.present("system") && !has("tool_calls") && !some(func(m fields) bool { return m.hasRole(message.System) }):
-		return FormatAnthropic
+		return dialectAnthropic
 	case c.prompt != "" && !answer.isBody():
-		return FormatPrompts
+		return dialectPrompts
 	}
-	return FormatOpenAI
+	return dialectOpenAI
 }
 
 func (chatFormat) read(it *item, out *scribe) error {
@@ -102,12 +118,12 @@ func (chatFormat) read(it *item, out *scribe) error {
 		out.notePrevious(it.where, call.previous)
 	}
 	spec := sessionSpec{where: name, created: call.start, metadata: flatten(c.metadata()), model: call.settings.model}
-	if id := c.exportID(out.row.name); id != "" {
+	if id := c.exportID(out.formatName); id != "" {
 		spec.key, spec.where = []string{id}, it.where
 	}
 	t := newTranscript(out.session(spec))
-	t.settings, t.countsKeys, t.adoptsResults = call.settings, out.row.name == FormatGemini, out.row.name == FormatChatGPT || call.previous != ""
-	if out.row.name == FormatAnthropic {
+	t.settings, t.countsKeys, t.adoptsResults = call.settings, out.formatName == dialectGemini, out.formatName == dialectChatGPT || call.previous != ""
+	if out.formatName == dialectAnthropic {
 		t.callSuffix = []string{""}
 	}
 	if out.isLoggedCall(c, call) {
@@ -120,12 +136,12 @@ func (chatFormat) read(it *item, out *scribe) error {
 	}
 	for i, m := range call.output {
 		m.key = strconv.Itoa(len(c.messages) + i)
-		if out.row.name == FormatAnthropic && c.hasRequest() {
+		if out.formatName == dialectAnthropic && c.hasRequest() {
 			m.key = "response"
 		}
 		m.key += c.answerID
 	}
-	if out.row.name == FormatSWEAgent {
+	if out.formatName == dialectSWEAgent {
 		t.addTrajectory(call.input, elements(c.request["trajectory"]))
 		return nil
 	}
@@ -138,11 +154,11 @@ func (chatFormat) read(it *item, out *scribe) error {
 }
 
 // exportID returns the id of a conversation that a chat application exported. A later export adds to its session.
-func (c *conversation) exportID(f Format) string {
+func (c *conversation) exportID(f string) string {
 	if id := c.rest.object("info").value("id"); id != "" && c.messages != nil && c.messages[0].value("sessionID") == id {
 		return id // OpenCode
 	}
-	if f != FormatChatGPT && f != FormatClaudeAI && f != FormatLibreChat && f != FormatOpenWebUI {
+	if f != dialectChatGPT && f != dialectClaudeAI && f != dialectLibreChat && f != dialectOpenWebUI {
 		return ""
 	}
 	return c.rest.firstText("conversation_id", "conversationId", "uuid", "id")
@@ -224,7 +240,7 @@ func joinTexts(list []json.RawMessage) string {
 func (s *scribe) readInput(c *conversation, config fields, name string) (list []*chatMessage) {
 	for i, f := range s.withNamedUsers(c.messages, name) {
 		fallback := message.Role("")
-		if s.row.name == FormatKdConv {
+		if s.formatName == dialectKdConv {
 			fallback = []message.Role{message.User, message.Assistant}[i%2]
 		}
 		m := s.readMessage(f, name+", message "+strconv.Itoa(i+1), fallback)

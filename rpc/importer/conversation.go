@@ -57,17 +57,41 @@ var (
 // maxEnvelopes is how many objects may enclose a request or an answer.
 const maxEnvelopes = 4
 
+// A shape caches the conversation and the dialect of an item.
+type shape struct {
+	searched bool
+	found    *conversation
+	dialect  string
+	claim    claim
+}
+
+func shapeOf(it *item) *shape {
+	if it.shapeCache == nil {
+		it.shapeCache = &shape{}
+	}
+	return it.shapeCache.(*shape)
+}
+
 // conversation returns the conversation that the item is, or nil.
 func (it *item) conversation() *conversation {
-	if !it.searched {
-		it.searched = true
+	s := shapeOf(it)
+	if !s.searched {
+		s.searched = true
 		if messages := messagesIn(it.list); messages != nil {
-			it.found = &conversation{messages: messages}
+			s.found = &conversation{messages: messages}
 		} else if it.fields != nil {
-			it.found = findConversation(it.fields)
+			s.found = findConversation(it.fields)
 		}
 	}
-	return it.found
+	return s.found
+}
+
+// groupID returns the id that groups an item with other rows, if the item has been recognized as a call.
+func (it *item) groupID() string {
+	if c := shapeOf(it).found; c != nil {
+		return c.groupID()
+	}
+	return ""
 }
 
 func findConversation(f fields) *conversation {

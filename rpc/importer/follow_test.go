@@ -1,9 +1,11 @@
 package importer
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -103,7 +105,8 @@ func TestFollowWaitsForTheAnswerToARequest(t *testing.T) {
 }
 
 func TestLongSessionIsRefused(t *testing.T) {
-	out := newScribe(textSource("x", "{}"), func(_, format string, _ ...any) { t.Log(format) }, func(Graph) error {
+	file := inputFile{Open: func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("{}")), nil }}
+	out := newScribe(file, func(_, format string, _ ...any) { t.Log(format) }, func(recordBatch) error {
 		t.Error("the session was passed on")
 		return nil
 	})

@@ -95,15 +95,10 @@ type item struct {
 	// start is where the value begins if it is a whole line, else zero.
 	start lineOffset
 	// source is the file.
-	source Source
-	// memories takes the memories that the item holds.
-	memories *memoryWriter
+	source inputFile
 
-	// found, format and claim cache what conversation and dialect return.
-	searched bool
-	found    *conversation
-	format   Format
-	claim    claim
+	// shapeCache belongs to the shape reader, which is asked about the same item once for each dialect.
+	shapeCache any
 }
 
 // values yields the remaining values of a unitFile. An error is the last pair.
@@ -119,7 +114,7 @@ func (it *item) values() iter.Seq2[*item, error] {
 }
 
 // newItem takes a JSON value apart as far as formats need it to recognise it.
-func newItem(raw json.RawMessage, where string, source Source) (*item, error) {
+func newItem(raw json.RawMessage, where string, source inputFile) (*item, error) {
 	it := &item{where: where, raw: raw, source: source}
 	it.list = elements(raw)
 	if raw[0] == '{' {

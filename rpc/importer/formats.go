@@ -137,5 +137,5 @@ func formatTable() []formatRow {
 func memoryRow() formatRow { return formatRow{FormatMemories, memoryFormat{}, unitValue, "memories/1"} }
 
 func chatRow(name Format, mapping string) formatRow {
-	return formatRow{name, chatFormat{name}, unitValue, mapping}
+	return formatRow{name, chatFormat{name: string(name)}, unitValue, mapping}
 }

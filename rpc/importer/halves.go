@@ -59,6 +59,20 @@ func streamAnswer(chunks []json.RawMessage) member {
 	return member{"response", listOf(chunks)}
 }
 
+// joinAnswer completes a request with the item that holds its answer.
+func (c *conversation) joinAnswer(it *item) {
+	answer := it.conversation()
+	c.answers = answer.answers
+	c.answerID = sum(it.raw)
+	c.within(answer.rest, "")
+}
+
+// joinStream completes a request with the chunks of its answer, of which there is at least one.
+func (c *conversation) joinStream(chunks []json.RawMessage) {
+	c.answers = []member{streamAnswer(chunks)}
+	c.answerID = sum(chunks[0])
+}
+
 // joinsRequest adds a value to the open request if it is its answer or a chunk of it. Otherwise it reads the request.
 func (r *reader) joinsRequest(it *item) (bool, error) {
 	open := r.open
@@ -71,9 +85,8 @@ func (r *reader) joinsRequest(it *item) (bool, error) {
 		if string(it.fields["done"]) != "true" {
 			return true, nil
 		}
-	case it.isAnswer() && open.chunks == nil && it.found.groupID() == "":
-		open.item.found.answers, open.item.found.answerID = it.found.answers, sum(it.raw)
-		open.item.found.within(it.found.rest, "")
+	case it.isAnswer() && open.chunks == nil && it.groupID() == "":
+		open.item.conversation().joinAnswer(it)
 	default:
 		return false, r.readRequest()
 	}
@@ -88,7 +101,7 @@ func (r *reader) readRequest() error {
 		return nil
 	}
 	if open.chunks != nil {
-		open.item.found.answers, open.item.found.answerID = []member{streamAnswer(open.chunks)}, sum(open.chunks[0])
+		open.item.conversation().joinStream(open.chunks)
 	}
 	return r.read(open.row, open.item)
 }

@@ -70,7 +70,7 @@ func (r *repeats) clone() repeats { return repeats{recent: maps.Clone(r.recent),
 // An identifier derives the identity of the sessions of one file that have no id or key. A session is identified by the
 // text of its item, so it keeps its id when the file grows, is rotated or is reordered.
 type identifier struct {
-	source  Source
+	source  inputFile
 	stored  *storedGraph // nil without a server
 	repeats repeats
 
@@ -184,7 +184,7 @@ func (i *identifier) grewAlong(s *storedSession, prefixes []contentDigest) (bool
 	return len(foreign) == 0, nil
 }
 
-func prefixesOf(s Source) ([]contentDigest, error) {
+func prefixesOf(s inputFile) ([]contentDigest, error) {
 	l, err := inspect(s)
 	if err != nil {
 		return nil, err

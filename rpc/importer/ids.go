@@ -38,3 +38,6 @@ func uuidText(s string) (string, bool) {
 	id, err := uuid.Parse(s)
 	return id.String(), err == nil
 }
+
+// minUniqueIDBytes is the length from which the id of a tool call is unique. Shorter ones are counters.
+const minUniqueIDBytes = 16

@@ -123,7 +123,7 @@ func (t *trace) events(out *scribe) (events []event) {
 			continue
 		}
 		kind := strings.ToUpper(o.firstText("type"))
-		isSummary := len(t.observations) == 1 && out.row.name == FormatLangSmith && kind == "CHAIN" && !o.filled("parentObservationId")
+		isSummary := len(t.observations) == 1 && out.formatName == langSmithName && kind == "CHAIN" && !o.filled("parentObservationId")
 		summary = nil
 		if isSummary { // a list of root runs
 			summary = o
@@ -156,12 +156,12 @@ func summaryOf(raw json.RawMessage, isOutput bool) json.RawMessage {
 // earlierSession returns the id that earlier releases gave to the session of a trace.
 func (t *trace) earlierSession(out *scribe) string {
 	identity := []string{"key", t.firstText("projectId"), t.firstText("sessionId")}
-	if identity[2] == "" && out.row.name == FormatLangSmith {
+	if identity[2] == "" && out.formatName == langSmithName {
 		identity = []string{"key", "trace", t.firstText("id")}
 	} else if identity[2] == "" && out.err == nil {
-		identity, _, out.err = out.identities.next(out.row.mapping, t.only("id", "projectId", "name", "timestamp").encode())
+		identity, _, out.err = out.identities.next(out.mapping, t.only("id", "projectId", "name", "timestamp").encode())
 	}
-	return derive(out.row.mapping, "session", identity...)
+	return derive(out.mapping, "session", identity...)
 }
 
 // eventBody decodes a row of an export, which has objects as JSON text and times in any form.

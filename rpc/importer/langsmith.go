@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// langSmithName is the name of the format in package importer.
+const langSmithName = "langsmith"
+
 // langSmith reads the runs of LangSmith, listed one by one or nested under child_runs. It rewrites them as traces of
 // Langfuse, which have the same structure. The session is the thread; session_id of a run names its project.
 type langSmith struct{ spanFormat }

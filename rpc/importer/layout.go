@@ -23,8 +23,6 @@ type layout struct {
 	export bool
 	// cr says that lines end with CR alone.
 	cr bool
-	// table is set once the file has been recognised as CSV.
-	table *csvTable
 }
 
 func (l layout) lineEnd() byte {
@@ -36,13 +34,13 @@ func (l layout) lineEnd() byte {
 
 // inspect finds out how a file is laid out, in constant memory. It reads no further than the first line and what follows
 // the first value.
-func inspect(s Source) (layout, error) {
+func inspect(s inputFile) (layout, error) {
 	var scan layoutScanner
 	if err := s.copyTo(&scan); err != nil && !errors.Is(err, errSeen) {
 		return layout{}, fmt.Errorf("read: %w", err)
 	}
 	// An array that is the whole file is streamed, whatever the name says.
-	array := scan.first == '[' && (scan.ended && !scan.more || scan.size > MaxConversationBytes)
+	array := scan.first == '[' && (scan.ended && !scan.more || scan.size > maxItemBytes)
 	return layout{
 		lines:  hasSuffix(s.Name, lineSuffixes()) && !scan.indented && !array || scan.more,
 		json:   scan.first == '{' || scan.first == '[',
@@ -53,7 +51,7 @@ func inspect(s Source) (layout, error) {
 }
 
 // digest is the SHA-256 of the unzipped text of a file, in hex.
-func digest(s Source) (string, error) {
+func digest(s inputFile) (string, error) {
 	sum := sha256.New()
 	if err := s.copyTo(sum); err != nil {
 		return "", fmt.Errorf("read: %w", err)
@@ -107,7 +105,7 @@ func (s *layoutScanner) Write(p []byte) (int, error) {
 		}
 		_, s.ended = s.scan(p[i : i+1])
 		s.last, s.size = b, s.size+1
-		if s.size > MaxConversationBytes {
+		if s.size > maxItemBytes {
 			return 0, errSeen
 		}
 	}

@@ -39,7 +39,7 @@ type legacyImport struct {
 
 // findLegacyImport looks for sessions that release fab1516 made of the file or, for a log, of its first lines. It also
 // returns the digest of the file. A file that cannot be read to its end has no such sessions, and no digest.
-func (s *storedGraph) findLegacyImport(source Source, l layout) (found legacyImport, digest string, err error) {
+func (s *storedGraph) findLegacyImport(source inputFile, l layout) (found legacyImport, digest string, err error) {
 	text, closer, err := source.text(nil)
 	if err != nil {
 		return found, "", err
@@ -179,12 +179,12 @@ func splitImported(events []event, earlier map[string]*storedSession, found func
 
 // misreadSessions returns the ids that release 6c8e0beb gave to the fragments that it made of the current item: an ADK
 // session without an application name, or a conversation whose messages are in envelopes (Grok, OpenCode).
-func (s *scribe) misreadSessions(it *item) (ids []string) {
+func (s *scribe) misreadSessions(row formatRow, it *item) (ids []string) {
 	add := func(identity ...string) { ids = append(ids, derive("1", "session", identity...)) }
-	if s.row.name == FormatADK && it.fields.either("appName") == nil {
+	if row.name == FormatADK && it.fields.either("appName") == nil {
 		add(contentIdentity(itemDigest(s.identities.text), 0, 0)...)
 	}
-	if _, isChat := s.row.format.(chatFormat); !isChat {
+	if _, isChat := row.format.(chatFormat); !isChat {
 		return ids
 	}
 	if id := it.fields.object("info").value("id"); id != "" {
@@ -199,11 +199,11 @@ func (s *scribe) misreadSessions(it *item) (ids []string) {
 }
 
 // skipMisread reports an item of which an earlier release has stored fragments, because importing it would double them.
-func (r *reader) skipMisread(it *item) (bool, error) {
+func (r *reader) skipMisread(row formatRow, it *item) (bool, error) {
 	if r.stored == nil {
 		return false, nil
 	}
-	found, err := r.stored.sessions(r.out.misreadSessions(it))
+	found, err := r.stored.sessions(r.out.misreadSessions(row, it))
 	if len(found) == 0 {
 		return false, err
 	}

@@ -122,13 +122,13 @@ func (s *session) agent(spec agentSpec) *agentRef {
 	} else {
 		a.Role, a.Metadata = cutText(spec.role, graph.MaxNameBytes), make(map[string]string)
 		addMetadata(a.Metadata, spec.metadata)
-		a.Id = derive(s.row.mapping, "agent", string(graph.Encode(a)))
+		a.Id = derive(s.mapping, "agent", string(graph.Encode(a)))
 	}
 	return &agentRef{s.share(&s.graph, s.position(""), &pb.Node{Id: a.Id, Type: pb.NodeType_NODE_TYPE_AGENT, NodeData: &pb.Node_Agent{Agent: a}}, a.Name)}
 }
 
 // share puts an agent or a template down.
-func (s *scribe) share(into *Graph, where string, n *pb.Node, texts ...string) ref {
+func (s *scribe) share(into *recordBatch, where string, n *pb.Node, texts ...string) ref {
 	if err := check(n, texts...); err != nil {
 		s.problem(where, "%v", err)
 		return ref{}
@@ -216,7 +216,7 @@ func (e edgeSpec) id() string {
 }
 
 // connect adds an edge, unless it breaks a rule: that is reported.
-func (s *scribe) connect(into *Graph, id string, spec edgeSpec) *pb.Edge {
+func (s *scribe) connect(into *recordBatch, id string, spec edgeSpec) *pb.Edge {
 	e := &pb.Edge{Id: id, FromNodeId: spec.from.id, ToNodeId: spec.to.id, Type: spec.kind, Properties: spec.properties}
 	if err := graph.CheckImportEdge("", e); err != nil {
 		s.problem(s.where, "%v", err)

@@ -25,7 +25,10 @@ import (
 const memoryBatch, memoryBatchBytes = 250, 1 << 20
 
 // memoryFormat reads one memory, or one entity or relation of @modelcontextprotocol/server-memory.
-type memoryFormat struct{}
+type memoryFormat struct {
+	// writer is that of the current file. The reader sets it before it calls read.
+	writer *memoryWriter
+}
 
 func (memoryFormat) claims(h head) claim {
 	f := h.first().fields
@@ -54,8 +57,9 @@ func (f fields) knowledgeType() string {
 	return ""
 }
 
-func (memoryFormat) read(it *item, out *scribe) error {
-	f, w := it.fields, it.memories
+func (format memoryFormat) read(it *item, out *scribe) error {
+	f := it.fields
+	w := format.writer
 	m := pendingMemory{where: it.where}
 	var err error
 	switch kind := f.knowledgeType(); {

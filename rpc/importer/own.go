@@ -30,7 +30,7 @@ func (ownExport) read(it *item, out *scribe) error {
 		}
 		switch trimmed := bytes.TrimSpace(line); {
 		case tooLong:
-			own.problem("is longer than %d bytes", MaxConversationBytes)
+			own.problem("is longer than %d bytes", maxItemBytes)
 		case len(trimmed) == 0:
 		default:
 			more, failed := own.line(trimmed)
@@ -57,7 +57,7 @@ type ownReader struct {
 	seen    jsonl.Trailer // counts what was read
 	trailer *jsonl.Trailer
 	faults  int64 // lines that could not be read
-	batch   Graph
+	batch   recordBatch
 }
 
 func (r *ownReader) problem(format string, args ...any) {
@@ -74,7 +74,7 @@ func (r *ownReader) readLine() (line []byte, tooLong bool, err error) {
 	r.buffer = append(r.buffer[:0], line...)
 	for errors.Is(err, bufio.ErrBufferFull) {
 		line, err = r.text.ReadSlice('\n')
-		if len(r.buffer)+len(line) > MaxConversationBytes {
+		if len(r.buffer)+len(line) > maxItemBytes {
 			tooLong, r.buffer = true, r.buffer[:0]
 		}
 		r.buffer = append(r.buffer, line...)
@@ -153,7 +153,7 @@ func (r *ownReader) took() error {
 
 func (r *ownReader) pass() error {
 	batch := r.batch
-	r.batch = Graph{}
+	r.batch = recordBatch{}
 	if len(batch.Lines) == 0 {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -51,7 +52,7 @@ func TestCSVRecords(t *testing.T) {
 			}
 		})
 	}
-	if _, _, err := (&csvReader{in: bufio.NewReader(brokenReader{})}).next(); err == nil || errors.Is(err, io.EOF) {
+	if _, _, err := (&csvReader{in: bufio.NewReader(iotest.ErrReader(io.ErrClosedPipe))}).next(); err == nil || errors.Is(err, io.EOF) {
 		t.Errorf("a disk that fails: %v", err)
 	}
 }

@@ -329,3 +329,10 @@ func (p *python) escape(into *strings.Builder) error {
 	p.text = p.text[2:]
 	return nil
 }
+
+// parseRepr converts a value as Python prints it to JSON. It reports false unless the whole text is one value.
+func parseRepr(text string) (json.RawMessage, bool) {
+	p := &python{text: text, printed: true}
+	raw, err := p.value(0)
+	return raw, err == nil && p.next() == 0
+}

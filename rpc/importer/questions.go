@@ -102,7 +102,7 @@ func readBenchmark(b benchmark, it *item, out *scribe) error {
 type benchmarkFile struct {
 	benchmark
 	*scribe
-	source Source
+	source inputFile
 	// asked are the questions of the file beside this one, models the lines that describe models; nil until one is needed.
 	asked, models map[string]json.RawMessage
 	// parents are the templates so far, by name.
@@ -260,7 +260,7 @@ func (b *benchmarkFile) modelOf(model string) (json.RawMessage, error) {
 // besideByID reads the first of the files that is there and returns its lines by the value of a member, as it stands in the
 // file; of equal values the first. Lines that are none are reported when that file is imported itself. It reads no more than
 // may be held in memory.
-func besideByID(source Source, key string, names ...string) (map[string]json.RawMessage, error) {
+func besideByID(source inputFile, key string, names ...string) (map[string]json.RawMessage, error) {
 	lines := make(map[string]json.RawMessage)
 	err := besideLines(source, func(raw json.RawMessage, f fields) {
 		if id := string(f[key]); id != "" && lines[id] == nil {
@@ -271,7 +271,7 @@ func besideByID(source Source, key string, names ...string) (map[string]json.Raw
 }
 
 // besideLines tells the objects in the lines of the first of the files that is there.
-func besideLines(source Source, tell func(json.RawMessage, fields), names ...string) error {
+func besideLines(source inputFile, tell func(json.RawMessage, fields), names ...string) error {
 	if source.Beside == nil {
 		return nil
 	}
@@ -290,7 +290,7 @@ func besideLines(source Source, tell func(json.RawMessage, fields), names ...str
 	return nil
 }
 
-func eachLine(source Source, tell func(json.RawMessage, fields)) error {
+func eachLine(source inputFile, tell func(json.RawMessage, fields)) error {
 	text, closer, err := source.text(nil)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", source.Name, err)
@@ -306,7 +306,7 @@ func eachLine(source Source, tell func(json.RawMessage, fields)) error {
 }
 
 func linesOf(text *bufio.Reader, tell func(json.RawMessage, fields)) error {
-	for left := MaxConversationBytes; left > 0; {
+	for left := maxItemBytes; left > 0; {
 		line, _, err := readLine(text, left)
 		left -= len(line)
 		line = bytes.TrimSpace(line)

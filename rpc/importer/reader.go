@@ -86,7 +86,7 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 		}
 		return nil
 	}
-	text, closer, err := r.source.text(r.progress)
+	text, closer, err := r.source.input().text(r.progress)
 	if err != nil {
 		return err
 	}
@@ -108,17 +108,17 @@ func (r *reader) prepare(yield func(Graph) error) (l layout, err error) {
 	if r.resumed {
 		r.source = r.source.from(r.cursor.end.bytes)
 		l = layout{lines: true, json: true, cr: r.cursor.cr}
-	} else if l, err = inspect(r.source); err != nil {
+	} else if l, err = inspect(r.source.input()); err != nil {
 		return l, err
 	}
 	r.limit = cmp.Or(r.limit, MaxConversationBytes)
-	r.out = newScribe(r.source, r.problem, yield)
+	r.out = newScribe(r.source.input(), r.problem, func(b recordBatch) error { return yield(graphOf(b)) })
 	r.out.noted, r.out.clock, r.out.index = r.note, cmp.Or(r.clock, &clock{}), r.cursor.index
 	r.out.identities.stored, r.out.identities.repeats = r.stored, r.cursor.repeats
 	if r.stored == nil || r.resumed || r.cursor.noLegacy || !l.json && !l.lines || l.export {
 		return l, nil
 	}
-	r.legacy, r.out.digest, err = r.stored.findLegacyImport(r.source, l)
+	r.legacy, r.out.digest, err = r.stored.findLegacyImport(r.source.input(), l)
 	const advice = "; to import it anew, first delete the sessions whose %s is %s"
 	switch {
 	case r.legacy.whole:
@@ -151,9 +151,10 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 	}
 	for _, row := range append(r.rows(unitStream), r.rows(unitText)...) {
 		if r.format == row.name || (!l.json || row.unit == unitStream) && row.format.claims(head{text: begin}) == claimWhole {
-			return r.read(row, &item{text: text, source: r.source})
+			return r.read(row, &item{text: text, source: r.source.input()})
 		}
 	}
+	var table *csvTable
 	if !l.json && !l.lines {
 		if failed != nil {
 			return failed
@@ -164,10 +165,13 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 			r.problem("", "is neither JSON, nor a table (CSV) with a header, nor templates of promptsource (YAML): %s", beginning(begin))
 			return nil
 		}
-		l.table = newTable(text, header)
-		l.table.warn = r.addFinding
+		table = newTable(text, header)
+		table.warn = func(column, where, text string) { r.addFinding(finding{kind: column, where: where, text: text}) }
 	}
-	in := newSplitter(text, splitter{ctx: ctx, source: r.source, problem: r.problem, limit: r.limit, layout: l, complete: r.cursor.end})
+	in := newSplitter(text, splitter{
+		ctx: ctx, source: r.source.input(), problem: r.problem, limit: r.limit,
+		layout: l, csv: table, complete: r.cursor.end,
+	})
 	err := r.values(in)
 	if !l.lines || r.wholeFile || err != nil {
 		r.cursor.end = lineOffset{}
@@ -210,7 +214,7 @@ func (r *reader) values(in *splitter) error {
 	if len(begin) > 0 {
 		for _, row := range r.rows(unitFile) {
 			if r.format == row.name || row.format.claims(head{values: begin}) == claimWhole {
-				return r.read(row, &item{next: r.bounded(first.next), source: r.source})
+				return r.read(row, &item{next: r.bounded(first.next), source: r.source.input()})
 			}
 		}
 	}
@@ -309,10 +313,13 @@ func (r *reader) read(row formatRow, it *item) error {
 	}
 	_, isSpans := row.format.(interface{ readsSpans() })
 	r.unchecked = r.unchecked || isSpans || it.text != nil
-	r.inventory.format, it.memories = row.name, &r.memories
+	if row.name == FormatMemories {
+		row.format = memoryFormat{writer: &r.memories}
+	}
+	r.inventory.format = row.name
 	r.inventory.items++
-	r.out.begin(row, it)
-	if skipped, err := r.skipMisread(it); skipped || err != nil {
+	r.out.begin(string(row.name), row.mapping, it)
+	if skipped, err := r.skipMisread(row, it); skipped || err != nil {
 		return err
 	}
 	if err := row.format.read(it, r.out); err != nil {

@@ -61,7 +61,7 @@ func TestLayouts(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			l, err := inspect(textSource(tt.file, tt.text))
+			l, err := inspect(textSource(tt.file, tt.text).input())
 			if err != nil || l.lines != tt.lines {
 				t.Errorf("lines %v, %v; want %v", l.lines, err, tt.lines)
 			}

@@ -47,16 +47,16 @@ func TestFormatsOfWholeFilesDoNotContend(t *testing.T) {
 		if hasSuffix(s.Name, []string{".csv", ".yaml", ".yml"}) {
 			continue
 		}
-		text, closer, err := s.text(nil)
+		text, closer, err := s.input().text(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := inspect(s)
+		l, err := inspect(s.input())
 		if err != nil {
 			t.Fatal(err)
 		}
 		ignore := func(string, string, ...any) {}
-		first := &lookahead{in: newSplitter(text, splitter{ctx: t.Context(), source: s, problem: ignore, limit: MaxConversationBytes, layout: l}), problem: ignore}
+		first := &lookahead{in: newSplitter(text, splitter{ctx: t.Context(), source: s.input(), problem: ignore, limit: MaxConversationBytes, layout: l}), problem: ignore}
 		begin, err := first.peek(MaxConversationBytes)
 		if err := closer.Close(); err != nil {
 			t.Fatal(err)

@@ -183,8 +183,8 @@ func (r *reader) part(row formatRow, it *item) error {
 		held += len(p.values)
 	}
 	id := it.fields.conversationID()
-	if id == "" && it.found != nil {
-		id = it.found.groupID()
+	if id == "" {
+		id = it.groupID()
 	}
 	id = cmp.Or(id, it.fields.requestID())
 	if isChat && id == "" && held >= maxSessionNodes {
@@ -226,7 +226,7 @@ func (r *reader) flush() error {
 	parts := r.parts
 	r.parts, r.partsBytes = nil, 0
 	for _, p := range parts {
-		if err := r.read(p.row, &item{list: p.values, source: r.source}); err != nil {
+		if err := r.read(p.row, &item{list: p.values, source: r.source.input()}); err != nil {
 			return err
 		}
 	}

@@ -193,7 +193,7 @@ func (s *scribe) readGroups(groups []rowGroup) {
 			spec.metadata = append(spec.metadata, flatten(c.metadata().without("user_id", "userId", "customer_id", "conversation_id", "tasks"))...)
 		}
 		t := newTranscript(s.session(spec))
-		t.countsKeys = s.row.name == FormatGemini
+		t.countsKeys = s.formatName == dialectGemini
 		t.logCalls(name, steps)
 		var messages []*chatMessage
 		for i, st := range steps {

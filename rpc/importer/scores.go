@@ -32,7 +32,7 @@ func (t *trace) scores(out *scribe, where string) (scores []*pb.Score) {
 			out.problem(where, "score %q: %v", cutLong(f.firstText("name")), err)
 			continue
 		}
-		s.Id = cmp.Or(s.Id, derive(out.row.mapping, "score", s.TraceId, compact(raw)))
+		s.Id = cmp.Or(s.Id, derive(out.mapping, "score", s.TraceId, compact(raw)))
 		s.Timestamp = cmp.Or(s.Timestamp, t.start)
 		scores = append(scores, s)
 	}

@@ -14,24 +14,16 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Graph is what one session, or a list of templates, says as records, in an order in which each refers only to earlier
-// ones.
-type Graph struct {
-	// Shared are agents and templates, which belong to no session: other sessions name the same ones.
-	Shared []*pb.Node
-	// Nodes are the session and, in order, its members.
-	Nodes []*pb.Node
-	Edges []*pb.Edge
-	// Keyed says that the session is known by a key, so that other files may describe it, too.
-	Keyed bool
-	// Where is the position in the file, for people; Lines are those of the nodes and then of the edges, when every record
-	// has a line of its own.
-	Where string
-	Lines []int
-	// grownTo is set if the session is stored under the identity of a shorter version of its file.
-	grownTo string
-	// events are sent in place of the records, unless an earlier import has stored the session.
-	events []event
+// A recordBatch holds the records of one session, or a list of templates. Each record refers only to earlier ones.
+type recordBatch struct {
+	Shared  []*pb.Node // agents and templates
+	Nodes   []*pb.Node // the session, then its members
+	Edges   []*pb.Edge
+	Keyed   bool    // other files may describe the same session
+	Where   string  // the position in the file
+	Lines   []int   // of the nodes and then the edges, if each has its own line
+	grownTo string  // the digest of the file, if the session is stored under that of a shorter version
+	events  []event // sent in place of the records, unless an earlier import has stored the session
 }
 
 // A scribe is the record builder of one file. Readers call its methods in the order in which things happened, and
@@ -42,22 +34,23 @@ type Graph struct {
 // reported with its position and left out, with its dependents; its handle is then not ok, and may be used all the same.
 // Records are held until their item is read.
 type scribe struct {
-	source Source
+	source inputFile
 	report func(where, format string, args ...any)
-	yield  func(Graph) error
+	yield  func(recordBatch) error
 	noted  func(where, format string, args ...any) // may be nil
 
 	clock     *clock
 	notedOnce map[string]bool
 
-	row        formatRow
+	formatName string // of the item
+	mapping    string // the version of the format's mapping, a part of each derived id
 	where      string // of the item
 	digest     string // of the file, computed on first use
 	identities identifier
 	index      int // counts the sessions of the file that have no key
 	sessions   []*session
 	// loose are templates and agents that no session uses.
-	loose Graph
+	loose recordBatch
 	// given are the ids of the file that were kept, so that each is used once.
 	given map[string]bool
 	// callIDs are the response ids in the file, alone and with the digest of their first call.
@@ -68,13 +61,15 @@ type scribe struct {
 	err     error
 }
 
-func newScribe(source Source, report func(where, format string, args ...any), yield func(Graph) error) *scribe {
+func newScribe(source inputFile, report func(where, format string, args ...any), yield func(recordBatch) error) *scribe {
 	return &scribe{source: source, report: report, yield: yield, identities: identifier{source: source}, given: make(map[string]bool)}
 }
 
 // begin prepares for an item of a format.
-func (s *scribe) begin(row formatRow, it *item) {
-	s.row, s.where = row, it.where
+func (s *scribe) begin(formatName, mapping string, it *item) {
+	s.formatName = formatName
+	s.mapping = mapping
+	s.where = it.where
 	s.identities.begin(it)
 }
 
@@ -82,7 +77,7 @@ func (s *scribe) begin(row formatRow, it *item) {
 func (s *scribe) end() error { return s.release() }
 
 // release yields all sessions that were written so far; none of their handles may be used any more. Formats of whole files
-// call it between sessions, since the values of a file that are read without it must fit into MaxConversationBytes.
+// call it between sessions, since the values of a file that are read without it must fit into maxItemBytes.
 func (s *scribe) release() error {
 	if s.err != nil {
 		return s.err
@@ -105,7 +100,7 @@ func (s *scribe) release() error {
 // finish yields what belongs to no session.
 func (s *scribe) finish() error {
 	loose := s.loose
-	s.loose = Graph{}
+	s.loose = recordBatch{}
 	if len(loose.Shared)+len(loose.Edges) == 0 {
 		return nil
 	}
@@ -176,7 +171,7 @@ func (s *scribe) id(given, kind string, parts ...string) string {
 		s.given[lower] = true
 		return lower
 	}
-	return derive(s.row.mapping, kind, parts...)
+	return derive(s.mapping, kind, parts...)
 }
 
 // A sessionSpec says what a session is. Everything may be left out.
@@ -207,7 +202,7 @@ type session struct {
 	ordinal  int // among the sessions of the builder
 	identity []string
 	rec      *pb.Session
-	graph    Graph
+	graph    recordBatch
 	edges    map[string]bool
 	last     *promptRef
 	start    *promptRef
@@ -221,7 +216,7 @@ type session struct {
 // session begins a session. Several may be open at the same time.
 func (s *scribe) session(spec sessionSpec) *session {
 	one := &session{scribe: s, spec: spec, ordinal: len(s.sessions), edges: make(map[string]bool), counts: make(map[string]int)}
-	one.rec = &pb.Session{IsActive: true, CreatedAt: spec.created, Metadata: map[string]string{formatKey: string(s.row.name), versionKey: importerVersion}}
+	one.rec = &pb.Session{IsActive: true, CreatedAt: spec.created, Metadata: map[string]string{formatKey: s.formatName, versionKey: importerVersion}}
 	if lower, ok := uuidText(spec.id); ok && len(spec.key) == 0 {
 		one.spec.key = []string{"id", lower}
 	}
@@ -230,7 +225,7 @@ func (s *scribe) session(spec sessionSpec) *session {
 		one.identity = append([]string{"key"}, one.spec.key...)
 	} else {
 		if s.err == nil {
-			one.identity, one.graph.grownTo, s.err = s.identities.next(s.row.mapping, spec.content)
+			one.identity, one.graph.grownTo, s.err = s.identities.next(s.mapping, spec.content)
 		}
 		one.rec.Metadata[indexKey] = strconv.Itoa(s.index)
 		one.rec.Metadata[sourceKey] = s.fileDigest()[:min(16, len(s.fileDigest()))]
@@ -244,7 +239,7 @@ func (s *scribe) session(spec sessionSpec) *session {
 }
 
 // close returns the records. Templates that no prompt came for are instantiated from the last one.
-func (s *session) close() Graph {
+func (s *session) close() recordBatch {
 	s.instantiateWaiting(s.last)
 	s.fillTimes()
 	s.graph.Where = s.position("")
@@ -281,7 +276,7 @@ func (s *session) fillTimes() {
 }
 
 // verbatim passes records on that are complete: Nodes, then Edges.
-func (s *scribe) verbatim(g Graph) error { return s.yield(g) }
+func (s *scribe) verbatim(g recordBatch) error { return s.yield(g) }
 
 // metadata adds entries to the session's metadata, as far as they fit.
 func (s *session) metadata(pairs ...pair) { addMetadata(s.rec.Metadata, pairs) }

@@ -23,8 +23,6 @@ const (
 	maxPathDepth = 10
 	// sampleBytes is the prefix of a text that is sampled and weighed. A long tool result must not hide a lost answer.
 	sampleBytes = 400
-	// minUniqueIDBytes is the length from which the id of a tool call is unique. Shorter ones are counters.
-	minUniqueIDBytes = 16
 )
 
 var textSeed = maphash.MakeSeed()
@@ -121,9 +119,7 @@ func structureIn(text string) (json.RawMessage, bool) {
 	if !strings.HasPrefix(text, "{'") && !strings.HasPrefix(text, "[{'") {
 		return jsonIn(text)
 	}
-	p := &python{text: text, printed: true}
-	raw, err := p.value(0)
-	return raw, err == nil && p.next() == 0
+	return parseRepr(text)
 }
 
 func (v *inventory) addText(path []byte, text string) {

@@ -178,12 +178,15 @@ var failureText = regexp.MustCompile(`^(?:(?:Chunk ID|Wall time|Command): .*\n)*
 	`command timed out|The tool execution failed|The user denied this operation|<tool_use_error>|` +
 	`Traceback \(most recent call last\))`)
 
+// failurePrefixBytes is how much of a tool's output is searched for an error message.
+const failurePrefixBytes = 400
+
 // statesFailure reports whether the output of a tool says that the tool failed.
 func statesFailure(output string) bool {
 	output = output[len(resultHeader.FindString(cutText(output, maxValueBytes))):]
 	f := fieldsIn(output)
 	code := cmp.Or(f.object("metadata").number("exit_code"), f.number("exit_code"), f.number("exitCode"), f.number("returncode"))
-	return code != nil && *code != 0 || f.value("isError") == "true" || failureText.MatchString(cutText(output, sampleBytes))
+	return code != nil && *code != 0 || f.value("isError") == "true" || failureText.MatchString(cutText(output, failurePrefixBytes))
 }
 
 // withImpliedRoles corrects the roles that only the whole conversation reveals. Without an assistant, a speaker "system"

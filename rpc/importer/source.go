@@ -43,6 +43,29 @@ type Source struct {
 	info fs.FileInfo
 }
 
+// input returns the source in the form that splitters and formats read.
+func (s Source) input() inputFile {
+	f := inputFile{
+		Name:        s.Name,
+		Open:        s.Open,
+		encoding:    s.encoding,
+		interrupted: s.interrupted,
+		growing:     s.growing,
+		resumable:   s.cursor != nil,
+	}
+	if s.Beside != nil {
+		f.Beside = func(path string) (inputFile, error) {
+			other, err := s.Beside(path)
+			return other.input(), err
+		}
+	}
+	return f
+}
+
+// MaxConversationBytes (64 MiB) bounds what is held in memory at a time: a line, an element of an array, a document
+// that is an object, or the values of a file that make one session.
+const MaxConversationBytes = maxItemBytes
+
 // Stdin is the path that stands for standard input.
 const Stdin = "-"
 

@@ -7,13 +7,6 @@ import (
 	"unicode/utf8"
 )
 
-const (
-	// MaxConversationBytes bounds what is held in memory at a time: a line, an element of an array, a document that is an
-	// object, or the values of a file that make one session.
-	MaxConversationBytes = 64 << 20
-	readBufferBytes      = 64 << 10
-)
-
 // cutOff is the report of a file that cannot be read to its end.
 const cutOff = "%v; nothing from here on can be read"
 
@@ -24,10 +17,12 @@ const notUTF8 = "is not valid UTF-8; if the file has another encoding, name it w
 // a top-level array, or the rows of a table. It knows nothing of formats, and reports what it cannot read.
 type splitter struct {
 	ctx     context.Context
-	source  Source
+	source  inputFile
 	problem func(where, format string, args ...any)
 	limit   int // of one value, in bytes
 	layout  layout
+	// csv is set for a table.
+	csv *csvTable
 
 	// read returns the next valid value and its position, nil for one that it has reported, and io.EOF at the end.
 	read func() (raw json.RawMessage, where string, err error)
@@ -49,8 +44,8 @@ type lineOffset struct {
 
 func newSplitter(text *bufio.Reader, s splitter) *splitter {
 	switch {
-	case s.layout.table != nil:
-		s.read = (&rowSplitter{splitter: &s, table: s.layout.table}).next
+	case s.csv != nil:
+		s.read = (&rowSplitter{splitter: &s, table: s.csv}).next
 	case s.layout.lines:
 		s.read = (&lineSplitter{splitter: &s, text: text}).next
 	default:

@@ -85,8 +85,9 @@ func (h tableHeader) better(other tableHeader) bool {
 // A csvTable reads the rows below a header.
 type csvTable struct {
 	tableHeader
-	in   *csvReader
-	warn func(finding)
+	in *csvReader
+	// warn receives the warnings about ambiguous cells.
+	warn func(column, where, text string)
 }
 
 func newTable(text *bufio.Reader, h tableHeader) *csvTable {

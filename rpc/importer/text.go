@@ -45,7 +45,7 @@ func parseEncoding(label string) (encoding.Encoding, error) {
 
 // text opens the source as UTF-8 without a byte order mark: decompressed if it is gzip or zstd, and decoded if it has
 // another encoding. progress, if set, is called with the bytes read from the file.
-func (s Source) text(progress func(int)) (*bufio.Reader, io.Closer, error) {
+func (s inputFile) text(progress func(int)) (*bufio.Reader, io.Closer, error) {
 	f, err := s.Open()
 	if err != nil {
 		return nil, nil, err
@@ -130,7 +130,7 @@ func detectEncoding(begin []byte, named encoding.Encoding) encoding.Encoding {
 }
 
 // copyTo writes the text of the source.
-func (s Source) copyTo(w io.Writer) error {
+func (s inputFile) copyTo(w io.Writer) error {
 	r, closer, err := s.text(nil)
 	if err != nil {
 		return err

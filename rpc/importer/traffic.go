@@ -56,7 +56,7 @@ func (s *scribe) emit(events []event) error {
 	if len(events) == 0 {
 		return nil
 	}
-	return s.yield(Graph{events: events})
+	return s.yield(recordBatch{events: events})
 }
 
 // A recorder sends events, and counts what they give in a preview.

@@ -189,7 +189,7 @@ func readEval(header Source) ([]byte, error) {
 		return nil, fmt.Errorf("is larger than %d bytes", MaxConversationBytes)
 	}
 	var text bytes.Buffer
-	if err := header.copyTo(&text); err != nil {
+	if err := header.input().copyTo(&text); err != nil {
 		return nil, err
 	}
 	f, err := parseFields(validJSON(text.Bytes()))

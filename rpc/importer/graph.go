@@ -1,0 +1,30 @@
+package importer
+
+import pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+
+// Graph is what one session, or a list of templates, says as records, in an order in which each refers only to earlier
+// ones.
+type Graph struct {
+	// Shared are agents and templates, which belong to no session: other sessions name the same ones.
+	Shared []*pb.Node
+	// Nodes are the session and, in order, its members.
+	Nodes []*pb.Node
+	Edges []*pb.Edge
+	// Keyed says that the session is known by a key, so that other files may describe it, too.
+	Keyed bool
+	// Where is the position in the file, for people; Lines are those of the nodes and then of the edges, when every record
+	// has a line of its own.
+	Where string
+	Lines []int
+	// grownTo is set if the session is stored under the identity of a shorter version of its file.
+	grownTo string
+	// events are sent in place of the records, unless an earlier import has stored the session.
+	events []event
+}
+
+func graphOf(b recordBatch) Graph {
+	return Graph{
+		Shared: b.Shared, Nodes: b.Nodes, Edges: b.Edges, Keyed: b.Keyed,
+		Where: b.Where, Lines: b.Lines, grownTo: b.grownTo, events: b.events,
+	}
+}
