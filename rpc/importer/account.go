@@ -22,7 +22,7 @@ const (
 )
 
 // accountParts reports the parts of an unknown kind that have text.
-func (s *scribe) accountParts(where string, m message.Message) {
+func accountParts(s *scribe, where string, m message.Message) {
 	for _, p := range m.Parts {
 		if p.Kind != message.Other {
 			continue
@@ -54,7 +54,7 @@ func proseIn(f fields, depth int) string {
 
 // account reports the messages and answers among the members of an item whose text is in no record of the sessions that
 // are being written. They may be in metadata, which does not count.
-func (s *scribe) account(where string, rest fields) {
+func account(s *scribe, where string, rest fields) {
 	if len(rest) == 0 {
 		return
 	}
@@ -93,8 +93,8 @@ func (a *audit) walk(path, key string, raw json.RawMessage, depth int) {
 		}
 	case '{':
 		f, _ := parseFields(raw)
-		if role, _, _ := f.speaker(); role != "" && f.contentKey() != "" || key == "delta" {
-			content := f[f.contentKey()]
+		if role, _, _ := speakerOf(f); role != "" && contentKey(f) != "" || key == "delta" {
+			content := f[contentKey(f)]
 			a.check(path, cmp.Or(joinLines([]json.RawMessage{content}), firstFields(content).firstText("text", "content")))
 			return
 		}
@@ -118,7 +118,7 @@ func looksLikeAnswer(key string) bool {
 
 func (a *audit) check(path, text string) {
 	text = strings.TrimSpace(text)
-	if text == "" || a.hasText(text) {
+	if text == "" || hasText(a.scribe, text) {
 		return
 	}
 	a.found++
@@ -128,7 +128,7 @@ func (a *audit) check(path, text string) {
 }
 
 // hasText reports whether a record of the latest session begins with the first line of a text.
-func (s *scribe) hasText(text string) bool {
+func hasText(s *scribe, text string) bool {
 	if len(s.sessions) == 0 {
 		return false
 	}

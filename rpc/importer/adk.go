@@ -23,7 +23,7 @@ func (adkSession) claims(h head) claim {
 func (adkSession) read(it *item, out *scribe) error {
 	f := it.fields
 	name := fmt.Sprintf("conversation %d", out.index+1)
-	s := out.session(sessionSpec{where: name, id: out.fresh(f.firstText("id")), metadata: flatten(f.without("events"))})
+	s := out.session(sessionSpec{where: name, id: fresh(out, f.firstText("id")), metadata: flatten(f.without("events"))})
 	t := &adkTalk{googleTalk: googleTalk{session: s}}
 	for where, e := range s.objects(name+", event", elements(f["events"])) {
 		t.event(where, e)
@@ -61,7 +61,7 @@ func (t *adkTalk) event(where string, e fields) {
 		return
 	}
 	custom = append(flatten(e.pick("id", "invocationId", "author", "branch", "errorMessage", "errorCode", "partial", "interrupted")), custom...)
-	a := answerSpec{time: time, custom: custom, answer: e.metaOf()}
+	a := answerSpec{time: time, custom: custom, answer: metaOf(e)}
 	// Any author but the user is an agent, unless the content is in the user's role and is not a tool result.
 	answers := author != "user" && (content.firstText("role") != "user" || len(readContent(content).results) > 0)
 	if answers {
@@ -76,7 +76,7 @@ func (t *adkTalk) event(where string, e fields) {
 }
 
 // metaOf is what an event says of the model's answer, if it does.
-func (f fields) metaOf() fields {
+func metaOf(f fields) fields {
 	if f.either("usageMetadata") == nil && f.either("modelVersion") == nil && f.either("finishReason") == nil {
 		return nil
 	}
@@ -121,7 +121,7 @@ func (t *googleTalk) evalTurn(where string, turn fields) {
 	if final == nil {
 		b = &blocks{}
 	}
-	t.faults(where+", answer", b)
+	reportFaults(t.session.scribe, where+", answer", b)
 	r := t.response(t.lastOrOpening(), responseSpec{where: where + ", answer", text: b.text(), time: time, custom: append(b.custom(), a.custom...)})
 	t.expected(where, r, append(calls, b.calls...), time)
 }

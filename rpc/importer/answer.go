@@ -28,7 +28,7 @@ func isBody(raw json.RawMessage, depth int) bool {
 		return messagesIn(elements(raw)) != nil || streamOf(raw) != nil
 	}
 	f, _ := parseFields(raw)
-	return f != nil && (f.isBody() || f.unwrapped().isMessage() || f.object("error") != nil || f.object("content").present("parts") ||
+	return f != nil && (isBodyObject(f) || isMessage(unwrapped(f)) || f.object("error") != nil || f.object("content").present("parts") ||
 		slices.ContainsFunc(bodyKeys, func(key string) bool { return isBody(embedded(f[key]), depth+1) }))
 }
 
@@ -63,7 +63,7 @@ func streamOf(raw json.RawMessage) *message.Response {
 }
 
 // readAnswer reads the messages of an answer. It returns nil for an object or a list of no known shape.
-func (s *scribe) readAnswer(raw json.RawMessage, where string, depth int) []*chatMessage {
+func readAnswer(s *scribe, raw json.RawMessage, where string, depth int) []*chatMessage {
 	if len(raw) == 0 || string(raw) == "null" || depth > maxEnvelopes {
 		return nil
 	}
@@ -72,7 +72,7 @@ func (s *scribe) readAnswer(raw json.RawMessage, where string, depth int) []*cha
 	}
 	if raw[0] == '{' {
 		f, _ := parseFields(raw)
-		return s.readBody(f, where, depth)
+		return readBody(s, f, where, depth)
 	}
 	if r := streamOf(raw); r != nil {
 		list := fromParsed(where, r.Messages)
@@ -83,16 +83,16 @@ func (s *scribe) readAnswer(raw json.RawMessage, where string, depth int) []*cha
 	}
 	var list []*chatMessage
 	for _, f := range messagesIn(elements(raw)) {
-		list = append(list, s.readMessage(f, where, message.Assistant))
+		list = append(list, readMessage(s, f, where, message.Assistant))
 	}
 	if list != nil {
 		return mergeItems(list)
 	}
 	if firstFields(raw).present("type") && !firstFields(raw).present("message") { // the blocks of one message
-		return []*chatMessage{s.readMessage(fields{"content": raw}, where, message.Assistant)}
+		return []*chatMessage{readMessage(s, fields{"content": raw}, where, message.Assistant)}
 	}
 	for element := range rawjson.Elements(raw) { // alternatives
-		one := s.readAnswer(element, where, depth+1)
+		one := readAnswer(s, element, where, depth+1)
 		if one == nil {
 			return nil
 		}
@@ -104,24 +104,24 @@ func (s *scribe) readAnswer(raw json.RawMessage, where string, depth int) []*cha
 // isModelJSON reports whether JSON in an answer's text is more likely what the model wrote than a provider's message.
 func isModelJSON(raw json.RawMessage) bool {
 	f, _ := parseFields(raw)
-	role, _, name := f.speaker()
+	role, _, name := speakerOf(f)
 	return name != "" && role != message.Assistant && role != message.Tool
 }
 
 // readBody reads an answer that is an object.
-func (s *scribe) readBody(f fields, where string, depth int) []*chatMessage {
+func readBody(s *scribe, f fields, where string, depth int) []*chatMessage {
 	if firstFields(f["answer_details"]).present("next") {
-		return s.toolEvalSteps(f, where)
+		return toolEvalSteps(s, f, where)
 	}
-	if m := f.unwrapped(); m.isMessage() && !f.isBody() && (f.envelopeKey() == "" || slices.Contains(wrapperKeys, f.envelopeKey())) {
-		return []*chatMessage{s.readMessage(m.without("index"), where, message.Assistant)}
+	if m := unwrapped(f); isMessage(m) && !isBodyObject(f) && (envelopeKey(f) == "" || slices.Contains(wrapperKeys, envelopeKey(f))) {
+		return []*chatMessage{readMessage(s, m.without("index"), where, message.Assistant)}
 	}
 	d := detailsIn(f)
 	d.time, d.failure = s.time(f, "created", "created_at", "createTime", "create_time", "timestamp"), errorIn(f)
 	d.finish = cmp.Or(d.finish, f.object("incomplete_details").firstText("reason"))
 	var list []*chatMessage
 	for _, choice := range slices.Concat(elements(f["choices"]), elements(f["candidates"]), elements(f["generations"])) {
-		list = append(list, s.readAnswer(choice, where, depth+1)...)
+		list = append(list, readAnswer(s, choice, where, depth+1)...)
 	}
 	for _, m := range list {
 		if id := f.firstText("responseId", "id"); id != "" {
@@ -132,18 +132,18 @@ func (s *scribe) readBody(f fields, where string, depth int) []*chatMessage {
 		}
 	}
 	if content := f.object("content"); list == nil && (content.present("parts") || content.present("role")) {
-		list = []*chatMessage{s.readMessage(content, where, message.Assistant)}
+		list = []*chatMessage{readMessage(s, content, where, message.Assistant)}
 	}
 	for _, key := range bodyKeys {
 		if list == nil && (isBody(embedded(f[key]), depth+1) || f.object(key) != nil || f.filled(key) && streamOf(f[key]) != nil) {
-			list = s.readAnswer(f[key], where, depth+1)
+			list = readAnswer(s, f[key], where, depth+1)
 		}
 	}
 	if id := f.firstText("id"); len(list) > 0 && id != "" && f.firstText("object") == "response" {
 		list[0].custom = append(list[0].custom, entry("response_id", id))
 	}
 	if list == nil && (f.filled("tool_calls") || firstFields(f["content"]) != nil) {
-		list = []*chatMessage{s.readMessage(f, where, message.Assistant)}
+		list = []*chatMessage{readMessage(s, f, where, message.Assistant)}
 	}
 	// A text under a usual name is the answer if the object has nothing else, or is recognizably a provider's.
 	if text := f.firstText(textKeys...); list == nil && text != "" && (len(f) == 1 || d.model != "" || d.finish != "" || d.usage.stated() ||

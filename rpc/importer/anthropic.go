@@ -1,11 +1,9 @@
 package importer
 
-import (
-	"cmp"
-)
+import "cmp"
 
 // isAnthropic recognizes a message by its blocks.
-func (f fields) isAnthropic() bool {
+func isAnthropic(f fields) bool {
 	if f.firstText("role") == "" {
 		return false
 	}

@@ -13,16 +13,16 @@ type autogen struct{}
 func (autogen) claims(h head) claim {
 	it := h.first()
 	if it.list != nil {
-		return claimIf(anyMessage(it.list, fields.isAutogen))
+		return claimIf(anyMessage(it.list, isAutogen))
 	}
-	if it.fields.isAutogen() {
+	if isAutogen(it.fields) {
 		return claimPart
 	}
 	return claimNone
 }
 
 // isAutogen recognizes a record by the types of its messages.
-func (f fields) isAutogen() bool {
+func isAutogen(f fields) bool {
 	return f.firstText("mode") != "" && anyMessage(elements(f["messages"]), func(m fields) bool {
 		return strings.HasSuffix(m.firstText("type"), "Message") && m.firstText("role") == ""
 	})
@@ -72,7 +72,7 @@ func (t *autogenWriter) record(where string, f fields) {
 			continue
 		}
 		b := autogenBlocks(m["content"])
-		t.faults(here, b)
+		reportFaults(t.session.scribe, here, b)
 		switch m.firstText("type") {
 		case "SystemMessage":
 			system = b.text()

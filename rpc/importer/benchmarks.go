@@ -28,7 +28,7 @@ func (arenaHard) kind(f fields) lineKind {
 
 func (arenaHard) answer(f fields) answer {
 	model, _ := f.textOrRaw("model")
-	a := answer{model: model, time: f.time("tstamp"), rest: f.without("uid", "model", "messages", "tstamp")}
+	a := answer{model: model, time: timeIn(f, "tstamp"), rest: f.without("uid", "model", "messages", "tstamp")}
 	for i, raw := range elements(f["messages"]) {
 		m, _ := parseFields(raw)
 		text, rest := turnText(m["content"])
@@ -73,7 +73,7 @@ func (mtBench) kind(f fields) lineKind {
 }
 
 func (mtBench) answer(f fields) answer {
-	a := answer{model: f.firstText("model_id", "model"), time: f.time("tstamp"), rest: f.without("question_id", "model_id", "model", "choices", "tstamp")}
+	a := answer{model: f.firstText("model_id", "model"), time: timeIn(f, "tstamp"), rest: f.without("question_id", "model_id", "model", "choices", "tstamp")}
 	for i, raw := range elements(f["choices"]) {
 		choice, _ := parseFields(raw)
 		if elements(choice["turns"]) == nil {

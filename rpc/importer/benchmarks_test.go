@@ -166,3 +166,61 @@ func TestVicunaEvalTextsAreByteIdentical(t *testing.T) {
 		}
 	}
 }
+
+// TestBFCLTextsAreByteIdentical compares questions and expressions, and looks for what the arguments hold in the expression.
+func TestBFCLTextsAreByteIdentical(t *testing.T) {
+	nodes, _ := readAll(t, "bfcl-multi-turn")
+	var want, got said
+	for _, line := range decodeLines[bfclLine](t, "bfcl-multi-turn", "BFCL_v4_multi_turn_base.json") {
+		for _, turn := range line.Question {
+			want.Prompts = append(want.Prompts, turn[0].Content)
+		}
+	}
+	for _, line := range decodeLines[bfclLine](t, "bfcl-multi-turn", "possible_answer", "BFCL_v4_multi_turn_base.json") {
+		for _, calls := range line.Calls {
+			want.Calls = append(want.Calls, calls...)
+		}
+	}
+	tools := make(map[string]bool)
+	for _, n := range nodes {
+		if p := n.GetPrompt(); p != nil {
+			got.Prompts = append(got.Prompts, p.Content)
+			if len(p.Metadata.ToolsAvailable) == 0 {
+				t.Errorf("prompt %s knows no tools", n.Id)
+			}
+		}
+		if v := n.GetToolInvocation(); v != nil {
+			expression := v.Metadata["expression"]
+			got.Calls = append(got.Calls, expression)
+			tools[v.ToolName] = true
+			var arguments map[string]any
+			if err := json.Unmarshal([]byte(v.Parameters), &arguments); err != nil || !strings.HasPrefix(expression, v.ToolName+"(") {
+				t.Errorf("%s: %s(%s), %v", expression, v.ToolName, v.Parameters, err)
+			}
+			for name, value := range arguments {
+				text, isText := value.(string)
+				if name == "args" || isText && !strings.Contains(expression, text) && !strings.Contains(expression, `\`) {
+					t.Errorf("%s: %s is %v", expression, name, value)
+				}
+			}
+			if v.Status != statusPending {
+				t.Errorf("%s: status %s, and nothing ran", expression, v.Status)
+			}
+		}
+	}
+	want.sort()
+	got.sort()
+	if len(tools) != 81 {
+		t.Errorf("%d tools, want 81 as the README says", len(tools))
+	}
+	if strings.Join(got.Prompts, "\n") != strings.Join(want.Prompts, "\n") || strings.Join(got.Calls, "\n") != strings.Join(want.Calls, "\n") {
+		t.Error("questions or expressions differ from the files")
+	}
+}
+
+// bfclLine is a line as the test reads it.
+type bfclLine struct {
+	ID       string
+	Question [][]struct{ Content string }
+	Calls    [][]string `json:"ground_truth"`
+}

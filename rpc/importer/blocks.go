@@ -2,8 +2,6 @@ package importer
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -136,17 +134,6 @@ func (b *blocks) addPart(i int, p message.Part, block fields) {
 	}
 }
 
-// value is a member as text: a string as it reads, anything else verbatim, null and nothing as "".
-func (f fields) value(key string) string {
-	if s, ok := f.text(key); ok {
-		return s
-	}
-	if !f.present(key) {
-		return ""
-	}
-	return string(f[key])
-}
-
 // openCalls are the calls of a session that wait for their results.
 type openCalls struct{ turns [][]*callRef }
 
@@ -181,10 +168,10 @@ func (o *openCalls) tellCalls(s *session, of *responseRef, calls []callBlock, sp
 // find returns the open call with that id, or without one with that name: of the latest response that has one, in it
 // the earliest. Ids repeat inside real sessions.
 func (o *openCalls) find(id, name string) *callRef {
-	return o.lookBack(func(c *callRef) bool { return !c.settled && c.answeredBy(id, name) })
+	return o.lookBack(func(c *callRef) bool { return !c.settled && setResult(c, id, name) })
 }
 
-func (c *callRef) answeredBy(id, name string) bool {
+func setResult(c *callRef, id, name string) bool {
 	return id != "" && c.callID == id || id == "" && (name == "" || c.node.ToolName == name)
 }
 
@@ -218,20 +205,22 @@ func (o *openCalls) addResults(s *session, where string, results []resultBlock, 
 	}
 }
 
-// sum is a digest of a piece of a file, for keys.
-func sum(raw ...[]byte) string {
-	h := sha256.New()
-	for _, r := range raw {
-		h.Write(r)
-		h.Write([]byte{0})
-	}
-	return hex.EncodeToString(h.Sum(nil)[:16])
-}
-
 // fresh is an id of the file, or nothing when it was there before: then it says no more which session is meant.
-func (s *scribe) fresh(id string) string {
+func fresh(s *scribe, id string) string {
 	if lower, ok := uuidText(id); ok && s.given[lower] {
 		return ""
 	}
 	return id
+}
+
+// reportFaults reports what could not be read in the blocks of a message.
+func reportFaults(s *scribe, where string, b *blocks) {
+	for _, fault := range b.faults {
+		s.problem(where, "%s", fault)
+	}
+}
+
+func (b *blocks) add(more *blocks) {
+	b.texts, b.thoughts, b.other = append(b.texts, more.texts...), append(b.thoughts, more.thoughts...), append(b.other, more.other...)
+	b.calls, b.results = append(b.calls, more.calls...), append(b.results, more.results...)
 }

@@ -21,7 +21,7 @@ import (
 
 // isLoggedCall reports whether a conversation is one request to a model with its result. It is not if it is a row of a
 // data set, or has more than a call can keep: messages with their own times, or the steps of an agent as its answer.
-func (s *scribe) isLoggedCall(c *conversation, call modelCall) bool {
+func isLoggedCall(s *scribe, c *conversation, call modelCall) bool {
 	if !slices.Contains([]string{dialectOpenAI, dialectAnthropic, dialectGemini}, s.formatName) ||
 		c == nil || !c.hasRequest() || len(c.answers) > 1 || len(call.output) == 0 || call.isState {
 		return false
@@ -41,7 +41,7 @@ func (s *scribe) isLoggedCall(c *conversation, call modelCall) bool {
 }
 
 // logCall adds a call to the events of a session. id identifies the call if its provider gave it no id.
-func (s *session) logCall(where string, c *conversation, call modelCall, id string) *pb.RecordCallRequest {
+func logCall(s *session, where string, c *conversation, call modelCall, id string) *pb.RecordCallRequest {
 	answer := &chatMessage{}
 	if len(call.output) > 0 {
 		answer = call.output[0]
@@ -86,14 +86,14 @@ func (s *session) logCall(where string, c *conversation, call modelCall, id stri
 }
 
 // logCalls adds the rows of a conversation to the events of its session, if all of them are calls.
-func (s *session) logCalls(name string, steps []step) {
-	if !s.isLoggedCall(steps[0].row.call, steps[0].call) || slices.ContainsFunc(steps, func(st step) bool {
-		return st.row.call == nil || len(st.call.output) > 0 && st.row.call.hasRequest() && !s.isLoggedCall(st.row.call, st.call)
+func logCalls(s *session, name string, steps []step) {
+	if !isLoggedCall(s.scribe, steps[0].row.call, steps[0].call) || slices.ContainsFunc(steps, func(st step) bool {
+		return st.row.call == nil || len(st.call.output) > 0 && st.row.call.hasRequest() && !isLoggedCall(s.scribe, st.row.call, st.call)
 	}) {
 		return
 	}
 	const maxCounterDigits = 4
-	key, occurrences := steps[0].fields.conversationID(), map[string]int{}
+	key, occurrences := conversationID(steps[0].fields), map[string]int{}
 	if _, err := strconv.Atoi(key); err == nil && len(key) <= maxCounterDigits { // such ids recur in unrelated files
 		key += "@" + s.rec.Id
 	}
@@ -101,7 +101,7 @@ func (s *session) logCalls(name string, steps []step) {
 		id := sum([]byte(compact(st.raw)))
 		occurrences[id]++
 		where := name + ", call " + strconv.Itoa(st.place+1)
-		s.logCall(where, st.row.call, st.call, id+"-"+strconv.Itoa(occurrences[id])).SessionKey = key
+		logCall(s, where, st.row.call, st.call, id+"-"+strconv.Itoa(occurrences[id])).SessionKey = key
 	}
 }
 
@@ -122,7 +122,7 @@ func providerBody(c *conversation, call modelCall) (json.RawMessage, message.Res
 	for _, a := range c.answers {
 		outer, _ := parseFields(embedded(a.raw))
 		for _, f := range []fields{outer, outer.embeddedObject("body"), outer.embeddedObject("json"), outer.object("outputBodyJson")} {
-			if !f.isBody() && !f.isAnthropicReply() {
+			if !isBodyObject(f) && !isAnthropicReply(f) {
 				continue
 			}
 			body := f.encode()

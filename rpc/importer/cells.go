@@ -3,18 +3,11 @@ package importer
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 )
 
 // This file reads the cells in which databases and pandas write a missing value, a number or a list.
-
-// isNullWord recognizes what exports write for a missing value.
-func isNullWord(cell string) bool {
-	return slices.Contains([]string{"NULL", "null", `\N`, "NaN", "nan", "NaT", "<NA>"}, cell)
-}
 
 // inColumns reports whether a column has one of the names, in any spelling.
 func inColumns(column string, names []string) bool {
@@ -31,19 +24,6 @@ func kindOfColumn(name string) columnKind {
 		count:    isTokenCount(name) && strings.Contains(plainKey(name), "token"),
 		duration: strings.HasSuffix(usualKeys[plainKey(name)], "_ms"),
 		text:     !inColumns(name, []string{"parts"}) && inColumns(name, slices.Concat(contentKeys, promptKeys, answerKeys, systemKeys, []string{"context"}))}
-}
-
-// groupedNumber matches a number with thousands separators, and its fraction if it has one.
-var groupedNumber = regexp.MustCompile(`^([1-9]\d{0,2}(?:,\d\d)*(?:[,.'’_ \x{a0}\x{202f}]\d{3})+)([.,]\d{1,2})?$`)
-
-// plainNumber removes the thousands separators of a number in a string, and makes a decimal comma a point. A single
-// point is a separator only in a count, which has no fraction.
-func plainNumber(text string, isCount bool) string {
-	_, err := strconv.ParseFloat(text, 64)
-	if parts := groupedNumber.FindStringSubmatch(text); parts != nil && (err != nil || isCount) {
-		text = strings.Join(strings.FieldsFunc(parts[1], func(r rune) bool { return r < '0' || r > '9' }), "") + parts[2]
-	}
-	return strings.Replace(text, ",", ".", 1)
 }
 
 // isAmbiguous recognizes a number whose only separator may be a decimal mark. A table with commas has decimal points.
@@ -100,7 +80,7 @@ func (s *rowSplitter) readCells(record []string, where string) {
 		if s.nulls[cell] && (!kind.text || cell != "null") {
 			record[i] = ""
 		} else if !kind.content && (strings.HasPrefix(cell, "[{'") || strings.HasPrefix(cell, "{'")) {
-			if raw, ok := parseRepr(cell); ok && (!kind.text || isBody(raw, 0) || fieldsIn(string(raw)).hasMessageList()) {
+			if raw, ok := parseRepr(cell); ok && (!kind.text || isBody(raw, 0) || hasMessageList(fieldsIn(string(raw)))) {
 				record[i] = string(raw)
 			}
 		}

@@ -36,31 +36,31 @@ const (
 type chatFormat struct{ name string }
 
 func (c chatFormat) claims(h head) claim {
-	name, kind := h.first().dialect()
+	name, kind := dialectOf(h.first())
 	if name == c.name || c.name == dialectOpenAI && name != dialectKdConv {
 		return kind
 	}
 	return claimNone
 }
 
-// dialect recognizes a conversation, or a row of one: a message, a chunk of a stream, or a call that names its conversation.
-func (it *item) dialect() (string, claim) {
+// dialectOf recognizes a conversation, or a row of one: a message, a chunk of a stream, or a call that names its conversation.
+func dialectOf(it *item) (string, claim) {
 	s := shapeOf(it)
 	if s.dialect != "" {
 		return s.dialect, s.claim
 	}
 	s.dialect = dialectOpenAI
-	c := it.conversation()
-	if it.isChunk() {
+	c := conversationOf(it)
+	if isChunk(it) {
 		s.claim = claimPart
 	} else if c != nil {
 		s.dialect, s.claim = c.dialect(), claimWhole
 		if c.groupID() != "" {
 			s.claim = claimPart
 		}
-	} else if m := it.fields.unwrapped(); m.isMessage() {
+	} else if m := unwrapped(it.fields); isMessage(m) {
 		s.dialect, s.claim = (&conversation{messages: []fields{m}}).dialect(), claimPart
-	} else if it.fields.update() != nil || m.isNamed() && m.firstText("speaker", "sender") != "" {
+	} else if updateIn(it.fields) != nil || isNamed(m) && m.firstText("speaker", "sender") != "" {
 		s.claim = claimPart
 	}
 	return s.dialect, s.claim
@@ -86,14 +86,14 @@ func (c *conversation) dialect() string {
 		return dialectSWEAgent
 	case has("from") && !has("role"):
 		return dialectShareGPT
-	case c.messages != nil && !some(fields.isMessage):
+	case c.messages != nil && !some(isMessage):
 		return dialectKdConv
-	case answer.present("candidates") || some(fields.isContent):
+	case answer.present("candidates") || some(isContent):
 		return dialectGemini
-	case answer.isAnthropic() || answer.object("message").isAnthropic() || some(fields.isAnthropic),
-		c.key == "messages" && c.request.present("system") && !has("tool_calls") && !some(func(m fields) bool { return m.hasRole(message.System) }):
+	case isAnthropic(answer) || isAnthropic(answer.object("message")) || some(isAnthropic),
+		c.key == "messages" && c.request.present("system") && !has("tool_calls") && !some(func(m fields) bool { return hasRole(m, message.System) }):
 		return dialectAnthropic
-	case c.prompt != "" && !answer.isBody():
+	case c.prompt != "" && !isBodyObject(answer):
 		return dialectPrompts
 	}
 	return dialectOpenAI
@@ -103,19 +103,19 @@ func (chatFormat) read(it *item, out *scribe) error {
 	if it.raw == nil {
 		return readRows(it.list, out)
 	}
-	c := it.conversation()
+	c := conversationOf(it)
 	name := fmt.Sprintf("conversation %d", out.index+1)
 	if groups := groupRows(rowsOfMessages(c.messages), false); len(groups) > 1 && len(c.answers) == 0 {
-		out.readGroups(groups)
-		out.account(it.where, c.rest)
+		readGroups(out, groups)
+		account(out, it.where, c.rest)
 		return nil
 	}
-	call := out.readCall(c, name)
+	call := readCall(out, c, name)
 	if !c.hasRequest() && c.isFailedBatch() && call.output == nil { // expired or canceled
 		call.output = withDetails(nil, details{failure: cmp.Or(errorIn(c.rest.object("result")), c.rest.object("result").value("type"))}, name)
 	}
 	if call.previous != "" {
-		out.notePrevious(it.where, call.previous)
+		notePrevious(out, it.where, call.previous)
 	}
 	spec := sessionSpec{where: name, created: call.start, metadata: flatten(c.metadata()), model: call.settings.model}
 	if id := c.exportID(out.formatName); id != "" {
@@ -126,8 +126,8 @@ func (chatFormat) read(it *item, out *scribe) error {
 	if out.formatName == dialectAnthropic {
 		t.callSuffix = []string{""}
 	}
-	if out.isLoggedCall(c, call) {
-		t.logCall(name, c, call, t.rec.Id+c.answerID)
+	if isLoggedCall(out, c, call) {
+		logCall(t.session, name, c, call, t.rec.Id+c.answerID)
 	}
 	for _, m := range call.input {
 		if spec.key != nil && m.ids != nil {
@@ -149,7 +149,7 @@ func (chatFormat) read(it *item, out *scribe) error {
 	for _, m := range call.output {
 		t.add(m)
 	}
-	t.account(name, c.rest)
+	account(t.session.scribe, name, c.rest)
 	return nil
 }
 
@@ -170,17 +170,17 @@ func (c *conversation) metadata() fields {
 }
 
 // readCall reads the messages and the answers of a conversation.
-func (s *scribe) readCall(c *conversation, name string) modelCall {
+func readCall(s *scribe, c *conversation, name string) modelCall {
 	config := fields{}
 	for _, key := range []string{"options", "params", "model_parameters", "inferenceConfig", "config", "generation_config", "generationConfig"} {
 		maps.Copy(config, c.rest.object(key))
 	}
 	maps.Copy(config, c.rest)
-	call := modelCall{start: s.time(c.rest, timeKeys()...), settings: settingsIn(config), input: s.readInput(c, config, name)}
-	call.id, call.previous, call.isState = c.chainID(), c.previousID(), c.rest.isCheckpoint()
+	call := modelCall{start: s.time(c.rest, timeKeys()...), settings: settingsIn(config), input: readInput(s, c, config, name)}
+	call.id, call.previous, call.isState = c.chainID(), c.previousID(), isCheckpoint(c.rest)
 	for _, a := range c.answers {
 		where := name + ", " + a.key
-		for _, m := range withoutRepeats(s.readMember(c, a, where), call.input, call.output) {
+		for _, m := range withoutRepeats(readMember(s, c, a, where), call.input, call.output) {
 			if len(c.answers) > 1 {
 				m.custom = append(m.custom, entry("source", a.key))
 			}
@@ -205,8 +205,8 @@ func (s *scribe) readCall(c *conversation, name string) modelCall {
 }
 
 // readMember reads an answer with what its conversation says about it.
-func (s *scribe) readMember(c *conversation, a member, where string) []*chatMessage {
-	list := s.readAnswer(a.raw, where, 0)
+func readMember(s *scribe, c *conversation, a member, where string) []*chatMessage {
+	list := readAnswer(s, a.raw, where, 0)
 	only := func(text string) []*chatMessage { return []*chatMessage{newMessage(where, message.Assistant, text)} }
 	f, _ := parseFields(a.raw)
 	switch texts := elements(a.raw); {
@@ -237,13 +237,13 @@ func joinTexts(list []json.RawMessage) string {
 }
 
 // readInput reads the system prompt and the messages of a request, oldest first.
-func (s *scribe) readInput(c *conversation, config fields, name string) (list []*chatMessage) {
-	for i, f := range s.withNamedUsers(c.messages, name) {
+func readInput(s *scribe, c *conversation, config fields, name string) (list []*chatMessage) {
+	for i, f := range withNamedUsers(s, c.messages, name) {
 		fallback := message.Role("")
 		if s.formatName == dialectKdConv {
 			fallback = []message.Role{message.User, message.Assistant}[i%2]
 		}
-		m := s.readMessage(f, name+", message "+strconv.Itoa(i+1), fallback)
+		m := readMessage(s, f, name+", message "+strconv.Itoa(i+1), fallback)
 		if f.present("import_problem") || c.key == "mapping" && !f.present("role") && !f.present("message") {
 			m.problem, m.parsed = nil, nil // the root of ChatGPT's tree has no message
 			if text := f.firstText("import_problem"); text != "" {
@@ -252,7 +252,7 @@ func (s *scribe) readInput(c *conversation, config fields, name string) (list []
 		}
 		m.key, list = strconv.Itoa(i), append(list, m)
 	}
-	s.orderList(list, c.messages, name)
+	orderList(s, list, c.messages, name)
 	if !slices.ContainsFunc(list, func(m *chatMessage) bool { return m.parent != "" }) {
 		list = mergeItems(list)
 	}

@@ -31,7 +31,7 @@ func chatGPTMessage(node, m fields) fields {
 		}
 	}
 	kind := content.firstText("content_type")
-	if plain.hasRole(message.Tool) && (author.firstText("name") == reasoningAuthor || meta.firstText("initial_text") == "Thinking") {
+	if hasRole(plain, message.Tool) && (author.firstText("name") == reasoningAuthor || meta.firstText("initial_text") == "Thinking") {
 		plain["role"], kind = quote("assistant"), "thoughts"
 	}
 	switch kind {
@@ -51,17 +51,17 @@ func chatGPTMessage(node, m fields) fields {
 		}
 	}
 	switch recipient := m.firstText("recipient"); {
-	case plain.hasRole(message.Tool):
+	case hasRole(plain, message.Tool):
 		plain["name"], plain["tool_call_id"] = author["name"], quote("")
 		for i, part := range parts {
 			if part[0] == '"' {
 				parts[i] = fields{"type": quote("text"), "text": part}.encode()
 			}
 		}
-	case plain.hasRole(message.Assistant) && recipient != "" && recipient != "all":
+	case hasRole(plain, message.Assistant) && recipient != "" && recipient != "all":
 		plain["tool_calls"] = listOf([]json.RawMessage{fields{"name": quote(recipient), "arguments": quote(joinLines(parts))}.encode()})
 		plain["import_item"], parts = json.RawMessage("true"), nil
-	case plain.hasRole(message.Assistant) && !plain.present("import_item") && joinLines(parts) == "" && firstFields(listOf(parts)) == nil:
+	case hasRole(plain, message.Assistant) && !plain.present("import_item") && joinLines(parts) == "" && firstFields(listOf(parts)) == nil:
 		plain["role"] = quote("system") // an empty placeholder, which writes nothing
 	}
 	plain["content"] = quote("")

@@ -56,7 +56,7 @@ func (c *claudeLine) open() error {
 	if err != nil {
 		return err
 	}
-	c.fields, c.time, c.body = f, f.time("timestamp"), f.object("message")
+	c.fields, c.time, c.body = f, timeIn(f, "timestamp"), f.object("message")
 	if c.body == nil {
 		return fmt.Errorf("message: %w", errNoObject)
 	}
@@ -290,14 +290,6 @@ func (s *claudeSession) writePrompt(l *claudeLog, line *claudeLine, custom []pai
 	s.handledBy(p.ref, agent)
 }
 
-// identity is the id of a prompt, for keys.
-func (p *promptRef) identity() string {
-	if p == nil {
-		return ""
-	}
-	return p.id
-}
-
 // transfer is the sub-agent that a side chain begins with: that of the call that gave it its task.
 func (s *claudeSession) transfer(line *claudeLine) *agentRef {
 	task := claudeTask{agent: line.agent(), by: s.answer}
@@ -363,11 +355,6 @@ func (s *claudeSession) writeAnswer(l *claudeLog, line *claudeLine) {
 		s.agents[part.uuid] = agent
 	}
 	s.handledBy(r.ref, agent)
-}
-
-func (b *blocks) add(more *blocks) {
-	b.texts, b.thoughts, b.other = append(b.texts, more.texts...), append(b.thoughts, more.thoughts...), append(b.other, more.other...)
-	b.calls, b.results = append(b.calls, more.calls...), append(b.results, more.results...)
 }
 
 // writeTools writes the calls of a response. What its result will say is part of the id of a call.

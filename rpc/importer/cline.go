@@ -20,7 +20,7 @@ func withTextResults(messages []fields) []fields {
 	messages = slices.Clone(messages)
 	for i := 1; i < len(messages); i++ {
 		before, f := messages[i-1], messages[i]
-		if bytes.Contains(f["content"], []byte("Result:")) && f.hasRole(message.User) && before.hasRole(message.Assistant) {
+		if bytes.Contains(f["content"], []byte("Result:")) && hasRole(f, message.User) && hasRole(before, message.Assistant) {
 			messages[i-1], messages[i] = pairResults(before, f)
 		}
 	}

@@ -63,7 +63,7 @@ func (codex) read(it *item, out *scribe) error {
 	}
 	for _, m := range log.shown {
 		// The event of the last line may precede its item. An item may have text around what the user typed.
-		if text := m.parsed[0].Text(); compareTimes(m.time, t.now) < 0 && !out.hasText(text) &&
+		if text := m.parsed[0].Text(); compareTimes(m.time, t.now) < 0 && !hasText(out, text) &&
 			!slices.ContainsFunc(t.graph.Nodes, func(n *pb.Node) bool { return strings.Contains(n.GetPrompt().GetContent(), strings.TrimSpace(text)) }) {
 			out.problem(m.where, "an event has a message that no item has: %q", cutLong(text))
 		}
@@ -84,14 +84,14 @@ func (l *codexLog) line(it *item) {
 		l.event(it.where, payload, l.time(f, "timestamp"))
 	case kind == "compacted":
 		l.add(newMessage(it.where, message.System, payload.firstText("message")))
-	case kind == "response_item" && (payload.isMessage() || payload.present("call_id")):
-		l.add(l.readMessage(payload.with("timestamp", f["timestamp"]), it.where, ""))
-	case payload == nil && f.isMessage():
-		l.add(l.readMessage(f, it.where, ""))
+	case kind == "response_item" && (isMessage(payload) || payload.present("call_id")):
+		l.add(readMessage(l.scribe, payload.with("timestamp", f["timestamp"]), it.where, ""))
+	case payload == nil && isMessage(f):
+		l.add(readMessage(l.scribe, f, it.where, ""))
 	case f == nil:
 		l.problem(it.where, "is no entry of a log: %v", errNoObject)
 	default: // state, snapshots and encrypted summaries
-		l.account(it.where, f)
+		account(l.scribe, it.where, f)
 	}
 }
 

@@ -146,7 +146,7 @@ var containers = map[string]func([]obj) string{
 	"calls": func(m []obj) string {
 		var calls []obj
 		for i := range m {
-			if f, _ := parseFields([]byte(jsonOf(m[i]))); f.unwrapped().hasRole("assistant") {
+			if f, _ := parseFields([]byte(jsonOf(m[i]))); hasRole(unwrapped(f), "assistant") {
 				end := i + 1
 				if end < len(m) && m[end]["type"] == "function_call" {
 					end++

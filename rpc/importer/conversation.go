@@ -72,8 +72,8 @@ func shapeOf(it *item) *shape {
 	return it.shapeCache.(*shape)
 }
 
-// conversation returns the conversation that the item is, or nil.
-func (it *item) conversation() *conversation {
+// conversationOf returns the conversation that the item is, or nil.
+func conversationOf(it *item) *conversation {
 	s := shapeOf(it)
 	if !s.searched {
 		s.searched = true
@@ -86,8 +86,8 @@ func (it *item) conversation() *conversation {
 	return s.found
 }
 
-// groupID returns the id that groups an item with other rows, if the item has been recognized as a call.
-func (it *item) groupID() string {
+// groupIDOf returns the id that groups an item with other rows, if the item has been recognized as a call.
+func groupIDOf(it *item) string {
 	if c := shapeOf(it).found; c != nil {
 		return c.groupID()
 	}
@@ -97,11 +97,11 @@ func (it *item) groupID() string {
 func findConversation(f fields) *conversation {
 	c := findRequest(f, 0)
 	if c == nil {
-		if f.isMessage() && !f.isAnthropicReply() {
+		if isMessage(f) && !isAnthropicReply(f) {
 			return nil
 		}
 		// An envelope with a provider's message of the assistant is an answer; any other is a row of a conversation.
-		if key := f.envelopeKey(); key != "" && f.object(key).value("role") != "assistant" && f.object(key).value("type") == "" {
+		if key := envelopeKey(f); key != "" && f.object(key).value("role") != "assistant" && f.object(key).value("type") == "" {
 			return nil
 		}
 		c = findPrompt(f)
@@ -110,7 +110,7 @@ func findConversation(f fields) *conversation {
 		}
 	}
 	c.findAnswers()
-	c.rest = c.rest.withUsualKeys()
+	c.rest = withUsualKeys(c.rest)
 	if key := c.question(); key != "" && len(c.answers) > 0 {
 		c.takePrompt(key)
 	}
@@ -140,11 +140,11 @@ func findRequest(f fields, depth int) *conversation {
 	var found *conversation
 	for key := range f {
 		isAnswer := slices.Contains(answerKeys, key) && key != "events" &&
-			(key != "responses" || !firstFields(f[key]).unwrapped().hasRole(message.User))
+			(key != "responses" || !hasRole(unwrapped(firstFields(f[key])), message.User))
 		if slices.Contains(listKeys, key) || isAnswer || key == "choices" || key == "candidates" || key == "content" {
 			continue
 		}
-		if messages := messagesIn(elements(embedded(f[key]))); messages != nil && messages[0].isMessage() && !f.isMessage() {
+		if messages := messagesIn(elements(embedded(f[key]))); messages != nil && isMessage(messages[0]) && !isMessage(f) {
 			if found != nil {
 				return nil // the item is a wrapper of several
 			}
@@ -204,11 +204,11 @@ func (c *conversation) takePrompt(key string) {
 
 // question returns the member that has a prompt beside the history of earlier messages, or "".
 func (c *conversation) question() string {
-	if c.messages == nil || c.key == "messages" || c.messages[len(c.messages)-1].hasRole(message.User) {
+	if c.messages == nil || c.key == "messages" || hasRole(c.messages[len(c.messages)-1], message.User) {
 		return ""
 	}
 	for _, key := range promptKeys[:len(promptKeys)-1] {
-		if text := c.rest.firstText(key); text != "" && (strings.Contains(c.key, "history") || !c.messages[len(c.messages)-1].hasRole(message.Assistant)) {
+		if text := c.rest.firstText(key); text != "" && (strings.Contains(c.key, "history") || !hasRole(c.messages[len(c.messages)-1], message.Assistant)) {
 			return key
 		}
 	}
@@ -233,9 +233,9 @@ func (c *conversation) hasBlankAnswer() bool {
 func (c *conversation) groupID() string {
 	asks := c.asks()
 	answers := len(c.answers) > 0 || c.hasRequest() && errorIn(c.rest) != ""
-	request := c.rest.requestID()
-	if answers || asks && request != "" || c.hasBlankAnswer() || c.rest.isCheckpoint() {
-		if id := c.rest.conversationID(); id != "" {
+	request := requestID(c.rest)
+	if answers || asks && request != "" || c.hasBlankAnswer() || isCheckpoint(c.rest) {
+		if id := conversationID(c.rest); id != "" {
 			return id
 		}
 	}
@@ -254,20 +254,20 @@ func (c *conversation) hasRequest() bool { return c.messages != nil || c.prompt 
 
 // asks reports whether the request ends with something to answer.
 func (c *conversation) asks() bool {
-	return c.hasRequest() && (c.messages == nil || !c.messages[len(c.messages)-1].hasRole(message.Assistant))
+	return c.hasRequest() && (c.messages == nil || !hasRole(c.messages[len(c.messages)-1], message.Assistant))
 }
 
 // findAnswers moves the answers out of rest.
 func (c *conversation) findAnswers() {
 	f := c.rest
-	if f.isBody() || f.isAnthropicReply() || c.hasRequest() && f.object("message").firstText("role") == "assistant" {
+	if isBodyObject(f) || isAnthropicReply(f) || c.hasRequest() && f.object("message").firstText("role") == "assistant" {
 		own := f.only("choices", "candidates", "generations", "output", "message", "response", "role", "content", "usage", "usageMetadata")
 		c.rest = f.without(own.keys()...)
 		c.answers = []member{{"response", f.only(append(own.keys(), "id", "model", "modelVersion", "created", "created_at", "createTime", "stop_reason",
 			"stopReason", "done_reason", "status", "incomplete_details", "llm_output", "responseId")...).encode()}}
 		return
 	}
-	answered := len(c.messages) > 0 && c.messages[len(c.messages)-1].hasRole(message.Assistant)
+	answered := len(c.messages) > 0 && hasRole(c.messages[len(c.messages)-1], message.Assistant)
 	for _, key := range answerKeys {
 		if !f.filled(key) {
 			continue
@@ -294,7 +294,7 @@ func (c *conversation) findAnswers() {
 		if c.answers != nil || !f.filled(key) {
 			continue
 		}
-		if inner := f.embeddedObject(key); inner.isBody() || inner.isAnthropicReply() ||
+		if inner := f.embeddedObject(key); isBodyObject(inner) || isAnthropicReply(inner) ||
 			(key == "content" || key == "text") && c.asks() && f.present("model") && f.firstText(key) != "" {
 			c.answers = []member{{key, f[key]}}
 			delete(f, key)
@@ -302,8 +302,8 @@ func (c *conversation) findAnswers() {
 	}
 }
 
-// isBody recognizes the response body of a provider by the member that has its output.
-func (f fields) isBody() bool {
+// isBodyObject recognizes the response body of a provider by the member that has its output.
+func isBodyObject(f fields) bool {
 	choice := firstFields(f["choices"])
 	return choice.object("message") != nil || choice.present("text") && (choice.present("finish_reason") || f.present("model")) ||
 		firstFields(f["candidates"]).object("content") != nil || f.filled("generations") && f["generations"][0] == '[' ||
@@ -311,12 +311,12 @@ func (f fields) isBody() bool {
 }
 
 // isAnthropicReply recognizes a response of the Messages API, which is also a message.
-func (f fields) isAnthropicReply() bool {
+func isAnthropicReply(f fields) bool {
 	return f.firstText("type") == "message" && f.firstText("role") == "assistant" && f.present("stop_reason") && f.present("usage")
 }
 
-func (f fields) hasRole(want message.Role) bool {
-	role, _, _ := f.speaker()
+func hasRole(f fields, want message.Role) bool {
+	role, _, _ := speakerOf(f)
 	return role == want
 }
 
@@ -376,10 +376,10 @@ func messagesIn(list []json.RawMessage) []fields {
 	for i, raw := range list {
 		f := unwrapMessage(raw)
 		messages = append(messages, f)
-		if f == nil && raw[0] == '[' || i >= lookAhead || f.hasMessageList() {
+		if f == nil && raw[0] == '[' || i >= lookAhead || hasMessageList(f) {
 			return nil
 		}
-		if f.isMessage() {
+		if isMessage(f) {
 			for _, raw := range list[i+1:] {
 				messages = append(messages, unwrapMessage(raw))
 			}
@@ -389,7 +389,7 @@ func messagesIn(list []json.RawMessage) []fields {
 	return nil
 }
 
-func (f fields) hasMessageList() bool {
+func hasMessageList(f fields) bool {
 	return slices.ContainsFunc([]string{"messages", "conversations", "conversation", "traj", "history"}, func(key string) bool { return f.filled(key) && f[key][0] == '[' })
 }
 
@@ -399,7 +399,7 @@ func alternating(list []json.RawMessage) []fields {
 	for i, raw := range list {
 		messages[i], _ = parseFields(raw)
 	}
-	if _, ok := messages[0].text("message"); !ok || slices.ContainsFunc(messages, func(m fields) bool { _, _, name := m.speaker(); return name != "" }) {
+	if _, ok := messages[0].text("message"); !ok || slices.ContainsFunc(messages, func(m fields) bool { _, _, name := speakerOf(m); return name != "" }) {
 		return nil
 	}
 	return messages

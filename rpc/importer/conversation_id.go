@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // conversationIDs are the names, in lower case and without separators, of a member that says which conversation a row
@@ -13,7 +12,7 @@ var conversationIDs = []string{"conversationid", "convid", "convoid", "threadid"
 	"conversation", "thread", "chat", "session", "dialog", "ticketid"}
 
 // conversationID returns the id of the conversation that a row names, or "".
-func (f fields) conversationID() string {
+func conversationID(f fields) string {
 	best, id := len(conversationIDs), ""
 	for key, raw := range f {
 		if raw[0] == '{' || raw[0] == '[' || len(key) < 4 || len(key) > 24 || !strings.ContainsRune("cCtTdDsS", rune(key[0])) || !f.filled(key) {
@@ -27,10 +26,10 @@ func (f fields) conversationID() string {
 		id = cmp.Or(id, f.object(key).firstValue("id", "uuid"))
 	}
 	if inner := f.embeddedObject("metadata"); id == "" && inner != nil {
-		id = inner.without("metadata").conversationID()
+		id = conversationID(inner.without("metadata"))
 	}
 	if id == "" {
-		return f.nestedConversationID(0)
+		return nestedConversationID(f, 0)
 	}
 	return id
 }
@@ -40,7 +39,7 @@ var payloadKeys = []string{"content", "parts", "text", "value", "args", "argumen
 
 // nestedConversationID finds the id in an object of a row, as in context.conversationId, or in a column with such a path for
 // a name. Only names that end in "id" count there.
-func (f fields) nestedConversationID(depth int) string {
+func nestedConversationID(f fields, depth int) string {
 	var below []string
 	best, id := slices.Index(conversationIDs, "sessionid")+1, ""
 	for key, raw := range f {
@@ -63,17 +62,8 @@ func (f fields) nestedConversationID(depth int) string {
 	slices.Sort(below)
 	for _, key := range below {
 		if id == "" {
-			id = f.object(key).nestedConversationID(depth + 1)
+			id = nestedConversationID(f.object(key), depth+1)
 		}
 	}
 	return id
-}
-
-func plainKey(key string) string {
-	return strings.Map(func(r rune) rune {
-		if r == '_' || r == '-' || r == ' ' || r == '.' {
-			return -1
-		}
-		return unicode.ToLower(r)
-	}, key)
 }

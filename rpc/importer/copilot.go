@@ -53,14 +53,14 @@ func (copilotCLI) read(it *item, out *scribe) error {
 			out.problem(line.where, "is not an event: it has no type")
 		}
 		if role != "" {
-			t.addFields(data, role, line.where, cmp.Or(line.fields.value("id"), line.where))
+			addFields(t, data, role, line.where, cmp.Or(line.fields.value("id"), line.where))
 		}
 	}
 	return nil
 }
 
-func (t *transcript) addFields(f fields, role message.Role, where, key string) {
-	m := t.readMessage(f.with("role", quote(string(role))), where, "")
+func addFields(t *transcript, f fields, role message.Role, where, key string) {
+	m := readMessage(t.session.scribe, f.with("role", quote(string(role))), where, "")
 	m.key = key
 	t.add(m)
 }
@@ -83,7 +83,7 @@ func (copilotChat) read(it *item, out *scribe) error {
 	for where, r := range out.objects("request", elements(f["requests"])) {
 		key, result := cmp.Or(r.value("requestId"), where), r.object("result")
 		t.settings.model = r.value("modelId")
-		t.addFields(r.only("timestamp").with("content", r.object("message")["text"]), message.User, where, key)
+		addFields(t, r.only("timestamp").with("content", r.object("message")["text"]), message.User, where, key)
 		answers := toolRounds(result.object("metadata"))
 		if answers == nil {
 			answers = []fields{{"content": displayedParts(r["response"])}}
@@ -93,7 +93,7 @@ func (copilotChat) read(it *item, out *scribe) error {
 		*last = last.with("usage", result.object("metadata").only("promptTokens", "outputTokens").encode()).
 			with("usage", result["usage"]).with("error", result["errorDetails"])
 		for i, answer := range answers {
-			t.addFields(answer, message.Assistant, where, key+"/"+strconv.Itoa(i))
+			addFields(t, answer, message.Assistant, where, key+"/"+strconv.Itoa(i))
 		}
 	}
 	return nil

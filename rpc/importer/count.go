@@ -1,16 +1,6 @@
 package importer
 
-import (
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-)
-
-// Statuses of tool invocations that an import gives.
-const (
-	statusPending = "pending"
-	statusRunning = "running"
-	statusSuccess = "success"
-	statusFailed  = "failed"
-)
+import pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 
 // Records is how many nodes and edges were read.
 func (s Summary) Records() int64 {

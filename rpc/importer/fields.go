@@ -200,3 +200,59 @@ func (f fields) with(key string, raw json.RawMessage) fields {
 	more[key] = raw
 	return more
 }
+
+// firstFields is the first object of a list.
+func firstFields(raw json.RawMessage) fields {
+	list := elements(raw)
+	if len(list) == 0 {
+		return nil
+	}
+	f, _ := parseFields(list[0])
+	return f
+}
+
+func listOf(values []json.RawMessage) json.RawMessage {
+	list := []byte{'['}
+	for _, v := range values {
+		list = append(append(list, v...), ',')
+	}
+	return append(bytes.TrimSuffix(list, []byte{','}), ']')
+}
+
+// value is a member as text: a string as it reads, anything else verbatim, null and nothing as "".
+func (f fields) value(key string) string {
+	if s, ok := f.text(key); ok {
+		return s
+	}
+	if !f.present(key) {
+		return ""
+	}
+	return string(f[key])
+}
+
+// compact returns JSON text without white space between its tokens; numbers keep their spelling.
+func compact(raw json.RawMessage) string {
+	var b bytes.Buffer
+	if err := json.Compact(&b, raw); err != nil {
+		return string(raw)
+	}
+	return b.String()
+}
+
+// merged returns an object with the members of its member key in place of that member.
+func (f fields) merged(key string) fields {
+	all := f.without(key)
+	maps.Copy(all, f.embeddedObject(key))
+	return all
+}
+
+// textJSON is a text as JSON, with no character escaped that need not be.
+func textJSON(text string) json.RawMessage {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(text); err != nil {
+		panic(err) // texts always marshal
+	}
+	return bytes.TrimSpace(b.Bytes())
+}

@@ -2,6 +2,8 @@ package importer
 
 import (
 	"io"
+	"slices"
+	"strings"
 
 	"golang.org/x/text/encoding"
 )
@@ -28,4 +30,20 @@ type inputFile struct {
 	growing bool
 	// resumable says that a later import may read only what was appended.
 	resumable bool
+}
+
+// hasSuffix ignores compression, and the number or date that log rotation appends (chat.jsonl.1, chat.jsonl-20260301.gz).
+func hasSuffix(name string, list []string) bool {
+	name = withoutCompression(strings.ToLower(name))
+	if stem := strings.TrimRight(name, "0123456789.-_"); stem != name && strings.ContainsAny(name[len(stem):][:1], ".-") {
+		name = stem
+	}
+	return slices.ContainsFunc(list, func(s string) bool { return strings.HasSuffix(name, s) })
+}
+
+// lineSuffixes are the file names that say that a file holds one value a line.
+func lineSuffixes() []string { return []string{".jsonl", ".ndjson"} }
+
+func withoutCompression(name string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")
 }

@@ -1,11 +1,9 @@
 package importer
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -101,44 +99,5 @@ func TestFollowWaitsForTheAnswerToARequest(t *testing.T) {
 	writeFile(t, filepath.Join(dir, "log.jsonl"), text+answer)
 	if _, bytes := r.catchUp(); bytes != len(request+answer) || len(r.sessions) != 3 || r.sessions[1] != r.sessions[2] {
 		t.Errorf("%d bytes, sessions %q; want the last request again, under the same id", bytes, r.sessions)
-	}
-}
-
-func TestLongSessionIsRefused(t *testing.T) {
-	file := inputFile{Open: func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("{}")), nil }}
-	out := newScribe(file, func(_, format string, _ ...any) { t.Log(format) }, func(recordBatch) error {
-		t.Error("the session was passed on")
-		return nil
-	})
-	s := out.session(sessionSpec{})
-	s.graph.Nodes = slices.Repeat(s.graph.Nodes, maxSessionNodes)
-	if first, second := s.prompt(promptSpec{text: "a"}), s.prompt(promptSpec{text: "b"}); !first.ok || second.ok {
-		t.Errorf("at the limit %v, above it %v", first.ok, second.ok)
-	}
-	if err := out.release(); err != nil {
-		t.Error(err)
-	}
-}
-
-func TestPrefixesOfALongerText(t *testing.T) {
-	prefixes := func(text string, json bool, step int) []contentDigest {
-		p := newPrefixScanner(json)
-		for part := range slices.Chunk([]byte(text), step) {
-			_, _ = p.Write(part)
-		}
-		return p.finish()
-	}
-	for _, tt := range []struct {
-		short, long string
-		json        bool
-	}{
-		{"[\n {\n  \"a\": \"b c\" \n }\n]", "[\n {\n  \"a\": \"b c\" \n },\n {}\n]", true},
-		{`{"a":1}` + "\r\n" + `{"b":"half`, `{"a":1}` + "\r\n" + `{"b":"half way"}`, true},
-		{"a,b\r\n1,2", "a,b\r\n1,2\r\n3,4\r\n", false},
-	} {
-		short, long := prefixes(tt.short, tt.json, 1), prefixes(tt.long, tt.json, 100)
-		if at := slices.Index(long, short[len(short)-1]); at < 0 || at == len(long)-1 {
-			t.Errorf("%q is prefix %d of the %d of %q", tt.short, at, len(long), tt.long)
-		}
 	}
 }

@@ -96,7 +96,7 @@ func (t *googleTalk) cliMessage(where, key string, m fields) {
 		content = listOf([]json.RawMessage{content})
 	}
 	b := readBlocks(content)
-	t.faults(where, b)
+	reportFaults(t.session.scribe, where, b)
 	custom := append(b.custom(), flatten(m.without("type", "content", "timestamp", "model", "tokens", "toolCalls"))...)
 	at := t.time(m, "timestamp")
 	switch kind := m.firstText("type"); kind {

@@ -28,3 +28,11 @@ func graphOf(b recordBatch) Graph {
 		Where: b.Where, Lines: b.Lines, grownTo: b.grownTo, events: b.events,
 	}
 }
+
+// sessionID is empty for templates without a session, and for the records of an export, which the server compares.
+func (g Graph) sessionID() string {
+	if len(g.Nodes) == 0 || len(g.Lines) > 0 {
+		return ""
+	}
+	return g.Nodes[0].GetSession().GetId()
+}

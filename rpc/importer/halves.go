@@ -8,46 +8,38 @@ import (
 
 // This file joins a request with the answer that follows it as a value of its own, or as the chunks of a stream.
 
-// An openRequest is a request whose answer may follow.
-type openRequest struct {
-	row    formatRow
-	item   *item
-	chunks []json.RawMessage
-	bytes  int
-}
-
-// chunk returns the event of a stream that the item is or wraps, and what a log keeps beside it. Ollama's last event looks
+// chunkOf returns the event of a stream that the item is or wraps, and what a log keeps beside it. Ollama's last event looks
 // like a whole answer.
-func (it *item) chunk() (event json.RawMessage, rest fields) {
-	if c := it.conversation(); it.fields == nil || c != nil && c.hasRequest() {
+func chunkOf(it *item) (event json.RawMessage, rest fields) {
+	if c := conversationOf(it); it.fields == nil || c != nil && c.hasRequest() {
 		return nil, nil
 	}
 	if message.IsChunk(it.raw) || it.fields.present("done") && it.fields.present("model") {
-		if id := it.fields.requestID(); id != "" {
+		if id := requestID(it.fields); id != "" {
 			rest = fields{"request_id": quote(id)}
 		}
 		return it.raw, rest
 	}
-	if event, key := it.fields.wrappedChunk(); event != nil && !it.fields.isMessage() {
+	if event, key := wrappedChunk(it.fields); event != nil && !isMessage(it.fields) {
 		return event, it.fields.without(key)
 	}
 	return nil, nil
 }
 
-func (it *item) isChunk() bool {
-	event, _ := it.chunk()
+func isChunk(it *item) bool {
+	event, _ := chunkOf(it)
 	return event != nil
 }
 
 // isAnswer recognizes an answer without its request. That of a batch belongs to a request in another file.
-func (it *item) isAnswer() bool {
-	c := it.conversation()
+func isAnswer(it *item) bool {
+	c := conversationOf(it)
 	return c != nil && !c.hasRequest() && len(c.answers) > 0 && !c.rest.present("custom_id")
 }
 
 // isUnanswered recognizes a request to a model that has no answer in its item.
-func (it *item) isUnanswered() bool {
-	c := it.conversation()
+func isUnanswered(it *item) bool {
+	c := conversationOf(it)
 	return c != nil && c.asks() && len(c.answers) == 0 && errorIn(c.rest) == "" && !c.rest.present("custom_id") && c.rest.present("model")
 }
 
@@ -61,7 +53,7 @@ func streamAnswer(chunks []json.RawMessage) member {
 
 // joinAnswer completes a request with the item that holds its answer.
 func (c *conversation) joinAnswer(it *item) {
-	answer := it.conversation()
+	answer := conversationOf(it)
 	c.answers = answer.answers
 	c.answerID = sum(it.raw)
 	c.within(answer.rest, "")
@@ -71,37 +63,4 @@ func (c *conversation) joinAnswer(it *item) {
 func (c *conversation) joinStream(chunks []json.RawMessage) {
 	c.answers = []member{streamAnswer(chunks)}
 	c.answerID = sum(chunks[0])
-}
-
-// joinsRequest adds a value to the open request if it is its answer or a chunk of it. Otherwise it reads the request.
-func (r *reader) joinsRequest(it *item) (bool, error) {
-	open := r.open
-	switch {
-	case open == nil:
-		return false, nil
-	case it.isChunk() && open.bytes+len(it.raw) <= r.limit:
-		event, _ := it.chunk()
-		open.chunks, open.bytes = append(open.chunks, event), open.bytes+len(it.raw)
-		if string(it.fields["done"]) != "true" {
-			return true, nil
-		}
-	case it.isAnswer() && open.chunks == nil && it.groupID() == "":
-		open.item.conversation().joinAnswer(it)
-	default:
-		return false, r.readRequest()
-	}
-	return true, r.readRequest()
-}
-
-// readRequest reads the open request, if there is one.
-func (r *reader) readRequest() error {
-	open := r.open
-	r.open = nil
-	if open == nil {
-		return nil
-	}
-	if open.chunks != nil {
-		open.item.conversation().joinStream(open.chunks)
-	}
-	return r.read(open.row, open.item)
 }

@@ -140,7 +140,7 @@ func (t *transcript) replays(r *replay, m *chatMessage, later []*chatMessage) bo
 		r.prompt, r.waiting, t.at, t.last = a.prompt, slices.Clone(a.calls), a.prompt, a
 	case message.Tool:
 		at := slices.IndexFunc(r.waiting, func(c *callRef) bool {
-			return c.answeredBy(p.ToolCallID, p.Name) || c.callID == "" && c.answeredBy("", p.Name)
+			return setResult(c, p.ToolCallID, p.Name) || c.callID == "" && setResult(c, "", p.Name)
 		})
 		if at < 0 {
 			return p.ToolCallID != "" && t.lookBack(func(c *callRef) bool { return c.settled && c.callID == p.ToolCallID }) != nil

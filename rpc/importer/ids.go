@@ -1,7 +1,9 @@
 package importer
 
 import (
-	"crypto/sha1" // #nosec G505 -- for UUIDv5
+	"crypto/sha1"
+	"crypto/sha256"
+	"encoding/hex"
 
 	"github.com/google/uuid"
 )
@@ -41,3 +43,32 @@ func uuidText(s string) (string, bool) {
 
 // minUniqueIDBytes is the length from which the id of a tool call is unique. Shorter ones are counters.
 const minUniqueIDBytes = 16
+
+// sum is a digest of a piece of a file, for keys.
+func sum(raw ...[]byte) string {
+	h := sha256.New()
+	for _, r := range raw {
+		h.Write(r)
+		h.Write([]byte{0})
+	}
+	return hex.EncodeToString(h.Sum(nil)[:16])
+}
+
+// maxShared bounds an idSet. Beyond it, the set forgets and begins again: sending a record twice is harmless, and its
+// count is then too high.
+const maxShared = 100_000
+
+// An idSet remembers recent ids. The zero value is empty.
+type idSet struct{ ids map[string]bool }
+
+// add reports whether the id is new.
+func (s *idSet) add(id string) bool {
+	if s.ids[id] {
+		return false
+	}
+	if s.ids == nil || len(s.ids) >= maxShared {
+		s.ids = make(map[string]bool)
+	}
+	s.ids[id] = true
+	return true
+}

@@ -61,7 +61,7 @@ func writeSample(out *scribe, where string, eval, sample fields) {
 	messages := elements(sample["messages"])
 	known := len(messages)
 	for ; known > 0; known-- {
-		if m, err := parseFields(messages[known-1]); err != nil || t.others[messageID(m)] || t.hasText(t.content(where, m).text()) {
+		if m, err := parseFields(messages[known-1]); err != nil || t.others[messageID(m)] || hasText(t.session.scribe, t.content(where, m).text()) {
 			break
 		}
 	}
@@ -69,7 +69,7 @@ func writeSample(out *scribe, where string, eval, sample fields) {
 		t.now = nil
 		t.input(where, messages[known:], nil)
 	}
-	t.account(where, sample.only("messages"))
+	account(t.session.scribe, where, sample.only("messages"))
 }
 
 func (t *sampleWriter) event(where string, e fields) {
@@ -236,7 +236,7 @@ func (t *sampleWriter) content(where string, m fields) *blocks {
 		return &blocks{}
 	}
 	b := readBlocks(m["content"])
-	t.faults(where, b)
+	reportFaults(t.session.scribe, where, b)
 	for i, text := range b.texts {
 		b.texts[i] = t.resolve(where, text)
 	}

@@ -11,7 +11,7 @@ import (
 
 // This file joins rows that refer to each other: by a request id, by the id of an earlier response, or as states of a thread.
 
-func (f fields) requestID() string {
+func requestID(f fields) string {
 	return f.firstValue("request_id", "requestId", "requestID", "req_id", "reqId", "correlation_id", "correlationId")
 }
 
@@ -19,14 +19,14 @@ func (f fields) requestID() string {
 func joinAnswers(rows []row) []row {
 	open := map[string]*conversation{}
 	for _, r := range rows { // an answer may precede its request
-		if c := r.call; c != nil && c.asks() && c.answers == nil && open[c.rest.requestID()] == nil {
-			open[c.rest.requestID()] = c
+		if c := r.call; c != nil && c.asks() && c.answers == nil && open[requestID(c.rest)] == nil {
+			open[requestID(c.rest)] = c
 		}
 	}
 	joined := rows[:0]
 	for _, r := range rows {
-		if c := r.call; c != nil && c.rest.requestID() != "" {
-			id := c.rest.requestID()
+		if c := r.call; c != nil && requestID(c.rest) != "" {
+			id := requestID(c.rest)
 			if request := open[id]; request != nil && !c.hasRequest() && len(c.answers) > 0 {
 				request.answers = c.answers
 				request.answered = c.rest.only(timeKeys()...)
@@ -92,42 +92,42 @@ func joinChains(rows []row) {
 			path, at = append(path, at), before
 		}
 		for _, r := range slices.Backward(path) {
-			r.group, r.depth = cmp.Or(r.fields.conversationID(), at.group), at.depth+1
+			r.group, r.depth = cmp.Or(conversationID(r.fields), at.group), at.depth+1
 			at = r
 		}
 	}
 }
 
 // notePrevious reports a call that continues a response outside its file.
-func (s *scribe) notePrevious(where, id string) {
+func notePrevious(s *scribe, where, id string) {
 	s.noteOnce("previous", where, "continues response %q, which is not logged with its request in this file; such a call begins a session of its own unless that response is stored", cutLong(id))
 }
 
 // isCheckpoint recognizes a state of a LangGraph thread. Each has all messages so far.
-func (f fields) isCheckpoint() bool {
+func isCheckpoint(f fields) bool {
 	return f.present("checkpoint_id") || f.object("checkpoint").present("checkpoint_id") || f.object("config").object("configurable").present("checkpoint_id")
 }
 
 // isEmptyCheckpoint recognizes the state of a thread before its first message.
-func (f fields) isEmptyCheckpoint() bool {
+func isEmptyCheckpoint(f fields) bool {
 	values := f.object("values")
-	return values != nil && !slices.ContainsFunc(values.keys(), values.filled) && f.isCheckpoint()
+	return values != nil && !slices.ContainsFunc(values.keys(), values.filled) && isCheckpoint(f)
 }
 
-// update returns the messages that a node of a LangGraph stream adds: {"agent": {"messages": […]}} without a user message.
-func (f fields) update() []fields {
+// updateIn returns the messages that a node of a LangGraph stream adds: {"agent": {"messages": […]}} without a user message.
+func updateIn(f fields) []fields {
 	if len(f) != 1 {
 		return nil
 	}
 	messages := messagesAt(f.object(f.keys()[0]), "messages")
-	if slices.ContainsFunc(messages, func(m fields) bool { return !m.hasRole(message.Assistant) && !m.hasRole(message.Tool) }) {
+	if slices.ContainsFunc(messages, func(m fields) bool { return !hasRole(m, message.Assistant) && !hasRole(m, message.Tool) }) {
 		return nil
 	}
 	return messages
 }
 
 // wrappedChunk returns the event of a stream that a row of a log has in a member, and the name of that member.
-func (f fields) wrappedChunk() (json.RawMessage, string) {
+func wrappedChunk(f fields) (json.RawMessage, string) {
 	for _, key := range []string{"chunk", "delta", "data", "event", "payload", "response", "body"} {
 		if !f.present(key) {
 			continue
@@ -142,9 +142,9 @@ func (f fields) wrappedChunk() (json.RawMessage, string) {
 			raw, _ = jsonIn(line)
 		}
 		switch {
-		case len(raw) > 0 && raw[0] == '{' && (message.IsChunk(raw) || key == "chunk" && f.requestID() != "" && !isText):
+		case len(raw) > 0 && raw[0] == '{' && (message.IsChunk(raw) || key == "chunk" && requestID(f) != "" && !isText):
 			return raw, key
-		case isText && (key == "chunk" || key == "delta") && f.requestID() != "":
+		case isText && (key == "chunk" || key == "delta") && requestID(f) != "":
 			return json.RawMessage(`{"choices":[{"delta":{"content":` + string(f[key]) + `}}]}`), key
 		}
 	}

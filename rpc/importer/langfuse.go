@@ -19,11 +19,11 @@ type langfuse struct{ spanFormat }
 
 func (langfuse) claims(h head) claim {
 	f := h.first().fields
-	if f.isObservation() && f.firstText("traceId") != "" {
+	if isObservation(f) && f.firstText("traceId") != "" {
 		return claimPart
 	}
 	t := traceOf(f)
-	if t == nil || !anyMessage(t.observations, fields.isObservation) && (len(t.observations) > 0 || !t.present("timestamp")) {
+	if t == nil || !anyMessage(t.observations, isObservation) && (len(t.observations) > 0 || !t.present("timestamp")) {
 		return claimNone
 	}
 	if t.firstText("sessionId") != "" { // the traces of a session are sent in the order of time
@@ -58,7 +58,7 @@ func traceOf(f fields) *trace {
 	return nil
 }
 
-func (f fields) isObservation() bool {
+func isObservation(f fields) bool {
 	return f.firstText("type") != "" && f.firstText("id") != "" && f.present("startTime")
 }
 
@@ -107,7 +107,7 @@ func (t *trace) events(out *scribe) (events []event) {
 	id, earlier := t.firstText("id"), []string{t.earlierSession(out)}
 	name := fmt.Sprintf("trace %q", cutLong(id))
 	add := func(kind string, body fields, e event) {
-		span, err := legacy.Span(legacy.Event{Type: kind, Body: out.eventBody(body.with("traceId", t.fields["id"]))})
+		span, err := legacy.Span(legacy.Event{Type: kind, Body: eventBody(out, body.with("traceId", t.fields["id"]))})
 		if err != nil {
 			out.problem(e.where, "%v", err)
 			return
@@ -147,7 +147,7 @@ func summaryOf(raw json.RawMessage, isOutput bool) json.RawMessage {
 	switch {
 	case messagesIn(list) != nil && isOutput:
 		return list[len(list)-1]
-	case messagesIn(list) != nil || f.isMessage() || f.isBody():
+	case messagesIn(list) != nil || isMessage(f) || isBodyObject(f):
 		return raw
 	}
 	return quote(textOf(raw))
@@ -165,7 +165,7 @@ func (t *trace) earlierSession(out *scribe) string {
 }
 
 // eventBody decodes a row of an export, which has objects as JSON text and times in any form.
-func (s *scribe) eventBody(row fields) (body map[string]any) {
+func eventBody(s *scribe, row fields) (body map[string]any) {
 	for key, raw := range row {
 		switch key {
 		case "input", "output":

@@ -39,7 +39,7 @@ type legacyImport struct {
 
 // findLegacyImport looks for sessions that release fab1516 made of the file or, for a log, of its first lines. It also
 // returns the digest of the file. A file that cannot be read to its end has no such sessions, and no digest.
-func (s *storedGraph) findLegacyImport(source inputFile, l layout) (found legacyImport, digest string, err error) {
+func findLegacyImport(s *storedGraph, source inputFile, l layout) (found legacyImport, digest string, err error) {
 	text, closer, err := source.text(nil)
 	if err != nil {
 		return found, "", err
@@ -109,7 +109,7 @@ func (p *legacyProbe) flush() error {
 }
 
 // earlierSessions returns the sessions that earlier releases made of the events of some graphs. s may be nil.
-func (s *storedGraph) earlierSessions(graphs []Graph) (map[string]*storedSession, error) {
+func earlierSessions(s *storedGraph, graphs []Graph) (map[string]*storedSession, error) {
 	if s == nil {
 		return nil, nil
 	}
@@ -179,7 +179,7 @@ func splitImported(events []event, earlier map[string]*storedSession, found func
 
 // misreadSessions returns the ids that release 6c8e0beb gave to the fragments that it made of the current item: an ADK
 // session without an application name, or a conversation whose messages are in envelopes (Grok, OpenCode).
-func (s *scribe) misreadSessions(row formatRow, it *item) (ids []string) {
+func misreadSessions(s *scribe, row formatRow, it *item) (ids []string) {
 	add := func(identity ...string) { ids = append(ids, derive("1", "session", identity...)) }
 	if row.name == FormatADK && it.fields.either("appName") == nil {
 		add(contentIdentity(itemDigest(s.identities.text), 0, 0)...)
@@ -190,7 +190,7 @@ func (s *scribe) misreadSessions(row formatRow, it *item) (ids []string) {
 	if id := it.fields.object("info").value("id"); id != "" {
 		add("key", id, sum([]byte(compact(firstFields(it.fields["messages"])["info"]))))
 	}
-	if firstFields(it.fields["responses"]).envelopeKey() != "" {
+	if envelopeKey(firstFields(it.fields["responses"])) != "" {
 		for _, raw := range elements(it.fields["responses"]) {
 			add(contentIdentity(itemDigest(raw), 0, 0)...)
 		}
@@ -203,7 +203,7 @@ func (r *reader) skipMisread(row formatRow, it *item) (bool, error) {
 	if r.stored == nil {
 		return false, nil
 	}
-	found, err := r.stored.sessions(r.out.misreadSessions(row, it))
+	found, err := r.stored.sessions(misreadSessions(r.out, row, it))
 	if len(found) == 0 {
 		return false, err
 	}

@@ -225,3 +225,12 @@ func (s *scribe) connect(into *recordBatch, id string, spec edgeSpec) *pb.Edge {
 	into.Edges = append(into.Edges, e)
 	return e
 }
+
+// variables are those that a template may have. The others are reported.
+func (s *scribe) variables(where string, all []*pb.VariableSpec) []*pb.VariableSpec {
+	if len(all) > graph.MaxTemplateVariables {
+		s.problem(where, "has %d variables; those after the first %d are not declared", len(all), graph.MaxTemplateVariables)
+		all = all[:graph.MaxTemplateVariables]
+	}
+	return all
+}

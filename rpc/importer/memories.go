@@ -32,13 +32,13 @@ type memoryFormat struct {
 
 func (memoryFormat) claims(h head) claim {
 	f := h.first().fields
-	isMemory := f.firstText("memory") != "" || f.memoryKey() != "" && !f.isMessage() &&
+	isMemory := f.firstText("memory") != "" || memoryKey(f) != "" && !isMessage(f) &&
 		(f.present("namespace") || f.present("key") && (f.present("text") || f.present("json")))
-	return claimIf(f.knowledgeType() != "" || isMemory && h.first().conversation() == nil)
+	return claimIf(knowledgeType(f) != "" || isMemory && conversationOf(h.first()) == nil)
 }
 
 // memoryKey returns the member that has the value of a memory, or "".
-func (f fields) memoryKey() string {
+func memoryKey(f fields) string {
 	for _, key := range []string{"memory", "text", "json", "value", "content", "fact"} {
 		if f.filled(key) {
 			return key
@@ -47,7 +47,7 @@ func (f fields) memoryKey() string {
 	return ""
 }
 
-func (f fields) knowledgeType() string {
+func knowledgeType(f fields) string {
 	switch {
 	case f.present("entityType") && f.present("name"):
 		return "entity"
@@ -62,7 +62,7 @@ func (format memoryFormat) read(it *item, out *scribe) error {
 	w := format.writer
 	m := pendingMemory{where: it.where}
 	var err error
-	switch kind := f.knowledgeType(); {
+	switch kind := knowledgeType(f); {
 	case kind != "":
 		m.knowledge = f.with("type", quote(kind)).encode()
 		err = mcp.CheckRecord(m.knowledge)
@@ -70,7 +70,7 @@ func (format memoryFormat) read(it *item, out *scribe) error {
 		out.noteOnce("superseded", it.where, "superseded memories are not imported")
 		return nil
 	default:
-		m.put, err = out.readMemory(f, w.namespace)
+		m.put, err = readMemory(out, f, w.namespace)
 	}
 	if err != nil {
 		out.problem(it.where, "%v", err)
@@ -85,7 +85,7 @@ func (format memoryFormat) read(it *item, out *scribe) error {
 }
 
 // readMemory returns the put that creates a memory. One without a key or an id gets a key from its content.
-func (s *scribe) readMemory(f fields, prefix []string) (*pb.PutMemoryRequest, error) {
+func readMemory(s *scribe, f fields, prefix []string) (*pb.PutMemoryRequest, error) {
 	put := &pb.PutMemoryRequest{
 		Namespace: slices.Clone(prefix), IfVersion: proto.Int64(0), Metadata: map[string]string{},
 		Key:       cmp.Or(f.firstValue("key", "id"), derive("memories/1", "key", compact(f.encode()))),
@@ -101,7 +101,7 @@ func (s *scribe) readMemory(f fields, prefix []string) (*pb.PutMemoryRequest, er
 			put.Namespace = append(put.Namespace, cmp.Or(plain, element))
 		}
 	}
-	key := f.memoryKey()
+	key := memoryKey(f)
 	if text, ok := f.text(key); ok && key != "json" {
 		put.Text = text
 	} else {

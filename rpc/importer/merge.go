@@ -40,14 +40,6 @@ type sourcedGraph struct {
 	source string
 }
 
-// sessionID is empty for templates without a session, and for the records of an export, which the server compares.
-func (g Graph) sessionID() string {
-	if len(g.Nodes) == 0 || len(g.Lines) > 0 {
-		return ""
-	}
-	return g.Nodes[0].GetSession().GetId()
-}
-
 func (m *merger) add(g Graph, source string) error {
 	id := g.sessionID()
 	if m.stored == nil || id == "" {
@@ -235,23 +227,4 @@ func withoutLegacyLinks(g Graph, stored *matcher, actions map[string]action) Gra
 		}
 	}
 	return g
-}
-
-// maxShared bounds an idSet. Beyond it, the set forgets and begins again: sending a record twice is harmless, and its
-// count is then too high.
-const maxShared = 100_000
-
-// An idSet remembers recent ids. The zero value is empty.
-type idSet struct{ ids map[string]bool }
-
-// add reports whether the id is new.
-func (s *idSet) add(id string) bool {
-	if s.ids[id] {
-		return false
-	}
-	if s.ids == nil || len(s.ids) >= maxShared {
-		s.ids = make(map[string]bool)
-	}
-	s.ids[id] = true
-	return true
 }

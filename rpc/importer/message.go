@@ -102,8 +102,8 @@ func roleOf(name string) (message.Role, bool) {
 	return "", false
 }
 
-// speaker returns the role of a message and the member that names it. If no role is known, name is the unknown value.
-func (f fields) speaker() (role message.Role, key, name string) {
+// speakerOf returns the role of a message and the member that names it. If no role is known, name is the unknown value.
+func speakerOf(f fields) (role message.Role, key, name string) {
 	if isUser := string(f["isCreatedByUser"]) + string(f["is_user"]) + string(f["isUser"]); isUser == "true" {
 		return message.User, "", ""
 	} else if isUser == "false" && !f.present("role") {
@@ -133,7 +133,7 @@ func (f fields) speaker() (role message.Role, key, name string) {
 }
 
 // contentKey returns the member that holds a message's content: the first that is not empty, else the first.
-func (f fields) contentKey() (found string) {
+func contentKey(f fields) (found string) {
 	for _, key := range contentKeys {
 		if f.filled(key) {
 			return key
@@ -146,19 +146,19 @@ func (f fields) contentKey() (found string) {
 }
 
 // isItem recognizes an item of the Responses API that is not a message.
-func (f fields) isItem() bool {
+func isItem(f fields) bool {
 	kind := f.firstText("type")
 	return !f.present("role") && (kind == "reasoning" || (strings.HasSuffix(kind, "_call") || strings.HasSuffix(kind, "_call_output")) &&
 		(f.present("call_id") || f.present("id") || f.present("arguments") || f.present("action")))
 }
 
 // isMessage recognizes a message by itself. f must be unwrapped.
-func (f fields) isMessage() bool {
-	role, key, name := f.speaker()
-	if key == "role" && f["role"][0] == '"' || f.isItem() || name != "" && f.present("from") && f.present("value") {
+func isMessage(f fields) bool {
+	role, key, name := speakerOf(f)
+	if key == "role" && f["role"][0] == '"' || isItem(f) || name != "" && f.present("from") && f.present("value") {
 		return true
 	}
-	return role != "" && (f.contentKey() != "" || f.present("tool_calls"))
+	return role != "" && (contentKey(f) != "" || f.present("tool_calls"))
 }
 
 // unwrapMessage returns the message of an element with the members of its wrapper: LangChain's serialization, a node of
@@ -171,10 +171,10 @@ func unwrapMessage(raw json.RawMessage) fields {
 		}
 	}
 	f, _ := parseFields(embedded(raw))
-	return f.unwrapped()
+	return unwrapped(f)
 }
 
-func (f fields) unwrapped() fields {
+func unwrapped(f fields) fields {
 	for range 2 {
 		if f == nil || f.present("role") {
 			return f
@@ -190,11 +190,11 @@ func (f fields) unwrapped() fields {
 		}
 		at := slices.IndexFunc(wrapperKeys, func(key string) bool {
 			inner := f.embeddedObject(key)
-			return inner != nil && (inner.isMessage() || inner.present("data") && inner.present("type") || f.wraps(inner))
+			return inner != nil && (isMessage(inner) || inner.present("data") && inner.present("type") || wraps(f, inner))
 		})
 		if at >= 0 {
 			f = f.merged(wrapperKeys[at])
-		} else if key := f.envelopeKey(); key != "" {
+		} else if key := envelopeKey(f); key != "" {
 			f = f.merged(key)
 		} else if f.present("author") && f.object("content").present("parts") {
 			f = f.merged("content")
@@ -206,26 +206,26 @@ func (f fields) unwrapped() fields {
 }
 
 // wraps reports whether f names the role of the content in inner.
-func (f fields) wraps(inner fields) bool {
-	role, _, _ := f.speaker()
-	return role != "" && inner.contentKey() != ""
+func wraps(f fields, inner fields) bool {
+	role, _, _ := speakerOf(f)
+	return role != "" && contentKey(inner) != ""
 }
 
 // readMessage reads an unwrapped message. fallback is the role of one that names none.
-func (s *scribe) readMessage(f fields, where string, fallback message.Role) *chatMessage {
+func readMessage(s *scribe, f fields, where string, fallback message.Role) *chatMessage {
 	if f == nil {
 		return &chatMessage{where: where, problem: errNoObject}
 	}
-	role, roleKey, name := f.speaker()
+	role, roleKey, name := speakerOf(f)
 	// Most messages are only a role and a text. Reading them here spares a hundred lookups of absent members.
 	if len(f) == 2 && roleKey == "role" && name == string(role) && role != "" && role != message.Tool {
 		if text, _ := f.text("content"); text != "" && text[0] != '[' {
 			return newMessage(where, role, text)
 		}
 	}
-	f = s.withParts(f.withUsualKeys(), role, where).inUsualShape(role)
+	f = inUsualShape(withParts(s, withUsualKeys(f), role, where), role)
 	m := &chatMessage{where: where}
-	m.role, m.isItem = role, f.isItem() || f.present("import_item")
+	m.role, m.isItem = role, isItem(f) || f.present("import_item")
 	if role == "" && name == "" {
 		m.role = fallback
 	}
@@ -233,10 +233,10 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 	if id := f.firstValue("messageId", "message_id", "uuid", "id", "_id", "response_id"); id != "" {
 		m.ids = []string{id}
 	}
-	timeKey, contentKey := "", f.contentKey()
+	timeKey, contentKey := "", contentKey(f)
 	m.time, timeKey = s.timeAndKey(f, timeKeys()...)
 	if m.role == "" && !m.isItem {
-		m.problem, m.named = fmt.Errorf("role %q is unknown", cutLong(name)), f.isNamed()
+		m.problem, m.named = fmt.Errorf("role %q is unknown", cutLong(name)), isNamed(f)
 		return m
 	}
 	m.parsed, m.problem = m.parse(f, contentKey)
@@ -246,14 +246,14 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 	if m.role == message.Assistant && len(m.parsed) > 0 {
 		m.agent, m.failure = f.firstText("agent"), cmp.Or(errorIn(f), m.failure)
 		name := f.firstText("name")
-		if !f.isItem() && !slices.ContainsFunc(m.parsed[0].ToolCalls, func(c message.ToolCall) bool { return c.Name == name }) {
+		if !isItem(f) && !slices.ContainsFunc(m.parsed[0].ToolCalls, func(c message.ToolCall) bool { return c.Name == name }) {
 			m.agent = cmp.Or(m.agent, name) // otherwise it is the name of a tool
 		}
 	}
 	for key, raw := range f {
 		placed := key == timeKey || key == contentKey || key == roleKey || key == "import_item" || slices.Contains(placedKeys, key) ||
-			key == "parts" || key == "type" && (f.isItem() || f.firstText(key) == "message") ||
-			f.isItem() && slices.Contains([]string{"arguments", "input", "output", "summary", "call_id", "encrypted_content"}, key) ||
+			key == "parts" || key == "type" && (isItem(f) || f.firstText(key) == "message") ||
+			isItem(f) && slices.Contains([]string{"arguments", "input", "output", "summary", "call_id", "encrypted_content"}, key) ||
 			slices.Contains(contentKeys, key) && (!f.filled(key) || f.value(key) == m.parsed[len(m.parsed)-1].Text())
 		if !placed && f.present(key) {
 			if m.rest == nil {
@@ -267,7 +267,7 @@ func (s *scribe) readMessage(f fields, where string, fallback message.Role) *cha
 
 // withParts decodes the members that a table keeps as JSON text. Content that looks like parts may be what its author
 // wrote, so it stays text.
-func (s *scribe) withParts(f fields, role message.Role, where string) fields {
+func withParts(s *scribe, f fields, role message.Role, where string) fields {
 	for _, key := range []string{"parts", "toolInvocations", "function_call"} {
 		if f.filled(key) && f[key][0] == '"' {
 			f = f.with(key, embedded(f[key]))
@@ -287,7 +287,7 @@ func (m *chatMessage) parse(f fields, contentKey string) ([]message.Message, err
 	for key, raw := range f {
 		o[key] = rawjson.Value(raw)
 	}
-	if !f.isItem() {
+	if !isItem(f) {
 		o["role"] = string(m.role)
 		if contentKey != "" && contentKey != "parts" {
 			o["content"] = o[contentKey]
@@ -363,7 +363,7 @@ func (m *chatMessage) dropBadParts(o map[string]any) (dropped bool) {
 
 // answerAll marks the results that failed, and repeats one that answers several calls.
 func answerAll(parsed []message.Message, f fields, role message.Role) []message.Message {
-	hasFlag := f.present("is_error") || bytes.Contains(f[f.contentKey()], []byte(`"is_error"`))
+	hasFlag := f.present("is_error") || bytes.Contains(f[contentKey(f)], []byte(`"is_error"`))
 	for i := range parsed {
 		r := &parsed[i]
 		if r.Role != message.Tool {
@@ -426,4 +426,9 @@ func fromParsed(where string, parsed []message.Message) (list []*chatMessage) {
 		list = append(list, m)
 	}
 	return list
+}
+
+// isNullWord recognizes what exports write for a missing value.
+func isNullWord(cell string) bool {
+	return slices.Contains([]string{"NULL", "null", `\N`, "NaN", "nan", "NaT", "<NA>"}, cell)
 }

@@ -103,3 +103,19 @@ func addTextCall(m *message.Message, f fields) {
 		m.ToolCalls = []message.ToolCall{{Name: strings.TrimSpace(name), Arguments: input}}
 	}
 }
+
+// isContent recognizes a message of the API: it is made of parts.
+func isContent(f fields) bool {
+	role := f.firstText("role")
+	return (role == "user" || role == "model" || role == "function") && !f.present("content") &&
+		anyMessage(elements(f["parts"]), func(p fields) bool { return isPart(p) && !p.present("type") })
+}
+
+func isPart(f fields) bool {
+	for _, key := range []string{"text", "functionCall", "functionResponse", "inlineData", "fileData", "executableCode", "codeExecutionResult"} {
+		if f.present(key) || f.present(snake(key)) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,8 +1,6 @@
 package importer
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -69,15 +67,6 @@ func appendPairs(pairs []pair, f fields, prefix string, depth int) []pair {
 		pairs = append(pairs, pair{prefix + k, value, depth})
 	}
 	return pairs
-}
-
-// compact returns JSON text without white space between its tokens; numbers keep their spelling.
-func compact(raw json.RawMessage) string {
-	var b bytes.Buffer
-	if err := json.Compact(&b, raw); err != nil {
-		return string(raw)
-	}
-	return b.String()
 }
 
 // addMetadata adds the pairs to m as far as they fit into the limits of metadata, in order. The same pairs always give

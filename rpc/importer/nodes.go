@@ -340,3 +340,19 @@ func elapsed(from, to *timestamppb.Timestamp) int64 {
 	}
 	return max(0, to.AsTime().Sub(from.AsTime()).Milliseconds())
 }
+
+// Statuses of tool invocations that an import gives.
+const (
+	statusPending = "pending"
+	statusRunning = "running"
+	statusSuccess = "success"
+	statusFailed  = "failed"
+)
+
+// identity is the id of a prompt, for keys.
+func (p *promptRef) identity() string {
+	if p == nil {
+		return ""
+	}
+	return p.id
+}

@@ -70,7 +70,7 @@ func (t *oasstTree) message(b *branch, asked *promptRef, answered *responseRef) 
 
 func (t *oasstTree) prompter(b *branch, asked *promptRef, answered *responseRef) *promptRef {
 	spec := promptSpec{where: t.at(b.where), id: b.fields.firstText("message_id"), key: []string{b.where}, text: t.text(b),
-		time: b.fields.time("created_date"), model: b.fields.firstText("model_name"), custom: oasstCustom(b.fields), root: asked == nil}
+		time: timeIn(b.fields, "created_date"), model: b.fields.firstText("model_name"), custom: oasstCustom(b.fields), root: asked == nil}
 	if asked != nil {
 		spec.follows = []*promptRef{asked}
 	}
@@ -86,7 +86,7 @@ func (t *oasstTree) prompter(b *branch, asked *promptRef, answered *responseRef)
 
 func (t *oasstTree) assistant(b *branch, asked *promptRef) *responseRef {
 	spec := responseSpec{where: t.at(b.where), id: b.fields.firstText("message_id"), key: []string{b.where}, text: t.text(b),
-		time: b.fields.time("created_date"), model: b.fields.firstText("model_name"), custom: oasstCustom(b.fields)}
+		time: timeIn(b.fields, "created_date"), model: b.fields.firstText("model_name"), custom: oasstCustom(b.fields)}
 	r := t.response(asked, spec)
 	if r.ok && r.id != spec.id {
 		addMetadata(r.node.Metadata.Custom, flatten(fields{"message_id": b.fields["message_id"]}))

@@ -12,18 +12,18 @@ type openHands struct{}
 
 func (openHands) claims(h head) claim {
 	it := h.first()
-	if it.fields.isEvent() {
+	if isEvent(it.fields) {
 		return claimPart
 	}
 	list := it.list
 	if it.fields != nil {
 		list = elements(it.fields["history"])
 	}
-	return claimIf(anyMessage(list, fields.isEvent))
+	return claimIf(anyMessage(list, isEvent))
 }
 
 // isEvent recognizes an event: an action, or an observation.
-func (f fields) isEvent() bool {
+func isEvent(f fields) bool {
 	return f.present("id") && f.firstText("source") != "" && f.firstText("role") == "" && (f.firstText("action") != "" || f.firstText("observation") != "")
 }
 
@@ -217,14 +217,4 @@ func (r *run) addResult(where string, call *callRef, f fields) {
 	spec := resultSpec{where: where, text: text, failed: kind == "error" || code != nil && *code != 0, time: r.time(f, "timestamp"),
 		metadata: append([]pair{entry("observation", kind)}, flatten(extras)...)}
 	r.result(call, spec)
-}
-
-// firstFields is the first object of a list.
-func firstFields(raw json.RawMessage) fields {
-	list := elements(raw)
-	if len(list) == 0 {
-		return nil
-	}
-	f, _ := parseFields(list[0])
-	return f
 }

@@ -44,13 +44,13 @@ func misfits(before message.Role, steps ...step) (n int) {
 }
 
 // orderRows orders steps by their times. A column that numbers them, or else their ids, orders equal or missing times.
-func (s *scribe) orderRows(steps []step, name string) {
+func orderRows(s *scribe, steps []step, name string) {
 	timed := !slices.ContainsFunc(steps, func(st step) bool { return st.time == nil })
 	reversed := areReversed(steps)
 	if reversed {
 		slices.Reverse(steps)
 	}
-	numbered := sortByColumn(steps) || s.sortBySerial(steps, timed, name)
+	numbered := sortByColumn(steps) || sortBySerial(s, steps, timed, name)
 	if timed {
 		slices.SortStableFunc(steps, byTime)
 	}
@@ -58,14 +58,14 @@ func (s *scribe) orderRows(steps []step, name string) {
 	switch {
 	case numbered:
 	case timed && byTime(first, last) != 0:
-		s.orderTies(steps, reversed, name)
+		orderTies(s, steps, reversed, name)
 	case !reversed && first.role() == message.Assistant && last.role() == message.User:
 		s.noteOnce("direction", name, "begins with an answer and ends with a question, and no time or id gives its order; it is read from the top, which is wrong if it is newest first")
 	}
 }
 
 // orderList orders the messages of a list if their times or their ids say that it is newest first.
-func (s *scribe) orderList(list []*chatMessage, of []fields, name string) {
+func orderList(s *scribe, list []*chatMessage, of []fields, name string) {
 	if len(list) < 2 {
 		return
 	}
@@ -79,7 +79,7 @@ func (s *scribe) orderList(list []*chatMessage, of []fields, name string) {
 	for i, m := range list {
 		steps[i] = step{row: row{fields: of[i], serial: serialIn(of[i])}, message: m, time: m.time}
 	}
-	s.orderRows(steps, name)
+	orderRows(s, steps, name)
 	for i, st := range steps {
 		list[i] = st.message
 	}
@@ -120,7 +120,7 @@ func sortByColumn(steps []step) bool {
 }
 
 // sortBySerial sorts steps by their integer ids, unless the times or the roles show that those are not a sequence.
-func (s *scribe) sortBySerial(steps []step, timed bool, name string) bool {
+func sortBySerial(s *scribe, steps []step, timed bool, name string) bool {
 	if slices.ContainsFunc(steps, func(st step) bool { return st.serial == nil }) {
 		return false
 	}
@@ -142,7 +142,7 @@ func (s *scribe) sortBySerial(steps []step, timed bool, name string) bool {
 }
 
 // orderTies reverses each run of equal times whose roles fit only that way: a sort by time leaves ties in either order.
-func (s *scribe) orderTies(steps []step, reversed bool, name string) {
+func orderTies(s *scribe, steps []step, reversed bool, name string) {
 	before := message.System
 	for len(steps) > 0 {
 		n := 1

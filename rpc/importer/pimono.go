@@ -74,7 +74,7 @@ func writePi(out *scribe, lines []piLine) error {
 		head = first
 	}
 	l := &piLog{results: make(map[string][]json.RawMessage), seen: make(map[string]int), prompts: make(map[string]*promptRef), provider: head.firstText("provider")}
-	l.session = out.session(sessionSpec{where: lines[0].where, id: out.fresh(head.firstText("id")), created: out.time(head, "timestamp"), model: head.firstText("modelId"),
+	l.session = out.session(sessionSpec{where: lines[0].where, id: fresh(out, head.firstText("id")), created: out.time(head, "timestamp"), model: head.firstText("modelId"),
 		metadata: flatten(head.without("type", "timestamp"))})
 	if head != nil {
 		lines = lines[1:]
@@ -162,7 +162,7 @@ func (l *piLog) message(it *item, m fields) {
 		time = l.time(m, "timestamp")
 	}
 	b := readBlocks(m["content"])
-	l.faults(it.where, b)
+	reportFaults(l.session.scribe, it.where, b)
 	before := l.before(f)
 	switch m.firstText("role") {
 	case "user":

@@ -72,15 +72,6 @@ func readPromptRow(where string, columns, record []string, out *scribe) {
 	out.template(spec)
 }
 
-// variables are those that a template may have. The others are reported.
-func (s *scribe) variables(where string, all []*pb.VariableSpec) []*pb.VariableSpec {
-	if len(all) > graph.MaxTemplateVariables {
-		s.problem(where, "has %d variables; those after the first %d are not declared", len(all), graph.MaxTemplateVariables)
-		all = all[:graph.MaxTemplateVariables]
-	}
-	return all
-}
-
 // placeholders are the variables that a text has as ${name} or ${name:default}, each once, in their order. One that has
 // a default anywhere is not required.
 func placeholders(text string) []*pb.VariableSpec {

@@ -82,25 +82,6 @@ func (c pyCall) arguments(parameters []string) (string, bool) {
 	return b.String(), true
 }
 
-func listOf(values []json.RawMessage) json.RawMessage {
-	list := []byte{'['}
-	for _, v := range values {
-		list = append(append(list, v...), ',')
-	}
-	return append(bytes.TrimSuffix(list, []byte{','}), ']')
-}
-
-// textJSON is a text as JSON, with no character escaped that need not be.
-func textJSON(text string) json.RawMessage {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(text); err != nil {
-		panic(err) // texts always marshal
-	}
-	return bytes.TrimSpace(b.Bytes())
-}
-
 // python is what is left of an expression.
 type python struct {
 	text string
@@ -335,4 +316,8 @@ func parseRepr(text string) (json.RawMessage, bool) {
 	p := &python{text: text, printed: true}
 	raw, err := p.value(0)
 	return raw, err == nil && p.next() == 0
+}
+
+func isWordByte(b byte) bool {
+	return b == '_' || b >= '0' && b <= '9' || b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z'
 }

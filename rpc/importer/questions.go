@@ -372,7 +372,3 @@ func bracedNames(text string, defaults fields) []*pb.VariableSpec {
 	}
 	return all
 }
-
-func isWordByte(b byte) bool {
-	return b == '_' || b >= '0' && b <= '9' || b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z'
-}

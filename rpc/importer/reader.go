@@ -118,7 +118,7 @@ func (r *reader) prepare(yield func(Graph) error) (l layout, err error) {
 	if r.stored == nil || r.resumed || r.cursor.noLegacy || !l.json && !l.lines || l.export {
 		return l, nil
 	}
-	r.legacy, r.out.digest, err = r.stored.findLegacyImport(r.source.input(), l)
+	r.legacy, r.out.digest, err = findLegacyImport(r.stored, r.source.input(), l)
 	const advice = "; to import it anew, first delete the sessions whose %s is %s"
 	switch {
 	case r.legacy.whole:

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
 func TestReaderReports(t *testing.T) {
@@ -146,35 +144,11 @@ func TestTimes(t *testing.T) {
 		{`0`, ""}, {`-5`, ""}, {`1e30`, ""}, {`"yesterday"`, ""}, {`"9999-01-01T00:00:00Z"`, ""}, {`null`, ""}, {`[]`, ""},
 	}
 	for _, tt := range tests {
-		if got := at((fields{"timestamp": []byte(tt.text)}).time("timestamp")); got != tt.want {
+		if got := at(timeIn((fields{"timestamp": []byte(tt.text)}), "timestamp")); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.text, got, tt.want)
 		}
 	}
-	if got := at((fields{"created": []byte("1772355600"), "timestamp": []byte(`"?"`)}).time(timeKeys()...)); got != "@1772355600.000000000" {
+	if got := at(timeIn((fields{"created": []byte("1772355600"), "timestamp": []byte(`"?"`)}), timeKeys()...)); got != "@1772355600.000000000" {
 		t.Errorf("the second key: got %q", got)
-	}
-}
-
-func TestMetadataKeepsItsLimits(t *testing.T) {
-	f := fields{"long": []byte(`"` + strings.Repeat("é", maxValueBytes) + `"`), strings.Repeat("k", 300): []byte("1"), "null": []byte("null")}
-	for i := range 100 {
-		f[fmt.Sprintf("k%03d", i)] = []byte(fmt.Sprintf("%q", strings.Repeat("v", i*8)))
-	}
-	m := map[string]string{"k001": "mine"}
-	addMetadata(m, flatten(f))
-	size := 0
-	for k, v := range m {
-		size += len(k) + len(v)
-	}
-	if len(m) > graph.MaxMetadataEntries || size > graph.MaxMetadataBytes || m["k001"] != "mine" {
-		t.Errorf("%d entries, %d bytes, k001 %q", len(m), size, m["k001"])
-	}
-	if m[truncatedKey] != "0 cut, 40 left out" {
-		t.Errorf("note %q", m[truncatedKey])
-	}
-	m = map[string]string{}
-	addMetadata(m, flatten(fields{"long": f["long"]}))
-	if len(m["long"]) != maxValueBytes || m[truncatedKey] != "1 cut, 0 left out" {
-		t.Errorf("%d bytes, note %q", len(m["long"]), m[truncatedKey])
 	}
 }

@@ -39,18 +39,18 @@ func (r *reader) value(it *item, depth int) error {
 	if joined, err := r.joinsRequest(it); joined || err != nil {
 		return err
 	}
-	if it.fields.isEmptyCheckpoint() {
+	if isEmptyCheckpoint(it.fields) {
 		r.out.noteOnce("checkpoint", it.where, "is a checkpoint without messages")
 		return nil
 	}
 	row, c := choose(r.valueRows, it)
-	if c == claimNone && it.fields.memoryKey() != "" && r.expectsMemories() && !holdsItems(it, depth) {
+	if c == claimNone && memoryKey(it.fields) != "" && r.expectsMemories() && !holdsItems(it, depth) {
 		row, c = memoryRow(), claimWhole
 	}
 	switch _, isChat := row.format.(chatFormat); {
-	case c == claimPart, isChat && r.hasChatParts() && it.isAnswer():
+	case c == claimPart, isChat && r.hasChatParts() && isAnswer(it):
 		return r.part(row, it)
-	case isChat && it.isUnanswered():
+	case isChat && isUnanswered(it):
 		r.open = &openRequest{row: row, item: it}
 		return nil
 	case c == claimWhole:
@@ -103,12 +103,6 @@ func respelled(it *item) *item {
 	return it.child(raw, "")
 }
 
-// child returns a value inside an item.
-func (it *item) child(raw json.RawMessage, name string) *item {
-	inner, _ := newItem(embedded(raw), strings.Trim(it.where+", "+name, ", "), it.source) // raw is a part of valid JSON
-	return inner
-}
-
 // holdsItems reports whether a value is an item, or has one inside within the limit of nesting.
 func holdsItems(it *item, depth int) bool {
 	if it.fields == nil && it.list == nil {
@@ -158,11 +152,11 @@ func (r *reader) members(it *item, depth int) error {
 		}
 		return nil
 	}
-	if n := r.inventory.sessions - before; n > 1 && rest.conversationID() != "" {
+	if n := r.inventory.sessions - before; n > 1 && conversationID(rest) != "" {
 		r.addFinding(finding{kind: "split", where: it.where, text: fmt.Sprintf(
 			"names one conversation, but was read as %d sessions%s", n, keysSeen(it.fields.without(rest.keys()...)))})
 	}
-	r.out.account(it.where, rest)
+	account(r.out, it.where, rest)
 	return nil
 }
 
@@ -182,11 +176,11 @@ func (r *reader) part(row formatRow, it *item) error {
 	for _, p := range r.parts {
 		held += len(p.values)
 	}
-	id := it.fields.conversationID()
+	id := conversationID(it.fields)
 	if id == "" {
-		id = it.groupID()
+		id = groupIDOf(it)
 	}
-	id = cmp.Or(id, it.fields.requestID())
+	id = cmp.Or(id, requestID(it.fields))
 	if isChat && id == "" && held >= maxSessionNodes {
 		return fmt.Errorf("%s: the conversation has more than %d messages, which is the limit; %s", it.where, maxSessionNodes, splitAdvice)
 	}
@@ -231,4 +225,45 @@ func (r *reader) flush() error {
 		}
 	}
 	return nil
+}
+
+// joinsRequest adds a value to the open request if it is its answer or a chunk of it. Otherwise it reads the request.
+func (r *reader) joinsRequest(it *item) (bool, error) {
+	open := r.open
+	switch {
+	case open == nil:
+		return false, nil
+	case isChunk(it) && open.bytes+len(it.raw) <= r.limit:
+		event, _ := chunkOf(it)
+		open.chunks, open.bytes = append(open.chunks, event), open.bytes+len(it.raw)
+		if string(it.fields["done"]) != "true" {
+			return true, nil
+		}
+	case isAnswer(it) && open.chunks == nil && groupIDOf(it) == "":
+		conversationOf(open.item).joinAnswer(it)
+	default:
+		return false, r.readRequest()
+	}
+	return true, r.readRequest()
+}
+
+// readRequest reads the open request, if there is one.
+func (r *reader) readRequest() error {
+	open := r.open
+	r.open = nil
+	if open == nil {
+		return nil
+	}
+	if open.chunks != nil {
+		conversationOf(open.item).joinStream(open.chunks)
+	}
+	return r.read(open.row, open.item)
+}
+
+// An openRequest is a request whose answer may follow.
+type openRequest struct {
+	row    formatRow
+	item   *item
+	chunks []json.RawMessage
+	bytes  int
 }

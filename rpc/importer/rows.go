@@ -50,30 +50,30 @@ func rowsOfValues(list []json.RawMessage) (rows []row) {
 	for i, raw := range list {
 		f, _ := parseFields(raw)
 		it := &item{raw: raw, fields: f}
-		c := it.conversation()
-		chunk, rest := it.chunk()
+		c := conversationOf(it)
+		chunk, rest := chunkOf(it)
 		if chunk == nil {
 			delete(open, "")
 			if c != nil {
 				if c.hasRequest() {
-					delete(open, c.rest.requestID())
+					delete(open, requestID(c.rest))
 				}
 				rows = append(rows, row{place: i, raw: raw, fields: c.rest, call: c, group: c.groupID(), serial: serialIn(f)})
-			} else if messages := f.update(); messages != nil {
+			} else if messages := updateIn(f); messages != nil {
 				for _, m := range messages {
 					rows = append(rows, row{place: i, fields: m})
 				}
 			} else {
-				rows = append(rows, row{place: i, raw: raw, fields: f.unwrapped(), serial: serialIn(f)})
+				rows = append(rows, row{place: i, raw: raw, fields: unwrapped(f), serial: serialIn(f)})
 			}
 			continue
 		}
-		id := f.requestID()
+		id := requestID(f)
 		event, _ := parseFields(chunk)
 		at, known := open[id]
 		if !known || id == "" && beginsStream(event, streams[at][0]) {
 			at, open[id] = len(rows), len(rows)
-			rows = append(rows, row{place: at, fields: f, call: &conversation{rest: rest}, group: cmp.Or(f.conversationID(), id)})
+			rows = append(rows, row{place: at, fields: f, call: &conversation{rest: rest}, group: cmp.Or(conversationID(f), id)})
 		}
 		streams[at] = append(streams[at], chunk)
 		if string(event["done"]) == "true" {
@@ -100,7 +100,7 @@ func readRows(list []json.RawMessage, out *scribe) error {
 	joinChains(rows)
 	groups := groupRows(rows, true)
 	for i := range groups { // one at a time, because records take several times the memory of their rows
-		out.readGroups(groups[i : i+1])
+		readGroups(out, groups[i:i+1])
 		groups[i] = rowGroup{}
 		if err := out.release(); err != nil {
 			return err
@@ -114,9 +114,9 @@ func readRows(list []json.RawMessage, out *scribe) error {
 func groupRows(rows []row, isTable bool) []rowGroup {
 	groups := groupBy(rows, func(r row) string {
 		if r.call != nil {
-			return cmp.Or(r.group, r.fields.conversationID())
+			return cmp.Or(r.group, conversationID(r.fields))
 		}
-		return r.fields.conversationID()
+		return conversationID(r.fields)
 	})
 	if !isTable || len(groups) != 1 || groups[0].id != "" {
 		return groups
@@ -128,7 +128,7 @@ func groupRows(rows []row, isTable bool) []rowGroup {
 		}
 		split := groupBy(rows, func(r row) string { return r.fields.value(key) })
 		asked := !slices.ContainsFunc(split, func(g rowGroup) bool {
-			return !slices.ContainsFunc(g.rows, func(r row) bool { return r.fields.hasRole(message.User) })
+			return !slices.ContainsFunc(g.rows, func(r row) bool { return hasRole(r.fields, message.User) })
 		})
 		// Any other id may be that of a turn, unless the rows of its values are interleaved.
 		interleaved := slices.ContainsFunc(split, func(g rowGroup) bool { return g.rows[len(g.rows)-1].place-g.rows[0].place >= len(g.rows) })
@@ -165,17 +165,17 @@ type step struct {
 	time    *timestamppb.Timestamp
 }
 
-func (s *scribe) readGroups(groups []rowGroup) {
+func readGroups(s *scribe, groups []rowGroup) {
 	for _, g := range groups {
 		name := fmt.Sprintf("conversation %d", s.index+1)
 		if g.id != "" {
 			name = fmt.Sprintf("conversation %q", cutLong(g.id))
 		}
-		if !slices.ContainsFunc(g.rows, func(r row) bool { return !r.fields.isNamed() }) {
+		if !slices.ContainsFunc(g.rows, func(r row) bool { return !isNamed(r.fields) }) {
 			s.problem(name, "has only speakers with names, and none is known as the assistant%s", keysSeen(g.rows[0].fields))
 			continue
 		}
-		steps := s.readSteps(g.rows, name)
+		steps := readSteps(s, g.rows, name)
 		spec := sessionSpec{where: name, created: steps[0].time}
 		if g.rows[0].call != nil {
 			spec.content = g.rows[0].raw
@@ -189,12 +189,12 @@ func (s *scribe) readGroups(groups []rowGroup) {
 			spec.key, spec.metadata = []string{g.id, sum([]byte(compact(first)))}, []pair{entry("conversation_id", g.id)}
 			spec.metadata = append(spec.metadata, flatten(steps[0].fields.only("user_id", "userId", "customer_id"))...)
 		}
-		if c := steps[0].row.call; c != nil && (c.chainID() == g.id && g.id != "" || c.rest.isCheckpoint()) {
+		if c := steps[0].row.call; c != nil && (c.chainID() == g.id && g.id != "" || isCheckpoint(c.rest)) {
 			spec.metadata = append(spec.metadata, flatten(c.metadata().without("user_id", "userId", "customer_id", "conversation_id", "tasks"))...)
 		}
 		t := newTranscript(s.session(spec))
 		t.countsKeys = s.formatName == dialectGemini
-		t.logCalls(name, steps)
+		logCalls(t.session, name, steps)
 		var messages []*chatMessage
 		for i, st := range steps {
 			if st.message != nil {
@@ -207,7 +207,7 @@ func (s *scribe) readGroups(groups []rowGroup) {
 			}
 			messages, st.call.key = nil, strconv.Itoa(i)
 			if st.call.previous != "" && t.responses[st.call.previous] == nil {
-				s.notePrevious(name, st.call.previous)
+				notePrevious(s, name, st.call.previous)
 				t.adoptsResults = true
 			}
 			if st.depth > 0 { // its position changes when an earlier response gets another branch
@@ -218,7 +218,7 @@ func (s *scribe) readGroups(groups []rowGroup) {
 		t.addAll(messages)
 		for _, st := range steps {
 			if st.row.call != nil {
-				t.account(fmt.Sprintf("%s, call %d", name, st.place+1), st.row.call.rest)
+				account(t.session.scribe, fmt.Sprintf("%s, call %d", name, st.place+1), st.row.call.rest)
 			}
 		}
 		s.err = s.release()
@@ -229,45 +229,45 @@ func (s *scribe) readGroups(groups []rowGroup) {
 }
 
 // readSteps reads the rows of a conversation and orders them.
-func (s *scribe) readSteps(rows []row, name string) []step {
+func readSteps(s *scribe, rows []row, name string) []step {
 	steps, all := make([]step, len(rows)), make([]fields, len(rows))
 	for i, r := range rows {
 		all[i] = r.fields
 	}
-	all = s.withNamedUsers(all, name)
+	all = withNamedUsers(s, all, name)
 	for i, r := range rows {
 		st := &steps[i]
 		st.row = r
 		if r.call != nil {
-			st.call = s.readCall(r.call, fmt.Sprintf("%s, call %d", name, r.place+1))
+			st.call = readCall(s, r.call, fmt.Sprintf("%s, call %d", name, r.place+1))
 			st.time = st.call.start
 		} else {
-			st.message = s.readMessage(all[i], fmt.Sprintf("%s, message %d", name, r.place+1), "")
+			st.message = readMessage(s, all[i], fmt.Sprintf("%s, message %d", name, r.place+1), "")
 			st.time = st.message.time
 		}
 	}
-	s.orderRows(steps, name)
+	orderRows(s, steps, name)
 	return steps
 }
 
 // isNamed recognizes a message whose speaker has a name in place of a role.
-func (f fields) isNamed() bool {
-	role, key, name := f.speaker()
-	return role == "" && key == "" && name != "" && f.contentKey() != ""
+func isNamed(f fields) bool {
+	role, key, name := speakerOf(f)
+	return role == "" && key == "" && name != "" && contentKey(f) != ""
 }
 
 // withNamedUsers makes users of the speakers with names, in a conversation that has an assistant and no other user.
-func (s *scribe) withNamedUsers(messages []fields, where string) []fields {
-	messages = s.withImpliedRoles(messages, where)
+func withNamedUsers(s *scribe, messages []fields, where string) []fields {
+	messages = withImpliedRoles(s, messages, where)
 	has := func(role message.Role) bool {
-		return slices.ContainsFunc(messages, func(f fields) bool { return f.hasRole(role) })
+		return slices.ContainsFunc(messages, func(f fields) bool { return hasRole(f, role) })
 	}
 	if has(message.User) || !has(message.Assistant) {
 		return messages
 	}
 	messages = slices.Clone(messages)
 	for i, f := range messages {
-		if _, _, name := f.speaker(); f.isNamed() {
+		if _, _, name := speakerOf(f); isNamed(f) {
 			s.noteOnce("named", where, "speakers with a name and no role, such as %q, are taken as users", cutLong(name))
 			messages[i] = f.with("role", quote("user")).with("name", quote(name))
 		}

@@ -128,13 +128,6 @@ func (s *scribe) objects(label string, list []json.RawMessage) iter.Seq2[string,
 	}
 }
 
-// faults reports what could not be read in the blocks of a message.
-func (s *scribe) faults(where string, b *blocks) {
-	for _, fault := range b.faults {
-		s.problem(where, "%s", fault)
-	}
-}
-
 // note reports something that is left out on purpose.
 func (s *scribe) note(where, format string, args ...any) {
 	if s.noted != nil {

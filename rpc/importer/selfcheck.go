@@ -114,14 +114,6 @@ func (v *inventory) addValue(path []byte, raw json.RawMessage, depth int) {
 	}
 }
 
-// structureIn returns the object or list that a text holds as JSON or as Python prints it.
-func structureIn(text string) (json.RawMessage, bool) {
-	if !strings.HasPrefix(text, "{'") && !strings.HasPrefix(text, "[{'") {
-		return jsonIn(text)
-	}
-	return parseRepr(text)
-}
-
 func (v *inventory) addText(path []byte, text string) {
 	digest := maphash.String(textSeed, text)
 	if text == "" || v.texts[digest] != nil || len(v.texts) >= maxChecked {

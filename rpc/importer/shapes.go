@@ -6,7 +6,6 @@ package importer
 import (
 	"cmp"
 	"encoding/json"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,7 +28,7 @@ var usualKeys = func() map[string]string {
 }()
 
 // withUsualKeys renames members such as "Created At" and "modelID", unless the usual name is taken.
-func (f fields) withUsualKeys() fields {
+func withUsualKeys(f fields) fields {
 	var others []string
 	for key := range f {
 		usual := usualKeys[plainKey(key)]
@@ -49,16 +48,16 @@ func (f fields) withUsualKeys() fields {
 }
 
 // envelopeKey returns the only member of an object that is a message, or "". A request beside it makes the object a call.
-func (f fields) envelopeKey() (found string) {
+func envelopeKey(f fields) (found string) {
 	for key, raw := range f {
-		if raw[0] == '{' && key != "content" && key != "delta" && f.object(key).isMessage() {
+		if raw[0] == '{' && key != "content" && key != "delta" && isMessage(f.object(key)) {
 			if found != "" {
 				return ""
 			}
 			found = key
 		}
 	}
-	if found == "" || f.isMessage() || f.object(found).contentKey()+f.contentKey() == "" ||
+	if found == "" || isMessage(f) || contentKey(f.object(found))+contentKey(f) == "" ||
 		slices.ContainsFunc(slices.Concat(promptKeys, requestKeys, listKeys, answerKeys), f.without(found).filled) {
 		return ""
 	}
@@ -66,13 +65,13 @@ func (f fields) envelopeKey() (found string) {
 }
 
 // inUsualShape rewrites the times, parts and tool calls of a message.
-func (f fields) inUsualShape(role message.Role) fields {
-	if inner := f.object("message"); f.contentKey() == "message" && inner.present("content") { // Cursor
+func inUsualShape(f fields, role message.Role) fields {
+	if inner := f.object("message"); contentKey(f) == "message" && inner.present("content") { // Cursor
 		f = f.merged("message")
 	}
 	if times := f.object("time"); times.present("created") { // OpenCode
 		f = f.with("time", times["created"])
-		if ms := elapsed(times.time("created"), times.time("completed")); ms > 0 {
+		if ms := elapsed(timeIn(times, "created"), timeIn(times, "completed")); ms > 0 {
 			f["latency_ms"] = json.RawMessage(message.JSONText(ms))
 		}
 	}
@@ -92,7 +91,7 @@ func (f fields) inUsualShape(role message.Role) fields {
 		}
 	}
 	if role == message.Assistant {
-		return f.withSteps()
+		return withSteps(f)
 	}
 	return f
 }
@@ -125,11 +124,11 @@ func usualParts(p fields, role message.Role) (parts []json.RawMessage, ok bool) 
 
 // withSteps moves an answer's sibling members into its content: items of the Responses API (Open WebUI), and the
 // results of its tool calls (ATIF).
-func (f fields) withSteps() fields {
+func withSteps(f fields) fields {
 	var steps []json.RawMessage
-	key := cmp.Or(f.contentKey(), "content")
+	key := cmp.Or(contentKey(f), "content")
 	for _, raw := range elements(f["output"]) {
-		if step, _ := parseFields(raw); step.isItem() {
+		if step, _ := parseFields(raw); isItem(step) {
 			steps = append(steps, raw)
 		} else if !f.filled(key) {
 			steps = append(steps, elements(step["content"])...)
@@ -191,15 +190,15 @@ func statesFailure(output string) bool {
 
 // withImpliedRoles corrects the roles that only the whole conversation reveals. Without an assistant, a speaker "system"
 // that answers the user is the assistant, as in dialogue corpora.
-func (s *scribe) withImpliedRoles(messages []fields, where string) []fields {
+func withImpliedRoles(s *scribe, messages []fields, where string) []fields {
 	answers, asked, isSpeaker := 0, 0, false
 	for i, f := range messages {
-		switch role, key, _ := f.speaker(); {
-		case role == message.Assistant || f.isItem():
+		switch role, key, _ := speakerOf(f); {
+		case role == message.Assistant || isItem(f):
 			return withTextResults(messages)
 		case role == message.User:
 			asked++
-		case role == message.System && i > 0 && messages[i-1].hasRole(message.User):
+		case role == message.System && i > 0 && hasRole(messages[i-1], message.User):
 			answers, isSpeaker = answers+1, key != "role" && key != "type"
 		}
 	}
@@ -210,7 +209,7 @@ func (s *scribe) withImpliedRoles(messages []fields, where string) []fields {
 	s.noteOnce("system", where, `the speaker "system" takes turns with the user, and is read as the assistant`)
 	messages = slices.Clone(messages)
 	for i, f := range messages {
-		if f.hasRole(message.System) && (i > 0 || isSpeaker) {
+		if hasRole(f, message.System) && (i > 0 || isSpeaker) {
 			messages[i] = f.with("role", quote("assistant"))
 		}
 	}
@@ -219,17 +218,17 @@ func (s *scribe) withImpliedRoles(messages []fields, where string) []fields {
 
 // toolEvalSteps returns the messages of an answer that ToolBench converted for evaluation: a chain of nodes, in which
 // one of the role tool holds a call with its result.
-func (s *scribe) toolEvalSteps(answer fields, where string) (list []*chatMessage) {
+func toolEvalSteps(s *scribe, answer fields, where string) (list []*chatMessage) {
 	add := func(parts ...json.RawMessage) {
-		list = append(list, s.readMessage(fields{"content": listOf(parts)}, where, message.Assistant))
+		list = append(list, readMessage(s, fields{"content": listOf(parts)}, where, message.Assistant))
 	}
 	var walk func(*branch)
 	walk = func(b *branch) {
 		raw, _ := structureIn(b.fields.value("message"))
 		call, _ := parseFields(raw)
-		if result := call.value("response"); b.fields.hasRole(message.Tool) {
+		if result := call.value("response"); hasRole(b.fields, message.Tool) {
 			add(callPart("", call.value("name"), call["arguments"]), resultPart("", result, errorIn(fieldsIn(result)) != ""))
-		} else if b.fields.hasRole(message.Assistant) {
+		} else if hasRole(b.fields, message.Assistant) {
 			add(quote(b.fields.value("message")))
 		}
 		for _, next := range b.below {
@@ -247,9 +246,10 @@ func (s *scribe) toolEvalSteps(answer fields, where string) (list []*chatMessage
 	return list
 }
 
-// merged returns an object with the members of its member key in place of that member.
-func (f fields) merged(key string) fields {
-	all := f.without(key)
-	maps.Copy(all, f.embeddedObject(key))
-	return all
+// structureIn returns the object or list that a text holds as JSON or as Python prints it.
+func structureIn(text string) (json.RawMessage, bool) {
+	if !strings.HasPrefix(text, "{'") && !strings.HasPrefix(text, "[{'") {
+		return jsonIn(text)
+	}
+	return parseRepr(text)
 }

@@ -78,22 +78,6 @@ func suffixes() []string {
 // archiveSuffixes are the names of zip archives.
 func archiveSuffixes() []string { return []string{".zip", ".eval"} }
 
-// lineSuffixes are the file names that say that a file holds one value a line.
-func lineSuffixes() []string { return []string{".jsonl", ".ndjson"} }
-
-func withoutCompression(name string) string {
-	return strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")
-}
-
-// hasSuffix ignores compression, and the number or date that log rotation appends (chat.jsonl.1, chat.jsonl-20260301.gz).
-func hasSuffix(name string, list []string) bool {
-	name = withoutCompression(strings.ToLower(name))
-	if stem := strings.TrimRight(name, "0123456789.-_"); stem != name && strings.ContainsAny(name[len(stem):][:1], ".-") {
-		name = stem
-	}
-	return slices.ContainsFunc(list, func(s string) bool { return strings.HasSuffix(name, s) })
-}
-
 // selectFiles separates the files of a directory or archive that may hold conversations from the others. Names have
 // slashes. In an account export of ChatGPT or Claude.ai, only conversations*.json hold any.
 func selectFiles(names []string) (wanted, others []string) {

@@ -35,7 +35,7 @@ func (jaeger) read(it *item, out *scribe) error {
 		parent, tags := cmp.Or(f.firstText("parentSpanID"), firstFields(f["references"]).firstText("spanID")), jaegerTags(f["tags"])
 		e := spanEvent(where, cmp.Or(f.firstText("traceID"), it.fields.firstText("traceID")), f.firstText("spanID"), parent)
 		s := e.span
-		s.Name, s.Attributes, s.StartTimeUnixNano = f.firstText("operationName"), attributesOf(tags), out.nanos(f, "startTime")
+		s.Name, s.Attributes, s.StartTimeUnixNano = f.firstText("operationName"), attributesOf(tags), nanos(out, f, "startTime")
 		s.EndTimeUnixNano = s.StartTimeUnixNano + uint64(f.whole("duration"))*1000 // #nosec G115 -- not negative
 		if tags.value("error") == "true" || tags.value("otel.status_code") == "ERROR" {
 			s.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: tags.firstText("otel.status_description")}
@@ -43,7 +43,7 @@ func (jaeger) read(it *item, out *scribe) error {
 		for _, log := range out.objects(where+", log", elements(f["logs"])) {
 			body := jaegerTags(log["fields"])
 			s.Events = append(s.Events, &tracepb.Span_Event{
-				Name: body.firstText("event"), TimeUnixNano: out.nanos(log, "timestamp"), Attributes: attributesOf(body.without("event")),
+				Name: body.firstText("event"), TimeUnixNano: nanos(out, log, "timestamp"), Attributes: attributesOf(body.without("event")),
 			})
 		}
 		process := f.with("process", processes[f.firstText("processID")]).object("process")
@@ -87,7 +87,7 @@ func (phoenix) read(it *item, out *scribe) error {
 	e := spanEvent(it.where, id("trace_id"), id("span_id"), f.firstValue("parent_id", "parent_span_id"))
 	s, status := e.span, f.object("status")
 	s.Name, s.Attributes = f.firstText("name"), attributesOf(attributes)
-	s.StartTimeUnixNano, s.EndTimeUnixNano = out.nanos(f, "start_time"), out.nanos(f, "end_time")
+	s.StartTimeUnixNano, s.EndTimeUnixNano = nanos(out, f, "start_time"), nanos(out, f, "end_time")
 	if cmp.Or(f.firstText("status_code"), status.firstText("status_code")) == "ERROR" {
 		s.Status = &tracepb.Status{
 			Code: tracepb.Status_STATUS_CODE_ERROR, Message: cmp.Or(f.firstText("status_message"), status.firstText("description")),
@@ -95,7 +95,7 @@ func (phoenix) read(it *item, out *scribe) error {
 	}
 	for _, one := range out.objects(it.where+", event", elements(embedded(f["events"]))) {
 		s.Events = append(s.Events, &tracepb.Span_Event{
-			Name: one.firstText("name"), TimeUnixNano: out.nanos(one, "timestamp"), Attributes: attributesOf(one.object("attributes")),
+			Name: one.firstText("name"), TimeUnixNano: nanos(out, one, "timestamp"), Attributes: attributesOf(one.object("attributes")),
 		})
 	}
 	e.resource.Attributes = attributesOf(f.object("resource").object("attributes"))
@@ -145,7 +145,7 @@ func binaryID(text string, size int) []byte {
 }
 
 // nanos returns a time in Unix nanoseconds, or 0.
-func (s *scribe) nanos(f fields, key string) uint64 {
+func nanos(s *scribe, f fields, key string) uint64 {
 	return uint64(max(0, s.time(f, key).AsTime().UnixNano())) // #nosec G115 -- not negative
 }
 

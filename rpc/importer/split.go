@@ -36,12 +36,6 @@ type splitter struct {
 	nullText string
 }
 
-// A lineOffset is a place between records: the bytes of decoded text and the line breaks before it.
-type lineOffset struct {
-	bytes int64
-	lines int
-}
-
 func newSplitter(text *bufio.Reader, s splitter) *splitter {
 	switch {
 	case s.csv != nil:

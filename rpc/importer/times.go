@@ -57,8 +57,8 @@ func (s *scribe) timeAndKey(f fields, keys ...string) (*timestamppb.Timestamp, s
 	return nil, ""
 }
 
-// time is [scribe.time] for formats whose times always have a zone.
-func (f fields) time(keys ...string) *timestamppb.Timestamp { return new(scribe).time(f, keys...) }
+// timeIn is [scribe.time] for formats whose times always have a zone.
+func timeIn(f fields, keys ...string) *timestamppb.Timestamp { return new(scribe).time(f, keys...) }
 
 const (
 	// maxSeconds is the end of the times that the graph keeps, in 2262.

@@ -27,36 +27,8 @@ const (
 	maxEventBytes = graph.MaxCallBytes - 64<<10
 )
 
-// An event is a call, a span, or the log records that one export request has of one trace.
-type event struct {
-	where    string
-	call     *pb.RecordCallRequest
-	span     *tracepb.Span
-	resource *resourcepb.Resource
-	logs     *logspb.ResourceLogs
-	trace    string
-	// scores are those of the trace, on its first event.
-	scores []*pb.Score
-	// request is the position of its OTLP request. Two are never joined, because the first report of a call sets its times.
-	request string
-	// earlier are the ids that an earlier release may have given to the session of the event, and mark is the id of the
-	// trace or observation that it noted on the nodes.
-	earlier []string
-	mark    string
-	// placeholder marks the model call that stands for a trace without observations. observation marks any of those.
-	placeholder, observation bool
-}
-
-func (e event) size() int {
+func eventSize(e event) int {
 	return proto.Size(e.call) + proto.Size(e.span) + proto.Size(e.resource) + proto.Size(e.logs) + 4*recordOverhead
-}
-
-// emit yields events that have no session in the record builder.
-func (s *scribe) emit(events []event) error {
-	if len(events) == 0 {
-		return nil
-	}
-	return s.yield(recordBatch{events: events})
 }
 
 // A recorder sends events, and counts what they give in a preview.
@@ -86,7 +58,7 @@ func (r *recorder) add(g Graph, source string) error {
 	}
 	r.source, r.queue = source, append(r.queue, g)
 	for _, e := range g.events {
-		r.bytes += e.size()
+		r.bytes += eventSize(e)
 	}
 	return nil
 }
@@ -95,7 +67,7 @@ func (r *recorder) add(g Graph, source string) error {
 func (r *recorder) flush() error {
 	queue := r.queue
 	r.queue, r.bytes = nil, 0
-	earlier, err := r.run.merger.stored.earlierSessions(queue)
+	earlier, err := earlierSessions(r.run.merger.stored, queue)
 	if err != nil {
 		return err
 	}
@@ -140,7 +112,7 @@ func (r *recorder) postpone(e event) bool {
 		r.placeholders = append(r.placeholders, sourcedGraph{source: r.source})
 	}
 	last := &r.placeholders[len(r.placeholders)-1]
-	last.events, r.placeholderBytes = append(last.events, e), r.placeholderBytes+e.size()
+	last.events, r.placeholderBytes = append(last.events, e), r.placeholderBytes+eventSize(e)
 	return true
 }
 
@@ -180,7 +152,7 @@ func (r *recorder) record(events []event, source string, isNew bool) error {
 // nextBatch returns the number and the size of the first events that fit one message, at least one.
 func nextBatch(events []event) (n, size int) {
 	for _, e := range events {
-		grown := size + e.size()
+		grown := size + eventSize(e)
 		if n > 0 && (e.request != events[0].request || n == maxBatchEvents || grown > maxChunkBytes) {
 			break
 		}

@@ -84,7 +84,7 @@ func (t *transcript) add(m *chatMessage) {
 		case message.Tool:
 			t.addResult(m, p, t.find(p.ToolCallID, p.Name))
 		}
-		t.accountParts(m.where, p)
+		accountParts(t.session.scribe, m.where, p)
 	}
 }
 
@@ -201,7 +201,7 @@ func (t *transcript) addAll(list []*chatMessage) {
 		}
 	}
 	for _, m := range list {
-		t.account(m.where, m.rest)
+		account(t.session.scribe, m.where, m.rest)
 	}
 }
 

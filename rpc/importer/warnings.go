@@ -62,24 +62,6 @@ func (p *keyPath) isDescriptive() bool {
 	return p.has(descriptiveKeys) || p.has(annotationKeys) && !inColumns(key, messageKeys)
 }
 
-func containsAny(text string, words ...string) bool {
-	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(text, word) })
-}
-
-// lastKeys returns the last key of a path and the one before it, spelled as by plainKey.
-func lastKeys(path string) (parent, key string) {
-	keys := strings.Split("."+path, ".")
-	return plainKey(keys[len(keys)-2]), plainKey(keys[len(keys)-1])
-}
-
-// isTokenCount recognizes the path of a number of consumed tokens, as opposed to a limit, a rate or a credential.
-func isTokenCount(path string) bool {
-	parent, key := lastKeys(path)
-	return (strings.Contains(key, "tok") || containsAny(parent, "usage", "token")) && !strings.HasSuffix(key, "token") &&
-		!containsAny(parent+"."+key, "max", "min", "limit", "budget", "cost", "price", "persec", "time", "tokenid",
-			"firsttoken", "window", "duration", "seconds", "requests", "tokenizer", "expire", "dropped", "truncat", "accumulated")
-}
-
 // A finding is a warning about an item. Those of a file with the same kind are reported once.
 type finding struct {
 	kind, text, where string

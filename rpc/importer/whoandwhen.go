@@ -72,7 +72,7 @@ func (whoAndWhen) read(it *item, out *scribe) error {
 
 func (t *groupWriter) message(where string, p *promptRef, m fields, custom []pair) {
 	b := readBlocks(m["content"])
-	t.faults(where, b)
+	reportFaults(t.session.scribe, where, b)
 	if len(b.faults) > 0 && !b.says() {
 		return
 	}

@@ -1,0 +1,34 @@
+package importer
+
+import (
+	"cmp"
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
+)
+
+// scores translates the scores of a trace.
+func (t *trace) scores(out *scribe, where string) (scores []*pb.Score) {
+	for _, raw := range elements(embedded(t.fields["scores"])) {
+		f, _ := parseFields(raw)
+		if f == nil {
+			out.noteOnce("scores", where, "has only the ids of its scores, so they are not imported")
+			continue
+		}
+		// An export has the number of a category, or 0, in place of a value that is text.
+		if text := cmp.Or(f.firstText("longStringValue"), f.firstText("stringValue")); text != "" &&
+			!slices.Contains([]string{"NUMERIC", "BOOLEAN"}, f.firstText("dataType")) {
+			f = f.with("value", quote(text))
+		}
+		s, err := legacy.Score(legacy.Event{Body: eventBody(out, f.with("traceId", t.fields["id"]))})
+		if err != nil {
+			out.problem(where, "score %q: %v", cutLong(f.firstText("name")), err)
+			continue
+		}
+		s.Id = cmp.Or(s.Id, derive(out.mapping, "score", s.TraceId, compact(raw)))
+		s.Timestamp = cmp.Or(s.Timestamp, t.start)
+		scores = append(scores, s)
+	}
+	return scores
+}
